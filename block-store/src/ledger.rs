@@ -47,7 +47,7 @@ use replica_host::histogram::{Distribution, Histogram};
 use replica_host::stages::Stage;
 use tokio::sync::watch;
 
-use self::backlog::Backlog;
+use self::backlog::{Backlog, Spool};
 pub use self::block::{MalformedBlock, StoredBlock};
 use self::cache::Cache;
 pub use self::error::LedgerError;
@@ -77,6 +77,8 @@ pub struct Ledger {
     cache: Mutex<Cache>,
     heights: watch::Sender<Heights>,
     certified: watch::Sender<u64>,
+    /// The height that the backlog has last reached.
+    taken: watch::Sender<u64>,
     /// The first damage that a read has found.
     damage: OnceLock<String>,
     /// Locked after the state.
@@ -91,6 +93,7 @@ struct State {
     files: Files,
     index: Index,
     backlog: Option<Backlog>,
+    spool: Spool,
     /// The statement of the last pruning.
     statement: Option<Bytes>,
 }
@@ -142,24 +145,26 @@ impl Ledger {
     /// Opens the ledger on a disk that nothing else uses. Errors name `dir` as its location.
     pub fn open_on(disk: Arc<dyn Disk>, dir: &Path, options: LedgerOptions) -> Result<Self, LedgerError> {
         let segment_bytes = options.segment_bytes.min(LEDGER_SEGMENT_BYTES);
-        Ok(Self::of(recovery::recover(disk, dir, segment_bytes)?, options))
+        Self::of(recovery::recover(disk, dir, segment_bytes)?, options)
     }
 
-    fn of((files, index, statement): recovery::Recovered, options: LedgerOptions) -> Self {
+    fn of((files, index, statement): recovery::Recovered, options: LedgerOptions) -> Result<Self, LedgerError> {
         let heights = Heights { height: index.height(), certified: index.certified() };
-        Self {
+        let spool = Spool::open(files.place().0)?;
+        Ok(Self {
             swept: Mutex::new(files.first_segment()),
             first: AtomicU64::new(index.first()),
-            state: Mutex::new(State { files, index, backlog: None, statement }),
+            state: Mutex::new(State { files, index, backlog: None, spool, statement }),
             syncing: Mutex::default(),
             cache: Mutex::new(Cache::new(options.cache_bytes_max)),
             heights: watch::Sender::new(heights),
             certified: watch::Sender::new(heights.certified),
+            taken: watch::Sender::new(0),
             damage: OnceLock::new(),
             flaws: Mutex::default(),
             is_mending: false,
             store_time: Histogram::default(),
-        }
+        })
     }
 
     /// Stores further blocks with their repeated certificates as numbers. A release that lacks this form cannot open the
@@ -209,8 +214,8 @@ impl Ledger {
     /// Stores an encoded block as number `number`. Durable after the next [`Ledger::sync`].
     ///
     /// A block whose metadata does not parse is refused: it could never be certified. One that is stored already is
-    /// accepted again if its header is the same. While blocks before it are missing, a block waits for them in memory,
-    /// or is dropped and fetched like them. This call blocks on a file write.
+    /// accepted again if its header is the same. While blocks before it are missing, a block waits for them in a file.
+    /// This call blocks on a file write.
     pub fn append(&self, number: u64, encoded: Bytes) -> Result<(), LedgerError> {
         let _entered = Stage::Ledger.enter();
         check_size(number, encoded.len())?;
@@ -226,11 +231,14 @@ impl Ledger {
         }
         if number > height {
             let lacking = LedgerError::WrongNumber { number, given: number, height };
-            return state.backlog.as_mut().ok_or(lacking)?.push(&block, encoded, height);
+            let State { backlog, spool, .. } = &mut *state;
+            let backlog = backlog.as_mut().ok_or(lacking)?;
+            backlog.push((&block, &encoded), spool, height)?;
+            self.taken.send_replace(backlog.newest.number + 1);
+            return Ok(());
         }
-        let stored = self.store(&mut state, &block, &encoded).and_then(|()| self.store_backlog(&mut state));
-        self.publish(&state.index);
-        stored
+        self.store(&mut state, &block, &encoded)?;
+        self.store_backlog(state)
     }
 
     /// Stores the certificate of block `number`: the content of its metadata slot 0, an encoded `common.Metadata` whose
@@ -265,11 +273,18 @@ impl Ledger {
 
     fn sync_files(&self) -> Result<(), LedgerError> {
         let _syncing = self.syncing.lock().unwrap_or_else(PoisonError::into_inner);
-        let Some(step) = self.state().files.begin_sync()? else {
-            return Ok(());
-        };
-        let result = step.run();
-        self.state().files.end_sync(&step, result)
+        let mut state = self.state();
+        let (step, spooled, height) = (state.files.begin_sync()?, state.spool.take_dirty(), state.index.height());
+        drop(state);
+        if let Some(file) = spooled {
+            let result = file.sync();
+            self.state().files.note_failure(result)?;
+        }
+        if let Some(step) = step {
+            let result = step.run();
+            self.state().files.end_sync(&step, result)?;
+        }
+        Ok(self.state().spool.clear_below(height)?)
     }
 
     /// Writes the summary of a full segment, so that the next start need not read it. One for each call, because the
@@ -302,7 +317,7 @@ impl Ledger {
             return Err(LedgerError::WrongPrevious { number });
         }
         let tip = Tip { number, header_hash: block.header.hash() };
-        if state.backlog.as_ref().is_some_and(|backlog| !backlog.agrees_with(tip)) {
+        if !state.agrees_with(tip) {
             return Err(LedgerError::WrongTip { number });
         }
         let since = Instant::now();

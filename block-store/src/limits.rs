@@ -23,7 +23,7 @@ pub const LEDGER_SEGMENT_BYTES: u64 = 64 * 1024 * 1024;
 /// fields.
 pub const LEDGER_RECORD_BYTES_MAX: usize = 100 * 1024 * 1024 + 64 * 1024;
 
-/// Bytes of encoded blocks that wait in memory because blocks before them are missing, and how many blocks.
+/// Bytes of blocks that have waited behind missing ones and are stored in one step, and how many blocks.
 pub const LEDGER_BACKLOG_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// See [`LEDGER_BACKLOG_BYTES_MAX`].

@@ -24,7 +24,8 @@ use replica_host::replica::past::{self, Unusable};
 use replica_host::settings::GroupSettings;
 
 use crate::channels::registrar::stored_settings;
-use crate::execution::group::empty_state;
+use crate::execution::group::{FRONTENDS, empty_state};
+use crate::sessions::credential_store::CredentialStore;
 
 /// The arguments of the command.
 #[derive(Clone, Debug, clap::Args)]
@@ -90,6 +91,9 @@ pub fn run(
         let journal = journal_dir.as_ref().map_or_else(|| dir.join("journal"), |all| all.join(&name));
         let disks = (open(&dir.join("checkpoints"))?, open(&journal)?);
         tell(&format_args!("group {id}"), group(id, disks, &journal, &chains));
+        if let Some(damage) = CredentialStore::damage(&*open(&dir.join(FRONTENDS))?, id)? {
+            tell(&format_args!("frontends of group {id}"), Err(anyhow::Error::msg(damage)));
+        }
     }
     ensure!(failed == 0, "{failed} of the checks failed (docs/backup-and-recovery.md#damaged-files)");
     Ok(())
@@ -101,7 +105,7 @@ fn chain_of(ledger: &Ledger, groups: &Path) -> Option<Chain> {
     Some(Chain { channel: span.config.channel_id().clone(), height: ledger.height(), group })
 }
 
-/// Nothing in a ledger shows that its end is gone. But a node saves a checkpoint only once it has the blocks.
+/// Nothing in a ledger shows that its end is gone. But a checkpoint names the newest block of each channel.
 fn shortfalls(newest: &Found, id: GroupId, chains: &[Chain]) -> Vec<String> {
     let chains = chains.iter().filter(|chain| chain.group.id() == id && newest.origin == Origin::Ours);
     let restore = |chain: &Chain| empty_state(&chain.group).successor(newest.checkpoint.application.clone()).ok();
@@ -114,18 +118,15 @@ fn shortfalls(newest: &Found, id: GroupId, chains: &[Chain]) -> Vec<String> {
 }
 
 fn ledger(ledger: &Ledger) -> anyhow::Result<String> {
+    let has_set_aside = ledger.survey_set_aside()?;
     let report = ledger.damage_report();
     let mut findings = Vec::from_iter(report.damage);
     if report.repairs > 0 {
         let last = report.last_bit.map_or_else(String::new, |place| format!(", one changed bit in {place}"));
         findings.push(format!("it is damaged in {} places that the node repairs alone{last}", report.repairs));
     }
-    let set_aside = ledger.only_set_aside()?;
-    if let Some(Some(blocks)) = &set_aside {
-        findings.push(format!("its damaged-* files hold {blocks}, which it lacks: keep them"));
-    }
     ensure!(findings.is_empty(), "{}", findings.join("; "));
-    let remark = if set_aside.is_some() { "; its damaged-* files hold no other block, and can be deleted" } else { "" };
+    let remark = if has_set_aside { "; its damaged-* files hold no other block, and can be deleted" } else { "" };
     Ok(format!("intact, height {}, first block {}{remark}", ledger.height(), ledger.first()))
 }
 

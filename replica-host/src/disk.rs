@@ -169,6 +169,16 @@ pub struct DiskError {
     pub source: io::Error,
 }
 
+impl DiskError {
+    /// For an error in reading what was stored: is the file short or gone, or does the disk fail to read it?
+    #[must_use]
+    pub(crate) fn is_loss(&self) -> bool {
+        const EIO: i32 = 5;
+        matches!(self.source.kind(), io::ErrorKind::UnexpectedEof | io::ErrorKind::NotFound)
+            || self.source.raw_os_error() == Some(EIO)
+    }
+}
+
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {

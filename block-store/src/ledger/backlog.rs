@@ -1,99 +1,70 @@
-//! Blocks that wait to be stored because earlier ones are missing here.
+//! Blocks that wait to be stored because earlier ones are missing here (docs/internals/damage.md#blocks-behind-a-gap).
 //!
-//! After a state transfer a node continues from a tip that its ledger has not reached. The blocks that it cuts wait
-//! here. When the bound is exceeded, the oldest is dropped and the tip moves up: other nodes hold that block too, so it
-//! can be fetched like those before it.
+//! A node may continue from a tip that its ledger has not reached. The blocks that it cuts then wait in the [`spool`],
+//! because it may be that no ledger anywhere can take them. A block there counts only if the hashes lead to it from the
+//! newest block that the node's state names: after a disaster recovery the chain may have gone on otherwise.
 
-use std::collections::VecDeque;
+mod spool;
 
 use bytes::Bytes;
 
+pub(super) use self::spool::Spool;
 use super::block::StoredBlock;
-use super::budget::{MEMORY, Share};
 use super::{LedgerError, Tip};
-use crate::limits::{LEDGER_BACKLOG_BLOCKS_MAX, LEDGER_BACKLOG_BYTES_MAX};
 
-/// The blocks that wait behind the missing ones.
-#[derive(Debug)]
+/// The blocks that a ledger expects: those up to `tip` are fetched, and the later ones are in the spool.
+#[derive(Clone, Copy, Debug)]
 pub(super) struct Backlog {
     /// The last block that has to be fetched.
-    tip: Tip,
-    waiting: VecDeque<Waiting>,
-    bytes: Share,
-}
-
-#[derive(Debug)]
-struct Waiting {
-    tip: Tip,
-    encoded: Bytes,
+    pub tip: Tip,
+    pub newest: Tip,
 }
 
 impl Backlog {
-    pub fn new(tip: Tip) -> Self {
-        Self { tip, waiting: VecDeque::new(), bytes: MEMORY.share() }
-    }
-
-    /// The last block that has to be fetched.
-    pub fn tip(&self) -> Tip {
-        self.tip
-    }
-
-    /// The newest known block.
-    pub fn newest(&self) -> Tip {
-        self.waiting.back().map_or(self.tip, |waiting| waiting.tip)
+    /// Of a ledger of this height, whose node goes on after `newest`.
+    pub fn new(newest: Tip, spool: &Spool, height: u64) -> Self {
+        let mut tip = newest;
+        while tip.number >= height.max(1)
+            && let Some(block) = spool.find(tip.number).filter(|block| block.header_hash == tip.header_hash)
+        {
+            tip = Tip { number: tip.number - 1, header_hash: block.previous_hash };
+        }
+        Self { tip, newest }
     }
 
     /// False if another block is known under this number. Blocks below the tip are not remembered.
-    pub fn agrees_with(&self, tip: Tip) -> bool {
-        let mut known = std::iter::once(self.tip).chain(self.waiting.iter().map(|waiting| waiting.tip));
-        known.find(|known| known.number == tip.number).is_none_or(|known| known == tip)
+    pub fn agrees_with(&self, tip: Tip, spool: &Spool) -> bool {
+        let known = if tip.number == self.tip.number { Some(self.tip) } else { self.waiting(tip.number, spool) };
+        known.is_none_or(|known| known == tip)
+    }
+
+    /// The block of this number, if it waits.
+    pub fn waiting(&self, number: u64, spool: &Spool) -> Option<Tip> {
+        let block = spool.find(number).filter(|_| self.tip.number < number && number <= self.newest.number)?;
+        Some(Tip { number, header_hash: block.header_hash })
     }
 
     /// Takes the block after the newest one. A block in the missing range is ignored: it was in flight when the range
     /// became missing, and is fetched with the others.
-    pub fn push(&mut self, block: &StoredBlock, encoded: Bytes, height: u64) -> Result<(), LedgerError> {
-        let (number, newest) = (block.number, self.newest());
+    pub fn push(
+        &mut self,
+        (block, encoded): (&StoredBlock, &Bytes),
+        spool: &mut Spool,
+        height: u64,
+    ) -> Result<(), LedgerError> {
+        let number = block.number;
         let tip = Tip { number, header_hash: block.header.hash() };
-        if number <= newest.number {
-            return if self.agrees_with(tip) { Ok(()) } else { Err(LedgerError::WrongTip { number }) };
+        if number <= self.newest.number {
+            return if self.agrees_with(tip, spool) { Ok(()) } else { Err(LedgerError::WrongTip { number }) };
         }
-        if number != newest.number + 1 {
+        if number != self.newest.number + 1 {
             return Err(LedgerError::WrongNumber { number, given: number, height });
         }
-        if block.header.previous_hash != newest.header_hash[..] {
+        if block.header.previous_hash != self.newest.header_hash[..] {
             return Err(LedgerError::WrongPrevious { number });
         }
-        self.bytes.add(encoded.len());
-        self.waiting.push_back(Waiting { tip, encoded });
-        while self.bytes.own() > LEDGER_BACKLOG_BYTES_MAX
-            || self.waiting.len() > LEDGER_BACKLOG_BLOCKS_MAX
-            || self.bytes.is_too_much()
-        {
-            let Some(oldest) = self.waiting.pop_front() else { break };
-            self.bytes.sub(oldest.encoded.len());
-            self.tip = oldest.tip;
-        }
+        spool.keep(&block.header, encoded)?;
+        self.newest = tip;
         Ok(())
-    }
-
-    /// The block that the ledger needs at this height, if it waits here.
-    pub fn next(&self, height: u64) -> Option<Bytes> {
-        let first = self.waiting.front().filter(|first| first.tip.number == height)?;
-        Some(first.encoded.clone())
-    }
-
-    /// The ledger has gone on at this height, so the blocks below it wait no longer.
-    pub fn skip_to(&mut self, height: u64) {
-        while self.waiting.front().is_some_and(|first| first.tip.number < height) {
-            self.on_stored();
-        }
-    }
-
-    /// The block that [`Backlog::next`] gave has been stored.
-    pub fn on_stored(&mut self) {
-        if let Some(stored) = self.waiting.pop_front() {
-            self.bytes.sub(stored.encoded.len());
-            self.tip = stored.tip;
-        }
     }
 }

@@ -279,7 +279,8 @@ impl Files {
         }
     }
 
-    fn note_failure(&mut self, synced: Result<(), DiskError>) -> Result<(), LedgerError> {
+    /// After a failed sync nothing more is written.
+    pub fn note_failure(&mut self, synced: Result<(), DiskError>) -> Result<(), LedgerError> {
         Ok(synced.inspect_err(|error| self.failure = self.failure.or(Some(error.source.kind())))?)
     }
 }

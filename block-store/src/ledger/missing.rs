@@ -1,10 +1,14 @@
 //! The ledger's part in fetching missing blocks.
 
+use std::sync::MutexGuard;
+
+use bytes::Bytes;
 use fabric_proto::common::BlockHeader;
 
 use super::backlog::Backlog;
 use super::block::{self, StoredBlock};
 use super::{Ledger, LedgerError, State, Tip, files};
+use crate::limits::{LEDGER_BACKLOG_BLOCKS_MAX, LEDGER_BACKLOG_BYTES_MAX};
 
 /// Blocks that a ledger lacks although the ones after them are known.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,20 +45,40 @@ impl Ledger {
                 Err(LedgerError::Fork { number: tip.number })
             };
         }
-        match &state.backlog {
-            Some(known) if !known.agrees_with(tip) => return Err(LedgerError::WrongTip { number: tip.number }),
-            Some(known) if known.newest().number >= tip.number => {}
-            _ => state.backlog = Some(Backlog::new(tip)),
+        if !state.agrees_with(tip) {
+            return Err(LedgerError::WrongTip { number: tip.number });
         }
-        Ok(true)
+        if state.backlog.is_none_or(|known| known.newest.number < tip.number) {
+            state.backlog = Some(Backlog::new(tip, &state.spool, state.index.height()));
+            self.taken.send_replace(tip.number + 1);
+        }
+        self.store_backlog(state)?;
+        Ok(self.missing().is_some())
     }
 
     /// The blocks that are expected and not here.
     #[must_use]
     pub fn missing(&self) -> Option<Missing> {
         let state = self.state();
-        let tip = state.backlog.as_ref()?.tip();
-        Some(Missing { from: state.index.height(), tip })
+        let (from, tip) = (state.index.height(), state.backlog?.tip);
+        (from <= tip.number).then_some(Missing { from, tip })
+    }
+
+    /// Waits until each block below this height is stored, waits to be, or is missing. [`Ledger::sync`] makes those that
+    /// wait durable too. Only for a ledger that [expects](Ledger::expect) blocks.
+    #[doc(hidden)]
+    pub async fn has_taken(&self, height: u64) {
+        // The ledger owns the sender, so the wait cannot fail.
+        let _ = self.taken.subscribe().wait_for(|taken| *taken >= height).await;
+    }
+
+    /// The block that has waited to follow this one.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn waiting_after(&self, tip: Tip) -> Option<Bytes> {
+        let (state, number) = (self.state(), tip.number + 1);
+        state.spool.find(number).filter(|block| block.previous_hash == tip.header_hash)?;
+        state.spool.read(number)
     }
 
     /// Up to `count` headers from block `last` downwards, not below block 1. Empty if block `last` is not stored. Reads
@@ -84,24 +108,46 @@ impl Ledger {
         Ok(link_of(&header))
     }
 
-    /// Stores the backlog, once no block before it is missing.
-    pub(super) fn store_backlog(&self, state: &mut State) -> Result<(), LedgerError> {
+    /// Stores the backlog, once no block before it is missing, and tells the watchers. Others get the lock in between.
+    pub(super) fn store_backlog<'a>(&'a self, mut state: MutexGuard<'a, State>) -> Result<(), LedgerError> {
         loop {
-            let height = state.index.height();
-            let Some(backlog) = &state.backlog else { return Ok(()) };
-            let Some(encoded) = backlog.next(height) else {
-                if backlog.newest().number < height {
-                    state.backlog = None;
-                }
+            let is_more = self.store_some_backlog(&mut state);
+            self.publish(&state.index);
+            drop(state);
+            if !is_more? {
                 return Ok(());
-            };
-            let block =
-                StoredBlock::decode(&encoded).map_err(|source| LedgerError::Malformed { number: height, source })?;
+            }
+            std::thread::yield_now();
+            state = self.state();
+        }
+    }
+
+    /// Returns whether more may follow.
+    fn store_some_backlog(&self, state: &mut State) -> Result<bool, LedgerError> {
+        let mut bytes = 0;
+        for _ in 0..LEDGER_BACKLOG_BLOCKS_MAX {
+            let number = state.index.height();
+            state.backlog.take_if(|backlog| backlog.newest.number < number);
+            let Some(backlog) = &mut state.backlog else { return Ok(false) };
+            let Some(next) = backlog.waiting(number, &state.spool) else { return Ok(false) };
+            // So it is fetched, if it cannot be read.
+            backlog.tip = next;
+            let Some(encoded) = state.spool.read(number) else { return Ok(false) };
+            let block = StoredBlock::decode(&encoded).map_err(|source| LedgerError::Malformed { number, source })?;
             self.store(state, &block, &encoded)?;
-            if let Some(backlog) = &mut state.backlog {
-                backlog.on_stored();
+            bytes += encoded.len();
+            if bytes >= LEDGER_BACKLOG_BYTES_MAX {
+                break;
             }
         }
+        Ok(true)
+    }
+}
+
+impl State {
+    /// False if another block is expected under this number.
+    pub(super) fn agrees_with(&self, tip: Tip) -> bool {
+        self.backlog.is_none_or(|backlog| backlog.agrees_with(tip, &self.spool))
     }
 }
 

@@ -110,12 +110,6 @@ impl Ledger {
         self.rebase(first.ok_or(PruneError::Configurations(0))?, |number| Ok(given.get(&number).cloned()), statement)
     }
 
-    /// Can every block be read that leads from this one to the configurations?
-    pub(super) fn leads_to_genesis(&self, last: u64) -> bool {
-        numbers_to_keep(last, |number| self.read(number)?.ok_or(LedgerError::NotStored { number, height: last }))
-            .is_ok()
-    }
-
     pub(super) fn rebase(&self, first: u64, read: impl Fn(u64) -> Found, statement: &[u8]) -> Result<(), PruneError> {
         let mut swept = self.swept.lock().unwrap_or_else(PoisonError::into_inner);
         if first <= self.first() && self.first_after_repair() != Some(first) {
@@ -141,7 +135,7 @@ impl Ledger {
 
         let mut state = self.state();
         let is_overtaken = height < first && first <= state.index.height();
-        if is_overtaken || state.backlog.as_ref().is_some_and(|backlog| !backlog.agrees_with(last)) {
+        if is_overtaken || !state.agrees_with(last) {
             return Err(LedgerError::WrongTip { number: last.number }.into());
         }
         base::commit(&*disk).map_err(LedgerError::from)?;
@@ -154,13 +148,7 @@ impl Ledger {
         flaws.lost = flaws.lost.split_off(&first);
         flaws.clear(|segment| segment < first_segment || segment == BASE_SEGMENT);
         drop(flaws);
-        if let Some(backlog) = &mut state.backlog {
-            backlog.skip_to(first);
-        }
-        let went_on = base::mark(&*disk, &dir, &dropped).and(self.store_backlog(&mut state));
-        self.publish(&state.index);
-        drop(state);
-        went_on?;
+        base::mark(&*disk, &dir, &dropped).and(self.store_backlog(state))?;
 
         base::sweep(&*disk, &dropped).map_err(LedgerError::from)?;
         *swept = first_segment;

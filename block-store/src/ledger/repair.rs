@@ -42,28 +42,9 @@ impl Ledger {
             Err(error) if error.is_damage() => opening::recover(disk, dir, segment_bytes, &mut flaws)?,
             recovered => recovered?,
         };
-        let mut ledger = Self::of(recovered, options);
+        let mut ledger = Self::of(recovered, options)?;
         (*ledger.flaws(), ledger.is_mending) = (flaws, true);
         Ok(ledger)
-    }
-
-    /// Opens the ledger in `dir` for a disaster recovery, and says what is damaged. That needs the configurations and
-    /// the newest blocks. If one of them is lost, the chain must be copied from there on, so the rest is set aside.
-    pub fn open_for_recovery(dir: &Path) -> Result<(Self, Option<String>), LedgerError> {
-        let ledger = Self::open_mending(dir)?;
-        let mut newest = ledger.certified_height().saturating_sub(1)..ledger.height();
-        let is_usable = newest.all(|number| ledger.read(number).is_ok())
-            && ledger.height().checked_sub(1).is_none_or(|last| ledger.leads_to_genesis(last));
-        let damage = ledger.damage_report().damage;
-        if is_usable || damage.is_none() {
-            return Ok((ledger, damage.map(|damage| format!("this node's ledger is damaged: {damage}"))));
-        }
-        drop(ledger);
-        let (ledger, damage) = Self::open_front(dir)?;
-        Ok((
-            ledger,
-            damage.map(|it| format!("this node uses only the blocks before the damage in its ledger: {}", it.found)),
-        ))
     }
 
     /// Opens the ledger after reading every byte of it. The disk should be one that keeps changes to itself.
@@ -77,7 +58,14 @@ impl Ledger {
     /// What is damaged, and what has been repaired since the ledger was opened.
     #[must_use]
     pub fn damage_report(&self) -> DamageReport {
-        self.flaws().report()
+        let report = self.flaws().report();
+        let damage = report.damage.into_iter().chain(self.set_aside_report()).reduce(|one, other| one + "; " + &other);
+        DamageReport { damage, ..report }
+    }
+
+    /// Counts the repair of a file that belongs to this ledger and lies elsewhere.
+    pub fn note_repair(&self) {
+        self.flaws().repairs += 1;
     }
 
     /// Is a file damaged?
@@ -89,12 +77,6 @@ impl Ledger {
     /// Reports that the ledger has lost its newest blocks for good, with cause and remedy.
     pub fn note_shortfall(&self, why: String) {
         self.flaws().shortfall = Some(why);
-    }
-
-    /// What [`Ledger::note_shortfall`] was told.
-    #[must_use]
-    pub fn shortfall(&self) -> Option<String> {
-        self.flaws().shortfall.clone()
     }
 
     /// A ledger in memory that takes block `first` next.

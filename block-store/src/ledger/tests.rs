@@ -1,9 +1,11 @@
 //! The ledger over real files: order, chaining, certificates, restart, torn tails, damage, bounds.
 #![allow(clippy::unwrap_used)]
 
+mod backlog;
 mod chain;
 mod pruning;
 mod repair;
+mod unreadable;
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write};

@@ -1,5 +1,5 @@
-//! The promises of the first release still hold.
-//! What it stored opens, and what it showed still stands. Anything may be added. `tests/data/README.md` describes the
+//! The promises of the releases still hold.
+//! What they stored opens, and what they showed still stands. Anything may be added. `tests/data/README.md` describes the
 //! data.
 
 mod archive;

@@ -104,6 +104,7 @@ pub async fn start(setup: GroupSetup) -> anyhow::Result<GroupHandle> {
     tokio::spawn(signer::run(jobs, signer.clone().timed_by(cut_times.clone()), sign.clone(), faults.clone()));
 
     let disk = DirDisk::open(setup.dir.join(FRONTENDS)).context("cannot use the folder of frontends' credentials")?;
+    let damage = CredentialStore::set_damage_aside(&disk, view.group())?;
     let credentials = Arc::new(CredentialStore::open(Arc::new(disk), view.group(), &keyring)?);
     let catch_up = BlockCatchUp::new(CatchUpSetup {
         group: Arc::clone(&group),
@@ -145,7 +146,7 @@ pub async fn start(setup: GroupSetup) -> anyhow::Result<GroupHandle> {
         let application = Application::new(ordering, channels, signing, catch_up, clock, in_force, resubmissions)?;
         let application = application.reporting_to(Arc::clone(&dispatch)).timing_into(cut_times.clone());
         if view.n() == 1 {
-            leave_short_ledgers(&application);
+            report_short_ledgers(&application);
         }
         counts_sender.send_replace(application.counts());
         let (mesh, keyring, counts) = (mesh.clone(), Arc::clone(&keyring), counts_sender.clone());
@@ -155,6 +156,9 @@ pub async fn start(setup: GroupSetup) -> anyhow::Result<GroupHandle> {
     let is_compact = keyring.levels().of(me).is_some_and(|notice| notice.consented() >= Level::COMPACT);
     let format = if is_compact { Format::Packed } else { Format::Plain };
     let replica = replica::start_with_format(replica_setup, format, make).await?;
+    if let Some(damage) = damage {
+        replica.damage.count(&damage);
+    }
 
     let sessions = Arc::new(SessionHost {
         me,
@@ -187,8 +191,9 @@ pub(crate) fn empty_state(group: &OrderingGroup) -> Ordering {
     if group.has_marks() { Ordering::new(view) } else { Ordering::without_marks(view) }
 }
 
-/// Fails each channel whose ledger ends before the state, in a group with nobody to fetch blocks from.
-fn leave_short_ledgers(application: &Application) {
+/// Reports each ledger that ends before the state, in a group with nobody to fetch blocks from. Its channel stays in the
+/// group and is stuck, so that the blocks in the journal reach its backlog.
+fn report_short_ledgers(application: &Application) {
     for (channel, height) in application.ledgers() {
         let (id, held) = (channel.served.id(), channel.ledger.height());
         if held < height {
@@ -196,11 +201,8 @@ fn leave_short_ledgers(application: &Application) {
                 "its ledger holds {held} blocks, this node has ordered {height}, and there is no other node to fetch \
                  them from; {LOST_END_REMEDY}"
             );
-            tracing::error!(channel = %id, "the channel cannot be taken up: {why}");
+            tracing::error!(channel = %id, "the channel cannot go on: {why}");
             channel.ledger.note_shortfall(why);
-            channel.open.send_replace(false);
-            channel.is_refused.send_replace(true);
-            application.leave(id);
         }
     }
 }

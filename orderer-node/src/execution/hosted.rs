@@ -97,11 +97,15 @@ impl replica_host::Application for OrderingService {
             resubmissions.are_passed_on(taken).await;
             let mut stored = Vec::new();
             for (channel, height) in &ledgers {
-                // A channel that is removed meanwhile needs no blocks any more. One that is stuck for lack of blocks
-                // counts as not joined, or it would keep the whole group from cutting its journals.
+                // A channel that is removed meanwhile needs no blocks any more. One that is stuck for lack of blocks must
+                // not keep the whole group from cutting its journals: its backlog keeps what was cut behind the gap.
+                let is_in_backlog = async {
+                    channel.lacks_blocks_for_good().await;
+                    channel.ledger.has_taken(*height).await;
+                };
                 let is_kept = tokio::select! {
                     is_stored = channel.is_stored(*height) => is_stored,
-                    () = channel.lacks_blocks_for_good() => true,
+                    () = is_in_backlog => true,
                 };
                 if is_kept {
                     stored.push(Arc::clone(&channel.ledger));

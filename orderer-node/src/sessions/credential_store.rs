@@ -73,6 +73,25 @@ impl CredentialStore {
         Ok(Self { disk, group, stored: Mutex::new(stored), writing: Mutex::default(), pace: Arc::default() })
     }
 
+    /// What is wrong with the file, if it is damaged.
+    pub(crate) fn damage(disk: &dyn Disk, group: GroupId) -> Result<Option<String>, DiskError> {
+        match disk.list()?.iter().any(|name| name == FILE).then(|| read(disk, group)) {
+            Some(Err(CredentialError::Disk(error))) => Err(error),
+            Some(Err(damage)) => Ok(Some(damage.to_string())),
+            Some(Ok(_)) | None => Ok(None),
+        }
+    }
+
+    /// Renames a damaged file, and says what was wrong. The node then begins without it, as after a lost disk.
+    pub(crate) fn set_damage_aside(disk: &dyn Disk, group: GroupId) -> Result<Option<String>, DiskError> {
+        let damage = Self::damage(disk, group)?;
+        if let Some(damage) = &damage {
+            disk.rename(FILE, &format!("damaged-{FILE}"))?;
+            tracing::error!(%group, "{damage}. It is set aside, and frontends bring theirs again; check the disk");
+        }
+        Ok(damage)
+    }
+
     /// Makes the keyring's announced frontends durable, unless they are already. Blocks on disk I/O.
     ///
     /// # Errors

@@ -46,6 +46,31 @@ impl CheckpointStore {
         found
     }
 
+    /// Checks a kept state and its certificate as a start would, and returns the bytes of the state. `None` if fewer are
+    /// kept.
+    pub(crate) fn verify(&self, nth: usize) -> Option<Result<Result<u64, DamagedFile>, CheckpointError>> {
+        let kept = self.kept();
+        let (instance, bytes) = kept.states.iter().nth(nth).map(|(at, state)| (*at, state.layout.manifest.bytes()))?;
+        let has_certificate = kept.certificates.contains_key(&instance);
+        drop(kept);
+        let (kind, loaded) = match self.load_state(instance, Loading::Verify).map(drop) {
+            Ok(()) if has_certificate => (Kind::Certificate, self.load_certificate(instance).map(drop)),
+            loaded => (Kind::State, loaded),
+        };
+        let mut kept = self.kept();
+        let is_kept =
+            kept.states.contains_key(&instance) && kept.certificates.contains_key(&instance) == has_certificate;
+        match &loaded {
+            // Its files may have been removed meanwhile.
+            Err(_) if !is_kept => return Some(Ok(Ok(0))),
+            // Another state than the quorum's is reported where the votes are compared.
+            Err(Unusable::Defect(Defect::NotTheQuorums)) => return Some(Ok(Ok(bytes))),
+            Err(Unusable::Defect(Defect::Chunk { file, .. })) => _ = kept.spoiled.insert(*file),
+            _ => {}
+        }
+        Some(self.classify(kind, instance, loaded.map(|()| bytes)))
+    }
+
     /// Verifies a state, and returns the parts that it is the concatenation of. With [`Loading::Verify`] they may be
     /// left out.
     pub(super) fn load_state(

@@ -50,6 +50,32 @@ impl JournalReader {
         self.shared.index().has_mark(instance)
     }
 
+    /// Checks the committed records of a segment, counted from the first one, and returns their bytes. `None` if there
+    /// are fewer segments.
+    pub(crate) fn verify(&self, nth: u32) -> Option<Result<u64, JournalError>> {
+        let Shared { disk, group, .. } = &*self.shared;
+        let index = self.shared.index();
+        let (number, (last, committed)) = (index.first().saturating_add(nth), index.committed);
+        drop(index);
+        let verify = || {
+            Start::read(&**disk, *group)?;
+            // Opened anew, because its head or its name may be what is damaged.
+            let segment = Arc::new(Segment::open(&**disk, number, *group)?);
+            let end = if number == last { committed } else { segment.len()? };
+            let mut scan = Scan::new(Arc::clone(&segment), end);
+            loop {
+                match scan.step()? {
+                    Step::End => return Ok(end.into()),
+                    Step::Bad(bad) => return Err(segment.damaged(bad.offset, bad.reason)),
+                    Step::Frame(..) => {}
+                }
+            }
+        };
+        // It may have been truncated meanwhile.
+        (number <= last)
+            .then(|| verify().or_else(|error| self.shared.check_kept(number).map_or(Ok(0), |()| Err(error))))
+    }
+
     /// Committed decisions from `from` on, with their bodies, in order and without a gap. Ends before more than
     /// `count_max` decisions or `bytes_max` bytes, but gives one decision whatever its size, if `from` is decided here.
     /// What was truncated is not decided here any more.

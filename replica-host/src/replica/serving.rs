@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use mod_smart::allowance::Allowance;
 use mod_smart::{InstanceId, Message, ReplicaId};
 use tokio::sync::Semaphore;
 
-use crate::checkpoint::{CheckpointError, CheckpointStore, KEPT};
+use crate::checkpoint::{CheckpointError, CheckpointStore, DamagedFile, KEPT};
+use crate::disk::DiskError;
 use crate::journal::{JournalError, JournalReader};
 use crate::mesh::MeshHandle;
 use crate::replica::clock::Clock;
@@ -28,8 +29,8 @@ pub(crate) struct Serving {
     damage: Arc<DamageSeen>,
 }
 
-/// Damage found at the start or while reading for another member, for log lines and status displays. Damaged data is
-/// never sent. The other members repair the journal at the next start.
+/// Damage found at the start, by a scrub or while reading for another member, for log lines and status displays. Damaged
+/// data is never sent. The other members repair the journal at the next start.
 #[derive(Debug, Default)]
 pub struct DamageSeen {
     count: AtomicU64,
@@ -38,6 +39,8 @@ pub struct DamageSeen {
     outdated_after: Mutex<Option<InstanceId>>,
     /// Has the start set the journal aside?
     is_journal_lost: AtomicBool,
+    /// The journal, once the replica runs.
+    journal: OnceLock<JournalReader>,
 }
 
 impl DamageSeen {
@@ -58,6 +61,29 @@ impl DamageSeen {
         self.read().1.filter(|_| is_needed || is_silent && self.is_journal_lost.load(Ordering::Relaxed))
     }
 
+    /// Reads one of the files that the next start needs, and notes its damage. A round counts `step` up from 0. Returns
+    /// the bytes that were read, or `None` when the round is over. Blocks the thread.
+    #[doc(hidden)]
+    pub fn scrub(&self, checkpoints: &CheckpointStore, step: u32) -> Option<u64> {
+        // A disk that is only out of descriptors, for example, has lost nothing.
+        let lost = |error: &DiskError| error.is_loss().then(|| error.to_string());
+        let read = match step.checked_sub(CHECKPOINT_STEPS) {
+            None => match checkpoints.verify(step as usize).unwrap_or(Ok(Ok(0))) {
+                Ok(read) => read.map_err(|DamagedFile { file, reason }| Some(format!("{file}: {reason}"))),
+                Err(CheckpointError::Disk(error)) => Err(lost(&error)),
+                Err(error) => Err(Some(error.to_string())),
+            },
+            Some(nth) => self.journal.get()?.verify(nth)?.map_err(|error| match &error {
+                JournalError::Disk(error) => lost(error),
+                _ => Some(error.to_string()),
+            }),
+        };
+        if let Err(Some(what)) = &read {
+            self.note(what, checkpoints);
+        }
+        Some(read.unwrap_or(0))
+    }
+
     pub(super) fn note_journal(&self, what: &str) {
         self.is_journal_lost.store(true, Ordering::Relaxed);
         self.count(what);
@@ -69,7 +95,9 @@ impl DamageSeen {
         self.count(what)
     }
 
-    pub(super) fn count(&self, what: &str) -> u64 {
+    /// Counts damage that needs no further repair. Returns the count.
+    #[doc(hidden)]
+    pub fn count(&self, what: &str) -> u64 {
         *self.last.lock().unwrap_or_else(PoisonError::into_inner) = Some(what.to_owned());
         self.count.fetch_add(1, Ordering::Relaxed) + 1
     }
@@ -93,6 +121,7 @@ impl Serving {
         clock: Clock,
         budget: DecisionBudget,
     ) -> Self {
+        damage.journal.get_or_init(|| decisions.clone());
         let (readings, allowances) = (BTreeMap::new(), BTreeMap::new());
         Self { mesh, decisions, checkpoints, readings, allowances, clock, budget, damage }
     }
@@ -141,3 +170,49 @@ fn lock(allowance: &Mutex<Allowance>) -> MutexGuard<'_, Allowance> {
 
 /// Concurrent reads for one member.
 const READINGS_MAX: usize = 16;
+
+/// The newest checkpoints are kept, and the newest stable one.
+const CHECKPOINT_STEPS: u32 = KEPT as u32 + 1;
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use mod_smart::{GroupId, Record, Regency};
+
+    use super::*;
+    use crate::checkpoint::Checkpoint;
+    use crate::disk::{Disk as _, MemDisk};
+    use crate::journal::{Journal, JournalOptions};
+
+    #[test]
+    fn a_scrub_finds_a_changed_byte_or_a_missing_file_among_journal_and_checkpoints() {
+        let (disk, group) = (MemDisk::default(), GroupId([4; 32]));
+        let (mut journal, _) =
+            Journal::open(Arc::new(disk.clone()), group, JournalOptions::default(), InstanceId(0)).unwrap();
+        journal.append(&Record::Stopped(Regency(1))).unwrap();
+        journal.commit().unwrap();
+        let (checkpoints, _) = CheckpointStore::open(Arc::new(disk.clone()), group).unwrap();
+        for instance in [InstanceId(10), InstanceId(20)] {
+            checkpoints
+                .save(&Checkpoint { instance, sessions: "sessions".into(), application: "state".into() })
+                .unwrap();
+        }
+        let found = || {
+            let damage = DamageSeen { journal: journal.reader().into(), ..DamageSeen::default() };
+            (0..).map_while(|step| damage.scrub(&checkpoints, step)).for_each(drop);
+            damage.unrepaired(false, &checkpoints.instances()).unwrap_or_default()
+        };
+        assert_eq!((found(), disk.list().unwrap().len()), (String::new(), 3));
+        for name in disk.list().unwrap() {
+            let (file, bytes) = (disk.open(&name).unwrap(), disk.content(&name).unwrap());
+            for at in [0, 10, 70] {
+                file.write_at(at, &[!bytes[at as usize]]).unwrap();
+                assert!(found().contains(&name), "{name} {at}: {}", found());
+                file.write_at(0, &bytes).unwrap();
+            }
+            disk.rename(&name, "away").unwrap();
+            assert!(found().contains(&name), "{name}: {}", found());
+            disk.rename("away", &name).unwrap();
+        }
+    }
+}

@@ -1,6 +1,10 @@
 //! The examples, with each member of the map in a process of its own.
 
+use std::net::TcpListener;
 use std::process::{Child, Command, Stdio};
+use std::time::Duration;
+
+use replicated_service::LocalGroup;
 
 use crate::{counter, map};
 
@@ -46,6 +50,31 @@ async fn the_map_answers_rightly_with_a_member_that_lies_and_one_that_is_killed(
     drop(members.remove(1));
     assert_eq!(run("remove colour").await, "\"blue\"", "one of the two equal results is the restarted member's");
     assert_eq!(run("size").await, "1");
+}
+
+/// Commit 23865a62 stored 40 keys, and its members were killed.
+#[tokio::test]
+async fn the_map_goes_on_from_the_folder_of_a_release() {
+    let (folder, mut tar) = (tempfile::tempdir().unwrap(), Vec::new());
+    lzma_rs::xz_decompress(&mut &include_bytes!("../data/released/map.tar.xz")[..], &mut tar).unwrap();
+    tar::Archive::new(&tar[..]).unpack(folder.path()).unwrap();
+    let folder = folder.path().join("map");
+    // The addresses are part of the stored membership, and another test may have drawn one of them.
+    for member in LocalGroup::open(&folder).unwrap().membership().members() {
+        let is_free = async {
+            while TcpListener::bind(&member.address).is_err() {
+                tokio::time::sleep(Duration::from_millis(100)).await;
+            }
+        };
+        tokio::time::timeout(Duration::from_secs(120), is_free).await.expect(&member.address);
+    }
+    let folder = folder.to_str().unwrap();
+    let _members = [1, 2, 3, 4].map(|id| Member::start(folder, "serve", id));
+    assert_eq!(map::run(&[folder, "put", "key41", "value41"]).await.unwrap(), "null");
+    for number in 1..=41 {
+        assert_eq!(map::run(&[folder, "get", &format!("key{number}")]).await.unwrap(), format!("\"value{number}\""));
+    }
+    assert_eq!(map::run(&[folder, "size"]).await.unwrap(), "41");
 }
 
 /// This test program again, as a member. It is killed when this is dropped.

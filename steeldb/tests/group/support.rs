@@ -14,7 +14,7 @@ use tempfile::TempDir;
 
 use crate::driver::Driver;
 
-const STEELDB: &str = env!("CARGO_BIN_EXE_steeldb");
+pub const STEELDB: &str = env!("CARGO_BIN_EXE_steeldb");
 
 /// Enough for a very busy machine.
 const PATIENCE: Duration = Duration::from_secs(120);
@@ -33,6 +33,20 @@ pub struct Group {
 impl Group {
     /// `None` without PostgreSQL 15 or later.
     pub fn start() -> Option<Self> {
+        Self::start_after(|group| drop(group.command("init", &["--checkpoint-interval=20"]).unwrap()))
+    }
+
+    /// The same on the folder in this archive.
+    pub fn start_from(mut archive: &[u8]) -> Option<Self> {
+        Self::start_after(|group| {
+            let mut tar = Vec::new();
+            lzma_rs::xz_decompress(&mut archive, &mut tar).unwrap();
+            tar::Archive::new(&tar[..]).unpack(&group.work).unwrap();
+            fs::rename(group.work.path().join("steeldb"), group.folder()).unwrap();
+        })
+    }
+
+    fn start_after(fill: impl FnOnce(&Self)) -> Option<Self> {
         let programs =
             steeldb::programs().filter(|folder| ["psql", "pgbench"].iter().all(|it| folder.join(it).exists()))?;
         let version = Command::new(programs.join("postgres")).arg("--version").output().ok()?.stdout;
@@ -44,15 +58,7 @@ impl Group {
         // TMPDIR may be too long for a socket, or closed to the user that runs PostgreSQL.
         let mut group = Self { processes: BTreeMap::new(), programs, work: tempfile::tempdir_in("/tmp").unwrap() };
         fs::set_permissions(&group.work, fs::Permissions::from_mode(0o755)).unwrap();
-        assert!(
-            Command::new(STEELDB)
-                .args(["init", "--checkpoint-interval=20"])
-                .arg(group.folder())
-                .output()
-                .unwrap()
-                .status
-                .success()
-        );
+        fill(&group);
         (1..=4).for_each(|member| group.start_replica(member));
         let sockets = group.work.path().display().to_string();
         for (proxy, masters) in [(PROXY, "one"), (PROXY_TO_ALL, "all")] {

@@ -32,6 +32,8 @@ pub(in crate::ledger) struct Flaws {
     /// Why the ledger will never reach the height that it once had.
     pub shortfall: Option<String>,
     pub repairs: u64,
+    /// The intact blocks of each `damaged-*` file that has been read.
+    pub set_aside: BTreeMap<String, Vec<Range<u64>>>,
     last_bit: Option<String>,
 }
 
@@ -102,6 +104,28 @@ pub(super) fn runs(numbers: impl Iterator<Item = u64>) -> Vec<Range<u64>> {
         }
     }
     runs
+}
+
+/// The numbers that are in one of `all` and in none of `without`, as rising runs.
+pub(super) fn difference(all: Vec<Range<u64>>, without: Vec<Range<u64>>) -> Vec<Range<u64>> {
+    // How many runs of either kind begin at a number, less those that end there.
+    let mut steps = BTreeMap::<u64, [i64; 2]>::new();
+    for (kind, runs) in [all, without].into_iter().enumerate() {
+        for run in runs {
+            steps.entry(run.start).or_default()[kind] += 1;
+            steps.entry(run.end).or_default()[kind] -= 1;
+        }
+    }
+    let (mut rest, mut open, mut start) = (Vec::new(), [0, 0], None);
+    for (number, step) in steps {
+        open = [open[0] + step[0], open[1] + step[1]];
+        if open[0] > 0 && open[1] == 0 {
+            start.get_or_insert(number);
+        } else {
+            rest.extend(start.take().map(|start| start..number));
+        }
+    }
+    rest
 }
 
 /// "block 3", or "blocks 3, 7 to 9".

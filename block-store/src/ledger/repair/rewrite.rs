@@ -1,7 +1,8 @@
 //! Puts replacements for lost records into a ledger.
 //!
 //! A damaged segment is written anew beside the old one, which stays until a rename replaces it. A crash leaves either.
-//! While a record of it is still lost, its damaged bytes go along, so that every start finds the damage again.
+//! Its damaged bytes go along while a record of it is lost, or nobody knows what they have cost, so that every start finds
+//! the damage again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -21,6 +22,15 @@ use crate::ledger::{Ledger, LedgerError, StoredBlock, check_size};
 
 type Replacements = BTreeMap<u64, Arc<StoredBlock>>;
 
+/// A damaged segment.
+#[derive(Clone, Copy)]
+struct Old<'a> {
+    bytes: &'a [u8],
+    gaps: &'a [Range<u64>],
+    /// May its damage have cost the newest blocks of the ledger?
+    is_cut: bool,
+}
+
 /// A segment that has been written anew.
 struct Rewritten {
     head: Head,
@@ -28,7 +38,8 @@ struct Rewritten {
     places: Vec<(Kind, u64, Position)>,
     summary: Summary,
     lost: BTreeSet<u64>,
-    gap: Range<u64>,
+    /// Where the damaged bytes are, if they went along.
+    remains: Option<Range<u64>>,
 }
 
 #[doc(hidden)]
@@ -125,15 +136,25 @@ impl Ledger {
             state.files.close_tail()?;
         }
         let (records, (disk, dir)) = (state.index.records_in(segment), state.files.place());
+        let height = state.index.height();
+        let is_cut = self.flaws().cut_at == Some(height) && state.index.first_in(segment + 1) == height;
         drop(state);
         // What has replaced blocks behind the last intact one must be durable before their remains go.
         self.sync_files()?;
-        let mut old = old.map(|file| salvage::load(&*file, file.len()?)).transpose()?.unwrap_or_default();
+        let loaded = old.map(|file| salvage::load_and_tell(&*file, file.len()?)).transpose()?;
+        let (mut old, unreadable_until) = loaded.unwrap_or_default();
+        let end = records.iter().map(|(.., place)| place.range().end).max().unwrap_or(0);
+        if is_cut && unreadable_until > end {
+            let (file, what) =
+                (dir.join(segment::segment_name(segment)), "its end cannot be read, so it stays as it is");
+            return Err(LedgerError::Damaged { file, offset: end, what });
+        }
         if self.finds_more_damage(segment, &mut old, &records, given) {
             return Ok(());
         }
         let head = Head::new(segment).map_err(|source| LedgerError::Io { path: dir.join(NEW), source })?;
-        let written = write(&*disk, head, (&old, gaps), &records, given).inspect_err(|_| drop(disk.remove(NEW)))?;
+        let written = write(&*disk, head, Old { bytes: &old, gaps, is_cut }, &records, given)
+            .inspect_err(|_| drop(disk.remove(NEW)))?;
 
         let mut state = self.state();
         summary::forget(&*disk, segment)?;
@@ -152,14 +173,14 @@ impl Ledger {
         let whole: Vec<u64> = lost.filter(|number| !is_elsewhere(*number)).collect();
         whole.iter().for_each(|number| _ = flaws.lost.remove(number));
         flaws.lost.extend(&written.lost);
-        if written.lost.is_empty() {
+        if written.remains.is_none() {
             flaws.clear(|other| other == segment);
         } else if let Some(flaw) = flaws.files.get_mut(&segment) {
-            flaw.gaps = vec![written.gap];
+            flaw.gaps = Vec::from_iter(written.remains.clone());
         }
         drop((flaws, state));
         disk.sync_names()?;
-        if written.lost.is_empty() {
+        if written.remains.is_none() {
             tracing::info!("{} is whole again", dir.join(segment::segment_name(segment)).display());
             if let Err(error) = written.summary.store(&*disk, &written.head, written.len) {
                 tracing::debug!(%error, segment, "the next start reads this segment again");
@@ -173,14 +194,14 @@ impl Ledger {
 fn write(
     disk: &dyn Disk,
     head: Head,
-    (old, gaps): (&[u8], &[Range<u64>]),
+    Old { bytes: old, gaps, is_cut }: Old<'_>,
     records: &[(Kind, u64, Position)],
     given: &Replacements,
 ) -> Result<Rewritten, LedgerError> {
     disk.remove(NEW)?;
     let file = disk.create(NEW)?;
     let (places, summary, lost) = (Vec::new(), Summary::default(), BTreeSet::new());
-    let mut new = Rewritten { head, len: HEAD_BYTES as u64, places, summary, lost, gap: 0..0 };
+    let mut new = Rewritten { head, len: HEAD_BYTES as u64, places, summary, lost, remains: None };
     let part =
         |range: &Range<u64>| old.get(range.start as usize..old.len().min(range.end as usize)).unwrap_or_default();
     for &(kind, number, place) in records {
@@ -208,9 +229,9 @@ fn write(
         new.places.push((kind, number, place));
         new.len += len as u64;
     }
-    if !new.lost.is_empty() {
-        new.gap = append_remains(&*file, new.len, gaps.iter().map(part))?;
-        new.len = new.gap.end;
+    if is_cut || !new.lost.is_empty() {
+        let remains = append_remains(&*file, new.len, gaps.iter().map(part))?;
+        (new.len, new.remains) = (remains.end, Some(remains));
     }
     file.write_at(0, &new.head.encode())?;
     file.sync()?;

@@ -82,7 +82,7 @@ impl Ledger {
         let len = state.files.len_of(segment);
         drop(state);
         if scrub.done >= count {
-            return Ok(None);
+            return self.survey_one_set_aside();
         }
         let (within, mut read) = (scrub.within.take(), 0);
         let mut is_sound = || {

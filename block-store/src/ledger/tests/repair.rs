@@ -10,6 +10,7 @@ use replica_host::disk::{Disk as _, MemDisk};
 
 use super::chain::{follow, make};
 use super::pruning::{HEIGHT, OPTIONS, grow, open, whole};
+use super::unreadable::Unreadable;
 use crate::ledger::segment::{self, BASE_NAME, HEAD_BYTES, Kind, Position, segment_name};
 use crate::ledger::{Ledger, LedgerError, Scrub};
 
@@ -195,6 +196,86 @@ fn damage_at_the_end_is_reported_until_the_chain_goes_on() {
     assert!(found.damage_report().damage.is_none() && blocks(&open(&disk)) == truth);
 }
 
+/// A ledger whose last segment holds its last three blocks, with their places.
+fn three_in_the_last_file() -> (MemDisk, Vec<Option<Bytes>>, [Position; 3]) {
+    let (sound, ledger) = whole();
+    ledger.state().files.close_tail().unwrap();
+    (1..=3).for_each(|more| grow(&ledger, HEIGHT + more));
+    (sound, blocks(&ledger), [0, 1, 2].map(|at| place(&ledger, HEIGHT + at)))
+}
+
+#[test]
+fn the_remains_of_a_damaged_end_outlast_the_repair_of_another_block_in_their_file() {
+    let (sound, truth, [first, _, last]) = three_in_the_last_file();
+    let (disk, found) = damaged(&sound, Finder::Start, |disk| [first, last].iter().for_each(|it| destroy(disk, *it)));
+    let name = segment_name(last.segment);
+    let remains = disk.content(&name).unwrap()[last.offset as usize + 100..last.range().end as usize].to_vec();
+    found.mend(&given(&truth, HEIGHT..HEIGHT + 1)).unwrap();
+    for found in [found, mending(&disk.duplicate())] {
+        found.mend_files().unwrap();
+        assert!(found.damage_report().damage.unwrap().starts_with("blocks from 42 on may be lost"));
+        assert!(blocks(&found) == truth[..truth.len() - 1]);
+    }
+    assert!(disk.content(&name).unwrap().windows(remains.len()).any(|window| window == remains));
+}
+
+#[test]
+fn an_end_that_the_disk_cannot_read_is_neither_cut_off_nor_rewritten() {
+    let (disk, truth, [first, _, last]) = three_in_the_last_file();
+    let name = segment_name(last.segment);
+    let from = u64::from(last.offset).next_multiple_of(4096);
+    let failing = Arc::new(Unreadable { disk: disk.clone(), name: name.clone(), from });
+    for is_hit_before in [false, true] {
+        if is_hit_before {
+            destroy(&disk, first);
+        }
+        let before = disk.content(&name);
+        let found = Ledger::open_mending_on(failing.clone(), Path::new("ledger"), OPTIONS).unwrap();
+        assert!(found.height() == HEIGHT + 2 && found.damage_report().damage.is_some());
+        found.mend_files().unwrap();
+        assert!(!is_hit_before || found.mend(&given(&truth, HEIGHT..HEIGHT + 1)).is_err());
+        assert!(disk.content(&name) == before);
+    }
+    assert!(blocks(&mending(&disk)).last() == truth.last(), "the disk reads it again");
+}
+
+#[test]
+fn a_zeroed_sector_anywhere_in_a_pruned_ledger_costs_no_block_that_it_spares() {
+    let (sound, ledger) = whole();
+    let truth = blocks(&ledger);
+    ledger.prune(20, b"statement").unwrap();
+    let records = |number| {
+        let entry = ledger.state().index.find(number).unwrap();
+        [entry.block, entry.certificate.unwrap()]
+    };
+    for name in sound.list().unwrap().iter().filter(|name| !name.ends_with(".idx")) {
+        let len = sound.content(name).unwrap().len() as u64;
+        let starts = (0..len).step_by(7 * 512).chain([len.saturating_sub(512)]).filter(|start| *start < len);
+        for (start, finder) in starts.flat_map(|start| [(start, Finder::Start), (start, Finder::Scrub)]) {
+            let (disk, found) = damaged(&sound, finder, |disk| zero(disk, name, start..start + 512));
+            let is_hit = |it: &Position| {
+                segment_name(it.segment) == *name && it.range().start < start + 512 && start < it.range().end
+            };
+            for number in (20..HEIGHT).filter(|number| !records(*number).iter().any(is_hit)) {
+                let block = found.read_if_intact(number).unwrap().map(|it| it.encoded());
+                assert!(block == truth[number as usize], "{name} {start} {finder:?}: block {number}");
+            }
+            found.lost().into_iter().for_each(|run| found.mend(&given(&truth, run)).unwrap());
+            if let Some(first) = found.first_after_repair() {
+                found.begin_after(&given(&truth, 0..first), b"").unwrap();
+            }
+            (found.certified_height()..found.height()).for_each(|it| found.mend(&given(&truth, it..it + 1)).unwrap());
+            grow(&found, HEIGHT + 1);
+            found.mend_files().unwrap();
+            assert_eq!(found.damage_report().damage, None, "{name} {start} {finder:?}");
+            drop(found);
+            let thorough = Ledger::open_thoroughly(Arc::new(disk), Path::new("ledger")).unwrap();
+            assert_eq!(thorough.damage_report(), Default::default(), "{name} {start} {finder:?}");
+            assert!(blocks(&thorough)[20..HEIGHT as usize] == truth[20..], "{name} {start} {finder:?}");
+        }
+    }
+}
+
 #[test]
 fn another_block_replaces_none() {
     let (sound, ledger) = whole();
@@ -282,10 +363,30 @@ fn blocks_that_an_earlier_release_has_set_aside_are_named_and_taken_back() {
     crate::ledger::summary::forget(&disk, hit.segment).unwrap();
     drop(Ledger::open_front_on(Arc::new(disk.clone()), Path::new("ledger"), OPTIONS).unwrap());
     let ledger = mending(&disk);
-    assert_eq!(ledger.only_set_aside().unwrap(), Some(Some("blocks 12 to 39".to_owned())));
+    assert!(ledger.survey_set_aside().unwrap());
+    assert!(ledger.damage_report().damage.unwrap().contains("blocks 12 to 39, which it lacks"));
     ledger.take_back_set_aside().unwrap();
     assert!(blocks(&ledger) == truth && ledger.certified_height() == HEIGHT);
-    assert_eq!(ledger.only_set_aside().unwrap(), Some(None));
+    assert_eq!(ledger.damage_report().damage, None);
+}
+
+#[test]
+fn files_that_were_set_aside_are_reported_while_they_hold_blocks_that_the_ledger_lacks() {
+    let (disk, ledger) = whole();
+    let (truth, hit) = (blocks(&ledger), place(&ledger, 12));
+    drop(ledger);
+    destroy(&disk, hit);
+    crate::ledger::summary::forget(&disk, hit.segment).unwrap();
+    let (ledger, _) = Ledger::open_front_on(Arc::new(disk.clone()), Path::new("ledger"), OPTIONS).unwrap();
+    ledger.begin_after(&given(&truth, 0..20), b"").unwrap();
+    drop(ledger);
+    let (disk, ledger) = damaged(&disk, Finder::Scrub, |_| ());
+    let said = || ledger.damage_report().damage.unwrap_or_default();
+    assert!(said().contains("13 to 18, 20 to 39, which it lacks"), "{}", said());
+    grow(&ledger, HEIGHT);
+    assert!(said().contains("13 to 18, which it lacks"), "{}", said());
+    disk.list().unwrap().iter().filter(|name| name.starts_with("damaged-")).for_each(|it| disk.remove(it).unwrap());
+    assert_eq!(said(), "");
 }
 
 #[test]

@@ -8,7 +8,6 @@ use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use block_store::ledger::Ledger;
 use bytes::Bytes;
 use fabric_proto::ChannelId;
 use fabric_proto::common::Block;
@@ -22,6 +21,7 @@ use prost::Message as _;
 
 use crate::admin::{get, join};
 use crate::faults::disks::metric;
+use crate::faults::operators::Recovery;
 use crate::orderers::{CHANNEL, Orderers};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -76,7 +76,7 @@ async fn the_only_node_with_the_old_blocks_keeps_and_serves_all_that_the_damage_
         orderers.stop(id, Signal::SIGTERM).await;
     }
     for id in 2..=4 {
-        drop_below(&ledger_dir(&orderers, id), 14);
+        orderers.drop_below(id, 14);
     }
     flip_in(&first_file(&orderers, 1), &sent[2]);
     zero_in(&first_file(&orderers, 1), &sent[5]);
@@ -107,45 +107,109 @@ async fn the_only_node_with_the_old_blocks_keeps_and_serves_all_that_the_damage_
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lone_node_orders_in_every_channel_whose_newest_blocks_it_has() {
-    let mut orderers = Orderers::prepare_cutting(1, false).await;
-    orderers.set(1..=1, "ORDERER_BFT_ORDERING_CHECKPOINTINTERVAL", "4");
-    orderers.start_again(1).await;
-    let port = orderers.address(1).rsplit(':').next().unwrap().parse().unwrap();
-    for channel in [CHANNEL, SECOND] {
-        let cutting = Cutting { message_count_max: 1, ..Cutting::default() };
-        let genesis = material::genesis_of(channel, port, &cutting, &[1]).unwrap();
-        assert_eq!(join(orderers.admin(1), &genesis).await.status, 201);
-    }
-    let (user, id) = (orderers.keys.user(), ChannelId::new(SECOND).unwrap());
-    let second = EnvelopeFactory::load(id, &user.0, user.1).unwrap();
+    let (mut orderers, second) = lone().await;
     let mut sent = order_blocks(&orderers, 1, 6).await;
     orderers.change(1, &["batch-size", "--preferred-bytes", "100000"]).await;
     sent.extend(order_blocks(&orderers, 1, 14).await);
     orderers.stop(1, Signal::SIGTERM).await;
     flip_in(&first_file(&orderers, 1), &sent[2]);
     flip_in(&first_file(&orderers, 1), &sent[19]);
-    let mut journals = contents(&orderers.folder(1)).into_keys();
-    flip_in(&journals.rfind(|path| path.extension().is_some_and(|it| it == "log")).unwrap(), &sent[19]);
+    flip_in(&last_journal(&orderers), &sent[19]);
     // The block that names the configuration before the newest one.
     zero_in(&first_file(&orderers, 1), &sent[5]);
+    let joins = [CHANNEL, SECOND].map(|channel| orderers.data(1).join(format!("joined/{channel}.block")));
+    let joined = joins.each_ref().map(|file| fs::read(file).unwrap());
+    flip_in(&joins[0], &joined[0]);
+    fs::write(&joins[1], [&[0; 512], &joined[1][512..]].concat()).unwrap();
+    let (file, credentials) = contents(&orderers.data(1)).into_iter().find(|it| it.0.ends_with("credentials")).unwrap();
+    flip_in(&file, &credentials);
+    assert!(verify(&orderers, 1).unwrap_err().contains("credentials is damaged"));
 
     orderers.start_again(1).await;
+    assert!(joins.map(|file| fs::read(file).unwrap()) == joined);
     order_blocks(&orderers, 1, 10).await;
     orderers.order_from(&second, 1, (1, 10)).await;
     assert_eq!(unreadable(&orderers, 1, 31).await, [6]);
     assert_eq!(of_channel(&orderers, 1, "ordering_ledger_damaged").await, 1.0);
+}
 
-    // Without its newest blocks, that channel alone fails.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_channel_without_its_newest_blocks_fails_alone_and_keeps_what_was_ordered_behind_them() {
+    let (mut orderers, second) = lone().await;
+    let mut sent = order_blocks(&orderers, 1, 10).await;
+    let stable = async |orderers: &Orderers| orderers.section(1, "ordering").await[0]["stable_checkpoint"].as_u64();
+    let delivered = async |orderers: &Orderers| orderers.section(1, "ordering").await[0]["delivered"].as_u64().unwrap();
+    // No checkpoint follows the last block.
+    while delivered(&orderers).await % 4 != 1 {
+        sent.extend(order_blocks(&orderers, 1, 1).await);
+    }
+    let before = Some(delivered(&orderers).await - 1);
+    wait_until("a checkpoint", async || Ok(stable(&orderers).await == before)).await.unwrap();
     orderers.stop(1, Signal::SIGTERM).await;
-    fs::remove_file(ledger_dir(&orderers, 1).join("blocks-000001.seg")).unwrap();
-    let whole = fs::read(first_file(&orderers, 1)).unwrap();
-    fs::write(first_file(&orderers, 1), &whole[..find(&whole, &sent[9])]).unwrap();
-    assert!(verify(&orderers, 1).unwrap_err().contains("lacks blocks 11 to"));
+    let (file, whole) = (first_file(&orderers, 1), fs::read(first_file(&orderers, 1)).unwrap());
+    fs::write(&file, &whole[..find(&whole, &sent[3])]).unwrap();
+    assert!(verify(&orderers, 1).unwrap_err().contains("lacks blocks 4 to"));
+
     orderers.start_again(1).await;
     orderers.wait_for_relation(1, "consenter", "failed").await;
     let told = get(orderers.operations(1), "/status.json").await.text();
-    assert!(told.contains("its ledger holds 11 blocks") && told.contains("restore the ledger from a backup"), "{told}");
-    orderers.order_from(&second, 1, (1, 10)).await;
+    assert!(told.contains("its ledger holds 4 blocks") && told.contains("restore the ledger from a backup"), "{told}");
+    let has_checkpoint = async || {
+        orderers.order_from(&second, 1, (1, 10)).await;
+        Ok(stable(&orderers).await > before)
+    };
+    wait_until("the group takes checkpoints", has_checkpoint).await.unwrap();
+
+    orderers.kill(1);
+    fs::write(&file, &whole[..find(&whole, sent.last().unwrap())]).unwrap();
+    orderers.start_again(1).await;
+    sent.extend(order_blocks(&orderers, 1, 1).await);
+    orderers.check_chain_at(&[1], &sent).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lone_node_reports_a_damaged_journal_while_it_runs_and_is_recovered_with_every_intact_block() {
+    let (mut orderers, _) = lone().await;
+    let mut sent = order_blocks(&orderers, 1, 4).await;
+    let config = orderers.change(1, &["batch-size", "--preferred-bytes", "100000"]).await;
+    sent.extend(order_blocks(&orderers, 1, 5).await);
+    zero_in(&last_journal(&orderers), &sent[7]);
+    let is_found = async || Ok(journal_is_damaged(&orderers, 1).await == Some(true));
+    wait_until("the scrub finds it", is_found).await.unwrap();
+    orderers.stop(1, Signal::SIGTERM).await;
+    zero_in(&first_file(&orderers, 1), &sent[1]);
+    zero_in(&first_file(&orderers, 1), &Block::decode(&config[..]).unwrap().entries()[0][..200]);
+
+    let recovery = Recovery::new(&orderers, "recovery");
+    recovery.is_refused(&orderers, ("gather", 1, ""), "blocks 2, 5 cannot be read");
+    assert!(contents(&ledger_dir(&orderers, 1)).keys().all(|path| !path.to_string_lossy().contains("damaged-")));
+    let fetched = orderers.file("fetched");
+    fs::create_dir_all(format!("{fetched}/{CHANNEL}")).unwrap();
+    fs::write(format!("{fetched}/{CHANNEL}/5.block"), &config).unwrap();
+    recovery.take(&orderers, "gather", 1, &format!("--blocks {fetched}"));
+    recovery.finish(&mut orderers, &[1]).await;
+    order_blocks(&orderers, 1, 1).await;
+    assert_eq!(unreadable(&orderers, 1, 12).await, [2]);
+}
+
+/// The only consenter of two channels, and a user of the second.
+async fn lone() -> (Orderers, EnvelopeFactory) {
+    let mut orderers = Orderers::prepare_cutting(1, false).await;
+    orderers.set(1..=1, "ORDERER_BFT_ORDERING_CHECKPOINTINTERVAL", "4");
+    orderers.start_again(1).await;
+    let port = orderers.address(1).rsplit(':').next().unwrap().parse().unwrap();
+    for channel in [SECOND, CHANNEL] {
+        let cutting = Cutting { message_count_max: 1, ..Cutting::default() };
+        orderers.genesis = material::genesis_of(channel, port, &cutting, &[1]).unwrap();
+        assert_eq!(join(orderers.admin(1), &orderers.genesis).await.status, 201);
+    }
+    let (user, id) = (orderers.keys.user(), ChannelId::new(SECOND).unwrap());
+    let second = EnvelopeFactory::load(id, &user.0, user.1).unwrap();
+    (orderers, second)
+}
+
+fn last_journal(orderers: &Orderers) -> PathBuf {
+    contents(&orderers.folder(1)).into_keys().rfind(|path| path.extension().is_some_and(|it| it == "log")).unwrap()
 }
 
 /// A start compares only the blocks behind the newest checkpoint, so checkpoints are frequent.
@@ -211,20 +275,6 @@ fn contents(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 
 fn is_state(path: &Path) -> bool {
     path.file_name().unwrap().to_string_lossy().starts_with("checkpoint-")
-}
-
-/// Prunes a ledger as if the first block began a file. The node's own command would need 65,536 envelopes.
-fn drop_below(dir: &Path, first: usize) {
-    let ledger = Ledger::open(dir).unwrap();
-    let blocks: Vec<_> = (0..ledger.height()).map(|number| ledger.read(number).unwrap().unwrap().encoded()).collect();
-    drop(ledger);
-    fs::remove_dir_all(dir).unwrap();
-    let ledger = Ledger::open(dir).unwrap();
-    ledger.begin_after(&blocks[..first], b"{}").unwrap();
-    for (number, block) in (0..).zip(&blocks).skip(first) {
-        ledger.append(number, block.clone()).unwrap();
-        ledger.certify(number, Block::decode(&block[..]).unwrap().metadata.unwrap().metadata.remove(0)).unwrap();
-    }
 }
 
 fn ledger_dir(orderers: &Orderers, id: u16) -> PathBuf {

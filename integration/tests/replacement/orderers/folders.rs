@@ -3,10 +3,13 @@
 use std::ffi::OsStr;
 use std::path::PathBuf;
 
+use block_store::ledger::Ledger;
+use fabric_proto::common::Block;
 use integration::folder;
 use nix::sys::signal::Signal;
+use prost::Message as _;
 
-use crate::orderers::Orderers;
+use crate::orderers::{CHANNEL, Orderers};
 
 impl Orderers {
     /// A node that does not run loses its disk.
@@ -44,6 +47,23 @@ impl Orderers {
             }
         }
         self.start_again(id).await;
+    }
+
+    /// Prunes the ledger of a stopped node as if the first block began a file. The node's own command would need 65,536
+    /// envelopes.
+    pub fn drop_below(&self, id: u16, first: usize) {
+        let dir = self.data(id).join("ledger").join(CHANNEL);
+        let ledger = Ledger::open(&dir).unwrap();
+        let blocks: Vec<_> =
+            (0..ledger.height()).map(|number| ledger.read(number).unwrap().unwrap().encoded()).collect();
+        drop(ledger);
+        std::fs::remove_dir_all(&dir).unwrap();
+        let ledger = Ledger::open(&dir).unwrap();
+        ledger.begin_after(&blocks[..first], b"{}").unwrap();
+        for (number, block) in (0..).zip(&blocks).skip(first) {
+            ledger.append(number, block.clone()).unwrap();
+            ledger.certify(number, Block::decode(&block[..]).unwrap().metadata.unwrap().metadata.remove(0)).unwrap();
+        }
     }
 
     fn backup(&self, id: u16) -> PathBuf {

@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use fabric_proto::ChannelId;
 use fabric_proto::common::Status;
-use integration::client::{answer, blocks};
+use integration::client::answer;
 use integration::process::Process;
 use integration::site::wait_until;
 use integration::skip::say_skipped;
 use integration::standalone::StandaloneFrontend;
 use nix::sys::signal::Signal;
-use orderer_node::client::EnvelopeFactory;
+use orderer_node::client::{DeliverClient, EnvelopeFactory, Seek};
 use serde_json::Value;
 
 use super::{UNAVAILABLE, end_of};
@@ -102,22 +102,38 @@ async fn a_node_restored_from_before_a_move_is_ready_only_when_it_votes_in_the_p
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nodes_that_all_come_back_from_backups_do_not_begin_the_chain_again() {
-    let mut orderers = Orderers::prepare_cutting(5, false).await;
+    come_back_from_backups(None).await;
+}
+
+/// No block that the group would cut again could be compared with a stored one.
+#[tokio::test(flavor = "multi_thread")]
+async fn nodes_that_all_come_back_with_pruned_ledgers_do_not_begin_the_chain_again() {
+    come_back_from_backups(Some(4)).await;
+}
+
+async fn come_back_from_backups(first: Option<usize>) {
+    let mut orderers = Orderers::prepare_cutting(1, false).await;
     orderers.start_and_join(&[1, 2, 3, 4]).await;
     let sent = orderers.order(1, 5).await;
-    orderers.check_chain(&sent).await;
+    let height = orderers.check_chain(&sent).await;
     (1..=4).for_each(|id| orderers.kill(id));
     for id in 1..=4 {
         fs::remove_dir_all(orderers.data(id).join("groups")).unwrap();
         fs::remove_dir_all(orderers.folder(id).join("wal")).unwrap();
+        first.into_iter().for_each(|first| orderers.drop_below(id, first));
         orderers.start_again(id).await;
     }
     for id in 1..=4 {
         assert_eq!(orderers.answer(id).await.0, Status::ServiceUnavailable);
     }
-    orderers.all_signals_say(1, ("stuck", "ledger_ahead"), "Do not remove the channel").await;
-    assert_eq!(orderers.readyz(1, [""]).await, [503]);
-    assert!(blocks(&orderers.endpoint(1), &orderers.user, 2).await.is_ok(), "peers still get what there is");
+    for id in 1..=4 {
+        orderers.all_signals_say(id, ("stuck", "ledger_ahead"), "Do not remove the channel").await;
+        assert_eq!(orderers.readyz(id, [""]).await, [503]);
+        assert_eq!(orderers.said(id).matches("a quorum of this ordering group has the same chain").count(), 1);
+    }
+    let connection = orderers.endpoint(1).connect().await.unwrap();
+    let mut peer = DeliverClient::open(&connection, &orderers.user, Seek::range(4, height - 1)).await.unwrap();
+    assert!(peer.next().await.unwrap().is_some(), "peers still get what there is");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,4 +1,4 @@
-//! Runs today's nodes on a copy of a network that the first release left on disk.
+//! Runs today's nodes on a copy of a network that a release left on disk.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -17,21 +17,26 @@ use toml::{Table, toml};
 
 /// What is known of a stored network.
 pub struct Archive {
+    /// Its folder among the released data.
+    pub folder: &'static str,
     pub name: &'static str,
     pub nodes: u16,
+    /// Is there a standalone frontend? Its id follows those of the nodes.
+    pub has_frontend: bool,
     /// Of node 1, in the channels' configurations.
     pub port: u16,
     /// Each with the number of its newest block.
     pub channels: &'static [(&'static str, u64)],
     /// The instance of the newest checkpoint.
     pub checkpoint: u64,
-    /// The last instance in the journals.
-    pub delivered: u64,
+    /// What each node logs of the checkpoint and the last instance in the journal, for each of its groups.
+    pub recovered: &'static [&'static str],
 }
 
 impl Archive {
     pub fn decompress(&self) -> Vec<u8> {
-        let (packed, mut tar) = (fs::read(super::file(&format!("{}.tar.xz", self.name))).unwrap(), Vec::new());
+        let (packed, mut tar) =
+            (fs::read(super::file(&format!("{}{}.tar.xz", self.folder, self.name))).unwrap(), Vec::new());
         lzma_rs::xz_decompress(&mut &packed[..], &mut tar).unwrap();
         tar
     }
@@ -51,7 +56,7 @@ impl Network {
     pub fn start(archive: &'static Archive, tar: &[u8], level: Option<u16>) -> Self {
         let (program, folder) = (binary::orderer_node().unwrap(), temporary_folder().unwrap());
         tar::Archive::new(tar).unpack(folder.path()).unwrap();
-        let mut network = Self { archive, processes: Vec::new(), port: free_ports(archive.nodes).unwrap(), folder };
+        let mut network = Self { archive, processes: Vec::new(), port: free_ports(archive.nodes + 1).unwrap(), folder };
         assert_is_valid(&network.keys().tls_authority());
         for id in network.ids() {
             let (config, log) = (network.configure(id, level), network.file(&format!("{id}.log")));
@@ -60,11 +65,30 @@ impl Network {
             command.env_clear().args(["node", "--config"]).arg(config);
             network.processes.push(Process::start(&name, &mut command, &log).unwrap());
         }
+        if archive.has_frontend {
+            let (file, mut config) = network.relocated("frontends/f1/frontend.toml");
+            config["listen"][0]["tcp"] = address(network.port, archive.nodes + 1).into();
+            fs::write(&file, config.to_string()).unwrap();
+            let mut command = Command::new(binary::frontend_shim().unwrap());
+            command.env_clear().arg("--config").arg(file);
+            network.processes.push(Process::start("frontend", &mut command, &network.file("frontend.log")).unwrap());
+        }
         network
     }
 
     fn configure(&self, id: u16, level: Option<u16>) -> PathBuf {
-        let file = self.file(&format!("nodes/o{id}/node.toml"));
+        let (file, mut config) = self.relocated(&format!("nodes/o{id}/node.toml"));
+        config["listen_address"] = address(self.port, id).into();
+        if let Some(level) = level {
+            config["ordering"].as_table_mut().unwrap().insert("level".to_owned(), i64::from(level).into());
+        }
+        fs::write(&file, config.to_string()).unwrap();
+        file
+    }
+
+    /// A file of settings, with the paths and the nodes' addresses of this copy.
+    fn relocated(&self, name: &str) -> (PathBuf, Table) {
+        let file = self.file(name);
         let written = fs::read_to_string(&file).unwrap().replace("@DATA@", self.folder.path().to_str().unwrap());
         let mut config: Table = written.parse().unwrap();
         let moved = |id| {
@@ -74,13 +98,13 @@ impl Network {
                 address = now
             }
         };
-        config["listen_address"] = address(self.port, id).into();
         config.insert("node".to_owned(), self.ids().map(moved).collect::<Vec<_>>().into());
-        if let Some(level) = level {
-            config["ordering"].as_table_mut().unwrap().insert("level".to_owned(), i64::from(level).into());
-        }
-        fs::write(&file, config.to_string()).unwrap();
-        file
+        (file, config)
+    }
+
+    /// The nodes and the frontend.
+    pub fn servers(&self) -> std::ops::RangeInclusive<u16> {
+        1..=self.archive.nodes + u16::from(self.archive.has_frontend)
     }
 
     pub fn ids(&self) -> std::ops::RangeInclusive<u16> {

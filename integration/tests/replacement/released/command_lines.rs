@@ -1,4 +1,4 @@
-//! Everything that `--help` of the first release lists is still offered.
+//! Everything that `--help` of a release lists is still offered.
 
 use std::collections::BTreeSet;
 use std::process::Command;
@@ -11,7 +11,8 @@ use super::{assert_nothing_is_gone, sections, text};
 #[test]
 fn every_command_and_flag_stands() {
     let mut gone = Vec::new();
-    for (command, released) in sections(&text("help.txt")) {
+    let texts = ["help.txt", "23865a62/help.txt"].map(text);
+    for (command, released) in texts.iter().flat_map(|text| sections(text)) {
         let (released, today) = (offers(released), offers(&help(command)));
         assert!(released.contains("--help"), "the help of {command} is not understood");
         gone.extend(released.difference(&today).map(|offer| format!("{command} {offer}")));

@@ -1,10 +1,12 @@
-//! Networks that the first release left on disk continue with nothing lost.
+//! Networks that the releases left on disk continue with nothing lost.
 //! They order on at their level and at the next.
 
 use std::collections::BTreeSet;
+use std::process::Command;
 
 use bytes::Bytes;
 use fabric_proto::common::Block;
+use integration::binary;
 use integration::client::broadcast;
 use integration::site::{PATIENCE, wait_until};
 use integration::verifier::Verifier;
@@ -13,23 +15,40 @@ use prost::Message as _;
 use serde_json::Value;
 
 use super::archive::{Archive, Network};
+use super::operations::shape;
+use super::{assert_nothing_is_gone, text};
 
 const PLAIN: Archive = Archive {
+    folder: "",
     name: "plain",
+    has_frontend: false,
     nodes: 4,
     port: 25_000,
     channels: &[("devchannel", 103), ("devchannel2", 109)],
     checkpoint: 750,
-    delivered: 883,
+    recovered: &["checkpoint=750 delivered=883 "],
 };
 
 const WEIGHTED: Archive = Archive {
+    folder: "",
     name: "weighted",
+    has_frontend: false,
     nodes: 5,
     port: 25_100,
     channels: &[("devchannel", 102)],
     checkpoint: 300,
-    delivered: 325,
+    recovered: &["checkpoint=300 delivered=325 "],
+};
+
+const LEVEL_4: Archive = Archive {
+    folder: "23865a62/",
+    name: "level4",
+    has_frontend: true,
+    nodes: 4,
+    port: 25_200,
+    channels: &[("devchannel", 184), ("devchannel2", 185)],
+    checkpoint: 750,
+    recovered: &["checkpoint=750 delivered=857 ", "checkpoint=450 delivered=466 "],
 };
 
 #[tokio::test(flavor = "multi_thread")]
@@ -50,15 +69,56 @@ async fn a_weighted_network_that_was_killed_opens_and_orders_on_either_level() {
     tokio::join!(run(None), run(Some(2)));
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_network_with_a_frontend_and_a_moved_channel_that_was_killed_opens_and_orders_on_either_level() {
+    let tar = LEVEL_4.decompress();
+    let run = async |level| {
+        let network = open(&LEVEL_4, &tar, Some(level)).await;
+        order_on(&network).await;
+        assert_status_stands(&network).await;
+    };
+    tokio::join!(run(4), run(5));
+}
+
+/// The keys and types that `status --json` printed for node 2.
+async fn assert_status_stands(network: &Network) {
+    let (released, mut gone) = (text("23865a62/status-json.txt"), Vec::new());
+    let is_complete = async || {
+        let mut command = Command::new(binary::orderer_node()?);
+        command.args(["status", "--json", "--socket"]).arg(network.file("nodes/o2/status.sock"));
+        let today = shape("", &serde_json::from_slice(&command.output()?.stdout)?);
+        let stands = |line: &&str| {
+            let (path, kind) = line.rsplit_once(' ').unwrap();
+            let kinds = match kind {
+                "number" => &["int", "float"][..],
+                "string" => &["str"],
+                _ => &["bool"],
+            };
+            kinds.iter().any(|kind| today.contains(&format!(".{}: {kind}", path.replace(".[]", "[]"))))
+        };
+        gone = released.lines().filter(|line| !stands(line)).map(str::to_owned).collect();
+        Ok(gone.is_empty())
+    };
+    let waited = wait_until("all is shown", is_complete).await;
+    assert_nothing_is_gone(&gone);
+    waited.unwrap();
+}
+
 async fn open(archive: &'static Archive, tar: &[u8], level: Option<u16>) -> Network {
     let network = Network::start(archive, tar, level);
     let serves = |channel: &Value| channel["state"] == "open" && channel["certified_height"] == channel["height"];
     let serves_all = |status: &Value| (0..archive.channels.len()).all(|at| serves(&status["channels"][at]));
     wait_for(&network, "the channels are open", serves_all).await;
+    let has_frontend = async || {
+        let status = frontend_shim::status::fetch(&network.file("frontends/f1/status.sock")).await;
+        Ok(!archive.has_frontend || status.is_ok_and(|status| serves_all(&serde_json::to_value(status).unwrap())))
+    };
+    wait_until("the frontend has opened them", has_frontend).await.unwrap();
     // Each from its own disk: the others would repair a node that had read less.
-    let recovered = format!("checkpoint={} delivered={} ", archive.checkpoint, archive.delivered);
-    for process in &network.processes {
-        assert!(process.log().contains(&recovered), "{}: no {recovered}in\n{}", process.name(), process.log());
+    for process in &network.processes[..archive.nodes.into()] {
+        for recovered in archive.recovered {
+            assert!(process.log().contains(recovered), "{}: no {recovered} in\n{}", process.name(), process.log());
+        }
     }
     for &(channel, number) in archive.channels {
         assert_newest_block(&network, channel, number).await;
@@ -69,9 +129,11 @@ async fn open(archive: &'static Archive, tar: &[u8], level: Option<u16>) -> Netw
 }
 
 async fn assert_newest_block(network: &Network, channel: &str, number: u64) {
-    let expected = std::fs::read(network.file(&format!("expected-{channel}-{number}.block"))).unwrap();
+    let files = [format!("expected-{channel}-{number}.block"), format!("expected-{channel}.block")];
+    let expected = files.iter().find_map(|name| std::fs::read(network.file(name)).ok()).unwrap();
     let expected = Block::decode(&expected[..]).unwrap();
-    for id in network.ids() {
+    assert_eq!(expected.header.as_ref().unwrap().number, number);
+    for id in network.servers() {
         let newest = Seek { from: Position::Newest, to: Position::Newest, content: Content::Blocks };
         let found = next(&mut deliver(network, id, channel, newest).await).await;
         assert_same(&found, &expected, channel, id);
@@ -95,11 +157,11 @@ async fn pass_a_checkpoint(network: &Network) {
     wait_until("a new checkpoint is stable", is_past).await.unwrap();
 }
 
-/// Every node takes an envelope for every channel, and all deliver them in one chain that verifies from its first block.
+/// Every server takes an envelope for every channel, and all deliver them in one chain that verifies from its first block.
 async fn order_on(network: &Network) {
     for (channel, _) in network.archive.channels {
         let (user, mut sent) = (network.user(channel), BTreeSet::new());
-        for id in network.ids() {
+        for id in network.servers() {
             let envelope = user.transaction_of_size(10);
             broadcast(&network.endpoint(id), [envelope.clone()]).await.unwrap();
             sent.insert(envelope);
@@ -109,7 +171,7 @@ async fn order_on(network: &Network) {
         for block in &first[1..] {
             verifier.verify_next(&block.encode_to_vec()).unwrap();
         }
-        for id in network.ids().skip(1) {
+        for id in network.servers().skip(1) {
             let chain = chain_up_to(network, id, channel, sent.clone()).await;
             chain.iter().zip(&first).for_each(|(found, expected)| assert_same(found, expected, channel, id));
         }

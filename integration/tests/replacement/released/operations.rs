@@ -85,7 +85,7 @@ async fn gone_of_status(port: u16) -> Vec<String> {
 }
 
 /// Every path in a value, as `.channels[].height`, and those of scalars again with their type, as `.channels[].height: int`.
-fn shape(path: &str, value: &Value) -> BTreeSet<String> {
+pub(super) fn shape(path: &str, value: &Value) -> BTreeSet<String> {
     let typed = |name: &str| BTreeSet::from([format!("{path}: {name}")]);
     let mut paths = match value {
         Value::Object(fields) => {

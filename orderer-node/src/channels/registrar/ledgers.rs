@@ -2,10 +2,11 @@
 
 mod archive;
 mod folder_locks;
+mod join_copy;
 pub(super) mod kept_blocks;
 mod late_start;
 mod pruning;
-mod repair;
+pub(super) mod repair;
 pub(super) mod statement;
 mod upkeep;
 
@@ -122,9 +123,18 @@ impl Inner {
     }
 
     fn prepare_from_disk(&self, id: &ChannelId, block: Bytes) -> anyhow::Result<Prepared> {
+        let ledger = self.open_ledger(id)?;
+        let block = match join_copy::replacement(&block, &ledger) {
+            None => block,
+            Some(whole) => {
+                self.store.keep(id, &whole).context("cannot replace the damaged join block")?;
+                tracing::warn!(channel = %id, "the join block was damaged, and is replaced from the ledger; check the disk");
+                ledger.note_repair();
+                whole
+            }
+        };
         let join = JoinBlock::decode(block).map_err(anyhow::Error::msg);
-        let join = join.context("the join block that was kept cannot be read")?;
-        self.prepare_checked(join, self.open_ledger(id)?)
+        self.prepare_checked(join.context("the join block that was kept cannot be read")?, ledger)
     }
 
     /// Prepares a channel from a ledger that may be damaged. What it needs is read now, because damage that its group

@@ -264,7 +264,7 @@ async fn wait_for_refusal(inner: Weak<Inner>, id: ChannelId, channel: Arc<Joined
         if is_same {
             let why = "its ordering group has another chain of this name. If other nodes serve the channel, remove it \
                        here and join it again. If none does, keep it: this ledger may be needed for a recovery";
-            inner.fail(&id, ConsensusRelation::Consenter, channel.ledger.shortfall().unwrap_or_else(|| why.to_owned()));
+            inner.fail(&id, ConsensusRelation::Consenter, why.to_owned());
             inner.hosting.detach(&id).await;
         }
     });

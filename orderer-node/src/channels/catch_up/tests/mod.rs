@@ -292,7 +292,7 @@ async fn what_is_cut_meanwhile_waits_and_follows_when_nothing_is_missing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn when_too_much_waits_the_oldest_is_let_go_and_fetched_too() {
+async fn however_much_waits_only_what_is_missing_is_fetched() {
     let world = World::new();
     let (truth, ledger) = (world.ledger(), world.ledger());
     let most = LEDGER_BACKLOG_BLOCKS_MAX as u64;
@@ -303,13 +303,12 @@ async fn when_too_much_waits_the_oldest_is_let_go_and_fetched_too() {
     for number in 10..truth.height() {
         ledger.append(number, encoded(&truth, number)).unwrap();
     }
-    assert_eq!(ledger.missing().unwrap().tip.number, tip.number + 5);
     let large = truth.height();
     for number in large..large + 6 {
         world.append(&truth, 0, vec![entry(number, LEDGER_BACKLOG_BYTES_MAX / 4)]);
         ledger.append(number, encoded(&truth, number)).unwrap();
     }
-    assert_eq!(ledger.missing().unwrap().tip.number, large + 2, "three of them are as much as can wait");
+    assert_eq!(ledger.missing().unwrap().tip, tip);
     let node = world.node(Arc::clone(&ledger), vec![world.source(1, &truth, Manners::Honest)]);
     assert!(node.start(tip), "an older tip changes nothing");
     node.has_all(large + 6).await;

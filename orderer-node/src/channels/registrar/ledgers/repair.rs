@@ -232,7 +232,10 @@ impl Inner {
 }
 
 /// The chain before these lost blocks, and the hash of the last of them. Reads files.
-fn ends_of(ledger: &Ledger, run: &Range<u64>) -> anyhow::Result<(VerifiedChain, [u8; 32])> {
+pub(in crate::channels::registrar) fn ends_of(
+    ledger: &Ledger,
+    run: &Range<u64>,
+) -> anyhow::Result<(VerifiedChain, [u8; 32])> {
     let lowest = ledger.lost().iter().find(|lost| lost.contains(&run.start)).map_or(run.start, |lost| lost.start);
     let mut chain = VerifiedChain::below(ledger, lowest).context("the blocks before it cannot be read")?;
     chain.skip_to(run.start);
@@ -240,7 +243,12 @@ fn ends_of(ledger: &Ledger, run: &Range<u64>) -> anyhow::Result<(VerifiedChain, 
 }
 
 /// The next block with the signatures that count, if it has this hash and a peer would take it.
-fn verify(chain: &mut VerifiedChain, id: &ChannelId, block: &Block, hash: [u8; 32]) -> anyhow::Result<Bytes> {
+pub(in crate::channels::registrar) fn verify(
+    chain: &mut VerifiedChain,
+    id: &ChannelId,
+    block: &Block,
+    hash: [u8; 32],
+) -> anyhow::Result<Bytes> {
     let verified = chain.verify(id, block).map_err(anyhow::Error::msg)?;
     ensure!(verified.hash() == hash, "it is not the block of its header");
     let number = chain.next();

@@ -1,4 +1,5 @@
-//! Watches the ledgers: one may be damaged, be above its bound, or wait for a block that the others have pruned.
+//! Watches the ledgers: one may be damaged, be above its bound, or wait for a block that the others have pruned. The
+//! journals and checkpoints are scrubbed here too.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -20,6 +21,7 @@ pub(in crate::channels::registrar) async fn watch(registrar: Weak<Inner>, life: 
     let ledgers =
         move || scrubbed.upgrade().iter().flat_map(|inner| inner.open_ledgers.all().clone().into_values()).collect();
     let _scrubbing = AbortOnDropHandle::new(tokio::spawn(Scrub::run(ledgers, life.scrub_bytes_per_second)));
+    let _groups = AbortOnDropHandle::new(tokio::spawn(scrub_groups(registrar.clone(), life.scrub_bytes_per_second)));
     loop {
         sleep(INTERVAL).await;
         let Some(inner) = registrar.upgrade() else { return };
@@ -33,6 +35,28 @@ pub(in crate::channels::registrar) async fn watch(registrar: Weak<Inner>, life: 
             }
             if let Some(bytes_max) = bytes_max.filter(|bytes_max| ledger.bytes() > *bytes_max) {
                 pruning.begin(&id, keep_bound(registrar.clone(), id.clone(), Arc::downgrade(&ledger), bytes_max));
+            }
+        }
+    }
+}
+
+/// Reads the journals and checkpoints of the running groups round and round. Their damage would otherwise show at the
+/// next start, perhaps on several nodes at once.
+async fn scrub_groups(registrar: Weak<Inner>, bytes_per_second: u64) {
+    if bytes_per_second == 0 {
+        return;
+    }
+    loop {
+        sleep(GROUP_ROUND_PAUSE).await;
+        let Some(groups) = registrar.upgrade().map(|inner| inner.hosting.list()) else { return };
+        // A group that ends waits for its files, so none is held during a pause.
+        let groups: Vec<_> = groups.into_iter().map(|hosted| Arc::downgrade(&hosted)).collect();
+        for group in groups {
+            for step in 0.. {
+                let Some(hosted) = group.upgrade() else { break };
+                let read = move || hosted.group.replica.damage.scrub(&hosted.group.replica.checkpoints, step);
+                let Ok(Some(bytes)) = tokio::task::spawn_blocking(read).await else { break };
+                sleep(Duration::from_secs_f64(bytes as f64 / bytes_per_second as f64)).await;
             }
         }
     }
@@ -67,6 +91,8 @@ async fn keep_bound(registrar: Weak<Inner>, id: ChannelId, ledger: Weak<Ledger>,
 }
 
 const INTERVAL: Duration = Duration::from_secs(2);
+
+const GROUP_ROUND_PAUSE: Duration = Duration::from_secs(10);
 
 /// An attempt reads many blocks. If it is in vain, the pause after it is so many times as long.
 const PAUSE_FACTOR: u32 = 100;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use anyhow::Context as _;
 use block_store::consenter_history::{config_of, consenter_spans, last_config, span_of};
 use block_store::group::{OrderingGroup, ordering_group_after};
-use block_store::ledger::{Ledger, Tip};
+use block_store::ledger::{Ledger, Scrub, Tip};
 use fabric_channel::recovery::{ChainEnd, Proposal};
 use fabric_proto::ChannelId;
 use fabric_proto::common::Block;
@@ -16,8 +16,8 @@ use prost::Message as _;
 use replica_host::log::printable::escaped;
 use replica_host::settings::GroupSettings;
 
-use super::StoppedNode;
 use super::exchange::Exchange;
+use super::{Step, StoppedNode};
 use crate::channels::registrar::join_block::JoinBlock;
 
 pub(super) struct Chain {
@@ -33,16 +33,34 @@ impl Chain {
     pub(super) fn open(node: &StoppedNode, id: &ChannelId) -> anyhow::Result<Self> {
         let join = JoinBlock::decode(node.store.read(id)?).map_err(anyhow::Error::msg)?;
         let dir = node.config.data_dir.join("ledger").join(id.as_str());
-        let (ledger, damage) = Ledger::open_for_recovery(&dir)?;
+        let ledger = Ledger::open_mending(&dir)?;
+        // Damage must be known while the sources are at hand.
+        let mut scrub = Scrub::begin();
+        while node.request.step == Step::Gather && ledger.scrub(&mut scrub, u64::MAX)?.is_some() {}
         if join.number == 0 {
             ledger.append(0, join.encoded.clone()).context("the ledger does not begin with the join block")?;
+            if ledger.lost().first().is_some_and(|run| run.start == 0) {
+                ledger.mend(std::slice::from_ref(&join.encoded))?;
+            }
         }
         let exchange = Exchange::open(&node.request.folder, id)?;
         let chain = Self { join, ledger, dir, exchange, settings: node.config.group_settings.clone() };
-        if let Some(damage) = damage {
-            chain.say(damage);
+        if let Some(damage) = chain.ledger.damage_report().damage {
+            chain.say(format!("this node's ledger is damaged: {damage}"));
         }
         Ok(chain)
+    }
+
+    /// A recovery needs the configurations and the newest blocks. It can do without other blocks.
+    pub(super) fn check_damage(&self) -> anyhow::Result<()> {
+        let Some(damage) = self.ledger.damage_report().damage else { return Ok(()) };
+        let mut newest = self.ledger.certified_height().saturating_sub(1)..self.ledger.height();
+        anyhow::ensure!(
+            newest.all(|number| self.block(number).is_ok()) && consenter_spans(&self.ledger).is_ok(),
+            "this node's ledger lacks a configuration or one of its newest blocks ({damage}): name a source that has \
+             them (docs/disaster-recovery.md#a-ledger-is-damaged)"
+        );
+        Ok(())
     }
 
     pub(super) fn id(&self) -> &ChannelId {

@@ -44,7 +44,7 @@ impl StoppedNode {
                 (false, _) => chain.say(format!("there is no {name}")),
                 (true, true) => {
                     check_plain(&dir)?;
-                    self.read(chain, &name, Origin::Ledger(&Ledger::open(&dir)?)).await?;
+                    self.read(chain, &name, Origin::Ledger(&Ledger::open_mending(&dir)?)).await?;
                 }
                 (true, false) => self.read(chain, &name, Origin::files(&dir)?).await?,
             }
@@ -85,12 +85,23 @@ impl StoppedNode {
     /// Gives the operators' folder the certified blocks that it lacks.
     pub(super) async fn share(&self, chain: &Chain) -> anyhow::Result<()> {
         let shared = chain.exchange.ledger()?;
+        if let Some(run) = chain.ledger.lost().into_iter().find(|run| run.end > shared.certified_height()) {
+            let number = run.start.max(shared.certified_height());
+            ensure!(
+                newest_config(chain)?.consenters().len() == 1,
+                "block {number} is damaged here, and the other nodes need it: name a source that has it, or let an \
+                 operator whose ledger is whole gather first (docs/disaster-recovery.md#a-ledger-is-damaged)"
+            );
+            chain.say(format!("the folder gets no blocks, because block {number} is damaged here"));
+            return Ok(());
+        }
         self.copy(chain, &mut Origin::Ledger(&chain.ledger), &shared).await.context("writing to the folder")?;
         Ok(shared.sync()?)
     }
 
     async fn read(&self, chain: &Chain, name: &str, mut origin: Origin<'_>) -> anyhow::Result<()> {
         check_history_is_anchored(chain, &origin).await.with_context(|| name.to_owned())?;
+        self.mend(chain, name, &mut origin).await;
         let height = self.copy(chain, &mut origin, &chain.ledger).await.with_context(|| name.to_owned())?;
         chain.say(format!("{name} has height {height}"));
         Ok(chain.ledger.sync()?)
@@ -143,6 +154,7 @@ impl StoppedNode {
 
 /// Nothing vouches for a chain until it holds the join block.
 pub(super) fn check_anchor(chain: &Chain) -> anyhow::Result<()> {
+    chain.check_damage()?;
     let (number, height) = (chain.join.number, chain.ledger.certified_height());
     let stored = chain.ledger.read(number)?.filter(|_| number < height);
     let stored = stored.with_context(|| format!("no source has the certified chain up to the join block {number}"))?;
@@ -166,7 +178,7 @@ async fn check_history_is_anchored(chain: &Chain, origin: &Origin<'_>) -> anyhow
 
 /// An origin that has nothing new may still have another chain.
 fn compare(chain: &Chain, ledger: &Ledger, theirs: &Block, number: u64) -> anyhow::Result<()> {
-    let Some(ours) = ledger.read(number)?.filter(|ours| Some(&ours.header) != theirs.header.as_ref()) else {
+    let Some(ours) = ledger.read_if_intact(number)?.filter(|ours| Some(&ours.header) != theirs.header.as_ref()) else {
         return Ok(());
     };
     let before = VerifiedChain::below(ledger, number)?;

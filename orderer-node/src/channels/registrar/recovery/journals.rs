@@ -9,6 +9,7 @@ use std::sync::Arc;
 use anyhow::{Context as _, ensure};
 use block_store::consenter_history::{consenter_spans, span_of};
 use block_store::group::OrderingGroup;
+use block_store::ledger::Tip;
 use blockcutter::{Ahead, CutBlock, Ordering, Output};
 use fabric_channel::recovery::Hash;
 use fabric_proto::common::{Block, BlockData};
@@ -29,7 +30,7 @@ use crate::execution::group::empty_state;
 /// What a node knows beyond its certified chain.
 #[derive(Debug, Default)]
 pub(super) struct Tail {
-    /// Those in the ledger, then those from the journal. They may overlap.
+    /// Those in the ledger and its backlog, then those from the journal. They may overlap.
     pub(super) blocks: Vec<Block>,
     /// The numbers and hashes of these blocks, and of one that only a checkpoint names.
     pub(super) held: Vec<(u64, Hash)>,
@@ -49,6 +50,12 @@ impl StoppedNode {
         let (mut tail, next) = (Tail::default(), chain.ledger.certified_height());
         for number in next..chain.ledger.height() {
             tail.push(chain.block(number)?)?;
+        }
+        let mut tip = chain.ledger.tip();
+        while let Some(encoded) = tip.and_then(|tip| chain.ledger.waiting_after(tip)) {
+            let block = Block::decode(encoded)?;
+            tip = block.header.as_ref().map(|header| Tip { number: header.number, header_hash: header.hash() });
+            tail.push(block)?;
         }
         let spans = consenter_spans(&chain.ledger)?;
         let moves = span_of(&spans, next).map_or(0, |span| span.moves);

@@ -10,6 +10,7 @@ mod consent;
 mod copying;
 mod exchange;
 mod journals;
+mod mending;
 mod origins;
 mod proposing;
 
