@@ -2,7 +2,8 @@
 
 use fastrand::Rng;
 
-use crate::blind::bytes;
+#[doc(hidden)]
+pub use crate::blind::bytes;
 use crate::wire;
 
 /// An input like `input`, changed in one to four ways; `other` lends parts. At most `bytes_max` bytes.

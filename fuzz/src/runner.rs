@@ -20,13 +20,6 @@ pub enum Failure {
         /// Bytes allowed.
         bytes_max: usize,
     },
-    /// More hashing than an input of this length may cost.
-    Hashing {
-        /// Bytes hashed.
-        hashed: u64,
-        /// Bytes allowed.
-        bytes_max: u64,
-    },
     /// More time than any input may take.
     Time(Duration),
 }
@@ -44,31 +37,40 @@ pub fn run(target: &Target, input: &[u8]) -> Result<Outcome, Failure> {
 /// # Errors
 /// See [`Failure`].
 pub fn measure(target: &Target, input: &[u8]) -> Result<(Outcome, usize), Failure> {
-    match once(target, input) {
-        // What is made once for all runs counts for the first one only.
-        Err(Failure::Memory { .. } | Failure::Hashing { .. }) => once(target, input),
-        measured => measured,
+    let (bytes_max, hashed_max) = (target.heap.bytes_max(input.len()), target.heap.hashed_bytes_max(input.len()));
+    let mut run = once(target, input)?;
+    // What is made once for all runs counts for the first one only.
+    if run.peak > bytes_max || run.hashed > hashed_max {
+        run = once(target, input)?;
     }
+    let Run { outcome, peak, hashed, time } = run;
+    if peak > bytes_max {
+        return Err(Failure::Memory { peak, bytes_max });
+    }
+    // A property like those of the targets, because the released `Failure` can get no variant.
+    catch_unwind(|| assert!(hashed <= hashed_max, "hashed {hashed} bytes, {hashed_max} are allowed"))
+        .map_err(|_| Failure::Panic)?;
+    if time > RUN_TIME_MAX {
+        return Err(Failure::Time(time));
+    }
+    Ok((outcome, peak))
 }
 
-fn once(target: &Target, input: &[u8]) -> Result<(Outcome, usize), Failure> {
+/// What one run of a target has said and cost.
+struct Run {
+    outcome: Outcome,
+    peak: usize,
+    hashed: u64,
+    time: Duration,
+}
+
+fn once(target: &Target, input: &[u8]) -> Result<Run, Failure> {
     crate::HEAP.reset_peak_usage();
     let (before, hashed_before) = (crate::HEAP.current_usage(), fabric_channel::hashed_bytes());
     let start = Instant::now();
     let outcome = catch_unwind(AssertUnwindSafe(|| (target.run)(input))).map_err(|_| Failure::Panic)?;
-    let (peak, bytes_max) = (crate::HEAP.peak_usage().saturating_sub(before), target.heap.bytes_max(input.len()));
-    if peak > bytes_max {
-        return Err(Failure::Memory { peak, bytes_max });
-    }
-    let (hashed, bytes_max) =
-        (fabric_channel::hashed_bytes() - hashed_before, target.heap.hashed_bytes_max(input.len()));
-    if hashed > bytes_max {
-        return Err(Failure::Hashing { hashed, bytes_max });
-    }
-    if start.elapsed() > RUN_TIME_MAX {
-        return Err(Failure::Time(start.elapsed()));
-    }
-    Ok((outcome, peak))
+    let peak = crate::HEAP.peak_usage().saturating_sub(before);
+    Ok(Run { outcome, peak, hashed: fabric_channel::hashed_bytes() - hashed_before, time: start.elapsed() })
 }
 
 /// Keeps an input that failed, and says how to run it again.
@@ -98,7 +100,6 @@ impl fmt::Display for Failure {
         match self {
             Self::Panic => f.write_str("panicked"),
             Self::Memory { peak, bytes_max } => write!(f, "took {peak} bytes of memory, {bytes_max} are allowed"),
-            Self::Hashing { hashed, bytes_max } => write!(f, "hashed {hashed} bytes, {bytes_max} are allowed"),
             Self::Time(time) => write!(f, "took {time:?}, {RUN_TIME_MAX:?} are allowed"),
         }
     }

@@ -14,7 +14,8 @@ use prost::Message as _;
 
 use crate::client::{self, blocks};
 use crate::crypto_folder::CryptoFolder;
-use crate::crypto_folder::Person;
+#[doc(hidden)]
+pub use crate::crypto_folder::Person;
 use crate::dev_network::DevNetwork;
 use crate::material;
 use crate::site::{NodeId, wait_until};

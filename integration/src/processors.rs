@@ -26,7 +26,8 @@ impl Processors {
     ///
     /// # Errors
     /// There is one only.
-    pub(crate) fn one_and_others(mut self) -> anyhow::Result<(Self, Self)> {
+    #[doc(hidden)]
+    pub fn one_and_others(mut self) -> anyhow::Result<(Self, Self)> {
         ensure!(self.0.len() > 1, "this takes two processors");
         let one = self.0.pop().into_iter().collect();
         Ok((Self(one), self))

@@ -110,7 +110,8 @@ impl Verifier {
     ///
     /// # Errors
     /// It is not one.
-    pub(crate) fn after_config_block(block: &[u8]) -> Result<Self, Flaw> {
+    #[doc(hidden)]
+    pub fn after_config_block(block: &[u8]) -> Result<Self, Flaw> {
         let opened = Opened::read(block)?;
         let channel = opened.config()?.ok_or(Flaw::Missing("configuration"))?;
         Ok(Self { channel, next: opened.header.number + 1, previous_hash: header_hash(&opened.header) })
@@ -153,7 +154,8 @@ impl Verifier {
     ///
     /// # Errors
     /// The first flaw found.
-    pub(crate) fn verify_apart(&self, block: &[u8]) -> Result<VerifiedBlock, Flaw> {
+    #[doc(hidden)]
+    pub fn verify_apart(&self, block: &[u8]) -> Result<VerifiedBlock, Flaw> {
         let opened = Opened::read(block)?;
         let is_config = opened.config()?.is_some();
         let Opened { header, data, metadata } = opened;

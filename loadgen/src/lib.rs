@@ -53,6 +53,8 @@ pub use metrics::timeline::{Event, Tick};
 #[doc(hidden)]
 pub use metrics::usage;
 pub use mix::Mix;
+#[doc(hidden)]
+pub use plan::{ArgsError, Content, Extent, Pace, Plan, Signatures};
 pub use report::page::render_report;
 pub use report::{ChannelRates, Conditions, Counts, Machine, ProcessCost, Rates, Report};
 pub use sign::sign;

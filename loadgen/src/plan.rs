@@ -11,7 +11,8 @@ use super::mix::Mix;
 
 /// When an envelope is sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Pace {
+#[doc(hidden)]
+pub enum Pace {
     /// When one of its stream has been delivered.
     ClosedLoop {
         /// Envelopes of a stream that are sent and not delivered.
@@ -28,7 +29,8 @@ pub(crate) enum Pace {
 
 /// How much is measured.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Extent {
+#[doc(hidden)]
+pub enum Extent {
     /// So many envelopes.
     Count(u64),
     /// As many as go through in this time.
@@ -39,7 +41,8 @@ pub(crate) enum Extent {
 
 /// How envelopes are signed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Signatures {
+#[doc(hidden)]
+pub enum Signatures {
     /// Each by itself.
     Fresh,
     /// All with the signature of the first.
@@ -48,7 +51,8 @@ pub(crate) enum Signatures {
 
 /// What is sent, and through what.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Content {
+#[doc(hidden)]
+pub enum Content {
     /// Envelopes of a client, through Broadcast.
     Transactions {
         /// Bytes of the payload's data.
@@ -66,14 +70,16 @@ pub(crate) enum Content {
 
 /// Senders that open new streams for each envelope.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Gateways {
+#[doc(hidden)]
+pub struct Gateways {
     pub(crate) submit: Submit,
     pub(crate) peers: usize,
 }
 
 /// What the arguments mean, apart from whom they are about.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Plan {
+#[doc(hidden)]
+pub struct Plan {
     /// What is sent, and through what.
     pub(crate) content: Content,
     /// What else is sent among it.
@@ -105,7 +111,8 @@ pub(crate) struct Plan {
 
 /// Arguments that contradict each other, or what is there.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum ArgsError {
+#[doc(hidden)]
+pub enum ArgsError {
     #[error(
         "whom to load? give --network DATA/network.json, or --endpoint HOST:PORT or --unix PATH with --msp-dir, --msp-id and --channel"
     )]
@@ -133,7 +140,8 @@ impl LoadgenArgs {
     ///
     /// # Errors
     /// They contradict each other.
-    pub(crate) fn plan(&self) -> Result<Plan, ArgsError> {
+    #[doc(hidden)]
+    pub fn plan(&self) -> Result<Plan, ArgsError> {
         let content = match (self.opaque, &self.from) {
             (Some(envelope_bytes), _) => Content::Opaque { envelope_bytes },
             (None, Some(_)) => Content::File,
@@ -186,7 +194,8 @@ impl Frontends {
     ///
     /// # Errors
     /// [`ArgsError::Frontends`].
-    pub(crate) fn of(self, known: usize) -> Result<usize, ArgsError> {
+    #[doc(hidden)]
+    pub fn of(self, known: usize) -> Result<usize, ArgsError> {
         match self {
             Self::All => Ok(known),
             Self::First(asked) if asked.get() <= known => Ok(asked.get()),
@@ -195,7 +204,8 @@ impl Frontends {
     }
 
     /// How many frontends of this process, in front of so many nodes: `all` is one for each.
-    pub(crate) const fn direct(self, nodes: usize) -> usize {
+    #[doc(hidden)]
+    pub const fn direct(self, nodes: usize) -> usize {
         match self {
             Self::All => nodes,
             Self::First(asked) => asked.get(),

@@ -1,6 +1,8 @@
 //! The module paths of earlier releases.
 #![allow(deprecated)]
 
+mod methods;
+
 frontend_shim::moved! {
     administration => crate::channels::administration,
     application => crate::execution::application,
@@ -13,6 +15,7 @@ frontend_shim::moved! {
     effects => replica_host::replica::serving {
         pub use crate::execution::hosted::Control;
         pub use replica_host::replica::misbehaviour::MisbehaviourCounts;
+        pub use replica_host::replica::progress::Progress;
     },
     embedded => crate::execution::embedded,
     fabric_ledger => block_store::fabric_ledger,
@@ -51,6 +54,7 @@ frontend_shim::moved! {
     replica_task => replica_host::replica::task {
         pub use replica_host::replica::actions::{name_open_sessions, split};
         pub use replica_host::replica::task::ReplicaStatus as ReplicaStanding;
+        pub use replica_host::replica::task::status_of as stand;
     },
     room => crate::operations::disk_space,
     signer => crate::execution::signer,

@@ -20,7 +20,8 @@ pub mod observation;
 pub mod own_requests;
 pub mod own_votes;
 pub mod past;
-mod progress;
+#[doc(hidden)]
+pub mod progress;
 mod recovery;
 pub mod serving;
 pub mod task;
@@ -225,7 +226,7 @@ async fn launch<A: Application, E: From<A::Fault>>(
         mesh: mesh.clone(),
         own: own_sender,
         clients: setup.clients,
-        serving: Serving::new(mesh.clone(), decisions, Arc::clone(checkpoints), damage, clock.clone(), budget),
+        serving: Serving::with_budget(mesh.clone(), decisions, Arc::clone(checkpoints), damage, clock.clone(), budget),
         checkpointing,
         misbehaviour: Arc::clone(&handle.misbehaviour),
         observer: Observer::new(Arc::clone(&handle.protocol)),

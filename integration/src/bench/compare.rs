@@ -13,11 +13,13 @@ use super::targets;
 use crate::loadgen::result_files::read_json;
 
 /// Growth of a cost by more than this share is a regression.
-pub(crate) const TOLERATED: f64 = 0.10;
+#[doc(hidden)]
+pub const TOLERATED: f64 = 0.10;
 
 /// What has become of the processor time per envelope.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Comparison {
+#[doc(hidden)]
+pub struct Comparison {
     /// Rows that both tables have.
     pub(crate) changes: Vec<Change>,
     /// Rows of the earlier table that have no figure now.
@@ -28,7 +30,8 @@ pub(crate) struct Comparison {
 
 /// One row in both tables.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Change {
+#[doc(hidden)]
+pub struct Change {
     /// Its name.
     pub(crate) name: String,
     /// The median then.
@@ -39,7 +42,8 @@ pub(crate) struct Change {
 
 /// Why two tables say nothing about each other.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum Refusal {
+#[doc(hidden)]
+pub enum Refusal {
     /// A file of another version.
     #[error("schema {found}: this program compares schema {SCHEMA}")]
     Schema {
@@ -99,7 +103,8 @@ impl Comparison {
 ///
 /// # Errors
 /// [`Refusal`]: they say nothing about each other.
-pub(crate) fn compare(before: &TargetsTable, now: &TargetsTable) -> Result<Comparison, Refusal> {
+#[doc(hidden)]
+pub fn compare(before: &TargetsTable, now: &TargetsTable) -> Result<Comparison, Refusal> {
     for table in [before, now] {
         if table.schema != SCHEMA {
             return Err(Refusal::Schema { found: table.schema });

@@ -26,7 +26,8 @@ use crate::loadgen::result_files::{write_json, write_text};
 
 /// Both figures.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct LanReport {
+#[doc(hidden)]
+pub struct LanReport {
     /// [`SCHEMA`].
     pub(crate) schema: u32,
     /// What it ran on.
@@ -43,7 +44,8 @@ pub(crate) struct LanReport {
 
 /// A point of figure 6.12.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct SigningPoint {
+#[doc(hidden)]
+pub struct SigningPoint {
     /// Threads that sign.
     pub(crate) threads: usize,
     /// Envelopes in a block, of 1 KiB each.
@@ -54,7 +56,8 @@ pub(crate) struct SigningPoint {
 
 /// A point of figure 6.13.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct ThroughputPoint {
+#[doc(hidden)]
+pub struct ThroughputPoint {
     /// Nodes.
     pub(crate) nodes: u16,
     /// Envelopes in a block at most.

@@ -33,7 +33,8 @@ impl MachineFacts {
     }
 
     /// Do figures of both mean the same? A kernel's release may change with an update of the system.
-    pub(crate) fn is_like(&self, other: &Self) -> bool {
+    #[doc(hidden)]
+    pub fn is_like(&self, other: &Self) -> bool {
         (self.processors, &self.model) == (other.processors, &other.model)
     }
 }

@@ -40,7 +40,8 @@ pub struct Line {
 
 impl Line {
     /// Through these; none if they have less than two different x.
-    pub(crate) fn fit(points: &[(f64, f64)]) -> Option<Self> {
+    #[doc(hidden)]
+    pub fn fit(points: &[(f64, f64)]) -> Option<Self> {
         let count = points.len() as f64;
         let (mean_x, mean_y) =
             (mean(points.iter().map(|(x, _)| *x), count), mean(points.iter().map(|(_, y)| *y), count));

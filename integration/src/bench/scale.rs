@@ -22,7 +22,8 @@ use crate::loadgen::result_files::{write_json, write_text};
 
 /// All curves.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct ScaleReport {
+#[doc(hidden)]
+pub struct ScaleReport {
     /// [`SCHEMA`].
     pub(crate) schema: u32,
     /// What it ran on.
@@ -37,7 +38,8 @@ pub(crate) struct ScaleReport {
 
 /// One of them.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Curve {
+#[doc(hidden)]
+pub struct Curve {
     /// What x is.
     pub(crate) against: String,
     /// What else holds for its points.
@@ -50,7 +52,8 @@ pub(crate) struct Curve {
 
 /// One measurement.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct ScalePoint {
+#[doc(hidden)]
+pub struct ScalePoint {
     /// How many.
     pub(crate) x: f64,
     /// Mean over the nodes, microseconds; none if it could not be measured.

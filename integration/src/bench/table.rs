@@ -143,7 +143,8 @@ pub struct Circumstances {
 
 impl TargetsTable {
     /// Without rows, as of now.
-    pub(crate) fn empty() -> Self {
+    #[doc(hidden)]
+    pub fn empty() -> Self {
         Self {
             schema: SCHEMA,
             taken_at_unix_s: SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs(),
@@ -178,7 +179,8 @@ impl Row {
 }
 
 impl Goal {
-    pub(crate) fn is_met_by(self, figure: f64) -> bool {
+    #[doc(hidden)]
+    pub fn is_met_by(self, figure: f64) -> bool {
         match self {
             Self::AtMost(limit) => figure <= limit,
             Self::AtLeast(limit) => figure >= limit,

@@ -31,7 +31,9 @@ impl Figures {
         figures
     }
 
-    pub(crate) fn note_load(&mut self, load: LoadPlan, endpoints: usize) {
+    #[doc(hidden)]
+
+    pub fn note_load(&mut self, load: LoadPlan, endpoints: usize) {
         let LoadPlan { rate_per_s, data_bytes } = load;
         self.note("load", format!("{rate_per_s} envelopes/s of {data_bytes} B to each of {endpoints} frontends"));
     }
@@ -48,7 +50,8 @@ impl Figures {
     }
 
     /// Adds times: all of them while they are few, else the quantiles.
-    pub(crate) fn note_times(&mut self, name: &str, times: &[Duration]) {
+    #[doc(hidden)]
+    pub fn note_times(&mut self, name: &str, times: &[Duration]) {
         let mut sorted = times.to_vec();
         sorted.sort();
         let ms = |time: &Duration| time.as_millis().to_string();

@@ -12,7 +12,7 @@ use crate::verifier::VerifiedBlock;
 ///
 /// # Errors
 /// It cannot be had, or a block does not verify.
-async fn verified_chain(site: &Site, id: NodeId, height: u64) -> anyhow::Result<Vec<VerifiedBlock>> {
+pub async fn verified_chain(site: &Site, id: NodeId, height: u64) -> anyhow::Result<Vec<VerifiedBlock>> {
     let blocks = blocks(&site.endpoint(id)?, site.user(), height).await?;
     ensure!(blocks.first().is_some_and(|genesis| *genesis == *site.genesis()), "block 0 is not the genesis block");
     let mut verifier = site.verifier()?;

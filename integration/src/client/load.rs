@@ -140,7 +140,8 @@ impl Outcome {
     ///
     /// # Errors
     /// What is wrong with the chain.
-    pub(crate) fn check_occurrences(&self, found: &BTreeMap<Key, usize>) -> anyhow::Result<()> {
+    #[doc(hidden)]
+    pub fn check_occurrences(&self, found: &BTreeMap<Key, usize>) -> anyhow::Result<()> {
         let lost = self.acknowledged.iter().filter(|key| !found.contains_key(*key)).count();
         ensure!(lost == 0, "{lost} of {} acknowledged envelopes are in no block", self.acknowledged.len());
         let repeated = found.values().filter(|count| **count > 1).count();

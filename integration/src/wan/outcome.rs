@@ -6,7 +6,8 @@ use crate::loadgen::{Percentiles, Tick};
 
 /// What clients of each site waited.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct LatencyOutcome {
+#[doc(hidden)]
+pub struct LatencyOutcome {
     /// How it was measured, in a line.
     pub(crate) conditions: String,
     pub(crate) sites: Vec<SiteLatency>,
@@ -14,7 +15,8 @@ pub(crate) struct LatencyOutcome {
 
 /// What clients of one site waited.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct SiteLatency {
+#[doc(hidden)]
+pub struct SiteLatency {
     pub(crate) site: String,
     /// The site of the leader when it had been measured.
     pub(crate) leader: String,
@@ -44,7 +46,8 @@ impl SiteLatency {
 
 /// What happened, and what clients saw of it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct FaultsOutcome {
+#[doc(hidden)]
+pub struct FaultsOutcome {
     /// How it was run, in a line.
     pub(crate) conditions: String,
     /// In the order of time.
@@ -62,7 +65,8 @@ pub(crate) struct FaultsOutcome {
 
 /// One thing that was done to the network.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Fault {
+#[doc(hidden)]
+pub struct Fault {
     /// Seconds after the first load began.
     pub(crate) at_s: f64,
     /// What it was.
@@ -79,7 +83,8 @@ pub(crate) struct Fault {
 
 /// Another node leads.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct LeaderChange {
+#[doc(hidden)]
+pub struct LeaderChange {
     /// Seconds after the first load began.
     pub(crate) at_s: f64,
     /// The number of the regency.
@@ -92,7 +97,8 @@ pub(crate) struct LeaderChange {
 
 /// What the clients of one site saw.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct SiteCourse {
+#[doc(hidden)]
+pub struct SiteCourse {
     pub(crate) site: String,
     /// Seconds from the beginning of the first load to that of this one.
     pub(crate) began_s: f64,

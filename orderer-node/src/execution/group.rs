@@ -9,13 +9,14 @@ use blockcutter::{Level, Ordering, Verification};
 use bytes::Bytes;
 use frontend_shim::identity::signing::SigningIdentity;
 use mod_smart::{Limits, ReplicaId};
+use replica_host::StartError;
 use replica_host::disk::DirDisk;
 use replica_host::journal::{Durability, Format};
 use replica_host::keys::VoteKey;
 use replica_host::mesh::{MeshEvent, MeshHandle};
 use replica_host::net::directory::Directory;
 use replica_host::replica::clock::Clock;
-use replica_host::replica::{self, ReplicaHandle, ReplicaSetup};
+use replica_host::replica::{ReplicaBuilder, ReplicaHandle, ReplicaSetup};
 use replica_host::work_pool::WorkPool;
 use tokio::sync::{mpsc, watch};
 
@@ -95,7 +96,7 @@ pub struct GroupHandle {
 /// Recovers the state of a group and starts its tasks. They end, one after the other, once its mesh is closed.
 ///
 /// # Errors
-/// See [`replica::start`].
+/// See [`ReplicaBuilder::start`].
 pub async fn start(setup: GroupSetup) -> anyhow::Result<GroupHandle> {
     let GroupSetup { me, group, channels, keyring, verify, sign, faults, .. } = setup;
     let (view, mesh) = (group.view().clone(), setup.mesh.0.clone());
@@ -155,7 +156,8 @@ pub async fn start(setup: GroupSetup) -> anyhow::Result<GroupHandle> {
     // Without the consent, the earlier release must still be able to open the journal.
     let is_compact = keyring.levels().of(me).is_some_and(|notice| notice.consented() >= Level::COMPACT);
     let format = if is_compact { Format::Packed } else { Format::Plain };
-    let replica = replica::start_with_format(replica_setup, format, make).await?;
+    let starting = ReplicaBuilder::new(replica_setup).journal_format(format).start(make);
+    let replica = starting.await.map_err(StartError::into_cause)?;
     if let Some(damage) = damage {
         replica.damage.count(&damage);
     }

@@ -14,7 +14,8 @@ use crate::replica::task::ReplicaStatus;
 
 /// Schedules the no-op requests.
 #[derive(Debug)]
-pub(crate) struct Progress {
+#[doc(hidden)]
+pub struct Progress {
     status: watch::Receiver<ReplicaStatus>,
     /// The last delivered instance at the time of the previous no-op.
     asked_at: Option<InstanceId>,
@@ -23,22 +24,22 @@ pub(crate) struct Progress {
 
 impl Progress {
     #[must_use]
-    pub(crate) fn new(status: watch::Receiver<ReplicaStatus>) -> Self {
+    pub fn new(status: watch::Receiver<ReplicaStatus>) -> Self {
         Self { status, asked_at: None, due: Instant::now() + POLL_INTERVAL }
     }
 
-    pub(super) fn status(&self) -> ReplicaStatus {
+    pub(crate) fn status(&self) -> ReplicaStatus {
         *self.status.borrow()
     }
 
     /// When [`Self::is_wanted`] should be called next.
     #[must_use]
-    pub(crate) const fn due(&self) -> Instant {
+    pub const fn due(&self) -> Instant {
         self.due
     }
 
     /// Whether a no-op is due: at most one per delivered instance. A group without decisions needs no catch-up.
-    pub(crate) fn is_wanted(&mut self) -> bool {
+    pub fn is_wanted(&mut self) -> bool {
         let now = Instant::now();
         if now < self.due {
             return false;

@@ -16,7 +16,8 @@ use crate::replica::clock::Clock;
 use crate::replica::decision_budget::DecisionBudget;
 
 #[derive(Debug)]
-pub(crate) struct Serving {
+#[doc(hidden)]
+pub struct Serving {
     mesh: MeshHandle,
     decisions: JournalReader,
     checkpoints: Arc<CheckpointStore>,
@@ -113,7 +114,7 @@ impl DamageSeen {
 
 impl Serving {
     #[must_use]
-    pub(crate) fn new(
+    pub(crate) fn with_budget(
         mesh: MeshHandle,
         decisions: JournalReader,
         checkpoints: Arc<CheckpointStore>,
@@ -127,7 +128,7 @@ impl Serving {
     }
 
     /// Sends decisions from `from` on, as many as fit one message and the member's allowance.
-    pub(crate) fn send_decisions(&mut self, to: ReplicaId, from: InstanceId) {
+    pub fn send_decisions(&mut self, to: ReplicaId, from: InstanceId) {
         let allowance = Arc::clone(self.allowances.entry(to).or_default());
         let now = self.clock.now();
         let Some(reservation) = self.budget.reserve(&mut lock(&allowance), now) else { return };
@@ -143,7 +144,7 @@ impl Serving {
     }
 
     /// Sends one chunk of a checkpoint, if that is still kept.
-    pub(crate) fn send_chunk(&mut self, to: ReplicaId, instance: InstanceId, index: u32) {
+    pub fn send_chunk(&mut self, to: ReplicaId, instance: InstanceId, index: u32) {
         let (checkpoints, mesh, damage) = (Arc::clone(&self.checkpoints), self.mesh.clone(), Arc::clone(&self.damage));
         self.read(to, move || match checkpoints.read_chunk(instance, index) {
             Ok(Some(chunk)) => mesh.send(to, &Message::Chunk(instance, index, chunk).encode()),

@@ -96,7 +96,8 @@ pub struct RegencyChange {
 
 /// The two queues of events.
 #[derive(Debug)]
-pub(crate) struct Inbox {
+#[doc(hidden)]
+pub struct Inbox {
     /// Verified events from the network. Senders wait while it is full.
     pub outside: mpsc::Receiver<Event>,
     /// Events from the replica itself and from its host. The protocol bounds them: its own votes, STOPDATA, checkpoints
@@ -294,7 +295,8 @@ impl StatusTracker {
 
 /// The part of the status that the replica itself knows.
 #[must_use]
-pub(crate) fn status_of(replica: &Replica) -> ReplicaStatus {
+#[doc(hidden)]
+pub fn status_of(replica: &Replica) -> ReplicaStatus {
     let (pending_requests, pending_bytes) = replica.pending();
     ReplicaStatus {
         regency: replica.regency(),

@@ -42,7 +42,8 @@ pub struct VoteDelays {
 
 impl VoteArrivals {
     /// Records the arrival of a verified vote.
-    pub(crate) fn note(&self, voter: ReplicaId, vote: &Vote) {
+    #[doc(hidden)]
+    pub fn note(&self, voter: ReplicaId, vote: &Vote) {
         self.note_at(voter, vote, Instant::now());
     }
 

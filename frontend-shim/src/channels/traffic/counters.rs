@@ -28,24 +28,28 @@ pub struct Counters {
 
 impl Counters {
     /// An envelope was answered with this status.
-    pub(crate) fn on_broadcast_answered(&self, status: Status) {
+    #[doc(hidden)]
+    pub fn on_broadcast_answered(&self, status: Status) {
         if let Some(at) = BROADCAST_STATUSES.iter().position(|known| *known == status) {
             add_one(&self.broadcast[at]);
         }
     }
 
     /// A Deliver stream began.
-    pub(crate) fn on_deliver_opened(&self) {
+    #[doc(hidden)]
+    pub fn on_deliver_opened(&self) {
         add_one(&self.deliver_streams_opened);
     }
 
     /// A Deliver stream ended, for any reason.
-    pub(crate) fn on_deliver_closed(&self) {
+    #[doc(hidden)]
+    pub fn on_deliver_closed(&self) {
         add_one(&self.deliver_streams_closed);
     }
 
     /// A block, or its header with signatures, was given to a Deliver stream's connection.
-    pub(crate) fn on_block_sent(&self) {
+    #[doc(hidden)]
+    pub fn on_block_sent(&self) {
         add_one(&self.blocks_sent);
     }
 
@@ -60,12 +64,14 @@ impl Counters {
     }
 
     /// A client connected.
-    pub(crate) fn on_connection_opened(&self) {
+    #[doc(hidden)]
+    pub fn on_connection_opened(&self) {
         add_one(&self.connections_opened);
     }
 
     /// A client's connection ended.
-    pub(crate) fn on_connection_closed(&self) {
+    #[doc(hidden)]
+    pub fn on_connection_closed(&self) {
         add_one(&self.connections_closed);
     }
 

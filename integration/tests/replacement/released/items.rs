@@ -1,8 +1,7 @@
 //! Every item that the library crates of the first release export.
 //! The compiler is the test.
 //!
-//! Ten inner parts of the node's modules `effects` and `replica_task` are missing, which no program could use without
-//! a running group. `replica_host::replica::start` has taken their place.
+//! A few inner parts of the node are missing: see docs/upgrading.md#programs-for-010.
 #![allow(unused_imports, deprecated)]
 
 use blockcutter::admission::{

@@ -1,0 +1,70 @@
+# The long tier: each part of .ci/long on a machine of its own.
+name: long
+
+on:
+  schedule:
+    - cron: "17 1 * * 1,4"
+  workflow_dispatch:
+  workflow_call:
+
+permissions:
+  contents: read
+
+jobs:
+  long:
+    name: ${{ matrix.part }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 360
+    strategy:
+      fail-fast: false
+      matrix:
+        part: [suite, ignored, upgrade, seeds, mutants, lives, fuzz, packages, semver, doc, oldest-rust, advisories]
+    env:
+      PART: ${{ matrix.part }}
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          # Earlier releases are built from the history.
+          fetch-depth: 0
+          persist-credentials: false
+
+      - name: Install the programs that tests need
+        if: contains(fromJSON('["suite", "ignored", "lives"]'), matrix.part)
+        run: |
+          sudo apt-get update
+          sudo apt-get install --yes --no-install-recommends softhsm2 opensc postgresql strace
+          # Tests mount small disks in namespaces of their own, and trace a node.
+          sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0 kernel.yama.ptrace_scope=0
+          download() {
+            local folder="$RUNNER_TEMP/fabric-$1"
+            mkdir "$folder"
+            curl --fail --silent --show-error --location --retry 3 \
+              "https://github.com/hyperledger/fabric/releases/download/v$1/hyperledger-fabric-linux-amd64-$1.tar.gz" |
+              tar -xz -C "$folder"
+            printf '%s\n' "FABRIC_BIN$2=$folder/bin" "FABRIC_CFG_PATH$2=$folder/config" >>"$GITHUB_ENV"
+          }
+          download 3.1.5 ""
+          download 2.5.16 _25
+
+      - name: Install the oldest Rust
+        if: matrix.part == 'oldest-rust'
+        run: rustup toolchain install --profile minimal "$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)"
+
+      - name: Install the Rust whose JSON .ci/interface.py reads
+        if: matrix.part == 'semver'
+        run: rustup toolchain install --profile minimal 1.95 && rustup default 1.95
+
+      - name: Fetch the advisories
+        if: matrix.part == 'advisories'
+        run: cargo install --locked cargo-deny --version 0.19.0 && cargo deny fetch db
+
+      # Each run tries seeds that no earlier one has.
+      - name: Run the part
+        run: FIRST_SEED=$((GITHUB_RUN_NUMBER * 10000)) .ci/long "$PART"
+
+      - name: Keep the inputs on which a fuzz target has failed
+        if: failure() && matrix.part == 'fuzz'
+        uses: actions/upload-artifact@v4
+        with:
+          name: fuzz-failures
+          path: fuzz/failures
