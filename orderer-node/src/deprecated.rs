@@ -1,8 +1,6 @@
 //! The module paths of earlier releases.
 #![allow(deprecated)]
 
-mod methods;
-
 frontend_shim::moved! {
     administration => crate::channels::administration,
     application => crate::execution::application,
@@ -63,11 +61,4 @@ frontend_shim::moved! {
     version => crate::operations::version,
     vote_arrivals => replica_host::replica::vote_arrivals,
     work_pool => replica_host::work_pool,
-}
-
-/// Old names that their own modules export.
-pub(crate) mod renamed {
-    /// The old name of [`crate::channels::catch_up::TipAnswers`].
-    #[deprecated(since = "0.2.0", note = "use `TipAnswers`")]
-    pub type Heard = crate::channels::catch_up::TipAnswers;
 }

@@ -1,25 +1,22 @@
-//! One ordering node: the process that runs the ordering service on a replica for each of its groups.
+//! An ordering node as a library, and the programs `orderer-node` and `orderer`.
 //!
-//! `replica-host` runs the replicas. This crate adds what is Fabric's: [`execution`] turns decisions into signed
-//! blocks, [`sessions`] serves frontends, and [`channels`] joins, moves and removes channels.
+//! The node is in `ordering-node`, and `dev` and the load client are in `devnet`. This crate gives their items the paths
+//! that programs use, and keeps those of earlier releases.
 #![forbid(unsafe_code)]
 
-pub mod channels;
-pub mod client;
-pub mod config;
 mod deprecated;
-pub mod dev;
-pub mod error_text;
-pub mod execution;
-pub mod fault;
-pub mod keys;
-pub mod node;
-pub mod operations;
 pub mod programs;
-pub mod recover;
-pub mod sessions;
-mod stop_signals;
-#[doc(hidden)]
-pub mod verify;
 
 pub use deprecated::*;
+pub use devnet::client;
+#[doc(hidden)]
+pub use ordering_node::verify;
+pub use ordering_node::{channels, config, error_text, execution, fault, keys, node, operations, recover, sessions};
+
+/// `orderer-node dev`: a whole network on loopback, with one command.
+pub mod dev {
+    pub use devnet::{
+        ChannelEntry, ChannelOptions, ClientEntry, DevArgs, FaultModelOption, FrontendEntry, NetworkFile, NodeEntry,
+        OrderingOptions, ProcessEntry, VerificationOption, channel_profile, make_keys, run, wan,
+    };
+}

@@ -11,7 +11,7 @@ use frontend_shim::process::log::plain_log;
 use mimalloc::MiMalloc;
 use orderer_node::config::Config;
 use orderer_node::operations::logging::names::TARGETS;
-use orderer_node::operations::{FixedLogSpec, prune, settings, status};
+use orderer_node::operations::{FixedLogSpec, prune, settings, status, version};
 use orderer_node::{dev, error_text, programs, recover, verify};
 use replica_host::net::descriptors;
 use tracing_subscriber::EnvFilter;
@@ -23,7 +23,7 @@ static ALLOCATOR: MiMalloc = MiMalloc;
 
 /// A Byzantine-fault-tolerant ordering service for Hyperledger Fabric.
 #[derive(Debug, Parser)]
-#[command(version = env!("BUILT_VERSION"), about, propagate_version = true)]
+#[command(version = version::WITH_COMMIT, about, propagate_version = true)]
 struct Arguments {
     #[command(subcommand)]
     command: Command,

@@ -19,7 +19,7 @@ const FILE_LINES_MAX: usize = 700;
 const FOLDER_FILES_MAX: usize = 20;
 
 /// The crates of the product. Each may depend on earlier ones only.
-const PRODUCT: [&str; 15] = [
+const PRODUCT: [&str; 17] = [
     "input-files",
     "mod-smart",
     "replica-host",
@@ -34,6 +34,8 @@ const PRODUCT: [&str; 15] = [
     "blockcutter",
     "channel-tool",
     "frontend-shim",
+    "ordering-node",
+    "devnet",
     "orderer-node",
 ];
 

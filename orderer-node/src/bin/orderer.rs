@@ -22,7 +22,7 @@ static ALLOCATOR: MiMalloc = MiMalloc;
 
 /// A Byzantine-fault-tolerant ordering node for Hyperledger Fabric.
 #[derive(Debug, Parser)]
-#[command(name = "orderer", version = env!("BUILT_VERSION"), about, disable_help_subcommand = true)]
+#[command(name = "orderer", version = version::WITH_COMMIT, about, disable_help_subcommand = true)]
 struct Arguments {
     #[command(subcommand)]
     command: Option<Command>,

@@ -39,7 +39,14 @@ fn every_alert_has_its_row_and_every_row_its_alert() {
 /// The sources of the programs without their tests, with every run of white space as one space.
 fn sources() -> String {
     let mut text = String::new();
-    for folder in ["orderer-node/src", "frontend-shim/src", "replica-host/src", "block-store/src"] {
+    for folder in [
+        "orderer-node/src",
+        "ordering-node/src",
+        "devnet/src",
+        "frontend-shim/src",
+        "replica-host/src",
+        "block-store/src",
+    ] {
         collect(&tree().join(folder), &mut text);
     }
     // A text that goes on in the next line ends with a backslash in this one.

@@ -1,0 +1,60 @@
+//! One node's settings for the life cycle of its groups.
+
+use std::time::Duration;
+
+use block_store::limits::SCRUB_BYTES_PER_SECOND;
+use blockcutter::Level;
+
+/// One node's settings for the life cycle of its groups.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct GroupLife {
+    /// The last level that this node consents to. It executes whichever its groups have reached.
+    pub level: Level,
+    /// How long a group without channels must be quiet before it ends.
+    pub rest_time: Duration,
+    /// The size above which the ledger of a channel is pruned.
+    pub ledger_bytes_max: Option<u64>,
+    /// The pace at which all ledgers are read to find damage; 0 for not at all.
+    pub(crate) scrub_bytes_per_second: u64,
+}
+
+impl Default for GroupLife {
+    fn default() -> Self {
+        Self {
+            level: Level::FIRST,
+            rest_time: Duration::from_secs(300),
+            ledger_bytes_max: None,
+            scrub_bytes_per_second: SCRUB_BYTES_PER_SECOND,
+        }
+    }
+}
+
+impl GroupLife {
+    /// The level that was written, or what is wrong with it.
+    #[doc(hidden)]
+    pub fn level(written: Option<u16>) -> Result<Level, String> {
+        let (level, first, highest) = (written.map_or(Level::FIRST, Level), Level::FIRST, Level::HIGHEST);
+        let known = Some(level).filter(|level| (first..=highest).contains(level));
+        known.ok_or_else(|| format!("this release has levels {first} to {highest}, not {level}"))
+    }
+
+    /// The same of the rest time. A group that starts again needs some time to be of use.
+    pub(crate) fn rest_time(written: Duration) -> Result<Duration, &'static str> {
+        if written < Duration::from_secs(3) { Err("must be at least 3 s") } else { Ok(written) }
+    }
+
+    /// The pace of the scrub, which is written in MiB.
+    pub(crate) fn scrub_bytes_per_second(written: Option<u32>) -> u64 {
+        written.map_or(SCRUB_BYTES_PER_SECOND, |mib| u64::from(mib) << 20)
+    }
+
+    /// The bound on ledgers or what is wrong with it. It is written in MiB. 0 stands for none.
+    pub(crate) fn ledger_bytes_max(written: Option<u32>) -> Result<Option<u64>, &'static str> {
+        match written {
+            None | Some(0) => Ok(None),
+            Some(1..128) => Err("must be 0 for no bound, or at least 128: a ledger is pruned in files of 64 MiB"),
+            Some(mib) => Ok(Some(u64::from(mib) << 20)),
+        }
+    }
+}

@@ -1,0 +1,137 @@
+//! Reads Fabric's `orderer.yaml`, overridden by `ORDERER_*` variables (docs/fabric-contract.md#orderer-settings).
+//!
+//! The operator of a stock orderer can start this node on the existing files. They yield the same [`Resolved`] as the
+//! TOML form; settings of this implementation are in one added section, `BFT`. The environment is an argument and is
+//! never read from the process, and [`parse`] does not look at the disk.
+//!
+//! * Keys are found whatever their case; values are durations, sizes, booleans and lists as Go and Fabric write them.
+//! * A relative path is relative to the folder of the file. Where Fabric starts at the working directory, what exists
+//!   there is found too.
+//! * An unknown key or variable is logged once and ignored, an impossible value is an error that names where it was
+//!   written.
+//! * Known keys that mean nothing here are listed in one line for each reason.
+
+mod bccsp;
+mod cluster;
+mod collect;
+mod environment;
+mod error;
+mod journals;
+mod keys;
+mod notice;
+mod paths;
+mod resolve;
+mod settings;
+#[cfg(test)]
+mod tests;
+
+use std::path::{Path, PathBuf};
+
+use frontend_shim::extras::Extras;
+use frontend_shim::traces::TraceSettings;
+use input_files::yaml::{self, NotYaml};
+
+use self::collect::Collection;
+pub use self::environment::Environment;
+pub use self::error::{OrdererYamlError, Origin};
+pub(crate) use self::journals::holds_journals;
+pub use self::notice::{Notice, Weight};
+use self::settings::Settings;
+use crate::config::needed_files::needed_files;
+use crate::config::{NO_AUDIT_LOG, Resolved};
+
+/// A configuration that was read.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Loaded {
+    /// The configuration file.
+    pub path: PathBuf,
+    /// What it and the environment mean.
+    pub config: Resolved,
+    /// What the operator should know about it; to be logged once the log is set up.
+    pub notices: Vec<Notice>,
+}
+
+/// Finds the file as Fabric does and reads it: in `FABRIC_CFG_PATH`, then in the working directory, then in
+/// `/etc/hyperledger/fabric`; named `orderer.yaml` or `orderer.yml`.
+///
+/// # Errors
+/// See [`OrdererYamlError`]; the text names the file and the line, or the variable.
+pub fn load(environment: &Environment, working_dir: &Path) -> Result<Loaded, OrdererYamlError> {
+    load_settings(environment, working_dir).map(|(loaded, _)| loaded)
+}
+
+/// As [`load`], for a node that is about to start without [`Extras`].
+///
+/// # Errors
+/// Also a file that the node needs and cannot open, with the key and the line or variable that names it; and
+/// `BFT.Audit.Dir`.
+pub fn load_and_check(environment: &Environment, working_dir: &Path) -> Result<Loaded, OrdererYamlError> {
+    let (loaded, settings) = load_checked(environment, working_dir)?;
+    match resolve::audit(&settings)? {
+        None => Ok(loaded),
+        Some(_) => Err(settings.wrong("BFT.Audit.Dir", NO_AUDIT_LOG)),
+    }
+}
+
+/// As [`load_and_check`], and gives the extras for `programs::node_with_extras`.
+///
+/// # Errors
+/// As [`load`], and a file that the node needs and cannot open.
+pub fn load_with_extras(environment: &Environment, working_dir: &Path) -> Result<(Loaded, Extras), OrdererYamlError> {
+    let (loaded, settings) = load_checked(environment, working_dir)?;
+    let mut extras = Extras::default();
+    extras.audit = resolve::audit(&settings)?;
+    extras.traces = TraceSettings::from_variables(environment.beginning_with(""));
+    Ok((loaded, extras))
+}
+
+fn load_checked(environment: &Environment, working_dir: &Path) -> Result<(Loaded, Settings), OrdererYamlError> {
+    let (loaded, settings) = load_settings(environment, working_dir)?;
+    for file in needed_files(&loaded.config) {
+        input_files::check_readable(file.path).map_err(|error| paths::unreadable(&settings, file.yaml_key, &error))?;
+    }
+    Ok((loaded, settings))
+}
+
+fn load_settings(environment: &Environment, working_dir: &Path) -> Result<(Loaded, Settings), OrdererYamlError> {
+    let path = find(environment, working_dir)?;
+    let text = input_files::read_text(&path)
+        .map_err(|error| OrdererYamlError::Read { path: error.path, source: error.cause.into() })?;
+    let (mut settings, mut notices) = collect(&text, &path, environment)?;
+    paths::locate(&mut settings, working_dir, &mut notices);
+    let mut config = resolve::resolve(&settings, environment, &mut notices)?;
+    if let Some(wal) = config.journal_dir.take() {
+        let place = journals::place(wal, &config.data_dir, &mut notices);
+        config.journal_dir = place.map_err(|why| settings.wrong(keys::WAL_DIR, why))?;
+    }
+    Ok((Loaded { path, config, notices }, settings))
+}
+
+/// Reads the text of a file that is, or would be, at `path`.
+///
+/// # Errors
+/// As [`load`], except for the finding and reading.
+pub fn parse(text: &str, path: &Path, environment: &Environment) -> Result<Loaded, OrdererYamlError> {
+    let (settings, mut notices) = collect(text, path, environment)?;
+    let config = resolve::resolve(&settings, environment, &mut notices)?;
+    Ok(Loaded { path: path.to_owned(), config, notices })
+}
+
+fn collect(text: &str, path: &Path, environment: &Environment) -> Result<(Settings, Vec<Notice>), OrdererYamlError> {
+    let form = |NotYaml { line, why }| OrdererYamlError::Form { path: path.to_owned(), line, why };
+    let mut collection = Collection::new(path);
+    collection.add_file(yaml::read(text).map_err(form)?)?;
+    collection.add_environment(environment);
+    Ok(collection.finish())
+}
+
+fn find(environment: &Environment, working_dir: &Path) -> Result<PathBuf, OrdererYamlError> {
+    let named = environment.value("FABRIC_CFG_PATH").map(|folder| working_dir.join(folder));
+    let folders = named.into_iter().chain([working_dir.to_owned(), PathBuf::from(SYSTEM_FOLDER)]);
+    let files: Vec<PathBuf> = folders.flat_map(|folder| NAMES.map(|name| folder.join(name))).collect();
+    let found = files.iter().find(|file| file.exists()).cloned();
+    found.ok_or(OrdererYamlError::NotFound { looked_at: files })
+}
+
+const SYSTEM_FOLDER: &str = "/etc/hyperledger/fabric";
+const NAMES: [&str; 2] = ["orderer.yaml", "orderer.yml"];

@@ -1,0 +1,24 @@
+//! One ordering node: the process that runs the ordering service on a replica for each of its groups.
+//!
+//! `replica-host` runs the replicas. This crate adds what is Fabric's: [`execution`] turns decisions into signed
+//! blocks, [`sessions`] serves frontends, and [`channels`] joins, moves and removes channels.
+//!
+//! Programs use it through `orderer-node`, which exports the released modules.
+#![forbid(unsafe_code)]
+
+pub mod channels;
+pub mod client;
+pub mod config;
+mod deprecated;
+pub mod error_text;
+pub mod execution;
+pub mod fault;
+pub mod keys;
+pub mod node;
+pub mod operations;
+pub mod recover;
+pub mod sessions;
+#[doc(hidden)]
+pub mod stop_signals;
+#[doc(hidden)]
+pub mod verify;

@@ -1,0 +1,371 @@
+//! The life cycle of a node's process, from the resolved configuration to its last log line.
+
+mod connections;
+pub(crate) mod journal_folder;
+mod services;
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use anyhow::Context as _;
+use blockcutter::Verification;
+use bytes::Bytes;
+use frontend_shim::api::service::{Service, ServiceLimits};
+use frontend_shim::audit;
+use frontend_shim::channels::{Channels, UnsyncedLedger};
+use frontend_shim::extras::{Extras, ExtrasGuard};
+use frontend_shim::identity::client_chains;
+use frontend_shim::identity::local_msp::LocalMsp;
+use frontend_shim::identity::signing::SigningKey;
+use frontend_shim::links::router::Router;
+use frontend_shim::process::status::Counters;
+use frontend_shim::release::Stamp;
+use replica_host::mesh::MeshAcceptor;
+use replica_host::net::descriptors;
+use replica_host::net::listener::{Acceptors, Listener, ListenerLimits, MESH_CONNECTIONS_MAX, Security, acceptor};
+use replica_host::stages;
+use replica_host::tls::identity::TlsIdentity;
+use replica_host::tls::trusted_clients::TrustedClients;
+use replica_host::tls::{self, ClientAuth};
+use replica_host::work_pool::WorkPool;
+use tokio::signal::unix::{SignalKind, signal};
+use tokio_util::sync::CancellationToken;
+
+use self::connections::{bind_unix, frontend_acceptor, serve_clients, serve_frontends};
+use crate::channels::administration::Administration;
+use crate::channels::participation::JoinError;
+use crate::channels::registrar::{HostingSetup, Registrar, RegistrarSetup};
+use crate::config::{CertificateFiles, Resolved};
+use crate::execution::signer::BlockSigner;
+use crate::fault::{Fault, Faults, is_of_later_release};
+use crate::operations::disk_space::Disks;
+use crate::operations::status::NodeStatus;
+use crate::operations::{LogSpec, WatchedCertificate, hand_over, prune};
+use crate::stop_signals::{StopSignals, Terminal};
+
+/// Runs a node until it is told to stop or can no longer go on.
+///
+/// # Errors
+/// What keeps it from starting, or the fault that ended it.
+pub async fn run(config: Resolved, log: Arc<dyn LogSpec>) -> anyhow::Result<()> {
+    run_with_extras(config, Extras::default(), log).await
+}
+
+#[doc(hidden)]
+pub async fn run_with_extras(config: Resolved, extras: Extras, log: Arc<dyn LogSpec>) -> anyhow::Result<()> {
+    handle_file_size_signal()?;
+    descriptors::raise_limit();
+    let (faults, mut fault) = Faults::channel();
+    let shutdown = CancellationToken::new();
+    let _guard = shutdown.clone().drop_guard();
+    // Installed now: a supervisor may stop the node as soon as it serves, and recovery may take long.
+    let mut signals = StopSignals::hear(Terminal::Outlive)?;
+    let disks = Disks::of(&config);
+    let serving = async {
+        disks.wait_for_room().await;
+        if let Err(error) = start_with_extras(&config, extras, log, faults, shutdown.clone()).await {
+            // The start error may only be the consequence of a fault.
+            return Err(fault.try_recv().map_or(error, |fault| {
+                fault.log();
+                fault.into()
+            }));
+        }
+        match fault.recv().await {
+            Some(fault) => {
+                fault.log();
+                Err(fault.into())
+            }
+            // Nothing is left that could report one.
+            None => std::future::pending().await,
+        }
+    };
+    let ended = tokio::select! {
+        biased;
+        signal = signals.next() => {
+            tracing::info!(signal, "stopping");
+            return Ok(());
+        }
+        ended = serving => ended,
+    };
+    ended.inspect_err(|error| disks.begin_again_after(error))
+}
+
+/// Starts a node: when this returns it serves requests. Returns the registrar of its channels.
+///
+/// # Errors
+/// What keeps it from starting.
+pub async fn start(
+    config: &Resolved,
+    log: Arc<dyn LogSpec>,
+    faults: Faults,
+    shutdown: CancellationToken,
+) -> anyhow::Result<Registrar> {
+    start_with_extras(config, Extras::default(), log, faults, shutdown).await
+}
+
+async fn start_with_extras(
+    config: &Resolved,
+    extras: Extras,
+    log: Arc<dyn LogSpec>,
+    faults: Faults,
+    shutdown: CancellationToken,
+) -> anyhow::Result<Registrar> {
+    let stamp = Stamp::read(&config.data_dir)?;
+    let owned = config.clone();
+    // A token may take long to answer.
+    let node = tokio::task::spawn_blocking(move || Node::prepare(&owned, &extras)).await??;
+    let started = node.start(config, log, faults, shutdown).await;
+    let advise =
+        |error| if is_of_later_release(&error) { anyhow::Error::context(error, stamp.advice()) } else { error };
+    started.inspect(|_| stamp.renew()).map_err(advise)
+}
+
+/// What is read before the first socket opens.
+struct Node {
+    msp: LocalMsp,
+    tls: Option<TlsIdentity>,
+    mesh_identity: TlsIdentity,
+    /// Shown to nodes that this one connects to.
+    mesh_client_identity: TlsIdentity,
+    /// The key of `mesh_identity`, by which a channel of type etcdraft knows this node.
+    tls_key: Arc<SigningKey>,
+    channels: Channels,
+    extras: ExtrasGuard,
+    /// Join blocks that the configuration names.
+    join_blocks: Vec<(PathBuf, Bytes)>,
+}
+
+impl Node {
+    fn prepare(config: &Resolved, extras: &Extras) -> anyhow::Result<Self> {
+        let msp =
+            LocalMsp::load_with_token(&config.msp.dir, &config.msp.keystore, config.token.as_ref(), &config.msp.id)?;
+        let load = |files: &CertificateFiles| TlsIdentity::load(&files.certificate, &files.key);
+        let tls = config.tls.as_ref().map(|tls| load(&tls.server)).transpose()?;
+        let files = config.mesh_identity.as_ref().context(
+            "no certificate for connections with other nodes: the configuration needs a [tls] or a [cluster] section",
+        )?;
+        let mesh_identity = load(files)?;
+        let mesh_client_identity = load(config.mesh_client_identity.as_ref().unwrap_or(files))?;
+        let tls_key = SigningKey::load_matching(&files.key, mesh_identity.spki()?.der())
+            .map(Arc::new)
+            .with_context(|| files.key.display().to_string())?;
+        std::fs::create_dir_all(&config.data_dir)
+            .with_context(|| format!("cannot create data folder {}", config.data_dir.display()))?;
+        journal_folder::pair(&config.data_dir, config.journal_dir.as_deref())?;
+        let (channels, extras) = Channels::with_extras(extras)?;
+        let read = |path: &PathBuf| -> anyhow::Result<(PathBuf, Bytes)> {
+            let block = std::fs::read(path).with_context(|| format!("cannot read join block {}", path.display()))?;
+            Ok((path.clone(), block.into()))
+        };
+        let join_blocks = config.channels.iter().map(read).collect::<anyhow::Result<_>>()?;
+        Ok(Self { msp, tls, mesh_identity, mesh_client_identity, tls_key, channels, extras, join_blocks })
+    }
+
+    async fn start(
+        mut self,
+        config: &Resolved,
+        log: Arc<dyn LogSpec>,
+        faults: Faults,
+        shutdown: CancellationToken,
+    ) -> anyhow::Result<Registrar> {
+        if !config.stage_times {
+            stages::switch_off();
+        }
+        if config.stage_times_exact {
+            stages::time_every_visit();
+        }
+        let closing = ClosesToken(Arc::clone(self.msp.identity().key()));
+        log_verification_mode(config.verification);
+        services::warn_of_ignored_settings(config);
+        let listener = Listener::bind(config.listen_address.resolve().await?).await?;
+        let cluster = match &config.cluster {
+            Some(cluster) => Some(Listener::bind(cluster.listen_address.resolve().await?).await?),
+            None => None,
+        };
+        let (mesh_acceptor, router) = (MeshAcceptor::new(), Arc::new(Router::new()));
+        let registrar = self.registrar(config, (&mesh_acceptor, &router), faults.clone()).await?;
+
+        let counters = Arc::new(Counters::default());
+        let limits = ServiceLimits::for_connections(config.connections_max);
+        let service = Service::with_limits(self.channels.clone(), router, Arc::clone(&counters), limits)
+            .signing_with(Arc::new(self.msp.identity().clone()))
+            .authenticating(config.authentication);
+        let service = services::bounded(service, config);
+        let (grpc, accepted_grpc) = acceptor(descriptors::connections(config.connections_max));
+        let (mesh, accepted_mesh) = acceptor(MESH_CONNECTIONS_MAX);
+        let (frontend, accepted_frontends) = frontend_acceptor(registrar.clone());
+        let private = Acceptors { grpc: None, mesh: Some(mesh), frontend: Some(frontend) };
+        let grpc = config.embedded_frontend.then_some(grpc);
+        let acceptors = match cluster {
+            Some(_) => Acceptors { grpc, mesh: None, frontend: None },
+            None => Acceptors { grpc, ..private.clone() },
+        };
+        let binds = config.tls.as_ref().is_some_and(|tls| tls.client_auth_required);
+        let address = listener.address();
+        let limits = ListenerLimits { handshake_time_max: config.grpc.connection_timeout, ..ListenerLimits::default() };
+        let mut listeners = vec![listener.start(self.security(config)?, acceptors, limits)];
+        if let Some(cluster) = cluster {
+            let protocols = [tls::ALPN_MESH_2, tls::ALPN_MESH, tls::ALPN_FRONTEND_2, tls::ALPN_FRONTEND];
+            let security = Security::Tls(tls::server_config(&self.mesh_identity, &protocols, ClientAuth::Requested)?);
+            listeners.push(cluster.start(security, private, limits));
+        }
+        tokio::spawn(mesh_acceptor.clone().run(accepted_mesh));
+        tokio::spawn(serve_frontends(accepted_frontends, registrar.clone()));
+        tokio::spawn(serve_clients(accepted_grpc, service.clone(), binds, shutdown.clone()));
+        if let Some(path) = &config.sockets.broadcast {
+            let (socket, service, shutdown) = (bind_unix(path)?, service.clone(), shutdown.clone());
+            tokio::spawn(async move { service.serve_unix(socket, shutdown).await });
+        }
+        let administration =
+            Arc::new(Administration { registrar: registrar.clone(), service, channels: self.channels.clone() });
+        services::administer(config, Arc::clone(&administration), shutdown.clone()).await?;
+        let watched = self.watched_certificates(config)?;
+        let status = NodeStatus {
+            channels: self.channels.clone(),
+            counters,
+            registrar: registrar.clone(),
+            mesh_door: mesh_acceptor,
+            listeners,
+        };
+        let observer = services::observer(config, status, administration, watched)?;
+        services::operate(config, Arc::clone(&observer), log, shutdown.clone()).await?;
+        if let Some(path) = &config.sockets.status {
+            let socket = bind_unix(path)?;
+            let others = hand_over::routes(registrar.clone(), self.channels.clone());
+            let others = others.merge(prune::routes(registrar.clone()));
+            let others = others.merge(crate::operations::settings::routes(self.channels.clone()));
+            let others = audit::http::commands(others, self.channels.audit().cloned());
+            tokio::spawn(Arc::clone(&observer).serve_status(socket, others));
+        }
+        tokio::spawn(report_unsynced(self.channels.clone(), faults));
+        let (disks, room, stopped) = (Disks::of(config), self.channels.room().clone(), shutdown.clone());
+        tokio::spawn(async move { stopped.run_until_cancelled(disks.watch(room)).await });
+        // Listeners, frontends and extras live as long as the node.
+        let extras = self.extras;
+        tokio::spawn(async move {
+            shutdown.cancelled().await;
+            drop((observer, closing, extras));
+        });
+        tracing::info!(%address, "Beginning to serve requests");
+        Ok(registrar)
+    }
+
+    /// Takes up what was joined before, and joins what the configuration names besides.
+    async fn registrar(
+        &mut self,
+        config: &Resolved,
+        (mesh_acceptor, router): (&MeshAcceptor, &Arc<Router>),
+        faults: Faults,
+    ) -> anyhow::Result<Registrar> {
+        let identity = Arc::new(self.msp.identity().clone());
+        let hosting = HostingSetup {
+            identity: Arc::clone(&identity),
+            mesh_identity: self.mesh_client_identity.clone(),
+            addresses: config.addresses.clone(),
+            dir: config.data_dir.join("groups"),
+            journal_dir: config.journal_dir.clone(),
+            durability: config.durability,
+            verification: config.verification,
+            limits: config.limits.clone(),
+            settings: config.group_settings.clone(),
+            // One thread is always free of large jobs.
+            verify: WorkPool::start("verify", threads().max(2), VERIFY_JOBS_MAX)?,
+            hear: WorkPool::start("hear", threads(), MEMBER_JOBS_MAX)?,
+            sign: BlockSigner::new(identity).start_pool(threads())?,
+            mesh_door: mesh_acceptor.clone(),
+            router: config.embedded_frontend.then(|| Arc::clone(router)),
+            faults,
+        };
+        let setup = RegistrarSetup {
+            data_dir: config.data_dir.clone(),
+            tls_key: Some(Arc::clone(&self.tls_key)),
+            tls: self.tls.clone(),
+            channels: self.channels.clone(),
+            hosting,
+        };
+        let registrar = Registrar::start_with(setup, config.group_life).await?;
+        for (path, block) in std::mem::take(&mut self.join_blocks) {
+            match registrar.join(block).await {
+                Ok(joined) => tracing::info!(channel = %joined.id, relation = ?joined.relation, "joined the channel"),
+                Err(JoinError::AlreadyExists) => {}
+                Err(error) => return Err(anyhow::Error::new(error).context(path.display().to_string())),
+            }
+        }
+        Ok(registrar)
+    }
+
+    /// The certificates of this node whose expiry is monitored.
+    fn watched_certificates(&self, config: &Resolved) -> anyhow::Result<Vec<WatchedCertificate>> {
+        let mut watched = vec![WatchedCertificate::new("signing", self.msp.identity().certificate().der())?];
+        if let Some(tls) = &self.tls {
+            watched.push(WatchedCertificate::new("tls", tls.certificate())?);
+        }
+        if config.cluster.is_some() || config.mesh_client_identity != config.mesh_identity {
+            watched.push(WatchedCertificate::new("cluster", self.mesh_client_identity.certificate())?);
+        }
+        Ok(watched)
+    }
+
+    fn security(&self, config: &Resolved) -> anyhow::Result<Security> {
+        let (Some(identity), Some(files)) = (&self.tls, &config.tls) else { return Ok(Security::Plain) };
+        let client_auth = if files.client_auth_required {
+            // The clients of every organisation of every channel, those of the operator's authorities, and the
+            // consenters.
+            let authorities = services::authorities(&files.client_root_cas)?;
+            let trusted = TrustedClients::following(self.channels.clone(), authorities)?;
+            ClientAuth::Required(Arc::new(
+                trusted.looking_back(files.time_shift).verifying_with(client_chains::as_fabric),
+            ))
+        } else {
+            ClientAuth::Requested
+        };
+        let protocols = [tls::ALPN_GRPC, tls::ALPN_MESH_2, tls::ALPN_MESH, tls::ALPN_FRONTEND_2, tls::ALPN_FRONTEND];
+        Ok(Security::Tls(tls::server_config(identity, &protocols, client_auth)?))
+    }
+}
+
+/// Ends the calls to a token when the node stops, before the process exits.
+struct ClosesToken(Arc<SigningKey>);
+
+impl Drop for ClosesToken {
+    fn drop(&mut self) {
+        if let Some(token) = self.0.token() {
+            token.close();
+        }
+    }
+}
+
+/// A node whose blocks do not become durable must not go on as if they did.
+async fn report_unsynced(channels: Channels, faults: Faults) {
+    let UnsyncedLedger { channel, error } = channels.unsynced().await;
+    faults.report(Fault::Unsynced { channel, error });
+}
+
+fn log_verification_mode(verification: Verification) {
+    match verification {
+        Verification::Full => {
+            tracing::info!("verification: every envelope against its channel's Writers policy, by every node")
+        }
+        Verification::Frontends => tracing::warn!(
+            "verification: frontends alone check that the creator of an envelope may write; a frontend or a member that lies can have anything ordered"
+        ),
+    }
+}
+
+/// Makes a write beyond the file size limit fail as on a full disk, instead of killing the process silently. Holds
+/// until the process ends.
+fn handle_file_size_signal() -> anyhow::Result<()> {
+    drop(signal(SignalKind::from_raw(nix::sys::signal::Signal::SIGXFSZ as i32))?);
+    Ok(())
+}
+
+fn threads() -> usize {
+    std::thread::available_parallelism().map_or(2, std::num::NonZero::get)
+}
+
+/// Fetched blocks that may be in the verify pool or on their way out of it. Clients' jobs there have their own bounds:
+/// [`replica_host::work_pool::ClientWork`].
+const VERIFY_JOBS_MAX: usize = 1024;
+
+/// The same for messages of other members.
+const MEMBER_JOBS_MAX: usize = 1024;
