@@ -4,15 +4,15 @@
 //! orderers run. Beyond it, the report names all failing elements instead of the first, and what would be refused even
 //! with all signatures.
 
-mod authorisation;
-mod changes;
-mod effect;
-mod marks;
 mod stale;
 
 use anyhow::Context as _;
+use channel_report::explain::{
+    Signers, check_consenters, check_effect, check_marks, check_members, describe_authorisation, describe_authors,
+    describe_changes,
+};
 use fabric_channel::authoring::{Outcome, SignedUpdate};
-use fabric_channel::{Bundle, ChannelConfig, ConfigChange, ExpiryCheck, consenter_set, filters};
+use fabric_channel::{Bundle, ChannelConfig, ConfigChange, ExpiryCheck, filters};
 use fabric_proto::Envelope;
 use prost::Message as _;
 
@@ -20,10 +20,6 @@ use crate::arguments::ExplainArgs;
 use crate::artifact::{explained, read_bundle};
 use crate::display::line;
 use crate::{files, time};
-pub(crate) use authorisation::{Signers, describe_authorisation};
-pub(crate) use changes::describe_changes;
-pub(crate) use effect::{check_effect, describe_flaws};
-pub(crate) use marks::check_marks;
 
 /// Explains an update; fails if it would be refused.
 pub(crate) fn run(arguments: &ExplainArgs, report: &mut String) -> anyhow::Result<()> {
@@ -51,53 +47,12 @@ pub(crate) fn run(arguments: &ExplainArgs, report: &mut String) -> anyhow::Resul
     check_effect(&current, next, report).context("would be refused whoever signs it")?;
     let change = ConfigChange::evaluate(&current, &envelope, expiry).context("would be refused now")?;
     let next = change.check_orderable().context("would be refused now")?;
-    effect::describe_authors(&current, &next, (&change.proposed().signers(), outcome.changed()), report);
+    describe_authors(&current, &next, (&change.proposed().signers(), outcome.changed()), report);
     check_consenters(&current, &next, report);
     check_members(&current, &next, report);
     describe_sender(&current, &bytes, report)?;
     line!(report, "verdict: the update would be accepted");
     Ok(())
-}
-
-/// Notes what a change of consenters means for the nodes of this project, whose rules differ from Fabric's.
-pub(crate) fn check_consenters(current: &Bundle, next: &ChannelConfig, report: &mut String) {
-    let Ok(current) = ChannelConfig::from_bundle(current.clone()) else { return };
-    if consenter_set::is_same(&current, next) {
-        return;
-    }
-    match consenter_set::check(&current, next) {
-        Err(why) => line!(report, "note: orderers of Fabric take this; ordering nodes of this service do not: {why}"),
-        Ok(()) => {
-            let kept = consenter_set::kept(&current, next).len();
-            let (new, quorum) = (next.consenters().len() - kept, marks::founders(next));
-            line!(
-                report,
-                "note: the channel moves to an ordering group of {} consenters, {kept} of them as before; it goes on as soon \
-                 as {quorum} of them work in it",
-                next.consenters().len()
-            );
-            if new > 0 {
-                line!(
-                    report,
-                    "note: let every new node join the channel with the newest config block first, and wait until \
-                     `osnadmin channel list` calls it active there: it has all blocks then"
-                );
-            }
-        }
-    }
-}
-
-/// Warns when the last application organisation is removed: Fabric's ANY policies over them then accept every signer.
-pub(crate) fn check_members(current: &Bundle, next: &ChannelConfig, report: &mut String) {
-    let organizations =
-        |bundle: &Bundle| bundle.tree().group("Application").map_or(0, |application| application.groups.len());
-    if organizations(current) > 0 && organizations(next.bundle()) == 0 {
-        line!(
-            report,
-            "note: no organisation is left in /Channel/Application: a policy that asks ANY of its organisations is then satisfied \
-             by everybody, readers and writers of no organisation included"
-        );
-    }
 }
 
 /// Whether the file as it is could be sent: its outer envelope needs the signature of a writer.

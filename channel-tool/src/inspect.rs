@@ -1,15 +1,12 @@
 //! `channel inspect`: what a file holds.
 
 mod block;
-mod config;
 mod envelope;
 mod update;
 
-pub(crate) use update::element;
-
 use crate::arguments::InspectArgs;
 use crate::artifact::Artifact;
-use crate::json;
+use crate::{display, json};
 
 /// Shows a file, as text or as JSON.
 pub(crate) fn run(arguments: &InspectArgs, report: &mut String) -> anyhow::Result<()> {
@@ -29,7 +26,7 @@ pub(crate) fn run(arguments: &InspectArgs, report: &mut String) -> anyhow::Resul
     match &artifact {
         Artifact::Block(block) => block::describe(block, report),
         Artifact::Envelope(envelope) => envelope::describe(envelope, report),
-        Artifact::Config(tree) => config::describe(tree, report),
+        Artifact::Config(tree) => display::describe_config(tree, report),
         Artifact::UpdateEnvelope(update) | Artifact::Update(update) => update::describe(update, report),
     }
     Ok(())

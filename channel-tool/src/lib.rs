@@ -14,21 +14,23 @@
 
 pub mod arguments;
 mod artifact;
-mod display;
 mod explain;
 mod failure;
 mod files;
 mod inspect;
 mod json;
 mod msp_folder;
-mod time;
 mod update;
 mod verify;
 
 pub use failure::{Usage, describe, exit_code};
-pub use update::write_update;
+
+use std::path::Path;
 
 use arguments::{Arguments, Command};
+use channel_report::{display, time};
+use fabric_channel::Bundle;
+use fabric_channel::config_tree::ConfigTree;
 
 /// Runs one command and appends its output to `report`.
 ///
@@ -42,4 +44,17 @@ pub fn run(arguments: Arguments, report: &mut String) -> anyhow::Result<()> {
         Command::Explain(explain) => explain::run(&explain, report),
         Command::Update { command } => update::run(command, report),
     }
+}
+
+/// Checks and explains the update that an edit of `current` amounts to, and writes it to `out` without signatures.
+///
+/// # Errors
+/// The edit fails or changes nothing, the update would be refused, or the file cannot be written.
+pub fn write_update(
+    current: &Bundle,
+    out: &Path,
+    report: &mut String,
+    edit: impl FnOnce(&mut ConfigTree) -> anyhow::Result<()>,
+) -> anyhow::Result<()> {
+    channel_report::write_update(current, out, report, edit)
 }

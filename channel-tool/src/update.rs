@@ -13,7 +13,6 @@ use crate::arguments::{AclArgs, BatchSizeArgs, ComputeArgs, EndpointsArgs, OrgCo
 use crate::artifact::read_config;
 use crate::failure::usage;
 use draft::write_draft;
-pub use draft::write_update;
 
 /// Runs one step.
 pub(crate) fn run(command: UpdateCommand, report: &mut String) -> anyhow::Result<()> {

@@ -13,13 +13,13 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail};
+use channel_report::explain::describe_flaws;
 use fabric_proto::common::Block;
 use prost::Message as _;
 
 use crate::arguments::VerifyArgs;
 use crate::artifact::explained;
 use crate::display::line;
-use crate::explain::describe_flaws;
 use crate::failure::usage;
 use crate::{files, time};
 use chain::Chain;

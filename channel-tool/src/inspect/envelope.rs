@@ -6,7 +6,7 @@ use fabric_proto::common::HeaderType;
 use fabric_proto::{Envelope, EnvelopeError};
 use prost::Message as _;
 
-use super::{config, update};
+use super::update;
 use crate::artifact::type_name;
 use crate::display::{self, indented, line};
 use crate::time;
@@ -46,7 +46,7 @@ pub(super) fn describe_content(envelope: &Envelope, report: &mut String) {
 
 fn describe_config(content: &ConfigContent, report: &mut String) {
     match &content.config {
-        Some(tree) => config::describe(tree, report),
+        Some(tree) => display::describe_config(tree, report),
         None => line!(report, "no configuration in it"),
     }
     let Some(last_update) = &content.last_update else {

@@ -1,12 +1,10 @@
 //! The text output for an update.
 
 use fabric_channel::authoring::SignedUpdate;
-use fabric_channel::config_tree::Group;
 use fabric_proto::common::SignatureHeader;
 use prost::Message as _;
 
-use super::config::describe_group;
-use crate::display::{self, line};
+use crate::display::{self, describe_group, line};
 
 /// Prints both sets and the claimed signers. Verifying the signatures needs a configuration; `explain` does that.
 pub(super) fn describe(update: &SignedUpdate, report: &mut String) {
@@ -22,11 +20,4 @@ pub(super) fn describe(update: &SignedUpdate, report: &mut String) {
             .map_or_else(|_| "an unreadable header".to_owned(), |header| display::identity(&header.creator));
         line!(report, "  {signer}");
     }
-}
-
-/// A group with all it holds, for reports on changes.
-pub(crate) fn element(name: &str, group: &Group) -> String {
-    let mut text = String::new();
-    describe_group(name, group, 0, &mut text);
-    text
 }

@@ -19,7 +19,7 @@ const FILE_LINES_MAX: usize = 700;
 const FOLDER_FILES_MAX: usize = 20;
 
 /// The crates of the product. Each may depend on earlier ones only.
-const PRODUCT: [&str; 17] = [
+const PRODUCT: [&str; 18] = [
     "input-files",
     "mod-smart",
     "replica-host",
@@ -32,11 +32,12 @@ const PRODUCT: [&str; 17] = [
     "channel-life",
     "block-store",
     "blockcutter",
-    "channel-tool",
+    "channel-report",
     "frontend-shim",
     "ordering-node",
     "devnet",
     "orderer-node",
+    "channel-tool",
 ];
 
 fn files(ending: &str) -> Vec<PathBuf> {

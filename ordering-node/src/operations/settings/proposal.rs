@@ -88,7 +88,7 @@ impl Changes {
         let interval = interval.map(|interval| format!("; checkpoint interval {interval}")).unwrap_or_default();
         writeln!(report, "settings of channel {channel}\n  now:      {present}{interval}\n  proposed: {named}")?;
         writeln!(report, "  mark:     {}", named.mark())?;
-        channel_tool::write_update(config.bundle(), out, report, |tree| Ok(set_settings(tree, &named)?))?;
+        channel_report::write_update(config.bundle(), out, report, |tree| Ok(set_settings(tree, &named)?))?;
         if !config.has_group_marks() && Level(in_force.level) < Level::GROUP_MARKS {
             let (level, needed) = (in_force.level, Level::GROUP_MARKS);
             writeln!(

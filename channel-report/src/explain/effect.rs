@@ -12,7 +12,7 @@ use crate::time;
 ///
 /// # Errors
 /// The channel would stop, so the nodes refuse it.
-pub(crate) fn check_effect(current: &Bundle, next: &ChannelConfig, report: &mut String) -> anyhow::Result<()> {
+pub fn check_effect(current: &Bundle, next: &ChannelConfig, report: &mut String) -> anyhow::Result<()> {
     let Ok(current) = ChannelConfig::from_bundle(current.clone()) else { return Ok(()) };
     let warnings = offline(|known| guard::check_update(&current, next, known))?;
     warnings.iter().for_each(|warning| line!(report, "WARNING: {warning}"));
@@ -27,7 +27,7 @@ pub(crate) fn check_effect(current: &Bundle, next: &ChannelConfig, report: &mut 
 }
 
 /// Notes what the signers of an update lose by it.
-pub(super) fn describe_authors(
+pub fn describe_authors(
     current: &Bundle,
     next: &ChannelConfig,
     (signers, changed): (&[Vec<u8>], &[ElementKey]),
@@ -39,7 +39,7 @@ pub(super) fn describe_authors(
 }
 
 /// Notes what the nodes would say of a configuration at a join or a takeover.
-pub(crate) fn describe_flaws(config: &ChannelConfig, report: &mut String) {
+pub fn describe_flaws(config: &ChannelConfig, report: &mut String) {
     let found = offline(|known| [guard::flaws(config, known), guard::warnings(config, known)].concat());
     found.iter().for_each(|warning| line!(report, "WARNING: {warning}"));
 }

@@ -17,7 +17,7 @@ use crate::display::{self, line};
 
 /// The verified signatures of an update.
 #[derive(Debug, Default)]
-pub(crate) struct Signers {
+pub struct Signers {
     /// The distinct identities whose signatures verify.
     good: Vec<Identity>,
     lines: Vec<String>,
@@ -25,7 +25,7 @@ pub(crate) struct Signers {
 
 impl Signers {
     /// Verifies the signatures under the present configuration; an update with more than it may have is refused anyway.
-    pub(crate) fn read(current: &Bundle, update: &SignedUpdate) -> Self {
+    pub fn read(current: &Bundle, update: &SignedUpdate) -> Self {
         let entries = update.content().signatures.iter().take(UPDATE_SIGNATURES_MAX).map(|entry| {
             let header = SignatureHeader::decode(entry.signature_header.clone()).unwrap_or_default();
             (header.creator, entry)
@@ -47,7 +47,7 @@ impl Signers {
     }
 
     /// One line for each signature.
-    pub(crate) fn describe(&self, report: &mut String) {
+    pub fn describe(&self, report: &mut String) {
         line!(report, "signatures: {}", self.lines.len());
         self.lines.iter().for_each(|line| line!(report, "  {line}"));
     }
@@ -62,7 +62,7 @@ fn describe_signature(entry: &SignedData<'_>, verdict: SignatureVerdict) -> Stri
 }
 
 /// For each policy that governs changed elements: the elements, the policy in words, and what it lacks.
-pub(crate) fn describe_authorisation(current: &Bundle, changed: &[ElementKey], signers: &Signers, report: &mut String) {
+pub fn describe_authorisation(current: &Bundle, changed: &[ElementKey], signers: &Signers, report: &mut String) {
     let mut by_policy: BTreeMap<String, Vec<&ElementKey>> = BTreeMap::new();
     let mut ungoverned = Vec::new();
     for element in changed {

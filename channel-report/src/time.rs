@@ -5,18 +5,18 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use block_store::certificate::time::{BlockTime, Reading};
 
 /// Seconds since 1970.
-pub(crate) fn now_unix_s() -> i64 {
+pub fn now_unix_s() -> i64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |elapsed| elapsed.as_secs() as i64)
 }
 
 /// `2026-11-21`
-pub(crate) fn date(unix_s: i64) -> String {
+pub fn date(unix_s: i64) -> String {
     let (year, month, day) = civil(unix_s.div_euclid(DAY_S));
     format!("{year:04}-{month:02}-{day:02}")
 }
 
 /// RFC 3339 with as many digits of a second as JSON of Go's protobuf has: none, three, six or nine.
-pub(crate) fn instant(unix_s: i64, nanos: i32) -> String {
+pub fn instant(unix_s: i64, nanos: i32) -> String {
     let second = unix_s.rem_euclid(DAY_S);
     let (hour, minute, second) = (second / 3600, second / 60 % 60, second % 60);
     let fraction = match nanos {
@@ -29,12 +29,12 @@ pub(crate) fn instant(unix_s: i64, nanos: i32) -> String {
 }
 
 /// `2026-11-21T03:00:00.120Z`
-pub(crate) fn reading(Reading(unix_ms): Reading) -> String {
+pub fn reading(Reading(unix_ms): Reading) -> String {
     instant((unix_ms / 1_000) as i64, (unix_ms % 1_000 * 1_000_000) as i32)
 }
 
 /// `2026-11-21T03:00:00.120Z, the median of 3 clocks that span 4 ms`
-pub(crate) fn of_block(time: BlockTime) -> String {
+pub fn of_block(time: BlockTime) -> String {
     let clocks = match time.clocks {
         1 => "by one clock".to_owned(),
         count => format!("the median of {count} clocks that span {} ms", time.spread_ms),

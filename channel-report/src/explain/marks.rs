@@ -9,7 +9,7 @@ use crate::display::line;
 ///
 /// # Errors
 /// The nodes would refuse them.
-pub(crate) fn check_marks(current: &Bundle, next: &ChannelConfig, report: &mut String) -> anyhow::Result<()> {
+pub fn check_marks(current: &Bundle, next: &ChannelConfig, report: &mut String) -> anyhow::Result<()> {
     let Ok(current) = ChannelConfig::from_bundle(current.clone()) else { return Ok(()) };
     group_marks::check(&current, next)?;
     if group_marks::is_first(&current, next) {

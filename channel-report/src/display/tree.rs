@@ -5,7 +5,7 @@ use fabric_channel::config_tree::{ConfigTree, Group, UnknownFields};
 use crate::display::{line, policy_entry, value_lines};
 
 /// Every group with its version and mod_policy, then its values, policies and groups.
-pub(super) fn describe(tree: &ConfigTree, report: &mut String) {
+pub fn describe_config(tree: &ConfigTree, report: &mut String) {
     line!(report, "configuration, sequence {}", tree.sequence);
     match &tree.root {
         Some(root) => describe_group("/Channel", root, 0, report),
@@ -15,7 +15,7 @@ pub(super) fn describe(tree: &ConfigTree, report: &mut String) {
 
 /// Names end with the version, and with the mod_policy where it is not the usual `Admins`. In the sets of an update,
 /// members that stay are there with their version only.
-pub(super) fn describe_group(name: &str, group: &Group, depth: usize, report: &mut String) {
+pub fn describe_group(name: &str, group: &Group, depth: usize, report: &mut String) {
     line!(report, "{:2$}{name}{}", "", tag(group.version, group_mod_policy(group), &group.unknown), 2 * depth);
     let indent = 2 * depth + 2;
     for (key, value) in &group.values {
@@ -61,4 +61,11 @@ fn tag(version: u64, mod_policy: &str, unknown: &UnknownFields) -> String {
         tag.push_str(&format!(", {} bytes of unknown fields", unknown.as_bytes().len()));
     }
     tag + "]"
+}
+
+/// A group with all it holds, for reports on changes.
+pub fn element(name: &str, group: &Group) -> String {
+    let mut text = String::new();
+    describe_group(name, group, 0, &mut text);
+    text
 }

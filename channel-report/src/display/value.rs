@@ -16,7 +16,7 @@ use prost::Message;
 use super::certificate;
 
 /// The lines that describe a value, whose type follows from its key.
-pub(crate) fn value_lines(key: &str, bytes: &Bytes) -> Vec<String> {
+pub fn value_lines(key: &str, bytes: &Bytes) -> Vec<String> {
     let lines = match key {
         "HashingAlgorithm" => decode(bytes, |message: HashingAlgorithm| vec![message.name]),
         "BlockDataHashingStructure" => {

@@ -5,11 +5,10 @@ use std::collections::BTreeSet;
 use fabric_channel::authoring::{Content, Difference, differences};
 use fabric_channel::config_tree::ConfigTree;
 
-use crate::display::{indented, line, policy_entry, value_lines};
-use crate::inspect::element;
+use crate::display::{element, indented, line, policy_entry, value_lines};
 
 /// Every difference between two configurations.
-pub(crate) fn describe_changes(old: &ConfigTree, new: &ConfigTree, report: &mut String) {
+pub fn describe_changes(old: &ConfigTree, new: &ConfigTree, report: &mut String) {
     let found = differences(old, new);
     if found.is_empty() {
         line!(report, "changes: none");

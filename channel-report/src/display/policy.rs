@@ -12,7 +12,7 @@ use prost::Message as _;
 use super::identity;
 
 /// A policy entry as text; `no policy` if it has none.
-pub(crate) fn policy_entry(entry: &PolicyEntry) -> String {
+pub fn policy_entry(entry: &PolicyEntry) -> String {
     entry.policy.as_ref().map_or_else(|| "no policy".to_owned(), policy)
 }
 

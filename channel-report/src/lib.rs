@@ -1,0 +1,12 @@
+//! What administrators read about a channel's configuration and its updates.
+//!
+//! The commands `channel` and `orderer-node settings` share it. It is no interface for other programs.
+#![forbid(unsafe_code)]
+#![doc(hidden)]
+
+pub mod display;
+mod draft;
+pub mod explain;
+pub mod time;
+
+pub use draft::{replace_file, write_update};
