@@ -3,6 +3,7 @@
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use block_store::certificate::time::{BlockTime, Reading};
+use time::{Duration, OffsetDateTime};
 
 /// Seconds since 1970.
 pub fn now_unix_s() -> i64 {
@@ -11,8 +12,10 @@ pub fn now_unix_s() -> i64 {
 
 /// `2026-11-21`
 pub fn date(unix_s: i64) -> String {
-    let (year, month, day) = civil(unix_s.div_euclid(DAY_S));
-    format!("{year:04}-{month:02}-{day:02}")
+    // An envelope may name any time, and the library knows the years up to 9999 only.
+    let (cycles, rest) = (unix_s.div_euclid(CALENDAR_CYCLE_S), unix_s.rem_euclid(CALENDAR_CYCLE_S));
+    let (year, month, day) = (OffsetDateTime::UNIX_EPOCH + Duration::seconds(rest)).to_calendar_date();
+    format!("{:04}-{:02}-{day:02}", i64::from(year) + 400 * cycles, u8::from(month))
 }
 
 /// RFC 3339 with as many digits of a second as JSON of Go's protobuf has: none, three, six or nine.
@@ -42,20 +45,10 @@ pub fn of_block(time: BlockTime) -> String {
     format!("{}, {clocks}", reading(time.median))
 }
 
-/// Year, month and day of a day counted from 1970-01-01, in the Gregorian calendar.
-fn civil(day: i64) -> (i64, i64, i64) {
-    // Days are counted from 0000-03-01, so that the leap day ends a year. An era of 400 years has 146,097 days.
-    let day = day.saturating_add(719_468);
-    let (era, day) = (day.div_euclid(146_097), day.rem_euclid(146_097));
-    let year = (day - day / 1_460 + day / 36_524 - day / 146_096) / 365;
-    let day = day - (365 * year + year / 4 - year / 100);
-    let month = (5 * day + 2) / 153;
-    let day = day - (153 * month + 2) / 5 + 1;
-    let month = if month < 10 { month + 3 } else { month - 9 };
-    (era * 400 + year + i64::from(month <= 2), month, day)
-}
-
 const DAY_S: i64 = 86_400;
+
+/// The calendar repeats itself after 400 years.
+const CALENDAR_CYCLE_S: i64 = 146_097 * DAY_S;
 
 #[cfg(test)]
 mod tests {
@@ -70,6 +63,9 @@ mod tests {
             (1_795_230_000, "2026-11-21T03:00:00Z"),
             (4_107_542_400, "2100-03-01T00:00:00Z"),
             (-1, "1969-12-31T23:59:59Z"),
+            (253_402_300_800, "10000-01-01T00:00:00Z"),
+            (i64::MAX, "292277026596-12-04T15:30:07Z"),
+            (i64::MIN, "-292277022657-01-27T08:29:52Z"),
         ] {
             assert_eq!(instant(unix_s, 0), text);
         }

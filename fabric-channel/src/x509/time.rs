@@ -1,6 +1,7 @@
 //! Times in X.509, as Go parses them: in one form each, with an offset or `Z`.
 
 use fabric_proto::der::Elements;
+use time::{Date, Month};
 
 /// The next element, a UTCTime or a GeneralizedTime, in seconds since the Unix epoch.
 pub(crate) fn read(elements: &mut Elements<'_>) -> Option<i64> {
@@ -53,12 +54,10 @@ fn moment(year: i64, text: &str, has_seconds: bool) -> Option<i64> {
     let (hour, rest) = digits(rest, 2)?;
     let (minute, rest) = digits(rest, 2)?;
     let (second, zone) = if has_seconds { digits(rest, 2)? } else { (0, rest) };
-    let is_date = (1..=12).contains(&month) && (1..=days_in(year, month)).contains(&day);
-    if !is_date || hour > 23 || minute > 59 || second > 59 {
-        return None;
-    }
-    let seconds = (days_since_epoch(year, month, day) * 24 + hour) * 3600 + minute * 60 + second;
-    Some(seconds - offset(zone)?)
+    // Two digits fit a byte.
+    let date = Date::from_calendar_date(year.try_into().ok()?, Month::try_from(month as u8).ok()?, day as u8).ok()?;
+    let local = date.with_hms(hour as u8, minute as u8, second as u8).ok()?;
+    Some(local.assume_utc().unix_timestamp() - offset(zone)?)
 }
 
 /// `Z`, or hours and minutes that are not zero together.
@@ -81,26 +80,6 @@ fn digits(text: &str, count: usize) -> Option<(i64, &str)> {
     let (digits, rest) = text.split_at_checked(count)?;
     let is_number = digits.bytes().all(|byte| byte.is_ascii_digit());
     is_number.then(|| digits.parse().ok()).flatten().map(|number| (number, rest))
-}
-
-const fn is_leap(year: i64) -> bool {
-    year % 4 == 0 && (year % 100 != 0 || year % 400 == 0)
-}
-
-const fn days_in(year: i64, month: i64) -> i64 {
-    match month {
-        2 if is_leap(year) => 29,
-        2 => 28,
-        4 | 6 | 9 | 11 => 30,
-        _ => 31,
-    }
-}
-
-/// In the proleptic Gregorian calendar.
-fn days_since_epoch(year: i64, month: i64, day: i64) -> i64 {
-    let years_before = |year: i64| year * 365 + (year + 3) / 4 - (year + 99) / 100 + (year + 399) / 400;
-    let months: i64 = (1..month).map(|month| days_in(year, month)).sum();
-    years_before(year) - years_before(1970) + months + day - 1
 }
 
 const UTC_TIME: u8 = 0x17;

@@ -1,6 +1,8 @@
 //! Times in the layouts of Go: `2006-01-02 15:04:05.000 MST` shows by example how a time is to look. Always UTC.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use time::OffsetDateTime;
 
 /// A layout, taken apart.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -16,17 +18,6 @@ enum Part {
         digits: usize,
         keeps_zeros: bool,
     },
-}
-
-/// A moment in the calendar, in UTC.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Civil {
-    year: i64,
-    month: u64,
-    day: u64,
-    weekday: u64,
-    second_of_day: u64,
-    nanos: u32,
 }
 
 impl TimeLayout {
@@ -54,13 +45,14 @@ impl TimeLayout {
 
     /// Adds a time in this layout. Times before 1970 are 1970.
     pub(super) fn write(&self, out: &mut String, time: SystemTime) {
-        let civil = Civil::of(time.duration_since(UNIX_EPOCH).unwrap_or_default());
+        let since_epoch = time.duration_since(UNIX_EPOCH).unwrap_or_default();
+        let at = OffsetDateTime::UNIX_EPOCH.saturating_add(since_epoch.try_into().unwrap_or(time::Duration::MAX));
         for part in &self.0 {
             match part {
                 Part::Text(text) => out.push_str(text),
-                Part::Element(element) => out.push_str(&civil.element(element)),
+                Part::Element(element) => out.push_str(&element_at(element, at)),
                 &Part::Fraction { mark, digits, keeps_zeros } => {
-                    let all = format!("{:09}", civil.nanos);
+                    let all = format!("{:09}", at.nanosecond());
                     let cut = &all[..digits];
                     let cut = if keeps_zeros { cut } else { cut.trim_end_matches('0') };
                     if !cut.is_empty() {
@@ -83,60 +75,35 @@ fn fraction(layout: &str) -> Option<(Part, usize)> {
     (digits <= 9 && !is_followed_by_digit).then_some((part, 1 + digits))
 }
 
-impl Civil {
-    fn of(since_epoch: Duration) -> Self {
-        let days = since_epoch.as_secs() / DAY_SECONDS;
-        // Days since the first of March of year 0, in eras of 400 years, which all have the same number of days.
-        let shifted = days + 719_468;
-        let (span, day_of_era) = (shifted / 146_097, shifted % 146_097);
-        let year_of_era = (day_of_era - day_of_era / 1_460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
-        let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-        let month_from_march = (5 * day_of_year + 2) / 153;
-        let month = if month_from_march < 10 { month_from_march + 3 } else { month_from_march - 9 };
-        let year = year_of_era + span * 400 + u64::from(month <= 2);
-        Self {
-            year: i64::try_from(year).unwrap_or(i64::MAX),
-            month,
-            day: day_of_year - (153 * month_from_march + 2) / 5 + 1,
-            weekday: (days + 4) % 7,
-            second_of_day: since_epoch.as_secs() % DAY_SECONDS,
-            nanos: since_epoch.subsec_nanos(),
-        }
-    }
-
-    fn element(&self, element: &str) -> String {
-        let (hour, minute, second) =
-            (self.second_of_day / 3_600, self.second_of_day / 60 % 60, self.second_of_day % 60);
-        let hour_of_half = if hour % 12 == 0 { 12 } else { hour % 12 };
-        let month = MONTHS[usize::try_from(self.month - 1).unwrap_or(0)];
-        let weekday = WEEKDAYS[usize::try_from(self.weekday).unwrap_or(0)];
-        match element {
-            "2006" => format!("{:04}", self.year),
-            "06" => format!("{:02}", self.year % 100),
-            "January" => month.to_owned(),
-            "Jan" => month[..3].to_owned(),
-            "01" => format!("{:02}", self.month),
-            "1" => self.month.to_string(),
-            "Monday" => weekday.to_owned(),
-            "Mon" => weekday[..3].to_owned(),
-            "02" => format!("{:02}", self.day),
-            "_2" => format!("{:2}", self.day),
-            "2" => self.day.to_string(),
-            "15" => format!("{hour:02}"),
-            "03" => format!("{hour_of_half:02}"),
-            "3" => hour_of_half.to_string(),
-            "04" => format!("{minute:02}"),
-            "4" => minute.to_string(),
-            "05" => format!("{second:02}"),
-            "5" => second.to_string(),
-            "PM" => if hour < 12 { "AM" } else { "PM" }.to_owned(),
-            "pm" => if hour < 12 { "am" } else { "pm" }.to_owned(),
-            "-07:00" => "+00:00".to_owned(),
-            "-0700" => "+0000".to_owned(),
-            "-07" => "+00".to_owned(),
-            "Z07:00" | "Z0700" => "Z".to_owned(),
-            _ => "UTC".to_owned(),
-        }
+fn element_at(element: &str, at: OffsetDateTime) -> String {
+    let ((year, month, day), (hour, minute, second)) = (at.to_calendar_date(), at.to_hms());
+    let hour_of_half = if hour % 12 == 0 { 12 } else { hour % 12 };
+    match element {
+        "2006" => format!("{year:04}"),
+        "06" => format!("{:02}", year % 100),
+        "January" => month.to_string(),
+        "Jan" => month.to_string()[..3].to_owned(),
+        "01" => format!("{:02}", u8::from(month)),
+        "1" => u8::from(month).to_string(),
+        "Monday" => at.weekday().to_string(),
+        "Mon" => at.weekday().to_string()[..3].to_owned(),
+        "02" => format!("{day:02}"),
+        "_2" => format!("{day:2}"),
+        "2" => day.to_string(),
+        "15" => format!("{hour:02}"),
+        "03" => format!("{hour_of_half:02}"),
+        "3" => hour_of_half.to_string(),
+        "04" => format!("{minute:02}"),
+        "4" => minute.to_string(),
+        "05" => format!("{second:02}"),
+        "5" => second.to_string(),
+        "PM" => if hour < 12 { "AM" } else { "PM" }.to_owned(),
+        "pm" => if hour < 12 { "am" } else { "pm" }.to_owned(),
+        "-07:00" => "+00:00".to_owned(),
+        "-0700" => "+0000".to_owned(),
+        "-07" => "+00".to_owned(),
+        "Z07:00" | "Z0700" => "Z".to_owned(),
+        _ => "UTC".to_owned(),
     }
 }
 
@@ -145,25 +112,11 @@ const ELEMENTS: &[&str] = &[
     "2006", "January", "Jan", "Monday", "Mon", "MST", "Z07:00", "Z0700", "-07:00", "-0700", "-07", "_2", "01", "02",
     "03", "04", "05", "06", "15", "PM", "pm", "1", "2", "3", "4", "5",
 ];
-const MONTHS: [&str; 12] = [
-    "January",
-    "February",
-    "March",
-    "April",
-    "May",
-    "June",
-    "July",
-    "August",
-    "September",
-    "October",
-    "November",
-    "December",
-];
-const WEEKDAYS: [&str; 7] = ["Sunday", "Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday"];
-const DAY_SECONDS: u64 = 24 * 60 * 60;
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
 
     fn show(layout: &str, since_epoch: Duration) -> String {
