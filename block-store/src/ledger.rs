@@ -42,6 +42,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Instant;
 
 use bytes::Bytes;
+pub use fabric_proto::block::Tip;
 use replica_host::disk::{DirDisk, Disk};
 use replica_host::histogram::{Distribution, Histogram};
 use replica_host::stages::Stage;
@@ -105,15 +106,6 @@ pub struct Heights {
     pub height: u64,
     /// Blocks from the first on that are certified without a gap: what clients see.
     pub certified: u64,
-}
-
-/// The newest block of a chain.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Tip {
-    /// The block's number in the chain.
-    pub number: u64,
-    /// Its header hash, which the next block must name as its previous hash.
-    pub header_hash: [u8; 32],
 }
 
 /// The sizes of a ledger's cache and segments.

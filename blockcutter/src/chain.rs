@@ -15,6 +15,7 @@ use bytes::Bytes;
 use channel_life::guard;
 use fabric_channel::config_transaction::{self, ConfigTransactionReject};
 use fabric_channel::{ChannelConfig, ConfigError, consenter_set};
+pub use fabric_proto::block::Tip;
 use fabric_proto::block::{data_hash, header_hash};
 use fabric_proto::common::BlockHeader;
 use fabric_proto::metadata::{metadata_value, ordered_by};
@@ -27,7 +28,6 @@ use crate::cutter::{Cuts, Cutter};
 use crate::level::{Level, cost};
 use crate::ordered::{EnvelopeDigest, OrderedDigests};
 use crate::output::{CutBlock, SkipReason};
-pub use crate::tip::Tip;
 
 /// One channel's tip, configuration and open cut.
 #[derive(Clone, Debug)]

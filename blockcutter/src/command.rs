@@ -5,6 +5,7 @@
 //! and genesis blocks are opaque here; [`crate::admission`] validates them.
 
 use bytes::Bytes;
+use fabric_proto::block::Tip;
 use fabric_proto::{ChannelId, ChannelIdError};
 use mod_smart::codec::{CodecError, Reader, Writer};
 use mod_smart::quorum::REPLICAS_MAX;
@@ -13,7 +14,6 @@ use mod_smart::{Regency, ReplicaId};
 use crate::level::Level;
 use crate::limits::{BODY_BYTES_MAX, COMMANDS_MAX, CONFIG_BLOCK_BYTES_MAX, ENVELOPES_MAX, ORDERED_DIGESTS_MAX};
 use crate::ordered::EnvelopeDigest;
-use crate::tip::Tip;
 
 /// One command of a request body.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -27,7 +27,6 @@ pub mod request_batch;
 pub mod shared;
 pub mod snapshot;
 pub mod timers;
-mod tip;
 
 pub use admission::{CommandReject, Configurations, EnvelopeReject, Objection, Rules, Verification, check, validate};
 pub use ahead::Ahead;
@@ -37,6 +36,7 @@ pub use config_block::ConfigBlockReject;
 pub use cutter::Cutter;
 #[allow(deprecated)]
 pub use deprecated::{asks, asks::OpeningAsk, bundle, bundle::BundleBuilder, judge};
+pub use fabric_proto::block::Tip;
 pub use level::Level;
 pub use limits::OPENING_VOTES_PER_REPLICA_MAX;
 pub use opening_votes::{GenesisDigest, OpeningVote};
@@ -45,4 +45,3 @@ pub use output::{CutBlock, Output, SkipReason};
 pub use request_batch::RequestBatchBuilder;
 pub use snapshot::RestoreError;
 pub use timers::CutTimers;
-pub use tip::Tip;

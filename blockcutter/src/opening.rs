@@ -8,12 +8,12 @@
 use bytes::Bytes;
 use fabric_channel::ChannelConfig;
 use fabric_proto::ChannelId;
+use fabric_proto::block::Tip;
 use sha2::{Digest as _, Sha256};
 
 use crate::config_block::{ConfigBlock, ConfigBlockReject};
 use crate::opening_votes::{GenesisDigest, genesis_digest};
 use crate::ordered::{EnvelopeDigest, OrderedDigests};
-use crate::tip::Tip;
 
 /// The content of a vote to open a channel.
 #[derive(Clone, Debug)]

@@ -14,6 +14,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use fabric_proto::ChannelId;
+use fabric_proto::block::Tip;
 use mod_smart::{Client, InstanceId, ReplicaId, View};
 
 use crate::admission::{Configurations, Rules, admit_config, admit_envelope};
@@ -27,7 +28,6 @@ use crate::opening_votes::{OpeningVote, OpeningVotes};
 use crate::ordered::EnvelopeDigest;
 use crate::ordering::forgetting::Tombstone;
 use crate::output::{Output, SkipReason};
-use crate::tip::Tip;
 
 /// The state of one ordering group: a function of its view and of the bodies ordered so far.
 #[derive(Clone, Debug)]

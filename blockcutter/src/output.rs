@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use fabric_channel::ChannelConfig;
 use fabric_proto::ChannelId;
+use fabric_proto::block::Tip;
 use fabric_proto::common::BlockHeader;
 use mod_smart::{InstanceId, Regency, ReplicaId};
 
@@ -13,7 +14,6 @@ use crate::admission::EnvelopeReject;
 use crate::command::CommandError;
 use crate::config_block::ConfigBlockReject;
 use crate::level::Level;
-use crate::tip::Tip;
 
 /// One result of executing a command.
 #[derive(Clone, Debug)]

@@ -10,6 +10,7 @@ mod pieces;
 
 use bytes::Bytes;
 use fabric_proto::ChannelId;
+use fabric_proto::block::Tip;
 use mod_smart::checkpoint::Snapshot;
 use mod_smart::codec::{CodecError, Reader, Writer};
 use mod_smart::{InstanceId, ReplicaId, View, Voters};
@@ -25,7 +26,6 @@ use crate::limits::{CHANNELS_MAX, OPENING_VOTES_PER_REPLICA_MAX};
 use crate::opening_votes::{OpeningVote, OpeningVotes};
 use crate::ordering::Ordering;
 use crate::ordering::forgetting::Tombstone;
-use crate::tip::Tip;
 
 /// Why a state cannot be restored.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -11,6 +11,15 @@ use crate::common::{self, BlockMetadataIndex};
 use crate::der;
 use crate::envelope::Envelope;
 
+/// The last block of a chain.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Tip {
+    /// The block number.
+    pub number: u64,
+    /// SHA-256 of the block header, which the next block names as its previous hash.
+    pub header_hash: [u8; 32],
+}
+
 /// Position of a metadata entry in a block (docs/fabric-contract.md#block-metadata).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Slot {

@@ -54,9 +54,13 @@ pub struct InFlight<W, K, L> {
     counters: Arc<RequestCounters>,
 }
 
+#[doc(hidden)]
+#[deprecated(since = "0.2.0", note = "use `RequestSender`")]
+pub use self::RequestSender as Origin;
+
 /// The frontend from which requests originate.
 #[derive(Debug)]
-pub struct Origin<K> {
+pub struct RequestSender<K> {
     /// The group that orders the requests.
     pub view: View,
     /// The client id in its requests.
@@ -105,10 +109,10 @@ struct NodeState {
 impl<W, K: Signer, L: Link> InFlight<W, K, L> {
     /// An empty table. `nodes` are the links to the view's replicas, in its order.
     #[must_use]
-    pub fn new(origin: Origin<K>, nodes: Vec<L>, counters: Arc<RequestCounters>) -> Self {
+    pub fn new(origin: RequestSender<K>, nodes: Vec<L>, counters: Arc<RequestCounters>) -> Self {
         let states = nodes.iter().map(|_| NodeState::new()).collect();
         let lowest_open = vec![SessionId(0); nodes.len()];
-        let Origin { view, frontend, key, session, session_window } = origin;
+        let RequestSender { view, frontend, key, session, session_window } = origin;
         Self {
             view,
             client: Client::Frontend(frontend),

@@ -17,7 +17,7 @@ use fabric_proto::block::data_hash;
 use fabric_proto::common::Block;
 use mod_smart::GroupId;
 use prost::Message as _;
-use replica_host::checkpoint::{CheckpointStore, Found, Origin};
+use replica_host::checkpoint::{CheckpointStore, Found, StateSource};
 use replica_host::disk::{Disk, DiskError, MemDisk, OverlayDisk};
 use replica_host::journal::JournalOptions;
 use replica_host::replica::past::{self, Unusable};
@@ -107,7 +107,7 @@ fn chain_of(ledger: &Ledger, groups: &Path) -> Option<Chain> {
 
 /// Nothing in a ledger shows that its end is gone. But a checkpoint names the newest block of each channel.
 fn shortfalls(newest: &Found, id: GroupId, chains: &[Chain]) -> Vec<String> {
-    let chains = chains.iter().filter(|chain| chain.group.id() == id && newest.origin == Origin::Ours);
+    let chains = chains.iter().filter(|chain| chain.group.id() == id && newest.origin == StateSource::Ours);
     let restore = |chain: &Chain| empty_state(&chain.group).successor(newest.checkpoint.application.clone()).ok();
     let Some(state) = chains.clone().next().and_then(restore) else { return Vec::new() };
     let shortfall = |Chain { channel, height, .. }: &Chain| {

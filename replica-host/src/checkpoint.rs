@@ -40,7 +40,10 @@ use mod_smart::limits::{CHECKPOINTS_KEPT_MAX, STATE_CHUNK_BYTES, STATE_CHUNKS_MA
 use mod_smart::{GroupId, InstanceId};
 
 use crate::disk::{Disk, DiskError, DiskFile};
-pub use file::Origin;
+pub use file::StateSource;
+#[doc(hidden)]
+#[deprecated(since = "0.2.0", note = "use `StateSource`")]
+pub use file::StateSource as Origin;
 use file::{Content, Defect, Extent, Kind, Unusable, Version};
 use layout::{Layout, TABLE_BYTES_MAX};
 use loading::{Loading, read_verified};
@@ -145,7 +148,7 @@ pub struct Found {
     /// Its manifest.
     pub manifest: Manifest,
     /// Where it comes from.
-    pub origin: Origin,
+    pub origin: StateSource,
     /// The certificate of the newest stable state that is kept, else the newest that is known.
     pub stable: Option<StableCheckpoint>,
     /// Older states that verify.
@@ -240,7 +243,7 @@ impl CheckpointStore {
     pub fn save_shared(&self, checkpoint: &SharedCheckpoint) -> Result<Manifest, CheckpointError> {
         let state = self.cut(checkpoint)?;
         let _one_at_a_time = lock(&self.changing);
-        self.write_state((checkpoint.instance, Origin::Ours), &state)?;
+        self.write_state((checkpoint.instance, StateSource::Ours), &state)?;
         Ok(state.manifest().clone())
     }
 
@@ -249,7 +252,7 @@ impl CheckpointStore {
     /// # Errors
     /// As for [`CheckpointStore::save`].
     pub fn disown(&self, found: &Found) -> Result<(), CheckpointError> {
-        if found.origin == Origin::Others {
+        if found.origin == StateSource::Others {
             return Ok(());
         }
         let (disk, instance) = (&*self.disk, found.checkpoint.instance);
@@ -259,7 +262,7 @@ impl CheckpointStore {
         let Ok(Content { version, bytes, .. }) = self.classify(Kind::State, instance, stored)? else {
             return Err(CheckpointError::Damaged { file: Kind::State.name(instance), index: 0 });
         };
-        let file = Kind::State.write(disk, self.group, (instance, Origin::Others), (version, &[bytes]))?;
+        let file = Kind::State.write(disk, self.group, (instance, StateSource::Others), (version, &[bytes]))?;
         self.kept().states.entry(instance).and_modify(|state| state.file = file);
         Ok(self.forget_old()?)
     }
@@ -287,7 +290,7 @@ impl CheckpointStore {
         }
         let _one_at_a_time = lock(&self.changing);
         self.write_certificate(stable)?;
-        self.write_state((checkpoint.instance, Origin::Others), &state)
+        self.write_state((checkpoint.instance, StateSource::Others), &state)
     }
 
     /// Keeps the certificate of a checkpoint that became stable, whether its state is here already or not.
@@ -347,7 +350,7 @@ impl CheckpointStore {
         Ok(state)
     }
 
-    fn write_state(&self, about: (InstanceId, Origin), state: &ChunkedState) -> Result<(), CheckpointError> {
+    fn write_state(&self, about: (InstanceId, StateSource), state: &ChunkedState) -> Result<(), CheckpointError> {
         let (instance, _) = about;
         // A newer state is durable and needs the file of this name as it is.
         if self.kept().states.iter().any(|(at, newer)| *at > instance && newer.layout.files.contains_key(&instance)) {
@@ -384,7 +387,7 @@ impl CheckpointStore {
     fn write_certificate(&self, stable: &StableCheckpoint) -> Result<(), DiskError> {
         let mut writer = Writer::with_capacity(512);
         stable.encode(&mut writer);
-        let about = (stable.instance(), Origin::Others);
+        let about = (stable.instance(), StateSource::Others);
         Kind::Certificate.write(&*self.disk, self.group, about, (Version::Whole, &[writer.finish()]))?;
         self.kept().certificates.insert(stable.instance(), stable.clone());
         Ok(())

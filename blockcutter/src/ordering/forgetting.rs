@@ -6,6 +6,7 @@ use std::cmp::Reverse;
 
 use bytes::Bytes;
 use fabric_proto::ChannelId;
+use fabric_proto::block::Tip;
 use mod_smart::InstanceId;
 
 use crate::admission::admit_envelope;
@@ -14,7 +15,6 @@ use crate::limits::{CHANNELS_MAX, IDLE_INSTANCES_MIN};
 use crate::ordered::OrderedDigests;
 use crate::ordering::Ordering;
 use crate::output::Output;
-use crate::tip::Tip;
 
 /// What remains of a channel that has moved. It keeps the channel from opening again, lets late envelopes be
 /// resubmitted, and tells a lagging member where the chain ends in this group.

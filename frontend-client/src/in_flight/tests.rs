@@ -67,7 +67,7 @@ struct World {
 fn world(n: usize) -> World {
     let outboxes: Vec<_> = (0..n).map(|_| TestLink::default()).collect();
     let nodes = outboxes.clone();
-    let origin = Origin {
+    let origin = RequestSender {
         view: View::flat(GROUP, n).unwrap(),
         frontend: FrontendId([1; 32]),
         key: Arc::new(Key),

@@ -20,7 +20,7 @@ use input_files::credentials::{self, CredentialError};
 use replica_host::keys::MemberKey;
 
 use self::file_key::FileKey;
-use crate::identity::token::{Origin, Secret, TokenError, TokenKey};
+use crate::identity::token::{Secret, SecretSource, TokenError, TokenKey};
 
 /// A private key, read from a file or held by a token.
 pub struct SigningKey {
@@ -135,10 +135,10 @@ impl SigningKey {
     /// The token fails.
     pub fn secret(&self, label: &[u8]) -> Result<Secret, TokenError> {
         match &self.private {
-            Private::File(key) => Ok(Secret { value: key.secret(label), origin: Origin::Kept }),
+            Private::File(key) => Ok(Secret { value: key.secret(label), origin: SecretSource::Kept }),
             Private::Token(key, file) => Ok(match (key.secret(label)?, file) {
-                (Secret { origin: Origin::Derived | Origin::New, .. }, Some(file)) => {
-                    Secret { value: file.secret(label), origin: Origin::New }
+                (Secret { origin: SecretSource::Derived | SecretSource::New, .. }, Some(file)) => {
+                    Secret { value: file.secret(label), origin: SecretSource::New }
                 }
                 (secret, _) => secret,
             }),

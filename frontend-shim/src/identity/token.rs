@@ -9,7 +9,10 @@ mod key;
 mod pkcs11;
 mod settings;
 
-pub use device::{Device, Origin, SESSIONS_MAX, Secret};
+#[doc(hidden)]
+#[deprecated(since = "0.2.0", note = "use `SecretSource`")]
+pub use device::SecretSource as Origin;
+pub use device::{Device, SESSIONS_MAX, Secret, SecretSource};
 pub use error::{Cause, TokenError};
 pub use key::TokenKey;
 pub use settings::{KeyId, Pin, TokenSettings};

@@ -15,7 +15,7 @@ use block_store::group::OrderingGroup;
 use fabric_channel::ChannelConfig;
 use fabric_proto::ChannelId;
 use frontend_client::dispatch::Source;
-use frontend_client::in_flight::Origin;
+use frontend_client::in_flight::RequestSender;
 use frontend_client::message::Bodies;
 use futures::future::BoxFuture;
 use mod_smart::{FrontendId, ReplicaId, Voters};
@@ -159,7 +159,7 @@ impl Frontend {
         let hello = ToNode::Hello(hello).encode();
 
         let (id, session_window) = (key.id(), setup.session_window);
-        let origin = Origin { view: view.clone(), frontend: id, key, session: session_of_now(), session_window };
+        let origin = RequestSender { view: view.clone(), frontend: id, key, session: session_of_now(), session_window };
         let (relay, link_events, relay_task) = relay(origin, nodes.clone());
         let subscriptions = Arc::new(Subscriptions::new(Arc::clone(&group)));
         let (tasks, stop) = (TaskTracker::new(), CancellationToken::new());

@@ -19,7 +19,7 @@ use blockcutter::RequestBatchBuilder;
 use bytes::Bytes;
 use fabric_proto::ChannelId;
 use frontend_client::dispatch::{Envelope, EnvelopeDigest};
-use frontend_client::in_flight::{Answered, InFlight, Origin, RequestCounters};
+use frontend_client::in_flight::{Answered, InFlight, RequestCounters, RequestSender};
 use frontend_client::limits::{
     ANSWERS_WAITING_MAX, BATCH_BYTES_MAX, BATCH_ENVELOPES_MAX, ENVELOPE_OVERHEAD_BYTES, SUBMITTED_BYTES_MAX,
 };
@@ -113,7 +113,7 @@ pub(crate) struct Waiter {
 
 /// Makes a relay to these nodes: the clients' side, the links' side, and the task between them.
 pub(crate) fn relay(
-    origin: Origin<FrontendKey>,
+    origin: RequestSender<FrontendKey>,
     nodes: Vec<Arc<NodeHandle>>,
 ) -> (Relay, mpsc::Sender<LinkEvent>, RelayTask) {
     let counters = Arc::<RelayCounters>::default();
@@ -444,7 +444,7 @@ mod tests {
     fn task(session: u64) -> RelayTask {
         let key = Arc::new(FrontendKey::generate().unwrap());
         let view = View::flat(GroupId([5; 32]), 1).unwrap();
-        let origin = Origin { view, frontend: key.id(), key, session: SessionId(session), session_window: 8 };
+        let origin = RequestSender { view, frontend: key.id(), key, session: SessionId(session), session_window: 8 };
         let (_, _, mut task) = relay(origin, vec![Arc::new(NodeHandle::new(ReplicaId(0), "node".to_owned()))]);
         task.table.submit(Bytes::from_static(b"body"), Vec::new(), Instant::now());
         task

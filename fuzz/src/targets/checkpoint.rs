@@ -6,7 +6,7 @@ use bytes::Bytes;
 use mod_smart::checkpoint::join_state;
 use mod_smart::codec::{Reader, Writer};
 use mod_smart::{InstanceId, Manifest, StableCheckpoint};
-use replica_host::checkpoint::{Checkpoint, CheckpointStore, Found, Opened, Origin};
+use replica_host::checkpoint::{Checkpoint, CheckpointStore, Found, Opened, StateSource};
 use replica_host::disk::{Disk as _, MemDisk};
 
 use super::journal::size;
@@ -24,9 +24,9 @@ pub const FILE: Target = Target {
     seeds: || {
         let found = |origin| Found { origin, ..found(300, None, &[]) };
         vec![
-            Seed::new("checkpoint", body_of(&found(Origin::Ours))),
-            Seed::new("checkpoint-of-others", body_of(&found(Origin::Others))),
-            Seed::new("checkpoint-listed", listed_body_of(&found(Origin::Ours))),
+            Seed::new("checkpoint", body_of(&found(StateSource::Ours))),
+            Seed::new("checkpoint-of-others", body_of(&found(StateSource::Others))),
+            Seed::new("checkpoint-listed", listed_body_of(&found(StateSource::Ours))),
         ]
     },
     heap: Heap::SMALL,
@@ -149,7 +149,7 @@ fn found(instance: u64, stable: Option<StableCheckpoint>, older: &[u64]) -> Foun
     let checkpoint = checkpoint(instance);
     let manifest = manifest(&checkpoint);
     let older = older.iter().map(|at| (InstanceId(*at), self::manifest(&self::checkpoint(*at)))).collect();
-    Found { checkpoint, manifest, origin: Origin::Ours, stable, older }
+    Found { checkpoint, manifest, origin: StateSource::Ours, stable, older }
 }
 
 fn manifest(checkpoint: &Checkpoint) -> Manifest {
@@ -167,8 +167,8 @@ fn body_of(found: &Found) -> Vec<u8> {
     let disk = MemDisk::default();
     let (store, _) = CheckpointStore::open(Arc::new(disk.clone()), GROUP).expect("an empty disk");
     store.save(&found.checkpoint).expect("a disk in memory takes it");
-    if found.origin == Origin::Others {
-        store.disown(&Found { origin: Origin::Ours, ..found.clone() }).expect("a disk in memory takes it");
+    if found.origin == StateSource::Others {
+        store.disown(&Found { origin: StateSource::Ours, ..found.clone() }).expect("a disk in memory takes it");
     }
     unsummed(disk.content(&name(STATE, found.checkpoint.instance.0)).expect("it was saved"))
 }

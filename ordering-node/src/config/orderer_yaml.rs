@@ -33,7 +33,10 @@ use input_files::yaml::{self, NotYaml};
 
 use self::collect::Collection;
 pub use self::environment::Environment;
-pub use self::error::{OrdererYamlError, Origin};
+#[doc(hidden)]
+#[deprecated(since = "0.2.0", note = "use `SettingSource`")]
+pub use self::error::SettingSource as Origin;
+pub use self::error::{OrdererYamlError, SettingSource};
 pub(crate) use self::journals::holds_journals;
 pub use self::notice::{Notice, Weight};
 use self::settings::Settings;

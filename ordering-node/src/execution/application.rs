@@ -155,7 +155,7 @@ impl Application {
     /// Brings one channel's ledger, configuration and flags up to the state.
     fn take_up_one(&self, id: &ChannelId, channel: &Arc<JoinedChannel>) -> Result<(), Fault> {
         let Some(stretch) = self.ordering.stretch(id) else { return Ok(()) };
-        let tip = tip_of(stretch.tip);
+        let tip = stretch.tip;
         let (channels, joined, name) = (self.channels.clone(), Arc::clone(channel), id.clone());
         let refuse = move |fault| {
             refuse_other_chain(&name, &joined, fault)?;
@@ -194,7 +194,7 @@ impl Application {
     /// The group must go on with the chain that is here. One that was taken over from orderers of Fabric may have been
     /// taken up after any block: what is missing here up to that one is fetched then.
     fn check_opening(&self, id: &ChannelId, channel: &JoinedChannel) -> Result<(), Fault> {
-        let Some(opened) = self.ordering.stretch(id).map(|it| tip_of(it.opened_at)) else { return Ok(()) };
+        let Some(opened) = self.ordering.stretch(id).map(|it| it.opened_at) else { return Ok(()) };
         if opened == channel.opened_at {
             return Ok(());
         }
@@ -240,7 +240,7 @@ impl Application {
                     self.on_opened(&channel)?;
                     self.on_configured(&channel, config);
                 }
-                Output::Moved { channel, tip } => self.on_moved(&channel, tip_of(tip)),
+                Output::Moved { channel, tip } => self.on_moved(&channel, tip),
                 Output::LeftOver { .. } if decision.instance <= self.resubmissions.settled => {}
                 Output::LeftOver { channel, sequence, envelopes } => {
                     self.resubmissions.take(channel, sequence, envelopes);
@@ -452,10 +452,6 @@ impl Application {
 
 /// After a longer wait for the signer, the remaining blocks of a batch are late.
 const SIGNING_WAIT_MAX: Duration = Duration::from_secs(1);
-
-fn tip_of(tip: blockcutter::Tip) -> Tip {
-    Tip { number: tip.number, header_hash: tip.header_hash }
-}
 
 /// Takes no part in a channel whose chain is another one here. Any other fault is given back.
 fn refuse_other_chain(id: &ChannelId, channel: &JoinedChannel, fault: Fault) -> Result<(), Fault> {

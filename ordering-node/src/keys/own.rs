@@ -8,7 +8,7 @@ use std::sync::Arc;
 use anyhow::{Context as _, anyhow, bail};
 use blockcutter::Level;
 use frontend_shim::identity::signing::SigningKey;
-use frontend_shim::identity::token::{Cause, Origin, Secret, TokenError};
+use frontend_shim::identity::token::{Cause, Secret, SecretSource, TokenError};
 use mod_smart::ReplicaId;
 use replica_host::keys::{VoteBinding, VoteKey, VotePublicKey, stored_vote_keys};
 
@@ -88,7 +88,7 @@ impl OwnMember {
         let (journal, of_file) = (&self.folders.1, self.pinned.secret_of_file(VoteKey::LABEL));
         let remedy = match of_file {
             Some(value) if value == secret.value => return Ok(()),
-            None if secret.origin == Origin::Kept => return Ok(()),
+            None if secret.origin == SecretSource::Kept => return Ok(()),
             Some(_) => {
                 "the token keeps another secret than the key's file gives. If the node has voted with the file, delete \
                  the token's data object whose label begins with \"orderer-node vote key\"; otherwise remove the file \

@@ -35,7 +35,7 @@ pub(super) enum Version {
 
 /// Where a state comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Origin {
+pub enum StateSource {
     /// This replica took it, when the checkpoint's mark was durable in its journal.
     Ours,
     /// It came by state transfer, or the journal that it belongs to is lost.
@@ -54,7 +54,7 @@ pub(super) enum Extent {
 pub(super) struct Content {
     pub(super) file: Arc<dyn DiskFile>,
     pub(super) version: Version,
-    pub(super) origin: Origin,
+    pub(super) origin: StateSource,
     pub(super) bytes: Bytes,
 }
 
@@ -139,7 +139,7 @@ impl Kind {
         self,
         disk: &dyn Disk,
         group: GroupId,
-        (instance, origin): (InstanceId, Origin),
+        (instance, origin): (InstanceId, StateSource),
         (version, content): (Version, &[Bytes]),
     ) -> Result<Arc<dyn DiskFile>, DiskError> {
         let parts: Vec<&[u8]> = content.iter().map(|part| &part[..]).collect();
@@ -215,8 +215,8 @@ impl Kind {
             return Err(Defect::Name(named).into());
         }
         let origin = match reader.u32()? {
-            0 => Origin::Ours,
-            1 => Origin::Others,
+            0 => StateSource::Ours,
+            1 => StateSource::Others,
             origin => return Err(Unusable::Unknown(format!("origin {origin}"))),
         };
         if reader.u64()? != bytes - OVERHEAD_BYTES {

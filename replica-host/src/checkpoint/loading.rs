@@ -8,7 +8,7 @@ use mod_smart::checkpoint::{ChunkedState, Manifest, StableCheckpoint, join_piece
 use mod_smart::codec::Reader;
 use mod_smart::{Digest, InstanceId};
 
-use super::file::{self, Content, Defect, Extent, Kind, Origin, Unusable, Version};
+use super::file::{self, Content, Defect, Extent, Kind, StateSource, Unusable, Version};
 use super::layout::{Layout, TABLE_BYTES_MAX};
 use super::{CONTENT_BYTES_MAX, Checkpoint, CheckpointError, CheckpointStore, DamagedFile, Found, StateFile, lock};
 use crate::disk::{DiskError, DiskFile, unknown_format};
@@ -77,7 +77,7 @@ impl CheckpointStore {
         &self,
         instance: InstanceId,
         loading: Loading,
-    ) -> Result<(StateFile, Origin, Version, Vec<Bytes>), Unusable> {
+    ) -> Result<(StateFile, StateSource, Version, Vec<Bytes>), Unusable> {
         let bounds = (CONTENT_BYTES_MAX, Extent::Listing(TABLE_BYTES_MAX));
         let Content { file, version, origin, bytes } = Kind::State.read(&*self.disk, self.group, instance, bounds)?;
         let (layout, parts) = match version {

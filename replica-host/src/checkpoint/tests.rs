@@ -52,7 +52,7 @@ fn found(checkpoint: &Checkpoint, stable: Option<StableCheckpoint>) -> Found {
     Found {
         checkpoint: checkpoint.clone(),
         manifest: manifest(checkpoint),
-        origin: Origin::Ours,
+        origin: StateSource::Ours,
         stable,
         older: Vec::new(),
     }
@@ -166,7 +166,7 @@ fn a_state_is_installed_with_its_certificate_or_not_at_all() {
                 let expected = found(&theirs, Some(stable.clone()));
                 let older = newest.older.clone();
                 assert!(older.iter().any(|(instance, _)| *instance == InstanceId(300)), "the one before is kept");
-                assert_eq!(newest, Found { origin: Origin::Others, older, ..expected });
+                assert_eq!(newest, Found { origin: StateSource::Others, older, ..expected });
                 new += 1;
             }
             store.save(&checkpoint(1050)).unwrap();
@@ -324,7 +324,7 @@ fn a_state_whose_journal_is_lost_is_noted_as_such() {
     store.disown(&ours).unwrap();
     disk.crash();
     let (store, opened) = open(&disk);
-    let theirs = Found { origin: Origin::Others, ..ours };
+    let theirs = Found { origin: StateSource::Others, ..ours };
     assert_eq!(opened.newest.as_ref(), Some(&theirs));
     assert_eq!(store.instances(), [InstanceId(150), InstanceId(300)]);
     let syncs = disk.syncs();

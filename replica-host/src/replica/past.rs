@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use mod_smart::{GroupId, InstanceId, Record, Restored};
 
-use crate::checkpoint::{CheckpointStore, Found, Origin};
+use crate::checkpoint::{CheckpointStore, Found, StateSource};
 use crate::disk::Disk;
 use crate::fault::StartError;
 use crate::journal::{self, Journal, JournalError, JournalOptions, Replay};
@@ -72,7 +72,7 @@ pub fn open(
         return Ok(Err(Unusable::Empty));
     }
     // The mark was durable before the checkpoint was taken.
-    if newest.is_some_and(|found| found.origin == Origin::Ours) && !journal.reader().has_mark(after) {
+    if newest.is_some_and(|found| found.origin == StateSource::Ours) && !journal.reader().has_mark(after) {
         return Ok(Err(Unusable::Damaged(format!(
             "the journal does not hold the mark of the checkpoint after instance {after}: its end was lost"
         ))));

@@ -19,7 +19,7 @@ pub struct TlsIdentity(Arc<CertifiedKey>);
 
 /// Where something in PEM came from, for error texts.
 #[derive(Debug, Clone)]
-enum Origin {
+enum PemSource {
     File(PathBuf),
     Memory(&'static str),
 }
@@ -31,7 +31,7 @@ impl TlsIdentity {
     /// A file that cannot be read, holds no such thing, or a key that is not the certificate's.
     pub fn load(certificate: &Path, key: &Path) -> Result<Self, TlsError> {
         let (chain_pem, key_pem) = (read(certificate)?, read(key)?);
-        Self::parse(&chain_pem, &Origin::File(certificate.into()), &key_pem, &Origin::File(key.into()))
+        Self::parse(&chain_pem, &PemSource::File(certificate.into()), &key_pem, &PemSource::File(key.into()))
     }
 
     /// The same from memory.
@@ -39,10 +39,10 @@ impl TlsIdentity {
     /// # Errors
     /// See [`TlsIdentity::load`].
     pub fn from_pem(chain: &[u8], key: &[u8]) -> Result<Self, TlsError> {
-        Self::parse(chain, &Origin::Memory("certificate"), key, &Origin::Memory("private key"))
+        Self::parse(chain, &PemSource::Memory("certificate"), key, &PemSource::Memory("private key"))
     }
 
-    fn parse(chain: &[u8], chain_origin: &Origin, key: &[u8], key_origin: &Origin) -> Result<Self, TlsError> {
+    fn parse(chain: &[u8], chain_origin: &PemSource, key: &[u8], key_origin: &PemSource) -> Result<Self, TlsError> {
         let mut chain = certificates_in(chain, chain_origin)?;
         let keys = credentials::private_keys(key).map_err(|error| key_origin.wrong(error.to_string()))?;
         let usable: Vec<_> = keys.iter().filter_map(|key| any_supported_type(key).ok()).collect();
@@ -107,13 +107,13 @@ impl std::fmt::Debug for TlsIdentity {
     }
 }
 
-impl Origin {
+impl PemSource {
     fn wrong(&self, reason: String) -> TlsError {
         TlsError::Material { origin: self.to_string(), reason }
     }
 }
 
-impl std::fmt::Display for Origin {
+impl std::fmt::Display for PemSource {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::File(path) => write!(f, "{}", path.display()),
@@ -127,7 +127,7 @@ impl std::fmt::Display for Origin {
 /// # Errors
 /// The file cannot be read, or holds no certificate.
 pub fn load_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-    certificates_in(&read(path)?, &Origin::File(path.into()))
+    certificates_in(&read(path)?, &PemSource::File(path.into()))
 }
 
 /// Reads every certificate in the bytes of a file.
@@ -135,10 +135,10 @@ pub fn load_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, Tl
 /// # Errors
 /// There is none, or it is damaged.
 pub fn parse_certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-    certificates_in(pem, &Origin::Memory("certificate"))
+    certificates_in(pem, &PemSource::Memory("certificate"))
 }
 
-fn certificates_in(pem: &[u8], origin: &Origin) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+fn certificates_in(pem: &[u8], origin: &PemSource) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     let certificates = credentials::certificates(pem).map_err(|error| origin.wrong(error.to_string()))?;
     for certificate in &certificates {
         Spki::of_certificate(certificate).map_err(|e| origin.wrong(e.to_string()))?;

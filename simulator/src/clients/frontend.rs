@@ -15,7 +15,7 @@ use bytes::Bytes;
 use fabric_proto::block::{data_hash, is_config};
 use fabric_proto::common::{BlockData, BlockHeader};
 use frontend_client::body_search::{BodySearch, Silence, search};
-use frontend_client::in_flight::{Answered, InFlight, Origin};
+use frontend_client::in_flight::{Answered, InFlight, RequestSender};
 use frontend_client::limits::WINDOW_BLOCKS_MAX;
 use frontend_client::link::Mailbox;
 use frontend_client::message::{Bodies, Push, RequestAnswer, body_source};
@@ -68,7 +68,7 @@ impl Frontend {
         let id = id_of(at);
         let outboxes: Vec<_> = view.replicas().map(|_| Mailbox::default()).collect();
         let key = Arc::new(Key::frontend(id));
-        let origin = Origin { view: view.clone(), frontend: id, key, session, session_window };
+        let origin = RequestSender { view: view.clone(), frontend: id, key, session, session_window };
         let (began, silence) = (Instant::now(), Silence::new(view.n()));
         let mut requests = InFlight::new(origin, outboxes.clone(), Arc::default());
         view.replicas().for_each(|replica| requests.on_connected(replica, began));

@@ -37,12 +37,12 @@ pub struct Secret {
     /// The secret itself.
     pub value: [u8; 32],
     /// Whether it can be had again.
-    pub origin: Origin,
+    pub origin: SecretSource,
 }
 
 /// Where a [`Secret`] comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Origin {
+pub enum SecretSource {
     /// It is stored with the key.
     Kept,
     /// The token computes it from the key, for as long as it permits that.

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use fabric_channel::PublicKey;
 use replica_host::work_pool::threads::WorkThreads;
 
-use super::device::{Device, Origin, Secret};
+use super::device::{Device, Secret, SecretSource};
 use super::error::{Cause, TokenError};
 use super::pkcs11::Pkcs11Key;
 use super::settings::TokenSettings;
@@ -124,12 +124,12 @@ impl TokenKey {
 
     /// A derived secret is stored too if the token allows that, because it may stop deriving.
     pub(in crate::identity) fn keep_secret(&self, label: &[u8], secret: &Secret) -> Result<(), TokenError> {
-        if secret.origin == Origin::Kept {
+        if secret.origin == SecretSource::Kept {
             return Ok(());
         }
         let (label, value) = (label.to_vec(), secret.value);
         match self.0.call(move |device| device.store_secret(&label, value)) {
-            Err(Cause::NotKept { .. }) if secret.origin == Origin::Derived => Ok(()),
+            Err(Cause::NotKept { .. }) if secret.origin == SecretSource::Derived => Ok(()),
             stored => stored.map_err(|cause| self.0.named(cause)),
         }
     }

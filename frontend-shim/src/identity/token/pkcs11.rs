@@ -15,7 +15,7 @@ use fabric_proto::ecdsa::EcdsaSignature;
 use sha2::{Digest as _, Sha256};
 
 use self::sessions::Sessions;
-use super::device::{Device, Origin, Secret};
+use super::device::{Device, Secret, SecretSource};
 use super::error::Cause;
 use super::settings::TokenSettings;
 
@@ -91,11 +91,11 @@ impl Device for Pkcs11Key {
         let hash = |bytes: &[u8]| Sha256::new().chain_update(label).chain_update(bytes).finalize().into();
         self.with_key(|session, key| {
             if let Some(value) = secret::read(session, &secret::object_label(label, &self.ski))? {
-                return Ok(Secret { value, origin: Origin::Kept });
+                return Ok(Secret { value, origin: SecretSource::Kept });
             }
             Ok(match secret::derive(session, key, self.curve)? {
-                Some(shared) => Secret { value: hash(&shared), origin: Origin::Derived },
-                None => Secret { value: hash(&self.random), origin: Origin::New },
+                Some(shared) => Secret { value: hash(&shared), origin: SecretSource::Derived },
+                None => Secret { value: hash(&self.random), origin: SecretSource::New },
             })
         })
     }

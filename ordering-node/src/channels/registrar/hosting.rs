@@ -31,7 +31,7 @@ use replica_host::tls::identity::TlsIdentity;
 use replica_host::work_pool::WorkPool;
 use tokio::sync::oneshot;
 
-use self::ending::{OnCall, Origin, Traces};
+use self::ending::{GroupStart, OnCall, Traces};
 use super::destinations::{ChannelDestinations, Destination};
 use super::join_block::Membership;
 use super::stored_settings;
@@ -96,7 +96,7 @@ pub struct Hosting {
 #[derive(Debug)]
 struct Running {
     hosted: Arc<HostedGroup>,
-    origin: Origin,
+    origin: GroupStart,
     resubmissions: Resubmissions,
 }
 
@@ -178,7 +178,7 @@ impl Hosting {
                 let joined = Arc::unwrap_or_clone(joined).into_iter().chain(channels.iter().chain(&former).cloned());
                 let channels: JoinedChannels = joined.collect();
                 let directory = self.directory(&ordering, channels.clone());
-                self.start(Origin { config, group: ordering, membership, channels, directory, settled }).await?
+                self.start(GroupStart { config, group: ordering, membership, channels, directory, settled }).await?
             }
         };
         let Some(frontend) = &hosted.frontend else {
@@ -295,7 +295,7 @@ impl Hosting {
     }
 
     /// Starts a group. A failure leaves no task, no lock, and no new folder unless the replica may have voted.
-    async fn start(&self, origin: Origin) -> anyhow::Result<Arc<HostedGroup>> {
+    async fn start(&self, origin: GroupStart) -> anyhow::Result<Arc<HostedGroup>> {
         let group = origin.group.id();
         if self.collects() || origin.group.moves() > 0 {
             // The embedded frontend starts last, when it would be too late to delete the journal.
@@ -312,8 +312,8 @@ impl Hosting {
         started
     }
 
-    async fn try_start(&self, origin: Origin, traces: &mut Traces) -> anyhow::Result<Arc<HostedGroup>> {
-        let Origin { config, group: ordering, membership: Membership { me, pinned }, channels, directory, settled } =
+    async fn try_start(&self, origin: GroupStart, traces: &mut Traces) -> anyhow::Result<Arc<HostedGroup>> {
+        let GroupStart { config, group: ordering, membership: Membership { me, pinned }, channels, directory, settled } =
             origin.clone();
         let (setup, id, view) = (&self.setup, ordering.id(), ordering.view().clone());
         let is_successor = ordering.moves() > 0;

@@ -41,7 +41,7 @@ pub(super) fn take_up_at(id: &ChannelId, ledger: &Ledger, tip: Tip) -> anyhow::R
 
 /// The same for a group of so many members.
 fn take_up_after(id: &ChannelId, ledger: &Ledger, tip: Tip, members: usize) -> anyhow::Result<Command> {
-    let Tip { number, header_hash } = tip;
+    let number = tip.number;
     let read = |number: u64| -> anyhow::Result<Block> {
         let stored = ledger.read(number)?.ok_or_else(|| anyhow::anyhow!("block {number} is not in the ledger"))?;
         Ok(Block::decode(stored.encoded())?)
@@ -53,7 +53,6 @@ fn take_up_after(id: &ChannelId, ledger: &Ledger, tip: Tip, members: usize) -> a
     let block = read(last_config_index(&read(number)?)?)?;
     let data: Vec<Bytes> = block.entries().to_vec();
     let config_block = orderable(without_signatures(block.header.unwrap_or_default(), data))?;
-    let tip = blockcutter::Tip { number, header_hash };
     Ok(Command::TakeUpChannel {
         channel: id.clone(),
         config_block,

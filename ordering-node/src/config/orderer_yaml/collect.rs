@@ -7,7 +7,7 @@ use input_files::yaml::{Content, Entry, Node};
 use input_files::{unknown_key, value};
 
 use super::environment::Environment;
-use super::error::{OrdererYamlError, Origin};
+use super::error::{OrdererYamlError, SettingSource};
 use super::keys::{self, Place, Reason};
 use super::notice::Notice;
 use super::settings::{Setting, Settings, Written};
@@ -82,7 +82,7 @@ impl Collection {
             }
             Content::Section(_) => return Err(self.form(line, &format!("{key} is a value, not a section of keys"))),
         };
-        let origin = Origin::Line(self.settings.path.clone(), line);
+        let origin = SettingSource::Line(self.settings.path.clone(), line);
         self.settings.values.insert(key, Setting { written, origin });
         Ok(())
     }
@@ -94,7 +94,7 @@ impl Collection {
                 // An empty variable with quotes or a carriage return must not replace the file's value by the default.
                 Some(Place::Key(key)) if value::unquoted(text).is_empty() && !keys::LITERAL_KEYS.contains(&key) => {}
                 Some(Place::Key(key)) => {
-                    let origin = Origin::Variable(name.to_owned());
+                    let origin = SettingSource::Variable(name.to_owned());
                     self.settings.values.insert(key, Setting { written: Written::Text(text.to_owned()), origin });
                 }
                 Some(Place::Ignored(reason)) => self.ignored.entry(reason).or_default().push(name.to_owned()),

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 /// Where a value was written.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Origin {
+pub enum SettingSource {
     /// In the file as a whole: the value is missing there.
     File(PathBuf),
     /// In a line of the file, counted from 1.
@@ -14,7 +14,7 @@ pub enum Origin {
     Variable(String),
 }
 
-impl fmt::Display for Origin {
+impl fmt::Display for SettingSource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::File(path) => write!(f, "{}", path.display()),
@@ -55,7 +55,7 @@ pub enum OrdererYamlError {
     #[error("{origin}: {key} {why}")]
     Value {
         /// Where it was written.
-        origin: Origin,
+        origin: SettingSource,
         /// The key, with its sections.
         key: String,
         /// What is wrong with it; goes on a sentence that begins with the key.

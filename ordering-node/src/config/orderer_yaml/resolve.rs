@@ -15,7 +15,7 @@ use replica_host::settings::{FaultModel, GroupSettings, SettingKey, WrittenSetti
 use super::bccsp;
 use super::cluster::{Cluster, cluster, tls};
 use super::environment::Environment;
-use super::error::{OrdererYamlError, Origin};
+use super::error::{OrdererYamlError, SettingSource};
 use super::journals::SAMPLE_WAL;
 use super::keys::{KEY_STORE, KEY_STORE_PATH, LITERAL_KEYS, WAL_DIR};
 use super::notice::Notice;
@@ -124,7 +124,7 @@ fn journal_dir(settings: &Settings, data_dir: &Path, notices: &mut Vec<Notice>) 
     let key = WAL_DIR;
     let Some(dir) = settings.file(key)? else { return Ok(None) };
     let is_left_from_the_sample = dir == Path::new(SAMPLE_WAL)
-        && matches!(settings.origin(key), Origin::Line(..))
+        && matches!(settings.origin(key), SettingSource::Line(..))
         && data_dir != Path::new(DEFAULT_LEDGER);
     if is_left_from_the_sample {
         let text = format!(

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use input_files::value;
 
-use super::error::{OrdererYamlError, Origin};
+use super::error::{OrdererYamlError, SettingSource};
 use super::keys;
 use crate::config::{Contradiction, ListenAddress, NotAnAddress};
 
@@ -14,7 +14,7 @@ use crate::config::{Contradiction, ListenAddress, NotAnAddress};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Setting {
     pub written: Written,
-    pub origin: Origin,
+    pub origin: SettingSource,
 }
 
 /// A value as it was written; never empty.
@@ -47,8 +47,8 @@ impl Settings {
     }
 
     /// Where a key was written; the file as a whole if it was not.
-    pub(super) fn origin(&self, key: &str) -> Origin {
-        self.setting(key).map_or_else(|| Origin::File(self.path.clone()), |setting| setting.origin.clone())
+    pub(super) fn origin(&self, key: &str) -> SettingSource {
+        self.setting(key).map_or_else(|| SettingSource::File(self.path.clone()), |setting| setting.origin.clone())
     }
 
     /// An error about a key, at the place where it was written.

@@ -27,8 +27,8 @@ impl Device for Vault {
     }
 
     fn secret(&self, _: &[u8]) -> Result<Secret, Cause> {
-        let derived = Secret { value: [1; 32], origin: Origin::Derived };
-        Ok(self.stored.lock().unwrap().map_or(derived, |value| Secret { value, origin: Origin::Kept }))
+        let derived = Secret { value: [1; 32], origin: SecretSource::Derived };
+        Ok(self.stored.lock().unwrap().map_or(derived, |value| Secret { value, origin: SecretSource::Kept }))
     }
 
     fn store_secret(&self, _: &[u8], value: [u8; 32]) -> Result<(), Cause> {

@@ -178,7 +178,7 @@ fn a_place_beyond_its_file_is_refused_before_any_chunk_is_loaded() {
         table.u64(0);
         table.u32(bytes);
     }
-    Kind::State.write(&disk, GROUP, (InstanceId(1), Origin::Ours), (Version::Listed, &[table.finish()])).unwrap();
+    Kind::State.write(&disk, GROUP, (InstanceId(1), StateSource::Ours), (Version::Listed, &[table.finish()])).unwrap();
     assert!(open(&disk).1.damaged[0].reason.starts_with("its chunk 1,"));
 }
 
@@ -209,7 +209,7 @@ fn a_state_keeps_its_chunks_when_it_is_installed_or_disowned_or_an_older_one_is_
     let ours = open(&disk).1.newest.unwrap();
     store.disown(&ours).unwrap();
     assert_eq!(served(&store, 4).unwrap(), joined(4));
-    assert_eq!(open(&disk).1.newest.unwrap(), Found { origin: Origin::Others, ..ours.clone() });
+    assert_eq!(open(&disk).1.newest.unwrap(), Found { origin: StateSource::Others, ..ours.clone() });
 
     let (other, stable) = (saved(&[1]), ours.stable.unwrap());
     let (store, _) = open(&other);
@@ -243,7 +243,7 @@ fn a_stored_state_of_version_3_opens_with_the_chunks_of_an_older_file() {
     assert!(newest[11] == 3 && newest.len() < 1000, "the large pieces are in the older file");
     let (store, opened) = open(&disk);
     let (found, application) = (opened.newest.unwrap(), Bytes::from(pieces(3).concat()));
-    assert_eq!((opened.damaged, found.origin), (vec![], Origin::Ours));
+    assert_eq!((opened.damaged, found.origin), (vec![], StateSource::Ours));
     assert_eq!(found.stable.unwrap().digest(), found.manifest.digest());
     assert_eq!(served(&store, 3).unwrap(), join_state(&checkpoint(3).sessions, &application));
     assert_eq!(found.checkpoint, Checkpoint { application, ..checkpoint(3) });

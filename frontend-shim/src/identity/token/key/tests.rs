@@ -30,8 +30,10 @@ impl Device for Fake {
 
     fn secret(&self, _: &[u8]) -> Result<Secret, Cause> {
         Ok(match *self.stored.lock().unwrap() {
-            Some(value) => Secret { value, origin: Origin::Kept },
-            None => Secret { value: [1; 32], origin: if self.derives { Origin::Derived } else { Origin::New } },
+            Some(value) => Secret { value, origin: SecretSource::Kept },
+            None => {
+                Secret { value: [1; 32], origin: if self.derives { SecretSource::Derived } else { SecretSource::New } }
+            }
         })
     }
 

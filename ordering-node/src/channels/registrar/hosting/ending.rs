@@ -21,7 +21,7 @@ use crate::execution::joined::JoinedChannels;
 
 /// What a group is started with, besides its folder.
 #[derive(Clone, Debug)]
-pub(super) struct Origin {
+pub(super) struct GroupStart {
     /// The configuration of one of its channels.
     pub(super) config: ChannelConfig,
     pub(super) group: OrderingGroup,
@@ -36,7 +36,7 @@ pub(super) struct Origin {
 /// A group that has ended and restarts on demand.
 #[derive(Debug)]
 pub(super) struct OnCall {
-    pub(super) origin: Origin,
+    pub(super) origin: GroupStart,
     /// It is closed, and still knows the members when they dial.
     mesh: MeshHandle,
     since: Instant,
@@ -74,7 +74,7 @@ impl Hosting {
     /// left to do for the instances up to `settled`.
     pub(in crate::channels::registrar) async fn end(&self, group: GroupId, settled: InstanceId, is_on_call: bool) {
         let Some(Running { hosted, origin, resubmissions }) = self.groups().remove(&group) else { return };
-        let (origin, replica_status) = (Origin { settled, ..origin }, hosted.group.replica.status.clone());
+        let (origin, replica_status) = (GroupStart { settled, ..origin }, hosted.group.replica.status.clone());
         origin.channels.list().values().for_each(|channel| channel.opening.store(None));
         let on_call = is_on_call.then(|| OnCall { origin, mesh: hosted.mesh.clone(), since: Instant::now() });
         self.ended().insert(group, on_call);
@@ -112,7 +112,7 @@ impl Hosting {
     }
 
     /// What a group that has ended would be started with.
-    pub(super) fn on_call(&self, group: GroupId) -> Option<Origin> {
+    pub(super) fn on_call(&self, group: GroupId) -> Option<GroupStart> {
         // Without its folder it would start from an empty state.
         Some(self.ended().get(&group)?.as_ref()?.origin.clone()).filter(|_| self.has_worked(group))
     }

@@ -11,7 +11,7 @@ use futures::future::join_all;
 use super::StoppedNode;
 use super::chain::Chain;
 use super::exchange::check_plain;
-use super::origins::Origin;
+use super::origins::BlockReader;
 use crate::channels::registrar::ledgers::kept_blocks::KeptBlocks;
 use crate::channels::registrar::ledgers::statement;
 use crate::channels::registrar::sources::Source;
@@ -34,7 +34,7 @@ impl StoppedNode {
     /// Reads from the operators' folder and from the sources that the operator names. Each of them has to work.
     pub(super) async fn read_named(&self, chain: &Chain) -> anyhow::Result<()> {
         chain.say(format!("this node has height {}", chain.ledger.certified_height()));
-        self.read(chain, "the folder", Origin::Ledger(&chain.exchange.ledger()?)).await?;
+        self.read(chain, "the folder", BlockReader::Ledger(&chain.exchange.ledger()?)).await?;
         let named = self.request.ledgers.iter().map(|dir| (dir, true));
         for (dir, is_ledger) in named.chain(self.request.blocks.iter().map(|dir| (dir, false))) {
             ensure!(dir.is_dir(), "{} is no folder", dir.display());
@@ -44,16 +44,16 @@ impl StoppedNode {
                 (false, _) => chain.say(format!("there is no {name}")),
                 (true, true) => {
                     check_plain(&dir)?;
-                    self.read(chain, &name, Origin::Ledger(&Ledger::open_mending(&dir)?)).await?;
+                    self.read(chain, &name, BlockReader::Ledger(&Ledger::open_mending(&dir)?)).await?;
                 }
-                (true, false) => self.read(chain, &name, Origin::files(&dir)?).await?,
+                (true, false) => self.read(chain, &name, BlockReader::files(&dir)?).await?,
             }
         }
         let config = newest_config(chain)?;
         let orderers = self.request.orderer.iter().map(|address| self.puller.source(address, &config, |_| true));
         let peers = self.request.peer.iter().map(|address| self.reader.source(address, &config, |_| true).of_peer());
         for source in orderers.chain(peers) {
-            let origin = Origin::Deliver(&source, None);
+            let origin = BlockReader::Deliver(&source, None);
             if origin.newest().await.is_err_and(|error| is_not_found(&error)) {
                 chain.say(format!("{} does not have the channel", source.name()));
                 continue;
@@ -67,13 +67,14 @@ impl StoppedNode {
     pub(super) async fn read_endpoints(&self, chain: &Chain) -> anyhow::Result<()> {
         let sources = self.puller.sources(&newest_config(chain)?);
         let sources: BTreeMap<&str, &Source> = sources.iter().rev().map(|source| (source.name(), source)).collect();
-        let answers = join_all(sources.values().map(async |source| Origin::Deliver(source, None).newest().await)).await;
+        let answers =
+            join_all(sources.values().map(async |source| BlockReader::Deliver(source, None).newest().await)).await;
         for ((name, source), answer) in sources.into_iter().zip(answers) {
             if let Err(error) = answer {
                 chain.say(format!("{name} does not answer: {error:#}"));
                 continue;
             }
-            match self.read(chain, name, Origin::Deliver(source, None)).await {
+            match self.read(chain, name, BlockReader::Deliver(source, None)).await {
                 Err(error) if error.is::<Fork>() || error.is::<LedgerError>() => return Err(error),
                 Err(error) => chain.say(format!("left out: {error:#}")),
                 Ok(()) => {}
@@ -95,11 +96,11 @@ impl StoppedNode {
             chain.say(format!("the folder gets no blocks, because block {number} is damaged here"));
             return Ok(());
         }
-        self.copy(chain, &mut Origin::Ledger(&chain.ledger), &shared).await.context("writing to the folder")?;
+        self.copy(chain, &mut BlockReader::Ledger(&chain.ledger), &shared).await.context("writing to the folder")?;
         Ok(shared.sync()?)
     }
 
-    async fn read(&self, chain: &Chain, name: &str, mut origin: Origin<'_>) -> anyhow::Result<()> {
+    async fn read(&self, chain: &Chain, name: &str, mut origin: BlockReader<'_>) -> anyhow::Result<()> {
         check_history_is_anchored(chain, &origin).await.with_context(|| name.to_owned())?;
         self.mend(chain, name, &mut origin).await;
         let height = self.copy(chain, &mut origin, &chain.ledger).await.with_context(|| name.to_owned())?;
@@ -108,7 +109,7 @@ impl StoppedNode {
     }
 
     /// Returns the height of the origin.
-    async fn copy(&self, chain: &Chain, origin: &mut Origin<'_>, ledger: &Ledger) -> anyhow::Result<u64> {
+    async fn copy(&self, chain: &Chain, origin: &mut BlockReader<'_>, ledger: &Ledger) -> anyhow::Result<u64> {
         let Some(newest) = origin.newest().await? else { return Ok(0) };
         if newest < ledger.certified_height() {
             compare(chain, ledger, &origin.block(newest, newest).await?, newest)?;
@@ -136,7 +137,13 @@ impl StoppedNode {
     }
 
     /// Begins an empty ledger where a pruned one does. One that holds blocks would lose them.
-    async fn begin_at(&self, chain: &Chain, origin: &mut Origin<'_>, first: u64, to: &Ledger) -> anyhow::Result<()> {
+    async fn begin_at(
+        &self,
+        chain: &Chain,
+        origin: &mut BlockReader<'_>,
+        first: u64,
+        to: &Ledger,
+    ) -> anyhow::Result<()> {
         ensure!(
             to.height() <= 1,
             "it begins at block {first}, and the ledger here ends with block {}: name a source that has the blocks \
@@ -165,7 +172,7 @@ pub(super) fn check_anchor(chain: &Chain) -> anyhow::Result<()> {
 
 /// No hash links the config blocks of a pruned ledger, so a source could invent those before a later join block. They
 /// decide the group's id.
-async fn check_history_is_anchored(chain: &Chain, origin: &Origin<'_>) -> anyhow::Result<()> {
+async fn check_history_is_anchored(chain: &Chain, origin: &BlockReader<'_>) -> anyhow::Result<()> {
     let has_no_history = chain.join.number > 0 && chain.ledger.height() <= 1;
     ensure!(
         !has_no_history || origin.first().await? <= chain.ledger.certified_height(),

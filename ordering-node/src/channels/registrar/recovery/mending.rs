@@ -10,14 +10,14 @@ use prost::Message as _;
 
 use super::StoppedNode;
 use super::chain::Chain;
-use super::origins::Origin;
+use super::origins::BlockReader;
 use crate::channels::registrar::ledgers::kept_blocks::KeptBlocks;
 use crate::channels::registrar::ledgers::repair::{ends_of, verify};
 use crate::channels::registrar::ledgers::statement;
 
 impl StoppedNode {
     /// Takes what this source has. Another one may have the rest.
-    pub(super) async fn mend(&self, chain: &Chain, name: &str, origin: &mut Origin<'_>) {
+    pub(super) async fn mend(&self, chain: &Chain, name: &str, origin: &mut BlockReader<'_>) {
         if !chain.ledger.needs_repair() || !matches!(origin.newest().await, Ok(Some(_))) {
             return;
         }
@@ -33,7 +33,7 @@ impl StoppedNode {
         }
     }
 
-    async fn mend_base(&self, chain: &Chain, origin: &mut Origin<'_>, first: u64) -> anyhow::Result<()> {
+    async fn mend_base(&self, chain: &Chain, origin: &mut BlockReader<'_>, first: u64) -> anyhow::Result<()> {
         let mut kept = KeptBlocks::below(first);
         while let Some(number) = kept.wanted() {
             kept.push(match chain.ledger.read_if_intact(number)? {
@@ -48,7 +48,7 @@ impl StoppedNode {
 }
 
 /// It is read twice, because only the block behind the run vouches for it, and a run may not fit into memory.
-async fn mend_run(chain: &Chain, origin: &mut Origin<'_>, run: Range<u64>) -> anyhow::Result<()> {
+async fn mend_run(chain: &Chain, origin: &mut BlockReader<'_>, run: Range<u64>) -> anyhow::Result<()> {
     let ((mut verified, last_hash), mut hashes) = (ends_of(&chain.ledger, &run)?, Vec::<[u8; 32]>::new());
     for number in run.clone() {
         let header = origin.block(number, run.end - 1).await?.header.context("a block without a header")?;

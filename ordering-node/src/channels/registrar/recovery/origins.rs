@@ -18,14 +18,14 @@ use crate::channels::registrar::sources::Source;
 use crate::client::{Content, DeliverClient, Position, Seek};
 
 /// Where blocks are read. None of them is verified yet.
-pub(super) enum Origin<'a> {
+pub(super) enum BlockReader<'a> {
     /// With the open stream, and the number of the block that comes next on it.
     Deliver(&'a Source, Option<Box<(DeliverClient, u64)>>),
     Ledger(&'a Ledger),
     Files(BTreeMap<u64, PathBuf>),
 }
 
-impl Origin<'_> {
+impl BlockReader<'_> {
     /// The files named `NUMBER.block` in a folder.
     pub(super) fn files(dir: &Path) -> anyhow::Result<Self> {
         let entries = std::fs::read_dir(dir).with_context(|| format!("cannot read {}", dir.display()))?;
