@@ -96,7 +96,8 @@ pub struct DevArgs {
 
 /// Runs a network until a stop signal arrives or the requested time is over.
 ///
-/// Each node is a process of the calling program, which must answer `node --config FILE` with [`ordering_node::node::run`].
+/// Each node is a process of the calling program, which must answer `node --config FILE` with
+/// [`ordering_node::node::NodeBuilder::run`].
 ///
 /// # Errors
 /// The network cannot start, or a final check fails.

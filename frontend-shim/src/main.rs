@@ -5,9 +5,8 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{Args, Parser, Subcommand};
-use frontend_shim::process::config::Settings;
 use frontend_shim::process::log::{FRONTEND_TARGETS, plain_log};
-use frontend_shim::process::standalone::Standalone;
+use frontend_shim::process::standalone::StandaloneBuilder;
 use frontend_shim::process::status;
 use mimalloc::MiMalloc;
 use replica_host::net::descriptors;
@@ -73,10 +72,10 @@ async fn print_status(socket: PathBuf) -> anyhow::Result<()> {
 async fn run(config: PathBuf) -> anyhow::Result<()> {
     let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new("info"));
     plain_log(filter, &[FRONTEND_TARGETS], std::io::stderr).init();
-    let (settings, extras) = Settings::load_with_extras(&config)?;
+    let frontend = StandaloneBuilder::from_toml(&config)?;
     let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
     descriptors::raise_limit();
-    let running = Standalone::start_with_extras(settings, extras).await?;
+    let running = frontend.start().await?;
     tokio::select! {
         _ = interrupt.recv() => {}
         _ = terminate.recv() => {}

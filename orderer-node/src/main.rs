@@ -3,15 +3,14 @@
 
 use std::path::PathBuf;
 use std::process::ExitCode;
-use std::sync::Arc;
 
 use clap::{Parser, Subcommand};
 use fabric_proto::ChannelId;
 use frontend_shim::process::log::plain_log;
 use mimalloc::MiMalloc;
-use orderer_node::config::Config;
+use orderer_node::node::NodeBuilder;
 use orderer_node::operations::logging::names::TARGETS;
-use orderer_node::operations::{FixedLogSpec, prune, settings, status, version};
+use orderer_node::operations::{prune, settings, status, version};
 use orderer_node::{dev, error_text, programs, recover, verify};
 use replica_host::net::descriptors;
 use tracing_subscriber::EnvFilter;
@@ -101,7 +100,7 @@ fn main() -> ExitCode {
         Command::Node { config } => run_node(&config),
         Command::Recover { config, arguments } => run_recover(&config, *arguments),
         Command::Verify { config, arguments } => verify::run(arguments, || {
-            let (config, _) = Config::load_with_extras(&config.unwrap_or_default())?;
+            let config = NodeBuilder::from_toml(&config.unwrap_or_default())?.config().clone();
             Ok((config.data_dir, config.journal_dir))
         }),
         Command::Status { socket, json } => run(show_status(socket, json)),
@@ -119,16 +118,15 @@ fn main() -> ExitCode {
 }
 
 fn run_node(config: &std::path::Path) -> anyhow::Result<()> {
-    let (config, extras) = Config::load_with_extras(config)?;
-    let filter = EnvFilter::try_new(&config.log)?;
+    let node = NodeBuilder::from_toml(config)?;
+    let filter = EnvFilter::try_new(&node.config().log)?;
     plain_log(filter, TARGETS, std::io::stderr).init();
-    let log = Arc::new(FixedLogSpec(config.log.clone()));
-    run(programs::node_with_extras(config, extras, log))
+    run(node.run())
 }
 
 fn run_recover(config: &std::path::Path, arguments: recover::RecoverArgs) -> anyhow::Result<()> {
-    let (config, extras) = Config::load_with_extras(config)?;
-    recover::run(config, &extras, arguments)
+    let node = NodeBuilder::from_toml(config)?;
+    recover::run(node.config().clone(), node.extras(), arguments)
 }
 
 fn run(work: impl Future<Output = anyhow::Result<()>>) -> anyhow::Result<()> {

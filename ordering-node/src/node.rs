@@ -1,6 +1,8 @@
-//! The life cycle of a node's process, from the resolved configuration to its last log line.
+//! Puts a node together from its configuration. Programs start one with [`NodeBuilder`].
 
+mod builder;
 mod connections;
+mod deprecated;
 pub(crate) mod journal_folder;
 mod services;
 
@@ -19,7 +21,6 @@ use frontend_shim::identity::local_msp::LocalMsp;
 use frontend_shim::identity::signing::SigningKey;
 use frontend_shim::links::router::Router;
 use frontend_shim::process::status::Counters;
-use frontend_shim::release::Stamp;
 use replica_host::mesh::MeshAcceptor;
 use replica_host::net::descriptors;
 use replica_host::net::listener::{Acceptors, Listener, ListenerLimits, MESH_CONNECTIONS_MAX, Security, acceptor};
@@ -28,97 +29,21 @@ use replica_host::tls::identity::TlsIdentity;
 use replica_host::tls::trusted_clients::TrustedClients;
 use replica_host::tls::{self, ClientAuth};
 use replica_host::work_pool::WorkPool;
-use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
+pub use self::builder::NodeBuilder;
 use self::connections::{bind_unix, frontend_acceptor, serve_clients, serve_frontends};
+#[allow(deprecated)]
+pub use self::deprecated::{run, start};
 use crate::channels::administration::Administration;
 use crate::channels::participation::JoinError;
 use crate::channels::registrar::{HostingSetup, Registrar, RegistrarSetup};
 use crate::config::{CertificateFiles, Resolved};
 use crate::execution::signer::BlockSigner;
-use crate::fault::{Fault, Faults, is_of_later_release};
+use crate::fault::{Fault, Faults};
 use crate::operations::disk_space::Disks;
 use crate::operations::status::NodeStatus;
 use crate::operations::{LogSpec, WatchedCertificate, hand_over, prune};
-use crate::stop_signals::{StopSignals, Terminal};
-
-/// Runs a node until it is told to stop or can no longer go on.
-///
-/// # Errors
-/// What keeps it from starting, or the fault that ended it.
-pub async fn run(config: Resolved, log: Arc<dyn LogSpec>) -> anyhow::Result<()> {
-    run_with_extras(config, Extras::default(), log).await
-}
-
-#[doc(hidden)]
-pub async fn run_with_extras(config: Resolved, extras: Extras, log: Arc<dyn LogSpec>) -> anyhow::Result<()> {
-    handle_file_size_signal()?;
-    descriptors::raise_limit();
-    let (faults, mut fault) = Faults::channel();
-    let shutdown = CancellationToken::new();
-    let _guard = shutdown.clone().drop_guard();
-    // Installed now: a supervisor may stop the node as soon as it serves, and recovery may take long.
-    let mut signals = StopSignals::hear(Terminal::Outlive)?;
-    let disks = Disks::of(&config);
-    let serving = async {
-        disks.wait_for_room().await;
-        if let Err(error) = start_with_extras(&config, extras, log, faults, shutdown.clone()).await {
-            // The start error may only be the consequence of a fault.
-            return Err(fault.try_recv().map_or(error, |fault| {
-                fault.log();
-                fault.into()
-            }));
-        }
-        match fault.recv().await {
-            Some(fault) => {
-                fault.log();
-                Err(fault.into())
-            }
-            // Nothing is left that could report one.
-            None => std::future::pending().await,
-        }
-    };
-    let ended = tokio::select! {
-        biased;
-        signal = signals.next() => {
-            tracing::info!(signal, "stopping");
-            return Ok(());
-        }
-        ended = serving => ended,
-    };
-    ended.inspect_err(|error| disks.begin_again_after(error))
-}
-
-/// Starts a node: when this returns it serves requests. Returns the registrar of its channels.
-///
-/// # Errors
-/// What keeps it from starting.
-pub async fn start(
-    config: &Resolved,
-    log: Arc<dyn LogSpec>,
-    faults: Faults,
-    shutdown: CancellationToken,
-) -> anyhow::Result<Registrar> {
-    start_with_extras(config, Extras::default(), log, faults, shutdown).await
-}
-
-async fn start_with_extras(
-    config: &Resolved,
-    extras: Extras,
-    log: Arc<dyn LogSpec>,
-    faults: Faults,
-    shutdown: CancellationToken,
-) -> anyhow::Result<Registrar> {
-    let stamp = Stamp::read(&config.data_dir)?;
-    let owned = config.clone();
-    // A token may take long to answer.
-    let node = tokio::task::spawn_blocking(move || Node::prepare(&owned, &extras)).await??;
-    let started = node.start(config, log, faults, shutdown).await;
-    let advise =
-        |error| if is_of_later_release(&error) { anyhow::Error::context(error, stamp.advice()) } else { error };
-    started.inspect(|_| stamp.renew()).map_err(advise)
-}
 
 /// What is read before the first socket opens.
 struct Node {
@@ -283,7 +208,7 @@ impl Node {
             channels: self.channels.clone(),
             hosting,
         };
-        let registrar = Registrar::start_with(setup, config.group_life).await?;
+        let registrar = Registrar::resume(setup, config.group_life).await?;
         for (path, block) in std::mem::take(&mut self.join_blocks) {
             match registrar.join(block).await {
                 Ok(joined) => tracing::info!(channel = %joined.id, relation = ?joined.relation, "joined the channel"),
@@ -350,13 +275,6 @@ fn log_verification_mode(verification: Verification) {
             "verification: frontends alone check that the creator of an envelope may write; a frontend or a member that lies can have anything ordered"
         ),
     }
-}
-
-/// Makes a write beyond the file size limit fail as on a full disk, instead of killing the process silently. Holds
-/// until the process ends.
-fn handle_file_size_signal() -> anyhow::Result<()> {
-    drop(signal(SignalKind::from_raw(nix::sys::signal::Signal::SIGXFSZ as i32))?);
-    Ok(())
 }
 
 fn threads() -> usize {

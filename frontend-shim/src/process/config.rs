@@ -91,18 +91,21 @@ impl Settings {
     /// # Errors
     /// [`SettingsError`]: what is wrong, and in which file.
     pub fn load(path: &Path) -> Result<Self, SettingsError> {
-        let (settings, extras) = Self::load_with_extras(path)?;
+        let (settings, extras) = Self::load_to_start(path)?;
         if extras.audit.is_some() {
             tracing::warn!("{}: [audit] is ignored, because this program keeps no audit log", path.display());
         }
         Ok(settings)
     }
 
-    /// Like [`Settings::load`], and also gives what [`Settings`] has no field for, from the file and the environment.
-    ///
-    /// # Errors
-    /// See [`Settings::load`].
+    #[doc(hidden)]
+    #[deprecated(since = "0.2.0", note = "use `StandaloneBuilder::from_toml`")]
     pub fn load_with_extras(path: &Path) -> Result<(Self, Extras), SettingsError> {
+        Self::load_to_start(path)
+    }
+
+    /// Also gives what [`Settings`] has no field for, from the file and the environment.
+    pub(crate) fn load_to_start(path: &Path) -> Result<(Self, Extras), SettingsError> {
         let text = input_files::read_text(path)
             .map_err(|error| SettingsError::Unreadable { path: error.path, source: error.cause.into() })?;
         let mut written: Written = input_files::toml::read(&text).map_err(|error| SettingsError::Syntax {

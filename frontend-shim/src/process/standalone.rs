@@ -27,7 +27,7 @@ use crate::identity::signing::SigningKey;
 use crate::identity::token::TokenKey;
 use crate::links::frontend::FrontendHandle;
 use crate::links::router::Router;
-use crate::process::config::{ChannelSettings, ListenerSettings, Settings};
+use crate::process::config::{ChannelSettings, ListenerSettings, Settings, SettingsError};
 use crate::process::group_frontends::{GroupFrontends, ServeError};
 use crate::process::repair::{REMEDY, repair};
 use crate::process::status::{self, Counters, StatusReport, TokenReport};
@@ -83,20 +83,55 @@ pub struct Standalone {
     extras: ExtrasGuard,
 }
 
-impl Standalone {
+/// A standalone frontend before it starts.
+#[must_use]
+pub struct StandaloneBuilder {
+    settings: Settings,
+    extras: Extras,
+}
+
+impl StandaloneBuilder {
+    /// A frontend with these settings, without an audit log or traces.
+    pub fn new(settings: Settings) -> Self {
+        Self { settings, extras: Extras::default() }
+    }
+
+    /// The frontend that a TOML file describes. The settings of traces come from the environment.
+    ///
+    /// # Errors
+    /// [`SettingsError`]: what is wrong, and in which file.
+    pub fn from_toml(path: &Path) -> Result<Self, SettingsError> {
+        Settings::load_to_start(path).map(|(settings, extras)| Self { settings, extras })
+    }
+
+    /// Keeps this audit log and exports these traces, whatever a file has said.
+    pub fn with_extras(self, extras: Extras) -> Self {
+        Self { extras, ..self }
+    }
+
     /// Opens the ledgers, begins to connect to the nodes, and listens.
     ///
     /// # Errors
     /// [`StandaloneError`]; nothing runs then.
+    pub async fn start(self) -> Result<Standalone, StandaloneError> {
+        Standalone::open(self.settings, self.extras).await
+    }
+}
+
+impl Standalone {
+    #[doc(hidden)]
+    #[deprecated(since = "0.2.0", note = "use `StandaloneBuilder::start`")]
     pub async fn start(settings: Settings) -> Result<Self, StandaloneError> {
-        Self::start_with_extras(settings, Extras::default()).await
+        StandaloneBuilder::new(settings).start().await
     }
 
-    /// Like [`Standalone::start`], with these extras.
-    ///
-    /// # Errors
-    /// See [`Standalone::start`].
+    #[doc(hidden)]
+    #[deprecated(since = "0.2.0", note = "use `StandaloneBuilder::start`")]
     pub async fn start_with_extras(settings: Settings, extras: Extras) -> Result<Self, StandaloneError> {
+        StandaloneBuilder::new(settings).with_extras(extras).start().await
+    }
+
+    async fn open(settings: Settings, extras: Extras) -> Result<Self, StandaloneError> {
         if !settings.stage_times {
             stages::switch_off();
         }

@@ -15,7 +15,7 @@ use frontend_shim::api::client::{AtomicBroadcastClient, broadcast_response, deli
 use frontend_shim::identity::signing::SigningIdentity;
 use frontend_shim::links::frame::ToFrontend;
 use frontend_shim::process::config::Settings;
-use frontend_shim::process::standalone::{Standalone, StandaloneError};
+use frontend_shim::process::standalone::{Standalone, StandaloneBuilder, StandaloneError};
 use frontend_shim::process::status;
 use futures::StreamExt as _;
 use hyper_util::rt::TokioIo;
@@ -61,7 +61,7 @@ async fn world(listen: &str) -> World {
 
 impl World {
     async fn start(&self) -> Result<Standalone, StandaloneError> {
-        Standalone::start(Settings::load(&self.dir.path().join("frontend.toml")).unwrap()).await
+        StandaloneBuilder::new(Settings::load(&self.dir.path().join("frontend.toml")).unwrap()).start().await
     }
 
     /// Starts after an earlier one has ended, whose ledgers may be busy with their last sync for a moment.

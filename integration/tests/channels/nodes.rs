@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
@@ -21,8 +20,7 @@ use orderer_node::channels::registrar::Registrar;
 use orderer_node::client::{BroadcastClient, Endpoint};
 use orderer_node::config::Config;
 use orderer_node::fault::Faults;
-use orderer_node::node;
-use orderer_node::operations::FixedLogSpec;
+use orderer_node::node::NodeBuilder;
 use prost::Message as _;
 use tempfile::TempDir;
 use tokio::sync::OwnedMutexGuard;
@@ -52,9 +50,8 @@ impl Nodes {
                     panic!("node {id}: {fault}");
                 }
             });
-            let log = Arc::new(FixedLogSpec("info".to_owned()));
             let config = Config::parse(&config, &folder.path().join(id.to_string()).join("node.toml")).unwrap();
-            registrars.insert(id, node::start(&config, log, faults, stop.clone()).await.unwrap());
+            registrars.insert(id, NodeBuilder::new(config).start(faults, stop.clone()).await.unwrap());
         }
         let genesis = std::sync::Mutex::default();
         Self { port, registrars, genesis, folder, _stop: stop.drop_guard(), _alone: alone }

@@ -9,11 +9,11 @@ use std::sync::Arc;
 
 use anyhow::Context as _;
 use clap::{Parser, Subcommand};
-use frontend_shim::extras::Extras;
 use mimalloc::MiMalloc;
-use orderer_node::config::orderer_yaml::{self, Environment};
+use orderer_node::config::orderer_yaml::Environment;
+use orderer_node::node::NodeBuilder;
 use orderer_node::operations::{logging, version};
-use orderer_node::{error_text, programs, recover, verify};
+use orderer_node::{error_text, recover, verify};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 /// Keeps memory use flat in a process that runs for months.
@@ -47,11 +47,11 @@ fn main() -> ExitCode {
             Ok(())
         }
         Command::Start => start(),
-        Command::Verify(arguments) => {
-            verify::run(arguments, || load().map(|(loaded, _)| (loaded.config.data_dir, loaded.config.journal_dir)))
-        }
+        Command::Verify(arguments) => verify::run(arguments, || {
+            load().map(|node| (node.config().data_dir.clone(), node.config().journal_dir.clone()))
+        }),
         Command::Recover(arguments) => {
-            load().and_then(|(loaded, extras)| recover::run(loaded.config, &extras, *arguments))
+            load().and_then(|node| recover::run(node.config().clone(), node.extras(), *arguments))
         }
     };
     match ended {
@@ -63,25 +63,23 @@ fn main() -> ExitCode {
     }
 }
 
-fn load() -> anyhow::Result<(orderer_yaml::Loaded, Extras)> {
+fn load() -> anyhow::Result<NodeBuilder> {
     let variables = std::env::vars_os();
     let text = |os: std::ffi::OsString| os.to_string_lossy().into_owned();
     let environment: Environment = variables.map(|(name, value)| (text(name), text(value))).collect();
     let working_dir = std::env::current_dir().context("there is no working directory")?;
-    Ok(orderer_yaml::load_with_extras(&environment, &working_dir)?)
+    Ok(NodeBuilder::from_orderer_yaml(&environment, &working_dir)?)
 }
 
 fn start() -> anyhow::Result<()> {
-    let (loaded, extras) = load()?;
-    let log = logging::start(&loaded.config.log, &loaded.config.log_format)?;
-    tracing::info!(version = version::VERSION, commit = version::COMMIT, file = %loaded.path.display(), "starting");
-    for notice in &loaded.notices {
-        notice.log();
-    }
+    let node = load()?;
+    let log = logging::start(&node.config().log, &node.config().log_format)?;
+    let file = node.file().map(|file| tracing::field::display(file.display()));
+    tracing::info!(version = version::VERSION, commit = version::COMMIT, file, "starting");
     tokio::runtime::Builder::new_multi_thread().enable_all().build()?.block_on(async {
         let asked = signal(SignalKind::user_defined1())?;
         tokio::spawn(answer_user_signals(asked));
-        programs::node_with_extras(loaded.config, extras, Arc::new(log)).await
+        node.with_log(Arc::new(log)).run().await
     })
 }
 

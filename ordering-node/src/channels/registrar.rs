@@ -150,19 +150,23 @@ struct Following {
 }
 
 impl Registrar {
+    #[doc(hidden)]
+    #[deprecated(since = "0.2.0", note = "use `NodeBuilder::start`")]
+    pub async fn start(setup: RegistrarSetup) -> anyhow::Result<Self> {
+        Self::resume(setup, GroupLife::default()).await
+    }
+
+    #[doc(hidden)]
+    #[deprecated(since = "0.2.0", note = "use `NodeBuilder::start`")]
+    pub async fn start_with(setup: RegistrarSetup, life: GroupLife) -> anyhow::Result<Self> {
+        Self::resume(setup, life).await
+    }
+
     /// Resumes what was joined before: each group once, with all its channels, then the followed channels.
     ///
     /// # Errors
     /// The data folder cannot be used. A single channel that cannot be taken up is reported and shown as failed.
-    pub async fn start(setup: RegistrarSetup) -> anyhow::Result<Self> {
-        Self::start_with(setup, GroupLife::default()).await
-    }
-
-    /// Like [`Self::start`], with the operator's settings for the life cycle of groups.
-    ///
-    /// # Errors
-    /// As [`Self::start`].
-    pub async fn start_with(setup: RegistrarSetup, life: GroupLife) -> anyhow::Result<Self> {
+    pub(crate) async fn resume(setup: RegistrarSetup, life: GroupLife) -> anyhow::Result<Self> {
         let RegistrarSetup { data_dir, tls_key, tls, channels, hosting } = setup;
         let listener = tls.as_ref().and_then(|tls| tls.spki().ok()).map(|key| key.der().clone());
         let cluster = tls_key.as_ref().map(|key| key.spki_der().to_vec().into());

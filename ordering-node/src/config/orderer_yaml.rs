@@ -63,11 +63,8 @@ pub fn load(environment: &Environment, working_dir: &Path) -> Result<Loaded, Ord
     load_settings(environment, working_dir).map(|(loaded, _)| loaded)
 }
 
-/// As [`load`], for a node that is about to start without [`Extras`].
-///
-/// # Errors
-/// Also a file that the node needs and cannot open, with the key and the line or variable that names it; and
-/// `BFT.Audit.Dir`.
+#[doc(hidden)]
+#[deprecated(since = "0.2.0", note = "use `NodeBuilder::from_orderer_yaml`")]
 pub fn load_and_check(environment: &Environment, working_dir: &Path) -> Result<Loaded, OrdererYamlError> {
     let (loaded, settings) = load_checked(environment, working_dir)?;
     match resolve::audit(&settings)? {
@@ -76,11 +73,17 @@ pub fn load_and_check(environment: &Environment, working_dir: &Path) -> Result<L
     }
 }
 
-/// As [`load_and_check`], and gives the extras for `programs::node_with_extras`.
-///
-/// # Errors
-/// As [`load`], and a file that the node needs and cannot open.
+#[doc(hidden)]
+#[deprecated(since = "0.2.0", note = "use `NodeBuilder::from_orderer_yaml`")]
 pub fn load_with_extras(environment: &Environment, working_dir: &Path) -> Result<(Loaded, Extras), OrdererYamlError> {
+    load_to_start(environment, working_dir)
+}
+
+/// As [`load`], with the extras, and fails for a file that the node needs and cannot open.
+pub(crate) fn load_to_start(
+    environment: &Environment,
+    working_dir: &Path,
+) -> Result<(Loaded, Extras), OrdererYamlError> {
     let (loaded, settings) = load_checked(environment, working_dir)?;
     let mut extras = Extras::default();
     extras.audit = resolve::audit(&settings)?;

@@ -174,6 +174,7 @@ fn a_file_from_windows_is_read_and_a_missing_file_is_named_with_its_key() {
     let wide: Vec<u8> = text.replace('\n', "\r\n").encode_utf16().flat_map(u16::to_le_bytes).collect();
     std::fs::write(&path, wide).unwrap();
     assert_eq!(Config::load(&path).unwrap(), Config::parse(&text, &path).unwrap());
+    #[allow(deprecated)]
     let error = Config::load_and_check(&path).unwrap_err().to_string();
     assert!(error.contains("node.toml: tls.key: cannot read ") && error.contains("a.key: No such file"), "{error}");
 }
@@ -183,7 +184,8 @@ fn a_program_without_an_audit_log_does_not_start_with_its_settings() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("node.toml");
     std::fs::write(&path, format!("{}[audit]\ndir = 'audit'\n", MINIMAL.replace("/etc/msp", "."))).unwrap();
-    assert_eq!(Config::load_with_extras(&path).unwrap().1.audit.unwrap().dir, folder.path().join("audit"));
+    assert_eq!(Config::load_to_start(&path).unwrap().1.audit.unwrap().dir, folder.path().join("audit"));
+    #[allow(deprecated)]
     let error = Config::load_and_check(&path).unwrap_err().to_string();
     assert!(error.ends_with("audit.dir: is set, but this program keeps no audit log"), "{error}");
 }

@@ -85,23 +85,23 @@ impl Config {
         Self::parse(&read(path)?, path)
     }
 
-    /// As [`Config::load`], for a node that is about to start without [`Extras`].
-    ///
-    /// # Errors
-    /// Also a file that the node needs and cannot open, with the key that names it; and a section `[audit]`.
+    #[doc(hidden)]
+    #[deprecated(since = "0.2.0", note = "use `NodeBuilder::from_toml`")]
     pub fn load_and_check(path: &Path) -> Result<Resolved, ConfigError> {
-        match Self::load_with_extras(path)? {
+        match Self::load_to_start(path)? {
             (config, Extras { audit: None, .. }) => Ok(config),
             _ => Err(Place { path }.wrong("audit.dir", NO_AUDIT_LOG)),
         }
     }
 
-    /// As [`Config::load_and_check`], and gives the extras for `programs::node_with_extras`.
-    /// Those of traces come from the environment.
-    ///
-    /// # Errors
-    /// As [`Config::load`], and a file that the node needs and cannot open.
+    #[doc(hidden)]
+    #[deprecated(since = "0.2.0", note = "use `NodeBuilder::from_toml`")]
     pub fn load_with_extras(path: &Path) -> Result<(Resolved, Extras), ConfigError> {
+        Self::load_to_start(path)
+    }
+
+    /// As [`Config::load`], with the extras, and fails for a file that the node needs and cannot open.
+    pub(crate) fn load_to_start(path: &Path) -> Result<(Resolved, Extras), ConfigError> {
         let (config, mut extras) = resolve(&read(path)?, path)?;
         extras.traces = TraceSettings::from_environment();
         for file in needed_files(&config) {

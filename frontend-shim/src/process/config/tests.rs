@@ -46,7 +46,7 @@ fn load_with_extras(from: &str, to: &str) -> Result<(Settings, Extras), Settings
     assert!(EXAMPLE.contains(from), "{from}");
     let text = EXAMPLE.replace("orderer1.example.com:7050", "127.0.0.1:7150").replace(from, to);
     std::fs::write(dir.path().join("frontend.toml"), text).unwrap();
-    Settings::load_with_extras(&dir.path().join("frontend.toml"))
+    Settings::load_to_start(&dir.path().join("frontend.toml"))
 }
 
 fn error(from: &str, to: &str) -> String {

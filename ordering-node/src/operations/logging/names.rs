@@ -46,6 +46,7 @@ const NODE_TARGETS: TargetTable = &[
     ("ordering_node::execution::hosted", "orderer_node::effects"),
     ("ordering_node::execution::resubmission", "orderer_node::left_over"),
     ("ordering_node::execution::resubmission::spool", "orderer_node::left_over::kept"),
+    ("ordering_node::node::builder", "orderer_node::node"),
     ("ordering_node::node::connections", "orderer_node::node"),
     ("ordering_node::operations::disk_space", "orderer_node::room"),
     ("ordering_node::operations::http_server", "orderer_node::http_server"),

@@ -27,6 +27,7 @@ impl Machine {
         std::fs::write(self.path(file), "").unwrap();
     }
 
+    #[allow(deprecated)]
     fn load(&self, variables: &[(&str, &str)]) -> Result<Loaded, OrdererYamlError> {
         load_and_check(&environment(&[&[("FABRIC_CFG_PATH", "config")], variables].concat()), self.0.path())
     }
@@ -57,7 +58,7 @@ fn a_program_without_an_audit_log_does_not_start_with_its_settings() {
     let error = machine.load(&[roots, dir]).unwrap_err().to_string();
     assert!(error.ends_with("BFT.Audit.Dir is set, but this program keeps no audit log"), "{error}");
     let variables = environment(&[("FABRIC_CFG_PATH", "config"), roots, dir, ("OTEL_X", "y")]);
-    let Extras { audit, traces, .. } = load_with_extras(&variables, machine.0.path()).unwrap().1;
+    let Extras { audit, traces, .. } = load_to_start(&variables, machine.0.path()).unwrap().1;
     assert_eq!(traces, TraceSettings::from_variables([("OTEL_X", "y")]));
     assert_eq!(audit.unwrap().dir, Path::new("/audit"));
 }
