@@ -18,6 +18,7 @@ pub mod config_update;
 pub(crate) mod idemix;
 pub mod order;
 pub(crate) mod pool;
+pub(crate) mod submission;
 pub(crate) mod update_tracker;
 
 use std::sync::Arc;

@@ -30,6 +30,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::admission::order::{Order, Submit, SubmitError};
+use crate::admission::submission::{Submission, impl_submit};
 use crate::channels::Channel;
 use crate::links::collector::{Collector, CollectorError, CollectorSetup, CollectorStats};
 use crate::links::counters::{ChannelCounters, FrontendCounters};
@@ -362,40 +363,29 @@ impl FrontendHandle {
     }
 }
 
-/// Takes the envelopes of its channels.
-impl Submit for FrontendHandle {
-    fn submit(&self, channel: &ChannelId, order: Order) -> BoxFuture<'static, Result<(), SubmitError>> {
-        let deadline = order.deadline();
-        self.submit_until(channel, order, deadline)
+impl_submit!(FrontendHandle);
+
+impl FrontendHandle {
+    /// Takes the envelopes of its channels.
+    fn take(&self, submission: Submission<'_>) -> BoxFuture<'static, Result<(), SubmitError>> {
+        let (Submission { channel, order, deadline, connection }, relay) = (submission, &self.0.relay);
+        match (&order, self.0.dispatch.get(), connection) {
+            (Order::Envelope { .. }, Some(dispatch), Some(connection)) => {
+                let source = Source(self.0.sources.hash_one((connection, channel)));
+                return relay.submit_by((channel, order), deadline, |waiting| dispatch.on_client(waiting, source));
+            }
+            // Envelopes that were admitted before a configuration are ordered before it.
+            (Order::Config { .. }, Some(dispatch), _) => dispatch.flush(),
+            _ => {}
+        }
+        relay.submit_by((channel, order), deadline, |waiting| relay.queue().push(vec![waiting]))
     }
 
-    fn submit_until(
+    fn check_reach(
         &self,
         channel: &ChannelId,
-        order: Order,
-        deadline: Instant,
+        next: Arc<ChannelConfig>,
     ) -> BoxFuture<'static, Result<(), SubmitError>> {
-        // Envelopes that were admitted before a configuration are ordered before it.
-        if let (Order::Config { .. }, Some(dispatch)) = (&order, self.0.dispatch.get()) {
-            dispatch.flush();
-        }
-        self.0.relay.submit_until(channel, order, deadline)
-    }
-
-    fn submit_from(
-        &self,
-        connection: u64,
-        (channel, order): (&ChannelId, Order),
-        deadline: Instant,
-    ) -> BoxFuture<'static, Result<(), SubmitError>> {
-        let (Order::Envelope { .. }, Some(dispatch)) = (&order, self.0.dispatch.get()) else {
-            return self.submit_until(channel, order, deadline);
-        };
-        let source = Source(self.0.sources.hash_one((connection, channel)));
-        self.0.relay.submit_by((channel, order), deadline, |waiting| dispatch.on_client(waiting, source))
-    }
-
-    fn check_move(&self, channel: &ChannelId, next: Arc<ChannelConfig>) -> BoxFuture<'static, Result<(), SubmitError>> {
         let (frontend, channel) = (self.clone(), channel.clone());
         Box::pin(async move {
             let running = &frontend.0;

@@ -32,7 +32,7 @@ use replica_host::session_number::{NO_SESSION_LEFT, session_of_now};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
-use crate::admission::order::{Order, Submit, SubmitError};
+use crate::admission::order::{Order, SubmitError};
 use crate::links::hint::{Abridged, Hint, reference};
 use crate::links::node_handle::NodeHandle;
 
@@ -256,22 +256,6 @@ impl Relay {
         let (done, held) = oneshot::channel();
         let waiter = Waiter { done: Some(done), _room: room };
         Ok((Waiting { channel: channel.clone(), order, since: Instant::now(), deadline, waiter, gathered: None }, held))
-    }
-}
-
-impl Submit for Relay {
-    fn submit(&self, channel: &ChannelId, order: Order) -> BoxFuture<'static, Result<(), SubmitError>> {
-        let deadline = order.deadline();
-        self.submit_until(channel, order, deadline)
-    }
-
-    fn submit_until(
-        &self,
-        channel: &ChannelId,
-        order: Order,
-        deadline: tokio::time::Instant,
-    ) -> BoxFuture<'static, Result<(), SubmitError>> {
-        self.submit_by((channel, order), deadline, |waiting| self.queue.push(vec![waiting]))
     }
 }
 

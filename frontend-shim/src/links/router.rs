@@ -15,6 +15,7 @@ use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, timeout_at};
 
 use crate::admission::order::{Order, Submit, SubmitError};
+use crate::admission::submission::{Submission, impl_submit};
 
 /// A table from channels to where their envelopes go.
 pub struct Router(Arc<Shared>);
@@ -123,41 +124,26 @@ impl std::fmt::Debug for Router {
     }
 }
 
-impl Submit for Router {
-    fn submit(&self, channel: &ChannelId, order: Order) -> BoxFuture<'static, Result<(), SubmitError>> {
-        let deadline = order.deadline();
-        self.submit_until(channel, order, deadline)
-    }
+impl_submit!(Router);
 
-    fn submit_until(
-        &self,
-        channel: &ChannelId,
-        order: Order,
-        deadline: Instant,
-    ) -> BoxFuture<'static, Result<(), SubmitError>> {
-        match self.0.route(channel) {
-            Some(Route::Way(way)) => way.submit_until(channel, order, deadline),
+impl Router {
+    fn take(&self, submission: Submission<'_>) -> BoxFuture<'static, Result<(), SubmitError>> {
+        match self.0.route(submission.channel) {
+            Some(Route::Way(way)) => submission.pass_to(&*way),
             None => Box::pin(std::future::ready(Err(SubmitError::NotOpen))),
             Some(Route::Moving) => {
+                let Submission { channel, order, deadline, .. } = submission;
                 let (shared, channel) = (Arc::clone(&self.0), channel.clone());
                 Box::pin(async move { shared.submit_after_arrival(&channel, order, deadline).await })
             }
         }
     }
 
-    fn submit_from(
+    fn check_reach(
         &self,
-        connection: u64,
-        (channel, order): (&ChannelId, Order),
-        deadline: Instant,
+        channel: &ChannelId,
+        next: Arc<ChannelConfig>,
     ) -> BoxFuture<'static, Result<(), SubmitError>> {
-        match self.0.route(channel) {
-            Some(Route::Way(way)) => way.submit_from(connection, (channel, order), deadline),
-            _ => self.submit_until(channel, order, deadline),
-        }
-    }
-
-    fn check_move(&self, channel: &ChannelId, next: Arc<ChannelConfig>) -> BoxFuture<'static, Result<(), SubmitError>> {
         let (shared, channel) = (Arc::clone(&self.0), channel.clone());
         Box::pin(async move {
             let way = shared.way_in_time(&channel, Instant::now() + SUBMIT_TIMEOUT).await?;

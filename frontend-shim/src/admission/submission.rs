@@ -1,0 +1,65 @@
+//! This crate's own side of [`Submit`], whose methods are released and so can take no further argument.
+
+use fabric_proto::ChannelId;
+use futures::future::BoxFuture;
+use tokio::time::Instant;
+
+use super::order::{Order, Submit, SubmitError};
+
+/// An order with all that is known of it.
+pub(crate) struct Submission<'a> {
+    pub(crate) channel: &'a ChannelId,
+    pub(crate) order: Order,
+    /// When its client is to be answered.
+    pub(crate) deadline: Instant,
+    /// The number of the client connection that it came on.
+    pub(crate) connection: Option<u64>,
+}
+
+impl Submission<'_> {
+    /// Calls the method of `way` that takes all of it.
+    pub(crate) fn pass_to(self, way: &dyn Submit) -> BoxFuture<'static, Result<(), SubmitError>> {
+        match self.connection {
+            Some(connection) => way.submit_from(connection, (self.channel, self.order), self.deadline),
+            None => way.submit_until(self.channel, self.order, self.deadline),
+        }
+    }
+}
+
+/// Implements [`Submit`] for a type with the methods `take`, for a [`Submission`], and `check_reach`.
+macro_rules! impl_submit {
+    ($way:ty) => {
+        impl Submit for $way {
+            fn submit(&self, channel: &ChannelId, order: Order) -> BoxFuture<'static, Result<(), SubmitError>> {
+                self.take(Submission { channel, deadline: order.deadline(), order, connection: None })
+            }
+
+            fn submit_until(
+                &self,
+                channel: &ChannelId,
+                order: Order,
+                deadline: Instant,
+            ) -> BoxFuture<'static, Result<(), SubmitError>> {
+                self.take(Submission { channel, order, deadline, connection: None })
+            }
+
+            fn submit_from(
+                &self,
+                connection: u64,
+                (channel, order): (&ChannelId, Order),
+                deadline: Instant,
+            ) -> BoxFuture<'static, Result<(), SubmitError>> {
+                self.take(Submission { channel, order, deadline, connection: Some(connection) })
+            }
+
+            fn check_move(
+                &self,
+                channel: &ChannelId,
+                next: Arc<ChannelConfig>,
+            ) -> BoxFuture<'static, Result<(), SubmitError>> {
+                self.check_reach(channel, next)
+            }
+        }
+    };
+}
+pub(crate) use impl_submit;
