@@ -93,17 +93,30 @@ impl Rules {
         members: Option<&Members>,
         verification: Verification,
     ) -> Result<(), Objection> {
-        validate_parts(self.parts(body, origin, members)?, (&self.configurations, self.level), verification)
+        self.admit(body, origin, members, verification).map(drop)
     }
 
-    /// Like [`Self::validate`], for a body that comes from its frontend and not from a member. It may be refused although
+    /// Like [`Self::validate`], and gives the commands of the body.
+    #[doc(hidden)]
+    pub fn admit(
+        &self,
+        body: &Bytes,
+        origin: Client,
+        members: Option<&Members>,
+        verification: Verification,
+    ) -> Result<Vec<Command>, Objection> {
+        let (commands, parts) = self.parts(body, origin, members)?;
+        validate_parts(parts, (&self.configurations, self.level), verification).map(|()| commands)
+    }
+
+    /// Like [`Self::admit`], for a body that comes from its frontend and not from a member. It may be refused although
     /// it is valid, so no vote may depend on this.
     ///
     /// # Errors
     /// The same.
     #[doc(hidden)]
-    pub fn validate_arriving(&self, body: &Bytes, origin: Client, verification: Verification) -> Result<(), Objection> {
-        let parts = self.parts(body, origin, None)?;
+    pub fn admit_arriving(&self, body: &Bytes, origin: Client, verification: Verification) -> Result<Vec<Command>, Objection> {
+        let (commands, parts) = self.parts(body, origin, None)?;
         for (channel, sequence, what) in &parts {
             if let Ordered::Config(envelope) = what
                 && let Some(config) = self.configurations.get(channel).filter(|it| it.sequence() == *sequence)
@@ -113,14 +126,14 @@ impl Rules {
                 return Err(Objection::NotPermitted { channel: channel.clone(), index: 0, reject });
             }
         }
-        validate_parts(parts, (&self.configurations, self.level), verification)
+        validate_parts(parts, (&self.configurations, self.level), verification).map(|()| commands)
     }
 
-    fn parts(&self, body: &Bytes, origin: Client, members: Option<&Members>) -> Result<Vec<Part>, CommandReject> {
-        let mut parts = read(body, origin, members, (self.marks, self.level))?;
+    fn parts(&self, body: &Bytes, origin: Client, members: Option<&Members>) -> Result<(Vec<Command>, Vec<Part>), CommandReject> {
+        let (commands, mut parts) = read(body, origin, members, (self.marks, self.level))?;
         // Envelopes of a moved channel are validated by the group that orders it now.
         parts.retain(|(channel, sequence, _)| self.moved.get(channel) < Some(sequence));
-        Ok(parts)
+        Ok((commands, parts))
     }
 }
 
@@ -141,7 +154,8 @@ pub fn validate(
     configurations: &Configurations,
     verification: Verification,
 ) -> Result<(), Objection> {
-    validate_parts(read(body, origin, None, (Marks::Any, Level::FIRST))?, (configurations, Level::FIRST), verification)
+    let (_, parts) = read(body, origin, None, (Marks::Any, Level::FIRST))?;
+    validate_parts(parts, (configurations, Level::FIRST), verification)
 }
 
 fn validate_parts(
@@ -337,9 +351,11 @@ fn read(
     origin: Client,
     members: Option<&Members>,
     rules: (Marks, Level),
-) -> Result<Vec<Part>, CommandReject> {
+) -> Result<(Vec<Command>, Vec<Part>), CommandReject> {
     let commands = command::decode(body.clone())?;
-    commands.into_iter().filter_map(|command| read_command(command, origin, members, rules).transpose()).collect()
+    let parts = commands.iter().filter_map(|command| read_command(command.clone(), origin, members, rules).transpose());
+    let parts = parts.collect::<Result<_, _>>()?;
+    Ok((commands, parts))
 }
 
 fn read_command(

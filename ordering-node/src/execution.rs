@@ -2,12 +2,12 @@
 
 pub mod application;
 mod cut_times;
-pub(crate) mod decided;
 pub mod embedded;
 pub(crate) mod evidence;
 pub mod group;
 pub mod hosted;
 pub mod joined;
+pub(crate) mod observer;
 mod opening_votes;
 pub mod resubmission;
 mod signature_style;

@@ -45,9 +45,9 @@ use tokio::sync::{Semaphore, mpsc, watch};
 use self::hints::Hints;
 use self::inbound::Session;
 use self::outbound::{refuse, write_all};
-use crate::execution::decided::DispatchSlot;
 use crate::execution::joined::JoinedChannels;
 pub use crate::execution::joined::NewestConfig;
+use crate::execution::observer::Observer;
 use crate::execution::signer::BlockSigner;
 use crate::execution::validator::BodyValidator;
 use crate::fault::Faults;
@@ -89,7 +89,7 @@ pub struct SessionHost {
     pub(crate) status: watch::Receiver<ReplicaStatus>,
     pub(crate) table: Arc<SessionTable>,
     /// Our own frontend, which follows the requests of the others.
-    pub(crate) dispatch: DispatchSlot,
+    pub(crate) observer: Observer,
 }
 
 /// Why a session ended.

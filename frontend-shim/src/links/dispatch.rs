@@ -27,12 +27,11 @@ pub type LeaderOf = Box<dyn Fn() -> Option<ReplicaId> + Send + Sync>;
 /// What a node tells its own frontend about the envelopes of its group.
 pub struct Dispatch {
     me: ReplicaId,
-    leader: LeaderOf,
     nodes: Vec<Arc<NodeHandle>>,
     /// The room for each member's forwarded envelopes.
     forwarded: Vec<Arc<Semaphore>>,
     queue: Queue,
-    /// `None` once the frontend has stopped.
+    /// `None` unless the frontend runs.
     state: Mutex<Option<State>>,
     /// Tells the timer of an earlier deadline.
     earlier: Notify,
@@ -43,6 +42,7 @@ pub struct Dispatch {
 
 struct State {
     dispatcher: Dispatcher<Waiting>,
+    leader: LeaderOf,
     /// When the timer will wake.
     armed: Option<Instant>,
 }
@@ -54,11 +54,16 @@ impl std::fmt::Debug for Dispatch {
 }
 
 impl Dispatch {
-    pub(crate) fn new(me: ReplicaId, leader: LeaderOf, nodes: Vec<Arc<NodeHandle>>, queue: Queue) -> Self {
-        let state = Mutex::new(Some(State { dispatcher: Dispatcher::new(me, nodes.len()), armed: None }));
+    pub(crate) fn new(me: ReplicaId, nodes: Vec<Arc<NodeHandle>>, queue: Queue) -> Self {
         let forwarded = nodes.iter().map(|_| Arc::new(Semaphore::new(FORWARDED_BYTES_MAX))).collect();
         let (earlier, started, active_until) = (Notify::new(), Instant::now(), AtomicU64::new(0));
-        Self { me, leader, nodes, forwarded, queue, state, earlier, started, active_until }
+        Self { me, nodes, forwarded, queue, state: Mutex::default(), earlier, started, active_until }
+    }
+
+    /// Until this is called, it ignores what it is told.
+    pub(crate) fn begin(&self, leader: LeaderOf) {
+        let state = State { dispatcher: Dispatcher::new(self.me, self.nodes.len()), leader, armed: None };
+        *self.state.lock().unwrap_or_else(PoisonError::into_inner) = Some(state);
     }
 
     /// Whether envelopes have come to this frontend lately. If not, the node need not report requests and decisions.
@@ -69,8 +74,14 @@ impl Dispatch {
 
     /// A valid request has reached our node. Hashes its envelopes, unless it is this frontend's own.
     pub fn on_request(&self, request: &Sealed<Request>, is_own: bool) {
+        self.on_commands(request, command::decode(request.value().body.clone()).unwrap_or_default(), is_own);
+    }
+
+    /// The same from a node that has decoded the request's body.
+    #[doc(hidden)]
+    pub fn on_commands(&self, request: &Sealed<Request>, commands: Vec<Command>, is_own: bool) {
         let mut channels: BTreeMap<ChannelId, (Amount, Vec<EnvelopeDigest>)> = BTreeMap::new();
-        for command in command::decode(request.value().body.clone()).unwrap_or_default() {
+        for command in commands {
             let Command::Envelopes { channel, envelopes, .. } = command else { continue };
             let (amount, digests) = channels.entry(channel).or_default();
             amount.envelopes += envelopes.len();
@@ -166,9 +177,9 @@ impl Dispatch {
 
     fn with(&self, work: impl FnOnce(&mut Dispatcher<Waiting>, Instant, &mut Exits<'_>)) {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-        let Some(State { dispatcher, armed }) = state.as_mut() else { return };
+        let Some(State { dispatcher, leader, armed }) = state.as_mut() else { return };
         let (now, mut outlet) = (Instant::now(), Exits(self));
-        dispatcher.follow(self.leader(), now, &mut outlet);
+        dispatcher.follow(self.leader(leader()), now, &mut outlet);
         work(dispatcher, now, &mut outlet);
         if let Some(deadline) = dispatcher.deadline().filter(|due| armed.is_none_or(|armed| *due < armed)) {
             *armed = Some(deadline);
@@ -176,8 +187,8 @@ impl Dispatch {
         }
     }
 
-    fn leader(&self) -> Leader {
-        match (self.leader)().and_then(|leader| self.nodes.get(leader.index())) {
+    fn leader(&self, leader: Option<ReplicaId>) -> Leader {
+        match leader.and_then(|leader| self.nodes.get(leader.index())) {
             Some(node) if node.replica == self.me => Leader::Own,
             Some(node) if node.is_connected() => Leader::Other { replica: node.replica, cooperates: node.cooperates() },
             _ => Leader::Unknown,
@@ -245,7 +256,8 @@ mod tests {
     fn the_forwarded_envelopes_of_each_member_are_bounded_until_they_are_acknowledged() {
         let nodes = (0..3).map(|replica| Arc::new(NodeHandle::new(ReplicaId(replica), String::new()))).collect();
         let (queue, mut submitted) = Queue::apart();
-        let leader = Dispatch::new(ReplicaId(0), Box::new(|| Some(ReplicaId(0))), nodes, queue.clone());
+        let leader = Dispatch::new(ReplicaId(0), nodes, queue.clone());
+        leader.begin(Box::new(|| Some(ReplicaId(0))));
         let mut fillings = 0..u8::MAX;
         let mut forward = |member, count| {
             for filling in fillings.by_ref().take(count) {

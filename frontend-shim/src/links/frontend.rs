@@ -17,6 +17,7 @@ use fabric_proto::ChannelId;
 use frontend_client::dispatch::Source;
 use frontend_client::in_flight::RequestSender;
 use frontend_client::message::Bodies;
+use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use mod_smart::{FrontendId, ReplicaId, Voters};
 use replica_host::keys::frontend::{Credential, FrontendKey, KeyError};
@@ -147,6 +148,58 @@ impl Frontend {
     /// # Errors
     /// [`FrontendError`], before anything runs.
     pub fn start(setup: FrontendSetup) -> Result<FrontendHandle, FrontendError> {
+        Prepared::new(setup).map(Prepared::start)
+    }
+}
+
+/// The frontend inside a member before it runs, so that the node can be given [`Self::dispatch`] when it starts.
+#[doc(hidden)]
+pub struct MemberFrontend {
+    prepared: Prepared,
+    dispatch: Arc<Dispatch>,
+}
+
+impl MemberFrontend {
+    /// Makes its key. Nothing runs yet.
+    pub fn prepare(setup: FrontendSetup, me: ReplicaId) -> Result<Self, FrontendError> {
+        let prepared = Prepared::new(setup)?;
+        Ok(Self { dispatch: prepared.handle.0.new_dispatch(me), prepared })
+    }
+
+    /// Where the node must report its requests and decisions.
+    #[must_use]
+    pub fn dispatch(&self) -> Arc<Dispatch> {
+        Arc::clone(&self.dispatch)
+    }
+
+    /// Starts it. It shares requests with the frontends of the other members.
+    #[must_use]
+    pub fn start(self, leader: LeaderOf) -> FrontendHandle {
+        let running = &self.prepared.handle.0;
+        running.dispatch.get_or_init(|| running.run_dispatch(self.dispatch, leader));
+        self.prepared.start()
+    }
+
+    /// Starts it in a node that reports nothing.
+    #[must_use]
+    pub fn start_alone(self) -> FrontendHandle {
+        self.prepared.start()
+    }
+}
+
+/// A frontend whose tasks are not spawned yet.
+struct Prepared {
+    handle: FrontendHandle,
+    work: Vec<BoxFuture<'static, ()>>,
+}
+
+impl Prepared {
+    fn start(self) -> FrontendHandle {
+        self.work.into_iter().for_each(|task| drop(self.handle.0.tasks.spawn(task)));
+        self.handle
+    }
+
+    fn new(setup: FrontendSetup) -> Result<Self, FrontendError> {
         let key = Arc::new(FrontendKey::generate()?);
         let view = setup.group.view().clone();
         let group = Arc::new(setup.group);
@@ -164,11 +217,11 @@ impl Frontend {
         let (relay, link_events, relay_task) = relay(origin, nodes.clone());
         let subscriptions = Arc::new(Subscriptions::new(Arc::clone(&group)));
         let (tasks, stop) = (TaskTracker::new(), CancellationToken::new());
-        tasks.spawn(Stage::Relay.follow(relay_task.run(stop.clone())));
+        let mut work = vec![Stage::Relay.follow(relay_task.run(stop.clone())).boxed()];
         let (linked, is_resting) = (Arc::<OnceLock<Linked>>::default(), Arc::<AtomicBool>::default());
         let watch =
             QuorumWatch { view, nodes: nodes.clone(), subscriptions: subscriptions.clone(), linked: linked.clone() };
-        tasks.spawn(stop.clone().run_until_cancelled_owned(watch.run()));
+        work.push(stop.clone().run_until_cancelled_owned(watch.run()).map(drop).boxed());
         for (replica, transport) in transports {
             let link = NodeLink {
                 node: nodes[replica.index()].clone(),
@@ -179,11 +232,11 @@ impl Frontend {
                 is_resting: is_resting.clone(),
                 stop: stop.clone(),
             };
-            tasks.spawn(Stage::SessionSocket.follow(link.run(transport)));
+            work.push(Stage::SessionSocket.follow(link.run(transport)).boxed());
         }
         let collectors = Mutex::default();
         let bodies = setup.bodies;
-        Ok(FrontendHandle(Arc::new(Running {
+        let handle = FrontendHandle(Arc::new(Running {
             id,
             group,
             identity: setup.identity,
@@ -199,7 +252,8 @@ impl Frontend {
             collectors,
             tasks,
             stop,
-        })))
+        }));
+        Ok(Self { handle, work })
     }
 }
 
@@ -258,11 +312,7 @@ impl FrontendHandle {
     #[must_use]
     pub fn dispatch_as(&self, me: ReplicaId, leader: LeaderOf) -> Arc<Dispatch> {
         let running = &self.0;
-        Arc::clone(running.dispatch.get_or_init(|| {
-            let dispatch = Arc::new(Dispatch::new(me, leader, running.nodes.clone(), running.relay.queue().clone()));
-            running.tasks.spawn(Stage::Relay.follow(Arc::clone(&dispatch).run(running.stop.clone())));
-            dispatch
-        }))
+        Arc::clone(running.dispatch.get_or_init(|| running.run_dispatch(running.new_dispatch(me), leader)))
     }
 
     /// Records whether all channels have left the group. Its nodes may be gone then, which is not worth a warning.
@@ -401,6 +451,16 @@ impl FrontendHandle {
 }
 
 impl Running {
+    fn new_dispatch(&self, me: ReplicaId) -> Arc<Dispatch> {
+        Arc::new(Dispatch::new(me, self.nodes.clone(), self.relay.queue().clone()))
+    }
+
+    fn run_dispatch(&self, dispatch: Arc<Dispatch>, leader: LeaderOf) -> Arc<Dispatch> {
+        dispatch.begin(leader);
+        self.tasks.spawn(Stage::Relay.follow(Arc::clone(&dispatch).run(self.stop.clone())));
+        dispatch
+    }
+
     fn collectors(&self) -> MutexGuard<'_, BTreeMap<ChannelId, RunningCollector>> {
         self.collectors.lock().unwrap_or_else(PoisonError::into_inner)
     }

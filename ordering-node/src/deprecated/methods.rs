@@ -28,12 +28,12 @@ impl Application {
 impl BodyValidator {
     #[deprecated(since = "0.2.0", note = "use `replica_host::Validator::validate`")]
     pub fn judge(&self, body: &Bytes, origin: Client) -> Result<(), Objection> {
-        self.validate_body(body, origin)
+        self.validate_body(body, origin).map(drop)
     }
 
     #[deprecated(since = "0.2.0", note = "use `replica_host::Validator::validate`")]
     pub fn judge_verified(&self, body: &Bytes, origin: Client) -> Result<(), Objection> {
-        self.validate_verified(body, origin)
+        self.validate_verified(body, origin).map(drop)
     }
 
     #[deprecated(since = "0.2.0", note = "use `replica_host::Validator::validate`")]

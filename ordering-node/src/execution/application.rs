@@ -19,8 +19,8 @@ use tokio::time::Instant;
 
 use crate::channels::catch_up::BlockCatchUp;
 use crate::execution::cut_times::CutTimes;
-use crate::execution::decided::{self, DispatchSlot};
 use crate::execution::joined::{JoinedChannel, JoinedChannels};
+use crate::execution::observer::{self, Observer};
 use crate::execution::resubmission::Resubmissions;
 use crate::execution::signer::SigningJob;
 use crate::execution::tentative::Permissions;
@@ -44,7 +44,7 @@ pub struct Application {
     clock: Clock,
     in_force: InForce,
     resubmissions: Resubmissions,
-    dispatch: DispatchSlot,
+    observer: Observer,
     counts: ApplicationCounts,
     outputs: Vec<Output>,
     /// The last hand-over that was delivered and that the replica was not told of yet.
@@ -102,7 +102,7 @@ impl Application {
             clock,
             in_force,
             resubmissions,
-            dispatch: DispatchSlot::default(),
+            observer: Observer::default(),
             counts,
             outputs,
             hand_over: None,
@@ -111,9 +111,9 @@ impl Application {
         Ok(application)
     }
 
-    /// Reports its decisions to the frontend that will be in this slot.
-    pub(crate) fn reporting_to(self, dispatch: DispatchSlot) -> Self {
-        Self { dispatch, ..self }
+    /// Reports its decisions there.
+    pub(crate) fn reporting_to(self, observer: Observer) -> Self {
+        Self { observer, ..self }
     }
 
     /// Notes there when each block was cut.
@@ -230,7 +230,7 @@ impl Application {
         self.counts.requests += decision.requests.len() as u64;
         self.counts.requests_skipped += decision.skipped as u64;
         let entered = Stage::Cut.enter();
-        decided::execute(&mut self.ordering, &decision, &mut self.outputs, &self.dispatch);
+        observer::execute(&mut self.ordering, &decision, &mut self.outputs, &self.observer);
         self.ahead.on_delivered(decision.instance);
         drop(entered);
         for output in std::mem::take(&mut self.outputs) {

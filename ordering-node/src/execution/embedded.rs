@@ -13,15 +13,17 @@ use frontend_shim::admission::order::Submit;
 use frontend_shim::channels::Channel;
 use frontend_shim::links::counters::FrontendCounters;
 use frontend_shim::links::frontend::{
-    Frontend, FrontendError, FrontendHandle, FrontendSetup, NodeAddress, NodeEndpoint,
+    FrontendError, FrontendHandle, FrontendSetup, MemberFrontend, NodeAddress, NodeEndpoint,
 };
 use mod_smart::{Limits, ReplicaId, Voters};
 use replica_host::mesh::{MeshHandle, PeerCounters};
 use replica_host::net::directory::Directory;
 use replica_host::stages::Stage;
 use replica_host::tls::identity::TlsIdentity;
+use tokio::io::DuplexStream;
 use tokio::sync::watch;
 
+use super::observer::Observer;
 use crate::sessions::{self, Caller, SessionHost};
 
 /// A frontend of one group, running in this process.
@@ -34,8 +36,71 @@ impl std::fmt::Debug for EmbeddedFrontend {
     }
 }
 
-/// Starts the frontend of a group, without channels. It shows `identity` to the other nodes, which are where the
-/// directory says.
+/// The frontend of a group that is about to start. The group needs its observer, and it needs the running group.
+pub(crate) struct Prepared {
+    frontend: MemberFrontend,
+    /// The node's end of their session.
+    session: DuplexStream,
+}
+
+impl Prepared {
+    /// The frontend will show `identity` to the other nodes, which are where the directory says.
+    ///
+    /// # Errors
+    /// Its certificate cannot vouch for it.
+    pub(crate) fn new(
+        me: ReplicaId,
+        group: OrderingGroup,
+        identity: &TlsIdentity,
+        directory: &Arc<Directory>,
+    ) -> Result<Self, FrontendError> {
+        let (ours, session) = tokio::io::duplex(IN_PROCESS_BYTES);
+        let others = group.view().replicas().filter(|replica| *replica != me);
+        let mut nodes = vec![NodeEndpoint { replica: me, address: NodeAddress::InProcess(ours) }];
+        nodes.extend(others.map(|replica| NodeEndpoint { replica, address: NodeAddress::Dial(Arc::clone(directory)) }));
+        let setup = FrontendSetup {
+            group,
+            nodes,
+            identity: identity.clone(),
+            bodies: Bodies::SharedLedger,
+            session_window: Limits::default().session_window,
+        };
+        Ok(Self { frontend: MemberFrontend::prepare(setup, me)?, session })
+    }
+
+    pub(crate) fn observer(&self) -> Observer {
+        Observer::of(self.frontend.dispatch())
+    }
+
+    /// Starts it, without channels. It shares requests with other frontends only if the group reports to it.
+    pub(crate) fn start(self, host: Arc<SessionHost>, mesh: &MeshHandle) -> EmbeddedFrontend {
+        let (me, replicas, status) = (host.me, host.view.replicas(), host.status.clone());
+        // A node that transfers state executes nothing, so nothing may wait for it.
+        let leader = move || Some(status.borrow()).filter(|it| it.is_synced && !it.is_transferring).map(|it| it.leader);
+        let frontend = match host.observer.dispatch() {
+            Some(_) => self.frontend.start(Box::new(leader)),
+            None => self.frontend.start_alone(),
+        };
+        let session = self.session;
+        tokio::spawn(async move {
+            if let Err(end) = Stage::SessionSocket.follow(sessions::serve(&[host], session, Caller::Embedded)).await {
+                tracing::error!(%end, "the session with our own frontend ended");
+            }
+        });
+        // The mesh ends with its last handle, and until then its tasks hold the frontend.
+        let counters = mesh.weak_counters();
+        frontend.follow_links(move || linked_among(me, counters()));
+        for replica in replicas {
+            if let Some(signs) = mesh.signs_of_life(replica) {
+                tokio::spawn(mesh.until_closed(pass_on(signs, replica, frontend.clone())));
+            }
+        }
+        EmbeddedFrontend(frontend)
+    }
+}
+
+/// Starts a frontend for a group of [`super::group::start`], without channels. It submits all envelopes of its clients
+/// itself. It shows `identity` to the other nodes, which are where the directory says.
 ///
 /// # Errors
 /// Its certificate cannot vouch for it.
@@ -45,36 +110,7 @@ pub fn start(
     host: Arc<SessionHost>,
     mesh: &MeshHandle,
 ) -> anyhow::Result<EmbeddedFrontend> {
-    let (status, slot) = (host.status.clone(), Arc::clone(&host.dispatch));
-    let (ours, theirs) = tokio::io::duplex(IN_PROCESS_BYTES);
-    tokio::spawn(async move {
-        if let Err(end) = Stage::SessionSocket.follow(sessions::serve(&[host], theirs, Caller::Embedded)).await {
-            tracing::error!(%end, "the session with our own frontend ended");
-        }
-    });
-    let others = group.view().replicas().filter(|replica| *replica != me);
-    let mut nodes = vec![NodeEndpoint { replica: me, address: NodeAddress::InProcess(ours) }];
-    nodes.extend(others.map(|replica| NodeEndpoint { replica, address: NodeAddress::Dial(Arc::clone(&directory)) }));
-    let replicas = group.view().replicas();
-    let frontend = Frontend::start(FrontendSetup {
-        group,
-        nodes,
-        identity: identity.clone(),
-        bodies: Bodies::SharedLedger,
-        session_window: Limits::default().session_window,
-    })?;
-    // A node that transfers state executes nothing, so nothing may wait for it.
-    let leader = move || Some(status.borrow()).filter(|it| it.is_synced && !it.is_transferring).map(|it| it.leader);
-    slot.get_or_init(|| frontend.dispatch_as(me, Box::new(leader)));
-    // The mesh ends with its last handle, and until then its tasks hold the frontend.
-    let counters = mesh.weak_counters();
-    frontend.follow_links(move || linked_among(me, counters()));
-    for replica in replicas {
-        if let Some(signs) = mesh.signs_of_life(replica) {
-            tokio::spawn(mesh.until_closed(pass_on(signs, replica, frontend.clone())));
-        }
-    }
-    Ok(EmbeddedFrontend(frontend))
+    Ok(Prepared::new(me, group, identity, &directory)?.start(host, mesh))
 }
 
 impl EmbeddedFrontend {

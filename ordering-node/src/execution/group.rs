@@ -22,9 +22,9 @@ use tokio::sync::{mpsc, watch};
 
 use super::application::{Application, ApplicationCounts};
 use super::cut_times::CutTimes;
-use super::decided::DispatchSlot;
 use super::hosted::{Control, OrderingService};
 use super::joined::JoinedChannels;
+use super::observer::Observer;
 use super::opening_votes::OpeningVotes;
 use super::resubmission::Resubmissions;
 use super::signer::{self, BLOCKS_SIGNING_MAX, BlockSigner};
@@ -98,6 +98,11 @@ pub struct GroupHandle {
 /// # Errors
 /// See [`ReplicaBuilder::start`].
 pub async fn start(setup: GroupSetup) -> anyhow::Result<GroupHandle> {
+    start_observed(setup, Observer::default()).await
+}
+
+/// The same for a group that reports its requests and decisions.
+pub(crate) async fn start_observed(setup: GroupSetup, observer: Observer) -> anyhow::Result<GroupHandle> {
     let GroupSetup { me, group, channels, keyring, verify, sign, faults, .. } = setup;
     let (view, mesh) = (group.view().clone(), setup.mesh.0.clone());
     let (signer, cut_times) = (BlockSigner::new(setup.identity), CutTimes::default());
@@ -134,7 +139,6 @@ pub async fn start(setup: GroupSetup) -> anyhow::Result<GroupHandle> {
         member_pool: setup.hear,
         faults: faults.clone(),
     };
-    let dispatch = DispatchSlot::default();
     let make = |snapshot: Option<Bytes>| {
         let empty = empty_state(&group);
         let ordering = match snapshot {
@@ -145,7 +149,7 @@ pub async fn start(setup: GroupSetup) -> anyhow::Result<GroupHandle> {
         // A steady clock: overload of this node must not delay a cut by timeout.
         let (clock, in_force, resubmissions) = (Clock::start(), in_force.clone(), setup.left_overs.clone());
         let application = Application::new(ordering, channels, signing, catch_up, clock, in_force, resubmissions)?;
-        let application = application.reporting_to(Arc::clone(&dispatch)).timing_into(cut_times.clone());
+        let application = application.reporting_to(observer.clone()).timing_into(cut_times.clone());
         if view.n() == 1 {
             report_short_ledgers(&application);
         }
@@ -180,7 +184,7 @@ pub async fn start(setup: GroupSetup) -> anyhow::Result<GroupHandle> {
         inbox: replica.inbox.clone(),
         status: replica.status.clone(),
         table,
-        dispatch,
+        observer,
     });
     let following = Arc::clone(&sessions);
     tokio::spawn(async move { following.follow_configurations().await });

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use blockcutter::level::Members;
-use blockcutter::{Configurations, EnvelopeReject, Level, Objection, Rules, Verification};
+use blockcutter::{Command, Configurations, EnvelopeReject, Level, Objection, Rules, Verification};
 use bytes::Bytes;
 use fabric_proto::ChannelId;
 use frontend_shim::admission::report_disagreement;
@@ -57,11 +57,11 @@ impl BodyValidator {
         Arc::clone(&self.configurations.borrow())
     }
 
-    /// May our replica hold this body?
+    /// The commands of this body, if our replica may hold it.
     ///
     /// # Errors
     /// What is wrong with it.
-    pub(crate) fn validate_body(&self, body: &Bytes, origin: Client) -> Result<(), Objection> {
+    pub(crate) fn validate_body(&self, body: &Bytes, origin: Client) -> Result<Vec<Command>, Objection> {
         self.validate_with(body, origin, self.verification)
     }
 
@@ -69,7 +69,7 @@ impl BodyValidator {
     ///
     /// # Errors
     /// What is wrong with it.
-    pub(crate) fn validate_verified(&self, body: &Bytes, origin: Client) -> Result<(), Objection> {
+    pub(crate) fn validate_verified(&self, body: &Bytes, origin: Client) -> Result<Vec<Command>, Objection> {
         self.validate_with(body, origin, Verification::Frontends)
     }
 
@@ -77,7 +77,7 @@ impl BodyValidator {
     ///
     /// # Errors
     /// What is wrong with it.
-    pub(crate) fn validate_in_full(&self, body: &Bytes, origin: Client) -> Result<(), Objection> {
+    pub(crate) fn validate_in_full(&self, body: &Bytes, origin: Client) -> Result<Vec<Command>, Objection> {
         self.validate_with(body, origin, Verification::Full)
     }
 
@@ -85,12 +85,12 @@ impl BodyValidator {
     ///
     /// # Errors
     /// What is wrong with it.
-    pub(crate) fn validate_arriving(&self, body: &Bytes, origin: Client) -> Result<(), Objection> {
-        self.within(self.verification, |rules| rules.validate_arriving(body, origin, self.verification))
+    pub(crate) fn validate_arriving(&self, body: &Bytes, origin: Client) -> Result<Vec<Command>, Objection> {
+        self.within(self.verification, |rules| rules.admit_arriving(body, origin, self.verification))
     }
 
-    fn validate_with(&self, body: &Bytes, origin: Client, verification: Verification) -> Result<(), Objection> {
-        self.within(verification, |rules| rules.validate(body, origin, self.members.as_deref(), verification))
+    fn validate_with(&self, body: &Bytes, origin: Client, verification: Verification) -> Result<Vec<Command>, Objection> {
+        self.within(verification, |rules| rules.admit(body, origin, self.members.as_deref(), verification))
     }
 
     fn within<T>(&self, verification: Verification, validate: impl FnOnce(&Rules) -> T) -> T {
@@ -115,7 +115,10 @@ impl BodyValidator {
     /// # Errors
     /// The first objection.
     pub(crate) fn validate_all(&self, requests: &[Sealed<Request>]) -> Result<(), Objection> {
-        requests.iter().map(Sealed::value).try_for_each(|request| self.validate_body(&request.body, request.id.client))
+        requests
+            .iter()
+            .map(Sealed::value)
+            .try_for_each(|request| self.validate_body(&request.body, request.id.client).map(drop))
     }
 
     /// Waits until this configuration is in force, or was. Says if it came in time.
@@ -168,7 +171,7 @@ const AHEAD_WAIT_MAX: Duration = Duration::from_secs(5);
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
-    use blockcutter::{Command, command};
+    use blockcutter::command;
     use mod_smart::{FrontendId, InstanceId, ReplicaId};
 
     use super::*;
@@ -205,7 +208,7 @@ mod tests {
         tokio::task::yield_now().await;
         in_force.set(configurations());
         assert!(waiting.await.unwrap());
-        assert_eq!(validator.validate_body(&body(&channel), frontend), Ok(()));
+        assert_eq!(validator.validate_body(&body(&channel), frontend), Ok(command::decode(body(&channel)).unwrap()));
     }
 
     #[test]
@@ -218,7 +221,7 @@ mod tests {
         *forged.last_mut().unwrap() ^= 1;
         let forged = body_of(&channel, forged.into());
         assert!(matches!(validator.validate_body(&forged, frontend), Err(Objection::NotPermitted { .. })));
-        assert_eq!(validator.validate_verified(&forged, frontend), Ok(()));
+        assert_eq!(validator.validate_verified(&forged, frontend).map(drop), Ok(()));
         let garbage = body_of(&channel, Bytes::from_static(b"no envelope"));
         assert!(validator.validate_verified(&garbage, frontend).is_err(), "its form counts all the same");
     }

@@ -5,7 +5,7 @@ mod tests;
 
 use std::sync::Arc;
 
-use blockcutter::command::{self, Command};
+use blockcutter::Command;
 use bytes::Bytes;
 use frontend_client::limits::FORWARDED_ENVELOPE_BYTES_MAX;
 use frontend_shim::admission::is_of_level;
@@ -33,7 +33,7 @@ pub(super) struct Hints {
 impl Hints {
     /// `None` unless this node has a frontend, and the caller is another member.
     pub(super) fn new(host: &Arc<SessionHost>, member: Option<ReplicaId>, frontend: FrontendId) -> Option<Self> {
-        let (dispatch, member) = (Arc::clone(host.dispatch.get()?), member.filter(|member| *member != host.me)?);
+        let (dispatch, member) = (Arc::clone(host.observer.dispatch()?), member.filter(|member| *member != host.me)?);
         Some(Self { host: Arc::clone(host), dispatch, member, frontend, last_forward: None })
     }
 
@@ -86,13 +86,15 @@ impl Hints {
 impl SessionHost {
     /// The commands of a forwarded body whose envelopes the configuration in force permits.
     fn valid_envelopes(&self, body: &Bytes, frontend: FrontendId) -> Vec<Command> {
-        if let Err(objection) = self.validator.validate_in_full(body, Client::Frontend(frontend)) {
-            tracing::debug!(%frontend, %objection, "forwarded envelopes not taken");
-            return Vec::new();
-        }
+        let mut commands = match self.validator.validate_in_full(body, Client::Frontend(frontend)) {
+            Ok(commands) => commands,
+            Err(objection) => {
+                tracing::debug!(%frontend, %objection, "forwarded envelopes not taken");
+                return Vec::new();
+            }
+        };
         // Read after the validation, which passes over envelopes that name an earlier configuration.
         let in_force = Arc::clone(&self.validator.configurations().borrow());
-        let mut commands = command::decode(body.clone()).unwrap_or_default();
         commands.retain(|command| {
             let Command::Envelopes { channel, sequence, envelopes } = command else { return false };
             let (Some(config), Some(joined)) = (in_force.get(channel), self.channels.get(channel)) else {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use blockcutter::Objection;
+use blockcutter::{Command, Objection};
 use bytes::Bytes;
 use fabric_proto::ChannelId;
 use mod_smart::{Client, Event, FrontendId, Keyring, Reject, ReplicaId, Request, Sealed, Signature};
@@ -32,11 +32,11 @@ impl SessionHost {
         }
         let (keyring, group, validator) = (Arc::clone(&self.keyring), self.view.group(), self.validator.clone());
         let is_cheap = sender.is_ours && bytes.len() <= CHECKED_AT_ONCE_BYTES_MAX;
-        let dispatch = self.dispatch.get().filter(|dispatch| dispatch.is_active()).cloned();
+        let observer = self.observer.clone();
         let check = move || {
             let _entered = Stage::Decode.enter();
-            let request = check(bytes, sender, group, &keyring, &validator)?;
-            dispatch.inspect(|dispatch| dispatch.on_request(&request, sender.is_ours));
+            let (request, commands) = check(bytes, sender, group, &keyring, &validator)?;
+            observer.on_request(&request, commands, sender.is_ours);
             Ok::<_, NotTaken>(request)
         };
         let checked = if is_cheap { Some(check()) } else { room.run(check).await };
@@ -99,7 +99,7 @@ fn check(
     group: mod_smart::GroupId,
     keyring: &NodeKeyring,
     validator: &BodyValidator,
-) -> Result<Sealed<Request>, NotTaken> {
+) -> Result<(Sealed<Request>, Vec<Command>), NotTaken> {
     let ours = OurFrontend(frontend);
     let keyring: &dyn Keyring = if is_ours { &ours } else { &**keyring.vote_keys() };
     let request = Sealed::<Request>::open(bytes, group, keyring)?;
@@ -107,8 +107,9 @@ fn check(
     if id.client != Client::Frontend(frontend) {
         return Err(NotTaken::OtherClient);
     }
-    if is_ours { validator.validate_verified(body, id.client) } else { validator.validate_arriving(body, id.client) }?;
-    Ok(request)
+    let commands =
+        if is_ours { validator.validate_verified(body, id.client) } else { validator.validate_arriving(body, id.client) }?;
+    Ok((request, commands))
 }
 
 /// The frontend in our own process seals with its own key, over memory that only this process writes to.

@@ -23,7 +23,6 @@ use mod_smart::quorum::Voters;
 use mod_smart::{GroupId, Limits, ReplicaId};
 use replica_host::disk::DirDisk;
 use replica_host::journal::Durability;
-use replica_host::keys::frontend::{Credential, FrontendKey};
 use replica_host::mesh::{Mesh, MeshAcceptor, MeshHandle, MeshLimits, MeshSetup};
 use replica_host::net::directory::Directory;
 use replica_host::settings::GroupSettings;
@@ -297,11 +296,6 @@ impl Hosting {
     /// Starts a group. A failure leaves no task, no lock, and no new folder unless the replica may have voted.
     async fn start(&self, origin: GroupStart) -> anyhow::Result<Arc<HostedGroup>> {
         let group = origin.group.id();
-        if self.collects() || origin.group.moves() > 0 {
-            // The embedded frontend starts last, when it would be too late to delete the journal.
-            let frontend = FrontendKey::generate()?.id();
-            Credential::issue(group, frontend, &self.setup.mesh_identity).context("embedded frontend")?;
-        }
         let (dir, journal_dir) = self.folders(group);
         let mut traces = Traces { mesh: None, new_folders: vec![journal_dir, dir] };
         traces.new_folders.retain(|folder| folder.try_exists().is_ok_and(|exists| !exists));
@@ -316,7 +310,10 @@ impl Hosting {
         let GroupStart { config, group: ordering, membership: Membership { me, pinned }, channels, directory, settled } =
             origin.clone();
         let (setup, id, view) = (&self.setup, ordering.id(), ordering.view().clone());
-        let is_successor = ordering.moves() > 0;
+        // A frontend of the new group resubmits what a channel's old group still orders.
+        let frontend = (self.collects() || ordering.moves() > 0)
+            .then(|| embedded::Prepared::new(me, ordering.clone(), &setup.mesh_identity, &directory));
+        let frontend = frontend.transpose().context("embedded frontend")?;
         if view.f() == 0 {
             tracing::warn!(replicas = view.n(), "this ordering group tolerates no fault: fewer than four replicas");
         }
@@ -350,7 +347,7 @@ impl Hosting {
         let spool = Arc::new(resubmission::Spool::open(Arc::new(spool), resubmission::KEPT_AFTER)?);
         tokio::spawn(resubmission::pass_on(queue, id, Arc::new(self.destinations.clone()), Arc::clone(&spool)));
         setup.mesh_door.open(&mesh);
-        let group = group::start(GroupSetup {
+        let group = GroupSetup {
             me,
             group: Arc::new(ordering.clone()),
             limits,
@@ -370,22 +367,16 @@ impl Hosting {
             sign: setup.sign.clone(),
             left_overs: resubmissions.clone(),
             faults: setup.faults.clone(),
-        });
-        let group = group.await?;
+        };
+        let observer = frontend.as_ref().map(embedded::Prepared::observer).unwrap_or_default();
+        let group = group::start_observed(group, observer).await?;
         traces.new_folders.clear();
         let folder = setup.dir.with_file_name(evidence::FOLDER);
         let found = group.replica.misbehaviour.double_votes().watch();
         tokio::spawn(mesh.until_closed(evidence::keep(folder, ordering.clone(), found)));
         let settings = ordering.settings();
         tracing::info!(group = %id, replica = %me, of = view.n(), %settings, "hosting an ordering group");
-        // A frontend of the new group resubmits what a channel's old group still orders.
-        let frontend = if self.collects() || is_successor {
-            let host = Arc::clone(&group.sessions);
-            let started = embedded::start((me, ordering), (&setup.mesh_identity, directory), host, &mesh);
-            Some(started.context("embedded frontend")?)
-        } else {
-            None
-        };
+        let frontend = frontend.map(|frontend| frontend.start(Arc::clone(&group.sessions), &mesh));
         let hosted = Arc::new(HostedGroup { me, mesh, group, frontend, spool });
         self.ended().remove(&id);
         self.groups().insert(id, Running { hosted: Arc::clone(&hosted), origin, resubmissions });

@@ -11,7 +11,7 @@ use fabric_channel::{ApplicationOrganizationProfile, OrdererOrganizationProfile}
 use fabric_proto::common::HeaderType;
 use frontend_client::message::{Bodies, RequestAnswer};
 use frontend_shim::links::frame::{Hello, ToFrontend, ToNode, VERSION};
-use frontend_shim::links::frontend::{Frontend, FrontendHandle, FrontendSetup, NodeAddress, NodeEndpoint};
+use frontend_shim::links::frontend::{FrontendHandle, FrontendSetup, MemberFrontend, NodeAddress, NodeEndpoint};
 use frontend_shim::links::hint::{Abridged, COOPERATES, Hint, reference};
 use frontend_shim::release::Notice;
 use mod_smart::{Answer, Client, Event, Limits, ReplicaId, Request, RequestId, Sealed, Sequence, SessionId};
@@ -23,6 +23,7 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 use crate::channels::catch_up::tests::world::{World, channel};
+use crate::execution::observer::Observer;
 use crate::execution::validator::{BodyValidator, InForce};
 use crate::sessions::{Caller, SessionHost, serve};
 
@@ -59,19 +60,20 @@ impl Node {
         in_force.set(Configurations::from([(channel(), Arc::new(config))]));
         let (events, inbox) = mpsc::channel(16);
         let host = Arc::into_inner(world.host(ME.0, &world.ledger())).unwrap();
-        let host = Arc::new(SessionHost { validator, inbox: events, ..host });
-        let frontend = Frontend::start(FrontendSetup {
+        let (ours, theirs) = tokio::io::duplex(1 << 20);
+        let setup = FrontendSetup {
             group: (*world.group).clone(),
-            nodes: vec![NodeEndpoint {
-                replica: ME,
-                address: NodeAddress::InProcess(connect(&host, Caller::Embedded)),
-            }],
+            nodes: vec![NodeEndpoint { replica: ME, address: NodeAddress::InProcess(ours) }],
             identity: world.tls[ME.index()].clone(),
             bodies: Bodies::SharedLedger,
             session_window: Limits::default().session_window,
-        })
-        .unwrap();
-        host.dispatch.set(frontend.dispatch_as(ME, Box::new(move || Some(leader)))).unwrap();
+        };
+        let frontend = MemberFrontend::prepare(setup, ME).unwrap();
+        let observer = Observer::of(frontend.dispatch());
+        let host = Arc::new(SessionHost { validator, inbox: events, observer, ..host });
+        let hosts = [Arc::clone(&host)];
+        tokio::spawn(async move { serve(&hosts, theirs, Caller::Embedded).await });
+        let frontend = frontend.start(Box::new(move || Some(leader)));
         Self { host, frontend, inbox, _in_force: in_force }
     }
 
@@ -199,7 +201,7 @@ async fn an_envelope_that_the_first_release_refuses_is_not_taken_from_a_forward_
     let mut member = node.session(&world.tls[2]).await;
     let (of_level_2, valid) = (world.writer_of_level_2().transaction(b"new"), world.writer().transaction(b"valid"));
     let body = command::encode(&[envelopes(IN_FORCE, of_level_2.clone())]);
-    assert_eq!(node.host.validator.validate_in_full(&body, Client::Frontend(member.key.id())), Ok(()));
+    assert_eq!(node.host.validator.validate_in_full(&body, Client::Frontend(member.key.id())).map(drop), Ok(()));
     member.forward(&[envelopes(IN_FORCE, of_level_2)]).await;
     member.forward(&[envelopes(IN_FORCE, valid.clone())]).await;
     node.submits_only(1, valid).await;

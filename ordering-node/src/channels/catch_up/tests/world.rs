@@ -272,7 +272,7 @@ impl World {
             inbox: idle_replica(),
             status: tokio::sync::watch::Sender::default().subscribe(),
             table: Arc::new(SessionTable::default()),
-            dispatch: Arc::default(),
+            observer: Default::default(),
         })
     }
 

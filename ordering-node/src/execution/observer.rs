@@ -1,21 +1,46 @@
-//! Tells the node's own frontend what each decision has ordered, so that it can answer the clients of those envelopes.
+//! Tells the node's own frontend what is requested and ordered, so that it can answer the clients of those envelopes.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use blockcutter::config_block::cut_timeout;
-use blockcutter::{Chain, Ordering, Output};
+use blockcutter::{Chain, Command, Ordering, Output};
 use fabric_proto::ChannelId;
 use frontend_client::dispatch::{Amount, OpenBlock};
 use frontend_shim::links::dispatch::Dispatch;
-use mod_smart::{Decision, Sealed};
+use mod_smart::{Decision, Request, Sealed};
 
-/// The node's frontend for a group. It starts after the group does, or never.
-pub(crate) type DispatchSlot = Arc<OnceLock<Arc<Dispatch>>>;
+/// Who follows the requests and decisions of a group at this node: its frontend, or by default nobody. A group is given
+/// one when it starts.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Observer(Option<Arc<Dispatch>>);
 
-/// Executes a decision, and reports it to the frontend if that has clients.
-pub(super) fn execute(ordering: &mut Ordering, decision: &Decision, outputs: &mut Vec<Output>, slot: &DispatchSlot) {
-    let dispatch = slot.get().filter(|dispatch| dispatch.is_active());
+impl Observer {
+    pub(crate) const fn of(dispatch: Arc<Dispatch>) -> Self {
+        Self(Some(dispatch))
+    }
+
+    /// Takes the hints of other members' frontends.
+    pub(crate) const fn dispatch(&self) -> Option<&Arc<Dispatch>> {
+        self.0.as_ref()
+    }
+
+    /// A valid request with these commands has reached the node.
+    pub(crate) fn on_request(&self, request: &Sealed<Request>, commands: Vec<Command>, is_own: bool) {
+        if let Some(dispatch) = self.active() {
+            dispatch.on_commands(request, commands, is_own);
+        }
+    }
+
+    /// A frontend without clients is told nothing.
+    fn active(&self) -> Option<&Dispatch> {
+        self.0.as_deref().filter(|dispatch| dispatch.is_active())
+    }
+}
+
+/// Executes a decision, and reports it.
+pub(super) fn execute(ordering: &mut Ordering, decision: &Decision, outputs: &mut Vec<Output>, observer: &Observer) {
+    let dispatch = observer.active();
     let (mut ordered, mut changed) = (Vec::new(), BTreeSet::new());
     let mut note = |channel: &ChannelId, digest| {
         if dispatch.is_some() {
