@@ -93,10 +93,8 @@ impl Collector {
         let channel = inbox.channel().clone();
         let number = channel.ledger().certified_height();
         let (verifier, config, tally) = start_at(channel.ledger(), number, &group)?;
-        if bodies == Bodies::Pushed {
-            // The channel may have been added with an older one: its first.
-            channel.install_config(config);
-        }
+        // The channel may have been added with an older one: its first.
+        on_config(&channel, bodies, config);
         channel.change_signers(Signers::listen);
         let silence = Silence::new(inbox.nodes().len());
         let phase = Phase::Tallying(tally);
@@ -175,9 +173,7 @@ impl Collector {
         }
         let (verifier, config, tally) = start_at(self.channel.ledger(), number, &self.group)?;
         self.verifier = verifier;
-        if self.bodies == Bodies::Pushed {
-            self.channel.install_config(config);
-        }
+        on_config(&self.channel, self.bodies, config);
         self.inbox.skip_to(number, self.window_blocks());
         self.number = number;
         self.phase = Phase::Tallying(tally);
@@ -319,10 +315,7 @@ impl Collector {
     fn enter_config(&mut self, number: u64) -> Result<(), CollectorError> {
         let (verifier, config) = PushVerifier::after(self.channel.ledger(), number, &self.group)?;
         self.verifier = verifier;
-        // Where a node shares the ledger, it is the node that puts configurations in force.
-        if self.bodies == Bodies::Pushed {
-            self.channel.install_config(config);
-        }
+        on_config(&self.channel, self.bodies, config);
         Ok(())
     }
 
@@ -330,8 +323,7 @@ impl Collector {
     fn end_at(&self, number: u64) {
         tracing::info!("channel {}: other nodes order it after block {number}", self.channel.id());
         match config_of(self.channel.ledger(), number) {
-            Ok(config) if self.bodies == Bodies::Pushed => self.channel.install_config(config),
-            Ok(_) => {}
+            Ok(config) => on_config(&self.channel, self.bodies, config),
             Err(error) => tracing::error!("channel {}: {error}", self.channel.id()),
         }
     }
@@ -339,6 +331,13 @@ impl Collector {
     fn window_blocks(&self) -> u64 {
         let by_bytes = (WINDOW_BYTES / self.usual_body_bytes.max(1)) as u64;
         by_bytes.clamp(WINDOW_BLOCKS_MIN, WINDOW_BLOCKS_MAX)
+    }
+}
+
+/// Puts the configuration of a certified block in force. Where a node shares the ledger, the node does that.
+fn on_config(channel: &Channel, bodies: Bodies, config: ChannelConfig) {
+    if bodies == Bodies::Pushed {
+        channel.install_config(config);
     }
 }
 

@@ -166,11 +166,10 @@ impl Application {
         self.catch_up.start_or_refuse(id, &channel.ledger, channel.style, span, refuse)?;
         channel.served.note_taken_up(tip.number + 1);
         if let Some(chain) = self.ordering.chain(id) {
-            channel.served.install_config(Arc::clone(chain.config()));
+            channel.on_config(Arc::clone(chain.config()));
         }
-        // A group may rise after a channel has left it.
-        if !stretch.is_moved && channel.moved.borrow().is_none() {
-            channel.served.level().on_executed(self.ordering.level());
+        if !stretch.is_moved {
+            channel.on_level(self.ordering.level());
         }
         channel.open.send_replace(true);
         if stretch.is_moved {
@@ -249,7 +248,7 @@ impl Application {
                 Output::Configured { channel, config } => self.on_configured(&channel, config),
                 Output::CutOpened { channel, number, timeout } => {
                     if let Some(joined) = self.channels.get(&channel) {
-                        joined.served.traffic().production().on_cut_opened(number, Instant::now().into_std());
+                        joined.on_cut_opened(number);
                     }
                     self.timers.open(self.clock.now(), channel, number, timeout);
                 }
@@ -325,7 +324,7 @@ impl Application {
     /// Tells the metrics that the present state is that of a checkpoint.
     pub(crate) fn note_checkpoint(&self) {
         for (channel, height) in self.ledgers() {
-            channel.served.traffic().production().on_checkpoint(height - 1);
+            channel.on_checkpoint(height - 1);
         }
     }
 
@@ -383,9 +382,7 @@ impl Application {
 
     fn on_raised(&self, level: Level) {
         self.in_force.set_rules(self.ordering.rules());
-        for channel in self.channels.list().values().filter(|channel| channel.moved.borrow().is_none()) {
-            channel.served.level().on_executed(level);
-        }
+        self.channels.list().values().for_each(|channel| channel.on_level(level));
         tracing::info!(group = %self.ordering.view().group(), %level, "the ordering group has raised its level");
     }
 
@@ -401,7 +398,7 @@ impl Application {
     fn on_configured(&self, id: &ChannelId, config: Arc<ChannelConfig>) {
         self.in_force.set_rules(self.ordering.rules());
         if let Some(channel) = self.channels.get(id) {
-            channel.served.install_config(config);
+            channel.on_config(config);
         }
     }
 
@@ -419,8 +416,7 @@ impl Application {
             }
             return Ok(());
         }
-        channel.served.traffic().production().on_block(&block, epoch, Instant::now().into_std());
-        channel.served.trace_decided(block.header.number);
+        channel.on_new_block(&block, epoch);
         self.sign(SigningJob { block, channel, finality: Finality::Decided }).await
     }
 

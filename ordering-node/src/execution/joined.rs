@@ -1,6 +1,7 @@
 //! The channels of one ordering group that are joined at this node. The set changes while the group runs.
 
 mod newest_config;
+mod progress;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};

@@ -45,11 +45,7 @@ impl Inner {
         let opening = if is_taken_over { None } else { opening(&id, &ledger, &span)? };
         let opening = ArcSwapOption::new(opening.map(Arc::new));
         let served = match served {
-            Some(served) => {
-                // A member that learnt of the move from a tombstone has not been told its configuration.
-                served.install_config(Arc::new(config.clone()));
-                served
-            }
+            Some(served) => served,
             None => {
                 let served = self.channels.add(config.clone(), Arc::clone(&ledger))?;
                 served.set_verdict(&Verdict::starting());
@@ -60,13 +56,15 @@ impl Inner {
         if let Some(us) = group.consenter(membership.me) {
             served.note_signer(us, self.keys.identity.serialised());
         }
-        let guarding = guarding::log_findings(Arc::clone(&served), self.hosting.settings().clone());
         let style = signature_style(&config, &group, membership.me);
         let (open, moved, is_refused) =
             (watch::Sender::new(false), watch::Sender::new(None), watch::Sender::new(false));
         let (opened_at, newest) = (span.founded_at, NewestConfig::default());
         let channel =
             JoinedChannel { ledger, served, style, opened_at, is_taken_over, opening, open, moved, is_refused, newest };
+        // A member that learnt of the move from a tombstone has not been told its configuration.
+        channel.on_config(config.clone());
+        let guarding = guarding::log_findings(Arc::clone(&channel.served), self.hosting.settings().clone());
         let (channel, inner, group_id) = (Arc::new(channel), Arc::downgrade(self), group.id());
         let moving = wait_for_move(inner.clone(), self.hosting.collects(), id.clone(), Arc::clone(&channel));
         let refusal = wait_for_refusal(inner.clone(), id.clone(), Arc::clone(&channel));

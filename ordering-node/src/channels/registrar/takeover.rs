@@ -166,7 +166,7 @@ impl Asking {
         let Some(tip) = ledger.tip() else { return Ok(()) };
         for config in &heard.configs {
             let before = self.channel.served.config();
-            self.channel.served.install_config(Arc::new(config.clone()));
+            self.channel.on_config(config.clone());
             if !consenter_set::is_same(&before, config) {
                 // The group of the new consenters is asked. It ends this task.
                 self.mark(inner, tip).await?;
