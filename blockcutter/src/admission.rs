@@ -115,7 +115,12 @@ impl Rules {
     /// # Errors
     /// The same.
     #[doc(hidden)]
-    pub fn admit_arriving(&self, body: &Bytes, origin: Client, verification: Verification) -> Result<Vec<Command>, Objection> {
+    pub fn admit_arriving(
+        &self,
+        body: &Bytes,
+        origin: Client,
+        verification: Verification,
+    ) -> Result<Vec<Command>, Objection> {
         let (commands, parts) = self.parts(body, origin, None)?;
         for (channel, sequence, what) in &parts {
             if let Ordered::Config(envelope) = what
@@ -129,7 +134,12 @@ impl Rules {
         validate_parts(parts, (&self.configurations, self.level), verification).map(|()| commands)
     }
 
-    fn parts(&self, body: &Bytes, origin: Client, members: Option<&Members>) -> Result<(Vec<Command>, Vec<Part>), CommandReject> {
+    fn parts(
+        &self,
+        body: &Bytes,
+        origin: Client,
+        members: Option<&Members>,
+    ) -> Result<(Vec<Command>, Vec<Part>), CommandReject> {
         let (commands, mut parts) = read(body, origin, members, (self.marks, self.level))?;
         // Envelopes of a moved channel are validated by the group that orders it now.
         parts.retain(|(channel, sequence, _)| self.moved.get(channel) < Some(sequence));

@@ -63,9 +63,10 @@ struct Registry {
     revision: watch::Sender<u64>,
     /// The first ledger that could not be made durable.
     unsynced: watch::Sender<Option<UnsyncedLedger>>,
-    room: Room,
     expected: OnceLock<Expected>,
+    /// Each new channel is given these two.
     recorders: Recorders,
+    room: Room,
 }
 
 /// Tells whether clients have reason to expect a channel here.
@@ -163,7 +164,7 @@ impl Channels {
     /// # Errors
     /// When the system gives no thread.
     pub fn new() -> io::Result<Self> {
-        Self::recording(Recorders::default())
+        Self::from_parts(Recorders::default(), Room::default())
     }
 
     /// The same for a process with these extras, which it starts. Channels must be added inside a tokio runtime.
@@ -172,11 +173,13 @@ impl Channels {
     /// The system gives no thread, or the audit log cannot be opened.
     pub fn with_extras(extras: &Extras) -> io::Result<(Self, ExtrasGuard)> {
         let (recorders, guard) = extras.start()?;
-        Ok((Self::recording(recorders)?, guard))
+        Ok((Self::from_parts(recorders, Room::default())?, guard))
     }
 
-    fn recording(recorders: Recorders) -> io::Result<Self> {
-        let registry = Arc::new(Registry { recorders, ..Registry::default() });
+    /// The same for a process that has its recorders and its watch of the disk, and gives them to whoever needs them.
+    #[doc(hidden)]
+    pub fn from_parts(recorders: Recorders, room: Room) -> io::Result<Self> {
+        let registry = Arc::new(Registry { recorders, room, ..Registry::default() });
         let watched = Arc::downgrade(&registry);
         thread::Builder::new()
             .name("ledger-sync".into())
@@ -214,7 +217,7 @@ impl Channels {
             traffic: ChannelTraffic::default(),
             revision: self.registry.revision.clone(),
             room: self.registry.room.clone(),
-            tracer: self.tracer().cloned(),
+            tracer: self.recorders().tracer.clone(),
         });
         let _change = self.registry.change.lock().unwrap_or_else(PoisonError::into_inner);
         let mut by_id = BTreeMap::clone(&self.registry.by_id.load());
@@ -227,10 +230,10 @@ impl Channels {
         by_id.insert(channel.id.clone(), Arc::clone(&channel));
         self.registry.by_id.store(Arc::new(by_id));
         raise(&self.registry.revision);
-        if let Some(log) = self.audit() {
+        if let Some(log) = &self.recorders().audit {
             AuditTrail::start(&channel, log);
         }
-        if let Some(tracer) = self.tracer() {
+        if let Some(tracer) = &self.recorders().tracer {
             trace_trail::start(&channel, tracer);
         }
         Ok(channel)
@@ -256,11 +259,12 @@ impl Channels {
     /// The audit log of this process, if it has one.
     #[must_use]
     pub fn audit(&self) -> Option<&AuditLog> {
-        self.registry.recorders.audit.as_ref()
+        self.recorders().audit.as_ref()
     }
 
-    pub(crate) fn tracer(&self) -> Option<&Tracer> {
-        self.registry.recorders.tracer.as_ref()
+    /// For released constructors, which are given the channels alone. They take the recorders out once.
+    pub(crate) fn recorders(&self) -> &Recorders {
+        &self.registry.recorders
     }
 
     /// The number that [`Channels::watch_revision`] follows.

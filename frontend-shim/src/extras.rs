@@ -18,9 +18,10 @@ pub struct Extras {
 }
 
 /// The running extras, as the parts of the process use them.
-#[derive(Debug, Default)]
-pub(crate) struct Recorders {
-    pub(crate) audit: Option<AuditLog>,
+#[doc(hidden)]
+#[derive(Clone, Debug, Default)]
+pub struct Recorders {
+    pub audit: Option<AuditLog>,
     pub(crate) tracer: Option<Tracer>,
 }
 
@@ -32,7 +33,9 @@ pub struct ExtrasGuard {
 }
 
 impl Extras {
-    pub(crate) fn start(&self) -> io::Result<(Recorders, ExtrasGuard)> {
+    /// Opens the audit log and starts the exporter of traces.
+    #[doc(hidden)]
+    pub fn start(&self) -> io::Result<(Recorders, ExtrasGuard)> {
         let (audit, _audit) = self.audit.as_ref().map(AuditLog::open).transpose()?.unzip();
         let (tracer, _exporter) = Tracer::start(&self.traces)?.unzip();
         Ok((Recorders { audit, tracer }, ExtrasGuard { _audit, _exporter }))

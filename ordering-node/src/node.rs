@@ -13,7 +13,8 @@ use anyhow::Context as _;
 use blockcutter::Verification;
 use bytes::Bytes;
 use frontend_shim::api::service::{Service, ServiceLimits};
-use frontend_shim::audit;
+use frontend_shim::audit::{self, AuditLog};
+use frontend_shim::channels::room::Room;
 use frontend_shim::channels::{Channels, UnsyncedLedger};
 use frontend_shim::extras::{Extras, ExtrasGuard};
 use frontend_shim::identity::client_chains;
@@ -55,6 +56,8 @@ struct Node {
     /// The key of `mesh_identity`, by which a channel of type etcdraft knows this node.
     tls_key: Arc<SigningKey>,
     channels: Channels,
+    audit: Option<AuditLog>,
+    room: Room,
     extras: ExtrasGuard,
     /// Join blocks that the configuration names.
     join_blocks: Vec<(PathBuf, Bytes)>,
@@ -77,13 +80,15 @@ impl Node {
         std::fs::create_dir_all(&config.data_dir)
             .with_context(|| format!("cannot create data folder {}", config.data_dir.display()))?;
         journal_folder::pair(&config.data_dir, config.journal_dir.as_deref())?;
-        let (channels, extras) = Channels::with_extras(extras)?;
+        let (recorders, extras) = extras.start()?;
+        let (audit, room) = (recorders.audit.clone(), Room::default());
+        let channels = Channels::from_parts(recorders, room.clone())?;
         let read = |path: &PathBuf| -> anyhow::Result<(PathBuf, Bytes)> {
             let block = std::fs::read(path).with_context(|| format!("cannot read join block {}", path.display()))?;
             Ok((path.clone(), block.into()))
         };
         let join_blocks = config.channels.iter().map(read).collect::<anyhow::Result<_>>()?;
-        Ok(Self { msp, tls, mesh_identity, mesh_client_identity, tls_key, channels, extras, join_blocks })
+        Ok(Self { msp, tls, mesh_identity, mesh_client_identity, tls_key, channels, audit, room, extras, join_blocks })
     }
 
     async fn start(
@@ -159,11 +164,11 @@ impl Node {
             let others = hand_over::routes(registrar.clone(), self.channels.clone());
             let others = others.merge(prune::routes(registrar.clone()));
             let others = others.merge(crate::operations::settings::routes(self.channels.clone()));
-            let others = audit::http::commands(others, self.channels.audit().cloned());
+            let others = audit::http::commands(others, self.audit.clone());
             tokio::spawn(Arc::clone(&observer).serve_status(socket, others));
         }
         tokio::spawn(report_unsynced(self.channels.clone(), faults));
-        let (disks, room, stopped) = (Disks::of(config), self.channels.room().clone(), shutdown.clone());
+        let (disks, room, stopped) = (Disks::of(config), self.room.clone(), shutdown.clone());
         tokio::spawn(async move { stopped.run_until_cancelled(disks.watch(room)).await });
         // Listeners, frontends and extras live as long as the node.
         let extras = self.extras;

@@ -44,7 +44,7 @@ use crate::admission::pool::ValidationPool;
 use crate::admission::update_tracker::UpdateTracker;
 use crate::admission::{Admissible, Admitted, Judged, Refusal, Signer};
 use crate::api::received::{Authorisation, Received, UnderWay};
-use crate::audit::{Answer, Call, Caller, Entry};
+use crate::audit::{Answer, AuditLog, Call, Caller, Entry};
 use crate::channels::Channels;
 use crate::channels::traffic::{BroadcastTimes, CountedWith, Counters};
 use crate::limits::{BROADCAST_OUTSTANDING_MAX, VALIDATION_LONG_BYTES_MIN};
@@ -54,6 +54,7 @@ use crate::traces::{CallTracer, OpenTrace};
 #[derive(Clone)]
 pub struct BroadcastHandler {
     channels: Channels,
+    audit: Option<AuditLog>,
     submit: Arc<dyn Submit>,
     counters: Arc<Counters>,
     /// With the pool in which it signs.
@@ -83,7 +84,8 @@ impl BroadcastHandler {
     pub fn new(channels: Channels, submit: Arc<dyn Submit>, counters: Arc<Counters>) -> Self {
         let updates = UpdateTracker::new(submit.clone());
         let (ordinary, long) = (ValidationPool::start().into(), ValidationPool::start_for_long().into());
-        Self { channels, submit, counters, signer: None, ordinary, long, updates, timing: Timing::default() }
+        let audit = channels.recorders().audit.clone();
+        Self { channels, audit, submit, counters, signer: None, ordinary, long, updates, timing: Timing::default() }
     }
 
     /// Takes configuration updates too, whose results this identity signs.
@@ -181,8 +183,12 @@ impl BroadcastHandler {
         deadline: Instant,
         mut trace: Traced,
     ) -> BoxFuture<'static, Validated> {
-        let validator =
-            Validator { channels: self.channels.clone(), timing: self.timing.clone(), signer: self.signer.clone() };
+        let validator = Validator {
+            channels: self.channels.clone(),
+            is_audited: self.audit.is_some(),
+            timing: self.timing.clone(),
+            signer: self.signer.clone(),
+        };
         let began = Instant::now();
         let (lane, subject) = (self.lane(bytes.len()), trace.as_deref_mut().and_then(OpenTrace::on_ready));
         let validating = lane.validating.run(room, Job { bytes, subject }, move |batch| validator.validate(batch));
@@ -291,7 +297,7 @@ impl<R, E> Answers<R, E> {
 
     fn begin_call(&self, mut entry: Entry, is_valid: bool) -> Option<Box<Call>> {
         entry.caller = Some(self.caller.clone()?);
-        Some(Box::new(self.handler.channels.audit()?.begin_update(is_valid, entry)))
+        Some(Box::new(self.handler.audit.as_ref()?.begin_update(is_valid, entry)))
     }
 }
 

@@ -52,6 +52,7 @@ pub use crate::api::throttle::{ThrottledAs, Throttling};
 use crate::audit::Caller;
 use crate::channels::Channels;
 use crate::channels::traffic::{CountedCall, Counters, Method};
+use crate::extras::Recorders;
 use crate::limits::{
     CONNECTIONS_MAX, DELIVER_REQUEST_BYTES_MAX, HEALTH_REQUEST_BYTES_MAX, MESSAGE_BYTES_MAX, STREAMS_MAX,
 };
@@ -60,6 +61,7 @@ use crate::limits::{
 #[derive(Clone)]
 pub struct Service {
     channels: Channels,
+    recorders: Recorders,
     broadcast: Arc<BroadcastHandler>,
     deliver: DeliverHandler,
     counters: Arc<Counters>,
@@ -117,6 +119,7 @@ impl Service {
         let broadcast = BroadcastHandler::new(channels.clone(), submit, Arc::clone(&counters));
         Self {
             deliver: DeliverHandler::new(channels.clone(), Arc::clone(&counters), broadcast.pool().clone()),
+            recorders: channels.recorders().clone(),
             channels,
             broadcast: Arc::new(broadcast),
             counters,
@@ -170,7 +173,7 @@ impl Service {
     /// The services for one connection. The audit log names this caller for its updates, instead of only its address.
     #[must_use]
     pub fn called_by(mut self, caller: impl FnOnce() -> Caller) -> Self {
-        self.caller = self.channels.audit().map(|_| Arc::new(caller()));
+        self.caller = self.recorders.audit.as_ref().map(|_| Arc::new(caller()));
         self
     }
 
@@ -213,7 +216,7 @@ impl Service {
         };
         let bounds = Bounds { bytes_max: self.transport.receive_bytes_max.min(MESSAGE_BYTES_MAX), useful };
         let (received, sent) = (Arc::clone(&counts), Arc::clone(&counts));
-        let tracer = self.channels.tracer().map(|tracer| tracer.of_call(request.headers()));
+        let tracer = self.recorders.tracer.as_ref().map(|tracer| tracer.of_call(request.headers()));
         let messages =
             Messages::new(request.into_body(), bounds, connection.sender.clone(), Arc::clone(&self.messages));
         let messages = messages.inspect_ok(move |_| received.on_received());

@@ -15,6 +15,7 @@ use crate::audit::AuditReport;
 use crate::channels::Channels;
 use crate::channels::settings::ChannelSettings;
 pub use crate::channels::traffic::{Counters, CountersReport};
+use crate::extras::Recorders;
 use crate::traces::TraceReport;
 
 /// One channel in a report.
@@ -75,10 +76,11 @@ impl StatusReport {
     /// A report of the channels and counters, with the sections that a node and a standalone frontend share.
     #[must_use]
     pub fn of(channels: &Channels, counters: &Counters) -> Self {
-        let audit = channels.audit().map(|log| serde_json::to_value(log.report()).unwrap_or_default());
+        let Recorders { audit, tracer } = channels.recorders();
+        let audit = audit.as_ref().map(|log| serde_json::to_value(log.report()).unwrap_or_default());
         let settings: Vec<_> = channels.list().iter().filter_map(|channel| channel.settings()).collect();
         let settings = serde_json::to_value(&settings).ok().filter(|_| !settings.is_empty());
-        let traces = channels.tracer().map(|tracer| serde_json::to_value(tracer.report()).unwrap_or_default());
+        let traces = tracer.as_ref().map(|tracer| serde_json::to_value(tracer.report()).unwrap_or_default());
         let sections =
             [(AuditReport::SECTION, audit), (ChannelSettings::SECTION, settings), (TraceReport::SECTION, traces)];
         let channels = channels.list().into_iter().map(|channel| {

@@ -89,7 +89,12 @@ impl BodyValidator {
         self.within(self.verification, |rules| rules.admit_arriving(body, origin, self.verification))
     }
 
-    fn validate_with(&self, body: &Bytes, origin: Client, verification: Verification) -> Result<Vec<Command>, Objection> {
+    fn validate_with(
+        &self,
+        body: &Bytes,
+        origin: Client,
+        verification: Verification,
+    ) -> Result<Vec<Command>, Objection> {
         self.within(verification, |rules| rules.admit(body, origin, self.members.as_deref(), verification))
     }
 

@@ -107,8 +107,11 @@ fn check(
     if id.client != Client::Frontend(frontend) {
         return Err(NotTaken::OtherClient);
     }
-    let commands =
-        if is_ours { validator.validate_verified(body, id.client) } else { validator.validate_arriving(body, id.client) }?;
+    let commands = if is_ours {
+        validator.validate_verified(body, id.client)
+    } else {
+        validator.validate_arriving(body, id.client)
+    }?;
     Ok((request, commands))
 }
 

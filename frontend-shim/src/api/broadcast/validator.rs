@@ -18,6 +18,7 @@ use crate::traces::{Subject, SubjectSlot};
 #[derive(Clone)]
 pub(super) struct Validator {
     pub(super) channels: Channels,
+    pub(super) is_audited: bool,
     pub(super) timing: Timing,
     /// Signs the results of config updates, in this pool. A token may take seconds for that.
     pub(super) signer: Option<(Signer, ValidationPool)>,
@@ -80,7 +81,7 @@ impl Validator {
     }
 
     fn audited(&self, result: Judged, update: Bytes) -> Audited {
-        let Some(envelope) = self.channels.audit().and_then(|_| Envelope::decode(update).ok()) else {
+        let Some(envelope) = self.is_audited.then(|| Envelope::decode(update).ok()).flatten() else {
             return (result, None);
         };
         let mut entry = Entry::new(Way::Broadcast, "update");
