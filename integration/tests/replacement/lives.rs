@@ -8,8 +8,8 @@
 //! many, starting at `LIFE` if it is set:
 //!
 //! ```text
-//! LIVES=1000 cargo test --release -p integration --test replacement lives -- --nocapture
-//! LIFE=17,40 cargo test --release -p integration --test replacement lives -- --nocapture
+//! LIVES=1000 cargo test -p integration --test replacement lives -- --nocapture
+//! LIFE=17,40 cargo test -p integration --test replacement lives -- --nocapture
 //! ```
 
 mod beginning;

@@ -17,7 +17,7 @@
 //! i1: a quorum writes the batch of r0, accepted by [1, 2]    decided a second time
 //! ```
 //!
-//! `cargo test --release -p mod-smart --test consensus specification:: -- --nocapture` prints states and stories. `SPECIFICATION=large` widens
+//! `cargo test -p mod-smart --test consensus specification:: -- --nocapture` prints states and stories. `SPECIFICATION=large` widens
 //! the bounds, and takes twice as long.
 
 mod synchronization;

@@ -35,7 +35,7 @@
 //! *It can fail.* With two replicas of four twinned, more than `f`, a single round suffices for a fork. And it has failed: it
 //! found that a new leader left out requests that stood in a lost proposal of an earlier regency, for ever.
 //!
-//! Run `cargo test --release -p mod-smart --test consensus twins:: -- --nocapture` to read the counts. `TWINS_ROUNDS=4` enumerates more
+//! Run `cargo test -p mod-smart --test consensus twins:: -- --nocapture` to read the counts. `TWINS_ROUNDS=4` enumerates more
 //! rounds than three; each costs about twenty times as much.
 
 mod regencies;

@@ -1,7 +1,7 @@
 //! Our verdicts against those of Fabric's own Go code, case by case.
 //!
 //! Runs over the packed cases of this repository or, if `FABRIC_CORPUS` names a folder of corpora in JSON Lines, over
-//! those. `cargo test --release corpus` in the workspace runs this and the corpus of the cutter.
+//! those. `cargo test corpus` in the workspace runs this and the corpus of the cutter.
 
 use std::io::Write as _;
 use std::path::Path;
