@@ -124,10 +124,10 @@ pub fn warnings(config: &ChannelConfig, known: Known<'_>) -> Vec<String> {
 /// Checks that these consenters are a quorum that can certify blocks. Unknown signers get the benefit of the doubt.
 ///
 /// # Errors
-/// The cause and the way out.
+/// The cause. The usual ways out need a channel that orders.
 pub fn check_signers(config: &ChannelConfig, known: Known<'_>, consenter_ids: &[u32]) -> Result<(), String> {
     let roll = Roll::call(config, known).only(|consenter| consenter_ids.contains(&consenter.id));
-    certifying::flaw(&roll).map_or(Ok(()), Err)
+    certifying::cause(&roll).map_or(Ok(()), Err)
 }
 
 /// Whether these consenters, validated under the configuration's MSPs, satisfy BlockValidation. One whose signer is

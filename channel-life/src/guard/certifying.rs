@@ -86,6 +86,10 @@ pub(super) fn check_tentative(now: &Roll<'_>, then: &Roll<'_>) -> Result<(), Ref
 
 /// Why they certainly cannot certify, and the way out.
 pub(super) fn flaw(roll: &Roll<'_>) -> Option<String> {
+    cause(roll).map(|cause| format!("{cause}; {}", way_out(roll)))
+}
+
+pub(super) fn cause(roll: &Roll<'_>) -> Option<String> {
     if roll.can_certify() {
         return None;
     }
@@ -93,6 +97,8 @@ pub(super) fn flaw(roll: &Roll<'_>) -> Option<String> {
     let (count, counting) = (roll.config.consenters().len(), roll.seats.len() - roll.invalid().count());
     let mut parts = vec![match roll.signers_lacking() {
         Some(0) => format!("the signatures of {counting} of {count} consenters count, which are no quorum"),
+        // That policy lists the consenters' certificates, which would bury the cause.
+        _ if roll.is_bft() => "the consenters do not satisfy the policy /Channel/Orderer/BlockValidation".to_owned(),
         _ => format!("the consenters do not satisfy the policy /Channel/Orderer/BlockValidation, {}", describe(policy)),
     }];
     parts.extend(roll.invalid().take(SHOWN_MAX).map(|(consenter, why)| format!("{}: {why}", name(consenter))));
@@ -105,7 +111,6 @@ pub(super) fn flaw(roll: &Roll<'_>) -> Option<String> {
     parts.extend(
         twins.map(|(first, second)| format!("consenters {first} and {second} share an identity, which counts once")),
     );
-    parts.push(way_out(roll).to_owned());
     Some(parts.join("; "))
 }
 
