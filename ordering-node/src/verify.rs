@@ -3,6 +3,7 @@
 //!
 //! It runs what a start runs, on disks that keep every change in memory, and also reads the files that a start skips.
 
+use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::io::{ErrorKind, Write};
 use std::path::{Path, PathBuf};
@@ -62,6 +63,7 @@ pub fn run(
     // A node holds this lock even without a channel.
     open(&data_dir.join("joined"))?;
     let (groups, mut chains, mut failed) = (data_dir.join("groups"), Vec::new(), 0);
+    let mut heights = BTreeMap::new();
     let mut tell = |subject: &dyn Display, outcome: anyhow::Result<String>| {
         failed += u32::from(outcome.is_err());
         // A closed output changes no verdict.
@@ -72,18 +74,20 @@ pub fn run(
     };
     for (name, dir) in entries(&data_dir.join("ledger"))?.into_iter().chain(entries(&data_dir.join("channels"))?) {
         if dir.is_dir() {
-            let opened = Ledger::open_thoroughly(open(&dir)?, &dir).map_err(anyhow::Error::from);
-            let outcome = opened.and_then(|opened| {
-                let outcome = ledger(&opened);
+            let outcome = open_ledger(&dir).and_then(|(opened, torn_bytes)| {
                 chains.extend(chain_of(&opened, &groups));
-                outcome
+                heights.insert(name.clone(), opened.height());
+                ledger(&opened, torn_bytes)
             });
             tell(&format_args!("ledger of channel {name}"), outcome);
         }
     }
     for (name, file) in entries(&data_dir.join("joined"))? {
         if let Some(channel) = name.strip_suffix(".block") {
-            tell(&format_args!("join block of channel {channel}"), join_block(&file));
+            tell(
+                &format_args!("join block of channel {channel}"),
+                join_block(&file, heights.get(channel).copied().unwrap_or(0)),
+            );
         }
     }
     for (name, dir) in entries(&groups)? {
@@ -97,6 +101,16 @@ pub fn run(
     }
     ensure!(failed == 0, "{failed} of the checks failed (docs/backup-and-recovery.md#damaged-files)");
     Ok(())
+}
+
+/// Also how many bytes a start would cut off its end.
+fn open_ledger(dir: &Path) -> anyhow::Result<(Ledger, u64)> {
+    let disk = open(dir)?;
+    let last = disk.list()?.into_iter().filter(|name| name.ends_with(".seg")).max();
+    let len = || last.as_ref().and_then(|name| disk.open(name).and_then(|file| file.len()).ok()).unwrap_or(0);
+    let before = len();
+    let ledger = Ledger::open_thoroughly(Arc::clone(&disk), dir)?;
+    Ok((ledger, before.saturating_sub(len())))
 }
 
 fn chain_of(ledger: &Ledger, groups: &Path) -> Option<Chain> {
@@ -117,7 +131,7 @@ fn shortfalls(newest: &Found, id: GroupId, chains: &[Chain]) -> Vec<String> {
     chains.filter_map(shortfall).collect()
 }
 
-fn ledger(ledger: &Ledger) -> anyhow::Result<String> {
+fn ledger(ledger: &Ledger, torn_bytes: u64) -> anyhow::Result<String> {
     let has_set_aside = ledger.survey_set_aside()?;
     let report = ledger.damage_report();
     let mut findings = Vec::from_iter(report.damage);
@@ -127,15 +141,23 @@ fn ledger(ledger: &Ledger) -> anyhow::Result<String> {
     }
     ensure!(findings.is_empty(), "{}", findings.join("; "));
     let remark = if has_set_aside { "; its damaged-* files hold no other block, and can be deleted" } else { "" };
-    Ok(format!("intact, height {}, first block {}{remark}", ledger.height(), ledger.first()))
+    let torn = match torn_bytes {
+        0 => String::new(),
+        _ => format!("; its last {torn_bytes} bytes are no block, as after a crash or in a copy that was cut short"),
+    };
+    Ok(format!("intact, height {}, first block {}{torn}{remark}", ledger.height(), ledger.first()))
 }
 
-fn join_block(file: &Path) -> anyhow::Result<String> {
+/// `height` is that of the channel's ledger.
+fn join_block(file: &Path, height: u64) -> anyhow::Result<String> {
     let bytes = std::fs::read(file).with_context(|| format!("cannot read {}", file.display()))?;
     let block = Block::decode(&bytes[..]).unwrap_or_default();
     let is_whole = block.header.as_ref().is_some_and(|header| header.data_hash == data_hash(block.entries())[..]);
     ensure!(is_whole, "{} is damaged: copy it from a backup, or from a node that joined with it", file.display());
-    Ok("intact".to_owned())
+    let number = block.header.map_or(0, |header| header.number);
+    // A join with the genesis block stores that block at once.
+    ensure!(number > 0 || height > 0, "the channel's ledger is gone: the node would have to fetch all blocks again");
+    Ok(if height > number { "intact" } else { "intact; the ledger has not reached it" }.to_owned())
 }
 
 fn group(

@@ -33,6 +33,11 @@ pub trait Application: Send + 'static {
     /// not ordered must wait for its delivery. Votes from before a restart are not all reported.
     fn on_accepting(&mut self, _instance: InstanceId) {}
 
+    /// The application has been made from a checkpoint that this replica took. So what [`Application::flush`] waited
+    /// for then was durable, and is damaged if it is missing.
+    #[doc(hidden)]
+    fn on_own_checkpoint(&self) {}
+
     /// The whole replicated state.
     fn snapshot(&self) -> Bytes;
 

@@ -68,6 +68,17 @@ impl Ledger {
         self.flaws().repairs += 1;
     }
 
+    /// Counts a repair if the ledger is below a height that it has had: nothing in it shows that its end is gone. One
+    /// with a backlog was being filled.
+    pub fn note_former_height(&self, former: u64) {
+        let state = self.state();
+        let (height, dir) = (state.index.height(), state.files.place().1);
+        if height < former && state.spool.is_empty() {
+            tracing::warn!(dir = %dir.display(), height, former, "a ledger has lost its newest blocks; check the disk");
+            self.note_repair();
+        }
+    }
+
     /// Is a file damaged?
     #[must_use]
     pub fn needs_repair(&self) -> bool {

@@ -32,7 +32,6 @@ impl Figures {
     }
 
     #[doc(hidden)]
-
     pub fn note_load(&mut self, load: LoadPlan, endpoints: usize) {
         let LoadPlan { rate_per_s, data_bytes } = load;
         self.note("load", format!("{rate_per_s} envelopes/s of {data_bytes} B to each of {endpoints} frontends"));

@@ -75,6 +75,12 @@ impl replica_host::Application for OrderingService {
         self.application.set_timely(is_timely);
     }
 
+    fn on_own_checkpoint(&self) {
+        for (channel, height) in self.application.ledgers() {
+            channel.ledger.note_former_height(height);
+        }
+    }
+
     fn snapshot(&self) -> Bytes {
         self.application.snapshot()
     }

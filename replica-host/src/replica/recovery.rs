@@ -18,7 +18,7 @@ use super::checkpointing::PendingCheckpoint;
 use super::past::{self, Unusable, instance_of};
 use super::serving::DamageSeen;
 use crate::application::Application;
-use crate::checkpoint::{CheckpointStore, Found};
+use crate::checkpoint::{CheckpointStore, Found, StateSource};
 use crate::disk::{DirDisk, Disk};
 use crate::fault::StartError;
 use crate::journal::{self, Journal, JournalOptions, Replay};
@@ -208,6 +208,9 @@ impl<A: Application, E: From<A::Fault>, M: Fn(Option<Vec<Bytes>>) -> Result<A, E
         let restored = newest.map(past::restored);
         let recovered = Recovered::new(self.me, self.view.clone(), self.limits.clone(), restored)?;
         let application = (self.make)(newest.map(|_| pieces.to_vec())).map_err(StartError::Application)?;
+        if newest.is_some_and(|found| found.origin == StateSource::Ours) {
+            application.on_own_checkpoint();
+        }
         Ok(Replayed { recovered, application, pending_checkpoint: None, votes: OwnVotes::new(self.me) })
     }
 }

@@ -53,6 +53,10 @@ impl Spool {
         Ok(spool)
     }
 
+    pub fn is_empty(&self) -> bool {
+        self.blocks.is_empty()
+    }
+
     pub fn find(&self, number: u64) -> Option<Spooled> {
         self.blocks.get(&number).copied()
     }

@@ -67,6 +67,31 @@ async fn damage_costs_the_blocks_that_it_hits_and_they_are_fetched_while_the_nod
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_ledger_that_is_gone_or_cut_short_fails_verify_and_raises_the_alert() {
+    let (mut orderers, sent) = four_with_blocks().await;
+    orderers.check_chain(&sent).await;
+    for id in [2, 3] {
+        let is_stable = async || Ok(orderers.section(id, "ordering").await[0]["stable_checkpoint"].as_u64() >= Some(8));
+        wait_until("a checkpoint", is_stable).await.unwrap();
+    }
+    (2..=4).for_each(|id| orderers.kill(id));
+    fs::remove_dir_all(ledger_dir(&orderers, 2)).unwrap();
+    assert!(verify(&orderers, 2).unwrap_err().contains("ledger is gone"));
+    let whole = fs::read(first_file(&orderers, 3)).unwrap();
+    fs::write(first_file(&orderers, 3), &whole[..find(&whole, &sent[1])]).unwrap();
+    let findings = verify(&orderers, 3).unwrap_err();
+    assert!(findings.contains("cut short") && findings.contains("lacks blocks 2 to"), "{findings}");
+
+    for id in 2..=4 {
+        orderers.start_again(id).await;
+    }
+    orderers.check_chain(&sent).await;
+    for (id, is_damaged) in [(2, true), (3, true), (4, false)] {
+        assert_eq!(of_channel(&orderers, id, "ordering_ledger_repairs").await > 0.0, is_damaged, "node {id}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_only_node_with_the_old_blocks_keeps_and_serves_all_that_the_damage_has_spared() {
     let (mut orderers, mut sent) = four_with_blocks().await;
     orderers.change(1, &["batch-size", "--preferred-bytes", "100000"]).await;

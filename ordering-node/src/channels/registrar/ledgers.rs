@@ -134,7 +134,11 @@ impl Inner {
             }
         };
         let join = JoinBlock::decode(block).map_err(anyhow::Error::msg);
-        self.prepare_checked(join.context("the join block that was kept cannot be read")?, ledger)
+        let join = join.context("the join block that was kept cannot be read")?;
+        if join.number == 0 {
+            ledger.note_former_height(1);
+        }
+        self.prepare_checked(join, ledger)
     }
 
     /// Prepares a channel from a ledger that may be damaged. What it needs is read now, because damage that its group
