@@ -22,8 +22,8 @@ use crate::limits::{
     UPDATE_SIGNATURES_MAX,
 };
 use crate::msp::manager::Msps;
-use crate::update::all_signatures_count;
 use crate::update::config_change::update_in;
+use crate::update::most_signatures_count;
 
 /// Why an input is too costly to be read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
@@ -99,7 +99,7 @@ pub fn check_transaction(present: &Bundle, envelope: &Envelope) -> Result<(), Ex
 }
 
 /// Checks a CONFIG envelope that may come from a correct frontend of an earlier release, which would send it for ever if
-/// it were refused. It fails only if its update has too many signatures and one of them counts for nothing. So all the
+/// it were refused. It fails only if its update has too many signatures and more than a few count for nothing. So the
 /// hashing that it causes takes as many valid identities.
 ///
 /// # Errors
@@ -107,7 +107,7 @@ pub fn check_transaction(present: &Bundle, envelope: &Envelope) -> Result<(), Ex
 pub fn check_padding(present: &Bundle, envelope: &Envelope) -> Result<(), Excess> {
     let Ok(update) = update_in(envelope.data()) else { return Ok(()) };
     let count = check_signatures(present, update.data());
-    count.or_else(|excess| if all_signatures_count(present, &update) { Ok(()) } else { Err(excess) })
+    count.or_else(|excess| if most_signatures_count(present, &update) { Ok(()) } else { Err(excess) })
 }
 
 fn check_signatures(present: &Bundle, data: &[u8]) -> Result<(), Excess> {

@@ -5,6 +5,7 @@
 //! certificate authorities issue, not every malformed encoding that Go tolerates.
 
 use crate::config::channel_config::ChannelConfig;
+use crate::config::consenter::tls_issuers;
 use crate::msp::chain::CaTree;
 use crate::msp::first_release::{has_p224_key, of_text, under};
 use crate::msp::identity::Identity;
@@ -39,7 +40,9 @@ pub fn of_config(config: &ChannelConfig) -> Option<Unsupported> {
             match &consenter.identity {
                 Some(identity) => of_text(&identity.certificate).or_else(|| tls.find_map(of_text)),
                 None => {
-                    let msp = config.msps().msp(consenter.msp_id.as_deref()?)?;
+                    let organizations = config.orderer_organizations();
+                    let issuer = tls_issuers(&consenter.server_tls_cert, organizations, config.msps()).next()?;
+                    let msp = config.msps().msp(issuer)?;
                     tls.find_map(|certificate| under(&msp.tls_authorities, certificate))
                 }
             }

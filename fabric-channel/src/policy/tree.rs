@@ -105,12 +105,15 @@ impl PolicyTree {
         self.descend(relative)
     }
 
-    /// The names of a valid configuration have no separator, so only one split can lead to a child.
+    /// The names of a valid configuration have no separator, so only the first one can lead to a child.
     fn descend(&self, relative: &str) -> Option<&Arc<Policy>> {
+        if self.children.0.is_empty() {
+            return self.policies.get(relative);
+        }
         // No name is that long, and each child would search a long path again.
-        let separators = relative.bytes().enumerate().take(CHILD_NAME_BYTES_MAX).filter(|(_, byte)| *byte == b'/');
-        let mut splits = separators.rev().map(|(at, _)| (&relative[..at], &relative[at + 1..]));
-        splits.find_map(|(child, rest)| self.child(child)?.descend(rest)).or_else(|| self.policies.get(relative))
+        let head = &relative.as_bytes()[..relative.len().min(CHILD_NAME_BYTES_MAX)];
+        let below = |at: usize| self.child(&relative[..at])?.descend(&relative[at + 1..]);
+        memchr::memchr(b'/', head).and_then(below).or_else(|| self.policies.get(relative))
     }
 
     /// True if `id` is the absolute path of this group itself.
