@@ -102,7 +102,7 @@ groups:
         annotations:
           summary: "the journal of {{ $labels.instance }} waits {{ $value }} s for each sync"
       - alert: OrdererDiskDamaged
-        expr: ordering_ledger_damaged > 0 or ordering_journal_damaged > 0 or increase(ordering_ledger_repairs[1h]) > 0 or increase(ordering_journal_damage[1h]) > 0
+        expr: ordering_ledger_damaged > 0 or ordering_journal_damaged > 0 or increase(ordering_ledger_repairs[1h]) > 0 or increase(ordering_journal_damage[1h]) > 0 or ((ordering_ledger_repairs > 0 or ordering_journal_damage > 0) and on (instance) (time() - process_start_time_seconds < 3600))
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} has found damage on its disk"

@@ -63,6 +63,8 @@ pub fn run(
     // A node holds this lock even without a channel.
     open(&data_dir.join("joined"))?;
     let (groups, mut chains, mut failed) = (data_dir.join("groups"), Vec::new(), 0);
+    // A backup may consist of join blocks alone.
+    let has_ledgers = groups.is_dir() || data_dir.join("ledger").is_dir();
     let mut heights = BTreeMap::new();
     let mut tell = |subject: &dyn Display, outcome: anyhow::Result<String>| {
         failed += u32::from(outcome.is_err());
@@ -84,10 +86,8 @@ pub fn run(
     }
     for (name, file) in entries(&data_dir.join("joined"))? {
         if let Some(channel) = name.strip_suffix(".block") {
-            tell(
-                &format_args!("join block of channel {channel}"),
-                join_block(&file, heights.get(channel).copied().unwrap_or(0)),
-            );
+            let height = has_ledgers.then(|| heights.get(channel).copied().unwrap_or(0));
+            tell(&format_args!("join block of channel {channel}"), join_block(&file, height));
         }
     }
     for (name, dir) in entries(&groups)? {
@@ -148,16 +148,19 @@ fn ledger(ledger: &Ledger, torn_bytes: u64) -> anyhow::Result<String> {
     Ok(format!("intact, height {}, first block {}{torn}{remark}", ledger.height(), ledger.first()))
 }
 
-/// `height` is that of the channel's ledger.
-fn join_block(file: &Path, height: u64) -> anyhow::Result<String> {
+/// `height` is that of the channel's ledger, if the folder keeps ledgers.
+fn join_block(file: &Path, height: Option<u64>) -> anyhow::Result<String> {
     let bytes = std::fs::read(file).with_context(|| format!("cannot read {}", file.display()))?;
     let block = Block::decode(&bytes[..]).unwrap_or_default();
     let is_whole = block.header.as_ref().is_some_and(|header| header.data_hash == data_hash(block.entries())[..]);
     ensure!(is_whole, "{} is damaged: copy it from a backup, or from a node that joined with it", file.display());
     let number = block.header.map_or(0, |header| header.number);
     // A join with the genesis block stores that block at once.
-    ensure!(number > 0 || height > 0, "the channel's ledger is gone: the node would have to fetch all blocks again");
-    Ok(if height > number { "intact" } else { "intact; the ledger has not reached it" }.to_owned())
+    ensure!(
+        number > 0 || height != Some(0),
+        "the channel's ledger is gone: the node would have to fetch all blocks again"
+    );
+    Ok(if height > Some(number) { "intact" } else { "intact; the ledger has not reached it" }.to_owned())
 }
 
 fn group(

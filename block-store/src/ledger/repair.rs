@@ -43,6 +43,7 @@ impl Ledger {
             recovered => recovered?,
         };
         let mut ledger = Self::of(recovered, options)?;
+        flaws.repairs += ledger.state().spool.gaps();
         (*ledger.flaws(), ledger.is_mending) = (flaws, true);
         Ok(ledger)
     }
@@ -88,6 +89,12 @@ impl Ledger {
     /// Reports that the ledger has lost its newest blocks for good, with cause and remedy.
     pub fn note_shortfall(&self, why: String) {
         self.flaws().shortfall = Some(why);
+    }
+
+    /// Has [`Ledger::note_shortfall`] been called?
+    #[must_use]
+    pub fn has_shortfall(&self) -> bool {
+        self.flaws().shortfall.is_some()
     }
 
     /// A ledger in memory that takes block `first` next.

@@ -106,7 +106,9 @@ impl replica_host::Application for OrderingService {
                 // A channel that is removed meanwhile needs no blocks any more. One that is stuck for lack of blocks must
                 // not keep the whole group from cutting its journals: its backlog keeps what was cut behind the gap.
                 let is_in_backlog = async {
-                    channel.lacks_blocks_for_good().await;
+                    if !channel.ledger.has_shortfall() {
+                        channel.lacks_blocks_for_good().await;
+                    }
                     channel.ledger.has_taken(*height).await;
                 };
                 let is_kept = tokio::select! {

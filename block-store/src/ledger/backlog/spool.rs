@@ -5,13 +5,16 @@
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use fabric_proto::common::BlockHeader;
-use replica_host::disk::{Disk, DiskError, DiskFile};
+use fabric_proto::block::data_hash;
+use fabric_proto::common::{Block, BlockHeader};
+use prost::Message as _;
+use replica_host::disk::{Disk, DiskError, DiskFile, write_again};
 
-use crate::ledger::block::decode_header;
+use crate::ledger::LedgerError;
 use crate::ledger::segment::{self, BadRecord, Kind, LENGTH_AND_CHECKSUM_BYTES, RECORD_OVERHEAD_BYTES};
 
 #[derive(Debug)]
@@ -21,6 +24,7 @@ pub(in crate::ledger) struct Spool {
     /// Where the last intact record ends.
     len: u64,
     is_dirty: bool,
+    gaps: u64,
     blocks: BTreeMap<u64, Spooled>,
 }
 
@@ -34,23 +38,32 @@ pub(in crate::ledger) struct Spooled {
 }
 
 impl Spool {
-    /// Finds the intact blocks, if there is a file.
-    pub fn open(disk: Arc<dyn Disk>) -> Result<Self, DiskError> {
+    /// Finds the intact blocks, if there is a file. They are written again, since no sync is known to have covered them.
+    pub fn open(disk: Arc<dyn Disk>) -> Result<Self, LedgerError> {
         let file = match disk.open(NAME) {
             Err(error) if error.source.kind() == ErrorKind::NotFound => None,
             file => Some(file?),
         };
-        let mut spool = Self { disk, file: file.clone(), len: 0, is_dirty: file.is_some(), blocks: BTreeMap::new() };
+        let mut spool = Self { disk, file: file.clone(), len: 0, is_dirty: false, gaps: 0, blocks: BTreeMap::new() };
         let Some(file) = file else { return Ok(spool) };
-        let (mut offset, end) = (0, file.len()?);
-        while let Some(len) = declared_len(&*file, offset).filter(|len| offset + *len as u64 <= end) {
-            let record = segment::read_record(&*file, offset, len).ok();
-            if let Some(header) = record.and_then(|record| decode_header(&record.payload).ok()) {
-                spool.note(&header, offset, len);
+        let (mut from, end) = (0, file.len()?);
+        while let Some((offset, len, header)) = next_block(&*file, from..end) {
+            if offset > from {
+                tracing::error!(from, to = offset, "the backlog of a ledger is damaged; check the disk");
+                spool.gaps += 1;
             }
-            offset += len as u64;
+            spool.note(&header, offset, len);
+            from = spool.len;
         }
-        Ok(spool)
+        match write_again(&*file, (0, spool.len)).map_err(LedgerError::from) {
+            Err(error) if !error.is_damage() => Err(error),
+            _ => Ok(spool),
+        }
+    }
+
+    /// How many damaged places with intact blocks behind them the opening has found.
+    pub const fn gaps(&self) -> u64 {
+        self.gaps
     }
 
     pub fn is_empty(&self) -> bool {
@@ -109,11 +122,36 @@ impl Spool {
     }
 }
 
-fn declared_len(file: &dyn DiskFile, offset: u64) -> Option<usize> {
-    let mut length = [0; 4];
-    file.read_at(offset, &mut length).ok()?;
-    let possible = RECORD_OVERHEAD_BYTES..=RECORD_OVERHEAD_BYTES + crate::limits::LEDGER_RECORD_BYTES_MAX;
-    Some(LENGTH_AND_CHECKSUM_BYTES + u32::from_be_bytes(length) as usize).filter(|len| possible.contains(len))
+/// The first intact record in these bytes, with its offset and length. Behind damage it is searched for.
+fn next_block(file: &dyn DiskFile, bytes: Range<u64>) -> Option<(u64, usize, BlockHeader)> {
+    let pages = (bytes.start / PAGE_BYTES..bytes.end.div_ceil(PAGE_BYTES)).map(|page| page * PAGE_BYTES);
+    let heads = pages.flat_map(|page| {
+        let start = page.max(bytes.start);
+        let mut read = vec![0; (bytes.end.min(page + PAGE_BYTES + HEAD_BYTES as u64 - 1) - start) as usize];
+        let read = if file.read_at(start, &mut read).is_ok() { read } else { Vec::new() };
+        (0..read.len().saturating_sub(HEAD_BYTES - 1))
+            .filter_map(move |at| Some((start + at as u64, declared_len(&read[at..])?)))
+    });
+    heads.filter(|(offset, len)| offset + *len as u64 <= bytes.end).take(CANDIDATES_MAX).find_map(|(offset, len)| {
+        let mut block = Block::decode(segment::read_record(file, offset, len).ok()?.payload).ok()?;
+        // An envelope may hold bytes that look like a record, with the header of a true block.
+        let header = block.header.take().filter(|header| header.data_hash == data_hash(block.entries())[..])?;
+        Some((offset, len, header))
+    })
 }
+
+/// The whole length of a block's record that begins with these bytes. No block's number needs its first two bytes.
+fn declared_len(head: &[u8]) -> Option<usize> {
+    let len = LENGTH_AND_CHECKSUM_BYTES + u32::from_be_bytes(*head.first_chunk()?) as usize;
+    let possible = RECORD_OVERHEAD_BYTES..=RECORD_OVERHEAD_BYTES + crate::limits::LEDGER_RECORD_BYTES_MAX;
+    (possible.contains(&len) && head[LENGTH_AND_CHECKSUM_BYTES..].starts_with(&[Kind::Block as u8, 0, 0]))
+        .then_some(len)
+}
+
+const HEAD_BYTES: usize = RECORD_OVERHEAD_BYTES;
+const PAGE_BYTES: u64 = 4096;
+
+/// Each false start may cost the reading of a whole block.
+const CANDIDATES_MAX: usize = 64;
 
 const NAME: &str = "backlog";

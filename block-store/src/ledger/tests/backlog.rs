@@ -62,6 +62,19 @@ fn a_waiting_block_that_is_damaged_is_fetched() {
 }
 
 #[test]
+fn a_destroyed_length_costs_no_waiting_block_behind_it() {
+    let (_, truth) = whole();
+    let disk = stuck(&truth);
+    disk.open("backlog").unwrap().write_at(0, &[0; 512]).unwrap();
+    open(&disk).sync().unwrap();
+    let ledger = open(&disk);
+    ledger.expect(tip(&truth, HEIGHT - 1)).unwrap();
+    assert_eq!(ledger.missing(), Some(Missing { from: 3, tip: tip(&truth, 10) }));
+    give(&truth, &ledger, 3..11);
+    assert_eq!(ledger.tip(), truth.tip());
+}
+
+#[test]
 fn blocks_that_waited_count_for_nothing_in_a_chain_that_goes_on_otherwise() {
     let (_, truth) = whole();
     let ledger = open(&stuck(&truth));

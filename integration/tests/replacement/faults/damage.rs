@@ -82,11 +82,17 @@ async fn a_ledger_that_is_gone_or_cut_short_fails_verify_and_raises_the_alert() 
     let findings = verify(&orderers, 3).unwrap_err();
     assert!(findings.contains("cut short") && findings.contains("lacks blocks 2 to"), "{findings}");
 
+    // This one is restored from its join blocks alone, as the manual allows.
+    for dir in [orderers.data(4).join("ledger"), orderers.data(4).join("groups"), orderers.folder(4).join("wal")] {
+        fs::remove_dir_all(dir).unwrap();
+    }
+    verify(&orderers, 4).unwrap();
+
     for id in 2..=4 {
         orderers.start_again(id).await;
     }
     orderers.check_chain(&sent).await;
-    for (id, is_damaged) in [(2, true), (3, true), (4, false)] {
+    for (id, is_damaged) in [(1, false), (2, true), (3, true), (4, false)] {
         assert_eq!(of_channel(&orderers, id, "ordering_ledger_repairs").await > 0.0, is_damaged, "node {id}");
     }
 }

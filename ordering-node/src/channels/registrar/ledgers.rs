@@ -135,7 +135,9 @@ impl Inner {
         };
         let join = JoinBlock::decode(block).map_err(anyhow::Error::msg);
         let join = join.context("the join block that was kept cannot be read")?;
-        if join.number == 0 {
+        // A node that is restored from join blocks alone has no groups either.
+        if join.number == 0 && std::fs::read_dir(self.data_dir.join("groups")).is_ok_and(|mut all| all.next().is_some())
+        {
             ledger.note_former_height(1);
         }
         self.prepare_checked(join, ledger)
