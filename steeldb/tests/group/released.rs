@@ -8,7 +8,7 @@ use crate::support::{Group, STEELDB};
 #[test]
 fn replicas_go_on_from_the_folder_of_a_release() {
     let Some(group) = Group::start_from(include_bytes!("../data/released/steeldb.tar.xz")) else {
-        return println!("skipped: PostgreSQL 15 or later is not installed");
+        return skips::missing("steeldb's released data: PostgreSQL 15 or later is not installed");
     };
     let keys = "SELECT count(DISTINCT k), min(k), max(k) FROM t AS t(k)";
     assert_eq!(group.connect().ok(keys), "60|1|60");
