@@ -6,19 +6,32 @@ glob. What the release has hidden is not promised; what is hidden since still co
 values of constants, the rules of macros, or whether the future of an `async fn` is `Send`.
 """
 
+from __future__ import annotations
+
 import argparse
 import gc
 import json
 import re
 import sys
+from collections.abc import Iterable, Iterator
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple, TypeAlias
 
 # The versions of rustdoc's JSON on which the tests have passed.
 FORMATS = {57}
 TYPES = {"struct", "enum", "union", "trait", "type_alias"}
 # No program on stable Rust can name them.
 UNSTABLE_TRAITS = {"Freeze", "UnsafeUnpin", "TrivialClone", "StructuralPartialEq"}
+
+Json: TypeAlias = Any
+# One of our items, or the name of somebody else's.
+Target: TypeAlias = "Item | str"
+# An item, and how the types inside it are written.
+Spelled: TypeAlias = "tuple[Item, Spelling]"
+# (namespace, name) -> (item, whether it is hidden)
+Exports: TypeAlias = dict[tuple[str, str], tuple[Target, bool]]
+# (old item, new item) -> their shortest public path
+Pairs: TypeAlias = dict[tuple[Target, Target], str]
 
 
 class Break(NamedTuple):
@@ -28,37 +41,40 @@ class Break(NamedTuple):
     member: str
     what: str
 
-    def __str__(self):
+    def __str__(self) -> str:
         return f"{self.path}{'::' if self.member else ''}{self.member}: {self.what}"
 
 
 class Item:
     """One entry of a crate's index."""
 
-    def __init__(self, crate, entry):
-        self.crate, self.name = crate, entry["name"]
+    def __init__(self, crate: Crate, entry: Json) -> None:
+        self.crate = crate
+        self.name: str = entry["name"] or ""
+        self.kind: str
+        self.inner: Json
         ((self.kind, self.inner),) = entry["inner"].items()
-        self.is_public = entry["visibility"] in ("public", "default")
-        self.is_hidden = {"other": "#[doc(hidden)]"} in entry["attrs"]
-        self.is_open = "non_exhaustive" in entry["attrs"]
-        self.path = "::".join(crate.paths.get(entry["id"], {"path": [crate.name, self.name or ""]})["path"])
+        self.is_public: bool = entry["visibility"] in ("public", "default")
+        self.is_hidden: bool = {"other": "#[doc(hidden)]"} in entry["attrs"]
+        self.is_open: bool = "non_exhaustive" in entry["attrs"]
+        self.path: str = "::".join(crate.paths.get(entry["id"], {"path": [crate.name, self.name]})["path"])
 
-    def parts(self, ids):
-        return [self.crate.items[part] for part in ids if part in self.crate.items]
+    def parts(self, ids: Iterable[int | None]) -> list[Item]:
+        return [self.crate.items[part] for part in ids if part is not None and part in self.crate.items]
 
 
 class Crate:
-    def __init__(self, tree, file):
+    def __init__(self, tree: Tree, file: Path) -> None:
         document = json.loads(file.read_text())
         if document["format_version"] not in FORMATS:
             sys.exit(f"{file} has format {document['format_version']}: add it to FORMATS, and run the tests")
         self.tree, self.name = tree, file.stem
-        self.paths = {int(number): path for number, path in document["paths"].items()}
+        self.paths: dict[int, Json] = {int(number): path for number, path in document["paths"].items()}
         ours = (entry for entry in document["index"].values() if entry["crate_id"] == 0 or "impl" in entry["inner"])
-        self.items = {entry["id"]: Item(self, entry) for entry in ours}
+        self.items: dict[int, Item] = {entry["id"]: Item(self, entry) for entry in ours}
         self.root = self.items[document["root"]]
 
-    def find(self, number):
+    def find(self, number: int) -> Target:
         """The item, in whichever of our crates it is defined; or the name of somebody else's."""
         if number in self.items:
             return self.items[number]
@@ -70,7 +86,7 @@ class Crate:
 class Tree:
     """All crates of one commit."""
 
-    def __init__(self, folder):
+    def __init__(self, folder: Path) -> None:
         self.crates = {file.stem: Crate(self, file) for file in sorted(folder.glob("*.json"))}
         if not self.crates:
             sys.exit(f"{folder} holds no JSON of rustdoc")
@@ -78,11 +94,13 @@ class Tree:
         self.defined = {(item.path, item.kind): item for item in self.items}
 
 
-def exports(module, outer=()):
-    """(namespace, name) -> (item, whether it is hidden), for a module, or an enum behind a glob."""
-    named, globbed = {}, {}
+def exports(module: Item, outer: tuple[Item, ...] = ()) -> Exports:
+    """Of a module, or of an enum behind a glob."""
+    named: Exports = {}
+    globbed: Exports = {}
     for item in module.parts(module.inner["variants" if module.kind == "enum" else "items"]):
-        name, target = item.name, item
+        name = item.name
+        target: Target = item
         if item.kind == "use":
             name, target = item.inner["name"], item.crate.find(item.inner["id"])
             if item.inner["is_glob"]:
@@ -100,30 +118,30 @@ def exports(module, outer=()):
 class Spelling:
     """Writes the types of one crate so that equal types of two commits have equal texts."""
 
-    def __init__(self, crate, successors, given=None):
+    def __init__(self, crate: Crate, successors: dict[Target, Target], given: dict[str, str] | None = None) -> None:
         self.crate, self.successors, self.given = crate, successors, given or {}
 
-    def within(self, generics, letter="T"):
+    def within(self, generics: Json, letter: str = "T") -> Spelling:
         """Parameters are named by their place, so that they may be renamed."""
         names = [parameter["name"] for parameter in generics["params"] if "lifetime" not in parameter["kind"]]
         numbered = {name: f"{letter}{place}" for place, name in enumerate(names)}
         return Spelling(self.crate, self.successors, self.given | numbered)
 
-    def of(self, node):
+    def of(self, node: Json) -> str:
         if not isinstance(node, dict):
-            return "()" if node is None else node
+            return "()" if node is None else str(node)
         ((kind, it),) = node.items()
         match kind:
             case "resolved_path":
                 return self.path(it)
             case "generic":
-                return self.given.get(it, it)
+                return self.given.get(it, str(it))
             case "primitive":
-                return it
+                return str(it)
             case "type":
                 return self.of(it)
             case "const" | "constant":
-                return self.given.get(it["expr"], it["expr"])
+                return self.given.get(it["expr"], str(it["expr"]))
             case "tuple":
                 return f"({', '.join(map(self.of, it))})"
             case "slice":
@@ -143,21 +161,22 @@ class Spelling:
                 return f"{self.of(it['self_type'])}::{it['name']}"
         raise ValueError(f"a type of the unknown kind {kind}")
 
-    def path(self, path):
-        return self.named(self.crate.find(path["id"]), self.arguments(path["args"]))
+    def path(self, path: Json) -> str:
+        return self.named(self.successors, self.crate.find(path["id"]), self.arguments(path["args"]))
 
-    def named(self, item, arguments):
-        item = self.successors.get(item, item)
+    @staticmethod
+    def named(successors: dict[Target, Target], item: Target, arguments: list[str]) -> str:
+        item = successors.get(item, item)
         if isinstance(item, Item) and item.kind == "type_alias":
             parameters = [it for it in item.inner["generics"]["params"] if "lifetime" not in it["kind"]]
-            inside = Spelling(item.crate, self.successors)
+            inside = Spelling(item.crate, successors)
             defaults = [inside.of(it["kind"].get("type", {}).get("default")) for it in parameters[len(arguments) :]]
             inside.given = dict(zip((it["name"] for it in parameters), arguments + defaults))
             return inside.of(item.inner["type"])
         name = item.path if isinstance(item, Item) else item
         return f"{name}<{', '.join(arguments)}>" if arguments else name
 
-    def arguments(self, arguments):
+    def arguments(self, arguments: Json) -> list[str]:
         if not isinstance(arguments, dict):
             return []
         if call := arguments.get("parenthesized"):
@@ -169,17 +188,17 @@ class Spelling:
             texts.append(f"{constraint['name']} = {self.of(it) if kind == 'equality' else self.bounds(it)}")
         return texts
 
-    def bounds(self, bounds):
+    def bounds(self, bounds: Json) -> str:
         return " + ".join(sorted(self.each_bound(bounds)))
 
-    def each_bound(self, bounds):
+    def each_bound(self, bounds: Json) -> Iterator[str]:
         for bound in bounds:
             if bound.get("outlives") == "'static":
                 yield "'static"
             elif (it := bound.get("trait_bound")) and it["modifier"] != "maybe":
                 yield self.path(it["trait"])
 
-    def demands(self, generics):
+    def demands(self, generics: Json) -> set[str]:
         """What a caller must meet, whether it is written at the parameter or after `where`."""
         types = (it for it in generics["params"] if not it["kind"].get("type", {"is_synthetic": True})["is_synthetic"])
         bounded = [({"generic": it["name"]}, it["kind"]["type"]["bounds"]) for it in types]
@@ -187,7 +206,7 @@ class Spelling:
         bounded += [(it["type"], it["bounds"]) for it in predicates]
         return {f"{self.of(subject)}: {bound}" for subject, bounds in bounded for bound in self.each_bound(bounds)}
 
-    def signature(self, signature):
+    def signature(self, signature: Json) -> str:
         inputs = (("self: " if name == "self" else "") + self.of(it) for name, it in signature["inputs"])
         return f"fn({', '.join(inputs)}) -> {self.of(signature['output'])}"
 
@@ -195,10 +214,13 @@ class Spelling:
 class Comparison:
     """The breaks from `old` to `new`, each under the shortest public path of its item."""
 
-    def __init__(self, old, new):
-        self.breaks, self.gone, self.successors, self.paths = set(), set(), {}, {}
+    def __init__(self, old: Tree, new: Tree) -> None:
+        self.breaks: set[Break] = set()
+        self.gone: set[Target] = set()
+        self.successors: dict[Target, Target] = {}
+        self.paths: dict[Target, str] = {}
         # For a type that has become an alias of a generic one: the generic type, and the arguments.
-        self.instances = {}
+        self.instances: dict[Item, tuple[Item, list[str]]] = {}
         pairs = self.pair(old, new)
         for before, after in pairs:
             if isinstance(before, Item) and before.kind in TYPES - {"type_alias"}:
@@ -210,7 +232,7 @@ class Comparison:
         self.implementations(old, new)
         self.compared = len(pairs)
 
-    def note_closed(self, new):
+    def note_closed(self, new: Tree) -> None:
         """A new type that can be written out or matched in full could never grow."""
         known = set(self.successors.values()) | {self.defined_by(it) for it in self.successors.values()}
         for (item, _), path in self.pair(new, new).items():
@@ -220,16 +242,18 @@ class Comparison:
                     self.note(path, "", "is new and could never grow: hide it, or make it `#[non_exhaustive]`")
 
     @staticmethod
-    def defined_by(item):
+    def defined_by(item: Target) -> Target:
         while isinstance(item, Item) and item.kind == "type_alias" and "resolved_path" in item.inner["type"]:
             item = item.crate.find(item.inner["type"]["resolved_path"]["id"])
         return item
 
-    def note(self, path, member, what):
+    def note(self, path: str, member: str, what: str) -> None:
         self.breaks.add(Break(path, member, what))
 
-    def pair(self, old, new):
-        pairs, modules, seen = {}, [], set()
+    def pair(self, old: Tree, new: Tree) -> Pairs:
+        pairs: Pairs = {}
+        modules: list[tuple[str, Item, Item]] = []
+        seen: set[tuple[Item, Item]] = set()
         for name, crate in old.crates.items():
             if name not in new.crates:
                 self.note(name, "", "is gone")
@@ -247,36 +271,35 @@ class Comparison:
                 if successor is None:
                     self.note(inner, "", "is gone")
                     self.gone.add(item)
-                elif getattr(item, "kind", None) == getattr(successor, "kind", None) == "module":
+                elif isinstance(item, Item) and isinstance(successor, Item) and item.kind == successor.kind == "module":
                     modules.append((inner, item, successor))
                 else:
                     pairs.setdefault((item, successor), inner)
         return pairs
 
-    def pair_unnamed(self, pairs, new):
+    def pair_unnamed(self, pairs: Pairs, new: Tree) -> None:
         """A program can use a type that it gets from a function or a field, even if no path leads to it."""
         unread = [(item, path) for (item, _), path in pairs.items() if isinstance(item, Item)]
         for item, path in unread:
             for met in (it for it in mentioned(item) if it not in self.gone):
                 if isinstance(met, Item) and met.kind in TYPES - {"type_alias"} and met not in self.successors:
                     alike = [it for it in new.items if (it.name, it.kind) == (met.name, met.kind)]
-                    self.successors[met] = max(alike, key=lambda it: likeness(it.path, met.path), default=met)
+                    self.successors[met] = nearest(met, alike)
                     if not met.is_hidden:
                         pairs[met, self.successors[met]] = f"{path}::{met.name}"
                         unread.append((met, f"{path}::{met.name}"))
 
-    def spelling(self, item):
+    def spelling(self, item: Item) -> Spelling:
         return Spelling(item.crate, self.successors)
 
-    def same(self, path, member, before, after):
+    def same(self, path: str, member: str, before: str, after: str) -> None:
         if before != after:
             self.note(path, member, f"was `{before}`, is `{after}`")
 
-    def item(self, path, before, after):
+    def item(self, path: str, before: Target, after: Target) -> None:
         if isinstance(before, str) or isinstance(after, str) or before.kind in TYPES:
             # This also finds a type that has become two, each under some of its paths.
-            anywhere = Spelling(None, self.successors)
-            self.same(path, "", anywhere.named(before, []), anywhere.named(after, []))
+            self.same(path, "", *(Spelling.named(self.successors, it, []) for it in (before, after)))
         if isinstance(before, str) or before.kind == "type_alias":
             return
         while isinstance(after, Item) and after.kind == "type_alias" and "resolved_path" in after.inner["type"]:
@@ -285,7 +308,7 @@ class Comparison:
             target = after.inner["type"]["resolved_path"]
             arguments = self.spelling(after).within(after.inner["generics"]).arguments(target["args"])
             after = after.crate.find(target["id"])
-            if arguments and not before.inner.get("generics", {"params": []})["params"]:
+            if arguments and isinstance(after, Item) and not before.inner.get("generics", {"params": []})["params"]:
                 self.instances[before] = (after, arguments)
         if isinstance(after, str) or before.kind != after.kind:
             self.note(path, "", f"is no {before.kind}")
@@ -294,7 +317,7 @@ class Comparison:
         else:
             self.member(path, "", (before, self.spelling(before)), (after, self.spelling(after)))
 
-    def definition(self, path, before, after):
+    def definition(self, path: str, before: Item, after: Item) -> None:
         old, new = (self.spelling(it).within(it.inner["generics"]) for it in (before, after))
         _, arguments = self.instances.get(before, (None, []))
         if arguments:
@@ -317,7 +340,7 @@ class Comparison:
             if not method[0].is_hidden:
                 self.member(path, key[1], method, offered.get(key))
 
-    def inside(self, block, arguments):
+    def inside(self, block: Item, arguments: list[str]) -> Spelling:
         """The spelling in an `impl`, whose parameters are those of its type, or take these arguments."""
         spelling = self.spelling(block).within(block.inner["generics"], "I")
         places = spelling.arguments(block.inner["for"].get("resolved_path", {}).get("args"))
@@ -326,7 +349,7 @@ class Comparison:
         spelling.given["Self"] = spelling.of(block.inner["for"])
         return spelling
 
-    def methods(self, item, arguments):
+    def methods(self, item: Item, arguments: list[str]) -> dict[tuple[str, str], Spelled]:
         found = {}
         for block in item.parts(item.inner["impls"]):
             if block.inner["trait"] is None:
@@ -335,11 +358,11 @@ class Comparison:
                     found[spelling.given["Self"], part.name] = (part, spelling)
         return found
 
-    def member(self, path, name, old, new):
-        if new is None or old[0].kind != new[0].kind:
+    def member(self, path: str, name: str, promised: Spelled, offered: Spelled | None) -> None:
+        if offered is None or promised[0].kind != offered[0].kind:
             self.note(path, name, "is gone")
             return
-        (before, old), (after, new) = old, new
+        (before, old), (after, new) = promised, offered
         if before.kind == "function":
             old, new = old.within(before.inner["generics"], "P"), new.within(after.inner["generics"], "P")
             texts = (
@@ -356,7 +379,7 @@ class Comparison:
         elif before.kind in ("constant", "assoc_const", "static"):
             self.same(path, name, old.of(before.inner["type"]), new.of(after.inner["type"]))
 
-    def fields(self, path, variant, old, new):
+    def fields(self, path: str, variant: str, old: Spelled, new: Spelled) -> None:
         (before, is_whole), (after, is_still_whole) = fields(old[0]), fields(new[0])
         prefix = f"{variant}::" if variant else ""
         for name, field in before.items():
@@ -370,7 +393,7 @@ class Comparison:
             if not is_still_whole:
                 self.note(path, variant, "cannot be written out")
 
-    def variants(self, path, old, new):
+    def variants(self, path: str, old: Spelled, new: Spelled) -> None:
         before, after = ({it.name: it for it in enum.parts(enum.inner["variants"])} for enum, _ in (old, new))
         for name, variant in before.items():
             if name in after:
@@ -383,7 +406,7 @@ class Comparison:
             if new[0].is_open:
                 self.note(path, "", "cannot be matched in full")
 
-    def trait(self, path, old, new):
+    def trait(self, path: str, old: Spelled, new: Spelled) -> None:
         before, after = ({it.name: it for it in trait.parts(trait.inner["items"])} for trait, _ in (old, new))
         self.same(path, "", *(spelling.bounds(trait.inner["bounds"]) for trait, spelling in (old, new)))
         if old[0].inner["is_dyn_compatible"] and not new[0].inner["is_dyn_compatible"]:
@@ -394,7 +417,7 @@ class Comparison:
             if not has_default(part) and (name not in before or has_default(before[name])):
                 self.note(path, name, "must be implemented")
 
-    def implementations(self, old, new):
+    def implementations(self, old: Tree, new: Tree) -> None:
         """Of traits, the automatic ones too. One may move to another crate, so they are compared as a whole."""
         offered = {text for text, _, _ in self.implemented(new.items, [])}
         for generic, arguments in self.instances.values():
@@ -405,7 +428,7 @@ class Comparison:
             if text not in offered and ours and all(item in self.paths for item in ours):
                 self.note(self.paths[ours[0]], trait, f"lacks `{text}`")
 
-    def implemented(self, items, arguments):
+    def implemented(self, items: list[Item], arguments: list[str]) -> Iterator[tuple[str, str, list[Target]]]:
         for block in (item for item in items if item.kind == "impl" and item.inner["trait"]):
             it = block.inner
             trait = it["trait"]["path"].split("::")[-1]
@@ -418,7 +441,7 @@ class Comparison:
             yield f"impl {spelling.path(it['trait'])} for {spelling.given['Self']}{chosen}", trait, named
 
 
-def fields(item):
+def fields(item: Item) -> tuple[dict[str, Item], bool]:
     """The public fields of a struct or variant by name, and whether a program can write all of it out."""
     shape = item.inner["kind"]
     if isinstance(shape, str):
@@ -428,15 +451,15 @@ def fields(item):
     return {field.name: field for field in item.parts(ids)}, not (has_private or item.is_open)
 
 
-def has_default(part):
+def has_default(part: Item) -> bool:
     return bool(part.inner[{"function": "has_body", "assoc_const": "value", "assoc_type": "type"}[part.kind]])
 
 
-def mentioned(item):
+def mentioned(item: Item) -> Iterator[Target]:
     """What the types in an item and in its fields, variants and methods name."""
     if item.kind != "impl":
         yield from map(item.crate.find, numbers(item.inner))
-    parts = []
+    parts: list[Item] = []
     if item.kind in ("struct", "variant"):
         parts += fields(item)[0].values()
     if item.kind in ("struct", "enum"):
@@ -450,11 +473,12 @@ def mentioned(item):
             yield from mentioned(part)
 
 
-def likeness(one, other):
-    return len(set(one.split("::")) & set(other.split("::")))
+def nearest(item: Item, others: list[Item]) -> Item:
+    """The one whose path has most in common with the item's, or the item itself if there is none."""
+    return max(others, key=lambda it: len(set(it.path.split("::")) & set(item.path.split("::"))), default=item)
 
 
-def numbers(node):
+def numbers(node: Json) -> Iterator[int]:
     """The items that a type names."""
     if isinstance(node, dict) and "path" in node:
         yield node["id"]
@@ -462,14 +486,17 @@ def numbers(node):
         yield from numbers(part)
 
 
-def is_listed(found, rows):
+def code_words(markdown: str) -> set[str]:
+    return set(re.findall(r"\w+", " ".join(markdown.split("`")[1::2])))
+
+
+def is_listed(found: Break, rows: list[str]) -> bool:
     """Whether a row of a table names the item in its first cell, and the member anywhere."""
     name, members = found.path.split("::")[-1], set(filter(None, found.member.split("::")))
-    words = lambda text: set(re.findall(r"\w+", " ".join(text.split("`")[1::2])))  # noqa: E731
-    return any(name in words(row.split("|")[1]) and members <= words(row) for row in rows)
+    return any(name in code_words(row.split("|")[1]) and members <= code_words(row) for row in rows)
 
 
-def main():
+def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("old", type=Path, help="the folder with the JSON of the release")
     parser.add_argument("new", type=Path, help="the same for the present tree")

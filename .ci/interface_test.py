@@ -9,7 +9,7 @@ from pathlib import Path
 from interface import Break, Comparison, Tree, is_listed
 
 # The crate `a` before and after, a program, and the break or None. A crate `b` that `a` uses comes before a `|`.
-CASES = [
+CASES: list[tuple[str, str, str, str | None]] = [
     ("pub fn f() {}", "", "a::f();", "a::f: is gone"),
     ("pub fn f() {}", "#[doc(hidden)] pub fn f() {}", "a::f();", None),
     ("#[doc(hidden)] pub fn f() {}", "", "", None),
@@ -34,8 +34,10 @@ CASES = [
     ("pub trait T {}", "pub trait T { fn f() {} }", "let _: &dyn a::T;", "a::T: cannot be `dyn`"),
     (
         "pub mod m { pub struct S {} impl S { pub fn f(self) -> Self { self } } }",
-        "mod p { pub struct N {} impl N { pub fn f(self) -> N { self } } } pub use p::N; pub type S = N;"
-        "| pub mod m { pub use b::*; }",
+        (
+            "mod p { pub struct N {} impl N { pub fn f(self) -> N { self } } } pub use p::N; pub type S = N;"
+            "| pub mod m { pub use b::*; }"
+        ),
         "a::m::S {}.f();",
         None,
     ),
@@ -66,13 +68,13 @@ CASES = [
 ]
 
 
-def run(folder, command, source):
+def run(folder: Path, command: str, source: str) -> subprocess.CompletedProcess[bytes]:
     environment = os.environ | {"RUSTC_BOOTSTRAP": "1"}
     words = [*command.split(), "--edition=2024", "-L.", "-"]
     return subprocess.run(words, input=source.encode(), cwd=folder, env=environment, capture_output=True, check=False)
 
 
-def build(folder, sources, program):
+def build(folder: Path, sources: str, program: str) -> tuple[Tree, bool]:
     """The crates' interface, and whether the program compiles against them."""
     folder.mkdir()
     used = ""
@@ -85,7 +87,7 @@ def build(folder, sources, program):
 
 
 class Interface(unittest.TestCase):
-    def test_a_break_is_found_exactly_if_the_program_stops_compiling(self):
+    def test_a_break_is_found_exactly_if_the_program_stops_compiling(self) -> None:
         for before, after, program, expected in CASES:
             with self.subTest(after=after), tempfile.TemporaryDirectory() as folder:
                 old, compiled = build(Path(folder, "old"), before, program)
@@ -94,16 +96,18 @@ class Interface(unittest.TestCase):
                 self.assertEqual((compiled, compiles, not breaks), (True, not expected, not expected), breaks)
                 self.assertTrue(not expected or any(found.startswith(expected) for found in breaks), breaks)
 
-    def test_a_new_type_must_be_able_to_grow(self):
+    def test_a_new_type_must_be_able_to_grow(self) -> None:
         open_ones = "pub struct P(u8); #[non_exhaustive] pub enum N {} #[doc(hidden)] pub mod m { pub enum H {} }"
         with tempfile.TemporaryDirectory() as folder:
             old, _ = build(Path(folder, "old"), "pub enum O {}", "")
-            new, _ = build(Path(folder, "new"), f"pub enum O {{}} pub enum E {{}} pub struct S(pub u8); {open_ones}", "")
+            new, _ = build(
+                Path(folder, "new"), f"pub enum O {{}} pub enum E {{}} pub struct S(pub u8); {open_ones}", ""
+            )
         comparison = Comparison(old, new)
         comparison.note_closed(new)
         self.assertEqual({found.path for found in comparison.breaks}, {"a::E", "a::S"})
 
-    def test_a_row_excuses_only_the_members_that_it_names(self):
+    def test_a_row_excuses_only_the_members_that_it_names(self) -> None:
         rows = ["| `Limits`, `View` | add `window: 1` for the pace |", "| `Fault` | see `Setup` |"]
         self.assertTrue(is_listed(Break("a::Limits", "window", ""), rows))
         for path, member in [("a::Limits", "pace"), ("a::Fault", "window"), ("a::Setup", "")]:
