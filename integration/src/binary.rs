@@ -20,7 +20,7 @@ pub fn orderer_node() -> anyhow::Result<PathBuf> {
 /// The `orderer` program.
 ///
 /// # Errors
-/// See [`orderer_node`].
+/// See [`orderer_node()`].
 pub fn orderer() -> anyhow::Result<PathBuf> {
     Ok(programs()?.join("orderer"))
 }
@@ -28,7 +28,7 @@ pub fn orderer() -> anyhow::Result<PathBuf> {
 /// The `frontend-shim` program.
 ///
 /// # Errors
-/// See [`orderer_node`].
+/// See [`orderer_node()`].
 pub fn frontend_shim() -> anyhow::Result<PathBuf> {
     Ok(programs()?.join("frontend-shim"))
 }
@@ -42,7 +42,7 @@ pub fn workspace() -> &'static Path {
 /// The folder of the programs, which are built once for each test program.
 ///
 /// # Errors
-/// See [`orderer_node`].
+/// See [`orderer_node()`].
 pub fn programs() -> anyhow::Result<&'static Path> {
     static BUILT: OnceLock<Result<PathBuf, String>> = OnceLock::new();
     let built = BUILT.get_or_init(|| build().map_err(|error| format!("{error:#}")));

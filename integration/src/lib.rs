@@ -6,7 +6,7 @@
 //!   Fabric's own programs.
 //! - [`verifier`] verifies blocks without the code that nodes sign with.
 //! - A [`campaign`] injects faults into real nodes and checks the outcome.
-//! - [`bench`] measures under the load of [`loadgen`]; [`wan`] does so with emulated wide-area delays.
+//! - [`mod@bench`] measures under the load of [`loadgen`]; [`wan`] does so with emulated wide-area delays.
 #![forbid(unsafe_code)]
 
 pub mod administration;

@@ -29,7 +29,7 @@ pub enum Hint {
     Abridged(Abridged),
 }
 
-/// A sealed request in whose body some envelopes are replaced by a [`reference`].
+/// A sealed request in whose body some envelopes are replaced by a [`reference()`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Abridged {
     session: SessionId,

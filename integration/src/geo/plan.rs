@@ -1,4 +1,4 @@
-//! The planner: searches all placements of a group for the lowest latency by the [`mod@floor`].
+//! The planner: searches all placements of a group for the lowest latency by the [`floor`](mod@super::floor).
 
 use super::deployment::{Deployment, Pattern, Replies};
 use super::floor::{Scale, floor, mean};
