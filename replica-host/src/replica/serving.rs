@@ -1,6 +1,7 @@
 //! Serves other members' requests for stored data from blocking threads: journal decisions or checkpoint chunks.
 
 use std::collections::BTreeMap;
+use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
@@ -43,6 +44,10 @@ pub struct DamageSeen {
     /// The journal, once the replica runs.
     journal: OnceLock<JournalReader>,
 }
+
+// Released programs may rely on both, and the journal's `dyn Disk` would take them away. The journal is only read from here.
+impl UnwindSafe for DamageSeen {}
+impl RefUnwindSafe for DamageSeen {}
 
 impl DamageSeen {
     /// How often damage was found, and the description of the latest.
