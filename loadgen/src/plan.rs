@@ -81,32 +81,32 @@ pub struct Gateways {
 #[doc(hidden)]
 pub struct Plan {
     /// What is sent, and through what.
-    pub(crate) content: Content,
+    pub content: Content,
     /// What else is sent among it.
-    pub(crate) mix: Mix,
+    pub mix: Mix,
     /// When an envelope is sent.
-    pub(crate) pace: Pace,
-    pub(crate) extent: Extent,
+    pub pace: Pace,
+    pub extent: Extent,
     /// What goes before.
-    pub(crate) warmup: Duration,
+    pub warmup: Duration,
     /// Envelopes delivered before the window opens, at least.
-    pub(crate) warmup_count: u64,
+    pub warmup_count: u64,
     /// Envelopes to sign in advance for each second of a closed loop.
-    pub(crate) prepared_per_s: u64,
+    pub prepared_per_s: u64,
     /// How long to listen after the load, unless the channel's batch timeout decides.
-    pub(crate) settle: Option<Duration>,
+    pub settle: Option<Duration>,
     /// Broadcast streams to each frontend.
-    pub(crate) streams_per_frontend: usize,
+    pub streams_per_frontend: usize,
     /// What sends instead of those streams.
-    pub(crate) gateways: Option<Gateways>,
+    pub gateways: Option<Gateways>,
     /// Which frontends are sent to.
-    pub(crate) frontends: Frontends,
+    pub frontends: Frontends,
     /// Deliver streams of each channel.
-    pub(crate) receivers: usize,
+    pub receivers: usize,
     /// From one tick of the time line to the next.
-    pub(crate) tick: Duration,
+    pub tick: Duration,
     /// What is to be marked in the time line.
-    pub(crate) events: Vec<Event>,
+    pub events: Vec<Event>,
 }
 
 /// Arguments that contradict each other, or what is there.

@@ -21,11 +21,11 @@ pub const TOLERATED: f64 = 0.10;
 #[doc(hidden)]
 pub struct Comparison {
     /// Rows that both tables have.
-    pub(crate) changes: Vec<Change>,
+    pub changes: Vec<Change>,
     /// Rows of the earlier table that have no figure now.
-    pub(crate) missing: Vec<String>,
+    pub missing: Vec<String>,
     /// Rows that have no figure in the earlier table.
-    pub(crate) new: Vec<String>,
+    pub new: Vec<String>,
 }
 
 /// One row in both tables.
@@ -33,11 +33,11 @@ pub struct Comparison {
 #[doc(hidden)]
 pub struct Change {
     /// Its name.
-    pub(crate) name: String,
+    pub name: String,
     /// The median then.
-    pub(crate) before: f64,
+    pub before: f64,
     /// The median now.
-    pub(crate) now: f64,
+    pub now: f64,
 }
 
 /// Why two tables say nothing about each other.
@@ -83,18 +83,18 @@ pub enum Refusal {
 
 impl Change {
     /// By which share it has grown; negative if it has become less.
-    pub(crate) fn growth(&self) -> f64 {
+    pub fn growth(&self) -> f64 {
         self.now / self.before - 1.0
     }
 
-    pub(crate) fn is_regression(&self) -> bool {
+    pub fn is_regression(&self) -> bool {
         self.growth() > TOLERATED
     }
 }
 
 impl Comparison {
     /// The rows that have become worse.
-    pub(crate) fn regressions(&self) -> impl Iterator<Item = &Change> {
+    pub fn regressions(&self) -> impl Iterator<Item = &Change> {
         self.changes.iter().filter(|change| change.is_regression())
     }
 }

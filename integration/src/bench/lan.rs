@@ -29,17 +29,17 @@ use crate::loadgen::result_files::{write_json, write_text};
 #[doc(hidden)]
 pub struct LanReport {
     /// [`SCHEMA`].
-    pub(crate) schema: u32,
+    pub schema: u32,
     /// What it ran on.
-    pub(crate) machine: MachineFacts,
+    pub machine: MachineFacts,
     /// What envelopes are, who checks them, what is on the disk when.
-    pub(crate) conditions: String,
+    pub conditions: String,
     /// Seconds of a point.
-    pub(crate) seconds: u64,
+    pub seconds: u64,
     /// Figure 6.12.
-    pub(crate) signing: Vec<SigningPoint>,
+    pub signing: Vec<SigningPoint>,
     /// Figure 6.13.
-    pub(crate) throughput: Vec<ThroughputPoint>,
+    pub throughput: Vec<ThroughputPoint>,
 }
 
 /// A point of figure 6.12.
@@ -47,11 +47,11 @@ pub struct LanReport {
 #[doc(hidden)]
 pub struct SigningPoint {
     /// Threads that sign.
-    pub(crate) threads: usize,
+    pub threads: usize,
     /// Envelopes in a block, of 1 KiB each.
-    pub(crate) block_envelopes: usize,
+    pub block_envelopes: usize,
     /// Signatures a second, of all threads together.
-    pub(crate) signatures_per_s: f64,
+    pub signatures_per_s: f64,
 }
 
 /// A point of figure 6.13.
@@ -59,21 +59,21 @@ pub struct SigningPoint {
 #[doc(hidden)]
 pub struct ThroughputPoint {
     /// Nodes.
-    pub(crate) nodes: u16,
+    pub nodes: u16,
     /// Envelopes in a block at most.
-    pub(crate) block_envelopes: u32,
+    pub block_envelopes: u32,
     /// Bytes of an envelope or, if it is signed, of its payload.
-    pub(crate) envelope_bytes: usize,
+    pub envelope_bytes: usize,
     /// Deliver streams over TLS, besides the one that measures.
-    pub(crate) receivers: usize,
+    pub receivers: usize,
     /// Envelopes delivered a second; none if it could not be measured.
-    pub(crate) delivered_per_s: Option<f64>,
+    pub delivered_per_s: Option<f64>,
     /// Mean over the nodes, microseconds.
-    pub(crate) cpu_us_per_envelope: Option<f64>,
+    pub cpu_us_per_envelope: Option<f64>,
     /// Equation 6.1; none where what can be ordered could not be measured.
-    pub(crate) bound_per_s: Option<f64>,
+    pub bound_per_s: Option<f64>,
     /// What went wrong.
-    pub(crate) failures: Vec<String>,
+    pub failures: Vec<String>,
 }
 
 /// What is gone through.

@@ -25,15 +25,15 @@ use crate::loadgen::result_files::{write_json, write_text};
 #[doc(hidden)]
 pub struct ScaleReport {
     /// [`SCHEMA`].
-    pub(crate) schema: u32,
+    pub schema: u32,
     /// What it ran on.
-    pub(crate) machine: MachineFacts,
+    pub machine: MachineFacts,
     /// What envelopes are, who checks them, what is on the disk when.
-    pub(crate) conditions: String,
+    pub conditions: String,
     /// Seconds of a point.
-    pub(crate) seconds: u64,
+    pub seconds: u64,
     /// In the order in which they were measured.
-    pub(crate) curves: Vec<Curve>,
+    pub curves: Vec<Curve>,
 }
 
 /// One of them.
@@ -41,13 +41,13 @@ pub struct ScaleReport {
 #[doc(hidden)]
 pub struct Curve {
     /// What x is.
-    pub(crate) against: String,
+    pub against: String,
     /// What else holds for its points.
-    pub(crate) conditions: String,
+    pub conditions: String,
     /// By x.
-    pub(crate) points: Vec<ScalePoint>,
+    pub points: Vec<ScalePoint>,
     /// Through the points that could be measured; none through less than two.
-    pub(crate) line: Option<Line>,
+    pub line: Option<Line>,
 }
 
 /// One measurement.
@@ -55,13 +55,13 @@ pub struct Curve {
 #[doc(hidden)]
 pub struct ScalePoint {
     /// How many.
-    pub(crate) x: f64,
+    pub x: f64,
     /// Mean over the nodes, microseconds; none if it could not be measured.
-    pub(crate) cpu_us_per_envelope: Option<f64>,
+    pub cpu_us_per_envelope: Option<f64>,
     /// Envelopes delivered a second.
-    pub(crate) delivered_per_s: Option<f64>,
+    pub delivered_per_s: Option<f64>,
     /// What went wrong.
-    pub(crate) failures: Vec<String>,
+    pub failures: Vec<String>,
 }
 
 /// Measures the curves and says what came out. Gives whether every point could be measured.

@@ -9,37 +9,37 @@ use crate::loadgen::{Percentiles, Tick};
 #[doc(hidden)]
 pub struct LatencyOutcome {
     /// How it was measured, in a line.
-    pub(crate) conditions: String,
-    pub(crate) sites: Vec<SiteLatency>,
+    pub conditions: String,
+    pub sites: Vec<SiteLatency>,
 }
 
 /// What clients of one site waited.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[doc(hidden)]
 pub struct SiteLatency {
-    pub(crate) site: String,
+    pub site: String,
     /// The site of the leader when it had been measured.
-    pub(crate) leader: String,
+    pub leader: String,
     /// Regencies that began while it was measured.
-    pub(crate) regency_changes: u64,
+    pub regency_changes: u64,
     /// From when an envelope was due until its block arrived, in milliseconds.
-    pub(crate) latency: Percentiles,
+    pub latency: Percentiles,
     /// From when an envelope was due until SUCCESS, in milliseconds.
-    pub(crate) acknowledgement: Percentiles,
+    pub acknowledgement: Percentiles,
     /// The least that messages cost under that leader, in milliseconds.
-    pub(crate) floor_ms: f64,
+    pub floor_ms: f64,
     /// The median of the laboratory, in milliseconds, if it was given.
-    pub(crate) laboratory_ms: Option<f64>,
+    pub laboratory_ms: Option<f64>,
 }
 
 impl SiteLatency {
     /// What the median is compared with.
-    pub(crate) fn expected_ms(&self) -> f64 {
+    pub fn expected_ms(&self) -> f64 {
         self.laboratory_ms.unwrap_or(self.floor_ms)
     }
 
     /// How far the median is from that, in percent of it.
-    pub(crate) fn off_percent(&self) -> f64 {
+    pub fn off_percent(&self) -> f64 {
         (self.latency.p50_ms / self.expected_ms() - 1.0) * 100.0
     }
 }
@@ -49,18 +49,18 @@ impl SiteLatency {
 #[doc(hidden)]
 pub struct FaultsOutcome {
     /// How it was run, in a line.
-    pub(crate) conditions: String,
+    pub conditions: String,
     /// In the order of time.
-    pub(crate) faults: Vec<Fault>,
+    pub faults: Vec<Fault>,
     /// In the order of time.
-    pub(crate) leaders: Vec<LeaderChange>,
-    pub(crate) sites: Vec<SiteCourse>,
+    pub leaders: Vec<LeaderChange>,
+    pub sites: Vec<SiteCourse>,
     /// Blocks of the chain that all nodes have, verified.
-    pub(crate) blocks: u64,
+    pub blocks: u64,
     /// Envelopes in them.
-    pub(crate) envelopes: u64,
+    pub envelopes: u64,
     /// What should not be.
-    pub(crate) failures: Vec<String>,
+    pub failures: Vec<String>,
 }
 
 /// One thing that was done to the network.
@@ -68,17 +68,17 @@ pub struct FaultsOutcome {
 #[doc(hidden)]
 pub struct Fault {
     /// Seconds after the first load began.
-    pub(crate) at_s: f64,
+    pub at_s: f64,
     /// What it was.
-    pub(crate) what: String,
+    pub what: String,
     /// The longest time without a block until the next one, at any frontend, in seconds.
-    pub(crate) outage_s: f64,
+    pub outage_s: f64,
     /// Regencies that began until then.
-    pub(crate) regency_changes: u64,
+    pub regency_changes: u64,
     /// Seconds until a node that was started had all blocks and took envelopes again.
-    pub(crate) rejoined_s: Option<f64>,
+    pub rejoined_s: Option<f64>,
     /// The site of the leader then.
-    pub(crate) leader: String,
+    pub leader: String,
 }
 
 /// Another node leads.
@@ -86,33 +86,33 @@ pub struct Fault {
 #[doc(hidden)]
 pub struct LeaderChange {
     /// Seconds after the first load began.
-    pub(crate) at_s: f64,
+    pub at_s: f64,
     /// The number of the regency.
-    pub(crate) regency: u64,
+    pub regency: u64,
     /// The site of its leader.
-    pub(crate) leader: String,
+    pub leader: String,
     /// Why the one before has ended, in the nodes' words.
-    pub(crate) reason: String,
+    pub reason: String,
 }
 
 /// What the clients of one site saw.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[doc(hidden)]
 pub struct SiteCourse {
-    pub(crate) site: String,
+    pub site: String,
     /// Seconds from the beginning of the first load to that of this one.
-    pub(crate) began_s: f64,
+    pub began_s: f64,
     /// Over the whole load.
-    pub(crate) latency: Percentiles,
-    pub(crate) sent: u64,
+    pub latency: Percentiles,
+    pub sent: u64,
     /// Answered with SUCCESS.
-    pub(crate) acknowledged: u64,
+    pub acknowledged: u64,
     /// Refused, or without an answer.
-    pub(crate) unsuccessful: u64,
+    pub unsuccessful: u64,
     /// Acknowledged and not delivered.
-    pub(crate) lost: u64,
+    pub lost: u64,
     /// Delivered more than once.
-    pub(crate) repeated: u64,
+    pub repeated: u64,
     /// What happened when.
-    pub(crate) timeline: Vec<Tick>,
+    pub timeline: Vec<Tick>,
 }

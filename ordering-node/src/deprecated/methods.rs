@@ -46,8 +46,8 @@ impl BodyValidator {
 impl NodeKeyring {
     #[deprecated(since = "0.2.0", note = "call it on `vote_keys()`")]
     #[must_use]
-    pub fn group(&self) -> GroupId {
-        self.vote_keys().group()
+    pub const fn group(&self) -> GroupId {
+        self.group
     }
 
     #[deprecated(since = "0.2.0", note = "call it on `vote_keys()`")]

@@ -33,6 +33,8 @@ use super::reports::Reports;
 
 /// The keys that one replica accepts.
 pub struct NodeKeyring {
+    /// Also in `vote_keys`, where the released `const fn group` cannot reach it.
+    pub(crate) group: GroupId,
     vote_keys: Arc<VoteKeys>,
     admission: FrontendAdmission,
     frontends: Frontends,
@@ -48,6 +50,7 @@ impl NodeKeyring {
     #[must_use]
     pub fn new(group: GroupId, pins: Vec<PublicKey>, authorities: Vec<Msp>) -> Self {
         Self {
+            group,
             vote_keys: Arc::new(VoteKeys::new(group, pins.iter().cloned().map(verifier_of_bindings).collect())),
             levels: Levels::new(group, pins),
             reports: Reports::new(),
