@@ -3,7 +3,8 @@
 
 It compares rustdoc's JSON of all crates at once, so it follows an item into another crate, and through an alias or a
 glob. What the release has hidden is not promised; what is hidden since still counts as there. It does not see the
-values of constants, the rules of macros, or whether the future of an `async fn` is `Send`.
+values of constants, the rules of macros, whether the future of an `async fn` is `Send`, or the automatic traits of a
+hidden type, which rustdoc does not work out.
 """
 
 from __future__ import annotations
@@ -20,6 +21,8 @@ from typing import Any, NamedTuple, TypeAlias
 # The versions of rustdoc's JSON on which the tests have passed.
 FORMATS = {57}
 TYPES = {"struct", "enum", "union", "trait", "type_alias"}
+HIDDEN = {"other": "#[doc(hidden)]"}
+AUTOMATIC_TRAITS = {"Send", "Sync", "Unpin", "UnwindSafe", "RefUnwindSafe"}
 # No program on stable Rust can name them.
 UNSTABLE_TRAITS = {"Freeze", "UnsafeUnpin", "TrivialClone", "StructuralPartialEq"}
 
@@ -55,19 +58,27 @@ class Item:
         self.inner: Json
         ((self.kind, self.inner),) = entry["inner"].items()
         self.is_public: bool = entry["visibility"] in ("public", "default")
-        self.is_hidden: bool = {"other": "#[doc(hidden)]"} in entry["attrs"]
+        self.is_hidden: bool = HIDDEN in entry["attrs"]
         self.is_open: bool = "non_exhaustive" in entry["attrs"]
         self.path: str = "::".join(crate.paths.get(entry["id"], {"path": [crate.name, self.name]})["path"])
 
-    def parts(self, ids: Iterable[int | None]) -> list[Item]:
-        return [self.crate.items[part] for part in ids if part is not None and part in self.crate.items]
+    def parts(self, ids: Iterable[int]) -> list[Item]:
+        """The public ones. The items of a trait and the fields of a variant count as such."""
+        return [it for part in ids if (it := self.crate.items.get(part)) and it.is_public]
+
+
+def read(file: Path) -> Json:
+    document = json.loads(file.read_text())
+    if document["format_version"] not in FORMATS:
+        sys.exit(f"{file} has format {document['format_version']}: add it to FORMATS, and run the tests")
+    if not document["includes_private"]:
+        sys.exit(f"{file} lacks the private items: remove its folder, and run .ci/long semver")
+    return document
 
 
 class Crate:
     def __init__(self, tree: Tree, file: Path) -> None:
-        document = json.loads(file.read_text())
-        if document["format_version"] not in FORMATS:
-            sys.exit(f"{file} has format {document['format_version']}: add it to FORMATS, and run the tests")
+        document = read(file)
         self.tree, self.name = tree, file.stem
         self.paths: dict[int, Json] = {int(number): path for number, path in document["paths"].items()}
         ours = (entry for entry in document["index"].values() if entry["crate_id"] == 0 or "impl" in entry["inner"])
@@ -108,7 +119,7 @@ def exports(module: Item, outer: tuple[Item, ...] = ()) -> Exports:
                     for key, (found, is_hidden) in exports(target, (*outer, module)).items():
                         globbed[key] = (found, is_hidden or item.is_hidden)
                 continue
-        if name and name != "_" and item.is_public:
+        if name and name != "_":
             kind = target.kind if isinstance(target, Item) else "struct"
             space = "macro" if kind == "macro" else "type" if kind in TYPES | {"module", "variant"} else "value"
             named[space, name] = (target, item.is_hidden or getattr(target, "is_hidden", False))
@@ -283,7 +294,7 @@ class Comparison:
         for item, path in unread:
             for met in (it for it in mentioned(item) if it not in self.gone):
                 if isinstance(met, Item) and met.kind in TYPES - {"type_alias"} and met not in self.successors:
-                    alike = [it for it in new.items if (it.name, it.kind) == (met.name, met.kind)]
+                    alike = [it for it in new.items if it.is_public and (it.name, it.kind) == (met.name, met.kind)]
                     self.successors[met] = nearest(met, alike)
                     if not met.is_hidden:
                         pairs[met, self.successors[met]] = f"{path}::{met.name}"
@@ -426,7 +437,9 @@ class Comparison:
         for text, trait, named in self.implemented(old.items, []):
             ours = [item for item in named if isinstance(item, Item)]
             if text not in offered and ours and all(item in self.paths for item in ours):
-                self.note(self.paths[ours[0]], trait, f"lacks `{text}`")
+                is_hidden = getattr(self.defined_by(self.successors.get(ours[0], "")), "is_hidden", False)
+                if not (is_hidden and trait in AUTOMATIC_TRAITS):
+                    self.note(self.paths[ours[0]], trait, f"lacks `{text}`")
 
     def implemented(self, items: list[Item], arguments: list[str]) -> Iterator[tuple[str, str, list[Target]]]:
         for block in (item for item in items if item.kind == "impl" and item.inner["trait"]):
@@ -447,8 +460,9 @@ def fields(item: Item) -> tuple[dict[str, Item], bool]:
     if isinstance(shape, str):
         return {}, not item.is_open
     ((kind, it),) = shape.items()
-    ids, has_private = (it, None in it) if kind == "tuple" else (it["fields"], it["has_stripped_fields"])
-    return {field.name: field for field in item.parts(ids)}, not (has_private or item.is_open)
+    ids = it if kind == "tuple" else it["fields"]
+    public = {field.name: field for field in item.parts(ids)}
+    return public, len(public) == len(ids) and not item.is_open
 
 
 def has_default(part: Item) -> bool:
@@ -465,7 +479,8 @@ def mentioned(item: Item) -> Iterator[Target]:
     if item.kind in ("struct", "enum"):
         parts += [block for block in item.parts(item.inner["impls"]) if not block.inner["blanket_impl"]]
     if item.kind == "impl" and item.inner["trait"]:
-        parts += [part for part in item.parts(item.inner["items"]) if part.kind == "assoc_type"]
+        if getattr(item.crate.find(item.inner["trait"]["id"]), "is_public", True):
+            parts += [part for part in item.parts(item.inner["items"]) if part.kind == "assoc_type"]
     elif item.kind in ("enum", "trait", "impl"):
         parts += item.parts(item.inner["variants" if item.kind == "enum" else "items"])
     for part in parts:

@@ -1,12 +1,14 @@
 """Holds interface.py to the compiler: each case has a program, and a break is what stops that program."""
 
 import os
+import re
 import subprocess
 import tempfile
 import unittest
 from pathlib import Path
 
 from interface import Break, Comparison, Tree, is_listed
+from semver_checks import check
 
 # The crate `a` before and after, a program, and the break or None. A crate `b` that `a` uses comes before a `|`.
 CASES: list[tuple[str, str, str, str | None]] = [
@@ -23,8 +25,11 @@ CASES: list[tuple[str, str, str, str | None]] = [
     ("pub struct S { x: u8 }", "pub struct S { x: u8, pub y: u8 }", "let _: a::S;", None),
     ("pub struct S(pub u8);", "pub struct N(pub u8); pub type S = N;", "a::S(1);", "a::S: is an alias"),
     ("pub struct S(u8);", "pub struct S(*const u8);", "let _: &dyn Send = &None::<a::S>;", "a::S::Send: lacks"),
+    ("pub struct S;", "#[doc(hidden)] pub struct S;", "let _: &dyn Send = &a::S;", None),
     ("#[derive(Default)] pub struct S;", "pub struct S;", "a::S::default();", "a::S::Default: lacks"),
     ("pub struct S; impl S { pub fn f() {} }", "pub struct S; impl S { fn f() {} }", "a::S::f();", "a::S::f: is gone"),
+    ("pub struct S { pub x: u8 }", "pub struct S { x: u8 }", "|s: a::S| s.x;", "a::S::x: is gone"),
+    ("pub struct S(u8); impl S { fn f() {} } trait T {} impl T for S {}", "pub struct S(u16);", "let _: a::S;", None),
     ("pub enum E { A }", "pub enum E { A, B }", "let a::E::A = a::E::A;", "a::E::B: is a new variant"),
     ("pub enum E { A }", "#[non_exhaustive] pub enum E { A }", "let a::E::A = a::E::A;", "a::E: cannot be matched"),
     ("#[non_exhaustive] pub enum E { A }", "#[non_exhaustive] pub enum E { A, B }", "a::E::A;", None),
@@ -79,7 +84,7 @@ def build(folder: Path, sources: str, program: str) -> tuple[Tree, bool]:
     folder.mkdir()
     used = ""
     for name, source in reversed(list(zip("ab", reversed(sources.split("|"))))):
-        json = "rustdoc -Zunstable-options --output-format=json --document-hidden-items -o."
+        json = "rustdoc -Zunstable-options --output-format=json --document-hidden-items --document-private-items -o."
         for tool in ("rustc --emit=metadata", json):
             run(folder, f"{tool} --crate-type=lib --crate-name={name} {used}", source).check_returncode()
         used = f"--extern={name}=lib{name}.rmeta"
@@ -112,6 +117,23 @@ class Interface(unittest.TestCase):
         self.assertTrue(is_listed(Break("a::Limits", "window", ""), rows))
         for path, member in [("a::Limits", "pace"), ("a::Fault", "window"), ("a::Setup", "")]:
             self.assertFalse(is_listed(Break(path, member, ""), rows))
+
+
+class SemverChecks(unittest.TestCase):
+    def test_an_item_that_has_moved_or_is_hidden_is_compared_in_full(self) -> None:
+        before = "pub struct Same {} pub struct Grown {} pub fn same() {} pub fn changed() {} pub fn gone() {}"
+        after = """
+            pub struct Same {} pub struct Grown { pub x: u8 } | pub use b::{Grown, Same};
+            #[doc(hidden)] pub fn same() {} #[doc(hidden)] pub fn changed(_: u8) {}
+        """
+        with tempfile.TemporaryDirectory() as folder:
+            build(Path(folder, "old"), before, "")
+            build(Path(folder, "new"), after, "")
+            result = check(Path(folder, "old"), Path(folder, "new"))
+        lints = {"constructible_struct_adds_field", "function_parameter_count_changed", "function_missing"}
+        self.assertEqual(set(re.findall(r"--- failure (\w+)", result.stdout)), lints, result.stdout + result.stderr)
+        self.assertNotRegex(result.stdout, "Same|a::same")
+        self.assertNotEqual(result.returncode, 0)
 
 
 if __name__ == "__main__":

@@ -50,9 +50,12 @@ jobs:
         if: matrix.part == 'oldest-rust'
         run: rustup toolchain install --profile minimal "$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)"
 
-      - name: Install the Rust whose JSON .ci/interface.py reads
+      - name: Install cargo-semver-checks, and the Rust whose JSON it and .ci/interface.py read
         if: matrix.part == 'semver'
-        run: rustup toolchain install --profile minimal 1.95 && rustup default 1.95
+        run: |
+          rustup toolchain install --profile minimal 1.95
+          rustup default 1.95
+          cargo install --locked cargo-semver-checks --version 0.51.0
 
       - name: Fetch the advisories
         if: matrix.part == 'advisories'
