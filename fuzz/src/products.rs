@@ -171,11 +171,7 @@ pub const DOORS: &[Target] = &[
         },
     ),
     known("door_yaml", "a file of settings", texts::yaml, texts::yaml_texts),
-    Target {
-        // The library makes a map with room for eleven keys of each `.a`.
-        heap: Heap { base: 1 << 20, per_byte: 700 },
-        ..known("door_toml", "a file of settings", texts::toml, texts::toml_texts)
-    },
+    known("door_toml", "a file of settings", texts::toml, texts::toml_texts),
     known("door_pem", "a file of certificates or keys", texts::pem, texts::pem_texts),
 ];
 

@@ -5,6 +5,8 @@ use std::ops::Range;
 use serde::de::DeserializeOwned;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
+use toml_parser::Source;
+use toml_parser::lexer::TokenKind;
 
 use crate::{unknown_key, value};
 
@@ -45,6 +47,7 @@ fn advice(nearest: Option<&str>, known: &[String]) -> String {
 /// # Errors
 /// See [`TomlError`].
 pub fn read<T: DeserializeOwned>(text: &str) -> Result<T, TomlError> {
+    check_cost(text)?;
     let table = DeTable::parse(text).map_err(|error| explain(&error, text))?;
     let mut numbers = Vec::new();
     for (key, value) in table.get_ref() {
@@ -61,6 +64,27 @@ pub fn read<T: DeserializeOwned>(text: &str) -> Result<T, TomlError> {
     plain.push_str(&text[copied..]);
     toml::from_str(&plain).map_err(|error| explain(&error, &plain))
 }
+
+/// Refuses a text that would take far more memory than its size. The parser lists all tokens before it reads one, and
+/// gives each table room for eleven keys.
+fn check_cost(text: &str) -> Result<(), TomlError> {
+    let mut left = MEMORY_BYTES_BASE + MEMORY_FACTOR * text.len();
+    for token in Source::new(text).lex() {
+        let bytes = match token.kind() {
+            TokenKind::Dot | TokenKind::LeftCurlyBracket => 1200,
+            TokenKind::LeftSquareBracket => 600,
+            _ => 160,
+        };
+        left = left.checked_sub(bytes).ok_or_else(|| TomlError::Form {
+            line: text[..token.span().end()].lines().count(),
+            why: "the file has too many keys, values and lines: shorten its lists".to_owned(),
+        })?;
+    }
+    Ok(())
+}
+
+const MEMORY_BYTES_BASE: usize = 14 << 20;
+const MEMORY_FACTOR: usize = 10;
 
 /// Collects the whole numbers that are written in another form, with their places.
 fn find_numbers(key: &str, written: &Spanned<DeValue<'_>>, text: &str, found: &mut Vec<(Range<usize>, u128)>) {

@@ -20,6 +20,11 @@ use serde_json::Value as Json;
 
 /// Reads the group of an organisation.
 pub(crate) fn read_organization(text: &str) -> anyhow::Result<Group> {
+    // Each may stand for an object, which takes some hundred bytes. A real definition has about a hundred.
+    const MARKS_MAX: usize = 16_384;
+    if text.matches([',', '{', '[']).count() > MARKS_MAX {
+        bail!("it has more than {MARKS_MAX} commas and brackets: is it the output of `configtxgen -printOrg`?");
+    }
     let json: Json = serde_json::from_str(text).context("not JSON")?;
     let mut group = Group { mod_policy: text_at(&json, "mod_policy")?, ..Group::default() };
     for (key, entry) in object_at(&json, "values")? {

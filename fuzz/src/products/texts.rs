@@ -50,7 +50,9 @@ pub fn toml_texts() -> Vec<Seed> {
         filled("lines", "", "\n", ""),
         filled("comments", "", "#\n", ""),
         filled("mistakes", "", "=", ""),
-        Seed::case("dotted-keys", dotted.collect::<String>()),
+        Seed::case("dotted-keys", dotted.clone().collect::<String>()),
+        Seed::case("dotted-keys-admitted", dotted.take(160).collect::<String>()),
+        Seed::case("list-admitted", format!("a = [{}]", "1,".repeat(48_000))),
     ]
 }
 
