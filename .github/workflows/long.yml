@@ -18,7 +18,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [suite, ignored, upgrade, seeds, mutants, lives, fuzz, packages, semver, doc, oldest-rust, advisories]
+        part: [suite, ignored, serving, campaigns, upgrade, seeds, mutants, lives, fuzz, packages, semver, doc, oldest-rust, advisories]
     env:
       PART: ${{ matrix.part }}
     steps:
@@ -29,7 +29,7 @@ jobs:
           persist-credentials: false
 
       - name: Install the programs that tests need
-        if: contains(fromJSON('["suite", "ignored", "lives"]'), matrix.part)
+        if: contains(fromJSON('["suite", "ignored", "serving", "lives"]'), matrix.part)
         run: |
           sudo apt-get update
           sudo apt-get install --yes --no-install-recommends softhsm2 opensc postgresql strace

@@ -5,6 +5,7 @@
 //! many tests take their next step before it has.
 
 use std::collections::BTreeSet;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
@@ -58,6 +59,16 @@ pub fn is_checked_at_every_step() -> bool {
     std::env::var_os("CHECK_SERVING").is_some()
 }
 
+/// Whether a check of this process has sent this envelope.
+pub(crate) fn is_probe(key: &Key) -> bool {
+    probes().contains(key)
+}
+
+fn probes() -> MutexGuard<'static, BTreeSet<Key>> {
+    static PROBES: Mutex<BTreeSet<Key>> = Mutex::new(BTreeSet::new());
+    PROBES.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
 /// Runs such checks at the same time from code that cannot wait, such as a destructor. Does nothing during a panic.
 ///
 /// # Panics
@@ -106,6 +117,7 @@ async fn attempt(
     for _ in 0..(4 * sent.len()).clamp(1, AT_ONCE_MAX) {
         let envelope = user.transaction_of_size(10);
         sent.insert(key_of(&envelope));
+        probes().insert(key_of(&envelope));
         answers.push(client.submit(envelope).await);
     }
     for pending in answers {

@@ -25,6 +25,7 @@ async fn a_killed_leader_is_replaced_in_time_comes_back_and_votes_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn a_stopped_leader_is_replaced_in_time_and_corrected_without_another_regency_change_when_it_goes_on() {
     print!("{}", leader(&three_leaders(LeaderFault::Stop)).await.unwrap());
 }
@@ -88,6 +89,7 @@ async fn a_node_that_lost_its_disk_catches_up_and_votes_again_for_one_regency_ch
 
 /// Both ways in which a disk can be full, once each; `campaign full-disk` does it twenty times.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn four_nodes_on_one_disk_go_on_by_themselves_after_it_was_full_and_lose_nothing() {
     if let Err(error) = LoopDisk::make() {
         return say_skipped(&format!("four nodes on a full disk: no disk can be made here: {error:#}"));
@@ -103,6 +105,7 @@ async fn nothing_acknowledged_is_lost_and_nothing_forks_when_nodes_are_killed_at
 
 /// Blocks reach clients before they are decided, and several decisions are under way whenever a node dies.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn nothing_acknowledged_is_lost_and_nothing_forks_when_blocks_leave_before_they_are_decided() {
     let settings = WrittenSettings { window: Some(4), tentative: Some(true), ..WrittenSettings::default() };
     print!("{}", killings(&KillingsPlan { rounds: 4, seed: SEED, load: LOAD, settings }).await.unwrap());
@@ -110,6 +113,7 @@ async fn nothing_acknowledged_is_lost_and_nothing_forks_when_blocks_leave_before
 
 /// A collector whose blocks were fetched for it must give credit for the following ones, also while more arrive.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn a_node_that_missed_a_thousand_blocks_catches_up_in_bounded_memory_while_the_others_go_on() {
     let plan = AbsentPlan {
         blocks: 1000,

@@ -107,6 +107,7 @@ async fn an_older_copy_of_a_data_folder_is_noticed_and_its_node_comes_back_like_
 #[tokio::test(flavor = "multi_thread")]
 async fn more_than_f_lost_disks_stop_the_group_until_one_is_had_back() {
     let mut network = Network::start(&Cutting::default()).await.unwrap();
+    network.leave_chain_alone();
     let ids = network.ids();
     let load = Load::start(&network, &ids, LOAD).unwrap();
     network.wait_for_height(1, 10).await.unwrap();
@@ -149,6 +150,7 @@ async fn more_than_f_lost_disks_stop_the_group_until_one_is_had_back() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_lost_its_disk_speaks_again_in_an_idle_network() {
     let mut network = Network::start(&Cutting::default()).await.unwrap();
+    network.leave_chain_alone();
     let load = Load::start(&network, &network.ids(), LOAD).unwrap();
     network.wait_for_height(1, 5).await.unwrap();
     let outcome = load.stop().await.unwrap();

@@ -31,7 +31,8 @@ async fn deliver_clients_that_do_not_read_cost_a_bounded_amount_of_memory() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stopped_node_costs_the_others_a_bounded_amount_of_memory_and_catches_up() {
-    let network = Network::start(&large_blocks()).await.unwrap();
+    let mut network = Network::start(&large_blocks()).await.unwrap();
+    network.leave_chain_alone();
     network.node(4).unwrap().pause().unwrap();
     send_a_lot(&network, &[1, 2, 3]).await;
     let chain = one_chain(&network, &[1, 2, 3]).await.unwrap();

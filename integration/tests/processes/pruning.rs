@@ -18,6 +18,7 @@ use orderer_node::client::{ClientError, Content, DeliverClient, Position, Seek};
 use prost::Message as _;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn nodes_are_pruned_while_clients_send_and_one_that_was_away_or_lost_its_disk_begins_at_the_lowest_start() {
     let mut network = Network::prepare(&Cutting::default()).await.unwrap();
     network.set("ordering", toml::toml! { checkpoint_interval = 20 }).unwrap();

@@ -14,6 +14,7 @@ use integration::skip::say_skipped;
 use packaging::{PROGRAMS, archive, deb, has_dpkg, run, try_out};
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn nodes_are_upgraded_taken_back_and_raised_under_load_and_nothing_is_lost() {
     let load = LoadPlan { rate_per_s: 10, data_bytes: 100 };
     println!("{}", upgrade(&UpgradePlan { from: None, load, is_patient: true }).await.unwrap());

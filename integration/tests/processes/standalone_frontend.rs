@@ -88,6 +88,7 @@ async fn it_goes_with_a_channel_to_its_new_consenters_and_knows_them_after_it_wa
 /// Found by reading: where nodes serve no clients, the first move of a channel lost hundreds of envelopes that its old
 /// group had taken.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn a_channel_moves_under_load_between_nodes_without_clients_and_nothing_is_lost() {
     let mut network = Network::prepare(&Cutting::default()).await.unwrap();
     network.set("embedded_frontend", false).unwrap();

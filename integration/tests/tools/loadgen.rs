@@ -42,6 +42,7 @@ async fn a_mix_is_answered_as_it_should_be_and_nothing_is_ordered_twice() {
 async fn opaque_envelopes_go_straight_to_nodes_that_leave_signatures_to_frontends() {
     let cutting = Cutting { message_count_max: 100, ..Cutting::default() };
     let mut network = Network::prepare(&cutting).await.unwrap();
+    network.leave_chain_alone();
     serve_two_channels_without_verifying(&network, &cutting);
     network.start_all().unwrap();
     network.wait_until_open().await.unwrap();

@@ -22,6 +22,7 @@ use crate::orderers::{CHANNEL, Orderers};
 use crate::upgrades::levels::LEVEL;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn settings_change_again_and_again_while_clients_send_and_nothing_is_lost_or_ordered_twice() {
     let mut orderers = Orderers::prepare_with_spare_keys(5).await;
     orderers.give_sockets();

@@ -78,6 +78,7 @@ async fn a_fifth_consenter_comes_one_goes_and_one_gets_new_keys_under_load_and_n
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn all_nodes_crash_while_a_channel_moves_and_what_was_acknowledged_is_in_its_chain() {
     let mut orderers = Orderers::start_with_spare_keys().await;
     let genesis = orderers.genesis.clone();

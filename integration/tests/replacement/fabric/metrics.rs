@@ -17,6 +17,7 @@ use crate::orderers::{CHANNEL, Orderers};
 #[tokio::test(flavor = "multi_thread")]
 async fn the_metrics_of_smartbft_follow_blocks_and_a_change_of_leader() {
     let mut orderers = Orderers::prepare_cutting(5, false).await;
+    orderers.leave_chain_alone();
     for id in 1..=ORDERERS {
         orderers.start_again(id).await;
         assert_eq!(join(orderers.admin(id), &orderers.genesis).await.status, 201);

@@ -25,6 +25,7 @@ use crate::keys::softhsm::{SoftHsm, Token, Usage};
 use crate::orderers::{CHANNEL, Orderers};
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn chains_of_unequal_height_go_on_after_the_highest_block_that_any_node_has() {
     // Node 2 was stopped some blocks earlier, and node 4 lost power while it wrote its last one.
     let length_of = |id, length| match id {
@@ -91,6 +92,7 @@ async fn chains_of_unequal_height_go_on_after_the_highest_block_that_any_node_ha
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn a_node_that_comes_late_with_a_block_that_nobody_else_had_says_so_and_can_join_again() {
     let mut orderers = prepare(|id, length| if id == 4 { length } else { length / 2 }).await;
     for id in 1..=3 {

@@ -201,6 +201,7 @@ async fn a_channel_without_its_newest_blocks_fails_alone_and_keeps_what_was_orde
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lone_node_reports_a_damaged_journal_while_it_runs_and_is_recovered_with_every_intact_block() {
     let (mut orderers, _) = lone().await;
+    orderers.leave_chain_alone();
     let mut sent = order_blocks(&orderers, 1, 4).await;
     let config = orderers.change(1, &["batch-size", "--preferred-bytes", "100000"]).await;
     sent.extend(order_blocks(&orderers, 1, 5).await);
@@ -246,6 +247,7 @@ fn last_journal(orderers: &Orderers) -> PathBuf {
 /// A start compares only the blocks behind the newest checkpoint, so checkpoints are frequent.
 async fn four_with_blocks() -> (Orderers, Vec<Bytes>) {
     let mut orderers = Orderers::prepare_cutting(1, false).await;
+    orderers.leave_chain_alone();
     orderers.set(1..=4, "ORDERER_BFT_ORDERING_CHECKPOINTINTERVAL", "4");
     let orderers = orderers.started().await;
     for id in 1..=4 {

@@ -26,6 +26,7 @@ use crate::orderers::{CHANNEL, Orderers};
 #[tokio::test(flavor = "multi_thread")]
 async fn four_nodes_lose_three_disks_and_order_again_and_nobody_forks_them_afterwards() {
     let mut orderers = Orderers::prepare_cutting(5, false).await;
+    orderers.leave_chain_alone();
     let audit = orderers.file("audit");
     orderers.set(SURVIVOR..=SURVIVOR, "ORDERER_BFT_AUDIT_DIR", &audit);
     let mut orderers = orderers.started().await;

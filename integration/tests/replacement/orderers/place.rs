@@ -26,7 +26,7 @@ pub(super) struct Place {
 impl Place {
     pub(super) async fn find() -> Self {
         // These networks wait for timeouts most of the time.
-        static AT_ONCE: Semaphore = Semaphore::const_new(2);
+        static AT_ONCE: Semaphore = Semaphore::const_new(4);
         let turn = AT_ONCE.acquire().await.unwrap();
         tokio::task::spawn_blocking(binary::orderer).await.unwrap().unwrap();
         Self { port: free_ports(4 * PLACES).unwrap(), folder: temporary_folder().unwrap(), _turn: turn, _alone: None }

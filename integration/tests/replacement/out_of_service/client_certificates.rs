@@ -11,6 +11,7 @@ use crate::orderers::new_tls::NewTls;
 #[tokio::test(flavor = "multi_thread")]
 async fn followers_pull_over_tls_with_the_cluster_client_certificate_whatever_their_listener_has() {
     let mut orderers = Orderers::prepare_with_spare_keys(5).await;
+    orderers.leave_chain_alone();
     orderers.genesis = orderers.bft_genesis(&[1]);
     orderers.start_and_join(&[1]).await;
     let sent = orderers.order(1, 5).await;

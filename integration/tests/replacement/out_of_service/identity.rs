@@ -40,6 +40,7 @@ async fn a_join_with_an_identity_that_the_channel_does_not_accept_is_refused_wit
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_whose_identity_turns_unacceptable_names_the_setting_and_sends_clients_elsewhere() {
     let mut orderers = Orderers::prepare_with_spare_keys(5).await;
+    orderers.leave_chain_alone();
     orderers.genesis = orderers.raft_genesis(&[1]);
     orderers.start_and_join(&[1]).await;
     let mut sent = orderers.order(1, 5).await;

@@ -11,6 +11,7 @@ use crate::orderers::Orderers;
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_without_a_quorum_ends_strict_streams_and_refuses_envelopes_until_the_quorum_is_back() {
     let mut orderers = Orderers::prepare_with_spare_keys(5).await;
+    orderers.leave_chain_alone();
     orderers.genesis = orderers.raft_genesis(&[1, 2, 3, 4]);
     orderers.start_and_join(&[1, 2, 3, 4]).await;
     let mut sent = orderers.order(2, 5).await;

@@ -137,6 +137,7 @@ async fn come_back_from_backups(first: Option<usize>) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn a_node_whose_ledger_is_slow_says_that_it_is_behind_and_lets_its_peers_go() {
     let mut orderers = Orderers::prepare_with_spare_keys(1).await;
     orderers.genesis = orderers.raft_genesis(&[1, 2, 3, 4]);
