@@ -9,10 +9,11 @@
 //! | below half of it | drops the requests of other frontends, too |
 //! | none | ends, and restarts once the minimum is free |
 
+use std::convert::Infallible;
+use std::ffi::{CString, OsString};
 use std::io;
-use std::os::unix::process::CommandExt as _;
+use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::time::Duration;
 
 use frontend_shim::channels::room::{Lack, Room};
@@ -83,16 +84,9 @@ impl Disks {
         // The file may have been replaced by that of the next release.
         let program =
             std::env::current_exe().ok().filter(|path| path.exists()).unwrap_or_else(|| "/proc/self/exe".into());
-        let mut arguments = std::env::args_os();
-        let name = arguments.next().unwrap_or_else(|| program.clone().into());
-        let mut again = Command::new(program);
-        again.arg0(name).args(arguments);
-        match ended_full {
-            true => again.env(ENDED_FULL, "1"),
-            false => again.env_remove(ENDED_FULL),
-        };
-        // Only returns if it fails.
-        let error = again.exec();
+        let mut variables: Vec<_> = std::env::vars_os().filter(|(name, _)| name != ENDED_FULL).collect();
+        variables.extend(ended_full.then(|| (ENDED_FULL.into(), "1".into())));
+        let Err(error) = execute(&program, &variables);
         tracing::error!(%error, "this node cannot begin again by itself");
     }
 
@@ -109,6 +103,15 @@ impl Disks {
             ))
         })
     }
+}
+
+/// Replaces this process by a program with the same arguments. `Command::exec` would first stop ignoring SIGPIPE, and
+/// another thread that wrote to a closed connection meanwhile would end the node.
+fn execute(program: &Path, variables: &[(OsString, OsString)]) -> io::Result<Infallible> {
+    let arguments: Result<Vec<_>, _> = std::env::args_os().map(|it| CString::new(it.as_bytes())).collect();
+    let assign = |(name, value): &(OsString, OsString)| CString::new([name.as_bytes(), value.as_bytes()].join(&b'='));
+    let variables: Result<Vec<_>, _> = variables.iter().map(assign).collect();
+    Ok(nix::unistd::execve(&CString::new(program.as_os_str().as_bytes())?, &arguments?, &variables?)?)
 }
 
 /// Did something fail because the disk is full?
