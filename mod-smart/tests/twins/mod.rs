@@ -132,6 +132,7 @@ fn settings() -> Vec<(&'static str, Group, Vec<u16>)> {
 }
 
 #[test]
+#[ignore = "long tier: slow"]
 fn in_every_schedule_of_two_rounds_no_twin_makes_a_block_final_that_is_not_decided() {
     for (what, group, places) in settings() {
         for place in places {
@@ -181,6 +182,7 @@ fn crash_only() -> Vec<(&'static str, Group, u32)> {
 }
 
 #[test]
+#[ignore = "long tier: slow"]
 fn in_every_schedule_of_a_few_rounds_crashes_divide_nobody_and_lose_nothing() {
     for (what, group, default) in crash_only() {
         let space = Space { group, rounds: rounds(default) };

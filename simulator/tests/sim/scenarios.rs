@@ -34,6 +34,7 @@ fn dead_leaders_in_a_row_cost_one_timeout() {
 }
 
 #[test]
+#[ignore = "long tier: also `simulator --scenario all`"]
 fn a_leader_just_under_the_timeout_costs_little_once_it_is_noticed() {
     holds("slow-leader");
 }
