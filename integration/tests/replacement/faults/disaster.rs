@@ -182,6 +182,7 @@ async fn a_peer_of_v2_5_gives_the_highest_chain_and_commits_the_recovery_block_a
 
 async fn recover_from_a_peer(fabric: &Fabric) {
     let mut stage = Stage::set(fabric).await;
+    stage.orderers.leave_chain_alone();
     stage.check().await;
     stage.orderers.kill(SURVIVOR);
     stage.order(1, 20).await;
