@@ -5,10 +5,10 @@ mod tree;
 mod value;
 
 pub use policy::policy_entry;
-pub use tree::{describe_config, describe_group, element};
-pub use value::value_lines;
+pub use tree::{describe_config, describe_group};
+pub use value::{Lines, value_lines};
 
-use std::fmt::{self, Write as _};
+use std::fmt;
 
 use fabric_channel::Certificate;
 use fabric_proto::msp::SerializedIdentity;
@@ -16,6 +16,10 @@ use prost::Message as _;
 use sha2::{Digest as _, Sha256};
 
 use crate::time;
+
+/// Where a report goes. It can be far longer than the file that it describes, so it is written line by line. A writer
+/// that can fail keeps its own error.
+pub type Report<'a> = dyn fmt::Write + 'a;
 
 /// Appends a line to a report.
 #[macro_export]
@@ -70,22 +74,13 @@ fn certificate(pem: &[u8]) -> String {
 
 /// Appends a line. Input files are untrusted, so names from them must not be able to end the line or send escape
 /// sequences to the terminal.
-pub fn push_line(report: &mut String, line: fmt::Arguments<'_>) {
-    report.push_str(&printable(&line.to_string()));
-    report.push('\n');
+pub fn push_line(report: &mut Report, line: fmt::Arguments<'_>) {
+    let _ = writeln!(report, "{}", printable(&line.to_string()));
 }
 
 /// A text without control characters.
 pub fn printable(text: &str) -> String {
     text.chars().map(|letter| if letter.is_control() { char::REPLACEMENT_CHARACTER } else { letter }).collect()
-}
-
-/// A text with each line moved to the right.
-pub fn indented(text: &str, depth: usize) -> String {
-    text.lines().fold(String::new(), |mut out, line| {
-        let _ = writeln!(out, "{:1$}{line}", "", 2 * depth);
-        out
-    })
 }
 
 const FINGERPRINT_OCTETS: usize = 8;

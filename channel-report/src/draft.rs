@@ -11,7 +11,7 @@ use fabric_channel::config_tree::ConfigTree;
 use fabric_channel::{Bundle, ExpiryCheck};
 use fabric_proto::Envelope;
 
-use crate::display::line;
+use crate::display::{Report, line};
 use crate::explain::{
     Signers, check_consenters, check_effect, check_marks, check_members, describe_authorisation, describe_changes,
 };
@@ -24,7 +24,7 @@ use crate::time;
 pub fn write_update(
     current: &Bundle,
     out: &Path,
-    report: &mut String,
+    report: &mut Report,
     edit: impl FnOnce(&mut ConfigTree) -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
     let mut desired = current.tree().clone();

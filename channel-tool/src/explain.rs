@@ -18,11 +18,11 @@ use prost::Message as _;
 
 use crate::arguments::ExplainArgs;
 use crate::artifact::{explained, read_bundle};
-use crate::display::line;
+use crate::display::{Report, line};
 use crate::{files, time};
 
 /// Explains an update; fails if it would be refused.
-pub(crate) fn run(arguments: &ExplainArgs, report: &mut String) -> anyhow::Result<()> {
+pub(crate) fn run(arguments: &ExplainArgs, report: &mut Report) -> anyhow::Result<()> {
     let bytes = files::read(&arguments.update)?;
     let name = || arguments.update.display().to_string();
     let update = explained(SignedUpdate::read(&bytes), &bytes).with_context(name)?;
@@ -56,7 +56,7 @@ pub(crate) fn run(arguments: &ExplainArgs, report: &mut String) -> anyhow::Resul
 }
 
 /// Whether the file as it is could be sent: its outer envelope needs the signature of a writer.
-fn describe_sender(current: &Bundle, bytes: &bytes::Bytes, report: &mut String) -> anyhow::Result<()> {
+fn describe_sender(current: &Bundle, bytes: &bytes::Bytes, report: &mut Report) -> anyhow::Result<()> {
     let envelope = Envelope::decode(bytes.clone()).ok().filter(|envelope| !envelope.signature().is_empty());
     let Some(envelope) = envelope else {
         line!(

@@ -4,6 +4,7 @@
 //! drops, are shown under `unknown_fields`.
 
 mod definition;
+mod lazy;
 mod message;
 mod msp;
 mod policy;
@@ -15,17 +16,23 @@ pub(crate) use tree::config;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use serde_json::Value as Json;
+use lazy::{Json, object};
+use serde_json::Value;
 
-fn base64(bytes: &[u8]) -> Json {
-    Json::String(STANDARD.encode(bytes))
+fn base64(bytes: &[u8]) -> Value {
+    Value::String(STANDARD.encode(bytes))
 }
 
-fn base64_list(list: &[bytes::Bytes]) -> Json {
-    list.iter().map(|bytes| base64(bytes)).collect()
+fn base64_list(list: Vec<bytes::Bytes>) -> Json {
+    Json::list(list, |bytes| base64(&bytes))
 }
 
 /// Absent messages are `null`.
-fn optional<T>(message: Option<&T>, to_json: impl FnOnce(&T) -> Json) -> Json {
-    message.map_or(Json::Null, to_json)
+fn optional<T, J: Into<Json>>(message: Option<T>, to_json: impl FnOnce(T) -> J) -> Json {
+    message.map_or(Json::NULL, |message| to_json(message).into())
+}
+
+/// The message that these bytes hold, or their Base64.
+fn decoded<M: prost::Message + Default, J: Into<Json>>(bytes: &bytes::Bytes, to_json: impl FnOnce(M) -> J) -> Json {
+    M::decode(bytes.clone()).map_or_else(|_| base64(bytes).into(), |message| to_json(message).into())
 }

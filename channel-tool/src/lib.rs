@@ -38,6 +38,12 @@ use fabric_channel::config_tree::ConfigTree;
 /// [`Usage`] if the arguments are invalid, anything else if the input is invalid or what is asked for is refused. The
 /// report may hold an explanation in either case.
 pub fn run(arguments: Arguments, report: &mut String) -> anyhow::Result<()> {
+    run_streaming(arguments, report)
+}
+
+/// [`run`] for a report that need not fit into memory. Errors of the writer are ignored.
+#[doc(hidden)]
+pub fn run_streaming(arguments: Arguments, report: &mut dyn std::fmt::Write) -> anyhow::Result<()> {
     match arguments.command {
         Command::Inspect(inspect) => inspect::run(&inspect, report),
         Command::Verify(verify) => verify::run(&verify, report),

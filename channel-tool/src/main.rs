@@ -1,22 +1,48 @@
 //! The `channel` program.
 
-use std::io::Write as _;
+use std::fmt;
+use std::io::{self, BufWriter, ErrorKind, StdoutLock, Write as _};
 use std::process::ExitCode;
 
+use anyhow::Context as _;
 use channel_tool::arguments::Arguments;
 use clap::Parser as _;
 
-/// Exits with 0 on success, 1 if the input is refused or invalid, 2 on a usage error.
+/// Exits with 0 on success, 1 if the input is refused or invalid or the output is incomplete, 2 on a usage error.
 fn main() -> ExitCode {
-    let mut report = String::new();
-    let ended = channel_tool::run(Arguments::parse(), &mut report);
-    // A reader that closes the pipe early is not an error.
-    let _ = std::io::stdout().write_all(report.as_bytes());
-    match ended {
+    let arguments = Arguments::parse();
+    let mut output = Output(Ok(BufWriter::new(io::stdout().lock())));
+    let ended = channel_tool::run_streaming(arguments, &mut output);
+    let written = output.finish().context("the standard output cannot be written");
+    match ended.and(written) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("error: {}", channel_tool::describe(&error));
             channel_tool::exit_code(&error)
         }
+    }
+}
+
+/// The standard output, or its first error.
+struct Output(io::Result<BufWriter<StdoutLock<'static>>>);
+
+impl Output {
+    /// A reader that closes the pipe early is not an error.
+    fn finish(self) -> io::Result<()> {
+        match self.0.and_then(|mut out| out.flush()) {
+            Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(()),
+            other => other,
+        }
+    }
+}
+
+impl fmt::Write for Output {
+    fn write_str(&mut self, text: &str) -> fmt::Result {
+        if let Ok(out) = &mut self.0
+            && let Err(error) = out.write_all(text.as_bytes())
+        {
+            self.0 = Err(error);
+        }
+        Ok(())
     }
 }

@@ -11,11 +11,12 @@ use fabric_channel::authoring::edit::{BatchEdit, set_acl, set_endpoints, unset_a
 
 use crate::arguments::{AclArgs, BatchSizeArgs, ComputeArgs, EndpointsArgs, OrgCommand, UpdateCommand};
 use crate::artifact::read_config;
+use crate::display::Report;
 use crate::failure::usage;
 use draft::write_draft;
 
 /// Runs one step.
-pub(crate) fn run(command: UpdateCommand, report: &mut String) -> anyhow::Result<()> {
+pub(crate) fn run(command: UpdateCommand, report: &mut Report) -> anyhow::Result<()> {
     match command {
         UpdateCommand::BatchSize(arguments) => batch_size(arguments, report),
         UpdateCommand::Endpoints(arguments) => endpoints(&arguments, report),
@@ -29,7 +30,7 @@ pub(crate) fn run(command: UpdateCommand, report: &mut String) -> anyhow::Result
     }
 }
 
-fn batch_size(arguments: BatchSizeArgs, report: &mut String) -> anyhow::Result<()> {
+fn batch_size(arguments: BatchSizeArgs, report: &mut Report) -> anyhow::Result<()> {
     let edit = BatchEdit {
         max_message_count: arguments.max_messages,
         absolute_max_bytes: arguments.absolute_bytes,
@@ -39,12 +40,12 @@ fn batch_size(arguments: BatchSizeArgs, report: &mut String) -> anyhow::Result<(
     write_draft(&arguments.draft, report, |tree| Ok(edit.apply(tree)?))
 }
 
-fn endpoints(arguments: &EndpointsArgs, report: &mut String) -> anyhow::Result<()> {
+fn endpoints(arguments: &EndpointsArgs, report: &mut Report) -> anyhow::Result<()> {
     let addresses = address::addresses("--set", &arguments.set)?;
     write_draft(&arguments.draft, report, |tree| Ok(set_endpoints(tree, &arguments.org, &addresses)?))
 }
 
-fn acl(arguments: &AclArgs, report: &mut String) -> anyhow::Result<()> {
+fn acl(arguments: &AclArgs, report: &mut Report) -> anyhow::Result<()> {
     let parse = |text: &String| {
         let parts = text.split_once('=').map(|(resource, policy)| (resource.trim(), policy.trim()));
         let parts = parts.filter(|(resource, policy)| !resource.is_empty() && !policy.is_empty());
@@ -59,7 +60,7 @@ fn acl(arguments: &AclArgs, report: &mut String) -> anyhow::Result<()> {
     })
 }
 
-fn compute(arguments: &ComputeArgs, report: &mut String) -> anyhow::Result<()> {
+fn compute(arguments: &ComputeArgs, report: &mut Report) -> anyhow::Result<()> {
     let (_, desired) = read_config(&arguments.to).context("the configuration as it shall be")?;
     write_draft(&arguments.draft, report, |tree| {
         *tree = desired;

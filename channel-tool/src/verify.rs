@@ -19,13 +19,13 @@ use prost::Message as _;
 
 use crate::arguments::VerifyArgs;
 use crate::artifact::explained;
-use crate::display::line;
+use crate::display::{Report, line};
 use crate::failure::usage;
 use crate::{files, time};
 use chain::Chain;
 
 /// Verifies all blocks in order of their numbers and reports the tip, or the first fault.
-pub(crate) fn run(arguments: &VerifyArgs, report: &mut String) -> anyhow::Result<()> {
+pub(crate) fn run(arguments: &VerifyArgs, report: &mut Report) -> anyhow::Result<()> {
     if arguments.blocks.first().is_some_and(|path| evidence::is_evidence(path)) {
         return evidence::run(arguments, report);
     }
@@ -54,7 +54,7 @@ pub(crate) fn run(arguments: &VerifyArgs, report: &mut String) -> anyhow::Result
     verdict
 }
 
-fn describe(chain: &Chain, report: &mut String) {
+fn describe(chain: &Chain, report: &mut Report) {
     line!(report, "channel        {}", chain.channel_id());
     line!(report, "blocks         {} good", chain.blocks);
     line!(report, "config blocks  {} (sequence {})", chain.config_blocks, chain.sequence());

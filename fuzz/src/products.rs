@@ -11,6 +11,7 @@ mod configurations;
 mod large_channel;
 mod ordered;
 mod texts;
+mod tool;
 
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -170,6 +171,8 @@ pub const DOORS: &[Target] = &[
             vec![Seed::case("empty-entries", [&front[..], &vec![0; (1 << 20) + 2]].concat())]
         },
     ),
+    known("door_tool_inspect", "a block or an update that `channel inspect` shows", tool::inspect, tool::files),
+    known("door_tool_explain", "an update that `channel explain` reports on", tool::explain, tool::updates),
     known("door_yaml", "a file of settings", texts::yaml, texts::yaml_texts),
     known("door_toml", "a file of settings", texts::toml, texts::toml_texts),
     known("door_pem", "a file of certificates or keys", texts::pem, texts::pem_texts),

@@ -1,5 +1,7 @@
 //! Policies as text: `MAJORITY Admins`, `2-of(Org1MSP.admin, Org2MSP.admin)`.
 
+use std::ops::ControlFlow;
+
 use fabric_channel::config_tree::{PolicyBody, PolicyEntry};
 use fabric_proto::common::implicit_meta_policy::Rule;
 use fabric_proto::common::signature_policy::Type as RuleType;
@@ -20,7 +22,9 @@ fn policy(body: &PolicyBody) -> String {
     let bytes = &body.value[..];
     let words = match PolicyType::try_from(body.kind) {
         Ok(PolicyType::ImplicitMeta) => ImplicitMetaPolicy::decode(bytes).ok().map(|policy| implicit_meta(&policy)),
-        Ok(PolicyType::Signature) => SignaturePolicyEnvelope::decode(bytes).ok().map(|policy| signature(&policy)),
+        Ok(PolicyType::Signature) => {
+            SignaturePolicyEnvelope::decode(bytes).ok().map(|policy| signature(&policy, bytes.len()))
+        }
         _ => None,
     };
     words.unwrap_or_else(|| format!("an unreadable policy of type {}", body.kind))
@@ -31,23 +35,39 @@ fn implicit_meta(policy: &ImplicitMetaPolicy) -> String {
     format!("{rule} {}", policy.sub_policy)
 }
 
-fn signature(policy: &SignaturePolicyEnvelope) -> String {
-    policy.rule.as_ref().map_or_else(|| "an empty rule".to_owned(), |named| rule(named, &policy.identities))
+/// Any number of leaves may name one long principal, so the text has a limit.
+fn signature(policy: &SignaturePolicyEnvelope, bytes: usize) -> String {
+    let principals: Vec<String> = policy.identities.iter().map(|listed| principal(listed, 0)).collect();
+    let limit = (TEXT_BYTES_BASE + TEXT_PER_BYTE * bytes).min(TEXT_BYTES_MAX);
+    let mut text = String::new();
+    if write_rule(policy.rule.as_ref().unwrap_or(&SignaturePolicy::default()), &principals, limit, &mut text).is_break()
+    {
+        text.push_str("... (cut short; `channel inspect --json` shows all)");
+    }
+    text
 }
 
 /// The protobuf decoder bounds the nesting.
-fn rule(message: &SignaturePolicy, principals: &[MspPrincipal]) -> String {
-    match &message.r#type {
-        None => "an empty rule".to_owned(),
-        Some(RuleType::SignedBy(index)) => {
-            let found = usize::try_from(*index).ok().and_then(|index| principals.get(index));
-            found.map_or_else(|| format!("principal {index}, which is not listed"), |found| principal(found, 0))
-        }
-        Some(RuleType::NOutOf(part)) => {
-            let rules: Vec<String> = part.rules.iter().map(|part| rule(part, principals)).collect();
-            format!("{}-of({})", part.n, rules.join(", "))
+fn write_rule(rule: &SignaturePolicy, principals: &[String], limit: usize, text: &mut String) -> ControlFlow<()> {
+    if text.len() > limit {
+        return ControlFlow::Break(());
+    }
+    match &rule.r#type {
+        None => text.push_str("an empty rule"),
+        Some(RuleType::SignedBy(index)) => match usize::try_from(*index).ok().and_then(|index| principals.get(index)) {
+            Some(principal) => text.push_str(principal),
+            None => text.push_str(&format!("principal {index}, which is not listed")),
+        },
+        Some(RuleType::NOutOf(threshold)) => {
+            text.push_str(&format!("{}-of(", threshold.n));
+            for (at, part) in threshold.rules.iter().enumerate() {
+                text.push_str(if at == 0 { "" } else { ", " });
+                write_rule(part, principals, limit, text)?;
+            }
+            text.push(')');
         }
     }
+    ControlFlow::Continue(())
 }
 
 /// Principals within combined ones are opaque bytes to the decoder, so their nesting is bounded here.
@@ -75,3 +95,7 @@ fn principal(message: &MspPrincipal, depth: usize) -> String {
 }
 
 const COMBINED_DEPTH_MAX: usize = 8;
+/// A leaf has four bytes, and the name of a certificate seldom more than a hundred.
+const TEXT_PER_BYTE: usize = 32;
+const TEXT_BYTES_BASE: usize = 4 << 10;
+const TEXT_BYTES_MAX: usize = 1 << 20;

@@ -2,10 +2,10 @@
 
 use fabric_channel::config_tree::{ConfigTree, Group, UnknownFields};
 
-use crate::display::{line, policy_entry, value_lines};
+use crate::display::{Report, line, policy_entry, value_lines};
 
 /// Every group with its version and mod_policy, then its values, policies and groups.
-pub fn describe_config(tree: &ConfigTree, report: &mut String) {
+pub fn describe_config(tree: &ConfigTree, report: &mut Report) {
     line!(report, "configuration, sequence {}", tree.sequence);
     match &tree.root {
         Some(root) => describe_group("/Channel", root, 0, report),
@@ -15,7 +15,7 @@ pub fn describe_config(tree: &ConfigTree, report: &mut String) {
 
 /// Names end with the version, and with the mod_policy where it is not the usual `Admins`. In the sets of an update,
 /// members that stay are there with their version only.
-pub fn describe_group(name: &str, group: &Group, depth: usize, report: &mut String) {
+pub fn describe_group(name: &str, group: &Group, depth: usize, report: &mut Report) {
     line!(report, "{:2$}{name}{}", "", tag(group.version, group_mod_policy(group), &group.unknown), 2 * depth);
     let indent = 2 * depth + 2;
     for (key, value) in &group.values {
@@ -23,13 +23,14 @@ pub fn describe_group(name: &str, group: &Group, depth: usize, report: &mut Stri
             line!(report, "{:indent$}{key}: as it is  [v{}]", "", value.version);
             continue;
         }
-        let lines = value_lines(key, &value.value);
+        let mut lines = value_lines(key, &value.value).peekable();
         let tag = tag(value.version, &value.mod_policy, &value.unknown);
-        if let [line] = &lines[..] {
-            line!(report, "{:indent$}{key}: {line}{tag}", "");
-        } else {
-            line!(report, "{:indent$}{key}:{tag}", "");
-            lines.iter().for_each(|line| line!(report, "{:1$}{line}", "", indent + 2));
+        match (lines.next(), lines.peek()) {
+            (Some(only), None) => line!(report, "{:indent$}{key}: {only}{tag}", ""),
+            (first, _) => {
+                line!(report, "{:indent$}{key}:{tag}", "");
+                first.into_iter().chain(lines).for_each(|line| line!(report, "{:1$}{line}", "", indent + 2));
+            }
         }
     }
     for (key, entry) in &group.policies {
@@ -61,11 +62,4 @@ fn tag(version: u64, mod_policy: &str, unknown: &UnknownFields) -> String {
         tag.push_str(&format!(", {} bytes of unknown fields", unknown.as_bytes().len()));
     }
     tag + "]"
-}
-
-/// A group with all it holds, for reports on changes.
-pub fn element(name: &str, group: &Group) -> String {
-    let mut text = String::new();
-    describe_group(name, group, 0, &mut text);
-    text
 }

@@ -1,5 +1,7 @@
 //! The values of a configuration, one or several lines each.
 
+use std::iter::once;
+
 use bytes::Bytes;
 use fabric_channel::NamedSettings;
 use fabric_proto::common::{
@@ -15,52 +17,58 @@ use prost::Message;
 
 use super::certificate;
 
+/// Each line is made when it is asked for: an entry of two bytes can give one of a hundred.
+pub type Lines = Box<dyn Iterator<Item = String>>;
+
 /// The lines that describe a value, whose type follows from its key.
-pub fn value_lines(key: &str, bytes: &Bytes) -> Vec<String> {
-    let lines = match key {
-        "HashingAlgorithm" => decode(bytes, |message: HashingAlgorithm| vec![message.name]),
+pub fn value_lines(key: &str, bytes: &Bytes) -> Lines {
+    match key {
+        "HashingAlgorithm" => decode(bytes, |message: HashingAlgorithm| one(message.name)),
         "BlockDataHashingStructure" => {
-            decode(bytes, |message: BlockDataHashingStructure| vec![format!("width {}", message.width)])
+            decode(bytes, |message: BlockDataHashingStructure| one(format!("width {}", message.width)))
         }
         "OrdererAddresses" | "Endpoints" => {
-            decode(bytes, |message: OrdererAddresses| vec![message.addresses.join(", ")])
+            decode(bytes, |message: OrdererAddresses| one(message.addresses.join(", ")))
         }
-        "Consortium" => decode(bytes, |message: Consortium| vec![message.name]),
+        "Consortium" => decode(bytes, |message: Consortium| one(message.name)),
         "Capabilities" => decode(bytes, capabilities),
-        "Orderers" => decode(bytes, |message: Orderers| mapping(&message)),
-        "ConsensusType" => decode(bytes, |message: ConsensusType| consensus_type(&message)),
+        "Orderers" => decode(bytes, mapping),
+        "ConsensusType" => decode(bytes, consensus_type),
         "BatchSize" => decode(bytes, |message: BatchSize| {
-            vec![format!(
+            one(format!(
                 "max messages {}, absolute bytes {}, preferred bytes {}",
                 message.max_message_count, message.absolute_max_bytes, message.preferred_max_bytes
-            )]
+            ))
         }),
-        "BatchTimeout" => decode(bytes, |message: BatchTimeout| vec![message.timeout]),
-        "KafkaBrokers" => decode(bytes, |message: KafkaBrokers| vec![message.brokers.join(", ")]),
+        "BatchTimeout" => decode(bytes, |message: BatchTimeout| one(message.timeout)),
+        "KafkaBrokers" => decode(bytes, |message: KafkaBrokers| one(message.brokers.join(", "))),
         "ChannelRestrictions" => decode(bytes, |message: ChannelRestrictions| match message.max_count {
-            0 => vec!["none".to_owned()],
-            count => vec![format!("{count} channels at most")],
+            0 => one("none"),
+            count => one(format!("{count} channels at most")),
         }),
         "ACLs" => decode(bytes, |message: Acls| {
-            message.acls.into_iter().map(|(name, acl)| format!("{name} = {}", acl.policy_ref)).collect()
+            Box::new(message.acls.into_iter().map(|(name, acl)| format!("{name} = {}", acl.policy_ref)))
         }),
         "AnchorPeers" => decode(bytes, |message: AnchorPeers| {
             let peers: Vec<String> =
                 message.anchor_peers.iter().map(|peer| format!("{}:{}", peer.host, peer.port)).collect();
-            vec![peers.join(", ")]
+            one(peers.join(", "))
         }),
-        "MSP" => decode(bytes, |message: MspConfig| msp(&message)),
-        _ => Some(vec![format!("{} bytes that are not known here", bytes.len())]),
-    };
-    lines.unwrap_or_else(|| vec!["does not parse".to_owned()])
+        "MSP" => decode(bytes, msp),
+        _ => one(format!("{} bytes that are not known here", bytes.len())),
+    }
 }
 
-fn decode<M: Message + Default>(bytes: &Bytes, to_lines: impl FnOnce(M) -> Vec<String>) -> Option<Vec<String>> {
-    M::decode(bytes.clone()).ok().map(to_lines)
+fn decode<M: Message + Default>(bytes: &Bytes, to_lines: impl FnOnce(M) -> Lines) -> Lines {
+    M::decode(bytes.clone()).map_or_else(|_| one("does not parse"), to_lines)
+}
+
+fn one(line: impl Into<String>) -> Lines {
+    Box::new(once(line.into()))
 }
 
 /// A mark of settings gets a line for each, so that a difference shows the ones that change.
-fn capabilities(message: Capabilities) -> Vec<String> {
+fn capabilities(message: Capabilities) -> Lines {
     let (mut names, mut settings) = (Vec::new(), Vec::new());
     for name in message.capabilities.into_keys() {
         match NamedSettings::from_mark(&name) {
@@ -71,87 +79,82 @@ fn capabilities(message: Capabilities) -> Vec<String> {
             Err(_) => names.push(name),
         }
     }
-    [names.join(", ")].into_iter().chain(settings.iter().map(|line| format!("shared setting {line}"))).collect()
+    Box::new(once(names.join(", ")).chain(settings.into_iter().map(|line| format!("shared setting {line}"))))
 }
 
-fn mapping(message: &Orderers) -> Vec<String> {
-    let mut lines = Vec::new();
-    for entry in &message.consenter_mapping {
-        lines.push(format!("consenter {} at {}:{}, {}", entry.id, entry.host, entry.port, entry.msp_id));
-        lines.push(format!("  identity    {}", certificate(&entry.identity)));
-        lines.push(format!("  client TLS  {}", certificate(&entry.client_tls_cert)));
-        lines.push(format!("  server TLS  {}", certificate(&entry.server_tls_cert)));
-    }
-    lines
+fn mapping(message: Orderers) -> Lines {
+    Box::new(message.consenter_mapping.into_iter().flat_map(|entry| {
+        [
+            format!("consenter {} at {}:{}, {}", entry.id, entry.host, entry.port, entry.msp_id),
+            format!("  identity    {}", certificate(&entry.identity)),
+            format!("  client TLS  {}", certificate(&entry.client_tls_cert)),
+            format!("  server TLS  {}", certificate(&entry.server_tls_cert)),
+        ]
+    }))
 }
 
-fn consensus_type(message: &ConsensusType) -> Vec<String> {
+fn consensus_type(message: ConsensusType) -> Lines {
     let state = State::try_from(message.state);
     let state = state.map_or_else(|_| message.state.to_string(), |state| state.as_str_name().to_owned());
-    let mut lines = vec![format!("{}, {state}", message.r#type)];
-    let metadata = message.metadata.clone();
-    match message.r#type.as_str() {
-        "etcdraft" => match ConfigMetadata::decode(metadata) {
-            Ok(metadata) => lines.extend(raft(&metadata)),
-            Err(_) => lines.push("metadata does not parse".to_owned()),
-        },
-        "BFT" => match Options::decode(metadata) {
-            Ok(options) => lines.push(format!(
+    let metadata = match message.r#type.as_str() {
+        "etcdraft" => ConfigMetadata::decode(message.metadata).map(raft),
+        "BFT" => Options::decode(message.metadata).map(|options| {
+            one(format!(
                 "request batch of at most {} in {}, complain after {}, change of leader after {}",
                 options.request_batch_max_count,
                 options.request_batch_max_interval,
                 options.request_complain_timeout,
                 options.view_change_timeout
-            )),
-            Err(_) => lines.push("metadata does not parse".to_owned()),
-        },
-        _ => lines.push(format!("metadata of {} bytes", metadata.len())),
-    }
-    lines
+            ))
+        }),
+        _ => Ok(one(format!("metadata of {} bytes", message.metadata.len()))),
+    };
+    Box::new(
+        once(format!("{}, {state}", message.r#type)).chain(metadata.unwrap_or_else(|_| one("metadata does not parse"))),
+    )
 }
 
-fn raft(metadata: &ConfigMetadata) -> Vec<String> {
-    let mut lines = Vec::new();
-    if let Some(options) = &metadata.options {
-        lines.push(format!(
+fn raft(metadata: ConfigMetadata) -> Lines {
+    let options = metadata.options.map(|options| {
+        format!(
             "tick {}, election after {} ticks, heartbeat every {}, {} blocks in flight, snapshot every {} bytes",
             options.tick_interval,
             options.election_tick,
             options.heartbeat_tick,
             options.max_inflight_blocks,
             options.snapshot_interval_size
-        ));
-    }
-    for entry in &metadata.consenters {
-        lines.push(format!("consenter at {}:{}", entry.host, entry.port));
-        lines.push(format!("  client TLS  {}", certificate(&entry.client_tls_cert)));
-        lines.push(format!("  server TLS  {}", certificate(&entry.server_tls_cert)));
-    }
-    lines
+        )
+    });
+    let consenters = metadata.consenters.into_iter().flat_map(|entry| {
+        [
+            format!("consenter at {}:{}", entry.host, entry.port),
+            format!("  client TLS  {}", certificate(&entry.client_tls_cert)),
+            format!("  server TLS  {}", certificate(&entry.server_tls_cert)),
+        ]
+    });
+    Box::new(options.into_iter().chain(consenters))
 }
 
-fn msp(message: &MspConfig) -> Vec<String> {
+fn msp(message: MspConfig) -> Lines {
     if message.r#type != 0 {
-        return vec![format!("an MSP of type {}, which is not read here", message.r#type)];
+        return one(format!("an MSP of type {}, which is not read here", message.r#type));
     }
-    let Ok(config) = FabricMspConfig::decode(message.config.clone()) else {
-        return vec!["does not parse".to_owned()];
-    };
-    let mut lines = vec![config.name.clone()];
-    for (what, list) in [
-        ("root CA", &config.root_certs),
-        ("intermediate CA", &config.intermediate_certs),
-        ("TLS root CA", &config.tls_root_certs),
-        ("TLS intermediate CA", &config.tls_intermediate_certs),
-        ("admin", &config.admins),
-    ] {
-        lines.extend(list.iter().map(|pem| format!("{what} {}", certificate(pem))));
-    }
-    if !config.revocation_list.is_empty() {
-        lines.push(format!("{} revocation lists", config.revocation_list.len()));
-    }
-    lines.push(config.fabric_node_ous.as_ref().map_or_else(|| "NodeOUs off".to_owned(), node_ous));
-    lines
+    decode(&message.config, |config: FabricMspConfig| {
+        let lists = [
+            ("root CA", config.root_certs),
+            ("intermediate CA", config.intermediate_certs),
+            ("TLS root CA", config.tls_root_certs),
+            ("TLS intermediate CA", config.tls_intermediate_certs),
+            ("admin", config.admins),
+        ];
+        let certificates = lists
+            .into_iter()
+            .flat_map(|(what, list)| list.into_iter().map(move |pem| format!("{what} {}", certificate(&pem))));
+        let revocations = config.revocation_list.len();
+        let revocations = (revocations > 0).then(|| format!("{revocations} revocation lists"));
+        let units = config.fabric_node_ous.as_ref().map_or_else(|| "NodeOUs off".to_owned(), node_ous);
+        Box::new(once(config.name).chain(certificates).chain(revocations).chain([units]))
+    })
 }
 
 fn node_ous(units: &FabricNodeOUs) -> String {

@@ -13,7 +13,7 @@ use fabric_channel::{
 use fabric_proto::common::SignatureHeader;
 use prost::Message as _;
 
-use crate::display::{self, line};
+use crate::display::{self, Report, line};
 
 /// The verified signatures of an update.
 #[derive(Debug, Default)]
@@ -47,7 +47,7 @@ impl Signers {
     }
 
     /// One line for each signature.
-    pub fn describe(&self, report: &mut String) {
+    pub fn describe(&self, report: &mut Report) {
         line!(report, "signatures: {}", self.lines.len());
         self.lines.iter().for_each(|line| line!(report, "  {line}"));
     }
@@ -62,7 +62,7 @@ fn describe_signature(entry: &SignedData<'_>, verdict: SignatureVerdict) -> Stri
 }
 
 /// For each policy that governs changed elements: the elements, the policy in words, and what it lacks.
-pub fn describe_authorisation(current: &Bundle, changed: &[ElementKey], signers: &Signers, report: &mut String) {
+pub fn describe_authorisation(current: &Bundle, changed: &[ElementKey], signers: &Signers, report: &mut Report) {
     let mut by_policy: BTreeMap<String, Vec<&ElementKey>> = BTreeMap::new();
     let mut ungoverned = Vec::new();
     for element in changed {
@@ -92,7 +92,7 @@ fn is_listed(changed: &[ElementKey], element: &ElementKey) -> bool {
     changed.iter().any(|other| other.kind() == ElementKind::Group && Some(other.path()) == parent)
 }
 
-fn describe_satisfaction(policy: &Policy, signers: &Signers, report: &mut String) {
+fn describe_satisfaction(policy: &Policy, signers: &Signers, report: &mut Report) {
     let progress = progress(&policy.shortfall(&signers.good));
     if policy.is_satisfied_by(&signers.good) {
         line!(report, "    satisfied: {progress}");

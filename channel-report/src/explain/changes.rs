@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use fabric_channel::authoring::{Content, Difference, differences};
 use fabric_channel::config_tree::ConfigTree;
 
-use crate::display::{element, indented, line, policy_entry, value_lines};
+use crate::display::{Lines, Report, describe_group, line, policy_entry, value_lines};
 
 /// Every difference between two configurations.
-pub fn describe_changes(old: &ConfigTree, new: &ConfigTree, report: &mut String) {
+pub fn describe_changes(old: &ConfigTree, new: &ConfigTree, report: &mut Report) {
     let found = differences(old, new);
     if found.is_empty() {
         line!(report, "changes: none");
@@ -18,12 +18,15 @@ pub fn describe_changes(old: &ConfigTree, new: &ConfigTree, report: &mut String)
     found.iter().for_each(|difference| describe(difference, report));
 }
 
-fn describe(difference: &Difference<'_>, report: &mut String) {
+fn describe(difference: &Difference<'_>, report: &mut Report) {
     let path = &difference.path;
     match (difference.old, difference.new) {
         (None, Some(new)) => {
             line!(report, "  + {} {path}", kind(new));
-            report.push_str(&indented(&text(path, new), 3));
+            match new {
+                Content::Group(group) => describe_group(name(path), group, 3, report),
+                _ => lines(path, new).for_each(|line| line!(report, "      {line}")),
+            }
         }
         (Some(old), None) => line!(report, "  - {} {path}", kind(old)),
         (Some(old), Some(new)) => {
@@ -34,34 +37,38 @@ fn describe(difference: &Difference<'_>, report: &mut String) {
     }
 }
 
-fn describe_change(path: &str, old: Content<'_>, new: Content<'_>, report: &mut String) {
+fn describe_change(path: &str, old: Content<'_>, new: Content<'_>, report: &mut Report) {
     if mod_policy(old) != mod_policy(new) {
         line!(report, "      mod_policy {:?} -> {:?}", mod_policy(old), mod_policy(new));
     }
     if matches!(new, Content::Group(_)) {
         return;
     }
-    let (old, new) = (text(path, old), text(path, new));
     // Of long lists only the lines that differ are of interest.
-    let only_in = |lines: &str, others: &str| -> Vec<String> {
-        let others: BTreeSet<&str> = others.lines().collect();
-        lines.lines().filter(|line| !others.contains(line)).map(str::to_owned).collect()
-    };
-    let (gone, come) = (only_in(&old, &new), only_in(&new, &old));
-    if gone.is_empty() && come.is_empty() && old == new {
+    for (side, these, others) in [("old", old, new), ("new", new, old)] {
+        // `collect` would hold all repeated lines at once.
+        let mut distinct = BTreeSet::new();
+        distinct.extend(lines(path, others));
+        lines(path, these)
+            .filter(|line| !distinct.contains(line))
+            .for_each(|line| line!(report, "      {side}: {line}"));
+    }
+    if lines(path, old).eq(lines(path, new)) {
         line!(report, "      (same in words, other bytes)");
     }
-    gone.iter().for_each(|line| line!(report, "      old: {line}"));
-    come.iter().for_each(|line| line!(report, "      new: {line}"));
 }
 
-fn text(path: &str, content: Content<'_>) -> String {
-    let name = path.rsplit('/').next().unwrap_or(path);
+/// None for a group.
+fn lines(path: &str, content: Content<'_>) -> Lines {
     match content {
-        Content::Group(group) => element(name, group),
-        Content::Value(value) => value_lines(name, &value.value).join("\n"),
-        Content::Policy(policy) => policy_entry(policy),
+        Content::Group(_) => Box::new(std::iter::empty()),
+        Content::Value(value) => value_lines(name(path), &value.value),
+        Content::Policy(policy) => Box::new(std::iter::once(policy_entry(policy))),
     }
+}
+
+fn name(path: &str) -> &str {
+    path.rsplit('/').next().unwrap_or(path)
 }
 
 fn kind(content: Content<'_>) -> &'static str {

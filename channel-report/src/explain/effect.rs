@@ -5,14 +5,14 @@ use channel_life::guard::{self, Authors, Known};
 use fabric_channel::update::ElementKey;
 use fabric_channel::{Bundle, ChannelConfig};
 
-use crate::display::line;
+use crate::display::{Report, line};
 use crate::time;
 
 /// Notes what an update costs the channel.
 ///
 /// # Errors
 /// The channel would stop, so the nodes refuse it.
-pub fn check_effect(current: &Bundle, next: &ChannelConfig, report: &mut String) -> anyhow::Result<()> {
+pub fn check_effect(current: &Bundle, next: &ChannelConfig, report: &mut Report) -> anyhow::Result<()> {
     let Ok(current) = ChannelConfig::from_bundle(current.clone()) else { return Ok(()) };
     let warnings = offline(|known| guard::check_update(&current, next, known))?;
     warnings.iter().for_each(|warning| line!(report, "WARNING: {warning}"));
@@ -31,7 +31,7 @@ pub fn describe_authors(
     current: &Bundle,
     next: &ChannelConfig,
     (signers, changed): (&[Vec<u8>], &[ElementKey]),
-    report: &mut String,
+    report: &mut Report,
 ) {
     let Ok(current) = ChannelConfig::from_bundle(current.clone()) else { return };
     let authors = Authors { signers, changed, orderer: None, now_unix_s: time::now_unix_s() };
@@ -39,7 +39,7 @@ pub fn describe_authors(
 }
 
 /// Notes what the nodes would say of a configuration at a join or a takeover.
-pub fn describe_flaws(config: &ChannelConfig, report: &mut String) {
+pub fn describe_flaws(config: &ChannelConfig, report: &mut Report) {
     let found = offline(|known| [guard::flaws(config, known), guard::warnings(config, known)].concat());
     found.iter().for_each(|warning| line!(report, "WARNING: {warning}"));
 }

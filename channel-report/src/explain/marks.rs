@@ -3,13 +3,13 @@
 use block_store::group::ordering_group;
 use fabric_channel::{Bundle, ChannelConfig, group_marks};
 
-use crate::display::line;
+use crate::display::{Report, line};
 
 /// Notes the consequences of new marks.
 ///
 /// # Errors
 /// The nodes would refuse them.
-pub fn check_marks(current: &Bundle, next: &ChannelConfig, report: &mut String) -> anyhow::Result<()> {
+pub fn check_marks(current: &Bundle, next: &ChannelConfig, report: &mut Report) -> anyhow::Result<()> {
     let Ok(current) = ChannelConfig::from_bundle(current.clone()) else { return Ok(()) };
     group_marks::check(&current, next)?;
     if group_marks::is_first(&current, next) {

@@ -3,10 +3,10 @@
 use fabric_channel::{Bundle, ChannelConfig, consenter_set};
 
 use super::marks;
-use crate::display::line;
+use crate::display::{Report, line};
 
 /// Notes what a change of consenters means for the nodes of this project, whose rules differ from Fabric's.
-pub fn check_consenters(current: &Bundle, next: &ChannelConfig, report: &mut String) {
+pub fn check_consenters(current: &Bundle, next: &ChannelConfig, report: &mut Report) {
     let Ok(current) = ChannelConfig::from_bundle(current.clone()) else { return };
     if consenter_set::is_same(&current, next) {
         return;
@@ -34,7 +34,7 @@ pub fn check_consenters(current: &Bundle, next: &ChannelConfig, report: &mut Str
 }
 
 /// Warns when the last application organisation is removed: Fabric's ANY policies over them then accept every signer.
-pub fn check_members(current: &Bundle, next: &ChannelConfig, report: &mut String) {
+pub fn check_members(current: &Bundle, next: &ChannelConfig, report: &mut Report) {
     let organizations =
         |bundle: &Bundle| bundle.tree().group("Application").map_or(0, |application| application.groups.len());
     if organizations(current) > 0 && organizations(next.bundle()) == 0 {

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use fabric_channel::authoring::SignedUpdate;
 use fabric_channel::config_tree::{ConfigTree, Group};
 
-use crate::display::line;
+use crate::display::{Report, line};
 
 /// Names every element that has another version than the update supposes; nothing if there is none.
-pub(super) fn describe_stale(current: &ConfigTree, update: &SignedUpdate, report: &mut String) {
+pub(super) fn describe_stale(current: &ConfigTree, update: &SignedUpdate, report: &mut Report) {
     let present = current.root.as_ref().map(versions).unwrap_or_default();
     let read = versions(update.read_set());
     let mut lines = Vec::new();

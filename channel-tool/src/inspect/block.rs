@@ -8,11 +8,11 @@ use fabric_proto::metadata::{SignerHeader, last_config_index, parse_signatures_s
 use prost::Message as _;
 
 use super::envelope;
-use crate::display::{self, line};
+use crate::display::{self, Report, line};
 use crate::time;
 
 /// The block, then the configuration in it if it is a configuration block.
-pub(super) fn describe(block: &Block, report: &mut String) {
+pub(super) fn describe(block: &Block, report: &mut Report) {
     if let Some(header) = &block.header {
         line!(report, "block {}", header.number);
         line!(report, "  header hash    {}", hex::encode(header.hash()));
@@ -50,7 +50,7 @@ pub(super) fn describe(block: &Block, report: &mut String) {
     }
 }
 
-fn describe_metadata(metadata: &BlockMetadata, report: &mut String) {
+fn describe_metadata(metadata: &BlockMetadata, report: &mut Report) {
     let count = metadata.metadata.len();
     let form = if count >= SLOT_COUNT { "well formed" } else { "too few for peers" };
     match parse_signatures_slot(metadata) {
@@ -67,7 +67,7 @@ fn describe_metadata(metadata: &BlockMetadata, report: &mut String) {
     }
 }
 
-fn describe_time(signatures: &[MetadataSignature], report: &mut String) {
+fn describe_time(signatures: &[MetadataSignature], report: &mut Report) {
     let clocks = signatures.iter().filter_map(Reading::of).count();
     match BlockTime::unverified(signatures) {
         Some(time) => line!(report, "  time           {} (not verified)", time::of_block(time)),

@@ -8,11 +8,11 @@ use prost::Message as _;
 
 use super::update;
 use crate::artifact::type_name;
-use crate::display::{self, indented, line};
+use crate::display::{self, Report, line};
 use crate::time;
 
 /// Headers, then the content.
-pub(super) fn describe(envelope: &Envelope, report: &mut String) {
+pub(super) fn describe(envelope: &Envelope, report: &mut Report) {
     line!(report, "envelope: {}", summary(envelope));
     let header = envelope.channel_header();
     line!(report, "  channel      {}", header.channel_id);
@@ -30,21 +30,21 @@ pub(super) fn describe(envelope: &Envelope, report: &mut String) {
 }
 
 /// The configuration or the update inside; nothing for other types.
-pub(super) fn describe_content(envelope: &Envelope, report: &mut String) {
+pub(super) fn describe_content(envelope: &Envelope, report: &mut Report) {
     match HeaderType::try_from(envelope.header_type()) {
         Ok(HeaderType::Config) => match ConfigContent::decode(envelope.data()) {
             Ok(content) => describe_config(&content, report),
             Err(why) => line!(report, "the configuration in it does not parse: {why}"),
         },
         Ok(HeaderType::ConfigUpdate) => match SignedUpdate::read(envelope.bytes()) {
-            Ok(signed) => update::describe(&signed, report),
+            Ok(signed) => update::describe(&signed, 0, report),
             Err(why) => line!(report, "the update in it: {why}"),
         },
         _ => {}
     }
 }
 
-fn describe_config(content: &ConfigContent, report: &mut String) {
+fn describe_config(content: &ConfigContent, report: &mut Report) {
     match &content.config {
         Some(tree) => display::describe_config(tree, report),
         None => line!(report, "no configuration in it"),
@@ -53,12 +53,10 @@ fn describe_config(content: &ConfigContent, report: &mut String) {
         return;
     };
     line!(report, "made by this update:");
-    let mut text = String::new();
     match SignedUpdate::read(&last_update.encode_to_vec().into()) {
-        Ok(signed) => update::describe(&signed, &mut text),
-        Err(why) => line!(&mut text, "{why}"),
+        Ok(signed) => update::describe(&signed, 1, report),
+        Err(why) => line!(report, "  {why}"),
     }
-    report.push_str(&indented(&text, 1));
 }
 
 /// Type, size and sender in one line.

@@ -7,70 +7,63 @@ use fabric_proto::common::{ImplicitMetaPolicy, SignaturePolicy, SignaturePolicyE
 use fabric_proto::msp::msp_principal::Classification;
 use fabric_proto::msp::msp_role::MspRoleType;
 use fabric_proto::msp::{MspPrincipal, MspRole, OrganizationUnit};
-use prost::Message as _;
-use serde_json::{Value as Json, json};
+use serde_json::json;
 
-use super::{base64, msp, optional};
+use super::{Json, base64, decoded, msp, object, optional};
 
-pub(super) fn policy(body: &PolicyBody) -> Json {
-    let decoded = match PolicyType::try_from(body.kind) {
-        Ok(PolicyType::Signature) => {
-            SignaturePolicyEnvelope::decode(&body.value[..]).ok().map(|policy| signature(&policy))
-        }
-        Ok(PolicyType::ImplicitMeta) => {
-            ImplicitMetaPolicy::decode(&body.value[..]).ok().map(|policy| implicit_meta(&policy))
-        }
-        _ => None,
+pub(super) fn policy(body: PolicyBody) -> Json {
+    let value = match PolicyType::try_from(body.kind) {
+        Ok(PolicyType::Signature) => decoded(&body.value, signature),
+        Ok(PolicyType::ImplicitMeta) => decoded(&body.value, implicit_meta),
+        _ => base64(&body.value).into(),
     };
-    json!({ "type": body.kind, "value": decoded.unwrap_or_else(|| base64(&body.value)) })
+    object! { "type": body.kind, "value": value }
 }
 
-fn implicit_meta(policy: &ImplicitMetaPolicy) -> Json {
+fn implicit_meta(policy: ImplicitMetaPolicy) -> Json {
     let rule = Rule::try_from(policy.rule).map_or_else(|_| json!(policy.rule), |rule| json!(rule.as_str_name()));
-    json!({ "rule": rule, "sub_policy": policy.sub_policy })
+    object! { "rule": rule, "sub_policy": policy.sub_policy }
 }
 
-fn signature(policy: &SignaturePolicyEnvelope) -> Json {
-    let identities: Json = policy.identities.iter().map(principal).collect();
-    json!({
-        "identities": identities,
-        "rule": optional(policy.rule.as_ref(), rule),
+fn signature(policy: SignaturePolicyEnvelope) -> Json {
+    object! {
+        "identities": Json::list(policy.identities, principal),
+        "rule": optional(policy.rule, rule),
         "version": policy.version,
-    })
+    }
 }
 
 /// The protobuf decoder bounds the nesting.
-fn rule(message: &SignaturePolicy) -> Json {
-    match &message.r#type {
-        None => json!({}),
-        Some(RuleType::SignedBy(index)) => json!({ "signed_by": index }),
+fn rule(message: SignaturePolicy) -> Json {
+    match message.r#type {
+        None => json!({}).into(),
+        Some(RuleType::SignedBy(index)) => object! { "signed_by": index },
         Some(RuleType::NOutOf(part)) => {
-            let rules: Json = part.rules.iter().map(rule).collect();
-            json!({ "n_out_of": { "n": part.n, "rules": rules } })
+            object! { "n_out_of": object! { "n": part.n, "rules": Json::list(part.rules, rule) } }
         }
     }
 }
 
-fn principal(message: &MspPrincipal) -> Json {
-    let bytes = &message.principal[..];
+fn principal(message: MspPrincipal) -> Json {
+    let bytes = &message.principal;
     let classification = Classification::try_from(message.principal_classification);
-    let decoded = match classification {
-        Ok(Classification::Role) => MspRole::decode(bytes).ok().map(|named| {
+    let principal = match classification {
+        Ok(Classification::Role) => decoded(bytes, |named: MspRole| {
             let role =
                 MspRoleType::try_from(named.role).map_or_else(|_| json!(named.role), |role| json!(role.as_str_name()));
             json!({ "msp_identifier": named.msp_identifier, "role": role })
         }),
-        Ok(Classification::OrganizationUnit) => OrganizationUnit::decode(bytes).ok().map(|unit| {
+        Ok(Classification::OrganizationUnit) => decoded(bytes, |unit: OrganizationUnit| {
             json!({
                 "certifiers_identifier": base64(&unit.certifiers_identifier),
                 "msp_identifier": unit.msp_identifier,
                 "organizational_unit_identifier": unit.organizational_unit_identifier,
             })
         }),
-        Ok(Classification::Identity) => Some(msp::identity(bytes)),
-        _ => None,
+        Ok(Classification::Identity) => msp::identity(bytes),
+        _ => base64(bytes).into(),
     };
     let name =
         classification.map_or_else(|_| json!(message.principal_classification), |known| json!(known.as_str_name()));
-    json!({ "principal": decoded.unwrap_or_else(|| base64(bytes)), "principal_classification": name })
+    object! { "principal": principal, "principal_classification": name }
 }

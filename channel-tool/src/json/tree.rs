@@ -1,7 +1,6 @@
 //! JSON for the configuration tree.
 
-use std::collections::BTreeMap;
-
+use bytes::Bytes;
 use fabric_channel::config_tree::{ConfigTree, Group, PolicyEntry, UnknownFields, Value};
 use fabric_proto::common::{
     BlockDataHashingStructure, Capabilities, Consortium, HashingAlgorithm, OrdererAddresses, Orderers,
@@ -12,109 +11,89 @@ use fabric_proto::orderer::{BatchSize, BatchTimeout, ChannelRestrictions, Consen
 use fabric_proto::protos::{Acls, AnchorPeers};
 use fabric_proto::smartbft::Options;
 use fabric_proto::smartbft::options::Rotation;
-use prost::Message;
-use serde_json::{Value as Json, json};
+use serde_json::json;
 
-use super::{base64, msp, optional, policy};
+use super::{Json, base64, decoded, msp, object, optional, policy};
 
 /// A `Config` message.
-pub(crate) fn config(tree: &ConfigTree) -> Json {
-    json!({ "channel_group": optional(tree.root.as_ref(), group), "sequence": tree.sequence.to_string() })
+pub(crate) fn config(tree: ConfigTree) -> Json {
+    object! { "channel_group": optional(tree.root, group), "sequence": tree.sequence.to_string() }
 }
 
 /// A group with all that it holds.
-pub(super) fn group(group: &Group) -> Json {
-    let json = json!({
-        "groups": members(&group.groups, |_, member| self::group(member)),
-        "mod_policy": group.mod_policy,
-        "policies": members(&group.policies, |_, member| policy_entry(member)),
-        "values": members(&group.values, value),
-        "version": group.version.to_string(),
-    });
-    with_unknown(json, &group.unknown)
+pub(super) fn group(group: Group) -> Json {
+    let members = vec![
+        ("groups", Json::map(group.groups, |_, member| self::group(member))),
+        ("mod_policy", group.mod_policy.into()),
+        ("policies", Json::map(group.policies, |_, member| policy_entry(member))),
+        ("values", Json::map(group.values, value)),
+    ];
+    element(members, group.version, &group.unknown)
 }
 
-fn value(key: &str, value: &Value) -> Json {
-    let json = json!({
-        "mod_policy": value.mod_policy,
-        "value": content(key, &value.value),
-        "version": value.version.to_string(),
-    });
-    with_unknown(json, &value.unknown)
+fn value(key: &str, value: Value) -> Json {
+    let members = vec![("mod_policy", value.mod_policy.into()), ("value", content(key, &value.value))];
+    element(members, value.version, &value.unknown)
 }
 
-fn policy_entry(entry: &PolicyEntry) -> Json {
-    let json = json!({
-        "mod_policy": entry.mod_policy,
-        "policy": optional(entry.policy.as_ref(), policy::policy),
-        "version": entry.version.to_string(),
-    });
-    with_unknown(json, &entry.unknown)
+fn policy_entry(entry: PolicyEntry) -> Json {
+    let members = vec![("mod_policy", entry.mod_policy.into()), ("policy", optional(entry.policy, policy::policy))];
+    element(members, entry.version, &entry.unknown)
 }
 
-fn members<M>(members: &BTreeMap<String, M>, to_json: impl Fn(&str, &M) -> Json) -> Json {
-    Json::Object(members.iter().map(|(name, member)| (name.clone(), to_json(name, member))).collect())
-}
-
-fn with_unknown(mut json: Json, unknown: &UnknownFields) -> Json {
-    if let (false, Json::Object(object)) = (unknown.is_empty(), &mut json) {
-        object.insert("unknown_fields".to_owned(), base64(unknown.as_bytes()));
+/// Adds what groups, values and policies have in common.
+fn element(mut members: Vec<(&'static str, Json)>, version: u64, unknown: &UnknownFields) -> Json {
+    members.push(("version", version.to_string().into()));
+    if !unknown.is_empty() {
+        members.push(("unknown_fields", base64(unknown.as_bytes()).into()));
     }
-    json
+    members.sort_by_key(|(key, _)| *key);
+    Json::map(members.into_iter().map(|(key, member)| (key.to_owned(), member)), |_, member| member)
 }
 
 /// A value's message, whose type follows from its key. No bytes at all are `null`.
-fn content(key: &str, bytes: &[u8]) -> Json {
-    if bytes.is_empty() {
-        return Json::Null;
-    }
-    let decoded = match key {
-        "HashingAlgorithm" => decode(bytes, |message: HashingAlgorithm| json!({ "name": message.name })),
+fn content(key: &str, bytes: &Bytes) -> Json {
+    match key {
+        _ if bytes.is_empty() => Json::NULL,
+        "HashingAlgorithm" => decoded(bytes, |message: HashingAlgorithm| json!({ "name": message.name })),
         "BlockDataHashingStructure" => {
-            decode(bytes, |message: BlockDataHashingStructure| json!({ "width": message.width }))
+            decoded(bytes, |message: BlockDataHashingStructure| json!({ "width": message.width }))
         }
         "OrdererAddresses" | "Endpoints" => {
-            decode(bytes, |message: OrdererAddresses| json!({ "addresses": message.addresses }))
+            decoded(bytes, |message: OrdererAddresses| object! { "addresses": message.addresses })
         }
-        "Consortium" => decode(bytes, |message: Consortium| json!({ "name": message.name })),
-        "Capabilities" => decode(
-            bytes,
-            |message: Capabilities| json!({ "capabilities": members(&message.capabilities, |_, _| json!({})) }),
-        ),
-        "Orderers" => decode(bytes, orderers),
-        "ConsensusType" => decode(bytes, consensus_type),
-        "BatchSize" => decode(bytes, |message: BatchSize| {
+        "Consortium" => decoded(bytes, |message: Consortium| json!({ "name": message.name })),
+        "Capabilities" => decoded(bytes, |message: Capabilities| {
+            object! { "capabilities": Json::map(message.capabilities, |_, _| json!({})) }
+        }),
+        "Orderers" => decoded(bytes, orderers),
+        "ConsensusType" => decoded(bytes, consensus_type),
+        "BatchSize" => decoded(bytes, |message: BatchSize| {
             json!({
                 "absolute_max_bytes": message.absolute_max_bytes,
                 "max_message_count": message.max_message_count,
                 "preferred_max_bytes": message.preferred_max_bytes,
             })
         }),
-        "BatchTimeout" => decode(bytes, |message: BatchTimeout| json!({ "timeout": message.timeout })),
-        "KafkaBrokers" => decode(bytes, |message: KafkaBrokers| json!({ "brokers": message.brokers })),
+        "BatchTimeout" => decoded(bytes, |message: BatchTimeout| json!({ "timeout": message.timeout })),
+        "KafkaBrokers" => decoded(bytes, |message: KafkaBrokers| object! { "brokers": message.brokers }),
         "ChannelRestrictions" => {
-            decode(bytes, |message: ChannelRestrictions| json!({ "max_count": message.max_count.to_string() }))
+            decoded(bytes, |message: ChannelRestrictions| json!({ "max_count": message.max_count.to_string() }))
         }
-        "ACLs" => decode(
-            bytes,
-            |message: Acls| json!({ "acls": members(&message.acls, |_, acl| json!({ "policy_ref": acl.policy_ref })) }),
-        ),
-        "AnchorPeers" => decode(bytes, |message: AnchorPeers| {
-            let peer = |peer: &fabric_proto::protos::AnchorPeer| json!({ "host": peer.host, "port": peer.port });
-            json!({ "anchor_peers": message.anchor_peers.iter().map(peer).collect::<Json>() })
+        "ACLs" => decoded(bytes, |message: Acls| {
+            object! { "acls": Json::map(message.acls, |_, acl| json!({ "policy_ref": acl.policy_ref })) }
         }),
-        "MSP" => msp::msp(bytes),
-        _ => None,
-    };
-    decoded.unwrap_or_else(|| base64(bytes))
-}
-
-fn decode<M: Message + Default>(bytes: &[u8], to_json: impl FnOnce(M) -> Json) -> Option<Json> {
-    M::decode(bytes).ok().map(to_json)
+        "AnchorPeers" => decoded(bytes, |message: AnchorPeers| {
+            let peers = Json::list(message.anchor_peers, |peer| json!({ "host": peer.host, "port": peer.port }));
+            object! { "anchor_peers": peers }
+        }),
+        "MSP" => decoded(bytes, msp::msp),
+        _ => base64(bytes).into(),
+    }
 }
 
 fn orderers(message: Orderers) -> Json {
-    let consenter = |entry: &fabric_proto::common::Consenter| {
+    let consenters = Json::list(message.consenter_mapping, |entry| {
         json!({
             "client_tls_cert": base64(&entry.client_tls_cert),
             "host": entry.host,
@@ -124,45 +103,45 @@ fn orderers(message: Orderers) -> Json {
             "port": entry.port,
             "server_tls_cert": base64(&entry.server_tls_cert),
         })
-    };
-    json!({ "consenter_mapping": message.consenter_mapping.iter().map(consenter).collect::<Json>() })
+    });
+    object! { "consenter_mapping": consenters }
 }
 
 fn consensus_type(message: ConsensusType) -> Json {
-    let bytes = &message.metadata[..];
+    let bytes = &message.metadata;
     let metadata = match message.r#type.as_str() {
-        _ if bytes.is_empty() => Some(Json::Null),
-        "BFT" => decode(bytes, bft_options),
-        "etcdraft" => decode(bytes, raft_metadata),
-        _ => None,
+        _ if bytes.is_empty() => Json::NULL,
+        "BFT" => decoded(bytes, bft_options),
+        "etcdraft" => decoded(bytes, raft_metadata),
+        _ => base64(bytes).into(),
     };
     let state =
         State::try_from(message.state).map_or_else(|_| json!(message.state), |state| json!(state.as_str_name()));
-    json!({ "metadata": metadata.unwrap_or_else(|| base64(bytes)), "state": state, "type": message.r#type })
+    object! { "metadata": metadata, "state": state, "type": message.r#type }
 }
 
 fn raft_metadata(message: ConfigMetadata) -> Json {
-    let consenter = |entry: &fabric_proto::etcdraft::Consenter| {
+    let consenters = Json::list(message.consenters, |entry| {
         json!({
             "client_tls_cert": base64(&entry.client_tls_cert),
             "host": entry.host,
             "port": entry.port,
             "server_tls_cert": base64(&entry.server_tls_cert),
         })
-    };
-    json!({
-        "consenters": message.consenters.iter().map(consenter).collect::<Json>(),
-        "options": optional(message.options.as_ref(), |options| json!({
+    });
+    object! {
+        "consenters": consenters,
+        "options": optional(message.options, |options| json!({
             "election_tick": options.election_tick,
             "heartbeat_tick": options.heartbeat_tick,
             "max_inflight_blocks": options.max_inflight_blocks,
             "snapshot_interval_size": options.snapshot_interval_size,
             "tick_interval": options.tick_interval,
         })),
-    })
+    }
 }
 
-fn bft_options(options: Options) -> Json {
+fn bft_options(options: Options) -> serde_json::Value {
     let rotation = Rotation::try_from(options.leader_rotation)
         .map_or_else(|_| json!(options.leader_rotation), |rotation| json!(rotation.as_str_name()));
     json!({

@@ -13,10 +13,11 @@ use fabric_channel::config_tree::ConfigTree;
 use super::address::address;
 use super::draft::write_draft;
 use crate::arguments::{ConsenterAddArgs, ConsenterCommand, ConsenterName, ConsenterRemoveArgs, ConsenterReplaceArgs};
+use crate::display::Report;
 use crate::failure::usage;
 use crate::files;
 
-pub(super) fn run(command: ConsenterCommand, report: &mut String) -> anyhow::Result<()> {
+pub(super) fn run(command: ConsenterCommand, report: &mut Report) -> anyhow::Result<()> {
     match command {
         ConsenterCommand::Add(arguments) => add(&arguments, report),
         ConsenterCommand::Remove(arguments) => remove(&arguments, report),
@@ -24,7 +25,7 @@ pub(super) fn run(command: ConsenterCommand, report: &mut String) -> anyhow::Res
     }
 }
 
-fn add(arguments: &ConsenterAddArgs, report: &mut String) -> anyhow::Result<()> {
+fn add(arguments: &ConsenterAddArgs, report: &mut Report) -> anyhow::Result<()> {
     let (host, port) = address("--address", &arguments.address)?;
     let consenter = NewConsenter {
         id: arguments.id,
@@ -50,7 +51,7 @@ fn add(arguments: &ConsenterAddArgs, report: &mut String) -> anyhow::Result<()> 
     })
 }
 
-fn remove(arguments: &ConsenterRemoveArgs, report: &mut String) -> anyhow::Result<()> {
+fn remove(arguments: &ConsenterRemoveArgs, report: &mut Report) -> anyhow::Result<()> {
     let which = selector(&arguments.name);
     let endpoint = arguments.endpoint.as_deref().map(endpoint).transpose()?;
     write_draft(&arguments.draft, report, |tree| {
@@ -72,7 +73,7 @@ fn remove_endpoint(tree: &mut ConfigTree, organization: &str, address: &str) -> 
     Ok(set_endpoints(tree, organization, &addresses)?)
 }
 
-fn replace(arguments: &ConsenterReplaceArgs, report: &mut String) -> anyhow::Result<()> {
+fn replace(arguments: &ConsenterReplaceArgs, report: &mut Report) -> anyhow::Result<()> {
     let moved = arguments.address.as_deref().map(|text| address("--address", text)).transpose()?;
     let (host, port) = moved.unzip();
     let edit = ConsenterEdit {

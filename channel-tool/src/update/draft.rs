@@ -5,11 +5,12 @@ use fabric_channel::config_tree::ConfigTree;
 
 use crate::arguments::DraftArgs;
 use crate::artifact::read_bundle;
+use crate::display::Report;
 
 /// Writes the update that an edit of the present configuration amounts to; nothing if it would be refused.
 pub(super) fn write_draft(
     arguments: &DraftArgs,
-    report: &mut String,
+    report: &mut Report,
     edit: impl FnOnce(&mut ConfigTree) -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
     let current = read_bundle(&arguments.config, arguments.channel.as_deref())?;

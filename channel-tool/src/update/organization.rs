@@ -12,16 +12,17 @@ use prost::Message;
 use super::address::{address, addresses};
 use super::draft::write_draft;
 use crate::arguments::{OrgAddArgs, OrgName, OrgRemoveArgs};
+use crate::display::Report;
 use crate::failure::usage;
 use crate::{json, msp_folder};
 
-pub(super) fn add(arguments: &OrgAddArgs, report: &mut String) -> anyhow::Result<()> {
+pub(super) fn add(arguments: &OrgAddArgs, report: &mut Report) -> anyhow::Result<()> {
     let (side, name) = side_and_name(&arguments.name)?;
     let definition = definition(arguments, side)?;
     write_draft(&arguments.draft, report, |tree| Ok(add_organization(tree, side, name, definition)?))
 }
 
-pub(super) fn remove(arguments: &OrgRemoveArgs, report: &mut String) -> anyhow::Result<()> {
+pub(super) fn remove(arguments: &OrgRemoveArgs, report: &mut Report) -> anyhow::Result<()> {
     let (side, name) = side_and_name(&arguments.name)?;
     write_draft(&arguments.draft, report, |tree| Ok(remove_organization(tree, side, name)?))
 }

@@ -9,12 +9,12 @@ use prost::Message as _;
 
 use crate::arguments::{SignArgs, WrapArgs};
 use crate::artifact::read_update;
-use crate::display::{self, line};
+use crate::display::{self, Report, line};
 use crate::msp_folder::SigningIdentity;
 use crate::{files, time};
 
 /// Adds one signature to each file.
-pub(super) fn sign(arguments: &SignArgs, report: &mut String) -> anyhow::Result<()> {
+pub(super) fn sign(arguments: &SignArgs, report: &mut Report) -> anyhow::Result<()> {
     let signer = SigningIdentity::read(&arguments.signer.msp_dir, &arguments.signer.msp_id)?;
     for path in &arguments.files {
         let name = || path.display().to_string();
@@ -38,7 +38,7 @@ fn has_signed(update: &SignedUpdate, creator: &Bytes) -> bool {
 }
 
 /// Makes the envelope that can be sent.
-pub(super) fn wrap(arguments: &WrapArgs, report: &mut String) -> anyhow::Result<()> {
+pub(super) fn wrap(arguments: &WrapArgs, report: &mut Report) -> anyhow::Result<()> {
     let sender = SigningIdentity::read(&arguments.signer.msp_dir, &arguments.signer.msp_id)?;
     let update = read_update(&arguments.file)?;
     let payload = update.to_payload(&signature_header(&sender)?, time::now_unix_s());

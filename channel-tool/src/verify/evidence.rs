@@ -11,7 +11,7 @@ use sha2::{Digest as _, Sha256};
 
 use super::read_block;
 use crate::arguments::VerifyArgs;
-use crate::display::line;
+use crate::display::{Report, line};
 use crate::failure::usage;
 use crate::files;
 
@@ -24,7 +24,7 @@ pub(super) fn is_evidence(path: &Path) -> bool {
 }
 
 /// Names the culprit of each file, up to the first file that convicts nobody.
-pub(super) fn run(arguments: &VerifyArgs, report: &mut String) -> anyhow::Result<()> {
+pub(super) fn run(arguments: &VerifyArgs, report: &mut Report) -> anyhow::Result<()> {
     if arguments.from_trusted.is_some() {
         return Err(usage("--from-trusted is for blocks, not for evidence"));
     }
@@ -45,7 +45,7 @@ pub(super) fn run(arguments: &VerifyArgs, report: &mut String) -> anyhow::Result
     Ok(())
 }
 
-fn describe(evidence: &Evidence, culprit: &Consenter, report: &mut String) {
+fn describe(evidence: &Evidence, culprit: &Consenter, report: &mut Report) {
     let (binding, [first, second]) = (&evidence.double_vote.binding, &evidence.double_vote.ballots);
     let certificate = culprit.pinned_certificate();
     let msp_id = culprit.msp_id.as_deref().unwrap_or("no known MSP");

@@ -62,6 +62,10 @@ pub fn blocks() -> Vec<Seed> {
         Seed::new("timeout", ordinary.clone()),
         Seed::case("empty-entries", with_list(2)),
         Seed::case("empty-slots", with_list(3)),
+        Seed::case(
+            "short-entries",
+            [ordinary.clone(), field(2, &field(1, &envelope(HeaderType::Message, b"")).repeat(20_000))].concat(),
+        ),
         Seed::new("many-organizations", block(changed(organizations))),
     ];
     inputs.extend(ROOTS.iter().map(|(name, root)| Seed::case(name, block(root.clone()))));
@@ -110,7 +114,8 @@ static ROOTS: LazyLock<Vec<(String, Group)>> = LazyLock::new(|| {
 type Product = (&'static str, usize, fn(&mut Group, usize));
 
 /// What the estimate has to refuse.
-const BOUNDED: [Product; 21] = [
+const BOUNDED: [Product; 22] = [
+    ("roots", MANY, |root, count| set(organization(root), "MSP", field(2, &empty(2, count)))),
     ("consenters", MANY, |root, count| set(child(root, "Orderer"), "Orderers", empty(1, count))),
     ("addresses", MANY, |root, count| set(root, "OrdererAddresses", empty(1, count))),
     ("anchor-peers", MANY, |root, count| set(organization(root), "AnchorPeers", empty(1, count))),
@@ -179,7 +184,7 @@ const BOUNDED: [Product; 21] = [
 ];
 
 /// What the parsers read in proportion.
-const UNBOUNDED: [Product; 5] = [
+const UNBOUNDED: [Product; 6] = [
     ("policies-over-groups", 700, |root, count| {
         let group = child(root, "Consortiums");
         for at in 0..count {
@@ -201,6 +206,10 @@ const UNBOUNDED: [Product; 5] = [
         let policy = child(root, "Orderer").policies.get_mut("BlockValidation").expect("a real policy");
         policy.policy =
             Some(PolicyBody { kind: SIGNATURE, value: [rule, empty(3, 1)].concat().into(), ..PolicyBody::default() });
+    }),
+    ("leaves-of-a-long-principal", 4_000, |root, count| {
+        let rule = field(2, &field(2, &[&[8, 1], &field(2, &[8, 0]).repeat(count)[..]].concat()));
+        set_policy(root, "Many", SIGNATURE, [rule, field(3, &field(2, &field(1, &vec![b'a'; 64 << 10])))].concat());
     }),
     ("unknown-fields", 400_000, |root, count| {
         let mut definition = organization(root).values["MSP"].value.to_vec();
