@@ -40,7 +40,6 @@ pub struct Network {
     variables: BTreeMap<NodeId, Variables>,
     /// The error that [`Network::judged`] has passed on.
     failure: Option<String>,
-    checks_steps: bool,
     _alone: OwnedMutexGuard<()>,
 }
 
@@ -99,8 +98,7 @@ impl Network {
         }
         let site = Site { genesis, user: material::user(CHANNEL)?, access: accesses };
         let (nodes, variables) = (BTreeMap::new(), BTreeMap::new());
-        let checks_steps = serving::is_checked_at_every_step();
-        Ok(Self { site, folder, keys, nodes, variables, failure: None, checks_steps, _alone: alone })
+        Ok(Self { site, folder, keys, nodes, variables, failure: None, _alone: alone })
     }
 
     /// A network whose nodes all run and take envelopes.
@@ -290,14 +288,8 @@ impl Network {
         Ok(())
     }
 
-    /// For a test that counts blocks or envelopes: no check of [serving] adds any before the network ends.
-    #[doc(hidden)]
-    pub const fn leave_chain_alone(&mut self) {
-        self.checks_steps = false;
-    }
-
     fn before_step(&self) {
-        if self.checks_steps {
+        if serving::is_checked_at_every_step() {
             self.site.assert_serving_is_true();
         }
     }

@@ -146,7 +146,8 @@ impl Outcome {
         ensure!(lost == 0, "{lost} of {} acknowledged envelopes are in no block", self.acknowledged.len());
         let repeated = found.values().filter(|count| **count > 1).count();
         ensure!(repeated == 0, "{repeated} envelopes are in the chain more than once");
-        let strange = found.keys().filter(|key| !self.sent.contains(*key) && !super::serving::is_probe(key)).count();
+        let strange =
+            found.keys().filter(|key| !self.sent.contains(*key) && !super::serving::is_key_of_probe(key)).count();
         ensure!(strange == 0, "{strange} envelopes in the chain were never sent");
         Ok(())
     }

@@ -60,7 +60,12 @@ pub fn is_checked_at_every_step() -> bool {
 }
 
 /// Whether a check of this process has sent this envelope.
-pub(crate) fn is_probe(key: &Key) -> bool {
+#[must_use]
+pub fn is_probe(envelope: &[u8]) -> bool {
+    is_key_of_probe(&key_of(envelope))
+}
+
+pub(crate) fn is_key_of_probe(key: &Key) -> bool {
     probes().contains(key)
 }
 

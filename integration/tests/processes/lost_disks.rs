@@ -7,6 +7,7 @@ use std::time::Duration;
 use anyhow::ensure;
 use bytes::Bytes;
 use fabric_proto::common::Status;
+use integration::client::serving::is_probe;
 use integration::client::{Load, LoadPlan, Outcome, answer, blocks, broadcast, one_chain};
 use integration::folder;
 use integration::material::Cutting;
@@ -15,6 +16,13 @@ use integration::site::{NodeId, PATIENCE, wait_until};
 use nix::sys::signal::Signal;
 
 /// The data folder of a node.
+/// How many blocks node 1 has made, without those that hold only envelopes of the checks of "serving".
+async fn own_blocks(network: &Network) -> u64 {
+    let is_of_checks = |entries: &[Vec<u8>]| !entries.is_empty() && entries.iter().all(|entry| is_probe(entry));
+    let chain = one_chain(network, &[1]).await.unwrap();
+    network.height(1).await.unwrap() - chain.iter().filter(|block| is_of_checks(&block.envelopes)).count() as u64
+}
+
 fn data(network: &Network, id: NodeId) -> PathBuf {
     network.status_socket(id).unwrap().parent().unwrap().join("data")
 }
@@ -107,12 +115,12 @@ async fn an_older_copy_of_a_data_folder_is_noticed_and_its_node_comes_back_like_
 #[tokio::test(flavor = "multi_thread")]
 async fn more_than_f_lost_disks_stop_the_group_until_one_is_had_back() {
     let mut network = Network::start(&Cutting::default()).await.unwrap();
-    network.leave_chain_alone();
     let ids = network.ids();
     let load = Load::start(&network, &ids, LOAD).unwrap();
     network.wait_for_height(1, 10).await.unwrap();
     let before = load.stop().await.unwrap();
-    let height = network.wait_until_quiet(&ids).await.unwrap();
+    network.wait_until_quiet(&ids).await.unwrap();
+    let ordered = own_blocks(&network).await;
 
     network.kill_all().unwrap();
     let kept = data(&network, FOUND_AGAIN).with_extension("kept");
@@ -132,7 +140,7 @@ async fn more_than_f_lost_disks_stop_the_group_until_one_is_had_back() {
     for id in [FOUND_AGAIN, GONE] {
         assert_eq!(is_silent(&network, id).await, Some(true), "node {id}");
     }
-    assert_eq!(network.height(1).await.unwrap(), height, "two nodes of four have ordered something");
+    assert_eq!(own_blocks(&network).await, ordered, "two nodes of four have ordered something");
 
     network.kill(FOUND_AGAIN).unwrap();
     network.wipe(FOUND_AGAIN).unwrap();
@@ -150,17 +158,17 @@ async fn more_than_f_lost_disks_stop_the_group_until_one_is_had_back() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_lost_its_disk_speaks_again_in_an_idle_network() {
     let mut network = Network::start(&Cutting::default()).await.unwrap();
-    network.leave_chain_alone();
     let load = Load::start(&network, &network.ids(), LOAD).unwrap();
     network.wait_for_height(1, 5).await.unwrap();
     let outcome = load.stop().await.unwrap();
-    let height = network.wait_until_quiet(&network.ids()).await.unwrap();
+    network.wait_until_quiet(&network.ids()).await.unwrap();
+    let ordered = own_blocks(&network).await;
     network.kill(GONE).unwrap();
     network.wipe(GONE).unwrap();
     network.start_node(GONE).unwrap();
     falls_silent(&network, GONE).await;
     speaks_again(&network, GONE).await;
-    assert_eq!(network.height(1).await.unwrap(), height, "what it asked for is in no block");
+    assert_eq!(own_blocks(&network).await, ordered, "what it asked for is in no block");
     outcome.check(&one_chain(&network, &network.ids()).await.unwrap()).unwrap();
 }
 

@@ -51,9 +51,9 @@ async fn what_is_sent_through_two_frontends_is_ordered_once_and_alike_on_all_nod
 /// Node 4 is down at first, so every certificate is that of the other three.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_block_has_a_time_between_sending_and_delivery_that_no_false_or_late_clock_moves() {
-    let mut network = Network::start(&Cutting { message_count_max: 1, ..Cutting::default() }).await.unwrap();
-    network.leave_chain_alone();
-    network.kill(4).unwrap();
+    let mut network = Network::prepare(&Cutting { message_count_max: 1, ..Cutting::default() }).await.unwrap();
+    (1..=3).for_each(|id| network.start_node(id).unwrap());
+    network.wait_until_open().await.unwrap();
     let (endpoint, folder) = (network.endpoint(1).unwrap(), tempfile::tempdir().unwrap());
     let genesis = folder.path().join("0.block");
     std::fs::write(&genesis, network.genesis()).unwrap();

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use integration::campaign::{QuietPlan, quiet};
+use integration::client::serving::is_probe;
 use integration::client::{Load, LoadPlan, broadcast, one_chain};
 use integration::material::Cutting;
 use integration::network::Network;
@@ -24,15 +25,14 @@ async fn deliver_clients_that_do_not_read_cost_a_bounded_amount_of_memory() {
     }
     send_a_lot(&network, &[1, 2, 3, 4]).await;
     let chain = one_chain(&network, &[1, 2, 3, 4]).await.unwrap();
-    assert_eq!(chain.iter().map(|block| block.envelopes.len()).sum::<usize>(), ENVELOPES);
+    assert_eq!(chain.iter().flat_map(|block| &block.envelopes).filter(|it| !is_probe(it)).count(), ENVELOPES);
     assert_memory(&network, &[1, 2, 3, 4]);
     assert_eq!(unread.len(), CONNECTIONS * STREAMS_PER_CONNECTION);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stopped_node_costs_the_others_a_bounded_amount_of_memory_and_catches_up() {
-    let mut network = Network::start(&large_blocks()).await.unwrap();
-    network.leave_chain_alone();
+    let network = Network::start(&large_blocks()).await.unwrap();
     network.node(4).unwrap().pause().unwrap();
     send_a_lot(&network, &[1, 2, 3]).await;
     let chain = one_chain(&network, &[1, 2, 3]).await.unwrap();

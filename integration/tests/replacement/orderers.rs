@@ -55,7 +55,6 @@ pub struct Orderers {
     /// The folder of the `orderer.yaml` that all nodes read.
     sample_file: PathBuf,
     processes: BTreeMap<u16, Process>,
-    checks_steps: bool,
     place: Place,
 }
 

@@ -4,6 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use clap::Parser as _;
+use integration::client::serving::is_probe;
 use integration::client::{occurrences, one_chain};
 use integration::loadgen::{self, Cli, Command, Counts, LoadgenArgs, Report, Submit};
 use integration::material::{self, Cutting};
@@ -42,7 +43,6 @@ async fn a_mix_is_answered_as_it_should_be_and_nothing_is_ordered_twice() {
 async fn opaque_envelopes_go_straight_to_nodes_that_leave_signatures_to_frontends() {
     let cutting = Cutting { message_count_max: 100, ..Cutting::default() };
     let mut network = Network::prepare(&cutting).await.unwrap();
-    network.leave_chain_alone();
     serve_two_channels_without_verifying(&network, &cutting);
     network.start_all().unwrap();
     network.wait_until_open().await.unwrap();
@@ -60,7 +60,7 @@ async fn opaque_envelopes_go_straight_to_nodes_that_leave_signatures_to_frontend
 
     // What arrives is what was said: so many bytes, every one of them once.
     let chain = one_chain(&network, &network.ids()).await.unwrap();
-    let envelopes: Vec<_> = chain.iter().flat_map(|block| &block.envelopes).collect();
+    let envelopes: Vec<_> = chain.iter().flat_map(|block| &block.envelopes).filter(|it| !is_probe(it)).collect();
     assert!(envelopes.iter().all(|envelope| envelope.len() == 40) && (envelopes.len() as u64) < counts.delivered);
     assert!(occurrences(&chain).values().all(|times| *times == 1));
 

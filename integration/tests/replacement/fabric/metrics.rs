@@ -17,9 +17,10 @@ use crate::orderers::{CHANNEL, Orderers};
 #[tokio::test(flavor = "multi_thread")]
 async fn the_metrics_of_smartbft_follow_blocks_and_a_change_of_leader() {
     let mut orderers = Orderers::prepare_cutting(5, false).await;
-    orderers.leave_chain_alone();
     for id in 1..=ORDERERS {
         orderers.start_again(id).await;
+    }
+    for id in 1..=ORDERERS {
         assert_eq!(join(orderers.admin(id), &orderers.genesis).await.status, 201);
     }
     let sent = orderers.order(2, 12).await;

@@ -201,9 +201,9 @@ async fn a_channel_without_its_newest_blocks_fails_alone_and_keeps_what_was_orde
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lone_node_reports_a_damaged_journal_while_it_runs_and_is_recovered_with_every_intact_block() {
     let (mut orderers, _) = lone().await;
-    orderers.leave_chain_alone();
     let mut sent = order_blocks(&orderers, 1, 4).await;
     let config = orderers.change(1, &["batch-size", "--preferred-bytes", "100000"]).await;
+    let number = Block::decode(&config[..]).unwrap().header.unwrap().number;
     sent.extend(order_blocks(&orderers, 1, 5).await);
     zero_in(&last_journal(&orderers), &sent[7]);
     let is_found = async || Ok(journal_is_damaged(&orderers, 1).await == Some(true));
@@ -213,15 +213,15 @@ async fn a_lone_node_reports_a_damaged_journal_while_it_runs_and_is_recovered_wi
     zero_in(&first_file(&orderers, 1), &Block::decode(&config[..]).unwrap().entries()[0][..200]);
 
     let recovery = Recovery::new(&orderers, "recovery");
-    recovery.is_refused(&orderers, ("gather", 1, ""), "blocks 2, 5 cannot be read");
+    recovery.is_refused(&orderers, ("gather", 1, ""), &format!("blocks 2, {number} cannot be read"));
     assert!(contents(&ledger_dir(&orderers, 1)).keys().all(|path| !path.to_string_lossy().contains("damaged-")));
     let fetched = orderers.file("fetched");
     fs::create_dir_all(format!("{fetched}/{CHANNEL}")).unwrap();
-    fs::write(format!("{fetched}/{CHANNEL}/5.block"), &config).unwrap();
+    fs::write(format!("{fetched}/{CHANNEL}/{number}.block"), &config).unwrap();
     recovery.take(&orderers, "gather", 1, &format!("--blocks {fetched}"));
     recovery.finish(&mut orderers, &[1]).await;
     order_blocks(&orderers, 1, 1).await;
-    assert_eq!(unreadable(&orderers, 1, 12).await, [2]);
+    assert_eq!(unreadable(&orderers, 1, number + 7).await, [2]);
 }
 
 /// The only consenter of two channels, and a user of the second.
@@ -247,7 +247,6 @@ fn last_journal(orderers: &Orderers) -> PathBuf {
 /// A start compares only the blocks behind the newest checkpoint, so checkpoints are frequent.
 async fn four_with_blocks() -> (Orderers, Vec<Bytes>) {
     let mut orderers = Orderers::prepare_cutting(1, false).await;
-    orderers.leave_chain_alone();
     orderers.set(1..=4, "ORDERER_BFT_ORDERING_CHECKPOINTINTERVAL", "4");
     let orderers = orderers.started().await;
     for id in 1..=4 {

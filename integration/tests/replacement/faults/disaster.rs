@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use fabric_proto::ChannelId;
 use fabric_proto::common::Block;
+use integration::client::serving::is_checked_at_every_step;
 use integration::client::{blocks, broadcast};
 use integration::folder;
 use integration::site::wait_until;
@@ -26,7 +27,6 @@ use crate::orderers::{CHANNEL, Orderers};
 #[tokio::test(flavor = "multi_thread")]
 async fn four_nodes_lose_three_disks_and_order_again_and_nobody_forks_them_afterwards() {
     let mut orderers = Orderers::prepare_cutting(5, false).await;
-    orderers.leave_chain_alone();
     let audit = orderers.file("audit");
     orderers.set(SURVIVOR..=SURVIVOR, "ORDERER_BFT_AUDIT_DIR", &audit);
     let mut orderers = orderers.started().await;
@@ -182,7 +182,6 @@ async fn a_peer_of_v2_5_gives_the_highest_chain_and_commits_the_recovery_block_a
 
 async fn recover_from_a_peer(fabric: &Fabric) {
     let mut stage = Stage::set(fabric).await;
-    stage.orderers.leave_chain_alone();
     stage.check().await;
     stage.orderers.kill(SURVIVOR);
     stage.order(1, 20).await;
@@ -196,7 +195,9 @@ async fn recover_from_a_peer(fabric: &Fabric) {
     recovery.is_refused(&stage.orderers, ("gather", SURVIVOR, &format!("--peer {peer}")), "FORBIDDEN");
     let sources = format!("--peer {peer} --reader-msp-dir {} --reader-msp-id {msp_id}", msp.display());
     let said = recovery.take(&stage.orderers, "gather", SURVIVOR, &sources);
-    assert!(said.contains(&format!("{peer} has height {height}")), "{said}");
+    let at_peer = said.split_once(&format!("{peer} has height ")).expect(&said).1;
+    let at_peer: u64 = at_peer.split(|letter: char| !letter.is_ascii_digit()).next().unwrap().parse().unwrap();
+    assert!(at_peer == height || (at_peer > height && is_checked_at_every_step()), "{said}");
     for id in [1, 3, 4] {
         recovery.take(&stage.orderers, "gather", id, &joining(stage.orderers.file("genesis.block")));
     }

@@ -1,7 +1,7 @@
 //! Takes the nodes at their word: one that says that it serves the test channel must deliver an envelope.
 
 use frontend_shim::process::status::StatusReport;
-use integration::client::serving::{assert_all, check};
+use integration::client::serving::{assert_all, check, is_checked_at_every_step};
 use orderer_node::client::Endpoint;
 
 use super::Orderers;
@@ -21,14 +21,9 @@ impl Orderers {
         assert_all(|| nodes.iter().map(&at).collect());
     }
 
-    /// For a test that counts blocks or envelopes: no check adds any before the network ends.
-    pub const fn leave_chain_alone(&mut self) {
-        self.checks_steps = false;
-    }
-
     /// Checks the state that a step is about to end.
     pub(super) fn before_step(&self) {
-        if self.checks_steps {
+        if is_checked_at_every_step() {
             self.assert_serving_is_true();
         }
     }

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use integration::binary;
-use integration::client::serving;
 use integration::crypto_folder::CryptoFolder;
 use integration::fabric::{BlockSigners, cryptogen};
 use integration::material::{self, Cutting, ORDERERS};
@@ -125,7 +124,6 @@ impl Orderers {
             stock: None,
             sample_file: binary::workspace().join("configs"),
             processes,
-            checks_steps: serving::is_checked_at_every_step(),
             place,
         }
     }

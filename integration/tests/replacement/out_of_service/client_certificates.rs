@@ -11,7 +11,6 @@ use crate::orderers::new_tls::NewTls;
 #[tokio::test(flavor = "multi_thread")]
 async fn followers_pull_over_tls_with_the_cluster_client_certificate_whatever_their_listener_has() {
     let mut orderers = Orderers::prepare_with_spare_keys(5).await;
-    orderers.leave_chain_alone();
     orderers.genesis = orderers.bft_genesis(&[1]);
     orderers.start_and_join(&[1]).await;
     let sent = orderers.order(1, 5).await;
@@ -35,9 +34,11 @@ async fn followers_pull_over_tls_with_the_cluster_client_certificate_whatever_th
     }
     orderers.start_and_join(&[2, 3]).await;
     for id in [2, 3] {
-        wait_until("the follower has the blocks", async || Ok(orderers.info(id).await["height"] == height))
-            .await
-            .unwrap();
+        wait_until("the follower has the blocks", async || {
+            Ok(orderers.info(id).await["height"].as_u64() >= Some(height))
+        })
+        .await
+        .unwrap();
     }
 }
 

@@ -11,7 +11,6 @@ use crate::orderers::Orderers;
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_without_a_quorum_ends_strict_streams_and_refuses_envelopes_until_the_quorum_is_back() {
     let mut orderers = Orderers::prepare_with_spare_keys(5).await;
-    orderers.leave_chain_alone();
     orderers.genesis = orderers.raft_genesis(&[1, 2, 3, 4]);
     orderers.start_and_join(&[1, 2, 3, 4]).await;
     let mut sent = orderers.order(2, 5).await;
@@ -21,13 +20,19 @@ async fn a_node_without_a_quorum_ends_strict_streams_and_refuses_envelopes_until
 
     // One node is gone and the channel is idle.
     orderers.kill(1);
-    assert!(timeout(ELECTION_TIMEOUT * 3 / 2, strict.next()).await.is_err(), "the stream should go on waiting");
+    let mut read = 0;
+    while let Ok(next) = timeout(ELECTION_TIMEOUT * 3 / 2, strict.next()).await {
+        assert!(matches!(next, Ok(Some(_))), "the stream should go on waiting");
+        read += 1;
+    }
 
     // Its connections stay open, as when a network is cut.
     orderers.process(3).pause().unwrap();
     let since = Instant::now();
-    assert_eq!(end_of(strict).await, (0, UNAVAILABLE.to_owned()));
+    let (rest, status) = end_of(strict).await;
     let took = since.elapsed();
+    assert_eq!(status, UNAVAILABLE);
+    assert_eq!(orderers.info(2).await["height"], height + read + rest as u64);
     assert!(took > ELECTION_TIMEOUT / 4 && took < ELECTION_TIMEOUT * 4, "{took:?}");
     assert_eq!(end_of(orderers.read(2, &orderers.user, 0).await).await, (0, UNAVAILABLE.to_owned()));
     orderers.assert_sends_away(2, "no quorum").await;
