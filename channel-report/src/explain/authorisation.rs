@@ -18,7 +18,7 @@ use crate::display::{self, Report, line};
 /// The verified signatures of an update.
 #[derive(Debug, Default)]
 pub struct Signers {
-    /// The distinct identities whose signatures verify.
+    /// The identities whose signatures count.
     good: Vec<Identity>,
     lines: Vec<String>,
 }
@@ -26,24 +26,17 @@ pub struct Signers {
 impl Signers {
     /// Verifies the signatures under the present configuration; an update with more than it may have is refused anyway.
     pub fn read(current: &Bundle, update: &SignedUpdate) -> Self {
-        let entries = update.content().signatures.iter().take(UPDATE_SIGNATURES_MAX).map(|entry| {
-            let header = SignatureHeader::decode(entry.signature_header.clone()).unwrap_or_default();
-            (header.creator, entry)
-        });
-        let entries: Vec<_> = entries.collect();
         let mut preimages = Preimages::new(&update.content().config_update);
-        let mut verdicts = SignatureVerdicts::new(current.msps());
-        let lines = entries.iter().map(|(identity, entry)| {
+        let (mut verdicts, mut signers) = (SignatureVerdicts::new(current.msps()), Self::default());
+        for entry in update.content().signatures.iter().take(UPDATE_SIGNATURES_MAX) {
+            let identity = &SignatureHeader::decode(entry.signature_header.clone()).unwrap_or_default().creator;
             let signed =
                 SignedData { data: preimages.of(&entry.signature_header), identity, signature: &entry.signature };
-            describe_signature(&signed, verdicts.examine(&signed))
-        });
-        let lines = lines.collect();
-        let claims = entries.iter().map(|(identity, entry)| (&identity[..], entry));
-        let good = current.msps().distinct_verified(claims, |signer, entry| {
-            signer.verify(preimages.of(&entry.signature_header), &entry.signature).is_ok()
-        });
-        Self { good, lines }
+            let verdict = verdicts.examine(&signed);
+            signers.good.extend(verdict.signer.clone().filter(|_| verdict.flaw.is_none()));
+            signers.lines.push(describe_signature(&signed, verdict));
+        }
+        signers
     }
 
     /// One line for each signature.

@@ -92,6 +92,15 @@ fn what_cannot_be_shown_gives_one_clear_error() {
 }
 
 #[test]
+fn output_that_cannot_be_written_is_an_error() {
+    let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_channel"));
+    command.args(["inspect", "--json"]).arg(data("raft/config_after.block"));
+    let output = command.stdout(std::fs::File::create("/dev/full").unwrap()).output().unwrap();
+    assert_eq!(output.status.code(), Some(1));
+    assert!(String::from_utf8_lossy(&output.stderr).contains("the standard output cannot be written"));
+}
+
+#[test]
 fn mutated_files_are_shown_or_refused_and_never_end_the_program_nor_talk_to_the_terminal() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("file");
