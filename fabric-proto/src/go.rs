@@ -126,7 +126,7 @@ enum Kept {
 /// The recursion limit of the generated decoder.
 const NESTED_MAX: usize = 100;
 
-include!(concat!(env!("OUT_DIR"), "/shapes.rs"));
+include!("../generated/shapes.rs");
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]

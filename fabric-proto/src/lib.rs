@@ -27,35 +27,35 @@ pub use envelope::{Envelope, EnvelopeError};
 /// Package `common`: envelopes, blocks, the config tree, policies.
 pub mod common {
     #![allow(missing_docs, clippy::all)]
-    include!(concat!(env!("OUT_DIR"), "/common.rs"));
+    include!("../generated/common.rs");
 }
 
 /// Package `msp`: identities, membership service providers, principals.
 pub mod msp {
     #![allow(missing_docs, clippy::all)]
-    include!(concat!(env!("OUT_DIR"), "/msp.rs"));
+    include!("../generated/msp.rs");
 }
 
 /// Package `orderer`: the Broadcast and Deliver messages, the values of `/Channel/Orderer`.
 pub mod orderer {
     #![allow(missing_docs, clippy::all)]
-    include!(concat!(env!("OUT_DIR"), "/orderer.rs"));
+    include!("../generated/orderer.rs");
 }
 
 /// Package `etcdraft`: consensus metadata of channels of that type.
 pub mod etcdraft {
     #![allow(missing_docs, clippy::all)]
-    include!(concat!(env!("OUT_DIR"), "/etcdraft.rs"));
+    include!("../generated/etcdraft.rs");
 }
 
 /// Package `smartbft`: consensus metadata of channels of type `BFT`.
 pub mod smartbft {
     #![allow(missing_docs, clippy::all)]
-    include!(concat!(env!("OUT_DIR"), "/smartbft.rs"));
+    include!("../generated/smartbft.rs");
 }
 
 /// Package `protos`: values of `/Channel/Application`.
 pub mod protos {
     #![allow(missing_docs, clippy::all)]
-    include!(concat!(env!("OUT_DIR"), "/protos.rs"));
+    include!("../generated/protos.rs");
 }

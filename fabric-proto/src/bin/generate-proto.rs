@@ -1,9 +1,11 @@
-//! Compiles `proto/` without a `protoc` binary.
+//! Compiles `proto/` into `generated/`: `cargo run -p fabric-proto --features generate`.
+//!
+//! The result is checked in, because the compiler of `.proto` files takes longer to build than most of our crates.
 //!
 //! Every bytes field becomes `bytes::Bytes`, so that decoding shares the received buffer, and
 //! every map becomes a `BTreeMap`, so that encoding is equal on every replica. Beside the messages stands a table of
 //! the forms that their fields have on the wire, for `go.rs`.
-#![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "a build script writes files")]
+#![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "a generator writes files")]
 
 use std::error::Error;
 use std::fmt::Write as _;
@@ -11,6 +13,7 @@ use std::path::Path;
 
 use prost_types::field_descriptor_proto::{Label, Type};
 use prost_types::{DescriptorProto, FieldDescriptorProto, FileDescriptorSet};
+use sha2::{Digest as _, Sha256};
 
 const SOURCES: [&str; 9] = [
     "common.proto",
@@ -25,10 +28,23 @@ const SOURCES: [&str; 9] = [
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {
-    println!("cargo:rerun-if-changed=proto");
-    let descriptors = protox::compile(SOURCES, ["proto"])?;
-    std::fs::write(Path::new(&std::env::var("OUT_DIR")?).join("shapes.rs"), shapes(&descriptors)?)?;
-    prost_build::Config::new().bytes(["."]).btree_map(["."]).enable_type_names().compile_fds(descriptors)?;
+    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let (sources, out) = (root.join("proto"), root.join("generated"));
+    let descriptors = protox::compile(SOURCES, [&sources])?;
+    std::fs::write(out.join("shapes.rs"), shapes(&descriptors)?)?;
+    prost_build::Config::new()
+        .out_dir(&out)
+        .bytes(["."])
+        .btree_map(["."])
+        .enable_type_names()
+        .compile_fds(descriptors)?;
+    // A test compares these, so that no change of a source is left out.
+    let mut digests = String::new();
+    for name in SOURCES {
+        Sha256::digest(std::fs::read(sources.join(name))?).iter().try_for_each(|byte| write!(digests, "{byte:02x}"))?;
+        writeln!(digests, "  {name}")?;
+    }
+    std::fs::write(out.join("sources.sha256"), digests)?;
     Ok(())
 }
 

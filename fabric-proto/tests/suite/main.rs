@@ -6,6 +6,7 @@
 mod config_values;
 mod corpus;
 mod fabric;
+mod generated;
 mod hostile;
 mod signatures;
 mod vectors;
