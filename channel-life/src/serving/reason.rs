@@ -125,6 +125,7 @@ impl Reason {
             }
             Self::BlocksUnavailable | Self::LedgerAhead | Self::Standstill | Self::NotCertified => Some(OVERDUE),
             Self::NotVoting => Some(READMISSION_MAX),
+            Self::Onboarding => Some(ONBOARDING_STALL_MAX),
             _ => None,
         }
     }
@@ -203,11 +204,18 @@ impl Reason {
             Self::LedgerAhead => {
                 "The group has lost its journals. Do not remove the channel, but recover it (docs/disaster-recovery.md)"
             }
+            Self::Onboarding => {
+                "No orderer gives them. Check that the channel's orderers are in reach, and that one of them serves the \
+                 channel (docs/troubleshooting.md#a-channel-is-stuck)"
+            }
             Self::NotVoting => "Keep all other nodes running, and restart this one",
             _ => self.remedy(),
         }
     }
 }
+
+/// Several sources may each be silent for ten seconds before one that works has its turn.
+const ONBOARDING_STALL_MAX: Duration = Duration::from_secs(60);
 
 /// A group grants a member one readmission in ten minutes.
 const READMISSION_MAX: Duration = Duration::from_secs(11 * 60);

@@ -269,6 +269,17 @@ fn a_follower_is_well_only_with_all_that_its_sources_had_and_without_a_seat() {
 }
 
 #[test]
+fn onboarding_is_stuck_after_a_minute_without_a_block_and_goes_on_with_the_next() {
+    let mut judge = Judge::joined(Duration::ZERO);
+    let mut at = |seconds, height| {
+        let role = Role::Follower(Follower { is_onboarding: true, sources: Sources::Silent, ..Follower::default() });
+        shown(judge.judge(Duration::from_secs(seconds), &Evidence { height, role }))
+    };
+    assert_eq!([at(0, 0), at(50, 1), at(109, 1)], ["waiting onboarding"; 3]);
+    assert_eq!([at(110, 1), at(111, 2)], ["stuck onboarding", "waiting onboarding"]);
+}
+
+#[test]
 fn the_manual_explains_every_reason() {
     let manual = include_str!("../../../docs/monitoring.md");
     let unexplained = Reason::ALL.map(Reason::label).into_iter().filter(|it| !manual.contains(&format!("| `{it}` |")));
