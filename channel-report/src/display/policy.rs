@@ -10,6 +10,7 @@ use fabric_proto::msp::msp_principal::Classification;
 use fabric_proto::msp::msp_role::MspRoleType;
 use fabric_proto::msp::{CombinedPrincipal, MspPrincipal, MspRole, OrganizationUnit};
 use prost::Message as _;
+use sha2::{Digest as _, Sha256};
 
 use super::identity;
 
@@ -23,7 +24,7 @@ fn policy(body: &PolicyBody) -> String {
     let words = match PolicyType::try_from(body.kind) {
         Ok(PolicyType::ImplicitMeta) => ImplicitMetaPolicy::decode(bytes).ok().map(|policy| implicit_meta(&policy)),
         Ok(PolicyType::Signature) => {
-            SignaturePolicyEnvelope::decode(bytes).ok().map(|policy| signature(&policy, bytes.len()))
+            SignaturePolicyEnvelope::decode(bytes).ok().map(|policy| signature(&policy, bytes))
         }
         _ => None,
     };
@@ -36,13 +37,15 @@ fn implicit_meta(policy: &ImplicitMetaPolicy) -> String {
 }
 
 /// Any number of leaves may name one long principal, so the text has a limit.
-fn signature(policy: &SignaturePolicyEnvelope, bytes: usize) -> String {
+fn signature(policy: &SignaturePolicyEnvelope, bytes: &[u8]) -> String {
     let principals: Vec<String> = policy.identities.iter().map(|listed| principal(listed, 0)).collect();
-    let limit = (TEXT_BYTES_BASE + TEXT_PER_BYTE * bytes).min(TEXT_BYTES_MAX);
+    let limit = (TEXT_BYTES_BASE + TEXT_PER_BYTE * bytes.len()).min(TEXT_BYTES_MAX);
     let mut text = String::new();
     if write_rule(policy.rule.as_ref().unwrap_or(&SignaturePolicy::default()), &principals, limit, &mut text).is_break()
     {
-        text.push_str("... (cut short; `channel inspect --json` shows all)");
+        // Without the digest, two policies that differ only behind the cut would be the same in words.
+        let digest = hex::encode(Sha256::digest(bytes));
+        text.push_str(&format!("... (cut short, SHA-256 {digest}; `channel inspect --json` shows all)"));
     }
     text
 }

@@ -18,7 +18,8 @@ use crate::display::{self, Report, line};
 /// The verified signatures of an update.
 #[derive(Debug, Default)]
 pub struct Signers {
-    /// The identities whose signatures count.
+    /// The valid identities whose signatures count. Only a principal of nominal anonymity would take an invalid one, and
+    /// the verdict on the update does not rest on this list.
     good: Vec<Identity>,
     lines: Vec<String>,
 }

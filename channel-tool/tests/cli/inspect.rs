@@ -92,6 +92,29 @@ fn what_cannot_be_shown_gives_one_clear_error() {
 }
 
 #[test]
+fn policies_that_are_cut_short_differ_in_words_if_they_differ_behind_the_cut() {
+    use fabric_channel::config_tree::{PolicyBody, PolicyEntry};
+    use fabric_proto::common::signature_policy::{NOutOf, Type};
+    use fabric_proto::common::{SignaturePolicy, SignaturePolicyEnvelope};
+    use fabric_proto::msp::{MspPrincipal, MspRole};
+    use prost::Message as _;
+    let words = |last: &str| {
+        let member = |msp_identifier| MspPrincipal {
+            principal: MspRole { msp_identifier, role: 0 }.encode_to_vec().into(),
+            ..MspPrincipal::default()
+        };
+        let rules = (0..200).map(|at| SignaturePolicy { r#type: Some(Type::SignedBy(at / 199)) }).collect();
+        let rule = Some(SignaturePolicy { r#type: Some(Type::NOutOf(NOutOf { n: 1, rules })) });
+        let identities = vec![member("a".repeat(1000)), member(last.to_owned())];
+        let value = SignaturePolicyEnvelope { version: 0, rule, identities }.encode_to_vec().into();
+        let policy = Some(PolicyBody { kind: 1, value, ..PolicyBody::default() });
+        channel_report::display::policy_entry(&PolicyEntry { policy, ..PolicyEntry::default() })
+    };
+    let (one, other) = (words("Org1MSP"), words("Org2MSP"));
+    assert!(one.len() < 100_000 && one.contains("cut short") && one != other);
+}
+
+#[test]
 fn output_that_cannot_be_written_is_an_error() {
     let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_channel"));
     command.args(["inspect", "--json"]).arg(data("raft/config_after.block"));
