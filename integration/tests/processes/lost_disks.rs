@@ -15,7 +15,6 @@ use integration::network::Network;
 use integration::site::{NodeId, PATIENCE, wait_until};
 use nix::sys::signal::Signal;
 
-/// The data folder of a node.
 /// How many blocks node 1 has made, without those that hold only envelopes of the checks of "serving".
 async fn own_blocks(network: &Network) -> u64 {
     let is_of_checks = |entries: &[Vec<u8>]| !entries.is_empty() && entries.iter().all(|entry| is_probe(entry));
@@ -23,6 +22,7 @@ async fn own_blocks(network: &Network) -> u64 {
     network.height(1).await.unwrap() - chain.iter().filter(|block| is_of_checks(&block.envelopes)).count() as u64
 }
 
+/// The data folder of a node.
 fn data(network: &Network, id: NodeId) -> PathBuf {
     network.status_socket(id).unwrap().parent().unwrap().join("data")
 }

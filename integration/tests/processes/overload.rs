@@ -36,7 +36,7 @@ async fn a_stopped_node_costs_the_others_a_bounded_amount_of_memory_and_catches_
     network.node(4).unwrap().pause().unwrap();
     send_a_lot(&network, &[1, 2, 3]).await;
     let chain = one_chain(&network, &[1, 2, 3]).await.unwrap();
-    assert_eq!(chain.iter().map(|block| block.envelopes.len()).sum::<usize>(), ENVELOPES);
+    assert_eq!(chain.iter().flat_map(|block| &block.envelopes).filter(|it| !is_probe(it)).count(), ENVELOPES);
     assert_memory(&network, &[1, 2, 3]);
     for id in [1, 2, 3] {
         let report = network.status(id).await.unwrap();

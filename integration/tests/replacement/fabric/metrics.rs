@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use integration::client::serving::is_checked_at_every_step;
 use integration::material::ORDERERS;
 use integration::site::wait_until;
 use integration::skip::say_skipped;
@@ -62,7 +63,9 @@ async fn the_metrics_of_smartbft_follow_blocks_and_a_change_of_leader() {
     assert!(after.sum("consensus_smartbft_view_number") > seen.sum("consensus_smartbft_view_number"));
     assert_ne!(after.sum("consensus_smartbft_view_leader_id"), f64::from(leader));
     let names = ["consensus_smartbft_consensus_reconfig", "consensus_smartbft_view_decisions", STREAMS];
-    assert_eq!(names.map(|name| after.sum(name)), [1.0, 1.0, 2.0]);
+    let [reconfigurations, decisions, streams] = names.map(|name| after.sum(name));
+    assert_eq!([reconfigurations, streams], [1.0, 2.0]);
+    assert!(decisions == 1.0 || (decisions > 1.0 && is_checked_at_every_step()), "{decisions}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -46,7 +46,11 @@ async fn damage_costs_the_blocks_that_it_hits_and_they_are_fetched_while_the_nod
         zero_in(&first_file(&orderers, 3), &Block::decode(block).unwrap().entries()[0][..200]);
     }
     let (before, findings) = (contents(&orderers.folder(3)), verify(&orderers, 3).unwrap_err());
-    assert!(findings.contains("blocks 0, 11 cannot be read") && before == contents(&orderers.folder(3)), "{findings}");
+    let number = Block::decode(&config[..]).unwrap().header.unwrap().number;
+    assert!(
+        findings.contains(&format!("blocks 0, {number} cannot be read")) && before == contents(&orderers.folder(3)),
+        "{findings}"
+    );
     orderers.start_again(3).await;
     assert!(verify(&orderers, 3).unwrap_err().contains("stop the node"));
     sent.extend(order_blocks(&orderers, 3, 1).await);
@@ -117,10 +121,11 @@ async fn the_only_node_with_the_old_blocks_keeps_and_serves_all_that_the_damage_
     let (file, state) = contents(&orderers.data(3)).into_iter().rfind(|(path, _)| is_state(path)).unwrap();
     flip_in(&file, &state);
     assert!(verify(&orderers, 3).unwrap_err().contains("FAILED: checkpoint"));
-    for id in [3, 4, 1, 2] {
+    orderers.start_again(3).await;
+    assert_eq!(journal_is_damaged(&orderers, 3).await, Some(true));
+    for id in [4, 1, 2] {
         orderers.start_again(id).await;
     }
-    assert_eq!(journal_is_damaged(&orderers, 3).await, Some(true));
 
     order_blocks(&orderers, 1, 20).await;
     assert_eq!(unreadable(&orderers, 1, height).await, [6]);

@@ -141,7 +141,9 @@ async fn try_to_fork(orderers: &mut Orderers, mut sent: Vec<Bytes>) {
     fork.is_refused(orderers, ("sign", 4, ""), "this consenter runs at");
     orderers.change_keys(4, 4);
     // They get its signature while the others are out of its reach.
-    for id in [2, 3] {
+    // Node 1 would tell of the blocks that the checks before these steps add.
+    let first_stopped = if is_checked_at_every_step() { 1 } else { 2 };
+    for id in first_stopped..=3 {
         orderers.stop(id, Signal::SIGTERM).await;
     }
     fork.take(orderers, "sign", 4, "");
@@ -150,7 +152,7 @@ async fn try_to_fork(orderers: &mut Orderers, mut sent: Vec<Bytes>) {
 
     let hosted = orderers.said(4).matches("hosting an ordering group").count();
     let old_groups = fs::read_dir(orderers.data(4).join("groups")).unwrap().count() - 1;
-    for id in 2..=4 {
+    for id in first_stopped..=4 {
         orderers.start_again(id).await;
     }
     sent.extend(orderers.order(1, 5).await);

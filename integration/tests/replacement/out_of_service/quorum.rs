@@ -2,6 +2,7 @@
 
 use std::time::Instant;
 
+use integration::client::serving::is_checked_at_every_step;
 use replica_host::tls::identity::load_certificates;
 use tokio::time::timeout;
 
@@ -33,6 +34,7 @@ async fn a_node_without_a_quorum_ends_strict_streams_and_refuses_envelopes_until
     let took = since.elapsed();
     assert_eq!(status, UNAVAILABLE);
     assert_eq!(orderers.info(2).await["height"], height + read + rest as u64);
+    assert!(read + rest as u64 == 0 || is_checked_at_every_step(), "the channel is idle");
     assert!(took > ELECTION_TIMEOUT / 4 && took < ELECTION_TIMEOUT * 4, "{took:?}");
     assert_eq!(end_of(orderers.read(2, &orderers.user, 0).await).await, (0, UNAVAILABLE.to_owned()));
     orderers.assert_sends_away(2, "no quorum").await;
