@@ -266,7 +266,7 @@ impl Content {
     fn write(&mut self, offset: usize, bytes: &[u8]) {
         let (begin, end) = (offset.min(self.live.len()), offset + bytes.len());
         if self.live.len() < end {
-            resize(&mut self.live, end);
+            self.live.resize(end, 0);
         }
         self.live[offset..end].copy_from_slice(bytes);
         self.soil(begin..end);
@@ -274,7 +274,7 @@ impl Content {
 
     fn truncate(&mut self, bytes: usize) {
         let old = self.live.len();
-        resize(&mut self.live, bytes);
+        self.live.resize(bytes, 0);
         self.dirty.retain_mut(|range| {
             range.end = range.end.min(bytes);
             range.start < range.end
@@ -296,7 +296,7 @@ impl Content {
     }
 
     fn sync(&mut self) {
-        resize(&mut self.synced, self.live.len());
+        self.synced.resize(self.live.len(), 0);
         for range in self.dirty.drain(..) {
             self.synced[range.clone()].copy_from_slice(&self.live[range]);
         }
@@ -318,19 +318,13 @@ impl Content {
                     continue;
                 }
                 if self.synced.len() < end {
-                    resize(&mut self.synced, end);
+                    self.synced.resize(end, 0);
                 }
                 self.synced[start..end].copy_from_slice(&self.live[start..end]);
             }
         }
         self.live.clone_from(&self.synced);
     }
-}
-
-/// Without optimisation, `Vec::resize` writes byte by byte, which takes a tenth of the simulator's time.
-fn resize(bytes: &mut Vec<u8>, len: usize) {
-    bytes.truncate(len);
-    bytes.extend_from_slice(&vec![0; len - bytes.len()]);
 }
 
 /// A file of a [`MemDisk`], valid until the next crash.
