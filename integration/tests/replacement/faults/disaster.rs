@@ -164,7 +164,8 @@ async fn try_to_fork(orderers: &mut Orderers, mut sent: Vec<Bytes>) {
 
     // A correct node that reaches nobody still remembers.
     (1..=4).for_each(|id| orderers.kill(id));
-    fork.is_refused(orderers, ("sign", 3, ""), "knows another block");
+    let known = if is_checked_at_every_step() { "which is beyond the proposal" } else { "knows another block" };
+    fork.is_refused(orderers, ("sign", 3, ""), known);
     // So does one that has lost its blocks, if the proposal is for a group that the channel has left.
     fs::remove_dir_all(orderers.data(1).join("ledger")).unwrap();
     Recovery::new(orderers, "low").is_refused(orderers, ("sign", 1, ""), "move to a later group");
