@@ -9,7 +9,7 @@ use fabric_channel::bounds;
 
 use super::configurations::{self, present};
 use crate::outcome::Outcome;
-use crate::target::Seed;
+use crate::target::{SEED, Seed};
 
 /// Both forms of `channel inspect`.
 pub fn inspect(input: &[u8]) -> Outcome {
@@ -21,12 +21,12 @@ pub fn explain(input: &[u8]) -> Outcome {
     Outcome::accepted(if run("explain --config config --update input", input).is_ok() { "accepted" } else { "refused" })
 }
 
-/// Blocks and updates below the limits.
+/// Blocks below the limits, and the ordinary updates: their sets are shown by the same code as a configuration.
 pub fn files() -> Vec<Seed> {
     let mut blocks = configurations::blocks();
     blocks.retain(|block| bounds::check_block(&Bytes::copy_from_slice(&block.bytes)).is_ok());
     blocks.iter_mut().for_each(|block| block.name += "-block");
-    blocks.into_iter().chain(updates()).collect()
+    blocks.into_iter().chain(updates().into_iter().filter(|update| update.name.starts_with(SEED))).collect()
 }
 
 /// Updates below the limits.
