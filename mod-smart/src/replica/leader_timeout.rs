@@ -225,6 +225,13 @@ impl Replica {
         self.offer_to(Recipients::Others, requests, actions);
     }
 
+    /// An offer may have been lost, and in an idle group nothing else would restart the timer.
+    pub(super) fn offer_again(&self, to: Recipients, actions: &mut Vec<Action>) {
+        if self.leader_timeout.has_offered {
+            self.offer_to(to, self.pending.eldest(BATCH_REQUESTS_MAX), actions);
+        }
+    }
+
     pub(super) fn offer_to(&self, to: Recipients, requests: Vec<(RequestId, Digest)>, actions: &mut Vec<Action>) {
         if !requests.is_empty() {
             actions.push(Action::Send(to, Message::Offer(requests)));

@@ -36,6 +36,7 @@ impl Replica {
     pub(super) fn on_connected(&mut self, peer: ReplicaId, actions: &mut Vec<Action>) {
         send(peer, Message::Status(self.status()), actions);
         self.probe(peer, actions);
+        self.offer_again(Recipients::One(peer), actions);
     }
 
     pub(super) fn on_wake(&mut self, now: Time, actions: &mut Vec<Action>) {

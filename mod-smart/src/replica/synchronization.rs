@@ -187,6 +187,7 @@ impl Replica {
             self.readmission.take_back_grants(self.regencies.asking_since);
             actions.push(Action::Persist(Record::Stopped(self.journalled_stop())));
             actions.push(Action::Send(Recipients::Others, Message::Status(self.status())));
+            self.offer_again(Recipients::Others, actions);
         }
     }
 

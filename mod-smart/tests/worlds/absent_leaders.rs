@@ -38,6 +38,22 @@ fn dead_leaders_in_a_row_cost_one_timeout() {
 }
 
 #[test]
+fn a_request_whose_offer_was_lost_is_ordered_in_an_idle_group() {
+    for has_new_links in [true, false] {
+        let mut world = World::flat(4, 1);
+        world.cut.extend((0..3).map(|other| (ReplicaId(3), ReplicaId(other))));
+        world.submit_to(&World::request(1, 1), [3]);
+        world.run(3 * SECOND);
+        world.cut.clear();
+        if has_new_links {
+            (0..3).for_each(|other| world.handle(ReplicaId(3), mod_smart::Event::Connected(ReplicaId(other))));
+        }
+        let limit = if has_new_links { SECOND } else { 3 * world.limits.request_timeout_max };
+        assert!(world.run_until(limit, |world| world.delivered(0).len() == 1), "new links: {has_new_links}");
+    }
+}
+
+#[test]
 fn a_successor_that_dies_a_little_later_is_passed_over_when_it_has_been_silent_for_long_enough() {
     let mut world = busy(View::flat(GROUP, 7).unwrap(), 1);
     world.crash(0);
