@@ -188,8 +188,9 @@ BFT:
     CheckpointInterval: 150
     # The most requests (bundles of envelopes) that this node proposes at once.
     BatchRequestsMax: 400
-    # The level that this node consents to. Raising it cannot be undone (docs/levels.md).
-    Level: 1
+    # The level that this node consents to. Raising it cannot be undone. Without it, a new network begins at the
+    # highest level, and an existing one keeps its own (docs/levels.md).
+    Level:
     # How long a group without channels must be quiet before it ends. Keep it equal on all nodes.
     RestTime: 5m
     # Drop the oldest blocks of a channel whose ledger has more MiB than this. 0 keeps all (docs/pruning.md).

@@ -28,7 +28,7 @@ groups:
         annotations:
           summary: "channel {{ $labels.channel }} is stuck on {{ $labels.instance }}; /readyz?all gives cause and remedy"
       - alert: OrderingNoQuorum
-        expr: min by (instance, channel) (ordering_channel_serving{reason=~"no_quorum|too_few_vote"}) == 0
+        expr: min by (instance, channel) (ordering_channel_serving{reason=~"no_quorum|too_few_vote|journals_lost"}) == 0
         for: 30s
         labels: {severity: critical}
         annotations:

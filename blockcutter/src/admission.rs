@@ -24,12 +24,13 @@ use fabric_proto::canonical::CanonicalError;
 use fabric_proto::{ChannelId, Envelope, EnvelopeError};
 use mod_smart::Client;
 
+use crate::closing::{ClosingVote, Closings};
 use crate::command::{self, Command, CommandError};
 use crate::config_block::{ConfigBlock, ConfigBlockReject};
 #[allow(deprecated)]
 pub use crate::deprecated::judge;
 use crate::level::{Level, Members, cost};
-use crate::opening::{Marks, Opening};
+use crate::opening::{Marks, Opening, Stretch};
 
 /// The configurations in force, by channel.
 pub type Configurations = BTreeMap<ChannelId, Arc<ChannelConfig>>;
@@ -58,6 +59,8 @@ pub struct Rules {
     pub(crate) configurations: Arc<Configurations>,
     /// The last config sequence of each channel that has moved and left only a tombstone.
     pub(crate) moved: BTreeMap<ChannelId, u64>,
+    pub(crate) stretches: BTreeMap<ChannelId, Stretch>,
+    pub(crate) closings: Closings,
     pub(crate) level: Level,
     pub(crate) marks: Marks,
 }
@@ -75,11 +78,39 @@ impl Rules {
         self.level
     }
 
-    /// Whether this configuration is in force or has been.
+    /// What the group had ordered under this name when these rules were taken.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn stretch(&self, channel: &ChannelId) -> Option<Stretch> {
+        self.stretches.get(channel).copied()
+    }
+
+    /// See [`crate::Ordering::closings`].
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn closings(&self) -> &Closings {
+        &self.closings
+    }
+
+    /// Can the group order the envelopes of a command, or this node pass them on? Otherwise their frontend has missed that
+    /// the chain has left, and must get no acknowledgement. A group keeps a channel that has moved for as long as the node
+    /// orders it in a later one.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn can_carry(&self, command: &Command, keeps: impl Fn(&ChannelId) -> bool) -> bool {
+        let (Command::Envelopes { channel, sequence, .. } | Command::Config { channel, sequence, .. }) = command else {
+            return true;
+        };
+        *sequence >= self.closings.base(channel)
+            && self.stretch(channel).is_none_or(|it| !it.is_moved || keeps(channel))
+    }
+
+    /// Whether the configuration that a request names so is in force or has been.
     #[must_use]
     pub fn has_reached(&self, channel: &ChannelId, sequence: u64) -> bool {
         let in_force = self.configurations.get(channel).map(|config| config.sequence());
-        in_force.or_else(|| self.moved.get(channel).copied()) >= Some(sequence)
+        let in_force = in_force.or_else(|| self.moved.get(channel).copied());
+        sequence.checked_sub(self.closings.base(channel)).is_none_or(|sequence| in_force >= Some(sequence))
     }
 
     /// Like [`validate`], at any level. Without `members`, every command that raises the level is rejected.
@@ -139,10 +170,19 @@ impl Rules {
         body: &Bytes,
         origin: Client,
         members: Option<&Members>,
-    ) -> Result<(Vec<Command>, Vec<Part>), CommandReject> {
-        let (commands, mut parts) = read(body, origin, members, (self.marks, self.level))?;
-        // Envelopes of a moved channel are validated by the group that orders it now.
-        parts.retain(|(channel, sequence, _)| self.moved.get(channel) < Some(sequence));
+    ) -> Result<(Vec<Command>, Vec<Part>), Objection> {
+        let (commands, named) = read(body, origin, members, (self.marks, self.level))?;
+        let mut parts = Vec::with_capacity(named.len());
+        for (channel, sequence, what) in named {
+            if !self.has_reached(&channel, sequence) {
+                return Err(Objection::Ahead { channel, sequence });
+            }
+            // Envelopes of a closed chain are skipped, and those of a moved one are validated by its present group.
+            let sequence = sequence.checked_sub(self.closings.base(&channel));
+            if let Some(sequence) = sequence.filter(|_| !self.moved.contains_key(&channel)) {
+                parts.push((channel, sequence, what));
+            }
+        }
         Ok((commands, parts))
     }
 }
@@ -362,10 +402,26 @@ fn read(
     members: Option<&Members>,
     rules: (Marks, Level),
 ) -> Result<(Vec<Command>, Vec<Part>), CommandReject> {
+    if let Some(vote) = ClosingVote::decode(body) {
+        return read_closing_vote(vote, origin, rules.1).map(|()| Default::default());
+    }
     let commands = command::decode(body.clone())?;
     let parts = commands.iter().filter_map(|command| read_command(command.clone(), origin, members, rules).transpose());
     let parts = parts.collect::<Result<_, _>>()?;
     Ok((commands, parts))
+}
+
+/// Below its level no correct member may hold it, because an earlier release cannot execute it.
+fn read_closing_vote(
+    vote: Result<ClosingVote, CommandError>,
+    origin: Client,
+    level: Level,
+) -> Result<(), CommandReject> {
+    vote?;
+    match origin {
+        Client::Replica(_) if level >= Level::GUARDED => Ok(()),
+        _ => Err(CommandReject::NotAllowed),
+    }
 }
 
 fn read_command(

@@ -11,7 +11,7 @@
 //! | 2 | a group forgets channels that have moved, and no count of past channels or opening votes refuses a new one; frontends admit what [`fabric_channel::first_release`] names | 3 |
 //! | 3 | those of level 2, with a compact state and journal | 4 |
 //! | 4 | those of level 3, and an update may bring a channel its first group mark | 5 |
-//! | 5 | those of level 4, and an update that fails [`channel_life::guard::check_rule`] is skipped, as is a configuration that is too costly to read | 6 |
+//! | 5 | those of level 4, and an update that fails [`channel_life::guard::check_rule`] is skipped, as is a configuration that is too costly to read; all members together can close a chain | 6 |
 
 pub(crate) mod cost;
 
@@ -32,7 +32,8 @@ impl Level {
     pub const COMPACT: Self = Self(3);
     /// From this level on an update may bring a channel its first group mark.
     pub const GROUP_MARKS: Self = Self(4);
-    /// From this level on an update is skipped if its configuration shows that it would stop the channel.
+    /// From this level on an update is skipped if its configuration shows that it would stop the channel, and the name of
+    /// a channel can be used again.
     #[doc(hidden)]
     pub const GUARDED: Self = Self(5);
     /// The highest level that this release can execute.

@@ -12,6 +12,8 @@
 pub mod admission;
 pub mod ahead;
 pub mod chain;
+#[doc(hidden)]
+pub mod closing;
 pub mod command;
 pub mod config_block;
 pub mod cutter;

@@ -30,6 +30,17 @@ pub(crate) struct Opening {
     pub(crate) at_tip: Option<(Tip, OrderedDigests)>,
 }
 
+/// The part of a chain that one group has ordered since it opened it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Stretch {
+    /// The block after which the group began to order.
+    pub opened_at: Tip,
+    /// The last block that the group cut.
+    pub tip: Tip,
+    /// Whether that block moved the channel to other nodes.
+    pub is_moved: bool,
+}
+
 /// The group marks that a channel may have when it opens.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Marks {

@@ -7,6 +7,7 @@
 //! far. It ends in this group with a config block that moves it to other nodes. A block is cut by time when `f + 1`
 //! replicas vote for it (`docs/internals/membership.md`, `docs/internals/protocol.md#cuts-by-time`).
 
+mod closing;
 pub(crate) mod forgetting;
 
 use std::collections::BTreeMap;
@@ -19,10 +20,12 @@ use mod_smart::{Client, InstanceId, ReplicaId, View};
 
 use crate::admission::{Configurations, Rules, admit_config, admit_envelope};
 use crate::chain::{Chain, OpenCut};
+use crate::closing::{ClosingVote, Closings};
 use crate::command::{self, Command};
 use crate::config_block::ConfigBlockReject;
 use crate::level::{Level, cost};
 use crate::limits::CHANNELS_MAX;
+pub use crate::opening::Stretch;
 use crate::opening::{Marks, Opening, Way};
 use crate::opening_votes::{OpeningVote, OpeningVotes};
 use crate::ordered::EnvelopeDigest;
@@ -37,19 +40,9 @@ pub struct Ordering {
     pub(crate) opening_votes: OpeningVotes,
     pub(crate) level: Level,
     pub(crate) tombstones: BTreeMap<ChannelId, Tombstone>,
+    pub(crate) closings: Closings,
     /// Fixed with the group, like the view, and so not in snapshots.
     pub(crate) marks: Marks,
-}
-
-/// The part of a chain that one group has ordered.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Stretch {
-    /// The block after which the group began to order.
-    pub opened_at: Tip,
-    /// The last block that the group cut.
-    pub tip: Tip,
-    /// Whether that block moved the channel to other nodes.
-    pub is_moved: bool,
 }
 
 /// Takes the channel and the digest of an envelope.
@@ -65,6 +58,7 @@ impl Ordering {
             opening_votes: OpeningVotes::default(),
             level: Level::FIRST,
             tombstones: BTreeMap::new(),
+            closings: Closings::default(),
             marks: Marks::Any,
         }
     }
@@ -89,12 +83,20 @@ impl Ordering {
         out: &mut Vec<Output>,
         note: &mut Note<'_>,
     ) {
-        let commands = match command::decode(body.clone()) {
+        let commands = match ClosingVote::decode(body) {
+            Some(Ok(vote)) => return self.on_closing_vote(client, vote, out),
+            Some(Err(error)) => Err(error),
+            None => command::decode(body.clone()),
+        };
+        let commands = match commands {
             Ok(commands) => commands,
             Err(error) => return out.push(Output::Skipped { channel: None, reason: error.into() }),
         };
         for command in commands {
-            self.on_command(at, client, command, out, note);
+            match self.closings.localise(command) {
+                Ok(command) => self.on_command(at, client, command, out, note),
+                Err(channel) => skip(out, channel, SkipReason::ChannelNotOpen),
+            }
         }
     }
 
@@ -131,7 +133,10 @@ impl Ordering {
     #[must_use]
     pub fn rules(&self) -> Rules {
         let moved = self.tombstones.iter().map(|(channel, tombstone)| (channel.clone(), tombstone.sequence)).collect();
-        Rules { configurations: Arc::new(self.configurations()), moved, level: self.level, marks: self.marks }
+        let names = self.chains.keys().chain(self.tombstones.keys());
+        let stretches = names.filter_map(|channel| Some((channel.clone(), self.stretch(channel)?))).collect();
+        let (configurations, closings) = (Arc::new(self.configurations()), self.closings.clone());
+        Rules { configurations, moved, stretches, closings, level: self.level, marks: self.marks }
     }
 
     /// The part of the chain that this group ordered, for a channel that is open or has moved.

@@ -8,6 +8,9 @@
 
 mod pieces;
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
 use bytes::Bytes;
 use fabric_proto::ChannelId;
 use fabric_proto::block::Tip;
@@ -18,6 +21,7 @@ use mod_smart::{InstanceId, ReplicaId, View, Voters};
 use self::pieces::{Lasting, PieceWriter};
 use crate::admission::{EnvelopeReject, admit_envelope};
 use crate::chain::Chain;
+use crate::closing::{Closing, Closings};
 use crate::command::{CommandError, read_channel, write_channel};
 use crate::config_block::{ConfigBlock, ConfigBlockReject};
 use crate::cutter::Cutter;
@@ -96,6 +100,9 @@ impl Ordering {
         if self.level >= Level::FORGETTING {
             write_past(writer, self);
         }
+        if self.level >= Level::GUARDED {
+            write_closings(writer, &self.closings);
+        }
         pieces.finish()
     }
 
@@ -131,6 +138,9 @@ impl Ordering {
         ordering.opening_votes = read_opening_votes(&mut reader, &ordering)?;
         if forgets {
             read_past(&mut reader, &mut ordering)?;
+        }
+        if level >= Level::GUARDED {
+            ordering.closings = read_closings(&mut reader, &ordering)?;
         }
         reader.finish()?;
         // Enforces the canonical encoding. This also finds channels and votes that are out of order or repeated.
@@ -185,6 +195,35 @@ fn read_past(reader: &mut Reader, ordering: &mut Ordering) -> Result<(), Restore
         return Err(RestoreError::Contradiction("a channel that has moved is not forgotten"));
     }
     Ok(())
+}
+
+fn write_closings(writer: &mut Writer, closings: &Closings) {
+    writer.count(closings.0.len());
+    for (channel, Closing { base, votes }) in &*closings.0 {
+        write_channel(writer, channel);
+        writer.u64(*base);
+        writer.bool(votes.is_some());
+        if let Some((voters, tip)) = votes {
+            writer.raw(&voters.bits().to_be_bytes());
+            write_tip(writer, *tip);
+        }
+    }
+}
+
+fn read_closings(reader: &mut Reader, ordering: &Ordering) -> Result<Closings, RestoreError> {
+    let mut closings = BTreeMap::new();
+    for _ in 0..reader.u32()? {
+        let (channel, base) = (read_channel(reader).map_err(RestoreError::Channel)?, reader.u64()?);
+        let votes = match read_flag(reader)? {
+            true => Some((Voters::from_bits(u128::from_be_bytes(reader.array()?)), read_tip(reader)?)),
+            false => None,
+        };
+        if votes.is_some_and(|(voters, _)| voters.iter().any(|voter| !ordering.view.has(voter))) {
+            return Err(RestoreError::Contradiction("a stranger votes to close a chain"));
+        }
+        closings.insert(channel, Closing { base, votes });
+    }
+    Ok(Closings(Arc::new(closings)))
 }
 
 fn write_tip(writer: &mut Writer, tip: Tip) {

@@ -28,6 +28,7 @@ use thiserror::Error;
 
 pub use self::advice::{WeakPolicy, weak_policy};
 use self::roll::Roll;
+pub(crate) use self::roll::name;
 pub use self::warnings::{Authors, of_authors};
 use crate::Signers;
 

@@ -6,8 +6,13 @@
 #![doc(hidden)]
 
 pub mod guard;
+pub mod life;
+pub mod name_reuse;
+pub mod notes;
+pub mod pruning;
 pub mod report;
 pub mod serving;
 mod signers;
+pub mod trial;
 
 pub use self::signers::Signers;

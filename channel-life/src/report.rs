@@ -3,12 +3,14 @@
 //! Both reports are notices (docs/versions.md#links): earlier releases ignore them, and bytes behind the known fields
 //! are ignored here. Nothing proves them, so they decide only what a node says about itself, and never a vote.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use fabric_proto::ChannelId;
 use mod_smart::codec::{CodecError, Reader, Writer};
 use mod_smart::{InstanceId, ReplicaId, View};
+
+use crate::notes::Genesis;
 
 /// From a member of a group to the others.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -34,6 +36,9 @@ pub struct FrontendReport {
     pub client_key: Bytes,
     /// The open channels that it does not serve.
     pub unserved: BTreeSet<ChannelId>,
+    /// What requests must add to the config sequences of channels whose names have been used before, with the hash of
+    /// the genesis block that it has.
+    pub bases: BTreeMap<ChannelId, (Genesis, u64)>,
 }
 
 impl MemberReport {
@@ -71,6 +76,12 @@ impl FrontendReport {
     pub fn encode(&self) -> Bytes {
         let mut writer = Writer::default();
         write(&mut writer, [&self.signer, &self.client_key], &self.unserved);
+        writer.count(self.bases.len().min(CHANNELS_MAX));
+        for (channel, (genesis, base)) in self.bases.iter().take(CHANNELS_MAX) {
+            writer.bytes(channel.as_str().as_bytes());
+            writer.raw(genesis);
+            writer.u64(*base);
+        }
         writer.finish()
     }
 
@@ -79,18 +90,19 @@ impl FrontendReport {
     /// # Errors
     /// The known fields are malformed.
     pub fn decode(payload: Bytes) -> Result<Self, CodecError> {
-        read(&mut Reader::new(payload)).map(|([signer, client_key], unserved)| Self { signer, client_key, unserved })
+        let mut reader = Reader::new(payload);
+        let ([signer, client_key], unserved) = read(&mut reader)?;
+        let bases =
+            reader.list(CHANNELS_MAX, 4 + 32 + 8, |reader| Ok((reader.bytes()?, (reader.array()?, reader.u64()?))))?;
+        let bases = bases.iter().filter_map(|(name, base)| Some((channel_named(name)?, *base))).collect();
+        Ok(Self { signer, client_key, unserved, bases })
     }
 }
 
-/// Should a frontend refuse the envelopes of a channel, by the reports of the nodes that it has a session with? It does
-/// if one of them does not serve the channel, and the others are too few to be believed.
-pub fn is_unserved<'a>(
-    view: &View,
-    reports: impl Iterator<Item = (ReplicaId, &'a FrontendReport)>,
-    channel: &ChannelId,
-) -> bool {
-    let (refusing, serving): (Vec<_>, Vec<_>) = reports.partition(|(_, report)| report.unserved.contains(channel));
+/// Should a frontend refuse the envelopes of a channel, by whether each node that it has a session with serves it? It does
+/// if one of them does not, and the others are too few to be believed.
+pub fn is_unserved(view: &View, serves: impl Iterator<Item = (ReplicaId, bool)>) -> bool {
+    let (serving, refusing): (Vec<_>, Vec<_>) = serves.partition(|(_, serves)| *serves);
     !refusing.is_empty() && !view.is_believable(serving.into_iter().map(|(replica, _)| replica).collect())
 }
 
@@ -103,7 +115,6 @@ fn write(writer: &mut Writer, credentials: [&[u8]; 2], channels: &BTreeSet<Chann
     channels.iter().take(CHANNELS_MAX).for_each(|channel| writer.bytes(channel.as_str().as_bytes()));
 }
 
-/// A name that is none of a channel here is left out: a later release may allow more.
 fn read(reader: &mut Reader) -> Result<([Bytes; 2], BTreeSet<ChannelId>), CodecError> {
     let mut credential = || match reader.bytes()? {
         long if long.len() > CREDENTIAL_BYTES_MAX => Err(CodecError::Count(long.len() as u64)),
@@ -111,8 +122,12 @@ fn read(reader: &mut Reader) -> Result<([Bytes; 2], BTreeSet<ChannelId>), CodecE
     };
     let credentials = [credential()?, credential()?];
     let names = reader.list(CHANNELS_MAX, 4, Reader::bytes)?;
-    let channels = names.iter().filter_map(|name| ChannelId::new(str::from_utf8(name).ok()?).ok());
-    Ok((credentials, channels.collect()))
+    Ok((credentials, names.iter().filter_map(|name| channel_named(name)).collect()))
+}
+
+/// A name that is none of a channel here is left out: a later release may allow more.
+fn channel_named(name: &[u8]) -> Option<ChannelId> {
+    ChannelId::new(str::from_utf8(name).ok()?).ok()
 }
 
 const CREDENTIAL_BYTES_MAX: usize = 64 << 10;
@@ -147,13 +162,11 @@ mod tests {
     #[test]
     fn a_frontend_refuses_only_if_no_correct_node_serves() {
         let view = View::flat(mod_smart::GroupId([1; 32]), 4).unwrap();
-        let (yes, no) = (FrontendReport::default(), FrontendReport { unserved: names(1), ..Default::default() });
-        let refuses = |reports: &[&FrontendReport]| {
-            is_unserved(&view, view.replicas().zip(reports.iter().copied()), &ChannelId::new("c0").unwrap())
-        };
-        assert!(!refuses(&[&no, &yes, &yes]), "one liar stops nothing");
-        assert!(refuses(&[&no, &no, &no, &yes]), "one liar keeps nothing in service");
-        assert!(refuses(&[&no, &no]) && !refuses(&[]));
+        let (yes, no) = (true, false);
+        let refuses = |serves: &[bool]| is_unserved(&view, view.replicas().zip(serves.iter().copied()));
+        assert!(!refuses(&[no, yes, yes]), "one liar stops nothing");
+        assert!(refuses(&[no, no, no, yes]), "one liar keeps nothing in service");
+        assert!(refuses(&[no, no]) && !refuses(&[]));
     }
 
     #[test]

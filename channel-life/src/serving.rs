@@ -154,7 +154,7 @@ impl Judge {
                 (consenter.has_moved, has_arrived)
             }
             Role::Changing => (true, false),
-            Role::Follower(_) | Role::Failed(_) | Role::Removing => {
+            Role::Follower(_) | Role::HeldBack(_) | Role::Failed(_) | Role::Removing => {
                 (self.group, self.progress, self.moving_since) = (None, None, None);
                 return;
             }
@@ -177,6 +177,9 @@ impl Judge {
                 of_follower(follower, self.height, was_well, now.saturating_sub(self.advanced_at))
             }
             Role::Changing => Some(Reason::Moving.into()),
+            Role::HeldBack(progress) => {
+                Some(Obstacle::new(Reason::NameInUse, format!("{} ({progress})", Reason::NameInUse.cause())))
+            }
             Role::Failed(why) => Some(Obstacle::new(Reason::Failed, why)),
             Role::Removing => Some(Reason::Removing.into()),
         }

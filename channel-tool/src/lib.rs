@@ -29,8 +29,10 @@ use std::path::Path;
 
 use arguments::{Arguments, Command};
 use channel_report::{display, time};
+use clap::{ArgMatches, Args as _, CommandFactory as _, FromArgMatches as _};
 use fabric_channel::Bundle;
 use fabric_channel::config_tree::ConfigTree;
+use update::incarnation::{self, IncarnationArgs};
 
 /// Runs one command and appends its output to `report`.
 ///
@@ -63,4 +65,24 @@ pub fn write_update(
     edit: impl FnOnce(&mut ConfigTree) -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
     channel_report::write_update(current, out, report, edit)
+}
+
+/// The whole command line. [`Arguments`] is released and cannot grow, so later subcommands are added here.
+#[doc(hidden)]
+#[must_use]
+pub fn command_line() -> clap::Command {
+    let incarnation = IncarnationArgs::augment_args(clap::Command::new(incarnation::NAME)).about(incarnation::ABOUT);
+    Arguments::command().mut_subcommand("update", |update| update.subcommand(incarnation))
+}
+
+/// Runs what [`command_line`] has matched.
+///
+/// # Errors
+/// As [`run`].
+#[doc(hidden)]
+pub fn run_matched(matches: &ArgMatches, report: &mut dyn std::fmt::Write) -> anyhow::Result<()> {
+    match matches.subcommand_matches("update").and_then(|update| update.subcommand_matches(incarnation::NAME)) {
+        Some(matches) => incarnation::run(&IncarnationArgs::from_arg_matches(matches)?, report),
+        None => run_streaming(Arguments::from_arg_matches(matches)?, report),
+    }
 }

@@ -5,14 +5,12 @@ use std::io::{self, BufWriter, ErrorKind, StdoutLock, Write as _};
 use std::process::ExitCode;
 
 use anyhow::Context as _;
-use channel_tool::arguments::Arguments;
-use clap::Parser as _;
 
 /// Exits with 0 on success, 1 if the input is refused or invalid or the output is incomplete, 2 on a usage error.
 fn main() -> ExitCode {
-    let arguments = Arguments::parse();
+    let matches = channel_tool::command_line().get_matches();
     let mut output = Output(Ok(BufWriter::new(io::stdout().lock())));
-    let ended = channel_tool::run_streaming(arguments, &mut output);
+    let ended = channel_tool::run_matched(&matches, &mut output);
     let written = output.finish().context("the standard output cannot be written");
     match ended.and(written) {
         Ok(()) => ExitCode::SUCCESS,

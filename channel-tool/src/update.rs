@@ -3,6 +3,7 @@
 mod address;
 mod consenter;
 mod draft;
+pub(crate) mod incarnation;
 mod organization;
 mod signing;
 

@@ -90,6 +90,19 @@ pub fn ordered_by(instance: u64) -> Bytes {
     bytes.into()
 }
 
+/// Whether a group of this ordering service has ordered a block. Fabric's orderers write other consenter metadata,
+/// except with their first decision, and ours never completes a block with that one. A recovery block has instance 0.
+#[doc(hidden)]
+pub fn is_ordered_by_group(block: &common::Block) -> bool {
+    let instance = || {
+        let value = parse_signatures_slot(block.metadata.as_ref()?).ok()?.value;
+        let metadata = go::decode::<common::OrdererBlockMetadata>(value).ok()?.consenter_metadata;
+        let instance = prost::encoding::decode_varint(&mut metadata.get(1..)?).ok()?;
+        (metadata == ordered_by(instance)).then_some(instance)
+    };
+    instance().is_some_and(|instance| instance > 1)
+}
+
 const LATEST_SEQUENCE: u32 = 2;
 
 /// The five slots of a block that we produce.

@@ -273,6 +273,20 @@ impl<W, K: Signer, L: Link> InFlight<W, K, L> {
         self.count();
     }
 
+    /// Forgets the requests that are not held and whose waiters have all gone. Returns whether there were any: a new
+    /// session must begin then, because the nodes wait for their numbers.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn give_up(&mut self, has_gone: impl Fn(&W) -> bool) -> bool {
+        let is_abandoned = |sequence: &Sequence| self.requests[sequence].waiters.iter().all(&has_gone);
+        let abandoned: Vec<Sequence> = self.unheld.iter().copied().filter(is_abandoned).collect();
+        for sequence in &abandoned {
+            self.unheld.remove(sequence);
+            self.requests.remove(sequence);
+        }
+        !abandoned.is_empty()
+    }
+
     /// True if no session number is left above the present one.
     pub fn is_in_last_session(&self) -> bool {
         self.session.next() == self.session

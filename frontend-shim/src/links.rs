@@ -1,5 +1,6 @@
 //! The frontend as a client of the ordering nodes: envelopes go out, signed blocks come back.
 
+mod chains;
 mod collector;
 pub mod counters;
 pub mod dispatch;
@@ -14,3 +15,5 @@ mod reach;
 mod relay;
 pub mod router;
 mod subscriptions;
+#[doc(hidden)]
+pub mod trial;

@@ -278,6 +278,21 @@ impl View {
         }
     }
 
+    /// Whether these members, who come from one group, may found this one while the others are away. Only a view that
+    /// would otherwise need everybody allows it (docs/internals/recovery.md#a-new-group).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn may_be_founded_by(&self, founders: Voters) -> bool {
+        self.model == FaultModel::Byzantine && self.faults == 0 && self.is_quorum(founders)
+    }
+
+    /// Whether these are all members.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_everybody(&self, voters: Voters) -> bool {
+        self.heads(voters) == self.n()
+    }
+
     /// Whether every quorum shares a replica with an intact journal with these voters, if one of them lost its disk.
     /// That replica counts towards `f`, so a quorum is enough in a Byzantine view. In crash-only mode two quorums may
     /// share only that replica, so the non-voters together with it must not be a quorum. With `f = 0` all replicas are

@@ -41,6 +41,8 @@ use crate::sessions::{RequestState, Sessions};
 
 pub use dropped::{DropReason, Dropped};
 pub use leader_timeout::StopReason;
+#[doc(hidden)]
+pub use readmission::Founding;
 pub use recovery::{Recovered, RecoveryError, Restored};
 
 /// A replica of an ordering group.

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use sha2::{Digest as _, Sha256};
 
 use crate::codec::{self, CodecError, Reader, Wire, Writer};
-use crate::id::{Digest, GroupId, RequestId};
+use crate::id::{Client, Digest, GroupId, ReplicaId, RequestId, SessionId};
 use crate::seal::{Domain, Keyring, Reject, Seal, Sealed, Signature, Signer};
 
 /// What a client asks to be ordered.
@@ -14,6 +14,17 @@ pub struct Request {
     pub id: RequestId,
     /// The bytes for the application. An empty body is a no-op that closes a gap in a session.
     pub body: Bytes,
+}
+
+/// Is any of so many sealed requests, of this size together, more than an empty request of a replica?
+#[doc(hidden)]
+#[must_use]
+pub fn have_content(requests: usize, bytes: usize) -> bool {
+    let id = RequestId { client: Client::Replica(ReplicaId(0)), session: SessionId(0), sequence: NO_REQUEST };
+    let mut empty = Writer::default();
+    (id, Signature([0; 64])).write(&mut empty);
+    empty.bytes(&[]);
+    bytes > requests * empty.finish().len()
 }
 
 impl Request {
@@ -94,3 +105,26 @@ fn preimage(group: GroupId, digest: Digest) -> Vec<u8> {
 
 /// No request has this number. What answers it says which sessions are open: from the one on that it names.
 pub const NO_REQUEST: crate::id::Sequence = crate::id::Sequence(0);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    struct Unsigned;
+
+    impl Signer for Unsigned {
+        fn sign(&self, _: &[u8]) -> Signature {
+            Signature([1; 64])
+        }
+    }
+
+    #[test]
+    fn one_byte_among_empty_requests_is_content() {
+        let id =
+            RequestId { client: Client::Replica(ReplicaId(9)), session: SessionId(u64::MAX), sequence: NO_REQUEST };
+        let bytes =
+            |body| Request { id, body: Bytes::from_static(body) }.seal(GroupId([0; 32]), &Unsigned).bytes().len();
+        assert!(!have_content(0, 0) && !have_content(3, 3 * bytes(b"")));
+        assert!(have_content(3, 2 * bytes(b"") + bytes(b"x")));
+    }
+}

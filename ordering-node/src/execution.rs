@@ -9,6 +9,7 @@ pub mod hosted;
 pub mod joined;
 pub(crate) mod observer;
 mod opening_votes;
+pub(crate) mod own_requests;
 pub mod resubmission;
 mod signature_style;
 pub mod signer;

@@ -39,7 +39,7 @@ use replica_host::replica::waiting_room::WaitingRoom;
 use replica_host::settings::handshake::HandshakeParameters;
 use replica_host::work_pool::WorkPool;
 use rustls_pki_types::CertificateDer;
-use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::io::{AsyncRead, AsyncWrite, ReadHalf, WriteHalf};
 use tokio::sync::{Semaphore, mpsc, watch};
 
 use self::hints::Hints;
@@ -126,27 +126,38 @@ pub async fn serve<IO>(hosts: &[Arc<SessionHost>], io: IO, caller: Caller) -> Re
 where
     IO: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
-    serve_among(|_| hosts.to_vec(), io, caller).await
+    serve_among(|_| hosts.to_vec(), Greeting::read(io).await?, caller).await
+}
+
+/// A connection with its first frame.
+pub(crate) struct Greeting<IO> {
+    pub(crate) first: Frame,
+    pub(crate) reader: FrameReader<ReadHalf<IO>>,
+    pub(crate) writer: FrameWriter<WriteHalf<IO>>,
+}
+
+impl<IO: AsyncRead + AsyncWrite> Greeting<IO> {
+    pub(crate) async fn read(io: IO) -> Result<Self, SessionEnd> {
+        let (read, write) = tokio::io::split(io);
+        let mut reader = FrameReader::new(read, HELLO_FRAME_BYTES_MAX);
+        let first = tokio::time::timeout(HELLO_TIMEOUT, reader.read_frame()).await.unwrap_or(Ok(None))?;
+        Ok(Self { first: first.ok_or(SessionEnd::NoHello)?, reader, writer: FrameWriter::new(write) })
+    }
 }
 
 /// The same where groups come and go: `hosts` is told which one is asked for, and gives those that run. A session keeps
 /// no other group from ending.
 pub(crate) async fn serve_among<IO>(
     hosts: impl Fn(GroupId) -> Vec<Arc<SessionHost>>,
-    io: IO,
+    Greeting { first, mut reader, mut writer }: Greeting<IO>,
     caller: Caller,
 ) -> Result<(), SessionEnd>
 where
     IO: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
-    let (read, write) = tokio::io::split(io);
-    let mut reader = FrameReader::new(read, HELLO_FRAME_BYTES_MAX);
-    let mut writer = FrameWriter::new(write);
-    let hello =
-        tokio::time::timeout(HELLO_TIMEOUT, read_message(&mut reader)).await.map_err(|_| SessionEnd::NoHello)??;
-    let hello = match hello {
-        Some(ToNode::Hello(hello)) => hello,
-        Some(ToNode::Read(read)) => {
+    let hello = match decode(first)? {
+        ToNode::Hello(hello) => hello,
+        ToNode::Read(read) => {
             let host = hosts(read.group).into_iter().find(|host| host.view.group() == read.group);
             return block_server::serve(host.as_deref(), read, &caller, reader, writer).await;
         }
@@ -227,10 +238,6 @@ impl SessionHost {
         let channels = self.channels.list();
         !channels.is_empty() && channels.values().all(|channel| channel.moved.borrow().is_some())
     }
-}
-
-async fn read_message<R: AsyncRead + Unpin>(reader: &mut FrameReader<R>) -> Result<Option<ToNode>, SessionEnd> {
-    reader.read_frame().await?.map(decode).transpose()
 }
 
 fn decode(frame: Frame) -> Result<ToNode, SessionEnd> {

@@ -36,6 +36,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use mod_smart::checkpoint::join_pieces;
 use mod_smart::own_votes::Retreat;
+use mod_smart::replica::Founding;
 use mod_smart::{Event, Limits, Message, ReplicaId, View};
 use tokio::sync::{mpsc, watch};
 
@@ -125,13 +126,15 @@ pub struct ReplicaHandle<C> {
 pub struct ReplicaBuilder<F> {
     setup: ReplicaSetup<F>,
     format: Format,
+    founding: Founding,
+    bodies: Option<mpsc::Receiver<Bytes>>,
 }
 
 impl<F> ReplicaBuilder<F> {
     /// A replica with the default of every option.
     #[must_use]
     pub const fn new(setup: ReplicaSetup<F>) -> Self {
-        Self { setup, format: Format::Plain }
+        Self { setup, format: Format::Plain, founding: Founding::Unknown, bodies: None }
     }
 
     /// The format in which the journal is written, [`Format::Plain`] by default. A release that lacks the format cannot
@@ -139,6 +142,22 @@ impl<F> ReplicaBuilder<F> {
     #[must_use]
     pub const fn journal_format(mut self, format: Format) -> Self {
         self.format = format;
+        self
+    }
+
+    /// What the caller knows about the beginning of the group.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn founding(mut self, founding: Founding) -> Self {
+        self.founding = founding;
+        self
+    }
+
+    /// The replica submits these request bodies in its own name, or drops them while too many are under way.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn submitting(mut self, bodies: mpsc::Receiver<Bytes>) -> Self {
+        self.bodies = Some(bodies);
         self
     }
 
@@ -169,7 +188,7 @@ impl<F> ReplicaBuilder<F> {
 }
 
 async fn launch<A: Application, E: From<A::Fault>>(
-    ReplicaBuilder { setup, format }: ReplicaBuilder<A::Fault>,
+    ReplicaBuilder { setup, format, founding, bodies }: ReplicaBuilder<A::Fault>,
     form: Form,
     make: impl Fn(Option<Vec<Bytes>>) -> Result<A, E>,
 ) -> Result<ReplicaHandle<A::Control>, StartError<E>> {
@@ -188,6 +207,7 @@ async fn launch<A: Application, E: From<A::Fault>>(
         journal_dir,
         journal_options,
         form,
+        founding,
         damage: Arc::clone(&damage),
         make,
     };
@@ -240,7 +260,8 @@ async fn launch<A: Application, E: From<A::Fault>>(
         batches.send(again).await.map_err(|_| HostFault::Ended("disk"))?;
     }
     let (orphan_sender, orphans) = mpsc::channel(1);
-    let inputs = Inputs { durable, control: controls, orphans };
+    let bodies = bodies.unwrap_or_else(|| mpsc::channel(1).1);
+    let inputs = Inputs { durable, control: controls, orphans, bodies };
     tokio::spawn(Stage::Perform.follow(perform(performer, application, inputs, faults.clone())));
 
     let vote_guard = VoteGuard { votes, retreat: Retreat::new(me, view.clone()), lost_votes, faults: faults.clone() };

@@ -4,6 +4,7 @@
 
 mod admission;
 mod ahead;
+mod closing;
 mod configuration;
 mod corpus;
 mod cost;

@@ -7,6 +7,7 @@ use fabric_channel::{ChannelConfig, Consenter};
 use mod_smart::{ReplicaId, View, Voters};
 
 use super::roll::name;
+use crate::trial::can_begin;
 
 /// What a frontend has found out about a consenter of the next configuration.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -44,12 +45,12 @@ pub fn needs_sightings(current: &ChannelConfig, next: &ChannelConfig) -> bool {
 }
 
 /// Checks an update that moves the channel to the group `view`. It needs `n - f` members to begin, and a crash-only one
-/// needs all (docs/internals/recovery.md#a-new-group).
+/// needs all (docs/internals/recovery.md#a-new-group). In a trial, the `founders` may be enough.
 ///
 /// # Errors
 /// Who is missing, and the way out.
-pub fn check_move(view: &View, sightings: &[(&Consenter, Sighting)]) -> Result<(), String> {
-    check(sightings, Sighting::absence, |there| view.is_founding_quorum(there))
+pub fn check_move(view: &View, founders: Voters, sightings: &[(&Consenter, Sighting)]) -> Result<(), String> {
+    check(sightings, Sighting::absence, |there| can_begin(view, founders, there))
 }
 
 /// Checks an update that gives members of the group `view` other addresses or TLS keys. A node that is only down takes
@@ -128,6 +129,7 @@ mod tests {
 
     #[test]
     fn a_new_group_counts_only_nodes_that_could_begin_it() {
+        let check_move: Check = |view, sightings| check_move(view, Voters::NONE, sightings);
         for absent in [DOWN, FOLLOWING, MISNAMED, MISNAMED_BEFORE, CLIENT_KEY, SIGNING_KEY] {
             assert_eq!(judged(check_move, &[WELL, WELL, STARTED_FIRST, absent]), Ok(()));
             assert!(judged(check_move, &[WELL, WELL, absent]).is_err());

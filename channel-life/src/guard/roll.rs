@@ -142,6 +142,6 @@ pub(super) fn validate(config: &ChannelConfig, serialized: &[u8]) -> Result<Iden
 }
 
 /// `consenter 3 at o3.example.com:7050`.
-pub(super) fn name(consenter: &Consenter) -> String {
+pub(crate) fn name(consenter: &Consenter) -> String {
     format!("consenter {} at {}", consenter.id, consenter.address())
 }

@@ -140,6 +140,13 @@ fn unlinked(group: &Group, consenter: &Consenter<'_>) -> Option<Obstacle> {
 
 fn not_voting(group: &Group) -> Option<Obstacle> {
     let voting = group.those(|report| report.votes);
+    let non_voting = group.view.replicas().filter(|member| group.report(*member).is_some_and(|it| !it.votes));
+    let non_voting: Voters = non_voting.collect();
+    let others = group.view.replicas().filter(|member| !non_voting.contains(*member)).collect();
+    if group.has_begun && !group.view.is_quorum(others) {
+        let what = format!("{} (non-voting: {})", Reason::JournalsLost.cause(), group.names_outside(others));
+        return Some(Obstacle::new(Reason::JournalsLost, what));
+    }
     if !group.view.is_quorum(voting) {
         let what = format!("no quorum of its consenters votes (away or non-voting: {})", group.names_outside(voting));
         return Some(Obstacle::new(Reason::TooFewVote, what));

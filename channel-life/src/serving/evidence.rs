@@ -26,6 +26,8 @@ pub enum Role<'a> {
     Follower(Follower),
     /// It is between two roles or groups.
     Changing,
+    /// It waits until its group has closed an earlier chain of the name, which is so far.
+    HeldBack(String),
     /// It has given the channel up, for this cause.
     Failed(String),
     /// Its administrator removes the channel.
@@ -89,6 +91,8 @@ pub struct Group {
     pub me: ReplicaId,
     /// Its members, the node included, in the order of the view.
     pub members: Vec<Member>,
+    /// Does the node know that the group has made a decision?
+    pub has_begun: bool,
     /// Is the node taking over the state of the others?
     pub is_transferring: bool,
     /// The last instance that its replica has delivered.

@@ -13,6 +13,8 @@ pub enum Reason {
     NoQuorum,
     /// The linked members that vote are no quorum.
     TooFewVote,
+    /// The group has begun, and too many members have no journal of it.
+    JournalsLost,
     /// The others are a quorum, and this node does not vote.
     NotVoting,
     /// The ledger lacks blocks, which are being fetched.
@@ -25,6 +27,8 @@ pub enum Reason {
     LedgerAhead,
     /// The group has not opened the channel.
     NotOpen,
+    /// The group has an earlier chain of the channel's name.
+    NameInUse,
     /// The members that sign the channel's blocks cannot certify one, though all together could.
     TooFewSign,
     /// Not even all members could certify a block.
@@ -59,16 +63,18 @@ pub enum Reason {
 
 impl Reason {
     /// Every reason.
-    pub const ALL: [Self; 24] = [
+    pub const ALL: [Self; 26] = [
         Self::Starting,
         Self::NoQuorum,
         Self::TooFewVote,
+        Self::JournalsLost,
         Self::NotVoting,
         Self::Fetching,
         Self::BlocksUnavailable,
         Self::Behind,
         Self::LedgerAhead,
         Self::NotOpen,
+        Self::NameInUse,
         Self::TooFewSign,
         Self::Policy,
         Self::Standstill,
@@ -93,12 +99,14 @@ impl Reason {
             Self::Starting => "starting",
             Self::NoQuorum => "no_quorum",
             Self::TooFewVote => "too_few_vote",
+            Self::JournalsLost => "journals_lost",
             Self::NotVoting => "not_voting",
             Self::Fetching => "fetching",
             Self::BlocksUnavailable => "blocks_unavailable",
             Self::Behind => "behind",
             Self::LedgerAhead => "ledger_ahead",
             Self::NotOpen => "not_open",
+            Self::NameInUse => "name_in_use",
             Self::TooFewSign => "too_few_sign",
             Self::Policy => "policy",
             Self::Standstill => "standstill",
@@ -123,7 +131,11 @@ impl Reason {
             Self::Policy | Self::NoRoom | Self::Identity | Self::Storage | Self::Fenced | Self::Failed => {
                 Some(Duration::ZERO)
             }
-            Self::BlocksUnavailable | Self::LedgerAhead | Self::Standstill | Self::NotCertified => Some(OVERDUE),
+            Self::JournalsLost
+            | Self::BlocksUnavailable
+            | Self::LedgerAhead
+            | Self::Standstill
+            | Self::NotCertified => Some(OVERDUE),
             Self::NotVoting => Some(READMISSION_MAX),
             Self::Onboarding => Some(ONBOARDING_STALL_MAX),
             _ => None,
@@ -136,6 +148,8 @@ impl Reason {
             Self::Starting => "its ordering group is starting here",
             Self::NoQuorum => "no quorum of its consenters answers",
             Self::TooFewVote => "no quorum of its consenters votes",
+            Self::JournalsLost => "no quorum of its consenters votes, because too many have no journal of its group",
+            Self::NameInUse => "its ordering group has an earlier chain of this name",
             Self::NotVoting => "this node does not vote yet, because it is new to the group or has no journal of it",
             Self::Fetching | Self::BlocksUnavailable => "blocks are missing here",
             Self::Behind => "this node is behind the others",
@@ -171,6 +185,14 @@ impl Reason {
                 "Start the missing nodes. The members of a new group vote within seconds; for others, see \
                  docs/backup-and-recovery.md#how-many-disks-may-be-lost"
             }
+            Self::JournalsLost => {
+                "Do not remove the channel. Bring back the disk of one of these nodes, or recover it \
+                 (docs/disaster-recovery.md)"
+            }
+            Self::NameInUse => {
+                "Remove the channel from all its consenters, and join them all again with this block, at level 5 \
+                 (docs/channels.md#use-a-name-again)"
+            }
             Self::NotVoting => "Wait until the others have admitted it, and keep them running",
             Self::BlocksUnavailable => {
                 "Wait: this node asks the others again, and looks for the start of a pruned ledger"
@@ -199,7 +221,7 @@ impl Reason {
         match self {
             Self::BlocksUnavailable => {
                 "No other node gives them. Restore the ledger of one node from a backup; if the channel was removed \
-                 everywhere, remove it again and choose a new name (docs/troubleshooting.md#a-channel-is-stuck)"
+                 everywhere, see docs/channels.md#use-a-name-again"
             }
             Self::LedgerAhead => {
                 "The group has lost its journals. Do not remove the channel, but recover it (docs/disaster-recovery.md)"

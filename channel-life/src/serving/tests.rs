@@ -34,6 +34,7 @@ impl World {
             view: View::flat(group_id, 4).unwrap(),
             me: ReplicaId(0),
             members: (1..=4).map(|id| Member { id, presence: Presence::Reporting(report.clone()) }).collect(),
+            has_begun: false,
             is_transferring: false,
             delivered,
             believed: delivered,

@@ -46,6 +46,18 @@ pub trait Submit: Send + Sync {
         let _ = (channel, next);
         Box::pin(std::future::ready(Ok(())))
     }
+
+    /// Like [`Self::check_move`], and has the new consenters show that their group can decide.
+    #[doc(hidden)]
+    fn try_move(
+        &self,
+        channel: &ChannelId,
+        next: Arc<ChannelConfig>,
+        update: Order,
+    ) -> BoxFuture<'static, Result<(), SubmitError>> {
+        let _ = update;
+        self.check_move(channel, next)
+    }
 }
 
 /// An admitted envelope that the cluster is to order.

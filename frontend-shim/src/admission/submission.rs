@@ -57,7 +57,16 @@ macro_rules! impl_submit {
                 channel: &ChannelId,
                 next: Arc<ChannelConfig>,
             ) -> BoxFuture<'static, Result<(), SubmitError>> {
-                self.check_reach(channel, next)
+                self.check_reach(channel, next, None)
+            }
+
+            fn try_move(
+                &self,
+                channel: &ChannelId,
+                next: Arc<ChannelConfig>,
+                update: Order,
+            ) -> BoxFuture<'static, Result<(), SubmitError>> {
+                self.check_reach(channel, next, Some(update))
             }
         }
     };

@@ -85,7 +85,7 @@ impl UpdateTracker {
         let tracked = Tracked { channel, submit: self.submit.clone(), signer, timing, update, until, _room: room };
         let (done, taken) = oneshot::channel();
         tokio::spawn(async move {
-            let result = tracked.submit_first().await;
+            let result = tracked.submit().await;
             let is_taken = result.is_ok();
             // The client may have gone.
             let _ = done.send(result);
@@ -101,16 +101,24 @@ impl UpdateTracker {
 }
 
 impl Tracked {
-    fn submit(&self) -> BoxFuture<'static, Result<(), SubmitError>> {
-        self.submit.submit(self.channel.id(), self.update.order())
+    /// A channel moves only to a group that has been seen to decide.
+    async fn submit(&self) -> Result<(), SubmitError> {
+        let id = self.channel.id();
+        if let Some(next) = &self.update.moves_to
+            && let Err(refusal) = self.submit.try_move(id, Arc::clone(next), self.update.order()).await
+            // An update that is overtaken moves nothing as it is. It is wrapped and tried again like any other.
+            && !self.is_overtaken().await
+        {
+            return Err(refusal);
+        }
+        self.submit.submit(id, self.update.order()).await
     }
 
-    /// New consenters must be reachable before a channel moves to them.
-    async fn submit_first(&self) -> Result<(), SubmitError> {
-        if let Some(next) = &self.update.moves_to {
-            self.submit.check_move(self.channel.id(), Arc::clone(next)).await?;
-        }
-        self.submit().await
+    /// The other nodes may have learnt that a moment earlier.
+    async fn is_overtaken(&self) -> bool {
+        let mut sequences = self.channel.watch_sequence();
+        let overtaken = sequences.wait_for(|sequence| *sequence > self.update.sequence);
+        matches!(tokio::time::timeout(OVERTAKEN_WITHIN, overtaken).await, Ok(Ok(_)))
     }
 
     /// Runs until the update is in force, refused or given up, or its channel is gone.
@@ -236,3 +244,5 @@ fn config_content(block: &Block) -> Option<ConfigContent> {
 }
 
 const LEDGER_CHECKED_AFTER: Duration = Duration::from_millis(50);
+
+const OVERTAKEN_WITHIN: Duration = Duration::from_millis(250);

@@ -140,6 +140,12 @@ impl Dispatch {
         self.with(|dispatcher, now, outlet| dispatcher.on_client(waiting, (digest, source), now, outlet));
     }
 
+    /// The group's state has this base for a name.
+    #[doc(hidden)]
+    pub fn on_base(&self, channel: &ChannelId, base: u64) {
+        self.queue.chains().raise_base(channel, base);
+    }
+
     /// See [`Dispatcher::flush_channel`].
     pub fn flush_channel(&self, channel: &ChannelId) {
         self.with(|dispatcher, now, outlet| dispatcher.flush_channel(channel, now, outlet));

@@ -44,6 +44,7 @@ use crate::links::quorum_watch::{Linked, QuorumWatch};
 use crate::links::reach::Lookout;
 use crate::links::relay::{Relay, relay};
 use crate::links::subscriptions::Subscriptions;
+use crate::links::trial::OwnNode;
 
 /// Everything a frontend begins with.
 #[derive(Debug)]
@@ -126,6 +127,7 @@ struct Running {
     bodies: Bodies,
     relay: Relay,
     dispatch: OnceLock<Arc<Dispatch>>,
+    own_node: OnceLock<OwnNode>,
     /// Names the sources of envelopes so that no client can take the name of another.
     sources: RandomState,
     nodes: Vec<Arc<NodeHandle>>,
@@ -215,7 +217,8 @@ impl Prepared {
         let (id, session_window) = (key.id(), setup.session_window);
         let origin = RequestSender { view: view.clone(), frontend: id, key, session: session_of_now(), session_window };
         let (relay, link_events, relay_task) = relay(origin, nodes.clone());
-        let subscriptions = Arc::new(Subscriptions::new(Arc::clone(&group)));
+        let chains = (bodies != Bodies::SharedLedger).then(|| Arc::clone(relay.queue().chains()));
+        let subscriptions = Arc::new(Subscriptions::new(Arc::clone(&group), chains));
         let (tasks, stop) = (TaskTracker::new(), CancellationToken::new());
         let mut work = vec![Stage::Relay.follow(relay_task.run(stop.clone())).boxed()];
         let (linked, is_resting) = (Arc::<OnceLock<Linked>>::default(), Arc::<AtomicBool>::default());
@@ -244,6 +247,7 @@ impl Prepared {
             bodies,
             relay,
             dispatch: OnceLock::new(),
+            own_node: OnceLock::new(),
             sources: RandomState::new(),
             nodes,
             subscriptions,
@@ -333,6 +337,12 @@ impl FrontendHandle {
         self.0.nodes.iter().filter(|node| node.replica == member).for_each(|node| node.note_client_key(key));
     }
 
+    /// Tells a frontend inside a node how to reach that node for a trial. Only the first call counts.
+    #[doc(hidden)]
+    pub fn reach_own_node(&self, connect: OwnNode) {
+        drop(self.0.own_node.set(connect));
+    }
+
     /// Does it serve any channel?
     #[must_use]
     pub fn is_idle(&self) -> bool {
@@ -419,6 +429,7 @@ impl FrontendHandle {
     /// Takes the envelopes of its channels.
     fn take(&self, submission: Submission<'_>) -> BoxFuture<'static, Result<(), SubmitError>> {
         let (Submission { channel, order, deadline, connection }, relay) = (submission, &self.0.relay);
+        let order = relay.queue().chains().name(channel, order);
         match (&order, self.0.dispatch.get(), connection) {
             (Order::Envelope { .. }, Some(dispatch), Some(connection)) => {
                 let source = Source(self.0.sources.hash_one((connection, channel)));
@@ -435,6 +446,7 @@ impl FrontendHandle {
         &self,
         channel: &ChannelId,
         next: Arc<ChannelConfig>,
+        update: Option<Order>,
     ) -> BoxFuture<'static, Result<(), SubmitError>> {
         let (frontend, channel) = (self.clone(), channel.clone());
         Box::pin(async move {
@@ -442,7 +454,13 @@ impl FrontendHandle {
             let directory = running.directory.upgrade();
             let directory = directory.unwrap_or_else(|| Arc::new(Directory::of_group(&running.group)));
             let (group, nodes, identity) = (&running.group, &running.nodes, &running.identity);
-            Lookout { group, nodes, directory: &directory, identity }.check(&next).await.map_err(|why| {
+            let (own_node, level) = (running.own_node.get(), running.subscriptions.level_in_force());
+            let lookout = Lookout { group, nodes, directory: &directory, identity, own_node, level };
+            let checked = match update.zip(running.subscriptions.config(&channel)).filter(|_| !group.is_of(&next)) {
+                Some((update, current)) => lookout.try_move(&current, &next, &update).await,
+                None => lookout.check(&next).await,
+            };
+            checked.map_err(|why| {
                 let why = format!("error applying config update to existing channel '{channel}': {why}");
                 SubmitError::Refused(why)
             })

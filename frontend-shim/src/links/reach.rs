@@ -1,19 +1,24 @@
-//! Looks for the consenters of a new configuration, so that [`reach`] can say whether they could continue a channel.
+//! Looks for the consenters of a new configuration, so that [`reach`] can say whether they could continue a channel,
+//! and has them show it in a [trial](channel_life::trial).
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use block_store::group::{OrderingGroup, contact_of};
+use blockcutter::Level;
 use channel_life::guard::reach::{self, Session, Sighting};
+use channel_life::trial::{Census, Proposal, Reply, founders};
 use fabric_channel::{ChannelConfig, Consenter};
 use futures::future::join_all;
-use mod_smart::ReplicaId;
+use mod_smart::{ReplicaId, Voters};
 use replica_host::net::directory::{Contact, Directory};
 use replica_host::tls::ALPN_FRONTEND;
 use replica_host::tls::identity::TlsIdentity;
 use tokio::time::{sleep, timeout};
 
+use crate::admission::order::Order;
 use crate::links::node_handle::NodeHandle;
+use crate::links::trial::{self, ANSWER_TIMEOUT, Line, OwnNode, Way};
 
 /// What a frontend has of the present group.
 pub(crate) struct Lookout<'a> {
@@ -21,6 +26,8 @@ pub(crate) struct Lookout<'a> {
     pub(crate) nodes: &'a [Arc<NodeHandle>],
     pub(crate) directory: &'a Directory,
     pub(crate) identity: &'a TlsIdentity,
+    pub(crate) own_node: Option<&'a OwnNode>,
+    pub(crate) level: Level,
 }
 
 impl Lookout<'_> {
@@ -28,9 +35,58 @@ impl Lookout<'_> {
     /// The consenters that are found could not order anything.
     pub(crate) async fn check(&self, next: &ChannelConfig) -> Result<(), String> {
         let coming = self.group.coming(next).map_err(|error| error.to_string())?;
-        let sightings = join_all(next.consenters().iter().map(async |it| (it, self.look_for(it).await))).await;
-        let check = if self.group.is_of(next) { reach::check_relink } else { reach::check_move };
-        check(coming.view(), &sightings)
+        let sightings = self.look_for_all(next).await;
+        match self.group.is_of(next) {
+            true => reach::check_relink(coming.view(), &sightings),
+            false => reach::check_move(coming.view(), Voters::NONE, &sightings),
+        }
+    }
+
+    /// # Errors
+    /// The group that this update leads to is not seen to decide. Beside an earlier release: as [`Self::check`].
+    pub(crate) async fn try_move(
+        &self,
+        current: &ChannelConfig,
+        next: &ChannelConfig,
+        update: &Order,
+    ) -> Result<(), String> {
+        let coming = self.group.coming(next).map_err(|error| error.to_string())?;
+        let (view, sightings) = (coming.view(), self.look_for_all(next).await);
+        reach::check_move(view, founders(current, next), &sightings)?;
+        let asking = sightings.iter().map(|(consenter, seen)| self.inquire(consenter, *seen, &coming, next));
+        let (replies, lines): (Vec<_>, Vec<_>) = join_all(asking).await.into_iter().unzip();
+        let census = Census { view, replies: &replies };
+        census.check_move(current, next)?;
+        if census.has_older() {
+            return reach::check_move(view, Voters::NONE, &sightings);
+        }
+        let (sequence, envelope) = (update.sequence(), update.envelope().clone());
+        trial::propose(lines, (&coming, next), &Proposal { may_be_new: census.may_be_new(), sequence, envelope }).await
+    }
+
+    async fn inquire(
+        &self,
+        consenter: &Consenter,
+        seen: Sighting,
+        coming: &OrderingGroup,
+        next: &ChannelConfig,
+    ) -> (Reply, Option<Line>) {
+        let contact = self.directory.contact_to_come(contact_of(consenter));
+        let is_own = self.nodes.iter().any(|node| node.is_in_process() && self.is_at(node.replica, &contact));
+        let way = match self.own_node {
+            Some(own_node) if is_own => Way::Own(own_node),
+            _ if seen.answers => Way::Dial(contact, self.identity),
+            _ => return (Reply::None, None),
+        };
+        match trial::inquire(way, coming, next.channel_id()).await {
+            // No earlier release has this level, so a faulty member cannot skip the trial in this way.
+            (Reply::Older, _) if self.level >= Level::GUARDED => (Reply::None, None),
+            answer => answer,
+        }
+    }
+
+    async fn look_for_all<'c>(&self, next: &'c ChannelConfig) -> Vec<(&'c Consenter, Sighting)> {
+        join_all(next.consenters().iter().map(async |it| (it, self.look_for(it).await))).await
     }
 
     async fn look_for(&self, consenter: &Consenter) -> Sighting {
@@ -81,6 +137,4 @@ async fn connected(node: &NodeHandle) {
     }
 }
 
-/// A node that works answers sooner. Two of these fit into an envelope's deadline.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(250);

@@ -5,7 +5,8 @@
 //! durably ([`frontend_client::in_flight`]).
 //!
 //! Unacknowledged envelopes are bounded in bytes. Past the bound, or with too few nodes reachable, a client is refused
-//! at once. A client that gives up does not withdraw its envelope: once sent, it stays until it is acknowledged.
+//! at once. A client that gives up does not withdraw its envelope: once sent, it stays until it is acknowledged. Only
+//! when a chain may have left the group are such requests dropped, because they would block those of other channels.
 //!
 //! One task owns the table; clients reach it through a queue that the byte bound keeps short, nodes through one that
 //! makes their links wait.
@@ -13,7 +14,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use blockcutter::RequestBatchBuilder;
 use bytes::Bytes;
@@ -21,7 +22,8 @@ use fabric_proto::ChannelId;
 use frontend_client::dispatch::{Envelope, EnvelopeDigest};
 use frontend_client::in_flight::{Answered, InFlight, RequestCounters, RequestSender};
 use frontend_client::limits::{
-    ANSWERS_WAITING_MAX, BATCH_BYTES_MAX, BATCH_ENVELOPES_MAX, ENVELOPE_OVERHEAD_BYTES, SUBMITTED_BYTES_MAX,
+    ANSWERS_WAITING_MAX, BATCH_BYTES_MAX, BATCH_ENVELOPES_MAX, ENVELOPE_OVERHEAD_BYTES, SESSIONS_APART,
+    SUBMIT_TIMEOUT_MAX, SUBMITTED_BYTES_MAX,
 };
 use frontend_client::message::RequestAnswer;
 use frontend_client::session_pace::SessionPace;
@@ -33,6 +35,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
 use crate::admission::order::{Order, SubmitError};
+use crate::links::chains::Chains;
 use crate::links::hint::{Abridged, Hint, reference};
 use crate::links::node_handle::NodeHandle;
 
@@ -50,6 +53,7 @@ pub(crate) struct Relay {
 pub(crate) struct Queue {
     waiting: mpsc::UnboundedSender<Vec<Waiting>>,
     counters: Arc<RelayCounters>,
+    chains: Arc<Chains>,
 }
 
 /// Counts of envelopes, for the status page.
@@ -88,6 +92,9 @@ pub(crate) struct RelayTask {
     sessions: SessionPace,
     /// Has the last session that there can be ended?
     is_shut_out: bool,
+    chains: Arc<Chains>,
+    /// When to look for abandoned requests next, and until when.
+    sweep: Option<(Instant, Instant)>,
     counters: Arc<RelayCounters>,
 }
 
@@ -116,13 +123,13 @@ pub(crate) fn relay(
     origin: RequestSender<FrontendKey>,
     nodes: Vec<Arc<NodeHandle>>,
 ) -> (Relay, mpsc::Sender<LinkEvent>, RelayTask) {
-    let counters = Arc::<RelayCounters>::default();
+    let (counters, chains) = (Arc::<RelayCounters>::default(), Arc::<Chains>::default());
     let (waiting_sender, waiting) = mpsc::unbounded_channel();
     let (link_sender, links) = mpsc::channel(ANSWERS_WAITING_MAX);
     let relay = Relay {
         view: origin.view.clone(),
         nodes: nodes.clone(),
-        queue: Queue { waiting: waiting_sender, counters: counters.clone() },
+        queue: Queue { waiting: waiting_sender, counters: counters.clone(), chains: chains.clone() },
         room: Arc::new(Semaphore::new(SUBMITTED_BYTES_MAX)),
     };
     let table = InFlight::new(origin, nodes, counters.requests.clone());
@@ -135,6 +142,8 @@ pub(crate) fn relay(
         table,
         sessions: SessionPace::default(),
         is_shut_out: false,
+        chains,
+        sweep: None,
         counters,
     };
     (relay, link_sender, task)
@@ -181,11 +190,15 @@ impl Queue {
         &self.counters
     }
 
+    pub(crate) const fn chains(&self) -> &Arc<Chains> {
+        &self.chains
+    }
+
     /// A queue without a relay, and its other end.
     #[cfg(test)]
     pub(crate) fn apart() -> (Self, mpsc::UnboundedReceiver<Vec<Waiting>>) {
         let (waiting, receiver) = mpsc::unbounded_channel();
-        (Self { waiting, counters: Arc::default() }, receiver)
+        (Self { waiting, counters: Arc::default(), chains: Arc::default() }, receiver)
     }
 }
 
@@ -265,7 +278,9 @@ impl RelayTask {
         let mut arrived = Vec::new();
         let mut events = Vec::new();
         loop {
-            let deadline = self.table.deadline().into_iter().chain(self.batches_until).chain(self.sessions.due()).min();
+            let timers =
+                [self.table.deadline(), self.batches_until, self.sessions.due(), self.sweep.map(|(due, _)| due)];
+            let deadline = timers.into_iter().flatten().min();
             tokio::select! {
                 () = stop.cancelled() => return,
                 count = self.waiting.recv_many(&mut arrived, TAKEN_AT_ONCE) => {
@@ -281,7 +296,9 @@ impl RelayTask {
                     }
                 }
                 () = sleep_until(deadline), if deadline.is_some() => self.table.on_wake(Instant::now()),
+                () = self.chains.is_doubted() => self.sweep = Some((Instant::now(), Instant::now() + SWEEP_FOR)),
             }
+            self.sweep_if_due(Instant::now());
             self.begin_session_if_due(Instant::now());
             self.send_batches();
         }
@@ -315,6 +332,15 @@ impl RelayTask {
     fn begin_session_if_due(&mut self, now: Instant) {
         if self.sessions.begins(now) {
             tracing::warn!("the nodes have ended our session; a new one begins");
+            self.table.begin_session(session_of_now(), now);
+        }
+    }
+
+    fn sweep_if_due(&mut self, now: Instant) {
+        let Some((_, until)) = self.sweep.filter(|(due, _)| *due <= now) else { return };
+        self.sweep = (now < until).then_some((now + SESSIONS_APART, until));
+        let has_gone = |waiter: &Waiter| waiter.done.as_ref().is_none_or(oneshot::Sender::is_closed);
+        if !self.table.is_in_last_session() && self.table.give_up(has_gone) {
             self.table.begin_session(session_of_now(), now);
         }
     }
@@ -413,6 +439,9 @@ async fn sleep_until(deadline: Option<Instant>) {
 
 /// Envelopes, or answers, taken from their queue in one turn.
 const TAKEN_AT_ONCE: usize = 4 * BATCH_ENVELOPES_MAX;
+
+/// By then every client that waited when a chain came into doubt has been answered.
+const SWEEP_FOR: Duration = SUBMIT_TIMEOUT_MAX.saturating_add(SESSIONS_APART);
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]

@@ -143,11 +143,15 @@ impl Router {
         &self,
         channel: &ChannelId,
         next: Arc<ChannelConfig>,
+        update: Option<Order>,
     ) -> BoxFuture<'static, Result<(), SubmitError>> {
         let (shared, channel) = (Arc::clone(&self.0), channel.clone());
         Box::pin(async move {
             let way = shared.way_in_time(&channel, Instant::now() + SUBMIT_TIMEOUT).await?;
-            way.check_move(&channel, next).await
+            match update {
+                Some(update) => way.try_move(&channel, next, update).await,
+                None => way.check_move(&channel, next).await,
+            }
         })
     }
 }

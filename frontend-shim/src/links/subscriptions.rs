@@ -2,21 +2,23 @@
 //!
 //! A frontend serves the channels that its own operator gave it. A channel takes envelopes once `f + 1` nodes report it
 //! as open with the same genesis block as here: one of them is correct. A standalone frontend takes none while nodes
-//! report that they do not serve the channel, unless a correct one is among the others.
+//! lack the channel or report that they do not serve it, unless a correct one is among the others.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use block_store::group::OrderingGroup;
 use blockcutter::Level;
 use channel_life::report::{FrontendReport, is_unserved};
+use fabric_channel::ChannelConfig;
 use fabric_proto::ChannelId;
 use frontend_client::message::Push;
 use frontend_client::misbehaviour::Misbehaviour;
 use mod_smart::{ReplicaId, Voters};
 
 use crate::channels::{Channel, Outage};
+use crate::links::chains::Chains;
 use crate::links::frame::{CHANNELS_MAX, Opened};
 use crate::links::inbox::Inbox;
 use crate::links::node_handle::NodeHandle;
@@ -25,6 +27,8 @@ use crate::links::node_handle::NodeHandle;
 #[derive(Debug)]
 pub(crate) struct Subscriptions {
     group: Arc<OrderingGroup>,
+    /// None in a node, whose own replica tells of them.
+    chains: Option<Arc<Chains>>,
     state: Mutex<State>,
 }
 
@@ -34,6 +38,8 @@ struct State {
     /// For each replica, the channels that it reports as open, with their genesis hashes. Also channels that we do not
     /// have yet: a node reports each once.
     opened: Vec<BTreeMap<ChannelId, [u8; 32]>>,
+    /// Our channels that have been open in this group.
+    were_open: BTreeSet<ChannelId>,
     /// For each replica, the highest level that it has reported as in force.
     levels: Vec<Level>,
     /// For each replica, the latest report of its session. It is empty if the node sends none, and none until that is
@@ -42,10 +48,11 @@ struct State {
 }
 
 impl Subscriptions {
-    pub(crate) fn new(group: Arc<OrderingGroup>) -> Self {
+    pub(crate) fn new(group: Arc<OrderingGroup>, chains: Option<Arc<Chains>>) -> Self {
         let n = group.view().n();
         let (opened, levels, reports) = (vec![BTreeMap::new(); n], vec![Level::FIRST; n], vec![None; n]);
-        Self { group, state: Mutex::new(State { inboxes: BTreeMap::new(), opened, levels, reports }) }
+        let state = State { inboxes: BTreeMap::new(), opened, were_open: BTreeSet::new(), levels, reports };
+        Self { group, chains, state: Mutex::new(state) }
     }
 
     /// Subscribes to a channel at every node that there is a session with; the others follow when theirs begins. False
@@ -58,8 +65,7 @@ impl Subscriptions {
         }
         inbox.channel().level().on_reported(self.level(&state));
         state.inboxes.insert(id.clone(), inbox.clone());
-        self.follow_reports(&state, inbox.channel());
-        self.open_if_enough(&state, &id);
+        self.follow_nodes(&mut state, &inbox);
         drop(state);
         inbox.extend_credit();
         true
@@ -67,7 +73,10 @@ impl Subscriptions {
 
     /// Unsubscribes from a channel at all nodes.
     pub(crate) fn remove(&self, id: &ChannelId) {
-        let removed = self.lock().inboxes.remove(id);
+        let mut state = self.lock();
+        state.were_open.remove(id);
+        let removed = state.inboxes.remove(id);
+        drop(state);
         if let Some(inbox) = removed {
             inbox.channel().set_outage(Outage::Unserved, false);
             inbox.unsubscribe();
@@ -129,8 +138,7 @@ impl Subscriptions {
             let detail = format!("channel {} began with another block there than here", opened.channel);
             node.record.complain(Misbehaviour::WrongHeader, &detail);
         }
-        inbox.iter().for_each(|inbox| self.follow_reports(&state, inbox.channel()));
-        self.open_if_enough(&state, &opened.channel);
+        inbox.iter().for_each(|inbox| self.follow_nodes(&mut state, inbox));
         inbox.filter(|inbox| inbox.genesis() == opened.genesis)
     }
 
@@ -141,9 +149,8 @@ impl Subscriptions {
             return;
         }
         state.reports[node.replica.index()] = report;
-        for (id, inbox) in &state.inboxes {
-            self.follow_reports(&state, inbox.channel());
-            self.open_if_enough(&state, id);
+        for inbox in state.inboxes.clone().values() {
+            self.follow_nodes(&mut state, inbox);
         }
     }
 
@@ -154,20 +161,45 @@ impl Subscriptions {
         }
     }
 
-    fn follow_reports(&self, state: &State, channel: &Channel) {
-        let reports = || state.reports.iter().zip(self.group.view().replicas());
-        let reports = || reports().filter_map(|(report, replica)| Some((replica, report.as_ref()?)));
-        for (replica, report) in reports() {
-            if let Some(consenter) = self.group.consenter(replica) {
+    /// Tells a channel what the nodes say of it.
+    fn follow_nodes(&self, state: &mut State, inbox: &Inbox) {
+        let (channel, id, view) = (inbox.channel(), inbox.channel().id(), self.group.view());
+        let reports =
+            || view.replicas().zip(&state.reports).filter_map(|(node, report)| Some((node, report.as_ref()?)));
+        for (node, report) in reports() {
+            if let Some(consenter) = self.group.consenter(node) {
                 channel.note_reported_signer(consenter, &report.signer);
             }
         }
-        // A node that has never had the channel open neither serves nor refuses it.
-        let has_it = |(replica, _): &(ReplicaId, _)| state.opened[replica.index()].contains_key(channel.id());
-        let is_unserved = is_unserved(self.group.view(), reports().filter(has_it), channel.id());
-        if channel.set_outage(Outage::Unserved, is_unserved) && is_unserved {
-            tracing::warn!("channel {}: too few of its nodes serve it; envelopes are refused", channel.id());
+        if let Some(chains) = &self.chains {
+            let has_it = |node: ReplicaId| state.opened[node.index()].get(id) == Some(&inbox.genesis());
+            let bases = reports().filter_map(|(node, report)| Some((node, *report.bases.get(id)?)));
+            let bases =
+                bases.filter(|(_, (genesis, _))| *genesis == inbox.genesis()).map(|(node, (_, base))| (node, base));
+            chains.raise_base(id, view.highest_believable(bases).unwrap_or(0));
+            // Until the channel opens, a node that lacks it neither serves nor refuses it.
+            let counted = reports().filter(|(node, _)| has_it(*node) || state.were_open.contains(id));
+            let serves = counted.map(|(node, report)| (node, has_it(node) && !report.unserved.contains(id)));
+            let is_unserved = is_unserved(view, serves);
+            if channel.set_outage(Outage::Unserved, is_unserved) && is_unserved {
+                tracing::warn!("channel {id}: too few of its nodes serve it; envelopes are refused");
+                chains.doubt();
+            }
         }
+        if self.is_said_to_be_open(state, inbox) {
+            state.were_open.insert(id.clone());
+            channel.on_said_to_be_open();
+        }
+    }
+
+    /// The level that enough nodes report as in force.
+    pub(crate) fn level_in_force(&self) -> Level {
+        self.level(&self.lock())
+    }
+
+    /// The configuration in force of one of its channels.
+    pub(crate) fn config(&self, id: &ChannelId) -> Option<Arc<ChannelConfig>> {
+        Some(self.lock().inboxes.get(id)?.channel().config())
     }
 
     /// Records the level that a node reports as in force.
@@ -192,13 +224,6 @@ impl Subscriptions {
             Some(inbox) => inbox.put(node, push),
             // Normal for a moment after a channel was removed here; otherwise a block that was not requested.
             None => node.record.complain(Misbehaviour::BeyondCredit, &format!("channel {}", push.channel)),
-        }
-    }
-
-    fn open_if_enough(&self, state: &State, id: &ChannelId) {
-        let Some(inbox) = state.inboxes.get(id) else { return };
-        if self.is_said_to_be_open(state, inbox) {
-            inbox.channel().on_said_to_be_open();
         }
     }
 

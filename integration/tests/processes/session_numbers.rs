@@ -31,6 +31,9 @@ async fn numbers_from_the_future_under_many_names_shut_out_neither_newcomers_nor
     broadcast(&network.endpoint(2).unwrap(), envelope()).await.unwrap();
     network.wait_for_height(2, 2).await.unwrap();
 
+    let has_risen = async || Ok(network.log(2).matches("has raised its level").count() == 4);
+    wait_until("the nodes have nothing more to ask for", has_risen).await.unwrap();
+
     let door = NodeDoor::of(&network);
     assert_eq!(door.ask_as_newcomer(SessionId(u64::MAX)).await.unwrap(), Answer::Stale);
     let names = stream::iter(0..=CLIENTS_MAX).map(|_| door.ask_as_newcomer(HIGHEST_ADMITTED));

@@ -1,7 +1,9 @@
 //! Tests of a channel over its lifetime, as its consenters change.
 
+mod former_groups;
 mod guard;
 mod life;
+mod names;
 pub mod renewal;
 pub mod rest;
 pub mod shared_settings;

@@ -125,6 +125,21 @@ impl Orderers {
         self.place.genesis(&self.keys, channel, Cutting::default().message_count_max)
     }
 
+    /// From now on envelopes, updates and checks are for another channel.
+    pub fn turn_to(&mut self, channel: &str, genesis: Bytes) {
+        let (msp, msp_id) = self.keys.user();
+        self.user = EnvelopeFactory::load(ChannelId::new(channel).unwrap(), &msp, msp_id).unwrap();
+        self.genesis = genesis;
+    }
+
+    /// Waits until the first group is at this level at all four nodes.
+    pub async fn reach_level(&self, level: u16) {
+        for id in 1..=4 {
+            let has_risen = async || Ok(self.section(id, "levels").await[0]["level"] == level);
+            integration::site::wait_until(&format!("node {id} is at level {level}"), has_risen).await.unwrap();
+        }
+    }
+
     /// Waits until the participation API of a node says this of the channel.
     pub async fn wait_for_relation(&self, id: u16, relation: &str, status: &str) {
         let since = Instant::now();

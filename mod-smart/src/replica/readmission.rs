@@ -9,7 +9,8 @@
 //! replica gains nothing by a high claim.
 //!
 //! A new member needs no bounds. If every other member has run since its own first start and never received a statement
-//! of this one, there is nothing to contradict.
+//! of this one, there is nothing to contradict. A replica whose host knows that the group has begun ([`Founding::Past`])
+//! gives and uses such replies only beside a decision, so that a group whose journals are lost is not founded again.
 //!
 //! In crash-only mode an ACCEPT follows from a proposal alone, without a WRITE quorum, so a reply that reports no votes
 //! proves nothing. Only one replica at a time may have lost its disk. It waits until the replicas that have not replied
@@ -31,6 +32,19 @@ use crate::id::{InstanceId, Regency, ReplicaId, Time};
 use crate::message::{Message, ProbeReply, Status};
 use crate::quorum::{View, Voters};
 use crate::record::{Record, Silence, Until};
+
+/// What a host knows about the beginning of a group, apart from its journal.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Founding {
+    /// Nothing: the other members tell.
+    #[default]
+    Unknown,
+    /// The group has made a decision.
+    Past,
+    /// These members found it now, if the [view allows that](View::may_be_founded_by), without waiting for the others.
+    By(Voters),
+}
 
 /// The readmission state of this replica, and its part in the readmission of others.
 #[derive(Debug, Default)]
@@ -54,6 +68,9 @@ pub(crate) struct Readmission {
     remembers_probes: bool,
     /// Whether it has ever been non-voting, so that others may still be.
     was_silent: bool,
+    founding: Founding,
+    /// Whether it began to vote in this run, before anybody had shown it a decision.
+    is_founder: bool,
 }
 
 /// A regency change that this replica asked for on behalf of a non-voting one.
@@ -89,7 +106,7 @@ impl Readmission {
     /// Restores the state from the journal.
     pub(crate) fn recover(
         (silence, was_silent): (Option<Silence>, bool),
-        has_past: bool,
+        (has_past, founding): (bool, Founding),
         me: ReplicaId,
         answered: &[(ReplicaId, u64)],
     ) -> Self {
@@ -100,7 +117,7 @@ impl Readmission {
         for (replica, nonce) in answered {
             readmission.answer(*replica, *nonce);
         }
-        Self { silent, has_past, remembers_probes: remembers, was_silent, ..readmission }
+        Self { silent, has_past, remembers_probes: remembers, was_silent, founding, ..readmission }
     }
 
     /// Records a sender whose message shows that it is voting.
@@ -147,9 +164,8 @@ impl Readmission {
 
 impl Silent {
     /// The bounds that the replies give. A group with `f = 0` may never get any, because it has lost too much.
-    fn until(&self, me: ReplicaId, view: &View, instances_open_max: u64) -> Option<Until> {
-        // One proven delivery shows that the group has begun, even if other replies report an empty history.
-        let has_begun = self.answers.values().any(|answer| answer.delivered.0 > 0);
+    fn until(&self, (me, founding): (ReplicaId, Founding), view: &View, instances_open_max: u64) -> Option<Until> {
+        let has_begun = founding == Founding::Past || self.has_seen_decision();
         let passed = |answer: &Answered| match answer.is_pristine && !has_begun && view.has_writes() {
             true => 0,
             false => answer.delivered.0.saturating_add(2 * instances_open_max),
@@ -167,13 +183,25 @@ impl Silent {
         }
     }
 
-    /// Whether all other members replied that they never received a statement of this replica or, in crash-only mode,
-    /// that they have an empty history. Then no replica remembers anything that this one may have signed.
-    fn is_newcomer(&self, view: &View) -> bool {
+    /// One proven delivery shows that the group has begun, even if other replies report an empty history.
+    fn has_seen_decision(&self) -> bool {
+        self.answers.values().any(|answer| answer.delivered.0 > 0)
+    }
+
+    /// Whether all other members, or all founders, replied that they never received a statement of this replica or, in
+    /// crash-only mode, that they have an empty history. Then no replica remembers anything that this one may have signed.
+    fn is_newcomer(&self, (me, founding): (ReplicaId, Founding), view: &View) -> bool {
         let all = |is_so: fn(&Answered) -> bool| self.answers.values().all(is_so);
         let knows_nothing = |answer: &Answered| answer.is_pristine && answer.wants.0 == 0;
-        self.answers.len() + 1 == view.n()
-            && (all(|answer| answer.is_stranger) || !view.has_writes() && all(knows_nothing))
+        let heard: Voters = self.answers.keys().copied().chain([me]).collect();
+        let has_heard_enough = match founding {
+            Founding::Past => view.is_everybody(heard) && self.has_seen_decision(),
+            Founding::By(founders) if founders.contains(me) && view.may_be_founded_by(founders) => {
+                founders.iter().all(|founder| heard.contains(founder))
+            }
+            Founding::By(_) | Founding::Unknown => view.is_everybody(heard),
+        };
+        has_heard_enough && (all(|answer| answer.is_stranger) || !view.has_writes() && all(knows_nothing))
     }
 }
 
@@ -195,6 +223,13 @@ impl Replica {
         self.readmission.silent.is_some()
     }
 
+    /// Whether this replica has founded its group in this run.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn is_founder(&self) -> bool {
+        self.readmission.is_founder
+    }
+
     /// Reports this replica's progress to a replica that lost its disk.
     pub(super) fn on_probe(&mut self, now: Time, sender: ReplicaId, nonce: u64, actions: &mut Vec<Action>) -> Handled {
         let probes = &mut self.peers.entry(sender).or_default().probes;
@@ -211,11 +246,15 @@ impl Replica {
         // Whoever has voted has probed before, so the journal's probes make up for the senders that a restart forgets.
         // Replicas that began as voting never probed, but the others among them vouch for nobody: see `spoke_before`.
         let knows_its_past = !self.readmission.has_past || self.readmission.remembers_probes && self.delivered.0 == 0;
+        let has_forgotten = self.readmission.founding == Founding::Past && self.delivered.0 == 0;
         let reply = ProbeReply {
             nonce,
             // In crash-only mode, messages that the sender sent before its disk loss may still be in flight.
-            is_pristine: self.is_pristine() && (self.view.has_writes() || !is_reborn),
-            is_stranger: knows_its_past && !is_reborn && !self.readmission.seen_voting.contains(sender),
+            is_pristine: !has_forgotten && self.is_pristine() && (self.view.has_writes() || !is_reborn),
+            is_stranger: !has_forgotten
+                && knows_its_past
+                && !is_reborn
+                && !self.readmission.seen_voting.contains(sender),
             delivered: self.history.last(self.delivered),
             wants: self.regencies.highest_asked(),
         };
@@ -252,7 +291,7 @@ impl Replica {
         reply: &ProbeReply,
         actions: &mut Vec<Action>,
     ) -> Handled {
-        let (me, open_max) = (self.me, self.limits.instances_open_max);
+        let (me, open_max) = ((self.me, self.readmission.founding), self.limits.instances_open_max);
         let silent = self.readmission.silent.as_mut().filter(|silent| silent.silence.nonce == reply.nonce);
         let silent = silent.ok_or(DropReason::Unsolicited)?;
         let answered = Answered {
@@ -301,7 +340,7 @@ impl Replica {
     /// Readmits this replica once all conditions hold. Called after each event.
     pub(super) fn end_silence_if_due(&mut self, now: Time, actions: &mut Vec<Action>) {
         let Some(silent) = &self.readmission.silent else { return };
-        if silent.is_newcomer(&self.view) {
+        if silent.is_newcomer((self.me, self.readmission.founding), &self.view) {
             return self.end_silence(now, actions);
         }
         let Some(until) = silent.silence.until else { return };
@@ -329,7 +368,8 @@ impl Replica {
 
     /// Starts voting again. Sends STOPDATA first if the current regency has not begun.
     fn end_silence(&mut self, now: Time, actions: &mut Vec<Action>) {
-        self.readmission.silent = None;
+        let has_seen_decision = self.readmission.silent.take().is_some_and(|silent| silent.has_seen_decision());
+        self.readmission.is_founder = !has_seen_decision && self.delivered.0 == 0;
         self.promises.end();
         actions.push(Action::Persist(Record::Readmitted));
         self.leader_timeout.restart(now);

@@ -10,7 +10,7 @@ use bytes::Bytes;
 
 use super::Replica;
 use super::pending::Entrance;
-use super::readmission::Readmission;
+use super::readmission::{Founding, Readmission};
 use super::synchronization::{Asked, Regencies};
 use crate::action::{Action, Recipients, Statement};
 use crate::certificate::{Vote, VoteKind, WriteCertificate};
@@ -57,6 +57,7 @@ pub struct Recovered {
     ended: BTreeMap<Digest, Sealed<Request>>,
     /// Whether there was a checkpoint or a record to start from.
     has_past: bool,
+    founding: Founding,
     proposed: Vec<Propose>,
     voted: Vec<Vote>,
     certified: Vec<WriteCertificate>,
@@ -124,6 +125,7 @@ impl Recovered {
             answered: Vec::new(),
             ended: BTreeMap::new(),
             has_past,
+            founding: Founding::Unknown,
             proposed: Vec::new(),
             voted: Vec::new(),
             certified: Vec::new(),
@@ -131,6 +133,13 @@ impl Recovered {
             entered: Regency(0),
             sync: None,
         })
+    }
+
+    /// Tells the replica what its host knows about the beginning of the group.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn knowing(self, founding: Founding) -> Self {
+        Self { founding, ..self }
     }
 
     /// Replays one record, in journal order. The journal may start where it was truncated, and may lack decisions that
@@ -200,8 +209,8 @@ impl Recovered {
         let replica = &mut self.replica;
         replica.pending.remove_ended(&replica.sessions);
         replica.pending.begin();
-        replica.readmission =
-            Readmission::recover((self.silence, self.was_silent), self.has_past, replica.me, &self.answered);
+        let past = (self.has_past, self.founding);
+        replica.readmission = Readmission::recover((self.silence, self.was_silent), past, replica.me, &self.answered);
         replica.checkpoints.begin_log(self.log.start(replica.delivered));
         replica.regencies = Regencies::recover(self.asked, self.entered, self.sync, replica.me);
         replica.recover_resignation();

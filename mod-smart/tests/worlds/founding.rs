@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use mod_smart::certificate::{Vote, VoteKind};
 use mod_smart::message::Propose;
-use mod_smart::{Digest, Epoch, InstanceId, Limits, Message, Regency, ReplicaId, View};
+use mod_smart::replica::Founding;
+use mod_smart::{Digest, Epoch, InstanceId, Limits, Message, Regency, ReplicaId, View, Voters};
 
 use crate::worlds::world::{GROUP, Key, SECOND, World, check_all_delivered, load, regency};
 
@@ -273,4 +274,43 @@ fn a_new_crash_only_group_with_weights_goes_on_although_its_first_voters_restart
     let has_all = |world: &World| (0..4).all(|node| world.delivered(node).len() == 8);
     assert!(world.run_until(30 * SECOND, has_all), "{:?}", [0, 1, 2, 3].map(|node| world.replica(node).is_silent()));
     world.check_safety();
+}
+
+#[test]
+fn a_group_that_is_known_to_have_begun_is_not_founded_again() {
+    for (n, knowing) in [(4, 2), (4, 4), (3, 1)] {
+        let mut world = World::empty(View::flat(GROUP, n).unwrap(), limits(), 5);
+        for node in 0..n as u16 {
+            world.start_knowing(node, if node < knowing { Founding::Past } else { Founding::Unknown });
+        }
+        world.run(30 * SECOND);
+        assert!((0..n as u16).all(|node| world.replica(node).is_silent()), "{knowing} of {n}");
+    }
+}
+
+#[test]
+fn two_founders_of_three_begin_without_the_newcomer_which_votes_when_it_comes() {
+    for newcomer in 0..3 {
+        let mut world = World::empty(View::flat(GROUP, 3).unwrap(), limits(), u64::from(newcomer));
+        let founders: Voters = (0..3).filter(|node| *node != newcomer).map(ReplicaId).collect();
+        founders.iter().for_each(|node| world.start_knowing(node.0, Founding::By(founders)));
+        load(&mut world, 1..=4);
+        world.run(15 * SECOND);
+        check_all_delivered(&world, 4);
+        world.start_silent(newcomer);
+        world.run(5 * SECOND);
+        assert!(!world.replica(newcomer).is_silent() && !world.replica(newcomer).is_founder());
+        assert!(founders.iter().all(|node| world.replica(node.0).is_founder()));
+    }
+}
+
+#[test]
+fn a_founder_that_has_lost_its_disk_does_not_found_the_group_again_with_the_other_one() {
+    let (mut world, founders) = (World::empty(View::flat(GROUP, 3).unwrap(), limits(), 1), Voters::from_bits(0b011));
+    (0..2).for_each(|node| world.start_knowing(node, Founding::By(founders)));
+    world.run(SECOND);
+    world.wipe(0);
+    world.start_knowing(0, Founding::By(founders));
+    world.run(30 * SECOND);
+    assert!(world.replica(0).is_silent());
 }

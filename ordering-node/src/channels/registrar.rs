@@ -1,38 +1,26 @@
 //! The registry of this node's channels, which `osnadmin` changes at run time
 //! (docs/fabric-contract.md#joining-a-channel).
 //!
-//! ```text
-//! join from block 0, consenter -----------------------------> active consenter
-//! join from a later block ---> onboarding --- consenter? ---> active consenter
-//!                                         \-- otherwise ----> active follower
-//! active consenter --- the channel moves to other consenters ---> active consenter of another group, or follower
-//! removed: pending -> gone; may be joined again
-//! a chain that an orderer of Fabric left here ---> as one that is joined from block 0, at start
-//! ```
-//! A join block is durable before the join is answered, and a removal is noted before it begins, so both resume after a
-//! crash at any step. Changes are serialised; reads do not wait for them.
+//! Its [`Life`] decides what becomes of each channel, and the module `performer` does it. Changes are serialised; reads do
+//! not wait for them.
 
 mod destinations;
 mod fitness;
 mod follower;
-mod follower_task;
-mod former_groups;
 mod guarding;
 mod hosting;
-mod idle_groups;
 mod join_block;
 mod ledgers;
 mod move_detection;
 mod opening;
+mod performer;
 pub(crate) mod recovery;
-mod role;
 mod serving;
 mod sources;
-mod startup;
 mod store;
 pub(crate) mod stored_settings;
-mod succession;
 mod takeover;
+mod trial;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -40,26 +28,24 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
-use anyhow::Context as _;
 use arc_swap::ArcSwapOption;
-use block_store::consenter_history::ConsenterSpan;
-use block_store::group::OrderingGroup;
 use block_store::ledger::Ledger;
 use bytes::Bytes;
+use channel_life::life::{Input, Life, Refusal};
 use channel_life::serving::Verdict;
 use fabric_proto::ChannelId;
-use frontend_shim::channels::{Channel, Channels};
+use frontend_shim::channels::Channels;
 use frontend_shim::identity::signing::SigningKey;
 use mod_smart::GroupId;
 use replica_host::tls::identity::TlsIdentity;
 use tokio_util::task::AbortOnDropHandle;
 
 use self::fitness::{Seat, TlsKeys};
-use self::follower::{Follower, Progress};
-use self::hosting::Arrival;
+use self::follower::Progress;
 pub use self::hosting::{HostedGroup, Hosting, HostingSetup};
-use self::join_block::{JoinBlock, Membership, OurKeys};
+use self::join_block::{JoinBlock, OurKeys};
 use self::ledgers::{FolderLocks, OpenLedgers};
+use self::performer::{Performer, Remembered};
 use self::serving::Judges;
 pub(crate) use self::serving::Service;
 use self::sources::Puller;
@@ -95,18 +81,20 @@ struct Inner {
     puller: Puller,
     channels: Channels,
     hosting: Hosting,
-    store: JoinStore,
+    store: Arc<JoinStore>,
+    remembered: Remembered,
+    lanes: trial::Lanes,
     entries: Mutex<BTreeMap<ChannelId, Entry>>,
     /// How long it took at this start to copy what an orderer of Fabric left.
     took_over_in: OnceLock<Duration>,
-    /// Serialises changes of what is joined.
-    change: tokio::sync::Mutex<()>,
+    /// Its lock serialises all changes of channels and groups.
+    life: tokio::sync::Mutex<Life>,
     folders: FolderLocks,
     open_ledgers: OpenLedgers,
     judges: Judges,
 }
 
-/// What a channel is here.
+/// What works on a channel here, and what its administrator sees.
 #[derive(Debug)]
 enum Entry {
     Consenter {
@@ -120,6 +108,11 @@ enum Entry {
     Follower {
         following: Following,
         _tasks: [AbortOnDropHandle<()>; 3],
+    },
+    /// Its group has, or may have, another chain of this name.
+    HeldBack {
+        group: GroupId,
+        height: u64,
     },
     /// Its blocks are here, and it is changing its role or its group.
     Changing {
@@ -173,34 +166,34 @@ impl Registrar {
         let tls_keys = TlsKeys::new(hosting.mesh_identity.clone(), cluster.or(listener));
         let keys = OurKeys { identity: Arc::clone(&hosting.identity), tls: tls_key };
         let puller = Puller::new(Arc::clone(&hosting.identity), &hosting.mesh_identity, tls.as_ref());
-        let (store, mut joins) = JoinStore::open(&data_dir.join(JOINED))?;
+        let (store, joins) = JoinStore::open(&data_dir.join(JOINED))?;
+        let store = Arc::new(store);
         let registrar = Self(Arc::new(Inner {
             data_dir,
             keys,
             tls_keys,
             puller,
             channels,
-            hosting: Hosting::new(hosting, life.level),
+            hosting: Hosting::new(hosting, life, Arc::clone(&store)),
             store,
+            remembered: Remembered::default(),
+            lanes: trial::Lanes::default(),
             entries: Mutex::default(),
             took_over_in: OnceLock::new(),
-            change: tokio::sync::Mutex::default(),
+            life: tokio::sync::Mutex::new(Life::new(life.rest_time)),
             folders: FolderLocks::default(),
             open_ledgers: OpenLedgers::default(),
             judges: Judges::new(),
         }));
         let inner = Arc::downgrade(&registrar.0);
+        registrar.0.hosting.own_node.get_or_init(|| trial::own_node(inner.clone()));
         registrar.0.channels.set_expected(move |name| {
             inner.upgrade().is_some_and(|inner| inner.entries().get(name).is_some_and(Entry::is_expected))
         });
-        registrar.0.finish_removals(&joins)?;
-        let inner = Arc::clone(&registrar.0);
-        let taking_over = tokio::task::spawn_blocking(move || inner.take_over(&mut joins).map(|()| joins));
-        let joins = taking_over.await.context("taking over chains")??;
-        registrar.0.take_up(joins.joined).await?;
+        Performer::new(&registrar.0, &mut *registrar.0.life.lock().await).start(joins).await?;
         registrar.0.judges.resume(registrar.list());
         tokio::spawn(serving::watch(Arc::downgrade(&registrar.0)));
-        tokio::spawn(idle_groups::watch(Arc::downgrade(&registrar.0), life.rest_time));
+        tokio::spawn(performer::tick(Arc::downgrade(&registrar.0), life.rest_time));
         tokio::spawn(ledgers::watch(Arc::downgrade(&registrar.0), life));
         Ok(registrar)
     }
@@ -214,7 +207,7 @@ impl Registrar {
     /// The channels that are joined, in the order of their names.
     #[must_use]
     pub fn list(&self) -> Vec<ChannelId> {
-        self.0.entries().keys().cloned().collect()
+        self.0.joined()
     }
 
     /// The state of a channel at this node.
@@ -254,18 +247,18 @@ impl Registrar {
         let inner = &self.0;
         let join = JoinBlock::decode(block).map_err(JoinError::Refused)?;
         let id = join.config.channel_id().clone();
-        let _change = inner.change.lock().await;
-        match inner.entries().get(&id) {
-            None => {}
-            // A join may cure a takeover that has failed.
-            Some(Entry::Failed { .. }) if inner.store.has(&id).is_ok_and(|has| !has) => {}
-            Some(Entry::Removing) => return Err(JoinError::PendingRemoval),
-            Some(_) => return Err(JoinError::AlreadyExists),
-        }
+        let refused = |refusal| match refusal {
+            Refusal::Removing => JoinError::PendingRemoval,
+            Refusal::Failed(why) => JoinError::Refused(why),
+            Refusal::Exists | Refusal::NotFound => JoinError::AlreadyExists,
+        };
+        let mut life = inner.life.lock().await;
+        life.may_join(&id).map_err(refused)?;
         inner.check_join(&join).map_err(JoinError::Refused)?;
         inner.check_genesis(&join).map_err(JoinError::Refused)?;
-        inner.check_not_fenced(&join).map_err(|error| JoinError::Refused(format!("{error:#}")))?;
-        inner.join(&id, join).await.map_err(|error| JoinError::Refused(format!("{error:#}")))
+        inner.check_first_group(&join).await.map_err(|error| JoinError::Refused(format!("{error:#}")))?;
+        Performer::new(inner, &mut life).join(join).await.map_err(refused)?;
+        self.info(&id).ok_or(JoinError::PendingRemoval)
     }
 
     /// Removes a channel and its blocks from this node. What its group orders goes on at the other nodes.
@@ -279,17 +272,12 @@ impl Registrar {
     }
 
     async fn remove_in_turn(&self, id: &ChannelId) -> Result<(), RemoveError> {
-        let inner = &self.0;
-        let _change = inner.change.lock().await;
-        let entry = {
-            let mut entries = inner.entries();
-            match entries.get(id) {
-                None => return Err(RemoveError::NotFound),
-                Some(Entry::Removing) => return Err(RemoveError::PendingRemoval),
-                Some(_) => entries.insert(id.clone(), Entry::Removing),
-            }
-        };
-        inner.remove(id, entry).await.map_err(|error| RemoveError::Failed(format!("{error:#}")))
+        let mut life = self.0.life.lock().await;
+        Performer::new(&self.0, &mut life).answer(Input::Remove(id.clone())).await.map_err(|refusal| match refusal {
+            Refusal::Removing => RemoveError::PendingRemoval,
+            Refusal::Failed(why) => RemoveError::Failed(why),
+            Refusal::Exists | Refusal::NotFound => RemoveError::NotFound,
+        })
     }
 }
 
@@ -298,124 +286,9 @@ impl Inner {
         self.entries.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    async fn join(self: &Arc<Self>, id: &ChannelId, join: JoinBlock) -> anyhow::Result<ChannelInfo> {
-        let had_ledger = self.ledger_dir(id).exists();
-        self.store.keep(id, &join.encoded).context("cannot keep the join block")?;
-        let failed_takeover = self.entries().remove(id);
-        self.judges.forget(id);
-        if let Err(error) = self.enter(join, 0).await {
-            self.undo_join(id, had_ledger).await?;
-            self.entries().extend(failed_takeover.map(|entry| (id.clone(), entry)));
-            return Err(error);
-        }
-        self.service(id).map(|service| service.info).context("the channel was removed while it was joined")
+    fn joined(&self) -> Vec<ChannelId> {
+        self.entries().keys().cloned().collect()
     }
-
-    async fn remove(&self, id: &ChannelId, entry: Option<Entry>) -> anyhow::Result<()> {
-        self.spend_mark(id)?;
-        let has_join_block = self.store.has(id)?;
-        if has_join_block {
-            self.store.begin_removal(id).context("cannot note the removal")?;
-        }
-        tracing::info!(channel = %id, "removing the channel");
-        self.leave(id, entry).await;
-        let _folder = self.folders.of(id).write_owned().await;
-        if has_join_block { self.finish_removal(id) } else { self.throw_away_ledger(id) }?;
-        self.entries().remove(id);
-        self.judges.forget(id);
-        Ok(())
-    }
-
-    /// Enters a channel whose join block is stored. Each `attempt` to follow it begins with another source.
-    async fn enter(self: &Arc<Self>, join: JoinBlock, attempt: usize) -> anyhow::Result<()> {
-        let ledger = self.open_ledger(join.config.channel_id())?;
-        let prepared = self.prepare(join, attempt, ledger)?;
-        self.go_on(prepared, Arrival::Here, None).await
-    }
-
-    /// Orders or follows a channel from now on. `served` is how clients have seen it so far.
-    async fn go_on(
-        self: &Arc<Self>,
-        prepared: Prepared,
-        arrival: Arrival,
-        served: Option<Arc<Channel>>,
-    ) -> anyhow::Result<()> {
-        match prepared {
-            Prepared::Consenter(mut ready) => {
-                ready.served = served;
-                let is_join = !self.entries().contains_key(ready.span.config.channel_id());
-                let former = ready.former.clone();
-                let (joining, channel) = self.enter_consenter(*ready, arrival)?;
-                let id = joining.config.channel_id().clone();
-                match self.hosting.attach(joining).await {
-                    Err(error) if !is_join && succession::is_transient(&error) => {
-                        tracing::warn!(channel = %id, error = format!("{error:#}"),
-                            "the channel's ordering group starts when the token signs again");
-                        self.go_on_later(id, channel, arrival);
-                        return Ok(());
-                    }
-                    attached => attached?,
-                }
-                if arrival == Arrival::Here {
-                    self.rejoin_all_former(&id, &former, &channel).await;
-                }
-                Ok(())
-            }
-            Prepared::Follower(follower, _) => {
-                self.follow(*follower);
-                Ok(())
-            }
-        }
-    }
-
-    /// It stays at the height it has. Its clients are sent to other nodes.
-    fn fail(&self, id: &ChannelId, relation: ConsensusRelation, why: String) {
-        let mut entries = self.entries();
-        let height = entries.get(id).map_or(0, |entry| entry.info(id, self.hosting.collects()).height);
-        entries.insert(id.clone(), Entry::Failed { relation, height, why });
-        drop(entries);
-        self.channels.remove(id);
-    }
-
-    /// Stops everything that works on a channel.
-    async fn leave(&self, id: &ChannelId, entry: Option<Entry>) {
-        drop(entry);
-        // Ends its streams, and with them all pushers and readers.
-        self.channels.remove(id);
-        self.hosting.detach(id).await;
-    }
-
-    /// Undoes a failed join. A ledger that existed before the join stays.
-    async fn undo_join(&self, id: &ChannelId, had_ledger: bool) -> anyhow::Result<()> {
-        let entry = self.entries().remove(id);
-        self.judges.forget(id);
-        self.leave(id, entry).await;
-        if had_ledger {
-            self.close_ledger(id);
-            return Ok(self.store.forget(id)?);
-        }
-        self.store.begin_removal(id)?;
-        self.finish_removal(id)
-    }
-}
-
-/// A channel that this node orders.
-struct Ready {
-    /// The span of its chain that is being ordered.
-    span: ConsenterSpan,
-    group: OrderingGroup,
-    membership: Membership,
-    ledger: Arc<Ledger>,
-    /// The spans before it.
-    former: Vec<ConsenterSpan>,
-    /// How clients have seen it so far.
-    served: Option<Arc<Channel>>,
-}
-
-enum Prepared {
-    Consenter(Box<Ready>),
-    /// With the spans of its chain that this node may have ordered.
-    Follower(Box<Follower>, Vec<ConsenterSpan>),
 }
 
 /// The folder of join blocks.

@@ -11,6 +11,8 @@ use blockcutter::Level;
 pub struct GroupLife {
     /// The last level that this node consents to. It executes whichever its groups have reached.
     pub level: Level,
+    /// Is the level written in the configuration?
+    pub(crate) is_level_written: bool,
     /// How long a group without channels must be quiet before it ends.
     pub rest_time: Duration,
     /// The size above which the ledger of a channel is pruned.
@@ -23,6 +25,7 @@ impl Default for GroupLife {
     fn default() -> Self {
         Self {
             level: Level::FIRST,
+            is_level_written: false,
             rest_time: Duration::from_secs(300),
             ledger_bytes_max: None,
             scrub_bytes_per_second: SCRUB_BYTES_PER_SECOND,
@@ -31,6 +34,11 @@ impl Default for GroupLife {
 }
 
 impl GroupLife {
+    /// Has the operator chosen the level? Otherwise a new network begins at the highest.
+    pub(crate) fn is_level_set(&self) -> bool {
+        self.is_level_written || self.level > Level::FIRST
+    }
+
     /// The level that was written, or what is wrong with it.
     #[doc(hidden)]
     pub fn level(written: Option<u16>) -> Result<Level, String> {

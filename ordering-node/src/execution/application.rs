@@ -4,8 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use block_store::ledger::{LedgerError, Tip};
+use blockcutter::closing::Closings;
 use blockcutter::command::CommandError;
-use blockcutter::{Ahead, Command, CutBlock, CutTimers, Level, Ordering, Output, SkipReason};
+use blockcutter::{Ahead, Command, CutBlock, CutTimers, Level, Ordering, Output, SkipReason, Stretch};
 use bytes::Bytes;
 use fabric_channel::ChannelConfig;
 use fabric_proto::ChannelId;
@@ -31,6 +32,8 @@ use crate::fault::Fault;
 #[derive(Debug)]
 pub struct Application {
     ordering: Ordering,
+    /// As they were when the channels were last told.
+    closings: Closings,
     ahead: Ahead,
     permissions: Permissions,
     channels: JoinedChannels,
@@ -91,6 +94,7 @@ impl Application {
         let (timers, counts, outputs) = (CutTimers::default(), ApplicationCounts::default(), Vec::new());
         let mut application = Self {
             ordering,
+            closings: Closings::default(),
             ahead: Ahead::default(),
             permissions: Permissions::default(),
             channels,
@@ -113,6 +117,7 @@ impl Application {
 
     /// Reports its decisions there.
     pub(crate) fn reporting_to(self, observer: Observer) -> Self {
+        observer.on_closings(&self.closings);
         Self { observer, ..self }
     }
 
@@ -139,6 +144,8 @@ impl Application {
     }
 
     fn take_up(&mut self) -> Result<(), Fault> {
+        self.closings = self.ordering.closings().clone();
+        self.observer.on_closings(&self.closings);
         for (id, channel) in &*self.channels.list() {
             let taken_up = self.check_opening(id, channel).and_then(|()| self.take_up_one(id, channel));
             match taken_up {
@@ -152,9 +159,24 @@ impl Application {
         Ok(())
     }
 
+    /// Has the state come to the chain that is joined here under this name? A replay may pass through earlier ones.
+    fn has_reached(&self, id: &ChannelId) -> bool {
+        self.ordering.closings().base(id) >= self.channels.base(id)
+    }
+
+    /// The channel that the state's chain of this name is for.
+    fn joined(&self, id: &ChannelId) -> Option<Arc<JoinedChannel>> {
+        self.channels.get(id).filter(|_| self.has_reached(id))
+    }
+
+    /// The part of a channel's chain that the group has ordered.
+    fn stretch(&self, id: &ChannelId) -> Option<Stretch> {
+        self.ordering.stretch(id).filter(|_| self.has_reached(id))
+    }
+
     /// Brings one channel's ledger, configuration and flags up to the state.
     fn take_up_one(&self, id: &ChannelId, channel: &Arc<JoinedChannel>) -> Result<(), Fault> {
-        let Some(stretch) = self.ordering.stretch(id) else { return Ok(()) };
+        let Some(stretch) = self.stretch(id) else { return Ok(()) };
         let tip = stretch.tip;
         let (channels, joined, name) = (self.channels.clone(), Arc::clone(channel), id.clone());
         let refuse = move |fault| {
@@ -193,7 +215,7 @@ impl Application {
     /// The group must go on with the chain that is here. One that was taken over from orderers of Fabric may have been
     /// taken up after any block: what is missing here up to that one is fetched then.
     fn check_opening(&self, id: &ChannelId, channel: &JoinedChannel) -> Result<(), Fault> {
-        let Some(opened) = self.ordering.stretch(id).map(|it| it.opened_at) else { return Ok(()) };
+        let Some(opened) = self.stretch(id).map(|it| it.opened_at) else { return Ok(()) };
         if opened == channel.opened_at {
             return Ok(());
         }
@@ -232,6 +254,9 @@ impl Application {
         observer::execute(&mut self.ordering, &decision, &mut self.outputs, &self.observer);
         self.ahead.on_delivered(decision.instance);
         drop(entered);
+        if !self.ordering.closings().is_same(&self.closings) {
+            self.on_closings()?;
+        }
         for output in std::mem::take(&mut self.outputs) {
             match output {
                 Output::Opened { channel, .. } => self.on_opened(&channel)?,
@@ -240,14 +265,15 @@ impl Application {
                     self.on_configured(&channel, config);
                 }
                 Output::Moved { channel, tip } => self.on_moved(&channel, tip),
-                Output::LeftOver { .. } if decision.instance <= self.resubmissions.settled => {}
+                Output::LeftOver { channel, .. }
+                    if decision.instance <= self.resubmissions.settled || !self.has_reached(&channel) => {}
                 Output::LeftOver { channel, sequence, envelopes } => {
                     self.resubmissions.take(channel, sequence, envelopes);
                 }
                 Output::Block(block) => self.on_block(block, decision.epoch).await?,
                 Output::Configured { channel, config } => self.on_configured(&channel, config),
                 Output::CutOpened { channel, number, timeout } => {
-                    if let Some(joined) = self.channels.get(&channel) {
+                    if let Some(joined) = self.joined(&channel) {
                         joined.on_cut_opened(number);
                     }
                     self.timers.open(self.clock.now(), channel, number, timeout);
@@ -275,7 +301,7 @@ impl Application {
     pub async fn deliver_tentatively(&mut self, tentative: &Tentative) -> Result<(), Fault> {
         let blocks = Stage::Cut.within(|| self.ahead.execute(&self.ordering, tentative));
         for block in blocks {
-            let Some(channel) = self.channels.get(&block.channel) else { continue };
+            let Some(channel) = self.joined(&block.channel) else { continue };
             let Some(chain) = self.ordering.chain(&block.channel) else { continue };
             let may_sign = self.permissions.may_sign(self.ordering.view(), chain.config());
             if !may_sign || block.header.number < channel.ledger.height() {
@@ -317,7 +343,7 @@ impl Application {
     #[must_use]
     pub fn ledgers(&self) -> Vec<(Arc<JoinedChannel>, u64)> {
         let channels = self.channels.list();
-        let open = channels.iter().filter_map(|(id, channel)| Some((channel, self.ordering.tip(id)?)));
+        let open = channels.iter().filter_map(|(id, channel)| Some((channel, self.stretch(id)?.tip)));
         open.map(|(channel, tip)| (Arc::clone(channel), tip.number + 1)).collect()
     }
 
@@ -367,7 +393,7 @@ impl Application {
 
     fn on_opened(&self, id: &ChannelId) -> Result<(), Fault> {
         self.in_force.set_rules(self.ordering.rules());
-        let Some(channel) = self.channels.get(id) else {
+        let Some(channel) = self.joined(id) else {
             tracing::info!(channel = %id, "channel opened in this ordering group, but not joined here");
             return Ok(());
         };
@@ -380,6 +406,20 @@ impl Application {
         Ok(())
     }
 
+    /// A member has voted on closing a chain. A node that has a closed one joined has lost its disk since its own vote.
+    fn on_closings(&mut self) -> Result<(), Fault> {
+        let before = std::mem::replace(&mut self.closings, self.ordering.closings().clone());
+        self.in_force.set_rules(self.ordering.rules());
+        self.observer.on_closings(&self.closings);
+        for (id, base) in self.closings.bases().filter(|(id, base)| *base > before.base(id)) {
+            tracing::info!(channel = %id, "all members have closed a chain that none of them holds: its name is free");
+            if let Some(channel) = self.channels.get(id).filter(|_| self.channels.base(id) < base) {
+                self.leave_other_chain(id, &channel, Fault::OtherGenesis { channel: id.to_string() })?;
+            }
+        }
+        Ok(())
+    }
+
     fn on_raised(&self, level: Level) {
         self.in_force.set_rules(self.ordering.rules());
         self.channels.list().values().for_each(|channel| channel.on_level(level));
@@ -389,7 +429,7 @@ impl Application {
     /// This group has made its last block of the channel.
     fn on_moved(&self, id: &ChannelId, tip: Tip) {
         tracing::info!(channel = %id, last = tip.number, "the channel moves to other ordering nodes");
-        if let Some(channel) = self.channels.get(id) {
+        if let Some(channel) = self.joined(id) {
             channel.moved.send_replace(Some(tip));
         }
     }
@@ -397,7 +437,7 @@ impl Application {
     /// From now on this configuration validates the requests that name it, and what clients send here.
     fn on_configured(&self, id: &ChannelId, config: Arc<ChannelConfig>) {
         self.in_force.set_rules(self.ordering.rules());
-        if let Some(channel) = self.channels.get(id) {
+        if let Some(channel) = self.joined(id) {
             channel.on_config(config);
         }
     }
@@ -406,7 +446,11 @@ impl Application {
     async fn on_block(&mut self, block: CutBlock, epoch: Epoch) -> Result<(), Fault> {
         self.counts.blocks += 1;
         self.counts.envelopes += block.data.len() as u64;
-        let Some(channel) = self.channels.get(&block.channel) else { return Ok(()) };
+        // The rules tell whether a chain has blocks.
+        if self.ordering.stretch(&block.channel).is_some_and(|it| it.opened_at.number + 1 == block.header.number) {
+            self.in_force.set_rules(self.ordering.rules());
+        }
+        let Some(channel) = self.joined(&block.channel) else { return Ok(()) };
         channel.served.note_cut(block.header.number + 1);
         if block.header.number < channel.ledger.height() {
             // A block that is pruned or lost is compared through the hash in the next one that is here.

@@ -15,6 +15,7 @@ use frontend_shim::links::counters::FrontendCounters;
 use frontend_shim::links::frontend::{
     FrontendError, FrontendHandle, FrontendSetup, MemberFrontend, NodeAddress, NodeEndpoint,
 };
+use frontend_shim::links::trial::OwnNode;
 use mod_smart::{Limits, ReplicaId, Voters};
 use replica_host::mesh::{MeshHandle, PeerCounters};
 use replica_host::net::directory::Directory;
@@ -146,6 +147,11 @@ impl EmbeddedFrontend {
     /// See [`FrontendHandle::note_client_key`].
     pub(crate) fn note_client_key(&self, member: ReplicaId, key: &bytes::Bytes) {
         self.0.note_client_key(member, key);
+    }
+
+    /// See [`FrontendHandle::reach_own_node`].
+    pub(crate) fn reach_own_node(&self, connect: OwnNode) {
+        self.0.reach_own_node(connect);
     }
 
     /// Ends its tasks and links.

@@ -8,6 +8,7 @@ use block_store::group::OrderingGroup;
 use blockcutter::{Level, Ordering, Verification};
 use bytes::Bytes;
 use frontend_shim::identity::signing::SigningIdentity;
+use mod_smart::replica::Founding;
 use mod_smart::{Limits, ReplicaId};
 use replica_host::StartError;
 use replica_host::disk::DirDisk;
@@ -26,6 +27,7 @@ use super::hosted::{Control, OrderingService};
 use super::joined::JoinedChannels;
 use super::observer::Observer;
 use super::opening_votes::OpeningVotes;
+use super::own_requests::{OwnRequests, own_requests};
 use super::resubmission::Resubmissions;
 use super::signer::{self, BLOCKS_SIGNING_MAX, BlockSigner};
 use super::validator::BodyValidator;
@@ -98,11 +100,16 @@ pub struct GroupHandle {
 /// # Errors
 /// See [`ReplicaBuilder::start`].
 pub async fn start(setup: GroupSetup) -> anyhow::Result<GroupHandle> {
-    start_observed(setup, Observer::default()).await
+    Ok(start_in_node(setup, Observer::default(), Founding::Unknown).await?.0)
 }
 
-/// The same for a group that reports its requests and decisions.
-pub(crate) async fn start_observed(setup: GroupSetup, observer: Observer) -> anyhow::Result<GroupHandle> {
+/// The same for a group that reports its requests and decisions, and takes requests of the registrar.
+pub(crate) async fn start_in_node(
+    setup: GroupSetup,
+    observer: Observer,
+    founding: Founding,
+) -> anyhow::Result<(GroupHandle, OwnRequests)> {
+    let (own_requests, witness, bodies) = own_requests();
     let GroupSetup { me, group, channels, keyring, verify, sign, faults, .. } = setup;
     let (view, mesh) = (group.view().clone(), setup.mesh.0.clone());
     let (signer, cut_times) = (BlockSigner::new(setup.identity), CutTimes::default());
@@ -155,12 +162,21 @@ pub(crate) async fn start_observed(setup: GroupSetup, observer: Observer) -> any
         }
         counts_sender.send_replace(application.counts());
         let (mesh, keyring, counts) = (mesh.clone(), Arc::clone(&keyring), counts_sender.clone());
-        Ok(OrderingService { application, me, mesh, keyring, opening_votes: OpeningVotes::new(), counts })
+        Ok(OrderingService {
+            application,
+            me,
+            mesh,
+            keyring,
+            opening_votes: OpeningVotes::new(),
+            witness: witness.clone(),
+            counts,
+        })
     };
     // Without the consent, the earlier release must still be able to open the journal.
     let is_compact = keyring.levels().of(me).is_some_and(|notice| notice.consented() >= Level::COMPACT);
     let format = if is_compact { Format::Packed } else { Format::Plain };
-    let starting = ReplicaBuilder::new(replica_setup).journal_format(format).start(make);
+    let starting =
+        ReplicaBuilder::new(replica_setup).journal_format(format).founding(founding).submitting(bodies).start(make);
     let replica = starting.await.map_err(StartError::into_cause)?;
     if let Some(damage) = damage {
         replica.damage.count(&damage);
@@ -188,7 +204,7 @@ pub(crate) async fn start_observed(setup: GroupSetup, observer: Observer) -> any
     });
     let following = Arc::clone(&sessions);
     tokio::spawn(async move { following.follow_configurations().await });
-    Ok(GroupHandle { replica, sessions, counts, catch_up })
+    Ok((GroupHandle { replica, sessions, counts, catch_up }, own_requests))
 }
 
 /// The state of a group that has decided nothing.

@@ -17,6 +17,7 @@ use tokio::time::Instant;
 use super::application::{Application, ApplicationCounts};
 use super::joined::JoinedChannel;
 use super::opening_votes::OpeningVotes;
+use super::own_requests::Witness;
 use crate::fault::Fault;
 use crate::keys::NodeKeyring;
 
@@ -27,6 +28,7 @@ pub(super) struct OrderingService {
     pub mesh: MeshHandle,
     pub keyring: Arc<NodeKeyring>,
     pub opening_votes: OpeningVotes,
+    pub witness: Witness,
     pub counts: watch::Sender<ApplicationCounts>,
 }
 
@@ -63,11 +65,18 @@ impl replica_host::Application for OrderingService {
     type Control = Control;
 
     async fn deliver(&mut self, decision: Decision) -> Result<(), Fault> {
-        let instance = decision.instance;
+        let (instance, level) = (decision.instance, self.application.level());
+        let is_witnessed = Witness::sees(self.me, &decision);
         self.keyring.reports().note_executed(Some(InstanceId(instance.0.saturating_sub(1))));
         self.application.deliver(decision).await?;
         self.keyring.reports().note_executed(Some(instance));
         self.counts.send_replace(self.application.counts());
+        if is_witnessed {
+            self.witness.report();
+        }
+        if self.application.level() > level {
+            self.opening_votes.check_now();
+        }
         Ok(())
     }
 
@@ -147,11 +156,11 @@ impl replica_host::Application for OrderingService {
     fn on_timer(&mut self) -> Vec<Bytes> {
         let expired = self.application.take_expired().into_iter();
         let cuts: Vec<_> = expired.map(|(channel, number)| Command::CutAfterTimeout { channel, number }).collect();
-        let opening_votes = self.opening_votes.take_due(|| {
-            // A member that is away may be going back to an earlier release.
-            let raise = self.keyring.levels().raise(self.application.level()).filter(|_| self.mesh.hears_all());
-            raise.into_iter().chain(self.application.to_open()).collect()
-        });
+        // A member that is away may be going back to an earlier release.
+        let raise = self.keyring.levels().raise(self.application.level()).filter(|_| self.mesh.hears_all());
+        raise.iter().for_each(|raise| self.opening_votes.check_if_new(raise));
+        let opening_votes =
+            self.opening_votes.take_due(|| raise.into_iter().chain(self.application.to_open()).collect());
         // A member that refuses one of the other commands would refuse all that share its request.
         cuts.chunks(COMMANDS_MAX).chain(opening_votes.chunks(1)).map(command::encode).collect()
     }

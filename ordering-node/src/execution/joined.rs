@@ -97,6 +97,8 @@ pub struct JoinedChannels(Arc<Shared>);
 #[derive(Debug)]
 struct Shared {
     by_id: ArcSwap<BTreeMap<ChannelId, Arc<JoinedChannel>>>,
+    /// For each channel, the lowest base that its name can have in the group while its chain is the one joined here.
+    bases: ArcSwap<BTreeMap<ChannelId, u64>>,
     /// Grows with every change.
     revision: watch::Sender<u64>,
     // Serialises changes of the map.
@@ -105,7 +107,12 @@ struct Shared {
 
 impl Default for Shared {
     fn default() -> Self {
-        Self { by_id: ArcSwap::default(), revision: watch::Sender::new(0), change: Mutex::default() }
+        Self {
+            by_id: ArcSwap::default(),
+            bases: ArcSwap::default(),
+            revision: watch::Sender::new(0),
+            change: Mutex::default(),
+        }
     }
 }
 
@@ -133,6 +140,21 @@ impl JoinedChannels {
     /// Adds a channel, in the place of an earlier one of its name.
     pub fn insert(&self, id: ChannelId, channel: Arc<JoinedChannel>) {
         self.change(|channels| drop(channels.insert(id, channel)));
+    }
+
+    /// Until the name of a channel has this base, the group's state has an earlier chain under it.
+    pub(crate) fn base(&self, id: &ChannelId) -> u64 {
+        self.0.bases.load().get(id).copied().unwrap_or(0)
+    }
+
+    /// Sets that, before the channel is added.
+    pub(crate) fn set_base(&self, id: &ChannelId, base: u64) {
+        if base != self.base(id) {
+            let _change = self.0.change.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut bases = BTreeMap::clone(&self.0.bases.load());
+            bases.insert(id.clone(), base);
+            self.0.bases.store(Arc::new(bases));
+        }
     }
 
     /// Takes a channel out.

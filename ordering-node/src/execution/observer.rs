@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use blockcutter::closing::Closings;
 use blockcutter::config_block::cut_timeout;
 use blockcutter::{Chain, Command, Ordering, Output};
 use fabric_proto::ChannelId;
@@ -29,6 +30,13 @@ impl Observer {
     pub(crate) fn on_request(&self, request: &Sealed<Request>, commands: Vec<Command>, is_own: bool) {
         if let Some(dispatch) = self.active() {
             dispatch.on_commands(request, commands, is_own);
+        }
+    }
+
+    /// The group's state has these bases.
+    pub(super) fn on_closings(&self, closings: &Closings) {
+        if let Some(dispatch) = &self.0 {
+            closings.bases().for_each(|(channel, base)| dispatch.on_base(channel, base));
         }
     }
 

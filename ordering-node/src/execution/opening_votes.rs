@@ -33,6 +33,12 @@ impl OpeningVotes {
         self.due = Instant::now();
     }
 
+    pub(super) fn check_if_new(&mut self, vote: &Command) {
+        if !self.asked.contains(vote) {
+            self.check_now();
+        }
+    }
+
     /// The `wanted` votes that are due now.
     pub(super) fn take_due(&mut self, wanted: impl FnOnce() -> Vec<Command>) -> Vec<Command> {
         let now = Instant::now();

@@ -10,7 +10,7 @@
 mod spool;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -20,6 +20,7 @@ use futures::StreamExt as _;
 use futures::stream::{FuturesOrdered, FuturesUnordered};
 use mod_smart::{GroupId, InstanceId};
 use replica_host::disk::DiskError;
+use replica_host::replica::task::ReplicaStatus;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio::time::{Instant, timeout_at};
 
@@ -32,6 +33,8 @@ pub struct Resubmissions {
     room: Arc<Semaphore>,
     taken: watch::Sender<u64>,
     passed_on: watch::Receiver<u64>,
+    /// Of the replica, once it has replayed its journal.
+    status: Arc<OnceLock<watch::Receiver<ReplicaStatus>>>,
     /// The envelopes up to this instance were resubmitted before the group last ended.
     pub(crate) settled: InstanceId,
 }
@@ -54,6 +57,8 @@ struct Envelopes {
 #[derive(Debug)]
 struct Resubmission {
     what: Envelopes,
+    /// Does it come from the journal, or from the history that a restored node catches up with?
+    is_replay: bool,
     _room: OwnedSemaphorePermit,
 }
 
@@ -72,6 +77,14 @@ pub trait Destinations: Send + Sync {
         group: GroupId,
         envelopes: Vec<Bytes>,
     ) -> impl Future<Output = Vec<Bytes>> + Send;
+
+    /// Are the blocks after the channel's move from this group pruned? Pruning waits for what is left over, so a replay
+    /// has nothing to add then, and could not be told from what is ordered.
+    #[doc(hidden)]
+    fn is_pruned(&self, channel: &ChannelId, group: GroupId) -> impl Future<Output = bool> + Send {
+        let _ = (channel, group);
+        std::future::ready(false)
+    }
 }
 
 /// Both ends for one group.
@@ -81,7 +94,14 @@ pub fn resubmissions() -> (Resubmissions, ResubmissionQueue) {
     let (sender, passed_on) = watch::channel(0);
     let room = Arc::new(Semaphore::new(QUEUED_BYTES_MAX));
     (
-        Resubmissions { queue, room, taken: watch::Sender::new(0), passed_on, settled: InstanceId(0) },
+        Resubmissions {
+            queue,
+            room,
+            taken: watch::Sender::new(0),
+            passed_on,
+            status: Arc::default(),
+            settled: InstanceId(0),
+        },
         ResubmissionQueue { waiting, passed_on: sender },
     )
 }
@@ -96,7 +116,8 @@ impl Resubmissions {
         match Arc::clone(&self.room).try_acquire_many_owned(bytes) {
             Ok(room) => {
                 let what = Envelopes { channel, sequence, envelopes };
-                drop(self.queue.send(Resubmission { what, _room: room }));
+                let is_replay = self.status.get().is_none_or(|status| status.borrow().is_silent);
+                drop(self.queue.send(Resubmission { what, is_replay, _room: room }));
             }
             Err(_) => {
                 // Later envelopes must not be counted in place of these.
@@ -105,6 +126,11 @@ impl Resubmissions {
                     "too much was left over by a channel that moved: this node does not pass it on before it starts again");
             }
         }
+    }
+
+    /// The replica has recovered, and tells there whether it votes.
+    pub(crate) fn follow(&self, status: watch::Receiver<ReplicaStatus>) {
+        drop(self.status.set(status));
     }
 
     /// How often something was taken.
@@ -155,8 +181,8 @@ async fn resubmit_or_spool(
     destinations: &impl Destinations,
     spool: &Arc<Spool>,
 ) {
-    let Resubmission { what, _room } = resubmission;
-    let mut attempt = Attempt::new(what);
+    let Resubmission { what, is_replay, _room } = resubmission;
+    let mut attempt = Attempt::new(what, is_replay);
     // If earlier envelopes of the channel are spooled, these would fail too.
     let mut is_hopeful = !spool.waiting().contains_key(&attempt.what.channel);
     loop {
@@ -191,7 +217,7 @@ async fn resubmit_spooled(group: GroupId, destinations: &impl Destinations, spoo
         let mut attempt = match begun.remove(&number) {
             Some(attempt) => attempt,
             None => match on_disk(spool, move |spool| spool.read(number)).await {
-                Ok(Some(what)) => Attempt::new(what),
+                Ok(Some(what)) => Attempt::new(what, true),
                 Ok(None) => {
                     stuck.insert(channel);
                     continue;
@@ -227,11 +253,12 @@ struct Attempt {
     what: Envelopes,
     /// Not yet checked against what the others have resubmitted.
     is_new: bool,
+    is_replay: bool,
 }
 
 impl Attempt {
-    const fn new(what: Envelopes) -> Self {
-        Self { what, is_new: true }
+    const fn new(what: Envelopes, is_replay: bool) -> Self {
+        Self { what, is_new: true, is_replay }
     }
 
     /// Tries for at most `limit`, not counting the search of the chain. Returns whether nothing is left to do.
@@ -244,6 +271,9 @@ impl Attempt {
                 Ok(None) => return true,
                 Err(_) => return false,
             };
+            if self.is_new && self.is_replay && destinations.is_pruned(channel, group).await {
+                return true;
+            }
             if self.is_new {
                 // If this node was away or has restarted, others resubmitted them long ago.
                 *envelopes = destinations.not_ordered(channel, group, std::mem::take(envelopes)).await;

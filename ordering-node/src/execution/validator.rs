@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use blockcutter::closing::ClosingVote;
 use blockcutter::level::Members;
 use blockcutter::{Command, Configurations, EnvelopeReject, Level, Objection, Rules, Verification};
 use bytes::Bytes;
@@ -50,6 +51,11 @@ impl BodyValidator {
     #[must_use]
     pub fn level(&self) -> Level {
         self.rules.borrow().level()
+    }
+
+    /// What the group's state says of its channels, as of the last change that is more than a further block.
+    pub(crate) fn rules(&self) -> Arc<Rules> {
+        Arc::clone(&self.rules.borrow())
     }
 
     /// The configurations of the channels that are open in the group's state, joined here or not.
@@ -141,13 +147,17 @@ impl BodyValidator {
 
 impl Validator for BodyValidator {
     fn validate(&self, requests: &[Sealed<Request>]) -> Result<(), Rejection> {
+        // The sender may have executed the rise of the level before us, so this proves nothing against it.
+        let early = |level| {
+            let validator = self.clone();
+            Rejection::Early(Box::pin(async move { validator.wait(|rules| rules.level() >= level).await }))
+        };
+        if self.level() < Level::GUARDED && requests.iter().any(|request| ClosingVote::is_in(&request.value().body)) {
+            return Err(early(Level::GUARDED));
+        }
         self.validate_all(requests).map_err(|objection| match objection {
             Objection::Form(reject) => Rejection::Malformed(reject.to_string()),
-            // The sender may have executed the rise of the level before us, so this proves nothing against it.
-            Objection::NotPermitted { reject: EnvelopeReject::FirstMark, .. } => {
-                let validator = self.clone();
-                Rejection::Early(Box::pin(async move { validator.wait(|it| it.level() >= Level::GROUP_MARKS).await }))
-            }
+            Objection::NotPermitted { reject: EnvelopeReject::FirstMark, .. } => early(Level::GROUP_MARKS),
             Objection::NotPermitted { .. } => Rejection::NotPermitted(objection.to_string()),
             Objection::Ahead { channel, sequence } => {
                 let validator = self.clone();

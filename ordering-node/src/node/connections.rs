@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::Context as _;
+use channel_life::trial::Inquiry;
 use frontend_shim::api::service::Service;
 use frontend_shim::api::tls_clients::{CertificateBinding, caller_showing, client_showing};
 use replica_host::log::pace::LogPace;
@@ -16,7 +17,7 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use crate::channels::registrar::Registrar;
-use crate::sessions::{self, Caller, SessionEnd, priority};
+use crate::sessions::{self, Caller, Greeting, SessionEnd, priority};
 
 /// Serves the connections of applications and peers.
 pub(super) async fn serve_clients(
@@ -50,15 +51,21 @@ pub(super) async fn serve_frontends(mut accepted: mpsc::Receiver<Accepted>, regi
     while let Some(Accepted { socket, peer, certificates, standing: priority }) = accepted.recv().await {
         let Some(certificate) = certificates.into_iter().next() else { continue };
         let registrar = registrar.clone();
-        let hosts = move |group| {
-            if priority != Priority::Stranger {
-                registrar.hosting().ask_for(group);
-            }
-            registrar.hosting().session_hosts()
-        };
         let pace = Arc::clone(if priority == Priority::Stranger { &of_strangers } else { &of_others });
         tokio::spawn(async move {
-            let session = sessions::serve_among(hosts, socket, Caller::Tls(certificate));
+            let hosts = |group| {
+                if priority != Priority::Stranger {
+                    registrar.hosting().ask_for(group);
+                }
+                registrar.hosting().session_hosts()
+            };
+            let session = async {
+                let (greeting, caller) = (Greeting::read(socket).await?, Caller::Tls(certificate));
+                match greeting.first.kind {
+                    Inquiry::KIND => registrar.serve_trial(greeting, &caller).await,
+                    _ => sessions::serve_among(hosts, greeting, caller).await,
+                }
+            };
             match Stage::SessionSocket.follow(session).await {
                 Ok(()) => tracing::debug!(%peer, "a frontend session ended"),
                 Err(end @ (SessionEnd::Garbage(_) | SessionEnd::Refused(_))) => {

@@ -94,13 +94,14 @@ impl SessionHost {
             }
         };
         // Read after the validation, which passes over envelopes that name an earlier configuration.
-        let in_force = Arc::clone(&self.validator.configurations().borrow());
+        let rules = self.validator.rules();
         commands.retain(|command| {
             let Command::Envelopes { channel, sequence, envelopes } = command else { return false };
-            let (Some(config), Some(joined)) = (in_force.get(channel), self.channels.get(channel)) else {
+            let (Some(config), Some(joined)) = (rules.configurations().get(channel), self.channels.get(channel)) else {
                 return false;
             };
-            config.sequence() == *sequence && envelopes.iter().all(|it| is_of_level(&joined.served, config, it.clone()))
+            sequence.checked_sub(rules.closings().base(channel)) == Some(config.sequence())
+                && envelopes.iter().all(|it| is_of_level(&joined.served, config, it.clone()))
         });
         commands
     }

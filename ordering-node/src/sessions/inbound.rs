@@ -222,6 +222,7 @@ async fn send_heartbeats(answers: mpsc::Sender<Bytes>) {
 /// A report may be large, so it waits while many answers do. It names only channels that the caller may read.
 async fn send_reports(host: Arc<SessionHost>, caller: Arc<Reader>, answers: mpsc::Sender<Bytes>) {
     let (mut reports, mut changes) = (host.keyring.reports().watch_for_frontends(), host.channels.watch());
+    let mut configurations = host.validator.configurations();
     // The frontend takes a channel that it was told of for open, also after it has been removed here.
     let mut told = BTreeSet::new();
     loop {
@@ -230,16 +231,24 @@ async fn send_reports(host: Arc<SessionHost>, caller: Arc<Reader>, answers: mpsc
         }
         let mut report = FrontendReport::clone(&reports.borrow_and_update());
         changes.mark_unchanged();
+        configurations.mark_unchanged();
         let joined = host.channels.list();
         told.extend(joined.iter().filter(|(_, channel)| caller.right(channel).is_ok()).map(|(id, _)| id.clone()));
         report.unserved.retain(|id| told.contains(id));
         report.unserved.extend(told.iter().filter(|id| !joined.contains_key(*id)).cloned());
-        drop(joined);
+        let rules = host.validator.rules();
+        let of_chain = |(id, base): (&ChannelId, u64)| {
+            let genesis = opened(id, joined.get(id).filter(|_| told.contains(id))?)?.genesis;
+            Some((id.clone(), (genesis, base)))
+        };
+        report.bases = rules.closings().bases().filter_map(of_chain).collect();
+        drop((joined, rules));
         if answers.send(encode_frame(FrontendReport::KIND, &[&report.encode()])).await.is_err() {
             return;
         }
-        // The host keeps both senders alive.
+        // The host keeps the first two senders alive.
         tokio::select! {
+            Ok(()) = configurations.changed() => {}
             _ = reports.changed() => {}
             _ = changes.changed() => {}
         }

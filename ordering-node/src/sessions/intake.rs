@@ -32,15 +32,19 @@ impl SessionHost {
         }
         let (keyring, group, validator) = (Arc::clone(&self.keyring), self.view.group(), self.validator.clone());
         let is_cheap = sender.is_ours && bytes.len() <= CHECKED_AT_ONCE_BYTES_MAX;
-        let observer = self.observer.clone();
+        let (observer, channels) = (self.observer.clone(), self.channels.clone());
         let check = move || {
             let _entered = Stage::Decode.enter();
             let (request, commands) = check(bytes, sender, group, &keyring, &validator)?;
+            let rules = validator.rules();
+            if !commands.iter().all(|command| rules.can_carry(command, |id| channels.get(id).is_some())) {
+                return Ok(None);
+            }
             observer.on_request(&request, commands, sender.is_ours);
-            Ok::<_, NotTaken>(request)
+            Ok::<_, NotTaken>(Some(request))
         };
         let checked = if is_cheap { Some(check()) } else { room.run(check).await };
-        let request = checked.ok_or(NotTaken::Panicked)??;
+        let Some(request) = checked.ok_or(NotTaken::Panicked)?? else { return Ok(()) };
         drop(self.inbox.send(Event::Request(request)).await);
         Ok(())
     }

@@ -187,6 +187,14 @@ impl Who {
     }
 }
 
+/// What the caller is under this configuration, by its certificate alone.
+pub(crate) fn right_of(caller: &Caller, config: &ChannelConfig) -> Option<Right> {
+    let Caller::Tls(shown) = caller else { return Some(Right::Consenter) };
+    let certificate = Certificate::from_der(shown).ok().map(Box::new);
+    let who = Spki::of_certificate(shown).map(|key| Who::Other { key, certificate, member: None, was_named: false });
+    who.ok()?.right_under(config).ok()
+}
+
 fn has_tls_key(consenter: &Consenter, key: &Spki) -> bool {
     [&consenter.client_tls_cert, &consenter.server_tls_cert].iter().any(|known| known.spki_der() == key.der())
 }

@@ -48,6 +48,8 @@ pub(super) struct Inputs<C> {
     pub control: mpsc::Receiver<C>,
     /// Acknowledged requests whose sessions ended before they were ordered.
     pub orphans: mpsc::Receiver<Sealed<Request>>,
+    /// What the host wants ordered.
+    pub bodies: mpsc::Receiver<Bytes>,
 }
 
 /// The interval at which own requests are submitted again while the local replica does not hold them.
@@ -74,6 +76,7 @@ impl<A: Application> Performer<A> {
                     }
                 }
                 Some(orphan) = inputs.orphans.recv(), if self.own_requests.has_room() => self.take_over(orphan),
+                Some(body) = inputs.bodies.recv() => self.request(vec![body]),
                 () = tokio::time::sleep_until(timer) => {
                     self.request(application.on_timer());
                     if retry_at <= Instant::now() {

@@ -4,11 +4,11 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Instant;
 
 use mod_smart::action::{Answer, Statement};
-use mod_smart::{Action, Digest, InstanceId, Message, Regency, Sealed};
+use mod_smart::{Action, Digest, InstanceId, Message, Regency, Replica, Sealed};
 
 use crate::histogram::{Distribution, Histogram};
 
@@ -20,6 +20,7 @@ pub struct ProtocolMetrics {
     decision_latency: Histogram,
     regency_asked: AtomicU64,
     highest_believed: AtomicU64,
+    is_founder: AtomicBool,
 }
 
 /// A reading of [`ProtocolMetrics`].
@@ -54,8 +55,16 @@ impl ProtocolMetrics {
         InstanceId(self.highest_believed.load(Ordering::Relaxed))
     }
 
-    pub(super) fn note_highest_believed(&self, instance: InstanceId) {
-        self.highest_believed.store(instance.0, Ordering::Relaxed);
+    /// Whether the replica has founded its group since its start.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_founder(&self) -> bool {
+        self.is_founder.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn follow(&self, replica: &Replica) {
+        self.highest_believed.store(replica.highest_believed().0, Ordering::Relaxed);
+        self.is_founder.store(replica.is_founder(), Ordering::Relaxed);
     }
 }
 

@@ -196,7 +196,7 @@ pub(crate) async fn run<F: From<HostFault>>(
             }
         }
         tracker.follow(&replica);
-        metrics.note_highest_believed(replica.highest_believed());
+        metrics.follow(&replica);
         status.send_if_modified(|known| {
             let pending_since = replica.oldest_pending().map(|since| clock.past(since));
             let current = ReplicaStatus {

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use frontend_client::limits::SUBMITTED_BYTES_MAX;
 use frontend_client::message::Bodies;
 use frontend_shim::admission::order::{Order, Submit as _, SubmitError};
-use frontend_shim::channels::ChannelState;
+use frontend_shim::channels::{ChannelState, Outage};
 use frontend_shim::links::frame::{Opened, ToFrontend, ToNode};
 use frontend_shim::links::frontend::{
     Frontend, FrontendError, FrontendHandle, FrontendSetup, NodeAddress, NodeEndpoint,
@@ -160,6 +160,32 @@ async fn a_node_that_is_overloaded_is_asked_again() {
 }
 
 /// A frontend whose four sessions are established.
+/// Nodes acknowledge nothing for a chain that has left their group.
+#[tokio::test]
+async fn requests_for_a_channel_that_the_nodes_no_longer_have_do_not_block_later_ones() {
+    let network = Network::new(&FOUR);
+    let ((frontend, mut nodes), local) = (connected(&network).await, network.channel());
+    frontend.add_channel(Arc::clone(&local.channel)).unwrap();
+    eventually("the channel is open", || local.channel.state() == ChannelState::Open).await;
+    let abandoned = submit(&frontend, b"for the old chain");
+    let first = nodes[0].next_request().await;
+    for node in &mut nodes {
+        node.send(ToFrontend::Opened(Opened { genesis: [9; 32], ..network.opened() })).await;
+    }
+    eventually("envelopes are refused", || local.channel.has_outage(Outage::Unserved)).await;
+    abandoned.abort();
+    let later = loop {
+        tokio::time::sleep(Duration::from_millis(200)).await;
+        let submitted = submit(&frontend, b"later");
+        let request = nodes[0].next_request().await;
+        submitted.abort();
+        if request.value().id.session > first.value().id.session {
+            break request;
+        }
+    };
+    assert_eq!(envelopes(&later), ["later"]);
+}
+
 async fn connected(network: &Network) -> (FrontendHandle, Vec<FakeNode<DuplexStream>>) {
     let (frontend, nodes) = network.welcomed(Bodies::Pushed).await;
     eventually("the sessions stand", || frontend.counters().nodes.iter().all(|node| node.connected)).await;

@@ -29,6 +29,7 @@ async fn settings_change_again_and_again_while_clients_send_and_nothing_is_lost_
     orderers.set(1..=4, WINDOW, "2");
     orderers.set(1..=5, REST_TIME, &format!("{SHORT_REST:?}"));
     orderers.set(1..=3, LEVEL, "4");
+    orderers.set(4..=4, LEVEL, "1");
     for id in 1..=4 {
         orderers.start_again(id).await;
         for genesis in [orderers.genesis.clone(), orderers.genesis_of(BYSTANDER)] {

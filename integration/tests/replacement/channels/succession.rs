@@ -126,11 +126,11 @@ async fn a_node_that_was_away_or_lost_everything_finds_where_its_channel_has_gon
     let mut sent = orderers.order(3, 20).await;
     orderers.check_chain(&sent).await;
     orderers.start_again(5).await;
+    assert_eq!(join(orderers.admin(5), &genesis).await.status, 201);
     orderers.kill(3);
     sent.extend(orderers.order(1, 10).await);
     let add = [vec!["consenter".to_owned(), "add".to_owned()], orderers.described(5, 5)].concat();
     let newest = orderers.change(1, &words(&add)).await;
-    assert_eq!(join(orderers.admin(5), &newest).await.status, 201);
     sent.extend(orderers.order(2, 20).await);
 
     // The members of its old group still have what it lacks of it.

@@ -172,6 +172,8 @@ async fn a_lone_node_orders_in_every_channel_whose_newest_blocks_it_has() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_channel_without_its_newest_blocks_fails_alone_and_keeps_what_was_ordered_behind_them() {
     let (mut orderers, second) = lone().await;
+    let has_risen = async || Ok(orderers.section(1, "levels").await[0]["level"] == 5);
+    wait_until("only envelopes make decisions", has_risen).await.unwrap();
     let mut sent = order_blocks(&orderers, 1, 10).await;
     let stable = async |orderers: &Orderers| orderers.section(1, "ordering").await[0]["stable_checkpoint"].as_u64();
     let delivered = async |orderers: &Orderers| orderers.section(1, "ordering").await[0]["delivered"].as_u64().unwrap();

@@ -41,12 +41,17 @@ impl Orderers {
     /// Deletes what a node has of an ordering group while it is stopped.
     pub async fn delete_group(&mut self, id: u16, group: &OsStr) {
         self.stop(id, Signal::SIGTERM).await;
+        self.delete_folders_of(id, group);
+        self.start_again(id).await;
+    }
+
+    /// The same at a node that does not run.
+    pub fn delete_folders_of(&self, id: u16, group: &OsStr) {
         for folder in [self.data(id).join("groups"), self.folder(id).join("wal")].map(|place| place.join(group)) {
             if folder.exists() {
                 std::fs::remove_dir_all(folder).unwrap();
             }
         }
-        self.start_again(id).await;
     }
 
     /// Prunes the ledger of a stopped node as if the first block began a file. The node's own command would need 65,536

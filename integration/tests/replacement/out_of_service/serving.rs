@@ -21,9 +21,10 @@ use crate::clients::Clients;
 use crate::orderers::{CHANNEL, Orderers};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_channel_that_was_removed_everywhere_and_joined_again_takes_nothing_and_harms_no_other() {
+async fn below_level_5_a_channel_that_was_removed_everywhere_and_joined_again_takes_nothing_and_harms_no_other() {
     let mut orderers = Orderers::prepare_cutting(1, false).await;
     orderers.set(1..=4, "ORDERER_BFT_ORDERING_CHECKPOINTINTERVAL", "8");
+    orderers.set(1..=4, crate::upgrades::levels::LEVEL, "4");
     orderers.start_and_join(&[1, 2, 3, 4]).await;
     let other = orderers.join_other().await;
     let sent = orderers.order(1, 1).await;
@@ -120,6 +121,8 @@ async fn come_back_from_backups(first: Option<usize>) {
     for id in 1..=4 {
         fs::remove_dir_all(orderers.data(id).join("groups")).unwrap();
         fs::remove_dir_all(orderers.folder(id).join("wal")).unwrap();
+        // The chain alone must show that the group has begun.
+        fs::remove_file(orderers.data(id).join("joined/NOTES")).ok();
         first.into_iter().for_each(|first| orderers.drop_below(id, first));
         orderers.start_again(id).await;
     }
@@ -127,7 +130,7 @@ async fn come_back_from_backups(first: Option<usize>) {
         assert_eq!(orderers.answer(id).await.0, Status::ServiceUnavailable);
     }
     for id in 1..=4 {
-        orderers.all_signals_say(id, ("stuck", "ledger_ahead"), "Do not remove the channel").await;
+        orderers.all_signals_say(id, ("stuck", "journals_lost"), "Do not remove the channel").await;
         assert_eq!(orderers.readyz(id, [""]).await, [503]);
         assert_eq!(orderers.said(id).matches("a quorum of this ordering group has the same chain").count(), 1);
     }

@@ -22,6 +22,7 @@ pub const LEVEL: &str = "ORDERER_BFT_ORDERING_LEVEL";
 async fn a_group_rises_when_its_last_operator_consents_and_stays_there() {
     let mut orderers = Orderers::prepare_cutting(5, false).await;
     orderers.set(1..=4, "ORDERER_BFT_ORDERING_CHECKPOINTINTERVAL", "8");
+    orderers.set(1..=4, LEVEL, "1");
     for id in 1..=4 {
         orderers.start_again(id).await;
         assert_eq!(join(orderers.admin(id), &orderers.genesis).await.status, 201);

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
+use mod_smart::replica::Founding;
 use mod_smart::{
     Action, Answer, Client, Digest, Event, FrontendId, InstanceId, Limits, Message, Misbehaviour, Recipients,
     Recovered, Regency, Replica, ReplicaId, Request, RequestId, Sealed, StableCheckpoint, Time, View,
@@ -189,8 +190,13 @@ impl World {
 
     /// Starts a node that finds no journal on its disk: it is new, or something was lost.
     pub fn start_silent(&mut self, node: u16) {
+        self.start_knowing(node, Founding::Unknown);
+    }
+
+    /// The same where its host knows this.
+    pub fn start_knowing(&mut self, node: u16, founding: Founding) {
         self.nodes[usize::from(node)].disk.journal.clear();
-        let recovered = self.begin_life(node);
+        let recovered = self.begin_life(node).knowing(founding);
         self.nodes[usize::from(node)].said.forget();
         let nonce = 1 + self.random(u64::MAX - 1);
         let mut actions = Vec::new();

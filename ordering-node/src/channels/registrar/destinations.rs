@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use block_store::body::read_body;
-use block_store::consenter_history::{ConsenterSpan, consenter_spans};
+use block_store::consenter_history::consenter_spans;
 use block_store::ledger::Ledger;
 use blockcutter::limits::ORDERED_DIGESTS_MAX;
 use bytes::Bytes;
@@ -114,6 +114,15 @@ impl Destinations for ChannelDestinations {
         (!known.by_id.contains_key(channel)).then(|| since.elapsed())
     }
 
+    async fn is_pruned(&self, channel: &ChannelId, group: GroupId) -> bool {
+        let found = self.0.borrow().by_id.get(channel).map(|now| Arc::clone(&now.channel.ledger));
+        let Some(ledger) = found.filter(|ledger| ledger.first() > 0) else { return false };
+        let groups = self.0.borrow().groups.clone();
+        let settings = self.0.borrow().settings.clone();
+        let looking = move || matches!(last_block_of(&ledger, group, &groups, &settings), Ok(Some(last)) if ledger.first() > last + 1);
+        tokio::task::spawn_blocking(looking).await.unwrap_or(false)
+    }
+
     async fn not_ordered(&self, channel: &ChannelId, group: GroupId, envelopes: Vec<Bytes>) -> Vec<Bytes> {
         let found = self.0.borrow().by_id.get(channel).map(|now| Arc::clone(&now.channel));
         let Some(joined) = found else { return envelopes };
@@ -125,7 +134,9 @@ impl Destinations for ChannelDestinations {
         let (ledger, settings) = (Arc::clone(&joined.ledger), self.0.borrow().settings.clone());
         let (given, groups) = (envelopes.clone(), self.0.borrow().groups.clone());
         let looking = tokio::task::spawn_blocking(move || {
-            let Some(last) = last_block_of(&ledger, group, &groups, &settings)? else { return Ok(envelopes) };
+            // Without such a block they belong to another chain of this name.
+            let last = last_block_of(&ledger, group, &groups, &settings)?;
+            let Some(last) = last else { return Ok(Vec::new()) };
             let is_remembered = (ledger.height() - last).saturating_mul(per_block) <= ORDERED_DIGESTS_MAX as u64;
             without_ordered(&ledger, last, if is_remembered { 0 } else { ORDERED_DIGESTS_MAX }, envelopes)
         });
@@ -149,10 +160,12 @@ fn last_block_of(
     settings: &GroupSettings,
 ) -> anyhow::Result<Option<u64>> {
     let all = consenter_spans(ledger)?;
-    let next = |pair: &[ConsenterSpan]| {
-        (former_group(groups, &pair[0], settings).ok()?.id() == group).then_some(pair[1].founded_at.number)
-    };
-    Ok(all.windows(2).find_map(next))
+    for pair in all.windows(2) {
+        if former_group(groups, &pair[0], settings)?.id() == group {
+            return Ok(Some(pair[1].founded_at.number));
+        }
+    }
+    Ok(None)
 }
 
 /// Drops the envelopes that were ordered since the channel left its group with block `last`, or among the `before`

@@ -8,11 +8,12 @@
 //! docs/fabric-contract.md#joining-a-channel and docs/fabric-contract.md#onboarding.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
 use block_store::ledger::{Ledger, LedgerError};
+use channel_life::life::{Role, Survey};
 use channel_life::serving::Sources;
 use fabric_channel::ChannelConfig;
 use fabric_proto::common::Block;
@@ -20,7 +21,7 @@ use futures::future::join_all;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use super::former_groups::FormerGroups;
+use super::Inner;
 use super::join_block::{JoinBlock, OurKeys, group_of};
 use super::sources::{OpenError, Puller, Source};
 use crate::channels::verified_chain::{VerifiedBlock, VerifiedChain};
@@ -33,13 +34,16 @@ pub(super) struct Follower {
     pub(super) ledger: Arc<Ledger>,
     /// The first block to pull.
     pub(super) next: u64,
-    /// The groups that the channel has left, which cannot be rejoined.
-    pub(super) left: FormerGroups,
+    pub(super) registrar: Weak<Inner>,
+    /// The config sequence that was surveyed last, and whether this node is a consenter under it.
+    pub(super) role: Mutex<Option<(u64, bool)>>,
     pub(super) keys: OurKeys,
     pub(super) puller: Puller,
     pub(super) progress: Arc<Progress>,
     /// Where among the sources to begin, so that each attempt begins with another one.
     pub(super) attempt: usize,
+    /// Did the ledger lack the join block when it began?
+    pub(super) is_onboarding: bool,
 }
 
 /// What a follower has learnt, for reports about it.
@@ -129,6 +133,8 @@ impl Forbidding {
 pub(super) enum Outcome {
     /// The configuration in force names this node as a consenter, and the join block is stored.
     IsConsenter,
+    /// It has fetched the join block, and this node is no consenter.
+    Onboarded,
     /// What was pulled is another chain than that of the join block. The ledger is worth nothing.
     OtherChain {
         /// The source of its newest block.
@@ -195,6 +201,9 @@ impl Follower {
             if self.is_consenter(&position) {
                 return Ok(Outcome::IsConsenter);
             }
+            if self.is_onboarded(&position) {
+                return Ok(Outcome::Onboarded);
+            }
             let sources = self.sources(&position);
             let Some(endpoint) = sources.get(turn % sources.len().max(1)) else {
                 anyhow::bail!("the configuration of the channel names no orderer that blocks could be had from");
@@ -251,11 +260,27 @@ impl Follower {
         unreachable!("turns do not end")
     }
 
+    fn is_onboarded(&self, position: &VerifiedChain) -> bool {
+        self.is_onboarding && position.next() > self.join.number
+    }
+
     fn is_consenter(&self, position: &VerifiedChain) -> bool {
         let Some(config) = position.config() else { return false };
         position.next() > self.join.number
             && group_of(config).is_ok_and(|group| self.keys.membership(&group).is_some())
-            && !self.left.is_closed_at(&self.ledger, (position.next(), config.sequence()))
+            && self.may_order((position.next(), config.sequence()))
+    }
+
+    /// Could it order this block? Reads files when the config sequence changes. The `Life` deals with a failure of that.
+    fn may_order(&self, (next, sequence): (u64, u64)) -> bool {
+        let mut known = self.role.lock().unwrap_or_else(PoisonError::into_inner);
+        let survey = || {
+            let (survey, _) = self.registrar.upgrade()?.survey(&self.join, &self.ledger).ok()?;
+            Some(Survey { next, ..survey })
+        };
+        let may_order = || survey().is_none_or(|survey| matches!(survey.role(), Role::Consenter(_)));
+        let now = known.filter(|(at, _)| *at == sequence).unwrap_or_else(|| (sequence, may_order()));
+        known.insert(now).1
     }
 
     /// How many of the channel's consenters may be malicious.
@@ -273,7 +298,7 @@ impl Follower {
     async fn pull(&self, endpoint: &Source, position: &mut VerifiedChain) -> Result<(), PullEnd> {
         let wait_for = |number: u64| if number <= self.join.number { BLOCK_WAIT_MAX } else { QUIET_MAX };
         let mut blocks = endpoint.open(Seek::from(position.next()), wait_for(position.next())).await?;
-        while !self.is_consenter(position) {
+        while !self.is_consenter(position) && !self.is_onboarded(position) {
             let answer_timeout = wait_for(position.next());
             let block = timeout(answer_timeout, blocks.next()).await.map_err(|_| PullEnd::Silent(answer_timeout))??;
             self.take(block.ok_or(PullEnd::Ended)?, position).await?;

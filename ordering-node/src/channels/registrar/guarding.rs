@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use block_store::group::OrderingGroup;
 use channel_life::Signers;
 use channel_life::guard::{self, Known};
 use fabric_channel::ChannelConfig;
@@ -56,6 +57,25 @@ pub(super) fn log_findings(channel: Arc<Channel>, settings: GroupSettings) -> im
             if log.look() {
                 pause = (2 * pause).min(PAUSE_MAX);
             }
+        }
+    }
+}
+
+/// Warns where the channel's policy does not suit its group's settings, now and after each change.
+pub(super) async fn remark_on_policy(group: OrderingGroup, channel: Arc<Channel>) {
+    let (mut sequences, mut said) = (channel.watch_sequence(), Vec::new());
+    loop {
+        sequences.mark_unchanged();
+        let (group, config) = (group.clone(), channel.config());
+        let Ok(remarks) = tokio::task::spawn_blocking(move || group.remarks_on_policy(&config)).await else { return };
+        if remarks != said {
+            for remark in &remarks {
+                tracing::warn!(channel = %channel.id(), "{remark}");
+            }
+            said = remarks;
+        }
+        if sequences.changed().await.is_err() {
+            return;
         }
     }
 }

@@ -3,45 +3,52 @@
 //! A group starts when its first channel is joined. All channels with the same consenters share it.
 
 mod ending;
+mod hosted;
 mod inheritance;
+mod standing;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use anyhow::Context as _;
 use block_store::consenter_history::ConsenterSpan;
 use block_store::group::OrderingGroup;
 use blockcutter::{Level, Verification};
+use channel_life::life::Arrival;
 use fabric_channel::{ChannelConfig, NamedSettings};
 use fabric_proto::ChannelId;
 use frontend_shim::channels::settings::FileSettings;
 use frontend_shim::identity::signing::SigningIdentity;
 use frontend_shim::links::router::Router;
+use frontend_shim::links::trial::OwnNode;
 use frontend_shim::release::Notice;
 use mod_smart::quorum::Voters;
-use mod_smart::{GroupId, Limits, ReplicaId};
+use mod_smart::{GroupId, Limits};
 use replica_host::disk::DirDisk;
 use replica_host::journal::Durability;
-use replica_host::mesh::{Mesh, MeshAcceptor, MeshHandle, MeshLimits, MeshSetup};
+use replica_host::mesh::{Mesh, MeshAcceptor, MeshLimits, MeshSetup};
 use replica_host::net::directory::Directory;
 use replica_host::settings::GroupSettings;
 use replica_host::tls::identity::TlsIdentity;
 use replica_host::work_pool::WorkPool;
-use tokio::sync::oneshot;
 
+pub(super) use self::ending::holds_requests;
 use self::ending::{GroupStart, OnCall, Traces};
+pub use self::hosted::HostedGroup;
+use self::hosted::Trials;
 use super::destinations::{ChannelDestinations, Destination};
 use super::join_block::Membership;
+use super::store::JoinStore;
 use super::stored_settings;
 use crate::channels::catch_up::BlockSource;
-use crate::execution::embedded::{self, EmbeddedFrontend};
+use crate::config::GroupLife;
+use crate::execution::embedded;
 use crate::execution::evidence;
-use crate::execution::group::{self, GroupHandle, GroupSetup};
-use crate::execution::hosted::Control;
+use crate::execution::group::{self, GroupSetup};
 use crate::execution::joined::{JoinedChannel, JoinedChannels};
 use crate::execution::resubmission::{self, Resubmissions};
-use crate::fault::{Fault, Faults};
+use crate::fault::Faults;
 use crate::keys::{NodeKeyring, OwnMember};
 use crate::sessions::SessionHost;
 
@@ -81,14 +88,23 @@ pub struct HostingSetup {
 }
 
 /// The running groups.
-#[derive(Debug)]
 pub struct Hosting {
     setup: HostingSetup,
     /// The highest level that this node consents to.
     pub(super) level: Level,
+    /// Has its operator set that?
+    is_level_set: bool,
+    store: Arc<JoinStore>,
+    pub(super) own_node: OnceLock<OwnNode>,
     groups: Mutex<BTreeMap<GroupId, Running>>,
     ended: Mutex<BTreeMap<GroupId, Option<OnCall>>>,
     destinations: ChannelDestinations,
+}
+
+impl std::fmt::Debug for Hosting {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_set().entries(self.groups().keys()).finish()
+    }
 }
 
 /// A group, with what it takes to end it.
@@ -97,6 +113,8 @@ struct Running {
     hosted: Arc<HostedGroup>,
     origin: GroupStart,
     resubmissions: Resubmissions,
+    /// Is its first decision noted?
+    is_noted: bool,
 }
 
 /// Channels that come to a group.
@@ -113,36 +131,45 @@ pub(super) struct Joining {
     pub(super) former: Vec<(ChannelId, Arc<JoinedChannel>)>,
     /// Whether envelopes wait for it.
     pub(super) arrival: Arrival,
+    /// Who may found the group without the others, if it starts for a trial.
+    pub(super) founders: Option<Voters>,
 }
 
-/// What clients see of a channel that comes to a group.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Arrival {
-    /// It is served, and refuses envelopes until enough members are in reach.
-    Here,
-    /// It was served by another group just now: its envelopes wait until enough members are in reach.
-    Moving,
-}
+impl Joining {
+    /// Lets the channels of another one come along.
+    pub(super) fn add(&mut self, other: Self) {
+        self.channels.extend(other.channels);
+        self.former.extend(other.former);
+    }
 
-/// One running group.
-#[derive(Debug)]
-pub struct HostedGroup {
-    /// Our place in it.
-    pub me: ReplicaId,
-    /// Its links to the other members.
-    pub mesh: MeshHandle,
-    /// Its tasks.
-    pub group: GroupHandle,
-    /// The frontend of our own clients.
-    pub frontend: Option<EmbeddedFrontend>,
-    /// Envelopes of moved channels that their new groups do not accept yet.
-    pub(crate) spool: Arc<resubmission::Spool>,
+    /// Only starts the group.
+    pub(super) const fn without_channels(config: ChannelConfig, group: OrderingGroup, membership: Membership) -> Self {
+        Self {
+            config,
+            group,
+            membership,
+            channels: Vec::new(),
+            former: Vec::new(),
+            arrival: Arrival::Here,
+            founders: None,
+        }
+    }
 }
 
 impl Hosting {
-    pub(super) fn new(setup: HostingSetup, level: Level) -> Self {
+    pub(super) fn new(setup: HostingSetup, life: GroupLife, store: Arc<JoinStore>) -> Self {
         let destinations = ChannelDestinations::new(setup.settings.clone(), setup.dir.clone());
-        Self { setup, level, groups: Mutex::default(), ended: Mutex::default(), destinations }
+        let (level, is_level_set, own_node) = (life.level, life.is_level_set(), OnceLock::new());
+        Self {
+            setup,
+            level,
+            is_level_set,
+            store,
+            own_node,
+            groups: Mutex::default(),
+            ended: Mutex::default(),
+            destinations,
+        }
     }
 
     /// The running groups, in the order of their ids.
@@ -162,10 +189,12 @@ impl Hosting {
     /// # Errors
     /// The group cannot be started, or a channel does not fit what it has ordered; the channels before that one are in.
     pub(super) async fn attach(&self, joining: Joining) -> anyhow::Result<()> {
-        let Joining { config, group: ordering, membership, channels, former, arrival } = joining;
+        let Joining { config, group: ordering, membership, channels, former, arrival, founders } = joining;
+        let (notes, group) = (self.store.notes(), ordering.id());
         let hosted = match self.find(ordering.id()) {
             Some(hosted) => {
                 for (id, channel) in channels.iter().chain(&former) {
+                    hosted.group.sessions.channels.set_base(id, notes.base(group, id));
                     hosted.join(id, channel).await?;
                 }
                 hosted
@@ -176,8 +205,11 @@ impl Hosting {
                     before.map(|origin| (origin.channels.list(), origin.settled)).unwrap_or_default();
                 let joined = Arc::unwrap_or_clone(joined).into_iter().chain(channels.iter().chain(&former).cloned());
                 let channels: JoinedChannels = joined.collect();
-                let directory = self.directory(&ordering, channels.clone());
-                self.start(GroupStart { config, group: ordering, membership, channels, directory, settled }).await?
+                channels.list().keys().for_each(|id| channels.set_base(id, notes.base(group, id)));
+                let trials = Trials::default();
+                let directory = self.directory(&ordering, channels.clone(), trials.clone());
+                let origin = GroupStart { config, group: ordering, membership, channels, directory, trials, settled };
+                self.start(origin, founders).await?
             }
         };
         let Some(frontend) = &hosted.frontend else {
@@ -214,6 +246,11 @@ impl Hosting {
     /// What signs this node's blocks.
     pub(crate) fn identity(&self) -> &SigningIdentity {
         &self.setup.identity
+    }
+
+    /// What it shows to other nodes when it dials.
+    pub(super) const fn mesh_identity(&self) -> &TlsIdentity {
+        &self.setup.mesh_identity
     }
 
     /// Are certificates collected here?
@@ -288,27 +325,40 @@ impl Hosting {
         }
     }
 
-    fn directory(&self, group: &OrderingGroup, joined: JoinedChannels) -> Arc<Directory> {
-        let in_force = move || joined.list().values().map(|channel| channel.served.config()).collect();
+    fn directory(&self, group: &OrderingGroup, joined: JoinedChannels, trials: Trials) -> Arc<Directory> {
+        let in_force =
+            move || joined.list().values().map(|channel| channel.served.config()).chain(trials.configs()).collect();
         Arc::new(Directory::following(group, self.setup.addresses.clone(), in_force))
     }
 
     /// Starts a group. A failure leaves no task, no lock, and no new folder unless the replica may have voted.
-    async fn start(&self, origin: GroupStart) -> anyhow::Result<Arc<HostedGroup>> {
+    async fn start(&self, origin: GroupStart, founders: Option<Voters>) -> anyhow::Result<Arc<HostedGroup>> {
         let group = origin.group.id();
         let (dir, journal_dir) = self.folders(group);
         let mut traces = Traces { mesh: None, new_folders: vec![journal_dir, dir] };
         traces.new_folders.retain(|folder| folder.try_exists().is_ok_and(|exists| !exists));
-        let started = self.try_start(origin, &mut traces).await;
+        let started = self.try_start(origin, founders, &mut traces).await;
         if started.is_err() {
             self.undo_start(group, traces).await;
         }
         started
     }
 
-    async fn try_start(&self, origin: GroupStart, traces: &mut Traces) -> anyhow::Result<Arc<HostedGroup>> {
-        let GroupStart { config, group: ordering, membership: Membership { me, pinned }, channels, directory, settled } =
-            origin.clone();
+    async fn try_start(
+        &self,
+        origin: GroupStart,
+        founders: Option<Voters>,
+        traces: &mut Traces,
+    ) -> anyhow::Result<Arc<HostedGroup>> {
+        let GroupStart {
+            config,
+            group: ordering,
+            membership: Membership { me, pinned },
+            channels,
+            directory,
+            trials,
+            settled,
+        } = origin.clone();
         let (setup, id, view) = (&self.setup, ordering.id(), ordering.view().clone());
         // A frontend of the new group resubmits what a channel's old group still orders.
         let frontend = (self.collects() || ordering.moves() > 0)
@@ -369,17 +419,23 @@ impl Hosting {
             faults: setup.faults.clone(),
         };
         let observer = frontend.as_ref().map(embedded::Prepared::observer).unwrap_or_default();
-        let group = group::start_observed(group, observer).await?;
+        let notes = self.store.notes();
+        let (founding, may_be_new) = (notes.founding(&view, founders), !notes.has_begun(id));
+        let (group, own_requests) = group::start_in_node(group, observer, founding).await?;
         traces.new_folders.clear();
+        resubmissions.follow(group.replica.status.clone());
         let folder = setup.dir.with_file_name(evidence::FOLDER);
         let found = group.replica.misbehaviour.double_votes().watch();
         tokio::spawn(mesh.until_closed(evidence::keep(folder, ordering.clone(), found)));
         let settings = ordering.settings();
         tracing::info!(group = %id, replica = %me, of = view.n(), %settings, "hosting an ordering group");
         let frontend = frontend.map(|frontend| frontend.start(Arc::clone(&group.sessions), &mesh));
-        let hosted = Arc::new(HostedGroup { me, mesh, group, frontend, spool });
+        if let Some((frontend, own_node)) = frontend.as_ref().zip(self.own_node.get()) {
+            frontend.reach_own_node(Arc::clone(own_node));
+        }
+        let hosted = Arc::new(HostedGroup { me, mesh, group, frontend, spool, own_requests, may_be_new, trials });
         self.ended().remove(&id);
-        self.groups().insert(id, Running { hosted: Arc::clone(&hosted), origin, resubmissions });
+        self.groups().insert(id, Running { hosted: Arc::clone(&hosted), origin, resubmissions, is_noted: false });
         Ok(hosted)
     }
 
@@ -394,56 +450,6 @@ impl Hosting {
 
     fn groups(&self) -> MutexGuard<'_, BTreeMap<GroupId, Running>> {
         self.groups.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-impl HostedGroup {
-    /// Its id.
-    #[must_use]
-    pub fn id(&self) -> GroupId {
-        self.group.sessions.view.group()
-    }
-
-    /// Does it order no channel of this node, because all have moved or were removed?
-    #[must_use]
-    pub fn is_resting(&self) -> bool {
-        self.group.sessions.channels.list().values().all(|channel| channel.moved.borrow().is_some())
-    }
-
-    /// This member and those that are linked with it in both directions.
-    #[must_use]
-    pub fn reached(&self) -> Voters {
-        embedded::linked(self.me, &self.mesh)
-    }
-
-    /// Are they a quorum?
-    #[must_use]
-    pub fn has_quorum(&self) -> bool {
-        self.group.sessions.view.is_quorum(self.reached())
-    }
-
-    /// Lets a group that rests stop warning of members that are gone, such as one that has a new key now.
-    pub(super) fn update_resting(&self) {
-        let is_resting = self.is_resting();
-        self.mesh.set_resting(is_resting);
-        if let Some(frontend) = &self.frontend {
-            frontend.set_resting(is_resting);
-        }
-    }
-
-    async fn join(&self, id: &ChannelId, channel: &Arc<JoinedChannel>) -> Result<(), Fault> {
-        let (done, joined) = oneshot::channel();
-        let join = Control::Join { id: id.clone(), channel: Arc::clone(channel), done };
-        self.group.replica.control.send(join).await.map_err(|_| Fault::Ended("effects"))?;
-        joined.await.unwrap_or(Err(Fault::Ended("effects")))
-    }
-
-    /// A group whose tasks have ended touches nothing any more.
-    async fn leave(&self, id: &ChannelId) {
-        let (done, left) = oneshot::channel();
-        if self.group.replica.control.send(Control::Leave { id: id.clone(), done }).await.is_ok() {
-            drop(left.await);
-        }
     }
 }
 

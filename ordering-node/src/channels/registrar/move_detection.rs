@@ -1,6 +1,6 @@
 //! Detects that a channel has moved when no member of its old group can say so.
 //!
-//! That happens if the group's folders were deleted, or this node was restored from an old backup.
+//! That happens if the group's folders were lost, or this node was restored from an old backup.
 //!
 //! When the group has had no quorum for a while, or makes no progress with the channel, this node asks the channel's
 //! orderers for the config blocks after its own. It trusts none of them: each block must be signed as the configuration
@@ -8,10 +8,12 @@
 //! That block is the last that the group ordered, so the node leaves the group and follows the channel to its new
 //! consenters.
 
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
+use channel_life::life::Event;
+use channel_life::notes::Mark;
 use fabric_channel::{BlockVerifier, ChannelConfig, consenter_set};
 use fabric_proto::ChannelId;
 use fabric_proto::common::{Block, BlockHeader};
@@ -21,22 +23,20 @@ use futures::stream::FuturesUnordered;
 use mod_smart::GroupId;
 use tokio::time::timeout;
 
-use super::hosting::{Arrival, HostedGroup};
-use super::join_block::JoinBlock;
+use super::Inner;
+use super::hosting::HostedGroup;
+use super::performer::Reporter;
 use super::sources::Source;
-use super::takeover::is_asking;
-use super::{Entry, Inner};
-use crate::channels::participation::ConsensusRelation;
 use crate::channels::verified_chain::VerifiedChain;
 use crate::client::{Content, DeliverClient, Position, Seek};
 use crate::execution::joined::JoinedChannel;
 
 /// Runs for as long as the group orders the channel here.
-pub(super) async fn watch_for_move(inner: Weak<Inner>, id: ChannelId, group: GroupId, channel: Arc<JoinedChannel>) {
-    let (mut missed, mut due) = (0, MISSED_MIN);
+pub(super) async fn watch_for_move(reporter: Reporter, group: GroupId, channel: Arc<JoinedChannel>) {
+    let (id, mut missed, mut due) = (&reporter.id, 0, MISSED_MIN);
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
-        let Some(inner) = inner.upgrade() else { return };
+        let Some(inner) = reporter.inner.upgrade() else { return };
         // A group that is not attached yet is starting. Too few of its members may still have the channel to certify
         // its last block, and a group of only late members does not know that block.
         let is_at_work =
@@ -50,12 +50,12 @@ pub(super) async fn watch_for_move(inner: Weak<Inner>, id: ChannelId, group: Gro
             continue;
         }
         (missed, due) = (0, (due * 2).min(MISSED_MAX));
-        match inner.has_ended(&id, &channel, group).await {
+        match inner.has_ended(id, &channel, group).await {
             Ok(false) => {}
             Ok(true) => {
-                // In a new task, because this one is aborted when its entry is replaced.
-                tokio::spawn(async move { inner.follow_instead(&id, &channel, group).await });
-                return;
+                tracing::info!(channel = %id, %group, height = channel.ledger.height(),
+                    "the channel has moved to other consenters, and nobody of its old group is there: its blocks are fetched from those who have them");
+                return reporter.report(Event::Ended);
             }
             Err(error) => {
                 tracing::warn!(channel = %id, error = format!("{error:#}"), "cannot look where the channel is ordered")
@@ -65,10 +65,11 @@ pub(super) async fn watch_for_move(inner: Weak<Inner>, id: ChannelId, group: Gro
 }
 
 impl Inner {
-    /// Does any orderer prove that the channel has other consenters now? Then that is noted.
+    /// Does any orderer prove that the channel has other consenters now?
     async fn has_ended(&self, id: &ChannelId, channel: &JoinedChannel, group: GroupId) -> anyhow::Result<bool> {
         // During a takeover, later blocks come from the group if it has a quorum.
-        if is_asking(self.store.marked(id)?) && self.hosting.find(group).is_some_and(|hosted| hosted.has_quorum()) {
+        if Mark::is_asking(self.store.marked(id)?) && self.hosting.find(group).is_some_and(|hosted| hosted.has_quorum())
+        {
             return Ok(false);
         }
         let (ledger, collects) = (Arc::clone(&channel.ledger), self.hosting.collects());
@@ -90,41 +91,7 @@ impl Inner {
             }
             false
         };
-        if !timeout(SEARCH_TIMEOUT, any).await.unwrap_or(false) {
-            return Ok(false);
-        }
-        self.note_ended(id, &channel.ledger, group)?;
-        Ok(true)
-    }
-
-    /// Leaves a group that has ended.
-    async fn follow_instead(self: &Arc<Self>, id: &ChannelId, left: &Arc<JoinedChannel>, group: GroupId) {
-        let _change = self.change.lock().await;
-        let is_same =
-            matches!(self.entries().get(id), Some(Entry::Consenter { channel, .. }) if Arc::ptr_eq(channel, left));
-        if !is_same {
-            return;
-        }
-        tracing::info!(channel = %id, %group, height = left.ledger.height(),
-            "the channel has moved to other consenters, and nobody of its old group is there: its blocks are fetched from those who have them");
-        if let Err(error) = self.leave_ended_group(id, left).await {
-            tracing::error!(channel = %id, error = format!("{error:#}"), "the channel cannot be followed to its new consenters");
-            self.fail(
-                id,
-                ConsensusRelation::Follower,
-                format!("it cannot be followed to its new consenters: {error:#}"),
-            );
-        }
-    }
-
-    async fn leave_ended_group(self: &Arc<Self>, id: &ChannelId, left: &Arc<JoinedChannel>) -> anyhow::Result<()> {
-        let join = JoinBlock::decode(self.store.read(id)?).map_err(anyhow::Error::msg)?;
-        let changing = Entry::Changing { relation: ConsensusRelation::Follower, height: left.ledger.height() };
-        let entry = self.entries().insert(id.clone(), changing);
-        self.leave(id, entry).await;
-        self.end_asking(id)?;
-        let prepared = self.prepare(join, 0, Arc::clone(&left.ledger))?;
-        self.go_on(prepared, Arrival::Here, None).await
+        Ok(timeout(SEARCH_TIMEOUT, any).await.unwrap_or(false))
     }
 }
 

@@ -13,14 +13,9 @@ use fabric_proto::metadata::last_config_index;
 use prost::Message as _;
 use sha2::{Digest as _, Sha256};
 
-/// The command that votes to open the channel in this span's group. None if the group has made blocks of it. Reads
-/// files.
-pub(super) fn opening(id: &ChannelId, ledger: &Ledger, span: &ConsenterSpan) -> anyhow::Result<Option<Command>> {
+/// The command that votes to open the channel in this span's group. None if the ledger is pruned too far. Reads files.
+pub(super) fn opening_vote(id: &ChannelId, ledger: &Ledger, span: &ConsenterSpan) -> anyhow::Result<Option<Command>> {
     let Tip { number, .. } = span.founded_at;
-    // A group that has forgotten these blocks would order others in their place.
-    if ledger.height() > number + 1 {
-        return Ok(None);
-    }
     if span.moves > 0 {
         let command = take_up_after(id, ledger, span.founded_at, span.config.consenters().len());
         // Its sources keep the envelopes that the command names until the group has made later blocks.

@@ -109,20 +109,23 @@ impl<'a> Round<'a> {
     }
 
     fn judge_all(&mut self) -> Vec<Service> {
-        let ids: Vec<ChannelId> = self.inner.entries().keys().cloned().collect();
-        ids.iter().filter_map(|id| self.judge(id)).collect()
+        self.inner.joined().iter().filter_map(|id| self.judge(id)).collect()
     }
 
     fn judge(&mut self, id: &ChannelId) -> Option<Service> {
         let (inner, now) = (self.inner, self.now);
         let (standing, mut info) =
             inner.entries().get(id).map(|entry| (Standing::of(entry), entry.info(id, inner.hosting.collects())))?;
-        let evidence = inner.evidence(&standing, info.height, &mut self.groups);
+        let evidence = inner.evidence((id, &standing), info.height, &mut self.groups);
         let judge = self.judges.entry(id.clone()).or_insert_with(|| Judge::joined(now));
         let (before, verdict) = (judge.verdict().clone(), judge.judge(now, &evidence).clone());
         log(id, &before, &verdict);
-        if let Standing::Consenter { channel, .. } = &standing {
-            enforce(&channel.served, judge, now);
+        match &standing {
+            Standing::Consenter { channel, .. } => enforce(&channel.served, judge, now),
+            Standing::HeldBack(_) => {
+                inner.channels.find(id.as_str()).iter().for_each(|served| enforce(served, judge, now))
+            }
+            Standing::Follower(_) | Standing::Other(_) => {}
         }
         info.status = info::status(judge, &evidence, &standing);
         Some(Service { info, verdict, is_returning: judge.is_returning(now) })

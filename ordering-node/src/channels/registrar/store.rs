@@ -9,7 +9,9 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use anyhow::Context as _;
+use arc_swap::ArcSwap;
 use bytes::Bytes;
+use channel_life::notes::{Left, Mark, Note, Notes};
 use fabric_channel::recovery::Hash;
 use fabric_proto::ChannelId;
 use mod_smart::GroupId;
@@ -18,9 +20,14 @@ use replica_host::disk::{DirDisk, Disk, DiskError};
 /// The folder of join blocks: `<channel>.block`, and `<channel>.removing` from the moment a removal begins until
 /// nothing of the channel is left. Beside them `<channel>.taken-over` says what became of a chain of Fabric's own
 /// orderer, and `<channel>.left` which groups the channel has left. `FENCED` and `SIGNED` hold what a
-/// [recovery](super::recovery) has committed the node to.
+/// [recovery](super::recovery) has committed the node to, and `NOTES` its other [`Notes`].
 #[derive(Debug)]
-pub(super) struct JoinStore(Arc<dyn Disk>, Mutex<()>);
+pub(super) struct JoinStore {
+    disk: Arc<dyn Disk>,
+    /// Channels are prepared in parallel, and all files share one temporary name.
+    writing: Mutex<()>,
+    notes: ArcSwap<Notes>,
+}
 
 /// What the folder held when the node started.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -31,35 +38,44 @@ pub(super) struct StoredJoins {
     pub(super) removing: Vec<ChannelId>,
 }
 
-/// What became of the chain of a channel that Fabric's own orderer left here.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Mark {
-    /// Its blocks up to this one are in the ledger, and the group is asked to go on after it.
-    Asking(u64),
-    /// The group has gone on; up to this block others had ordered it.
-    Open(u64),
-    /// The channel was removed since then. Its old files are not looked at again.
-    Spent,
-}
-
 impl JoinStore {
     pub(super) fn open(dir: &Path) -> Result<(Self, StoredJoins), DiskError> {
         Self::over(Arc::new(DirDisk::open(dir)?))
     }
 
     fn over(disk: Arc<dyn Disk>) -> Result<(Self, StoredJoins), DiskError> {
-        let mut joins = StoredJoins::default();
+        let (mut joins, mut notes) = (StoredJoins::default(), Notes::default());
         for name in disk.list()? {
             match parse(&name) {
                 Some((channel, State::Joined)) => joins.joined.push((channel, read(&*disk, &name)?)),
                 Some((channel, State::Removing)) => joins.removing.push(channel),
                 Some((_, State::Marked | State::Left)) => {}
                 None if name == FENCED || name == SIGNED => {}
+                None if name == NOTES => notes = read_notes(&read(&*disk, NOTES)?),
                 None if name == NEW => disk.remove(NEW)?,
                 None => tracing::warn!(name, "a file that is no join block lies in the folder of joined channels"),
             }
         }
-        Ok((Self(disk, Mutex::default()), joins))
+        Ok((Self { disk, writing: Mutex::default(), notes: ArcSwap::from_pointee(notes) }, joins))
+    }
+
+    /// The notes that are durable.
+    pub(super) fn notes(&self) -> Arc<Notes> {
+        self.notes.load_full()
+    }
+
+    /// Adds to them. Durable when this returns.
+    pub(super) fn note(&self, more: impl IntoIterator<Item = Note>) -> Result<(), DiskError> {
+        let news: Vec<Note> = more.into_iter().filter(|note| !self.notes.load().has(note)).collect();
+        if news.is_empty() {
+            return Ok(());
+        }
+        let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut notes = Notes::clone(&self.notes.load());
+        news.into_iter().for_each(|note| notes.add(note));
+        self.disk.replace(NOTES, NEW, notes.to_string().as_bytes())?;
+        self.notes.store(Arc::new(notes));
+        Ok(())
     }
 
     /// Keeps the join block of a channel. Durable when this returns.
@@ -72,16 +88,15 @@ impl JoinStore {
         self.write(&file_name(channel, State::Marked), mark.to_string().as_bytes())
     }
 
-    /// Notes which groups a channel has left, each in words of its own. Durable when this returns.
-    pub(super) fn note_left(&self, channel: &ChannelId, groups: &BTreeSet<String>) -> Result<(), DiskError> {
-        let lines: String = groups.iter().flat_map(|group| [group, "\n"]).collect();
-        self.write(&file_name(channel, State::Left), lines.as_bytes())
+    /// Notes which groups a channel has left. Durable when this returns.
+    pub(super) fn note_left(&self, channel: &ChannelId, left: &Left) -> Result<(), DiskError> {
+        self.write(&file_name(channel, State::Left), left.to_string().as_bytes())
     }
 
     /// Which groups a channel has left.
-    pub(super) fn left(&self, channel: &ChannelId) -> Result<BTreeSet<String>, DiskError> {
+    pub(super) fn left(&self, channel: &ChannelId) -> Result<Left, DiskError> {
         let noted = self.read_if_any(&file_name(channel, State::Left))?.unwrap_or_default();
-        Ok(String::from_utf8_lossy(&noted).lines().map(str::to_owned).collect())
+        Ok(Left::parse(&String::from_utf8_lossy(&noted)))
     }
 
     /// The groups that this node has given up for good, by their ids under plain settings.
@@ -126,7 +141,7 @@ impl JoinStore {
     }
 
     fn read_if_any(&self, name: &str) -> Result<Option<Bytes>, DiskError> {
-        match read(&*self.0, name) {
+        match read(&*self.disk, name) {
             Err(error) if error.source.kind() == ErrorKind::NotFound => Ok(None),
             read => read.map(Some),
         }
@@ -135,42 +150,35 @@ impl JoinStore {
     /// What became of the chain that was found here, if one was.
     pub(super) fn marked(&self, channel: &ChannelId) -> Result<Option<Mark>, DiskError> {
         let Some(bytes) = self.read_if_any(&file_name(channel, State::Marked))? else { return Ok(None) };
-        // The file is written atomically. Foreign content counts as spent, so that the chain is not taken over twice.
-        Ok(Some(std::str::from_utf8(&bytes).ok().and_then(Mark::parse).unwrap_or(Mark::Spent)))
+        Ok(Some(Mark::parse(&String::from_utf8_lossy(&bytes))))
     }
 
     fn write(&self, name: &str, bytes: &[u8]) -> Result<(), DiskError> {
-        // Channels are prepared in parallel, and all files share one temporary name.
-        let _one_at_a_time = self.1.lock().unwrap_or_else(PoisonError::into_inner);
-        self.0.replace(name, NEW, bytes)
+        let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+        self.disk.replace(name, NEW, bytes)
     }
 
     /// The join block of a channel.
     pub(super) fn read(&self, channel: &ChannelId) -> Result<Bytes, DiskError> {
-        read(&*self.0, &file_name(channel, State::Joined))
+        read(&*self.disk, &file_name(channel, State::Joined))
     }
 
     /// Notes that a channel is being removed: after a crash nothing goes on with it but the removal.
     pub(super) fn begin_removal(&self, channel: &ChannelId) -> Result<(), DiskError> {
-        self.0.rename(&file_name(channel, State::Joined), &file_name(channel, State::Removing))?;
-        self.0.sync_names()
-    }
-
-    /// Is there a join block of the channel, readable or not? A channel whose takeover has failed has none.
-    pub(super) fn has(&self, channel: &ChannelId) -> Result<bool, DiskError> {
-        Ok(self.0.list()?.contains(&file_name(channel, State::Joined)))
+        self.disk.rename(&file_name(channel, State::Joined), &file_name(channel, State::Removing))?;
+        self.disk.sync_names()
     }
 
     /// Forgets that a channel was joined, and nothing else.
     pub(super) fn forget(&self, channel: &ChannelId) -> Result<(), DiskError> {
-        self.0.remove(&file_name(channel, State::Joined))?;
-        self.0.sync_names()
+        self.disk.remove(&file_name(channel, State::Joined))?;
+        self.disk.sync_names()
     }
 
     /// Forgets a channel of which nothing is left.
     pub(super) fn end_removal(&self, channel: &ChannelId) -> Result<(), DiskError> {
-        self.0.remove(&file_name(channel, State::Removing))?;
-        self.0.sync_names()
+        self.disk.remove(&file_name(channel, State::Removing))?;
+        self.disk.sync_names()
     }
 }
 
@@ -180,26 +188,6 @@ enum State {
     Removing,
     Marked,
     Left,
-}
-
-impl Mark {
-    fn parse(text: &str) -> Option<Self> {
-        match text.split_once(' ') {
-            Some((ASKING, number)) => Some(Self::Asking(number.parse().ok()?)),
-            Some((OPEN, number)) => Some(Self::Open(number.parse().ok()?)),
-            _ => (text == SPENT).then_some(Self::Spent),
-        }
-    }
-}
-
-impl std::fmt::Display for Mark {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::Asking(number) => write!(f, "{ASKING} {number}"),
-            Self::Open(number) => write!(f, "{OPEN} {number}"),
-            Self::Spent => f.write_str(SPENT),
-        }
-    }
 }
 
 /// File names have at most 255 bytes and channel names 249, so the longest names get shorter suffixes.
@@ -227,6 +215,15 @@ fn parse(name: &str) -> Option<(ChannelId, State)> {
     Some((ChannelId::new(channel).ok()?, state))
 }
 
+fn read_notes(bytes: &[u8]) -> Notes {
+    let text = String::from_utf8_lossy(bytes);
+    let (notes, damaged) = Notes::parse(&text);
+    if !damaged.is_empty() {
+        tracing::warn!(lines = damaged.len(), "joined/{NOTES} in the data folder has damaged lines; check the disk");
+    }
+    notes
+}
+
 fn read(disk: &dyn Disk, name: &str) -> Result<Bytes, DiskError> {
     let file = disk.open(name)?;
     let mut bytes = vec![0; usize::try_from(file.len()?).unwrap_or(usize::MAX)];
@@ -238,6 +235,7 @@ fn read(disk: &dyn Disk, name: &str) -> Result<Bytes, DiskError> {
 const NEW: &str = "NEW";
 const FENCED: &str = "FENCED";
 const SIGNED: &str = "SIGNED";
+const NOTES: &str = "NOTES";
 const JOINED: &str = ".block";
 const REMOVING: &str = ".removing";
 const MARKED: &str = ".taken-over";
@@ -245,10 +243,6 @@ const LEFT: &str = ".left";
 const REMOVING_SHORT: &str = ".gone";
 const MARKED_SHORT: &str = ".taken";
 const FILE_NAME_BYTES_MAX: usize = 255;
-
-const ASKING: &str = "asking";
-const OPEN: &str = "open";
-const SPENT: &str = "removed";
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
@@ -303,8 +297,8 @@ mod tests {
     fn what_a_channel_has_left_outlives_it() {
         let disk = MemDisk::default();
         let (store, _) = JoinStore::over(Arc::new(disk.clone())).unwrap();
-        assert_eq!(store.left(&id("ch")).unwrap(), BTreeSet::new());
-        let groups = BTreeSet::from(["a 1".to_owned(), "a 2".to_owned()]);
+        assert_eq!(store.left(&id("ch")).unwrap(), Left::default());
+        let groups = Left::parse("a 1\na 2\n");
         store.note_left(&id("ch"), &groups).unwrap();
         store.keep(&id("ch"), b"one").unwrap();
         store.begin_removal(&id("ch")).unwrap();
@@ -316,7 +310,7 @@ mod tests {
     fn what_is_noted_of_many_channels_at_once_is_all_there() {
         let disk = MemDisk::default();
         let (store, _) = JoinStore::over(Arc::new(disk.clone())).unwrap();
-        let note = |number: u32| BTreeSet::from([format!("group {number}")]);
+        let note = |number: u32| Left::parse(&format!("group {number}"));
         std::thread::scope(|scope| {
             for number in 0..16 {
                 let store = &store;
@@ -335,7 +329,7 @@ mod tests {
         let longest = id(&"a".repeat(ChannelId::BYTES_MAX));
         store.keep(&longest, b"one").unwrap();
         store.mark(&longest, Mark::Open(7)).unwrap();
-        store.note_left(&longest, &BTreeSet::new()).unwrap();
+        store.note_left(&longest, &Left::default()).unwrap();
         assert_eq!(store.marked(&longest).unwrap(), Some(Mark::Open(7)));
         store.begin_removal(&longest).unwrap();
         drop(store);

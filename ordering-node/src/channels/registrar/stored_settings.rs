@@ -6,7 +6,7 @@
 //! node's file may change, and the group is found by what is stored.
 
 use std::io::ErrorKind;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use anyhow::{Context as _, bail};
 use block_store::consenter_history::ConsenterSpan;
@@ -30,19 +30,34 @@ struct Founded {
 /// The same consenters have worked here under other settings, or the disk fails.
 pub(super) fn keep(groups: &Path, group: &OrderingGroup) -> anyhow::Result<()> {
     let folder = groups.join(hex::encode(group.id().0));
+    check(groups, group)?;
     if folder.join(FILE).exists() {
         return Ok(());
     }
-    check(groups, group)?;
+    if !folder.exists() {
+        DirDisk::open(&folder)?.replace(UNDECIDED, NEW, &[])?;
+    }
     let founded = Founded { consenters: hex::encode(group.plain_id().0), ordering: group.settings().clone() };
     let text = toml::to_string(&founded).context("cannot write the settings of the group")?;
     write(&folder, &format!("{NOTICE}{text}")).context("cannot keep the settings of the group")
 }
 
+/// Notes that a group has delivered a decision here, and that this node votes in it. Until then its settings bind nobody: they may be a mistake.
+pub(super) fn note_decided(groups: &Path, group: GroupId) -> anyhow::Result<()> {
+    let folder = DirDisk::open(groups.join(hex::encode(group.0)))?;
+    folder.remove(UNDECIDED)?;
+    Ok(folder.sync_names()?)
+}
+
+/// Does the folder of a group hold a decision? Those of earlier releases count as holding one.
+pub(super) fn has_decided(groups: &Path, group: GroupId) -> bool {
+    is_known(groups, group) && !groups.join(hex::encode(group.0)).join(UNDECIDED).exists()
+}
+
 /// Refuses a group whose consenters have worked here under other settings.
 pub(super) fn check(groups: &Path, group: &OrderingGroup) -> anyhow::Result<()> {
-    if !is_known(groups, group.id())
-        && let Some((other, before)) = others(groups, group)?
+    if !has_decided(groups, group.id())
+        && let Some(before) = others(groups, group)?
     {
         let ours = group.settings();
         let difference = ours.difference(&before).map_or_else(String::new, |difference| format!(": {difference}"));
@@ -50,9 +65,8 @@ pub(super) fn check(groups: &Path, group: &OrderingGroup) -> anyhow::Result<()> 
             "the configuration has other settings in its section of ordering than those under which this node has ordered with \
              the same consenters (here: the configuration, there: before){difference}. Put them back under [ordering]: \
              {}. A live channel gets other settings by `orderer-node settings --propose`, a new one by a mark in its genesis \
-             block. If this node joined with wrong settings and never had a quorum, delete {} instead. They were: {before}",
-            before.lines().join("; "),
-            other.display()
+             block. They were: {before}",
+            before.lines().join("; ")
         );
     }
     Ok(())
@@ -68,21 +82,21 @@ pub(crate) fn former_group(
     settings: &GroupSettings,
 ) -> anyhow::Result<OrderingGroup> {
     let group = span.group(settings)?;
-    if group.named_settings().is_some() || is_known(groups, group.id()) {
+    if group.named_settings().is_some() || has_decided(groups, group.id()) {
         return Ok(group);
     }
     match others(groups, &group)? {
-        Some((_, before)) => Ok(span.group(&before)?),
+        Some(before) => Ok(span.group(&before)?),
         None => Ok(group),
     }
 }
 
-/// The folder and settings of another group of the same consenters that has worked here.
-fn others(groups: &Path, group: &OrderingGroup) -> anyhow::Result<Option<(PathBuf, GroupSettings)>> {
+/// The settings of another group of the same consenters that has worked here.
+fn others(groups: &Path, group: &OrderingGroup) -> anyhow::Result<Option<GroupSettings>> {
     // Groups from before there were settings have no such file, and are named by the plain id.
     let plain = groups.join(hex::encode(group.plain_id().0));
-    if plain.exists() && !plain.join(FILE).exists() {
-        return Ok(Some((plain, GroupSettings::plain())));
+    if has_decided(groups, group.plain_id()) && !plain.join(FILE).exists() {
+        return Ok(Some(GroupSettings::plain()));
     }
     let entries = match std::fs::read_dir(groups) {
         Ok(entries) => entries,
@@ -99,8 +113,8 @@ fn others(groups: &Path, group: &OrderingGroup) -> anyhow::Result<Option<(PathBu
         };
         let founded: Founded = toml::from_str(&text)
             .with_context(|| format!("{} does not tell the settings of a group", file.display()))?;
-        if founded.consenters == hex::encode(group.plain_id().0) {
-            return Ok(Some((folder, founded.ordering)));
+        if founded.consenters == hex::encode(group.plain_id().0) && !folder.join(UNDECIDED).exists() {
+            return Ok(Some(founded.ordering));
         }
     }
     Ok(None)
@@ -116,6 +130,7 @@ pub(super) fn is_known(groups: &Path, group: GroupId) -> bool {
 }
 
 const FILE: &str = "settings.toml";
+const UNDECIDED: &str = "undecided";
 const NEW: &str = "settings.new";
 const NOTICE: &str =
     "# What this group was founded with. It is part of the group's name: changes here mean nothing.\n\n";
@@ -142,6 +157,7 @@ mod tests {
         let groups = tempfile::tempdir().unwrap();
         let keep = |settings: &str| keep(groups.path(), &group(0, settings)).map_err(|error| error.to_string());
         keep("window = 4").unwrap();
+        note_decided(groups.path(), group(0, "window = 4").id()).unwrap();
         keep("window = 4").unwrap();
         let error = keep("window = 1").unwrap_err();
         assert!(error.contains("`window` is 1 here and 4 there"), "{error}");
@@ -169,6 +185,9 @@ mod tests {
         let found = || former_group(groups.path(), &span, &file).unwrap().id();
         assert_eq!(found(), group(0, "window = 8").id());
         keep(groups.path(), &group(0, "window = 4")).unwrap();
+        assert_eq!(found(), group(0, "window = 8").id(), "settings that never had a quorum bind nobody");
+        keep(groups.path(), &group(0, "window = 8")).unwrap();
+        note_decided(groups.path(), group(0, "window = 4").id()).unwrap();
         assert_eq!(found(), group(0, "window = 4").id());
     }
 

@@ -17,6 +17,7 @@ use anyhow::Context as _;
 use block_store::fabric_ledger::{FabricBlocks, chains};
 use block_store::ledger::{Ledger, Tip};
 use bytes::Bytes;
+use channel_life::notes::Mark;
 use fabric_channel::join_block::JoinBlockError;
 use fabric_channel::{consenter_set, join_block};
 use fabric_proto::ChannelId;
@@ -28,17 +29,16 @@ use tokio::time::timeout;
 use super::Inner;
 use super::hosting::HostedGroup;
 use super::opening::take_up_at;
-use super::store::{Mark, StoredJoins};
+use super::store::StoredJoins;
 use crate::channels::catch_up::TipAnswers;
-use crate::channels::participation::ConsensusRelation;
 use crate::channels::verified_chain::VerifiedChain;
 use crate::execution::joined::JoinedChannel;
 
 impl Inner {
-    /// Joins the channels whose chains a Fabric orderer left here. One that fails is entered as failed, and does not
-    /// stop the others. Blocks the thread.
-    pub(super) fn take_over(&self, joins: &mut StoredJoins) -> anyhow::Result<()> {
-        let began = Instant::now();
+    /// Joins the channels whose chains a Fabric orderer left here. Returns those that fail, with the causes. Blocks the
+    /// thread.
+    pub(super) fn take_over(&self, joins: &mut StoredJoins) -> anyhow::Result<Vec<(ChannelId, String)>> {
+        let (began, mut failed) = (Instant::now(), Vec::new());
         for (id, dir) in chains(&self.data_dir)? {
             let is_joined = joins.joined.iter().any(|(joined, _)| *joined == id);
             let is_wanted = match self.store.marked(&id)? {
@@ -59,14 +59,14 @@ impl Inner {
                     // A system channel has no clients.
                     if !is_joined && !matches!(error.downcast_ref(), Some(JoinBlockError::Consortiums)) {
                         let why = format!("it cannot be taken over from the orderer that was here before: {error:#}");
-                        self.fail(&id, ConsensusRelation::Other, why);
+                        failed.push((id, why));
                     }
                 }
             }
         }
         // Set once: a node starts once.
         let _ = self.took_over_in.set(began.elapsed());
-        Ok(())
+        Ok(failed)
     }
 
     /// Brings the chain in this folder into our ledger, and gives its first block.
@@ -214,27 +214,13 @@ impl Asking {
     }
 
     async fn mark(&self, inner: &Inner, tip: Tip) -> anyhow::Result<()> {
-        let _change = inner.change.lock().await;
+        let _change = inner.life.lock().await;
         Ok(inner.store.mark(&self.id, Mark::Asking(tip.number))?)
     }
 
     async fn is_open(&self, inner: &Inner) -> anyhow::Result<()> {
-        let _change = inner.change.lock().await;
+        let _change = inner.life.lock().await;
         inner.end_asking(&self.id)
-    }
-}
-
-/// Is the group still to be asked to continue a chain that was taken over?
-pub(super) fn is_asking(mark: Option<Mark>) -> bool {
-    matches!(mark, Some(Mark::Asking(_)))
-}
-
-/// Did others make blocks of the span that begins after block `founded_at`?
-pub(super) fn is_taken_over(mark: Option<Mark>, ledger: &Ledger, founded_at: u64) -> bool {
-    match mark {
-        Some(Mark::Asking(last)) => last.min(ledger.height()) >= founded_at,
-        Some(Mark::Open(last)) => last >= founded_at,
-        Some(Mark::Spent) | None => false,
     }
 }
 

@@ -159,6 +159,7 @@ fn group_life(settings: &Settings) -> Resolving<GroupLife> {
     let written = settings.duration(rest_time, GroupLife::default().rest_time)?;
     Ok(GroupLife {
         level: GroupLife::level(settings.number(level)?).map_err(|why| settings.wrong(level, why))?,
+        is_level_written: settings.number::<u16>(level)?.is_some(),
         rest_time: GroupLife::rest_time(written).map_err(|why| settings.wrong(rest_time, why))?,
         ledger_bytes_max: GroupLife::ledger_bytes_max(settings.number(bound)?)
             .map_err(|why| settings.wrong(bound, why))?,

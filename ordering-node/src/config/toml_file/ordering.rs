@@ -53,6 +53,7 @@ impl WrittenOrdering {
         let rest_time = self.rest_time_ms.map_or(GroupLife::default().rest_time, Duration::from_millis);
         Ok(GroupLife {
             level: GroupLife::level(self.level).map_err(|why| place.wrong("ordering.level", why))?,
+            is_level_written: self.level.is_some(),
             rest_time: GroupLife::rest_time(rest_time).map_err(|why| place.wrong("ordering.rest_time_ms", why))?,
             ledger_bytes_max: GroupLife::ledger_bytes_max(self.ledger_mib_max)
                 .map_err(|why| place.wrong("ordering.ledger_mib_max", why))?,

@@ -110,6 +110,13 @@ impl Spool {
         Ok(())
     }
 
+    /// Forgets the files of a channel whose chain is closed.
+    pub(crate) fn discard(&self, channel: &ChannelId) -> Result<(), DiskError> {
+        let numbers: Vec<u64> =
+            self.files().iter().filter(|(_, it)| it.channel == *channel).map(|(at, _)| *at).collect();
+        numbers.into_iter().try_for_each(|number| self.remove(number))
+    }
+
     fn files(&self) -> MutexGuard<'_, BTreeMap<u64, File>> {
         self.files.lock().unwrap_or_else(PoisonError::into_inner)
     }

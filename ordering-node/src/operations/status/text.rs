@@ -223,8 +223,9 @@ fn show_frontend(out: &mut String, frontend: &FrontendCounters) {
 
 fn show_clients(out: &mut String, report: &StatusReport) {
     let counters = &report.counters;
-    let answered: Vec<_> =
-        counters.broadcast.iter().filter(|(_, n)| **n > 0).map(|(status, n)| format!("{n} {status}")).collect();
+    let mut answered: Vec<_> = counters.broadcast.iter().filter(|(_, n)| **n > 0).collect();
+    answered.sort_by_key(|(status, _)| *status != "SUCCESS");
+    let answered: Vec<_> = answered.iter().map(|(status, n)| format!("{n} {status}")).collect();
     let answered = if answered.is_empty() { "none".to_owned() } else { answered.join(", ") };
     let streams = counters.deliver_streams_opened.saturating_sub(counters.deliver_streams_closed);
     let connections = counters.connections_opened.saturating_sub(counters.connections_closed);

@@ -1,5 +1,5 @@
 //! Suspends one group of a running node until it is needed again.
-//! `registrar/idle_groups.rs` decides when.
+//! The node's `Life` decides when.
 
 use std::io::ErrorKind;
 use std::path::PathBuf;
@@ -8,14 +8,16 @@ use std::time::Duration;
 
 use block_store::group::OrderingGroup;
 use fabric_channel::ChannelConfig;
+use fabric_proto::ChannelId;
 use mod_smart::{GroupId, InstanceId};
 use replica_host::disk::DirDisk;
 use replica_host::mesh::MeshHandle;
 use replica_host::net::directory::Directory;
 use replica_host::replica::CHECKPOINTS;
+use replica_host::replica::task::ReplicaStatus;
 use tokio::time::Instant;
 
-use super::{HostedGroup, Hosting, Membership, Running, SPOOL_FOLDER};
+use super::{HostedGroup, Hosting, Membership, Running, SPOOL_FOLDER, Trials};
 use crate::execution::group::FRONTENDS;
 use crate::execution::joined::JoinedChannels;
 
@@ -29,6 +31,7 @@ pub(super) struct GroupStart {
     pub(super) channels: JoinedChannels,
     /// It alone remembers the last addresses and TLS keys of members whose channels have moved.
     pub(super) directory: Arc<Directory>,
+    pub(super) trials: Trials,
     /// The envelopes up to this instance have been resubmitted.
     pub(super) settled: InstanceId,
 }
@@ -66,14 +69,22 @@ impl Hosting {
 
     /// Does this group have envelopes that are not resubmitted yet?
     pub(in crate::channels::registrar) fn has_resubmissions(&self, hosted: &HostedGroup) -> bool {
-        let is_under_way = self.groups().get(&hosted.id()).is_some_and(|running| running.resubmissions.is_under_way());
-        is_under_way || !hosted.spool.waiting().is_empty()
+        self.is_resubmitting(hosted) || !hosted.spool.waiting().is_empty()
+    }
+
+    /// May some of them be of this channel?
+    pub(in crate::channels::registrar) fn passes_on(&self, hosted: &HostedGroup, id: &ChannelId) -> bool {
+        self.is_resubmitting(hosted) || hosted.spool.waiting().contains_key(id)
+    }
+
+    fn is_resubmitting(&self, hosted: &HostedGroup) -> bool {
+        self.groups().get(&hosted.id()).is_some_and(|running| running.resubmissions.is_under_way())
     }
 
     /// Stops the tasks, threads and links of a group, and waits until they have let go of its files. It has nothing
     /// left to do for the instances up to `settled`.
     pub(in crate::channels::registrar) async fn end(&self, group: GroupId, settled: InstanceId, is_on_call: bool) {
-        let Some(Running { hosted, origin, resubmissions }) = self.groups().remove(&group) else { return };
+        let Some(Running { hosted, origin, resubmissions, .. }) = self.groups().remove(&group) else { return };
         let (origin, replica_status) = (GroupStart { settled, ..origin }, hosted.group.replica.status.clone());
         origin.channels.list().values().for_each(|channel| channel.opening.store(None));
         let on_call = is_on_call.then(|| OnCall { origin, mesh: hosted.mesh.clone(), since: Instant::now() });
@@ -92,7 +103,7 @@ impl Hosting {
         }
         // Something may have come at the last moment.
         let last = *replica_status.borrow();
-        if last.pending_requests > 0 || last.delivered > settled {
+        if holds_requests(&last) || last.delivered > settled {
             self.start_again(group).await;
         }
     }
@@ -141,7 +152,7 @@ impl Hosting {
     async fn start_again(&self, group: GroupId) {
         let Some(origin) = self.on_call(group) else { return };
         tracing::info!(%group, "somebody asks for an ordering group that has ended: it starts again");
-        if let Err(error) = self.start(origin).await {
+        if let Err(error) = self.start(origin, None).await {
             tracing::error!(%group, error = format!("{error:#}"), "an ordering group that has ended cannot start again");
         }
     }
@@ -157,6 +168,11 @@ impl Hosting {
             }
         }
     }
+}
+
+/// The empty requests of a member that waits for its readmission in vain do not count.
+pub(in crate::channels::registrar) fn holds_requests(status: &ReplicaStatus) -> bool {
+    !status.is_silent && mod_smart::request::have_content(status.pending_requests, status.pending_bytes)
 }
 
 /// Longer than a request waits for its configuration, or a resubmission for its new group.

@@ -109,7 +109,7 @@ impl Inner {
     }
 
     /// Each address once, without that of this node as a consenter.
-    pub(super) fn other_orderers(&self, config: &ChannelConfig) -> Vec<Source> {
+    pub(in crate::channels::registrar) fn other_orderers(&self, config: &ChannelConfig) -> Vec<Source> {
         let own = group_of(config).ok().and_then(|group| {
             let consenter = group.consenter(self.keys.membership(&group)?.me)?;
             Some(format!("{}:{}", consenter.host, consenter.port))

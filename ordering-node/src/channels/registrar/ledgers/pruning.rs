@@ -8,12 +8,13 @@ use block_store::consenter_history::consenter_spans;
 use block_store::ledger::{Ledger, Tip};
 use block_store::limits::LEDGER_SEGMENT_BYTES;
 use blockcutter::limits::ORDERED_DIGESTS_MAX;
+use channel_life::pruning::{self, Needs};
 use fabric_proto::ChannelId;
 use fabric_proto::common::BlockData;
+use mod_smart::GroupId;
 use prost::Message as _;
 
 use super::{Change, archive, statement};
-use crate::channels::registrar::takeover::is_asking;
 use crate::channels::registrar::{Entry, HostedGroup, Inner, Registrar};
 
 /// The highest block that a ledger may begin with.
@@ -107,31 +108,23 @@ impl Inner {
 
     /// Reads files.
     fn find_limit(&self, id: &ChannelId, ledger: &Ledger) -> anyhow::Result<Limit> {
-        let nothing = |why: &str| Ok(Limit { first: ledger.first(), why: why.to_owned() });
         let is_onboarding = matches!(self.entries().get(id),
             Some(Entry::Follower { following, .. }) if ledger.height() <= following.join_number);
-        if is_onboarding {
-            return nothing("the node has not reached its join block yet");
-        }
-        if is_asking(self.store.marked(id)?) {
-            return nothing("the node is still taking the channel over from Fabric's orderers");
-        }
-        // A restarted group passes on its left-over envelopes again, except those that it finds near its last block.
-        let may_repeat = |hosted: Arc<HostedGroup>| hosted.is_resting() || hosted.spool.waiting().contains_key(id);
-        for pair in consenter_spans(ledger)?.windows(2) {
-            let (group, last) = (self.hosting.former_group(&pair[0])?.id(), pair[1].founded_at.number);
-            if last >= ledger.first()
-                && self.hosting.has_worked(group)
-                && self.hosting.find(group).is_none_or(may_repeat)
-            {
-                let why = format!(
-                    "its former group {group} needs the blocks around block {last} until the group's folder is deleted \
-                     (docs/consenters.md#former-groups)"
-                );
-                return Ok(Limit { first: start_of_window(ledger, last.min(ledger.certified_height() - 1))?, why });
+        let passing_on = if is_onboarding { None } else { self.passing_on(id, ledger)? };
+        let needs =
+            Needs { is_onboarding, mark: self.store.marked(id)?, certified: ledger.certified_height(), passing_on };
+        let nothing = |why: &str| Ok(Limit { first: ledger.first(), why: why.to_owned() });
+        let first = match needs.limit() {
+            pruning::Limit::Onboarding => return nothing("the node has not reached its join block yet"),
+            pruning::Limit::Takeover => {
+                return nothing("the node is still taking the channel over from Fabric's orderers");
             }
-        }
-        let first = start_of_window(ledger, ledger.certified_height().saturating_sub(1))?;
+            pruning::Limit::LeftOver(group, last) => {
+                let why = format!("its former group {group} is still passing on envelopes that block {last} left over");
+                return Ok(Limit { first: start_of_window(ledger, last)?, why });
+            }
+            pruning::Limit::Newest(last) => start_of_window(ledger, last)?,
+        };
         let mut why = format!(
             "the last {ORDERED_DIGESTS_MAX} envelopes of certified blocks must stay, because a change of consenters \
              needs them"
@@ -140,6 +133,18 @@ impl Inner {
             why += ", and a node without the embedded frontend collects no certificates";
         }
         Ok(Limit { first, why })
+    }
+
+    /// The oldest former group that passes envelopes of the channel on and whose last block is still here, with that block.
+    fn passing_on(&self, id: &ChannelId, ledger: &Ledger) -> anyhow::Result<Option<(GroupId, u64)>> {
+        let passes_on = |hosted: Arc<HostedGroup>| self.hosting.passes_on(&hosted, id);
+        for pair in consenter_spans(ledger)?.windows(2) {
+            let (group, last) = (self.hosting.former_group(&pair[0])?.id(), pair[1].founded_at.number);
+            if last >= ledger.first() && self.hosting.find(group).is_some_and(passes_on) {
+                return Ok(Some((group, last)));
+            }
+        }
+        Ok(None)
     }
 }
 
@@ -164,7 +169,7 @@ mod tests {
 
     use super::*;
     use crate::channels::catch_up::tests::world::{World, channel, entry};
-    use crate::channels::registrar::opening::opening;
+    use crate::channels::registrar::opening::opening_vote;
 
     #[test]
     fn a_ledger_that_is_pruned_to_the_limit_votes_for_the_same_opening_and_one_pruned_beyond_for_none() {
@@ -177,7 +182,7 @@ mod tests {
         }
         assert_eq!([3, 4, 5].map(|last| start_of_window(&ledger, last).unwrap()), [0, 2, 3]);
         let span = ConsenterSpan { founded_at: ledger.tip().unwrap(), moves: 1, config: world.config.clone() };
-        let vote = || opening(&channel(), &ledger, &span).unwrap();
+        let vote = || opening_vote(&channel(), &ledger, &span).unwrap();
         let before = vote();
         ledger.prune(3, b"").unwrap();
         assert!(before.is_some() && vote() == before);

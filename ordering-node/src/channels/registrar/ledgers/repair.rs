@@ -12,6 +12,7 @@ use block_store::consenter_history::{config_of, last_config};
 use block_store::ledger::{DamageReport, Ledger, Tip};
 use block_store::limits::LEDGER_SEGMENT_BYTES;
 use bytes::Bytes;
+use channel_life::life::Input;
 use fabric_channel::ChannelConfig;
 use fabric_proto::ChannelId;
 use fabric_proto::common::Block;
@@ -25,8 +26,6 @@ use tokio::time::{sleep, timeout};
 use super::kept_blocks::KeptBlocks;
 use super::late_start::{ANSWER_TIMEOUT, FETCH_TIMEOUT, confirm, first_of, witnesses};
 use super::{Change, statement};
-use crate::channels::participation::ConsensusRelation;
-use crate::channels::registrar::hosting::Arrival;
 use crate::channels::registrar::join_block::JoinBlock;
 use crate::channels::registrar::move_detection::the_one;
 use crate::channels::registrar::sources::Source;
@@ -69,7 +68,8 @@ pub(super) async fn run(registrar: Weak<Inner>, id: ChannelId, ledger: Weak<Ledg
         let outcome = inner.repair(&id, &ledger).await;
         let after = ledger.damage_report();
         if (after.lost, after.repairs) != (before.lost, before.repairs) {
-            inner.take_up_again(&id, &ledger).await;
+            // In a new task, because this one may be aborted.
+            drop(tokio::spawn(Arc::clone(&inner).tell(Input::Repaired(id.clone()))).await);
         }
         let Err(error) = outcome else { return };
         ledger.note_obstacle(format!("this node keeps trying to repair it: {error:#}; {REMEDY}"));
@@ -206,29 +206,6 @@ impl Inner {
         }
         anyhow::bail!("nobody gives the blocks that are kept below block {first} ({})", failures.join("; "))
     }
-
-    /// Gives a failed channel another chance, because blocks that it may have needed are back.
-    async fn take_up_again(self: &Arc<Self>, id: &ChannelId, ledger: &Arc<Ledger>) {
-        let _change = self.change.lock().await;
-        if !matches!(self.entries().get(id), Some(Entry::Failed { .. })) || !self.is_open(id, ledger) {
-            return;
-        }
-        let (inner, channel, ledger) = (Arc::clone(self), id.clone(), Arc::clone(ledger));
-        let taking_up = async {
-            let prepared = spawn_blocking(move || {
-                let join = JoinBlock::decode(inner.store.read(&channel)?).map_err(anyhow::Error::msg)?;
-                inner.prepare_checked(join, ledger)
-            });
-            self.go_on(prepared.await??, Arrival::Here, None).await
-        };
-        match taking_up.await {
-            Ok(()) => tracing::info!(channel = %id, "the channel is taken up, because its ledger has been repaired"),
-            Err(error) => {
-                self.fail(id, ConsensusRelation::Other, format!("it cannot be taken up: {error:#}"));
-                self.hosting.detach(id).await;
-            }
-        }
-    }
 }
 
 /// The chain before these lost blocks, and the hash of the last of them. Reads files.
@@ -297,7 +274,7 @@ fn newest_intact_config(ledger: &Ledger) -> Option<ChannelConfig> {
 }
 
 /// What an operator can do about damage that the node cannot repair.
-pub(super) const REMEDY: &str = "start an orderer that has the blocks, or copy the ledger from another node or a backup \
+pub(in crate::channels::registrar) const REMEDY: &str = "start an orderer that has the blocks, or copy the ledger from another node or a backup \
                                  (docs/backup-and-recovery.md#damaged-files)";
 
 /// Bounds the memory for fetched blocks, however many ledgers are damaged.

@@ -7,6 +7,7 @@ use anyhow::{Context as _, bail, ensure};
 use block_store::certificate::CertificateVerifier;
 use block_store::group::{OrderingGroup, contact_of};
 use block_store::ledger::Tip;
+use channel_life::notes::{Genesis, Parting};
 use fabric_channel::recovery::{Memory, Proposal, Proposed};
 use fabric_channel::{BlockVerifier, ChannelConfig, Consenter};
 use fabric_proto::common::{Block, Metadata, MetadataSignature};
@@ -19,7 +20,6 @@ use replica_host::tls::ALPN_FRONTEND;
 use super::StoppedNode;
 use super::chain::{Chain, tip_of};
 use super::copying::{Fork, check_anchor};
-use crate::channels::registrar::former_groups::{ended_note, note};
 use crate::channels::registrar::join_block::signature_style;
 use crate::channels::verified_chain::good_signatures;
 use crate::execution::signer::BlockSigner;
@@ -108,8 +108,9 @@ impl StoppedNode {
         let [.., old, _] = &groups[..] else { bail!("no proposal") };
         let (left, is_fenced) = (self.store.left(chain.id())?, self.store.fenced()?.contains(&old.plain_id()));
         // A fence writes the second note too.
-        let has_seen_move = left.contains(&note(&chain.ledger, old.id())?)
-            || !is_fenced && left.contains(&ended_note(&chain.ledger, old.id())?);
+        let genesis = genesis_of(chain)?;
+        let has_seen_move =
+            left.has(genesis, old.id(), Parting::Moved) || !is_fenced && left.has(genesis, old.id(), Parting::Ended);
         let consent = proposal.consent(&Memory { held, signed: self.store.signed()?, has_seen_move });
         consent.context("this node does not sign (docs/disaster-recovery.md#a-node-does-not-sign)")
     }
@@ -150,10 +151,14 @@ impl StoppedNode {
         // An earlier release knows only this note.
         let mut left = self.store.left(chain.id())?;
         for group in old {
-            left.insert(ended_note(&chain.ledger, group.id())?);
+            left.add(genesis_of(chain)?, group.id(), Parting::Ended);
         }
         self.store.note_left(chain.id(), &left).context("cannot fence this node")
     }
+}
+
+fn genesis_of(chain: &Chain) -> anyhow::Result<Genesis> {
+    Ok(chain.ledger.read(0)?.context("the ledger has no first block")?.header.hash())
 }
 
 /// The number of the block, the block as it is stored, and its certificate.

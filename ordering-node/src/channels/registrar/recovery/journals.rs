@@ -40,6 +40,8 @@ pub(super) struct Tail {
 /// Executes what a replica delivers.
 struct Execution<'a> {
     chain: &'a Chain,
+    /// While the name has a lower one, the state has an earlier chain.
+    base: u64,
     ordering: Ordering,
     ahead: Ahead,
     tail: &'a mut Tail,
@@ -88,7 +90,9 @@ impl StoppedNode {
             Some(found) => empty.successor(found.checkpoint.application.clone())?,
             None => empty,
         };
-        if let Some(tip) = ordering.tip(chain.id()).filter(|tip| tip.number >= chain.ledger.certified_height()) {
+        let base = self.store.notes().base(group.id(), chain.id());
+        let tip = ordering.tip(chain.id()).filter(|_| ordering.closings().base(chain.id()) >= base);
+        if let Some(tip) = tip.filter(|tip| tip.number >= chain.ledger.certified_height()) {
             tail.held.push((tip.number, tip.header_hash));
         }
         let options = JournalOptions::default();
@@ -98,7 +102,8 @@ impl StoppedNode {
         };
         let limits = limits_of(&self.config.limits, group);
         let mut recovered = Recovered::new(me, view, limits, newest.as_ref().map(past::restored))?;
-        let (mut execution, mut actions) = (Execution { chain, ordering, ahead: Ahead::default(), tail }, Vec::new());
+        let (mut execution, mut actions) =
+            (Execution { chain, base, ordering, ahead: Ahead::default(), tail }, Vec::new());
         execution.ahead.on_delivered(past::instance_of(newest.as_ref()));
         for record in records {
             recovered.replay(record?, &mut actions)?;
@@ -125,6 +130,9 @@ impl Execution<'_> {
             Action::DeliverTentatively(tentative) => self.ahead.execute(&self.ordering, &tentative),
             _ => return Ok(()),
         };
+        if self.ordering.closings().base(self.chain.id()) < self.base {
+            return Ok(());
+        }
         let next = self.chain.ledger.certified_height();
         for CutBlock { channel, header, data, .. } in blocks {
             if channel == *self.chain.id() && header.number >= next {

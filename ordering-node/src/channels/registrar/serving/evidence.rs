@@ -5,9 +5,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use channel_life::serving::{Consenter, Evidence, Follower, Group, Member, Presence, Role};
+use fabric_proto::ChannelId;
 use frontend_shim::channels::{Channel, ChannelState, Outage};
-use mod_smart::{GroupId, ReplicaId};
+use mod_smart::GroupId;
 
+use crate::channels::registrar::performer::awaited;
 use crate::channels::registrar::{Entry, Following, HostedGroup, Inner};
 use crate::execution::joined::JoinedChannel;
 
@@ -15,6 +17,7 @@ use crate::execution::joined::JoinedChannel;
 pub(super) enum Standing {
     Consenter { group: GroupId, channel: Arc<JoinedChannel>, awaits_takeover: bool },
     Follower(Following),
+    HeldBack(GroupId),
     Other(Role<'static>),
 }
 
@@ -25,6 +28,7 @@ impl Standing {
                 Self::Consenter { group: *group, channel: Arc::clone(channel), awaits_takeover: *awaits_takeover }
             }
             Entry::Follower { following, .. } => Self::Follower(following.clone()),
+            Entry::HeldBack { group, .. } => Self::HeldBack(*group),
             Entry::Changing { .. } => Self::Other(Role::Changing),
             Entry::Failed { why, .. } => Self::Other(Role::Failed(why.clone())),
             Entry::Removing => Self::Other(Role::Removing),
@@ -36,14 +40,19 @@ impl Inner {
     /// `groups` keeps what was found out about groups for the next channel.
     pub(super) fn evidence<'a>(
         &self,
-        standing: &Standing,
+        (channel, standing): (&ChannelId, &Standing),
         height: u64,
         groups: &'a mut BTreeMap<GroupId, Option<Group>>,
     ) -> Evidence<'a> {
         let role = match standing {
             Standing::Consenter { group: id, channel, awaits_takeover } => {
                 let hosted = self.hosting.find(*id);
-                let group = groups.entry(*id).or_insert_with(|| hosted.as_deref().map(group_evidence)).as_ref();
+                let group = groups
+                    .entry(*id)
+                    .or_insert_with(|| {
+                        hosted.as_deref().map(|it| group_evidence(it, self.store.notes().has_begun(*id)))
+                    })
+                    .as_ref();
                 if let Some((hosted, group)) = hosted.as_deref().zip(group) {
                     learn_signers(&channel.served, hosted, group);
                 }
@@ -51,6 +60,9 @@ impl Inner {
                 Role::Consenter(Box::new(evidence))
             }
             Standing::Follower(following) => Role::Follower(self.follower_evidence(following, height)),
+            Standing::HeldBack(group) => {
+                Role::HeldBack(self.hosting.find(*group).map(|hosted| awaited(&hosted, channel)).unwrap_or_default())
+            }
             Standing::Other(role) => role.clone(),
         };
         Evidence { height, role }
@@ -115,23 +127,18 @@ impl Inner {
     }
 }
 
-fn group_evidence(hosted: &HostedGroup) -> Group {
+fn group_evidence(hosted: &HostedGroup, has_begun: bool) -> Group {
     let (host, status) = (&hosted.group.sessions, *hosted.group.replica.status.borrow());
-    let (reports, links) = (host.keyring.reports(), hosted.mesh.counters());
-    let presence = |replica: ReplicaId| match links.iter().find(|link| link.replica == replica.0) {
-        _ if replica == hosted.me => Presence::Reporting(reports.own()),
-        Some(link) if link.is_linked() => reports.presence(replica),
-        link => Presence::Away(link.and_then(|link| link.refused.clone())),
-    };
-    let members = host.view.replicas().zip(host.group.consenters());
+    let members = hosted.presences().into_iter().zip(host.group.consenters());
     Group {
         view: host.view.clone(),
         me: hosted.me,
-        members: members.map(|(replica, consenter)| Member { id: consenter.id, presence: presence(replica) }).collect(),
+        members: members.map(|((_, presence), consenter)| Member { id: consenter.id, presence }).collect(),
+        has_begun,
         is_transferring: status.is_transferring,
         delivered: status.delivered,
         believed: hosted.group.replica.protocol.highest_believed(),
-        executed: reports.executed(status.delivered),
+        executed: host.keyring.reports().executed(status.delivered),
         has_pending: status.pending_requests > 0,
     }
 }

@@ -15,7 +15,7 @@ impl Entry {
     /// May clients take this node for an orderer of the channel? Nobody is sent to a plain follower.
     pub(in crate::channels::registrar) fn is_expected(&self) -> bool {
         match self {
-            Self::Consenter { .. } | Self::Failed { .. } => true,
+            Self::Consenter { .. } | Self::HeldBack { .. } | Self::Failed { .. } => true,
             Self::Changing { relation, .. } => *relation == ConsensusRelation::Consenter,
             Self::Follower { following, .. } => {
                 following.is_member.load(Ordering::Relaxed)
@@ -31,6 +31,7 @@ impl Entry {
         let height = |ledger: &Ledger| if collects { ledger.certified_height() } else { ledger.height() };
         let (relation, height) = match self {
             Self::Consenter { channel, .. } => (ConsensusRelation::Consenter, height(&channel.ledger)),
+            Self::HeldBack { height, .. } => (ConsensusRelation::Consenter, *height),
             Self::Follower { following, .. } => (following.relation, height(&following.ledger)),
             Self::Changing { relation, height } | Self::Failed { relation, height, .. } => (*relation, *height),
             Self::Removing => (ConsensusRelation::Other, 0),
@@ -43,7 +44,8 @@ impl Entry {
 /// other consenters, and of a follower that has its join block.
 pub(super) fn status(judge: &Judge, evidence: &Evidence<'_>, standing: &Standing) -> ChannelStatus {
     let is_new = !judge.has_served()
-        && matches!(&evidence.role, Role::Consenter(it) if it.heights.stored == 1 && it.heights.cut <= 1);
+        && matches!(&evidence.role, Role::Consenter(it) if it.heights.stored == 1 && it.heights.cut <= 1)
+        || matches!(evidence.role, Role::HeldBack(_)) && evidence.height == 1;
     let is_taken_over = matches!(standing,
         Standing::Consenter { channel, awaits_takeover: true, .. } if channel.served.state() == ChannelState::Opening);
     let follows = matches!(&evidence.role, Role::Follower(it) if !it.is_member && !it.is_onboarding);

@@ -11,7 +11,12 @@ use crate::channels::registrar::{HostedGroup, Inner, Registrar};
 impl Registrar {
     /// What is still to be done for each channel, with the remedy.
     pub(crate) fn omissions(&self) -> BTreeMap<ChannelId, String> {
-        self.0.hosting.list().iter().flat_map(|hosted| self.0.omissions_in(hosted)).collect()
+        let inner = &self.0;
+        let rejoining =
+            inner.remembered.expected().into_iter().filter(|(group, _)| !inner.hosting.standing(*group).votes);
+        let rejoining =
+            rejoining.map(|(group, id)| (id, format!("this node does not vote yet in the former group {group}: wait")));
+        rejoining.chain(inner.hosting.list().iter().flat_map(|hosted| inner.omissions_in(hosted))).collect()
     }
 }
 

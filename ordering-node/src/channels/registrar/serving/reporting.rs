@@ -11,7 +11,7 @@ use crate::execution::joined::JoinedChannel;
 impl Inner {
     /// It depends on no verdict, or members would wait for each other. A channel that has moved stays in it, for the
     /// members that have not seen the move yet.
-    pub(super) fn report_to_members(&self, hosted: &HostedGroup) {
+    pub(in crate::channels::registrar) fn report_to_members(&self, hosted: &HostedGroup) {
         let (host, status) = (&hosted.group.sessions, *hosted.group.replica.status.borrow());
         let (joined, can_sign) = (host.channels.list(), self.token_fault().is_none());
         let channels = joined.iter().filter(|(_, channel)| can_sign && would_sign(channel));
@@ -41,6 +41,7 @@ impl Round<'_> {
             signer: self.inner.keys.identity.serialised().clone(),
             client_key: self.inner.tls_keys.client_key(),
             unserved: unserved.map(|(id, _)| id.clone()).collect(),
+            ..FrontendReport::default()
         });
     }
 }

@@ -1,0 +1,119 @@
+//! Closes a chain that no member holds any more, so that its name can be used again
+//! (docs/internals/membership.md#a-name-is-used-again). From [`crate::Level::GUARDED`] on.
+//!
+//! Requests name a channel and a config sequence, and no chain. So the sequences of a name never begin again: a
+//! request adds the name's *base* to the sequence, and closing a chain raises the base above all that the chain has used.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use fabric_proto::ChannelId;
+use fabric_proto::block::Tip;
+use mod_smart::codec::{Reader, Writer};
+use mod_smart::{ReplicaId, Voters};
+
+use crate::command::{Command, CommandError, read_channel, write_channel};
+
+/// A member's vote on closing a chain. It is a request body of its own, because [`Command`] is released and cannot grow.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ClosingVote {
+    /// The name of the chain.
+    pub channel: ChannelId,
+    /// The base of the name, so that a late vote does not count against a later chain.
+    pub base: u64,
+    /// False withdraws the member's vote.
+    pub closes: bool,
+}
+
+/// The names under which a group has closed a chain, or has votes to do so. Clones share them until one changes.
+#[derive(Clone, Debug, Default)]
+pub struct Closings(pub(crate) Arc<BTreeMap<ChannelId, Closing>>);
+
+/// What a group keeps of one such name.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Closing {
+    pub(crate) base: u64,
+    /// Who has voted to close the present chain, and where it ended then. A further block voids the votes.
+    pub(crate) votes: Option<(Voters, Tip)>,
+}
+
+impl ClosingVote {
+    /// The request body.
+    #[must_use]
+    pub fn encode(&self) -> Bytes {
+        let mut writer = Writer::default();
+        writer.u8(TAG);
+        write_channel(&mut writer, &self.channel);
+        writer.u64(self.base);
+        writer.bool(self.closes);
+        writer.finish()
+    }
+
+    /// Whether a request body is of this kind.
+    #[must_use]
+    pub fn is_in(body: &[u8]) -> bool {
+        body.first() == Some(&TAG)
+    }
+
+    /// None if the body is of another kind.
+    pub(crate) fn decode(body: &Bytes) -> Option<Result<Self, CommandError>> {
+        let read = || {
+            let mut reader = Reader::new(body.slice(1..));
+            let vote = Self { channel: read_channel(&mut reader)?, base: reader.u64()?, closes: reader.bool()? };
+            reader.finish()?;
+            Ok(vote)
+        };
+        Self::is_in(body).then(read)
+    }
+}
+
+impl Closings {
+    /// What requests add to the config sequences of this channel.
+    #[must_use]
+    pub fn base(&self, channel: &ChannelId) -> u64 {
+        self.0.get(channel).map_or(0, |closing| closing.base)
+    }
+
+    /// The bases that are not 0.
+    pub fn bases(&self) -> impl Iterator<Item = (&ChannelId, u64)> {
+        self.0.iter().map(|(channel, closing)| (channel, closing.base)).filter(|(_, base)| *base > 0)
+    }
+
+    /// The members whose votes to close the chain of this name stand.
+    #[must_use]
+    pub fn voters(&self, channel: &ChannelId) -> Voters {
+        self.0.get(channel).and_then(|closing| closing.votes).map_or(Voters::NONE, |(voters, _)| voters)
+    }
+
+    /// The names whose chains this member has a standing vote to close.
+    pub fn voted_by(&self, member: ReplicaId) -> impl Iterator<Item = &ChannelId> {
+        self.0.keys().filter(move |channel| self.voters(channel).contains(member))
+    }
+
+    /// Whether nothing has changed since one was cloned from the other.
+    #[must_use]
+    pub fn is_same(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+
+    /// The command with the sequence that its chain knows.
+    ///
+    /// # Errors
+    /// The channel, if the command is for a chain that is closed.
+    pub(crate) fn localise(&self, mut command: Command) -> Result<Command, ChannelId> {
+        if let Command::Envelopes { channel, sequence, .. } | Command::Config { channel, sequence, .. } = &mut command {
+            *sequence = sequence.checked_sub(self.base(channel)).ok_or_else(|| channel.clone())?;
+        }
+        Ok(command)
+    }
+
+    pub(crate) fn set(&mut self, channel: ChannelId, closing: Closing) {
+        let all = Arc::make_mut(&mut self.0);
+        all.remove(&channel);
+        all.extend((closing != Closing::default()).then_some((channel, closing)));
+    }
+}
+
+/// No command begins with it.
+const TAG: u8 = 8;

@@ -1,0 +1,38 @@
+//! Counts the votes to close a chain.
+
+use mod_smart::{Client, Voters};
+
+use crate::closing::{Closing, ClosingVote, Closings};
+use crate::level::Level;
+use crate::ordering::{Ordering, Stretch};
+use crate::output::{Output, SkipReason};
+
+impl Ordering {
+    /// The names under which this group has closed a chain, or has votes to do so.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn closings(&self) -> &Closings {
+        &self.closings
+    }
+
+    /// It takes every member, because any one of them may hold the only copy of the chain.
+    pub(super) fn on_closing_vote(&mut self, client: Client, vote: ClosingVote, out: &mut Vec<Output>) {
+        let ClosingVote { channel, base, closes } = vote;
+        let replica = match client {
+            Client::Replica(replica) if self.view.has(replica) && self.level >= Level::GUARDED => replica,
+            _ => return out.push(Output::Skipped { channel: Some(channel), reason: SkipReason::NotAllowed }),
+        };
+        let closing = self.closings.0.get(&channel).copied().unwrap_or_default();
+        let Some(Stretch { tip, .. }) = self.stretch(&channel).filter(|_| closing.base == base) else { return };
+        let standing = closing.votes.filter(|(_, at)| *at == tip).map_or(Voters::NONE, |(voters, _)| voters);
+        let others = standing.iter().filter(|voter| *voter != replica);
+        let voters: Voters = others.chain(closes.then_some(replica)).collect();
+        if !self.view.is_everybody(voters) {
+            let votes = (!voters.is_empty()).then_some((voters, tip));
+            return self.closings.set(channel, Closing { base, votes });
+        }
+        let of_chain = self.chains.remove(&channel).map(|chain| chain.config.sequence());
+        let last = of_chain.or(self.tombstones.remove(&channel).map(|tombstone| tombstone.sequence)).unwrap_or(0);
+        self.closings.set(channel, Closing { base: base.saturating_add(last).saturating_add(1), votes: None });
+    }
+}

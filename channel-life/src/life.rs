@@ -1,0 +1,131 @@
+//! The life of all channels at one node: joining, ordering, following, moving and removing them, and resting their groups.
+//!
+//! Each [`Input`] returns [`Step`]s. The host performs them in order. Where a step has an answer, the steps for that come
+//! before the remaining ones. A note is durable before the step that depends on it, so a crash may separate any two: the
+//! next start finds the channel's role from the disk alone.
+
+mod channel;
+mod groups;
+mod input;
+mod step;
+mod survey;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use fabric_proto::ChannelId;
+
+use self::channel::{Channel, Phase, Turn, finish_removal};
+use self::groups::Groups;
+pub use self::input::{Event, Failure, Found, GroupState, Input, NameState};
+pub use self::step::{Arrival, ChannelStep, GroupStep, Occasion, Opening, Refusal, Step, Stint, Why};
+pub use self::survey::{Role, Span, Survey};
+
+/// The decisions of one node. It is one for all channels, because they share groups.
+#[derive(Debug)]
+pub struct Life {
+    /// How long a group without channels must be quiet before it sleeps.
+    rest_time: Duration,
+    channels: BTreeMap<ChannelId, Channel>,
+    groups: Groups,
+    stints: u64,
+}
+
+impl Life {
+    /// A node before its start.
+    #[must_use]
+    pub fn new(rest_time: Duration) -> Self {
+        Self { rest_time, channels: BTreeMap::new(), groups: Groups::default(), stints: 0 }
+    }
+
+    /// Checks that the name is free for a join. A join may cure a takeover that has failed.
+    ///
+    /// # Errors
+    /// It is not.
+    pub fn may_join(&self, id: &ChannelId) -> Result<(), Refusal> {
+        match self.channels.get(id) {
+            None | Some(Channel { phase: Phase::Failed, not_taken_over: Some(_), .. }) => Ok(()),
+            Some(Channel { phase: Phase::Removing, .. }) => Err(Refusal::Removing),
+            Some(_) => Err(Refusal::Exists),
+        }
+    }
+
+    /// Takes an input.
+    #[must_use]
+    pub fn on(&mut self, input: Input) -> Vec<Step> {
+        let mut steps = Vec::new();
+        match input {
+            Input::ResumeRemoval(id) => steps.extend(finish_removal(&id, true).map(|it| Step::Channel(id.clone(), it))),
+            Input::Start(found) => self.on_start(found, &mut steps),
+            Input::Join { channel, had_ledger } => self.on_join(&channel, Occasion::Join { had_ledger }, &mut steps),
+            Input::Remove(id) => match self.channels.get(&id).map(|channel| &channel.phase) {
+                None => steps.push(Step::Refuse(Refusal::NotFound)),
+                Some(Phase::Removing) => steps.push(Step::Refuse(Refusal::Removing)),
+                Some(_) => self.turn(&id, &mut steps, |turn| turn.remove()),
+            },
+            Input::Forgotten(id) => drop(self.channels.remove(&id)),
+            Input::Surveyed(id, survey) => self.turn(&id, &mut steps, |turn| turn.on_surveyed(survey)),
+            Input::Name(id, name) => self.turn(&id, &mut steps, |turn| turn.on_name(name)),
+            Input::Failed(id, failure) => self.turn(&id, &mut steps, |turn| turn.on_failed(failure)),
+            Input::Event(id, stint, event) => self.turn(&id, &mut steps, |turn| {
+                if turn.channel.stint == stint {
+                    turn.on_event(event);
+                }
+            }),
+            Input::Repaired(id) => self.turn(&id, &mut steps, |turn| {
+                if turn.channel.phase == Phase::Failed && turn.channel.not_taken_over.is_none() {
+                    turn.channel.occasion = Occasion::Start;
+                    turn.take([ChannelStep::Survey]);
+                }
+            }),
+            Input::CanReadmit(group) => self.on_can_readmit(group, &mut steps),
+            Input::Tick(now, running) => {
+                self.tend(now, &running, &mut steps);
+                for (id, channel) in &self.channels {
+                    if let Phase::HeldBack { group, .. } = channel.phase {
+                        steps.push(Step::Channel(id.clone(), ChannelStep::LookAtName(group)));
+                    }
+                }
+            }
+        }
+        steps
+    }
+
+    fn on_start(&mut self, found: Vec<(ChannelId, Found)>, steps: &mut Vec<Step>) {
+        // The state of their groups decides what becomes of these, so the groups must have recovered.
+        let waits =
+            |(id, found): &(ChannelId, Found)| matches!(found, Found::Joined(survey) if survey.is_joined_anew(id));
+        let (anew, others): (Vec<_>, Vec<_>) = found.into_iter().partition(waits);
+        steps.push(Step::Gather);
+        others.into_iter().for_each(|(id, found)| self.on_found(&id, found, steps));
+        steps.push(Step::StartGathered);
+        anew.into_iter().for_each(|(id, found)| self.on_found(&id, found, steps));
+    }
+
+    fn on_found(&mut self, id: &ChannelId, found: Found, steps: &mut Vec<Step>) {
+        self.channels.insert(id.clone(), Channel::new(Occasion::Start));
+        self.turn(id, steps, |turn| match found {
+            Found::Joined(survey) => turn.on_surveyed(survey),
+            Found::Unreadable(why) => turn.fail(why),
+            Found::NotTakenOver(why) => turn.fail_takeover(why),
+        });
+    }
+
+    fn on_join(&mut self, id: &ChannelId, occasion: Occasion, steps: &mut Vec<Step>) {
+        if let Err(refusal) = self.may_join(id) {
+            return steps.push(Step::Refuse(refusal));
+        }
+        let before_join = self.channels.remove(id).and_then(|failed| failed.not_taken_over);
+        self.channels.entry(id.clone()).or_insert_with(|| Channel::new(occasion)).before_join = before_join;
+        let join = [ChannelStep::KeepJoinBlock, ChannelStep::OpenLedger, ChannelStep::Survey];
+        self.turn(id, steps, |turn| turn.take(join));
+    }
+
+    fn turn(&mut self, id: &ChannelId, steps: &mut Vec<Step>, take: impl FnOnce(&mut Turn<'_>)) {
+        if let Some(channel) = self.channels.get_mut(id) {
+            take(&mut Turn { id, channel, groups: &mut self.groups, stints: &mut self.stints, steps });
+        }
+    }
+}

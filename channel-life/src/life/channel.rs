@@ -1,0 +1,302 @@
+//! The transitions of one channel.
+//!
+//! ```text
+//!            .--> ordering --- moved, ended, refused ---.
+//! survey ----+--> following -- promoted, misled --------+--> survey
+//!            +--> held back -- its name is free --------'
+//!            '--> failed ----- repaired ----------------'
+//! ```
+
+use fabric_proto::ChannelId;
+use mod_smart::GroupId;
+
+use super::groups::Groups;
+use super::input::{Event, Failure, NameState};
+use super::step::{Arrival, ChannelStep as Do, GroupStep, Occasion, Opening, Refusal, Step, Stint, Why};
+use super::survey::{Role, Survey};
+use crate::name_reuse::{self, Next, Sight};
+use crate::notes::{Note, Parting};
+
+/// What a node remembers of a channel that is joined.
+#[derive(Debug)]
+pub(super) struct Channel {
+    pub(super) phase: Phase,
+    pub(super) stint: Stint,
+    pub(super) occasion: Occasion,
+    /// The last one, with the notes that were written because of it.
+    pub(super) survey: Option<Survey>,
+    /// Why its takeover has failed. It then has no join block, until the administrator gives one.
+    pub(super) not_taken_over: Option<String>,
+    /// The same while a join may cure it.
+    pub(super) before_join: Option<String>,
+    /// How often the follower has been misled.
+    attempt: usize,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Phase {
+    /// Nothing works on it.
+    Idle,
+    Ordering(GroupId),
+    Following,
+    /// Its group has, or may have, another chain of this name.
+    HeldBack {
+        group: GroupId,
+        /// Why the group's state has turned it down, if it has.
+        refusal: Option<String>,
+        /// What its operator was last shown.
+        shown: Option<Next>,
+    },
+    Failed,
+    Removing,
+}
+
+/// A channel while it takes one input.
+pub(super) struct Turn<'a> {
+    pub(super) id: &'a ChannelId,
+    pub(super) channel: &'a mut Channel,
+    pub(super) groups: &'a mut Groups,
+    pub(super) stints: &'a mut u64,
+    pub(super) steps: &'a mut Vec<Step>,
+}
+
+impl Channel {
+    pub(super) const fn new(occasion: Occasion) -> Self {
+        Self {
+            phase: Phase::Idle,
+            stint: Stint(0),
+            occasion,
+            survey: None,
+            not_taken_over: None,
+            before_join: None,
+            attempt: 0,
+        }
+    }
+
+    /// The group that it keeps awake.
+    pub(super) const fn group(&self) -> Option<GroupId> {
+        match self.phase {
+            Phase::Ordering(group) | Phase::HeldBack { group, .. } => Some(group),
+            _ => None,
+        }
+    }
+}
+
+impl Turn<'_> {
+    pub(super) fn take(&mut self, steps: impl IntoIterator<Item = Do>) {
+        self.steps.extend(steps.into_iter().map(|step| Step::Channel(self.id.clone(), step)));
+    }
+
+    /// Enters a phase, after which the events of the last one are out of date.
+    fn enter(&mut self, phase: Phase) -> Stint {
+        *self.stints += 1;
+        (self.channel.phase, self.channel.stint) = (phase, Stint(*self.stints));
+        self.channel.stint
+    }
+
+    pub(super) fn on_event(&mut self, event: Event) {
+        let group = self.channel.group();
+        if !matches!(event, Event::TokenSigns) {
+            self.channel.occasion = if matches!(event, Event::Moved) { Occasion::Move } else { Occasion::Return };
+        }
+        match (event, group) {
+            (Event::Moved, Some(group)) => self.take([Do::LetMove(group), Do::Survey]),
+            (Event::Ended, Some(group)) => {
+                let Some(survey) = &mut self.channel.survey else { return };
+                survey.left.add(survey.genesis, group, Parting::Ended);
+                let left = survey.left.clone();
+                self.enter(Phase::Idle);
+                self.take([Do::NoteLeft(left), Do::Leave, Do::EndTakeover, Do::Survey]);
+            }
+            (Event::Refused, Some(group)) => self.on_refused(group, String::new()),
+            (Event::Promoted | Event::Onboarded | Event::TokenSigns, _) => self.take([Do::Survey]),
+            (Event::Misled, _) => {
+                self.channel.attempt += 1;
+                self.take([Do::DeleteLedger, Do::OpenLedger, Do::Survey]);
+            }
+            (Event::Lost(why), _) => self.fail(why),
+            (Event::Moved | Event::Ended | Event::Refused, None) => {}
+        }
+    }
+
+    pub(super) fn on_surveyed(&mut self, mut survey: Survey) {
+        self.note_former(&mut survey);
+        let span = survey.present().unwrap_or(0);
+        match survey.role() {
+            Role::Consenter(group) if survey.is_joined_anew(self.id) => {
+                self.enter(Phase::HeldBack { group, refusal: None, shown: None });
+                self.take([Do::StartGroup(span), Do::LookAtName(group)]);
+            }
+            Role::Consenter(group) => self.order(&survey, span, group),
+            Role::Follower(Why::Left)
+                if self.channel.occasion == Occasion::Start && !survey.spans[span].has_other_orderers =>
+            {
+                self.enter(Phase::Failed);
+                self.take([Do::ShowShortfall]);
+            }
+            Role::Follower(why) => self.follow(&survey, why),
+        }
+        self.channel.survey = Some(survey);
+    }
+
+    /// Notes the groups that the chain has left, before this node acts in a later one.
+    fn note_former(&mut self, survey: &mut Survey) {
+        let (mut left, mut is_news) = (survey.left.clone(), false);
+        for (at, span) in survey.former().iter().enumerate() {
+            // The members' id still names the group when its folder is gone and the node has other settings.
+            for id in [span.group, span.members] {
+                is_news |= left.add(survey.genesis, id, Parting::Moved);
+            }
+            if span.is_member && span.has_begun {
+                self.note(survey, Note::Begun(span.group));
+                if !survey.fenced.contains(&span.members) {
+                    self.take([Do::Remember(at)]);
+                    if !span.has_folder {
+                        self.groups.miss(span.group);
+                    }
+                }
+            }
+        }
+        self.take(is_news.then(|| Do::NoteLeft(left.clone())));
+        survey.left = left;
+    }
+
+    fn note(&mut self, survey: &Survey, note: Note) {
+        self.take((!survey.notes.has(&note)).then_some(Do::Note(note)));
+    }
+
+    fn order(&mut self, survey: &Survey, span: usize, group: GroupId) {
+        self.note(survey, Note::TakenUp(self.id.clone()));
+        let arrival = if self.channel.occasion == Occasion::Move { Arrival::Moving } else { Arrival::Here };
+        let (opening, stint) = (survey.opening(&survey.spans[span]), self.enter(Phase::Ordering(group)));
+        if survey.spans[span].has_begun && opening != Opening::Takeover {
+            self.note(survey, Note::Begun(group));
+        }
+        self.take([Do::Order { span, group, opening, arrival, stint }]);
+        // After a move they have the channel already.
+        if arrival == Arrival::Here {
+            self.assist(survey, span);
+        }
+    }
+
+    fn follow(&mut self, survey: &Survey, why: Why) {
+        self.note(survey, Note::TakenUp(self.id.clone()));
+        self.take(self.channel.group().map(|_| Do::Leave));
+        let (attempt, stint) = (self.channel.attempt, self.enter(Phase::Following));
+        self.take([Do::Follow { why, attempt, stint }]);
+        if self.channel.occasion == Occasion::Start {
+            self.assist(survey, survey.present().map_or(0, |present| present + 1));
+        }
+    }
+
+    fn assist(&mut self, survey: &Survey, spans: usize) {
+        self.take((0..spans).filter(|at| survey.assists(&survey.spans[*at])).map(Do::Assist));
+    }
+
+    pub(super) fn on_failed(&mut self, failure: Failure) {
+        let is_join = matches!(self.channel.occasion, Occasion::Join { .. });
+        match (failure, self.channel.phase.clone()) {
+            (Failure::OtherChain(why) | Failure::Token(why) | Failure::Other(why), Phase::Removing) => {
+                self.steps.push(Step::Refuse(Refusal::Failed(why)));
+            }
+            (Failure::OtherChain(why), Phase::Ordering(group)) => self.on_refused(group, why),
+            (Failure::Token(_), Phase::Ordering(_)) if !is_join => self.take([Do::AwaitToken(self.channel.stint)]),
+            (Failure::OtherChain(why) | Failure::Token(why) | Failure::Other(why), _) => self.fail(why),
+        }
+    }
+
+    fn on_refused(&mut self, group: GroupId, why: String) {
+        self.enter(Phase::HeldBack { group, refusal: Some(why), shown: None });
+        self.take([Do::Leave, Do::LookAtName(group)]);
+    }
+
+    pub(super) fn on_name(&mut self, name: NameState) {
+        let (Phase::HeldBack { group, refusal, shown }, Some(survey)) =
+            (self.channel.phase.clone(), &self.channel.survey)
+        else {
+            return;
+        };
+        let span = survey.present().unwrap_or(0);
+        let opening = survey.spans[span].founded_at;
+        let NameState { occupant, base, holders, may_close } = name;
+        // Each base gets one more attempt: a node that replays the group's history passes through earlier chains.
+        let is_refused = refusal.is_some() && base <= survey.notes.base(group, self.id);
+        let is_fresh = survey.height == opening.number + 1;
+        let next = Sight { opening, is_fresh, is_refused, occupant, holders, may_close }.next();
+        match (next, refusal) {
+            (Next::TakeUp, refusal) => {
+                if base > survey.notes.base(group, self.id) {
+                    // What a ledger has gained or come to expect since its genesis block is of a chain that is closed.
+                    let is_spoilt = refusal.is_some() && survey.height == 1;
+                    self.take(is_spoilt.then_some([Do::DeleteLedger, Do::OpenLedger]).into_iter().flatten());
+                    self.take([Do::DropLeftOvers(group)]);
+                }
+                let notes = [Note::Base(group, self.id.clone(), base), Note::TakenUp(self.id.clone())];
+                return self.take(notes.map(Do::Note).into_iter().chain([Do::Survey]));
+            }
+            (Next::Refuse, Some(why)) if matches!(self.channel.occasion, Occasion::Join { .. }) => {
+                return self.fail(format!("{why}. {}", name_reuse::REMEDY));
+            }
+            (_, refusal) => {
+                if shown != Some(next) {
+                    let readable = refusal.is_none().then_some(span).filter(|_| shown.is_none());
+                    self.take([if next == Next::Refuse { Do::ShowRefused } else { Do::HoldBack(group, readable) }]);
+                }
+                self.channel.phase = Phase::HeldBack { group, refusal, shown: Some(next) };
+            }
+        }
+        // A join is answered now, and nothing that happens later undoes it.
+        self.channel.occasion = Occasion::Return;
+        self.steps.push(Step::Group(group, GroupStep::VoteOnClosing(self.id.clone(), next == Next::Close)));
+    }
+
+    /// A join that fails changes nothing. Any other channel stays, with its blocks.
+    pub(super) fn fail(&mut self, why: String) {
+        self.take([Do::Leave]);
+        let Occasion::Join { had_ledger } = self.channel.occasion else {
+            self.enter(Phase::Failed);
+            return self.take([Do::ShowFailed(self.channel.occasion, why)]);
+        };
+        self.steps.push(Step::Refuse(Refusal::Failed(why)));
+        self.channel.occasion = Occasion::Start;
+        match had_ledger {
+            true => self.take([Do::CloseLedger, Do::ForgetJoinBlock]),
+            false => self.take([Do::BeginRemoval, Do::DeleteLedger, Do::EndRemoval]),
+        }
+        match self.channel.before_join.take() {
+            Some(why) => self.fail_takeover(why),
+            None => self.take([Do::Forget]),
+        }
+    }
+
+    pub(super) fn fail_takeover(&mut self, why: String) {
+        self.enter(Phase::Failed);
+        self.channel.not_taken_over = Some(why.clone());
+        self.take([Do::ShowNotTakenOver(why)]);
+    }
+
+    /// After a failure the channel stays as being removed, until the next start.
+    pub(super) fn remove(&mut self) {
+        let has_join_block = self.channel.not_taken_over.is_none();
+        self.enter(Phase::Removing);
+        self.take([Do::ShowRemoving, Do::SpendTakeover]);
+        self.take(has_join_block.then_some(Do::BeginRemoval));
+        self.take([Do::Leave]);
+        self.take(finish_removal(self.id, has_join_block));
+        self.take([Do::Forget]);
+    }
+}
+
+/// The note comes late, because a removal must work on a full disk.
+pub(super) fn finish_removal(id: &ChannelId, has_join_block: bool) -> impl Iterator<Item = Do> + use<> {
+    [Do::DeleteLedger, Do::TryNote(Note::Removed(id.clone()))]
+        .into_iter()
+        .chain(has_join_block.then_some(Do::EndRemoval))
+}
+
+impl Survey {
+    /// Has the administrator removed the channel and joined it again with a genesis block, where that may begin a chain?
+    pub(super) fn is_joined_anew(&self, id: &ChannelId) -> bool {
+        self.height == 1 && self.notes.is_removed(id) && self.spans.first().is_some_and(|span| span.may_close)
+    }
+}

@@ -1,0 +1,97 @@
+//! When groups sleep, and when a restored node asks for those that it has lost.
+//!
+//! ```text
+//! at work --- its last channel leaves ---> at rest --- quiet for the rest time ---> asleep
+//!    ^------------ a channel comes ---------' ^---- a member or a frontend asks ------'
+//! ```
+//! To the others, a replica that sleeps has crashed and one that wakes has recovered, so safety depends on nothing here.
+//! All members count from the last decision or new link, and so fall asleep at nearly the same time.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use mod_smart::{GroupId, InstanceId};
+
+use super::input::GroupState;
+use super::step::{GroupStep, Step};
+use super::{Life, Phase};
+
+/// What a node remembers of its groups from one tick to the next.
+#[derive(Debug, Default)]
+pub(super) struct Groups {
+    /// For each group at rest: its deliveries and links, and since when they are so.
+    quiet: BTreeMap<GroupId, ((InstanceId, u64), Duration)>,
+    /// The former groups that do not run and in which this node has no vote: when to ask for each, and the pause after that.
+    missed: BTreeMap<GroupId, (Duration, Duration)>,
+}
+
+impl Groups {
+    pub(super) fn miss(&mut self, group: GroupId) {
+        self.missed.entry(group).or_insert((Duration::ZERO, PAUSE_MIN));
+    }
+}
+
+impl Life {
+    pub(super) fn tend(&mut self, now: Duration, running: &[GroupState], steps: &mut Vec<Step>) {
+        let (mut quiet, mut asleep_without_vote) = (BTreeMap::new(), Vec::new());
+        for group in running {
+            let mut take = |step| steps.push(Step::Group(group.id, step));
+            if group.delivered.0 > 0 && !group.is_noted {
+                take(GroupStep::NoteBegun);
+            }
+            for name in group.closing_votes.iter().filter(|name| self.holds(name, group.id)) {
+                take(GroupStep::VoteOnClosing(name.clone(), false));
+            }
+            if group.is_busy || self.channels.values().any(|channel| channel.group() == Some(group.id)) {
+                continue;
+            }
+            let activity = (group.delivered, group.links);
+            let since =
+                self.groups.quiet.get(&group.id).filter(|(before, _)| *before == activity).map_or(now, |it| it.1);
+            // A former group must still order what it has acknowledged, and answer late members.
+            let is_former = self.is_former(group.id);
+            if now.saturating_sub(since) >= self.rest_time && !(is_former && group.holds_requests) {
+                take(GroupStep::Sleep { settled: group.delivered, is_on_call: is_former });
+                if !group.is_noted {
+                    asleep_without_vote.push(group.id);
+                }
+            } else {
+                quiet.insert(group.id, (activity, since));
+            }
+        }
+        self.groups.quiet = quiet;
+        self.ask_for_missed(now, running, steps);
+        asleep_without_vote.into_iter().for_each(|group| self.groups.miss(group));
+    }
+
+    /// A former group starts only where it could be readmitted, so one that is gone for good costs a rare inquiry.
+    fn ask_for_missed(&mut self, now: Duration, running: &[GroupState], steps: &mut Vec<Step>) {
+        let mut missed = std::mem::take(&mut self.groups.missed);
+        missed.retain(|id, _| self.is_former(*id) && running.iter().all(|group| group.id != *id));
+        for (id, (due, pause)) in missed.iter_mut().filter(|(_, (due, _))| *due <= now) {
+            (*due, *pause) = (now + *pause, (2 * *pause).min(PAUSE_MAX));
+            steps.push(Step::Group(*id, GroupStep::Inquire));
+        }
+        self.groups.missed = missed;
+    }
+
+    pub(super) fn on_can_readmit(&self, group: GroupId, steps: &mut Vec<Step>) {
+        steps.extend(self.groups.missed.contains_key(&group).then_some(Step::Group(group, GroupStep::Rejoin)));
+    }
+
+    /// Has a channel that is joined here left this group? In doubt it has.
+    fn is_former(&self, group: GroupId) -> bool {
+        self.channels.values().any(|channel| channel.survey.as_ref().is_none_or(|survey| survey.left.has_group(group)))
+    }
+
+    /// Does this node hold the chain that the group has under this name?
+    fn holds(&self, name: &fabric_proto::ChannelId, group: GroupId) -> bool {
+        self.channels.get(name).is_some_and(|channel| {
+            let has_left = channel.survey.as_ref().is_some_and(|it| it.former().iter().any(|span| span.group == group));
+            has_left || matches!(channel.phase, Phase::Ordering(ordering) if ordering == group)
+        })
+    }
+}
+
+const PAUSE_MIN: Duration = Duration::from_secs(2);
+const PAUSE_MAX: Duration = Duration::from_secs(600);

@@ -1,0 +1,111 @@
+//! What a node's disk says about one channel, and the role that follows from it.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use fabric_proto::block::Tip;
+use mod_smart::GroupId;
+
+use super::step::{Opening, Why};
+use crate::notes::{Genesis, Left, Mark, Notes, Parting};
+
+/// A channel's ledger and notes at one moment.
+#[derive(Clone, Debug, Default)]
+pub struct Survey {
+    /// The hash of block 0; all zeros while the ledger is empty.
+    pub genesis: Genesis,
+    /// The number of blocks in the ledger.
+    pub height: u64,
+    /// The first block without a certificate, or the height at a node that collects none.
+    pub next: u64,
+    /// The spans of the chain, oldest first. None as long as the ledger lacks the block that was joined.
+    pub spans: Vec<Span>,
+    /// The groups that channels of this name have left here.
+    pub left: Left,
+    /// The groups that this node has given up in a recovery, by [`Span::members`].
+    pub fenced: BTreeSet<GroupId>,
+    /// What became of a chain of Fabric's orderers.
+    pub mark: Option<Mark>,
+    /// The node's other notes.
+    pub notes: Arc<Notes>,
+}
+
+/// Consecutive blocks that one group orders.
+#[derive(Clone, Copy, Debug)]
+pub struct Span {
+    /// Block 0, or the block that moved the channel here.
+    pub founded_at: Tip,
+    /// Has its group ordered its last block here, and not Fabric's orderers or a recovery?
+    pub has_begun: bool,
+    /// Its group under the settings with which that has worked here.
+    pub group: GroupId,
+    /// Its group under the settings that this node has now.
+    pub configured: GroupId,
+    /// The id of its consenters under plain settings.
+    pub members: GroupId,
+    /// Is this node one of them?
+    pub is_member: bool,
+    /// Does [`Self::group`] have a folder here?
+    pub has_folder: bool,
+    /// Does its configuration name an orderer besides this node?
+    pub has_other_orderers: bool,
+    /// Does this node consent to the level at which that group closes chains?
+    pub may_close: bool,
+}
+
+/// What a node is in a channel.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Role {
+    /// It orders the channel in this group.
+    Consenter(GroupId),
+    /// It pulls the channel's blocks.
+    Follower(Why),
+}
+
+impl Survey {
+    /// The span that block [`Self::next`] belongs to. While a move's block lacks its certificate, that is the one before.
+    #[must_use]
+    pub fn present(&self) -> Option<usize> {
+        self.spans.iter().rposition(|span| span.founded_at.number < self.next.max(1))
+    }
+
+    /// What this node is in the channel.
+    #[must_use]
+    pub fn role(&self) -> Role {
+        let Some(at) = self.present() else { return Role::Follower(Why::Onboarding) };
+        let (span, has_later) = (&self.spans[at], at + 1 < self.spans.len());
+        let has = |group, parting| self.left.has(self.genesis, group, parting);
+        let has_moved = has(span.group, Parting::Moved) || has(span.members, Parting::Moved);
+        // Where later blocks are here already, the group has only their certificates to give, if it still has its folder.
+        let is_closed = has(span.group, Parting::Ended) || has_moved && !(has_later && span.has_folder);
+        match span {
+            _ if self.fenced.contains(&span.members) => Role::Follower(Why::Fenced),
+            _ if is_closed => Role::Follower(Why::Left),
+            Span { is_member: false, .. } => Role::Follower(Why::NoMember),
+            // A group that the channel has left is the one that was founded here, whatever the settings are now.
+            _ => Role::Consenter(if has_later { span.group } else { span.configured }),
+        }
+    }
+
+    /// How the group of this span comes to order the channel.
+    pub(super) fn opening(&self, span: &Span) -> Opening {
+        let founded_at = span.founded_at.number;
+        match self.mark {
+            Some(Mark::Asking(last)) if last.min(self.height) >= founded_at => Opening::Takeover,
+            Some(Mark::Open(last)) if last >= founded_at => Opening::TakenOver,
+            // A group that has forgotten these blocks would order others in their place.
+            _ if self.height > founded_at + 1 => Opening::Past,
+            _ => Opening::Vote,
+        }
+    }
+
+    /// The spans before the present one.
+    pub(super) fn former(&self) -> &[Span] {
+        &self.spans[..self.present().unwrap_or(0)]
+    }
+
+    /// Does the group of this span start here, for late members and for what it has left over?
+    pub(super) fn assists(&self, span: &Span) -> bool {
+        span.is_member && span.has_folder && !self.fenced.contains(&span.members)
+    }
+}

@@ -1,0 +1,142 @@
+//! What a consenter does with a channel whose name may belong to an earlier chain in its group
+//! (docs/internals/membership.md#a-name-is-used-again).
+//!
+//! The earlier chain is closed when all members have voted so. A member votes only while it holds nothing of that chain,
+//! its administrator has joined another one or has removed and joined the same, and every other member reports that it
+//! does not hold the chain either.
+
+use fabric_proto::block::Tip;
+
+use crate::serving::Presence;
+
+/// What a consenter sees of the name of a channel that it has not taken up.
+#[derive(Clone, Copy, Debug)]
+pub struct Sight {
+    /// The block after which the group is to order the chain that is joined here.
+    pub opening: Tip,
+    /// Does the ledger end with that block?
+    pub is_fresh: bool,
+    /// Has the group's state turned this chain down since the name got its present base?
+    pub is_refused: bool,
+    /// The chain that the group's state has under the name.
+    pub occupant: Option<Occupant>,
+    /// What the other members report.
+    pub holders: Holders,
+    /// Has the group reached the level that closes chains, or does every member that is heard consent to it?
+    pub may_close: bool,
+}
+
+/// A chain in the state of a group.
+#[derive(Clone, Copy, Debug)]
+pub struct Occupant {
+    /// The block after which the group began to order it.
+    pub opened_at: Tip,
+    /// Has the group ordered a block of it?
+    pub has_blocks: bool,
+    /// Has it moved to another group? Then nodes that this one does not hear may hold it.
+    pub is_moved: bool,
+}
+
+/// Whether another member holds a chain of the name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Holders {
+    /// All report that they do not.
+    Nobody,
+    /// None of those that report, but some are away.
+    Unknown,
+    /// One does, or is of a release that does not say.
+    Somebody,
+}
+
+/// What the consenter does next.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Next {
+    /// It takes the channel up. The group's state says then whether it is the same chain.
+    TakeUp,
+    /// It waits to hear of the other members.
+    Wait,
+    /// It votes to close the earlier chain, and waits for the others to do so.
+    Close,
+    /// It takes no part in the channel.
+    Refuse,
+}
+
+impl Holders {
+    /// From what is heard of the other members.
+    pub fn among(others: impl IntoIterator<Item = Presence>, channel: &fabric_proto::ChannelId) -> Self {
+        let of = |presence| match presence {
+            Presence::Linked => Self::Somebody,
+            Presence::Reporting(report) if report.channels.contains(channel) => Self::Somebody,
+            // A node that has just started has not looked at its channels yet.
+            Presence::Reporting(report) if !report.signer.is_empty() => Self::Nobody,
+            Presence::Reporting(_) | Presence::Away(_) => Self::Unknown,
+        };
+        others.into_iter().map(of).max().unwrap_or(Self::Nobody)
+    }
+}
+
+impl Sight {
+    /// The decision.
+    #[must_use]
+    pub fn next(&self) -> Next {
+        let otherwise = if self.is_refused { Next::Refuse } else { Next::TakeUp };
+        let Some(occupant) = self.occupant.filter(|_| self.may_close && self.is_fresh) else { return otherwise };
+        let is_same = occupant.opened_at == self.opening;
+        // A chain that was taken over from Fabric's orderers opened at a later block.
+        let may_be_same = is_same || !self.is_refused && occupant.opened_at.number > self.opening.number;
+        if may_be_same && occupant.is_moved || is_same && (self.is_refused || !occupant.has_blocks) {
+            return otherwise;
+        }
+        match self.holders {
+            Holders::Nobody => Next::Close,
+            Holders::Unknown if !self.is_refused => Next::Wait,
+            Holders::Unknown | Holders::Somebody => otherwise,
+        }
+    }
+}
+
+/// For an administrator whose join is refused because of another chain.
+pub(crate) const REMEDY: &str = "Join with a config block of the channel that exists. To use its name again, remove it from \
+                                 all its consenters first, which must run and be at level 5 \
+                                 (docs/channels.md#use-a-name-again)";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const OURS: Tip = Tip { number: 0, header_hash: [1; 32] };
+    const SAME: Occupant = Occupant { opened_at: OURS, has_blocks: true, is_moved: false };
+    const OTHER: Occupant = Occupant { opened_at: Tip { number: 0, header_hash: [2; 32] }, ..SAME };
+
+    fn sight(occupant: Occupant) -> Sight {
+        let (occupant, holders) = (Some(occupant), Holders::Nobody);
+        Sight { opening: OURS, is_fresh: true, is_refused: false, occupant, holders, may_close: true }
+    }
+
+    #[test]
+    fn a_chain_is_closed_only_when_every_member_is_heard_to_lack_it() {
+        for occupant in [SAME, OTHER] {
+            let next = |holders| Sight { holders, ..sight(occupant) }.next();
+            let all = [Holders::Nobody, Holders::Unknown, Holders::Somebody];
+            assert_eq!(all.map(next), [Next::Close, Next::Wait, Next::TakeUp]);
+            assert_eq!(Sight { may_close: false, ..sight(occupant) }.next(), Next::TakeUp);
+        }
+    }
+
+    #[test]
+    fn a_genesis_block_whose_chain_may_go_on_elsewhere_gets_no_second_one() {
+        let taken_over = Occupant { opened_at: Tip { number: 9, header_hash: [3; 32] }, ..SAME };
+        for occupant in [SAME, taken_over] {
+            assert_eq!(sight(Occupant { is_moved: true, ..occupant }).next(), Next::TakeUp);
+        }
+        assert_eq!(sight(Occupant { is_moved: true, ..OTHER }).next(), Next::Close);
+    }
+
+    #[test]
+    fn a_node_whose_ledger_has_blocks_or_contradicts_the_same_chain_never_votes() {
+        assert_eq!(Sight { is_refused: true, ..sight(OTHER) }.next(), Next::Close);
+        assert_eq!(Sight { is_refused: true, is_fresh: false, ..sight(OTHER) }.next(), Next::Refuse);
+        assert_eq!(Sight { is_refused: true, ..sight(SAME) }.next(), Next::Refuse);
+        assert_eq!(sight(Occupant { has_blocks: false, ..SAME }).next(), Next::TakeUp);
+    }
+}

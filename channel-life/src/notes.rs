@@ -1,0 +1,168 @@
+//! What a node remembers of groups and names for good, whatever becomes of its journals and ledgers.
+//!
+//! The notes are lines of text:
+//!
+//! ```text
+//! begun <group>                      the group has made a decision
+//! base <group> <channel> <number>    a chain of this name with a lower base is not the one that is joined here
+//! removed <channel>                  the administrator has removed the channel, and it has not been taken up since
+//! ```
+
+mod left;
+mod mark;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use fabric_proto::ChannelId;
+use mod_smart::replica::Founding;
+use mod_smart::{GroupId, View, Voters};
+
+pub use self::left::{Genesis, Left, Parting};
+pub use self::mark::Mark;
+
+/// The notes of one node.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Notes {
+    begun: BTreeSet<GroupId>,
+    bases: BTreeMap<(GroupId, ChannelId), u64>,
+    removed: BTreeSet<ChannelId>,
+}
+
+/// One change of them.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Note {
+    /// The group has made a decision.
+    Begun(GroupId),
+    /// The channel is taken up in the group when its name has this base there.
+    Base(GroupId, ChannelId, u64),
+    /// The administrator removes the channel.
+    Removed(ChannelId),
+    /// The channel is ordered or followed again.
+    TakenUp(ChannelId),
+}
+
+impl Notes {
+    /// Reads notes, and returns the lines that are none. A lost note costs only the protection that it gave.
+    #[must_use]
+    pub fn parse(text: &str) -> (Self, Vec<&str>) {
+        let (mut notes, mut damaged) = (Self::default(), Vec::new());
+        for line in text.lines() {
+            match Note::parse(line) {
+                Some(note) => notes.add(note),
+                None => damaged.push(line),
+            }
+        }
+        (notes, damaged)
+    }
+
+    /// Whether this would change nothing.
+    #[must_use]
+    pub fn has(&self, note: &Note) -> bool {
+        match note {
+            Note::Begun(group) => self.has_begun(*group),
+            Note::Base(group, channel, base) => self.base(*group, channel) >= *base,
+            Note::Removed(channel) => self.is_removed(channel),
+            Note::TakenUp(channel) => !self.is_removed(channel),
+        }
+    }
+
+    /// Takes a change.
+    pub fn add(&mut self, note: Note) {
+        match note {
+            _ if self.has(&note) => {}
+            Note::Begun(group) => _ = self.begun.insert(group),
+            Note::Base(group, channel, base) => _ = self.bases.insert((group, channel), base),
+            Note::Removed(channel) => _ = self.removed.insert(channel),
+            Note::TakenUp(channel) => _ = self.removed.remove(&channel),
+        }
+    }
+
+    /// Is the group known to have made a decision?
+    #[must_use]
+    pub fn has_begun(&self, group: GroupId) -> bool {
+        self.begun.contains(&group)
+    }
+
+    /// All such groups.
+    pub fn begun(&self) -> impl Iterator<Item = GroupId> {
+        self.begun.iter().copied()
+    }
+
+    /// The lowest base that the chain of this name can have in the group.
+    #[must_use]
+    pub fn base(&self, group: GroupId, channel: &ChannelId) -> u64 {
+        self.bases.get(&(group, channel.clone())).copied().unwrap_or(0)
+    }
+
+    /// Was the channel removed here, and not taken up since?
+    #[must_use]
+    pub fn is_removed(&self, channel: &ChannelId) -> bool {
+        self.removed.contains(channel)
+    }
+
+    /// What the replica of this group is told at its start. A lone member may begin again: nobody else has its history.
+    #[must_use]
+    pub fn founding(&self, view: &View, founders: Option<Voters>) -> Founding {
+        match founders {
+            _ if self.has_begun(view.group()) && view.n() > 1 => Founding::Past,
+            Some(founders) => Founding::By(founders),
+            None => Founding::Unknown,
+        }
+    }
+}
+
+impl Note {
+    fn parse(line: &str) -> Option<Self> {
+        let group = |text| Some(GroupId(hex::decode(text).ok()?.try_into().ok()?));
+        let channel = |text| ChannelId::new(text).ok();
+        match line.split_whitespace().collect::<Vec<_>>()[..] {
+            ["begun", id] => Some(Self::Begun(group(id)?)),
+            ["base", id, name, base] => Some(Self::Base(group(id)?, channel(name)?, base.parse().ok()?)),
+            ["removed", name] => Some(Self::Removed(channel(name)?)),
+            _ => None,
+        }
+    }
+}
+
+impl fmt::Display for Notes {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for group in &self.begun {
+            writeln!(f, "begun {}", hex::encode(group.0))?;
+        }
+        for ((group, channel), base) in &self.bases {
+            writeln!(f, "base {} {channel} {base}", hex::encode(group.0))?;
+        }
+        self.removed.iter().try_for_each(|channel| writeln!(f, "removed {channel}"))
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    const GROUP: GroupId = GroupId([0xab; 32]);
+
+    #[test]
+    fn the_text_of_notes_stays_and_a_damaged_line_costs_no_other() {
+        let (channel, mut notes) = (ChannelId::new("ch").unwrap(), Notes::default());
+        let base = |base| Note::Base(GROUP, channel.clone(), base);
+        [Note::Removed(channel.clone()), base(7), base(3), Note::Begun(GROUP)].into_iter().for_each(|it| notes.add(it));
+        let id = "ab".repeat(32);
+        let text = format!("begun {id}\nbase {id} ch 7\nremoved ch\n");
+        assert_eq!(notes.to_string(), text);
+        assert_eq!(Notes::parse(&format!("begun ab\n{text}")), (notes.clone(), vec!["begun ab"]));
+        notes.add(Note::TakenUp(channel.clone()));
+        assert!(!notes.is_removed(&channel) && notes.base(GROUP, &channel) == 7);
+    }
+
+    #[test]
+    fn only_a_lone_member_founds_a_group_again() {
+        let (mut notes, founders) = (Notes::default(), Voters::from_bits(3));
+        let founding = |notes: &Notes, n| notes.founding(&View::flat(GROUP, n).unwrap(), Some(founders));
+        assert_eq!(founding(&notes, 3), Founding::By(founders));
+        notes.add(Note::Begun(GROUP));
+        assert_eq!([3, 1].map(|n| founding(&notes, n)), [Founding::Past, Founding::By(founders)]);
+    }
+}

@@ -1,0 +1,46 @@
+//! What became of the chain of a channel that Fabric's own orderer left in the data folder.
+
+use std::fmt;
+
+/// How far its takeover has come.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mark {
+    /// Its blocks up to this one are in the ledger, and the group is asked to go on after it.
+    Asking(u64),
+    /// The group has gone on; up to this block others had ordered it.
+    Open(u64),
+    /// The channel was removed since then. Its old files are not looked at again.
+    Spent,
+}
+
+impl Mark {
+    /// Foreign content counts as spent, so that the chain is not taken over twice.
+    #[must_use]
+    pub fn parse(text: &str) -> Self {
+        let mark = match text.split_once(' ') {
+            Some((ASKING, number)) => number.parse().map(Self::Asking).ok(),
+            Some((OPEN, number)) => number.parse().map(Self::Open).ok(),
+            _ => None,
+        };
+        mark.unwrap_or(Self::Spent)
+    }
+
+    /// Is the group still to be asked to continue the chain?
+    #[must_use]
+    pub const fn is_asking(mark: Option<Self>) -> bool {
+        matches!(mark, Some(Self::Asking(_)))
+    }
+}
+
+impl fmt::Display for Mark {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Asking(number) => write!(f, "{ASKING} {number}"),
+            Self::Open(number) => write!(f, "{OPEN} {number}"),
+            Self::Spent => f.write_str("removed"),
+        }
+    }
+}
+
+const ASKING: &str = "asking";
+const OPEN: &str = "open";

@@ -1,0 +1,247 @@
+//! Whether a group can decide, found out before anything depends on it (docs/internals/membership.md#the-trial).
+//!
+//! ```text
+//! to each member:  Inquiry  -->  Standing     is the group lost? do enough members hold the channel?
+//!                  Proposal -->  Outcome      it starts the group, votes, and sees an empty request of its own decided
+//! ```
+//!
+//! A move takes both steps. A join and a restored node take only the first.
+
+mod messages;
+
+use std::num::NonZeroU32;
+use std::time::Duration;
+
+use fabric_channel::{ChannelConfig, OrdererCapabilities};
+use mod_smart::{ReplicaId, View, Voters};
+
+pub use self::messages::{Inquiry, Outcome, Proposal, Standing};
+use crate::guard::name;
+
+/// How long a member tries. A new group that lacks two leaders in a row begins within it.
+pub const TRIAL_TIME: Duration = Duration::from_secs(20);
+
+/// What has come back from a member that was asked about a group.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Reply {
+    /// It is not in reach.
+    #[default]
+    None,
+    /// It has closed the connection, as earlier releases do.
+    Older,
+    /// It has answered.
+    Standing(Standing),
+}
+
+/// The replies of all members of a group, in the order of its view.
+#[derive(Clone, Copy, Debug)]
+pub struct Census<'a> {
+    /// The group.
+    pub view: &'a View,
+    /// One for each member.
+    pub replies: &'a [Reply],
+}
+
+impl Census<'_> {
+    /// Has the group begun, and are its journals lost at so many members that it can never decide again?
+    fn is_lost(&self) -> bool {
+        let without_votes = self.those(|standing| !standing.votes);
+        self.view.is_believable(self.those(|standing| standing.has_begun))
+            && self.view.n() > 1
+            && !self.view.is_quorum(self.view.replicas().filter(|member| !without_votes.contains(*member)).collect())
+    }
+
+    /// Could these members readmit one that has lost its journal?
+    #[must_use]
+    pub fn can_readmit(&self) -> bool {
+        self.view.is_quorum(self.those(|standing| standing.has_begun && standing.votes))
+    }
+
+    /// May a node that has lost the group give it a new channel? A member of an earlier release gets the benefit of the doubt.
+    #[must_use]
+    pub fn may_take_channel(&self) -> bool {
+        let keeps = |reply: &Reply| matches!(reply, Reply::Older | Reply::Standing(Standing { votes: true, .. }));
+        let keepers = self.view.replicas().zip(self.replies).filter(|(_, reply)| keeps(reply));
+        self.view.n() == 1 || self.view.is_quorum(keepers.map(|(member, _)| member).collect())
+    }
+
+    /// Does no member know of a decision of the group?
+    #[must_use]
+    pub fn may_be_new(&self) -> bool {
+        self.those(|standing| standing.has_begun).is_empty()
+    }
+
+    /// Is one of them of a release that takes no part in trials?
+    #[must_use]
+    pub fn has_older(&self) -> bool {
+        self.replies.contains(&Reply::Older)
+    }
+
+    /// Checks that the channel may move to this group, as far as the standings tell.
+    ///
+    /// # Errors
+    /// The cause and the way out.
+    pub fn check_move(&self, current: &ChannelConfig, next: &ChannelConfig) -> Result<(), String> {
+        if self.is_lost() {
+            let lost = names(next, self.those(|standing| !standing.votes));
+            return Err(format!(
+                "it leads to an ordering group that has worked before and cannot decide any more, because its journals \
+                 are lost at {lost}. {}",
+                move_elsewhere(next)
+            ));
+        }
+        let holders = self.those(|standing| standing.holds_channel);
+        if self.has_older() || can_begin(self.view, founders(current, next), holders) {
+            return Ok(());
+        }
+        let others = names(next, self.view.replicas().filter(|member| !holders.contains(*member)).collect());
+        Err(format!(
+            "it would leave the channel without a live quorum: too few of its consenters have the channel; it is missing \
+             at {others}. Start these nodes and join them with the present config block first"
+        ))
+    }
+
+    fn those(&self, is_wanted: impl Fn(&Standing) -> bool) -> Voters {
+        let counts = |reply: &Reply| matches!(reply, Reply::Standing(standing) if is_wanted(standing));
+        self.view.replicas().zip(self.replies).filter(|(_, reply)| counts(reply)).map(|(member, _)| member).collect()
+    }
+}
+
+/// The consenters of `next` that `current` has too, by their places in the next group.
+#[must_use]
+pub fn founders(current: &ChannelConfig, next: &ChannelConfig) -> Voters {
+    let stays = |key| current.consenters().iter().any(|consenter| consenter.pinned_key() == key);
+    (0..).zip(next.consenters()).filter(|(_, it)| stays(it.pinned_key())).map(|(at, _)| ReplicaId(at)).collect()
+}
+
+/// Are these members enough for a group to begin that `founders` come to with a channel?
+#[must_use]
+pub fn can_begin(view: &View, founders: Voters, there: Voters) -> bool {
+    view.is_founding_quorum(there) || view.may_be_founded_by(founders) && founders.iter().all(|it| there.contains(it))
+}
+
+/// Checks the outcomes that have come so far. Those who passed must be able to open the channel and to change the leader.
+///
+/// # Errors
+/// Who has not passed and why, and the way out.
+pub fn check_outcomes(view: &View, next: &ChannelConfig, outcomes: &[Option<Outcome>]) -> Result<(), String> {
+    let members = || view.replicas().zip(next.consenters()).zip(outcomes);
+    let passed = members().filter(|(_, outcome)| matches!(outcome, Some(Outcome(Ok(())))));
+    let passed: Voters = passed.map(|((member, _), _)| member).collect();
+    if view.is_quorum(passed) && view.is_all_correct(passed) {
+        return Ok(());
+    }
+    let failed = members().filter_map(|((_, consenter), outcome)| match outcome {
+        Some(Outcome(Ok(()))) => None,
+        Some(Outcome(Err(why))) => Some(format!("{}: {why}", name(consenter))),
+        None => Some(format!("{}: no answer", name(consenter))),
+    });
+    Err(format!(
+        "the ordering group that it leads to has not shown that it can decide, so the channel stays where it is ({}). \
+         Mend these nodes and send the update again. If they all run: {}",
+        failed.collect::<Vec<_>>().join("; "),
+        move_elsewhere(next)
+    ))
+}
+
+/// What to tell an administrator whose new channel would begin in a group that is gone.
+#[must_use]
+pub fn advice_for_genesis(config: &ChannelConfig) -> String {
+    format!(
+        "For a new channel, add the orderer capability {} in configtx.yaml; join an existing one with its newest config \
+         block",
+        OrdererCapabilities::incarnation_mark(next_incarnation(config))
+    )
+}
+
+fn names(config: &ChannelConfig, members: Voters) -> String {
+    members.iter().filter_map(|member| config.consenters().get(member.index())).map(name).collect::<Vec<_>>().join(", ")
+}
+
+fn next_incarnation(config: &ChannelConfig) -> NonZeroU32 {
+    config.orderer_capabilities().incarnation().map_or(NonZeroU32::MIN, |now| now.saturating_add(1))
+}
+
+fn move_elsewhere(next: &ChannelConfig) -> String {
+    let incarnation = next_incarnation(next);
+    format!(
+        "Move the channel to another group with `channel update incarnation --to {incarnation}`, and then make this change"
+    )
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use fabric_proto::common::Block;
+    use mod_smart::GroupId;
+    use prost::Message as _;
+
+    use super::*;
+
+    const NEW: Reply = standing(false, false);
+    const KEEPS: Reply = standing(true, true);
+    const LOST: Reply = standing(true, false);
+    const NOT_JOINED: Reply = Reply::Standing(Standing { has_begun: false, votes: false, holds_channel: false });
+
+    const fn standing(has_begun: bool, votes: bool) -> Reply {
+        Reply::Standing(Standing { has_begun, votes, holds_channel: true })
+    }
+
+    fn view(n: usize) -> View {
+        View::flat(GroupId([1; 32]), n).unwrap()
+    }
+
+    fn config() -> ChannelConfig {
+        let genesis = include_bytes!("../../fabric-channel/tests/data/bft/genesis.block");
+        ChannelConfig::from_block(&Block::decode(&genesis[..]).unwrap()).unwrap()
+    }
+
+    fn judged(replies: [Reply; 4]) -> Result<(), String> {
+        Census { view: &view(4), replies: &replies }.check_move(&config(), &config())
+    }
+
+    #[test]
+    fn a_group_is_lost_when_those_who_may_still_have_their_journals_are_no_quorum() {
+        for replies in [[KEEPS, KEEPS, NEW, NEW], [LOST, LOST, LOST, Reply::None], [LOST, LOST, KEEPS, Reply::Older]] {
+            assert!(judged(replies).unwrap_err().contains("`channel update incarnation --to 1`"), "{replies:?}");
+        }
+        assert_eq!(judged([KEEPS, KEEPS, KEEPS, LOST]), Ok(()));
+        assert!(!Census { view: &view(4), replies: &[KEEPS, KEEPS, LOST, Reply::None] }.is_lost());
+    }
+
+    #[test]
+    fn one_liar_cannot_make_a_new_group_look_lost_or_a_lost_one_alive() {
+        assert_eq!([KEEPS, LOST].map(|lie| judged([lie, NEW, NEW, NEW])), [Ok(()), Ok(())]);
+        assert!(!Census { view: &view(4), replies: &[KEEPS, KEEPS, NEW, LOST] }.can_readmit());
+        assert!(Census { view: &view(4), replies: &[KEEPS, KEEPS, KEEPS, LOST] }.can_readmit());
+    }
+
+    #[test]
+    fn a_node_that_has_lost_a_group_gives_it_a_channel_only_beside_a_quorum_that_may_have_kept_it() {
+        let takes = |last| Census { view: &view(4), replies: &[LOST, KEEPS, KEEPS, last] }.may_take_channel();
+        assert_eq!([KEEPS, Reply::Older, Reply::None, LOST].map(takes), [true, true, false, false]);
+    }
+
+    #[test]
+    fn only_members_that_have_the_channel_count_unless_one_cannot_be_asked() {
+        assert_eq!(judged([NEW, NEW, NEW, NOT_JOINED]), Ok(()));
+        assert!(judged([NEW, NEW, Reply::None, NOT_JOINED]).unwrap_err().contains("consenter 4 at"));
+        assert_eq!(judged([NEW, NEW, Reply::Older, Reply::Older]), Ok(()));
+    }
+
+    #[test]
+    fn three_begin_without_one_only_if_that_one_is_the_newcomer() {
+        let begins = |founders, there| can_begin(&view(3), Voters::from_bits(founders), Voters::from_bits(there));
+        assert!(begins(0b011, 0b011) && begins(0b001, 0b111));
+        assert!(!begins(0b011, 0b101) && !begins(0b111, 0b011) && !begins(0b001, 0b011));
+    }
+
+    #[test]
+    fn a_trial_is_passed_by_members_that_can_change_the_leader() {
+        let (passed, failed) = (Some(Outcome(Ok(()))), Some(Outcome(Err("no disk".to_owned()))));
+        let check = |third| check_outcomes(&view(4), &config(), &[passed.clone(), passed.clone(), third, None]);
+        assert_eq!(check(passed.clone()), Ok(()));
+        let why = check(failed).unwrap_err();
+        assert!(why.contains(": no disk; consenter 4 at") && why.contains(": no answer)"), "{why}");
+    }
+}

@@ -1,0 +1,159 @@
+//! The frames of a trial. They have a connection of their own, in the protocol of frontends. Bytes behind the known
+//! fields are ignored.
+
+use bytes::Bytes;
+use fabric_proto::ChannelId;
+use mod_smart::GroupId;
+use mod_smart::codec::{CodecError, Reader, Writer};
+
+/// The first frame, in the place of a frontend's hello.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Inquiry {
+    /// The group that is asked about.
+    pub group: GroupId,
+    /// The id of its members under plain settings, by which a recovery fences it.
+    pub members: GroupId,
+    /// The channel that depends on it.
+    pub channel: ChannelId,
+}
+
+/// What a node has of that group.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Standing {
+    /// Does it know that the group has made a decision?
+    pub has_begun: bool,
+    /// Does it vote there, or would it once it has started the group?
+    pub votes: bool,
+    /// Does it order or follow the channel? Only the channel's orderers are told so, and only they may go on.
+    pub holds_channel: bool,
+}
+
+/// The update that would move the channel to the group.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Proposal {
+    /// Has no member known of a decision of the group?
+    pub may_be_new: bool,
+    /// The config sequence that it applies to.
+    pub sequence: u64,
+    /// Its CONFIG envelope, with the administrators' signatures.
+    pub envelope: Bytes,
+}
+
+/// Whether the node has seen the group decide and could open the channel there, or why not.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Outcome(pub Result<(), String>);
+
+impl Inquiry {
+    /// The kind of its frame. The later frames of the connection have it too.
+    pub const KIND: u8 = 140;
+
+    /// The payload of its frame.
+    #[must_use]
+    pub fn encode(&self) -> Bytes {
+        let mut writer = Writer::default();
+        writer.raw(&self.group.0);
+        writer.raw(&self.members.0);
+        writer.bytes(self.channel.as_str().as_bytes());
+        writer.finish()
+    }
+
+    /// None if the payload is malformed.
+    #[must_use]
+    pub fn decode(payload: Bytes) -> Option<Self> {
+        let mut reader = Reader::new(payload);
+        let (group, members) = (GroupId(reader.array().ok()?), GroupId(reader.array().ok()?));
+        let channel = ChannelId::new(str::from_utf8(&reader.bytes().ok()?).ok()?).ok()?;
+        Some(Self { group, members, channel })
+    }
+}
+
+impl Standing {
+    /// The payload of its frame.
+    #[must_use]
+    pub fn encode(&self) -> Bytes {
+        let mut writer = Writer::default();
+        [self.has_begun, self.votes, self.holds_channel].into_iter().for_each(|flag| writer.bool(flag));
+        writer.finish()
+    }
+
+    /// # Errors
+    /// The payload is malformed.
+    pub fn decode(payload: Bytes) -> Result<Self, CodecError> {
+        let mut reader = Reader::new(payload);
+        Ok(Self { has_begun: reader.bool()?, votes: reader.bool()?, holds_channel: reader.bool()? })
+    }
+}
+
+impl Proposal {
+    /// The payload of its frame.
+    #[must_use]
+    pub fn encode(&self) -> Bytes {
+        let mut writer = Writer::default();
+        writer.bool(self.may_be_new);
+        writer.u64(self.sequence);
+        writer.bytes(&self.envelope);
+        writer.finish()
+    }
+
+    /// # Errors
+    /// The payload is malformed.
+    pub fn decode(payload: Bytes) -> Result<Self, CodecError> {
+        let mut reader = Reader::new(payload);
+        Ok(Self { may_be_new: reader.bool()?, sequence: reader.u64()?, envelope: reader.bytes()? })
+    }
+}
+
+impl Outcome {
+    /// The payload of its frame.
+    #[must_use]
+    pub fn encode(&self) -> Bytes {
+        let mut writer = Writer::default();
+        writer.bool(self.0.is_ok());
+        writer.bytes(self.0.as_ref().err().map_or(&[], |why| &why.as_bytes()[..why.len().min(REASON_BYTES_MAX)]));
+        writer.finish()
+    }
+
+    /// The reason goes to an administrator's terminal, so it loses its control characters.
+    ///
+    /// # Errors
+    /// The payload is malformed.
+    pub fn decode(payload: Bytes) -> Result<Self, CodecError> {
+        let mut reader = Reader::new(payload);
+        let (has_passed, why) = (reader.bool()?, reader.bytes()?);
+        let why = String::from_utf8_lossy(&why[..why.len().min(REASON_BYTES_MAX)]).replace(char::is_control, " ");
+        Ok(Self(if has_passed { Ok(()) } else { Err(why) }))
+    }
+}
+
+const REASON_BYTES_MAX: usize = 1024;
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_bytes_of_a_trial_stay_and_later_fields_are_ignored() {
+        let longer = |bytes: &[u8]| Bytes::from([bytes, b"more"].concat());
+        let inquiry =
+            Inquiry { group: GroupId([1; 32]), members: GroupId([2; 32]), channel: ChannelId::new("c").unwrap() };
+        assert_eq!(inquiry.encode(), [&[1; 32][..], &[2; 32], b"\0\0\0\x01c"].concat());
+        assert_eq!(Inquiry::decode(longer(&inquiry.encode())), Some(inquiry));
+        let standing = Standing { has_begun: true, votes: false, holds_channel: true };
+        assert_eq!(
+            (&standing.encode()[..], Standing::decode(longer(b"\x01\0\x01"))),
+            (&b"\x01\0\x01"[..], Ok(standing))
+        );
+        let proposal = Proposal { may_be_new: true, sequence: 7, envelope: Bytes::from_static(b"e") };
+        assert_eq!(proposal.encode(), b"\x01\0\0\0\0\0\0\0\x07\0\0\0\x01e"[..]);
+        assert_eq!(Proposal::decode(longer(&proposal.encode())), Ok(proposal));
+        assert_eq!(Outcome(Ok(())).encode(), b"\x01\0\0\0\0"[..]);
+    }
+
+    #[test]
+    fn a_reason_is_bounded_and_printable() {
+        let read = |why: &str| Outcome::decode(Outcome(Err(why.to_owned())).encode()).unwrap().0.unwrap_err();
+        assert_eq!(read("a\x1b[2J\nb"), "a [2J b");
+        assert_eq!(read(&"x".repeat(5000)).len(), REASON_BYTES_MAX);
+    }
+}

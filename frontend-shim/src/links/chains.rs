@@ -1,0 +1,53 @@
+//! Which chain the requests of a frontend are for (docs/internals/membership.md#a-name-is-used-again).
+
+use std::collections::BTreeMap;
+
+use arc_swap::ArcSwap;
+use fabric_proto::ChannelId;
+use tokio::sync::Notify;
+
+use crate::admission::order::Order;
+
+/// What the frontend knows of the chains in its group.
+#[derive(Debug, Default)]
+pub(crate) struct Chains {
+    /// What requests add to the config sequences of each name, where that is not 0.
+    bases: ArcSwap<BTreeMap<ChannelId, u64>>,
+    doubt: Notify,
+}
+
+impl Chains {
+    /// The order as a request names it.
+    pub(crate) fn name(&self, channel: &ChannelId, mut order: Order) -> Order {
+        let (Order::Envelope { sequence, .. } | Order::Config { sequence, .. }) = &mut order;
+        *sequence = sequence.saturating_add(self.base(channel));
+        order
+    }
+
+    /// Bases only grow.
+    pub(crate) fn raise_base(&self, channel: &ChannelId, base: u64) {
+        if base > self.base(channel) {
+            self.bases.rcu(|known| {
+                known
+                    .iter()
+                    .map(|(id, base)| (id.clone(), *base))
+                    .chain([(channel.clone(), base)])
+                    .collect::<BTreeMap<_, _>>()
+            });
+            self.doubt();
+        }
+    }
+
+    /// A chain may have left the group, so the nodes may never acknowledge what was sent for it.
+    pub(crate) fn doubt(&self) {
+        self.doubt.notify_one();
+    }
+
+    pub(crate) async fn is_doubted(&self) {
+        self.doubt.notified().await;
+    }
+
+    fn base(&self, channel: &ChannelId) -> u64 {
+        self.bases.load().get(channel).copied().unwrap_or(0)
+    }
+}

@@ -1,0 +1,263 @@
+//! Performs the steps of the node's [`Life`], and tells it what happens. Nothing is decided here.
+//!
+//! Whoever holds the lock of the `Life` performs, so steps never overlap.
+
+mod following;
+mod groups;
+mod names;
+mod ordering;
+mod startup;
+mod survey;
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::{Arc, Weak};
+
+use anyhow::Context as _;
+use block_store::consenter_history::ConsenterSpan;
+use channel_life::life::{ChannelStep, Event, Failure, Input, Life, Occasion, Refusal, Step, Stint};
+use fabric_proto::ChannelId;
+use frontend_shim::identity::token::TokenError;
+use mod_smart::GroupId;
+
+pub(super) use self::groups::{Remembered, tick};
+pub(super) use self::names::awaited;
+use self::survey::Material;
+use super::hosting::Joining;
+use super::join_block::JoinBlock;
+use super::{Entry, Inner};
+use crate::channels::participation::ConsensusRelation;
+use crate::execution::group::LOST_END_REMEDY;
+use crate::fault::{Fault, is_of_later_release};
+use crate::operations::disk_space::is_lack_of_room;
+
+/// The steps that follow from one input.
+pub(super) struct Performer<'a> {
+    inner: &'a Arc<Inner>,
+    life: &'a mut Life,
+    /// The block of the join that is under way.
+    joining: Option<JoinBlock>,
+    /// What the last survey of each channel has read.
+    materials: BTreeMap<ChannelId, Material>,
+    /// The groups that start together, while the node starts.
+    gathered: Option<BTreeMap<GroupId, Joining>>,
+    refusal: Option<Refusal>,
+}
+
+/// Tells the `Life` what happens to one channel in one stint.
+#[derive(Clone)]
+pub(super) struct Reporter {
+    pub(super) inner: Weak<Inner>,
+    pub(super) id: ChannelId,
+    stint: Stint,
+}
+
+impl Reporter {
+    pub(super) fn report(&self, event: Event) {
+        if let Some(inner) = self.inner.upgrade() {
+            // In a new task, because the reporting one is aborted when its stint ends.
+            tokio::spawn(inner.tell(Input::Event(self.id.clone(), self.stint, event)));
+        }
+    }
+}
+
+impl Inner {
+    /// Gives an input that nobody waits for an answer to.
+    pub(super) async fn tell(self: Arc<Self>, input: Input) {
+        let mut life = self.life.lock().await;
+        drop(Performer::new(&self, &mut life).run(input).await);
+    }
+}
+
+impl<'a> Performer<'a> {
+    pub(super) const fn new(inner: &'a Arc<Inner>, life: &'a mut Life) -> Self {
+        Self { inner, life, joining: None, materials: BTreeMap::new(), gathered: None, refusal: None }
+    }
+
+    pub(super) async fn join(mut self, block: JoinBlock) -> Result<(), Refusal> {
+        let channel = block.config.channel_id().clone();
+        let had_ledger = self.inner.ledger_dir(&channel).exists();
+        self.joining = Some(block);
+        self.answer(Input::Join { channel, had_ledger }).await
+    }
+
+    pub(super) async fn answer(mut self, input: Input) -> Result<(), Refusal> {
+        self.run(input).await.map_err(|error| Refusal::Failed(format!("{error:#}")))?;
+        self.refusal.map_or(Ok(()), Err)
+    }
+
+    /// # Errors
+    /// The node cannot start.
+    async fn run(&mut self, input: Input) -> anyhow::Result<()> {
+        let is_start = matches!(input, Input::Start(_) | Input::ResumeRemoval(_));
+        let mut steps = VecDeque::from(self.life.on(input));
+        while let Some(step) = steps.pop_front() {
+            let mut answer = None;
+            match step {
+                Step::Channel(id, step) => match self.perform(&id, step).await {
+                    Ok(input) => answer = input,
+                    Err(error) if is_start && ends_start(&error) => return Err(error),
+                    Err(error) => {
+                        steps.retain(|step| !matches!(step, Step::Channel(other, _) if *other == id));
+                        answer = Some(Input::Failed(id, failure(&error)));
+                    }
+                },
+                Step::Group(group, step) => self.perform_on_group(group, step).await,
+                Step::Gather => self.gathered = Some(BTreeMap::new()),
+                Step::StartGathered => {
+                    for joining in self.gathered.take().unwrap_or_default().into_values() {
+                        self.inner.hosting.attach(joining).await?;
+                    }
+                }
+                Step::Refuse(refusal) => drop(self.refusal.get_or_insert(refusal)),
+            }
+            answer.into_iter().flat_map(|input| self.life.on(input)).rev().for_each(|step| steps.push_front(step));
+        }
+        Ok(())
+    }
+
+    /// Returns the step's answer, if it has one.
+    async fn perform(&mut self, id: &ChannelId, step: ChannelStep) -> anyhow::Result<Option<Input>> {
+        let (inner, store) = (self.inner, &self.inner.store);
+        match step {
+            ChannelStep::KeepJoinBlock => {
+                let block = self.joining.as_ref().context("no block is being joined")?;
+                store.keep(id, &block.encoded).context("cannot keep the join block")?;
+                inner.judges.forget(id);
+            }
+            ChannelStep::ForgetJoinBlock => store.forget(id)?,
+            ChannelStep::BeginRemoval => store.begin_removal(id).context("cannot note the removal")?,
+            ChannelStep::EndRemoval => store.end_removal(id)?,
+            ChannelStep::Note(note) => store.note([note]).context("cannot write joined/NOTES")?,
+            ChannelStep::TryNote(note) => {
+                store
+                    .note([note])
+                    .unwrap_or_else(|error| tracing::warn!(channel = %id, %error, "cannot write joined/NOTES"));
+            }
+            ChannelStep::NoteLeft(left) => {
+                // If a power loss took the blocks, the node would still need the group.
+                inner.opened_ledger(id)?.sync()?;
+                store.note_left(id, &left).context("cannot note which groups the channel has left")?;
+            }
+            ChannelStep::EndTakeover => inner.end_asking(id)?,
+            ChannelStep::SpendTakeover => inner.spend_mark(id)?,
+            ChannelStep::OpenLedger => drop(inner.open_ledger(id)?),
+            ChannelStep::CloseLedger => inner.close_ledger(id),
+            ChannelStep::DeleteLedger => {
+                self.materials.remove(id);
+                let _folder = inner.folders.of(id).write_owned().await;
+                inner.throw_away_ledger(id)?;
+            }
+            ChannelStep::Survey => return Ok(Some(Input::Surveyed(id.clone(), self.survey(id).await?))),
+            ChannelStep::Order { span, group, opening, arrival, stint } => {
+                self.order(self.reporter(id, stint), (span, group), opening, arrival).await?;
+            }
+            ChannelStep::Assist(span) => {
+                if let Err(error) = self.assist(id, span).await {
+                    tracing::warn!(channel = %id, error = format!("{error:#}"), "a group that has ordered the channel before does not take it back");
+                }
+            }
+            ChannelStep::StartGroup(span) => self.start_group(id, span).await?,
+            ChannelStep::Remember(span) => self.remember(id, span)?,
+            ChannelStep::Follow { why, attempt, stint } => self.follow(self.reporter(id, stint), why, attempt)?,
+            ChannelStep::LetMove(group) => self.let_move(id, group),
+            ChannelStep::Leave => self.leave(id).await,
+            ChannelStep::LookAtName(group) => return Ok(self.look_at_name(id, group)),
+            ChannelStep::DropLeftOvers(group) => {
+                inner.hosting.find(group).map_or(Ok(()), |hosted| hosted.spool.discard(id))?;
+            }
+            ChannelStep::HoldBack(group, readable) => self.hold_back(id, group, readable)?,
+            ChannelStep::ShowRefused => self.show_failed(id, ConsensusRelation::Consenter, names::REFUSED.to_owned()),
+            ChannelStep::AwaitToken(stint) => self.await_token(self.reporter(id, stint)),
+            ChannelStep::ShowFailed(occasion, why) => self.report_failure(id, occasion, &why),
+            ChannelStep::ShowNotTakenOver(why) => self.show_failed(id, ConsensusRelation::Other, why),
+            ChannelStep::ShowShortfall => {
+                let ledger = inner.opened_ledger(id)?;
+                let why = format!(
+                    "its ledger holds {} blocks, this node has ordered later ones, and there is no other orderer to fetch \
+                     them from; {LOST_END_REMEDY}",
+                    ledger.height()
+                );
+                ledger.note_shortfall(why.clone());
+                self.report_failure(id, Occasion::Start, &why);
+            }
+            ChannelStep::ShowRemoving => {
+                tracing::info!(channel = %id, "removing the channel");
+                inner.entries().insert(id.clone(), Entry::Removing);
+            }
+            ChannelStep::Forget => {
+                inner.entries().remove(id);
+                inner.judges.forget(id);
+                return Ok(Some(Input::Forgotten(id.clone())));
+            }
+        }
+        Ok(None)
+    }
+
+    fn reporter(&self, id: &ChannelId, stint: Stint) -> Reporter {
+        Reporter { inner: Arc::downgrade(self.inner), id: id.clone(), stint }
+    }
+
+    fn material(&self, id: &ChannelId) -> anyhow::Result<&Material> {
+        self.materials.get(id).context("the channel has not been surveyed")
+    }
+
+    fn span(&self, id: &ChannelId, at: usize) -> anyhow::Result<&ConsenterSpan> {
+        self.material(id)?.spans.get(at).context("the channel has no such span")
+    }
+
+    /// Takes channels into a group, at once or when all have been gathered.
+    async fn attach(&mut self, joining: Joining) -> anyhow::Result<()> {
+        let Some(gathered) = &mut self.gathered else { return self.inner.hosting.attach(joining).await };
+        match gathered.get_mut(&joining.group.id()) {
+            Some(known) => known.add(joining),
+            None => drop(gathered.insert(joining.group.id(), joining)),
+        }
+        Ok(())
+    }
+
+    async fn leave(&self, id: &ChannelId) {
+        let inner = self.inner;
+        if let Some(entry) = inner.entries().get_mut(id).filter(|entry| !matches!(entry, Entry::Removing)) {
+            let info = entry.info(id, inner.hosting.collects());
+            *entry = Entry::Changing { relation: info.relation, height: info.height };
+        }
+        // Ends its streams, and with them all pushers and readers.
+        inner.channels.remove(id);
+        inner.hosting.detach(id).await;
+        // The administrator's next step may be a join at another member.
+        inner.hosting.list().iter().for_each(|hosted| inner.report_to_members(hosted));
+    }
+
+    fn report_failure(&self, id: &ChannelId, occasion: Occasion, cause: &str) {
+        let known = self.inner.entries().get(id).map(|entry| entry.info(id, false).relation);
+        let (relation, what) = match (occasion, known) {
+            (Occasion::Move, _) => (ConsensusRelation::Consenter, "taken to its new ordering group"),
+            (Occasion::Return, Some(ConsensusRelation::Follower)) => (ConsensusRelation::Follower, "followed"),
+            (Occasion::Return, Some(relation)) => (relation, "taken up"),
+            _ => (ConsensusRelation::Other, "taken up"),
+        };
+        tracing::error!(channel = %id, error = cause, "the channel cannot be {what}");
+        self.show_failed(id, relation, format!("it cannot be {what}: {cause}"));
+    }
+
+    /// It stays at the height it has. Its clients are sent to other nodes.
+    fn show_failed(&self, id: &ChannelId, relation: ConsensusRelation, why: String) {
+        let mut entries = self.inner.entries();
+        let height = entries.get(id).map_or(0, |entry| entry.info(id, self.inner.hosting.collects()).height);
+        entries.insert(id.clone(), Entry::Failed { relation, height, why });
+    }
+}
+
+/// If data of a later release were shown as failed, the operator would remove it. Without disk space the node waits.
+fn ends_start(error: &anyhow::Error) -> bool {
+    is_of_later_release(error) || is_lack_of_room(error)
+}
+
+fn failure(error: &anyhow::Error) -> Failure {
+    let (why, mut of_token) = (format!("{error:#}"), error.chain().filter_map(|it| it.downcast_ref::<TokenError>()));
+    match error.downcast_ref() {
+        Some(Fault::OtherGenesis { .. }) => Failure::OtherChain(why),
+        _ if of_token.any(|error| error.cause.is_transient()) => Failure::Token(why),
+        _ => Failure::Other(why),
+    }
+}

@@ -1,0 +1,136 @@
+//! Tells the `Life` how the groups are doing, and performs its steps on them.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::Duration;
+
+use block_store::consenter_history::ConsenterSpan;
+use channel_life::life::{GroupState, GroupStep, Input};
+use channel_life::trial::Census;
+use fabric_proto::ChannelId;
+use mod_smart::GroupId;
+use tokio::time::Instant;
+
+use super::Performer;
+use crate::channels::registrar::hosting::holds_requests;
+use crate::channels::registrar::{HostedGroup, Inner};
+
+/// The former groups that this node may have to rejoin.
+#[derive(Debug, Default)]
+pub(in crate::channels::registrar) struct Remembered(Mutex<BTreeMap<GroupId, Missed>>);
+
+#[derive(Debug)]
+struct Missed {
+    span: ConsenterSpan,
+    /// Until when its members are expected to readmit this node. None once they are found unable to.
+    expected_until: Option<Instant>,
+}
+
+impl Remembered {
+    /// The groups that are expected to readmit this node, each with a channel that has left it.
+    pub(in crate::channels::registrar) fn expected(&self) -> Vec<(GroupId, ChannelId)> {
+        let all = self.lock();
+        let expected = all.iter().filter(|(_, missed)| missed.expected_until > Some(Instant::now()));
+        expected.map(|(group, missed)| (*group, missed.span.config.channel_id().clone())).collect()
+    }
+
+    fn span(&self, group: GroupId) -> Option<ConsenterSpan> {
+        Some(self.lock().get(&group)?.span.clone())
+    }
+
+    fn expect(&self, group: GroupId, can_readmit: bool) {
+        if let Some(missed) = self.lock().get_mut(&group) {
+            missed.expected_until = can_readmit.then(|| Instant::now() + READMITTED_WITHIN);
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<GroupId, Missed>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Runs for as long as there is the registrar.
+pub(in crate::channels::registrar) async fn tick(registrar: Weak<Inner>, rest_time: Duration) {
+    let epoch = Instant::now();
+    loop {
+        tokio::time::sleep(TICK_INTERVAL).await;
+        let Some(inner) = registrar.upgrade() else { return };
+        let mut life = inner.life.lock().await;
+        let running = inner.hosting.list();
+        running.iter().for_each(|hosted| hosted.update_resting());
+        // A group that falls asleep waits until nobody holds it.
+        let states = running.into_iter().map(|hosted| inner.state_of(&hosted)).collect();
+        inner.hosting.inherit_levels().await;
+        drop(Performer::new(&inner, &mut life).run(Input::Tick(epoch.elapsed(), states)).await);
+        inner.hosting.start_wanted((rest_time / 4).clamp(RESTART_DELAY_MIN, RESTART_DELAY_MAX)).await;
+    }
+}
+
+impl Performer<'_> {
+    pub(super) fn remember(&self, id: &ChannelId, at: usize) -> anyhow::Result<()> {
+        let span = self.span(id, at)?;
+        let missed = Missed { span: span.clone(), expected_until: Some(Instant::now() + READMITTED_WITHIN) };
+        self.inner.remembered.lock().insert(self.inner.hosting.former_group(span)?.id(), missed);
+        Ok(())
+    }
+
+    pub(super) async fn perform_on_group(&self, group: GroupId, step: GroupStep) {
+        let (inner, hosting) = (self.inner, &self.inner.hosting);
+        match step {
+            GroupStep::NoteBegun => hosting.note_begun(group).await,
+            GroupStep::Sleep { settled, is_on_call } => hosting.end(group, settled, is_on_call).await,
+            GroupStep::Inquire => inner.inquire(group),
+            GroupStep::Rejoin => {
+                tracing::info!(%group, "this node rejoins a former group of which it has no journal");
+                let Some(span) = inner.remembered.span(group) else { return };
+                let starting = async { hosting.attach(inner.joining(&span, hosting.former_group(&span)?)?).await };
+                if let Err(error) = starting.await {
+                    tracing::warn!(%group, error = format!("{error:#}"), "a former group cannot be started");
+                }
+            }
+            GroupStep::VoteOnClosing(id, closes) => {
+                hosting.find(group).iter().for_each(|hosted| hosted.vote_on_closing(&id, closes));
+            }
+        }
+    }
+}
+
+impl Inner {
+    fn state_of(&self, hosted: &HostedGroup) -> GroupState {
+        let (status, rules) = (*hosted.group.replica.status.borrow(), hosted.group.sessions.validator.rules());
+        GroupState {
+            id: hosted.id(),
+            delivered: status.delivered,
+            links: hosted.mesh.counters().iter().map(|peer| peer.links).sum(),
+            is_busy: !hosted.trials.configs().is_empty()
+                || self.hosting.has_resubmissions(hosted)
+                || !hosted.group.catch_up.report().channels.is_empty(),
+            holds_requests: holds_requests(&status),
+            is_noted: self.hosting.is_noted(hosted.id()),
+            closing_votes: rules.closings().voted_by(hosted.me).cloned().collect(),
+        }
+    }
+
+    fn inquire(self: &Arc<Self>, id: GroupId) {
+        let (inner, span) = (Arc::clone(self), self.remembered.span(id));
+        tokio::spawn(async move {
+            let span = span?;
+            let group = inner.hosting.former_group(&span).ok()?;
+            let replies = inner.census(&group, span.config.channel_id()).await;
+            let can_readmit = Census { view: group.view(), replies: &replies }.can_readmit();
+            inner.remembered.expect(id, can_readmit);
+            can_readmit.then_some(())?;
+            inner.tell(Input::CanReadmit(id)).await;
+            Some(())
+        });
+    }
+}
+
+/// After this a node stops telling its operator to wait for a former group.
+const READMITTED_WITHIN: Duration = Duration::from_secs(60);
+
+const TICK_INTERVAL: Duration = Duration::from_millis(250);
+
+/// How long a group that has fallen asleep ignores the members that do so a moment later.
+const RESTART_DELAY_MIN: Duration = Duration::from_secs(1);
+const RESTART_DELAY_MAX: Duration = Duration::from_secs(5);

@@ -1,0 +1,126 @@
+//! Reads what the disk says about a channel.
+
+use std::sync::Arc;
+
+use anyhow::Context as _;
+use block_store::consenter_history::{ConsenterSpan, consenter_spans};
+use block_store::ledger::Ledger;
+use blockcutter::Level;
+use channel_life::life::{Span, Survey};
+use fabric_proto::ChannelId;
+use fabric_proto::common::Block;
+use fabric_proto::metadata::is_ordered_by_group;
+use prost::Message as _;
+
+use super::Performer;
+use crate::channels::registrar::Inner;
+use crate::channels::registrar::join_block::JoinBlock;
+use crate::channels::registrar::ledgers::repair::REMEDY;
+use crate::operations::disk_space::is_lack_of_room;
+
+/// What a survey was made from, for the steps that follow it.
+pub(super) struct Material {
+    pub(super) join: JoinBlock,
+    pub(super) ledger: Arc<Ledger>,
+    pub(super) spans: Vec<ConsenterSpan>,
+}
+
+impl Performer<'_> {
+    pub(super) async fn survey(&mut self, id: &ChannelId) -> anyhow::Result<Survey> {
+        let (inner, channel, joining) = (Arc::clone(self.inner), id.clone(), self.joining.clone());
+        let reading = tokio::task::spawn_blocking(move || {
+            let stored = || JoinBlock::decode(inner.store.read(&channel)?).map_err(anyhow::Error::msg);
+            inner.survey_checked(joining.map_or_else(stored, Ok)?, inner.opened_ledger(&channel)?)
+        });
+        let (survey, material) = reading.await.context("reading the ledger")??;
+        self.materials.insert(id.clone(), material);
+        Ok(survey)
+    }
+}
+
+impl Inner {
+    /// Surveys a ledger that may be empty or damaged. What its group needs is read now, because damage that the group met
+    /// while it starts would end the process.
+    pub(super) fn survey_checked(&self, join: JoinBlock, ledger: Arc<Ledger>) -> anyhow::Result<(Survey, Material)> {
+        if join.number == 0 && ledger.read(0).is_err_and(|error| error.is_damage()) {
+            ledger.mend(std::slice::from_ref(&join.encoded)).context("block 0 cannot be replaced by the join block")?;
+        }
+        let check = || {
+            (self.next_final(&ledger).saturating_sub(1)..ledger.height())
+                .try_for_each(|at| ledger.read(at).map(drop))?;
+            begin_with(&join, &ledger)?;
+            self.survey(&join, &ledger)
+        };
+        match check() {
+            Ok((survey, spans)) => Ok((survey, Material { join, ledger, spans })),
+            Err(error) if ledger.damage_report().damage.is_some() && !is_lack_of_room(&error) => {
+                anyhow::bail!(
+                    "it needs a block that is damaged ({error:#}). It goes on once that is repaired: {REMEDY}"
+                )
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Reads every config block.
+    pub(in crate::channels::registrar) fn survey(
+        &self,
+        join: &JoinBlock,
+        ledger: &Ledger,
+    ) -> anyhow::Result<(Survey, Vec<ConsenterSpan>)> {
+        let (id, height) = (join.config.channel_id(), ledger.height());
+        let spans = if height > join.number { consenter_spans(ledger)? } else { Vec::new() };
+        let ends = spans.iter().skip(1).map(|next| next.founded_at.number).chain([height.saturating_sub(1)]);
+        let survey = Survey {
+            genesis: spans.first().map(|span| span.founded_at.header_hash).unwrap_or_default(),
+            height,
+            next: self.next_final(ledger),
+            spans: spans
+                .iter()
+                .zip(ends)
+                .map(|(span, last)| self.survey_span(span, last, ledger))
+                .collect::<Result<_, _>>()?,
+            left: self.store.left(id)?,
+            fenced: self.store.fenced()?,
+            mark: self.store.marked(id)?,
+            notes: self.store.notes(),
+        };
+        Ok((survey, spans))
+    }
+
+    fn survey_span(&self, span: &ConsenterSpan, last: u64, ledger: &Ledger) -> anyhow::Result<Span> {
+        let (group, configured) = (self.hosting.former_group(span)?, span.group(self.hosting.settings())?.id());
+        let last = if last > span.founded_at.number { ledger.read(last)? } else { None };
+        let last = last.map(|stored| Block::decode(stored.encoded())).transpose()?;
+        Ok(Span {
+            founded_at: span.founded_at,
+            has_begun: last.as_ref().is_some_and(is_ordered_by_group),
+            group: group.id(),
+            configured,
+            members: group.plain_id(),
+            is_member: self.keys.membership(&group).is_some(),
+            has_folder: self.hosting.has_worked(group.id()),
+            has_other_orderers: span.config.consenters().len() > 1 || !self.other_orderers(&span.config).is_empty(),
+            may_close: self.hosting.highest_level(configured) >= Level::GUARDED,
+        })
+    }
+
+    /// The first block that is not final here.
+    pub(super) fn next_final(&self, ledger: &Ledger) -> u64 {
+        if self.hosting.collects() { ledger.certified_height() } else { ledger.height() }
+    }
+}
+
+/// Gives a ledger its genesis block, if that was joined.
+fn begin_with(join: &JoinBlock, ledger: &Ledger) -> anyhow::Result<()> {
+    match ledger.read(0)? {
+        _ if join.number > 0 => {}
+        None => ledger.append(0, join.encoded.clone())?,
+        Some(stored) => anyhow::ensure!(
+            stored.encoded() == join.encoded,
+            "the ledger of channel {} began with another genesis block than the one joined",
+            join.config.channel_id()
+        ),
+    }
+    Ok(())
+}

@@ -1,0 +1,240 @@
+//! This node's part in [trials](channel_life::trial): it tells what it has of a group, and tries it for a move.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::time::Duration;
+
+use anyhow::{Context as _, ensure};
+use block_store::consenter_history::consenter_spans;
+use block_store::group::{OrderingGroup, contact_of, ordering_group_after};
+use block_store::ledger::Ledger;
+use blockcutter::limits::CONFIG_BLOCK_BYTES_MAX;
+use channel_life::notes::Note;
+use channel_life::trial::{self, Census, Inquiry, Outcome, Proposal, Reply, Standing, TRIAL_TIME};
+use fabric_channel::{ChannelConfig, bounds, config_transaction, consenter_set};
+use fabric_proto::{ChannelId, Envelope};
+use frontend_shim::links::trial::{OwnNode, Way, inquire};
+use futures::future::join_all;
+use mod_smart::GroupId;
+use replica_host::net::framing::{HELLO_FRAME_BYTES_MAX, encode_frame};
+use replica_host::tls::Spki;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::sync::OwnedMutexGuard;
+use tokio::time::{Instant, sleep, timeout_at};
+
+use super::hosting::Joining;
+use super::join_block::JoinBlock;
+use super::{Entry, HostedGroup, Inner, Registrar};
+use crate::sessions::rights::{self, Right};
+use crate::sessions::{Caller, Greeting, SessionEnd};
+
+/// The proposals of one consenter are read and verified one at a time, and so are those of all standalone frontends. So a
+/// faulty member delays only its own.
+#[derive(Debug, Default)]
+pub(super) struct Lanes(Mutex<BTreeMap<Lane, Arc<tokio::sync::Mutex<()>>>>);
+
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Lane {
+    Own,
+    Consenter(Option<Spki>),
+    Frontends,
+}
+
+impl Lanes {
+    fn of(&self, caller: &Caller, right: Right) -> Arc<tokio::sync::Mutex<()>> {
+        let lane = match (caller, right) {
+            (Caller::Embedded, _) => Lane::Own,
+            (Caller::Tls(certificate), Right::Consenter) => Lane::Consenter(Spki::of_certificate(certificate).ok()),
+            (Caller::Tls(_), _) => Lane::Frontends,
+        };
+        let mut lanes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        lanes.retain(|_, lane| Arc::strong_count(lane) > 1);
+        Arc::clone(lanes.entry(lane).or_default())
+    }
+}
+
+impl Registrar {
+    /// Serves a connection that has begun with an inquiry.
+    pub(crate) async fn serve_trial<IO>(&self, greeting: Greeting<IO>, caller: &Caller) -> Result<(), SessionEnd>
+    where
+        IO: AsyncRead + AsyncWrite + Send,
+    {
+        let Greeting { first, mut reader, mut writer } = greeting;
+        let garbage = || SessionEnd::Garbage("a malformed trial".to_owned());
+        let inquiry = Inquiry::decode(first.payload).ok_or_else(garbage)?;
+        let right = self.0.held(&inquiry.channel).and_then(|(config, _)| rights::right_of(caller, &config));
+        let standing = Standing { holds_channel: right.is_some(), ..self.0.standing(inquiry.group, inquiry.members) };
+        writer.write_frame(encode_frame(Inquiry::KIND, &[&standing.encode()])).await?;
+        writer.flush().await?;
+        let Some(right) = right else { return Ok(()) };
+        let deadline = Instant::now() + TRIAL_TIME;
+        let Ok(turn) = timeout_at(deadline, self.0.lanes.of(caller, right).lock_owned()).await else { return Ok(()) };
+        reader.allow(CONFIG_BLOCK_BYTES_MAX + HELLO_FRAME_BYTES_MAX);
+        let Some(frame) = timeout_at(deadline, reader.read_frame()).await.unwrap_or(Ok(None))? else { return Ok(()) };
+        let proposal = Proposal::decode(frame.payload).map_err(|_| garbage())?;
+        let trying = self.0.try_move(&inquiry, (proposal, turn), deadline);
+        let outcome = Outcome(trying.await.map_err(|error| format!("{error:#}")));
+        writer.write_frame(encode_frame(Inquiry::KIND, &[&outcome.encode()])).await?;
+        Ok(writer.flush().await?)
+    }
+}
+
+/// The way of this node's frontends to its own part.
+pub(super) fn own_node(registrar: Weak<Inner>) -> OwnNode {
+    Arc::new(move || {
+        let (ours, theirs) = tokio::io::duplex(HELLO_FRAME_BYTES_MAX);
+        if let Some(registrar) = registrar.upgrade().map(Registrar) {
+            tokio::spawn(async move { registrar.serve_trial(Greeting::read(ours).await?, &Caller::Embedded).await });
+        }
+        theirs
+    })
+}
+
+impl Inner {
+    /// Asks the other members of a group what they have of it.
+    pub(super) async fn census(&self, group: &OrderingGroup, channel: &ChannelId) -> Vec<Reply> {
+        let me = self.keys.membership(group).map(|membership| membership.me);
+        let ask = async |(member, consenter)| {
+            if me == Some(member) {
+                return Reply::Standing(self.standing(group.id(), group.plain_id()));
+            }
+            let mut contact = contact_of(consenter);
+            contact.address = self.hosting.dialled(contact.address);
+            inquire(Way::Dial(contact, self.hosting.mesh_identity()), group, channel).await.0
+        };
+        join_all(group.view().replicas().zip(group.consenters()).map(ask)).await
+    }
+
+    /// Refuses a new channel whose group has begun before, if this node has lost it and is not being readmitted.
+    pub(super) async fn check_first_group(&self, join: &JoinBlock) -> anyhow::Result<()> {
+        // A configuration that names no group is refused later, with its reason.
+        let Ok(group) = ordering_group_after(&join.config, 0, self.hosting.settings()) else { return Ok(()) };
+        let ours = self.standing(group.id(), group.plain_id());
+        if join.number > 0
+            || !ours.has_begun
+            || ours.votes
+            || self.store.left(join.config.channel_id())?.has_chain(join.header_hash)
+        {
+            return Ok(());
+        }
+        let advice = trial::advice_for_genesis(&join.config);
+        let is_fenced = self.store.fenced()?.contains(&group.plain_id());
+        ensure!(!is_fenced, "the ordering group of these consenters was given up in a recovery. {advice}");
+        let replies = self.census(&group, join.config.channel_id()).await;
+        ensure!(
+            Census { view: group.view(), replies: &replies }.may_take_channel(),
+            "the ordering group of these consenters has worked before, this node has no journal of it, and too few of those \
+             that run have one. Start the others, if they are only down. {advice}"
+        );
+        Ok(())
+    }
+
+    /// Has this node given up the group with this plain id? In doubt it has. Reads files.
+    fn is_fenced(&self, members: GroupId) -> bool {
+        self.store.fenced().map_or(true, |fenced| fenced.contains(&members))
+    }
+
+    fn standing(&self, group: GroupId, members: GroupId) -> Standing {
+        match self.is_fenced(members) {
+            true => Standing { has_begun: true, ..Standing::default() },
+            false => self.hosting.standing(group),
+        }
+    }
+
+    /// The newest configuration known of a channel that is ordered or followed here, and its ledger.
+    fn held(&self, id: &ChannelId) -> Option<(Arc<ChannelConfig>, Arc<Ledger>)> {
+        match self.entries().get(id)? {
+            Entry::Consenter { channel, .. } => Some((channel.served.config(), Arc::clone(&channel.ledger))),
+            Entry::Follower { following, .. } => {
+                Some((Arc::clone(&following.progress.config.borrow()), Arc::clone(&following.ledger)))
+            }
+            _ => None,
+        }
+    }
+
+    async fn try_move(
+        self: &Arc<Self>,
+        inquiry: &Inquiry,
+        proposal: (Proposal, OwnedMutexGuard<()>),
+        deadline: Instant,
+    ) -> anyhow::Result<()> {
+        let id = &inquiry.channel;
+        let checking = timeout_at(deadline, self.check_proposal(id, proposal));
+        let joining = checking.await.ok().context("it has not caught up with the channel")??;
+        let next = joining.config.clone();
+        let group = joining.group.id();
+        ensure!(group == inquiry.group, "it has other shared settings in its configuration than the node that asks");
+        ensure!(!self.is_fenced(joining.group.plain_id()), "it has given the group up in a recovery");
+        let hosted = {
+            let _change = self.life.lock().await;
+            self.hosting.attach(joining).await?;
+            self.hosting.find(group).context("the group has ended")?
+        };
+        let _trial = hosted.trials.begin(next);
+        let mut status = hosted.group.replica.status.clone();
+        let voting = async { status.wait_for(|status| !status.is_silent).await.is_ok() };
+        ensure!(timeout_at(deadline, voting).await == Ok(true), "it has not been admitted to the group");
+        let deciding = timeout_at(deadline, hosted.own_requests.see_decision());
+        deciding.await.ok().context("the group has decided nothing")?;
+        let freeing = timeout_at(deadline, free_name(&hosted, id));
+        let base = freeing.await.ok();
+        let base = base.context("the group has an earlier chain of this name, which only all its members can close")?;
+        Ok(self.store.note([Note::Base(group, id.clone(), base)])?)
+    }
+
+    /// Verifies the update under the configuration that it names, once the ledger has that.
+    async fn check_proposal(
+        self: &Arc<Self>,
+        id: &ChannelId,
+        mut proposal: (Proposal, OwnedMutexGuard<()>),
+    ) -> anyhow::Result<Joining> {
+        loop {
+            let (config, ledger) = self.held(id).context("it does not have the channel")?;
+            ensure!(config.sequence() <= proposal.0.sequence, "another update has come first");
+            if config.sequence() == proposal.0.sequence {
+                // The thread goes on after a timeout, so it has the turn.
+                let inner = Arc::clone(self);
+                let checking = move || (inner.coming_group(&config, &ledger, &proposal.0), proposal);
+                let (joining, given_back) = tokio::task::spawn_blocking(checking).await?;
+                match joining? {
+                    Some(joining) => return Ok(joining),
+                    None => proposal = given_back,
+                }
+            }
+            sleep(LOOK_AGAIN_AFTER).await;
+        }
+    }
+
+    /// None while the ledger lacks this configuration. Reads every config block.
+    fn coming_group(
+        &self,
+        current: &ChannelConfig,
+        ledger: &Ledger,
+        proposal: &Proposal,
+    ) -> anyhow::Result<Option<Joining>> {
+        let envelope = Envelope::decode(proposal.envelope.clone())?;
+        bounds::check_transaction(current.bundle(), &envelope).map_err(anyhow::Error::msg)?;
+        let next = config_transaction::verify(current, &envelope)?;
+        ensure!(!consenter_set::is_same(current, &next), "the update does not move the channel");
+        let span = consenter_spans(ledger).ok().and_then(|mut spans| spans.pop());
+        let Some(span) = span.filter(|span| span.config.sequence() == current.sequence()) else { return Ok(None) };
+        let group = ordering_group_after(&next, span.moves + 1, self.hosting.settings())?;
+        let membership = self.keys.membership(&group).context("it does not have the key that the update names")?;
+        let founders = proposal.may_be_new.then(|| trial::founders(current, &next));
+        Ok(Some(Joining { founders, ..Joining::without_channels(ChannelConfig::clone(&next), group, membership) }))
+    }
+}
+
+/// Waits until the group has no chain of this name but the one that has moved to it meanwhile. Returns the base of
+/// the name.
+async fn free_name(hosted: &HostedGroup, id: &ChannelId) -> u64 {
+    let host = &hosted.group.sessions;
+    // In this order: a chain opens only after a quorum has taken it in.
+    while host.validator.rules().stretch(id).is_some() && host.channels.get(id).is_none() {
+        hosted.vote_on_closing(id, true);
+        sleep(LOOK_AGAIN_AFTER).await;
+    }
+    host.validator.rules().closings().base(id)
+}
+
+const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(250);

@@ -1,0 +1,75 @@
+//! Requests that the registrar has this node's replica submit in its own name.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use blockcutter::closing::ClosingVote;
+use bytes::Bytes;
+use fabric_proto::ChannelId;
+use mod_smart::{Client, Decision, ReplicaId};
+use tokio::sync::{mpsc, watch};
+
+/// The registrar's end.
+#[derive(Debug)]
+pub(crate) struct OwnRequests {
+    bodies: mpsc::Sender<Bytes>,
+    decided: watch::Receiver<()>,
+    /// When each vote of the last moments was cast.
+    cast: Mutex<BTreeMap<ChannelId, (bool, Instant)>>,
+}
+
+/// The application's end, which sees this node's empty requests decided.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Witness(watch::Sender<()>);
+
+/// Both ends, and the bodies for the replica.
+pub(crate) fn own_requests() -> (OwnRequests, Witness, mpsc::Receiver<Bytes>) {
+    let ((bodies, taken), witness) = (mpsc::channel(BODIES_MAX), Witness::default());
+    (OwnRequests { bodies, decided: witness.0.subscribe(), cast: Mutex::default() }, witness, taken)
+}
+
+impl OwnRequests {
+    /// Submits empty requests until one is executed here.
+    pub(crate) async fn see_decision(&self) {
+        let mut decided = self.decided.clone();
+        decided.mark_unchanged();
+        loop {
+            drop(self.bodies.try_send(Bytes::new()));
+            match tokio::time::timeout(REPEAT_AFTER, decided.changed()).await {
+                Ok(Ok(())) => return,
+                Ok(Err(_)) => std::future::pending().await,
+                Err(_) => {}
+            }
+        }
+    }
+
+    /// Casts a vote, unless the same has just been cast.
+    pub(crate) fn cast(&self, vote: &ClosingVote) {
+        let mut cast = self.cast.lock().unwrap_or_else(PoisonError::into_inner);
+        cast.retain(|_, (_, at)| at.elapsed() < REPEAT_AFTER);
+        let is_news = cast.get(&vote.channel).is_none_or(|(closes, _)| *closes != vote.closes);
+        if is_news && self.bodies.try_send(vote.encode()).is_ok() {
+            cast.insert(vote.channel.clone(), (vote.closes, Instant::now()));
+        }
+    }
+}
+
+impl Witness {
+    /// Does the decision hold such a request?
+    pub(super) fn sees(me: ReplicaId, decision: &Decision) -> bool {
+        let mut requests = decision.requests.iter().map(mod_smart::Sealed::value);
+        requests.any(|request| request.id.client == Client::Replica(me) && request.body.is_empty())
+    }
+
+    /// Such a decision has been executed.
+    pub(super) fn report(&self) {
+        self.0.send_replace(());
+    }
+}
+
+/// Each has at most the name of a channel.
+const BODIES_MAX: usize = 8;
+
+/// The replica keeps a request until it is ordered, but takes none while too many are under way.
+const REPEAT_AFTER: Duration = Duration::from_secs(5);
