@@ -7,7 +7,7 @@ use clap::{Parser, Subcommand};
 
 use crate::campaign::{Campaign, Summary};
 use crate::scenarios::Scenario;
-use crate::{Options, mutants, run};
+use crate::{Options, lives, mutants, run};
 
 /// Runs simulated worlds, each from one number.
 #[derive(Debug, Parser)]
@@ -51,6 +51,9 @@ struct Args {
     /// Runs a replicated map with clients and changes of its members, not the ordering service.
     #[arg(long, conflicts_with_all = ["tentative", "crowd", "scenario"])]
     service: bool,
+    /// Runs an operator's procedures on several channels: joins, moves, removals and restores.
+    #[arg(long, conflicts_with_all = ["service", "tentative", "crowd", "scenario", "actor", "n", "crash_only"])]
+    lives: bool,
     /// Runs this one seed only.
     #[arg(long)]
     seed: Option<u64>,
@@ -76,6 +79,7 @@ pub fn main() -> ExitCode {
     let result = match (&args.command, &args.scenario, args.seed) {
         (Some(Command::Mutants(arguments)), ..) => mutants::command::run(arguments),
         (None, Some(name), _) => scenarios(name),
+        (None, None, _) if args.lives => Ok(lives(&args)),
         (None, None, Some(seed)) => one(&args, seed),
         (None, None, None) => many(&args),
     };
@@ -102,6 +106,17 @@ fn one(args: &Args, seed: u64) -> anyhow::Result<bool> {
         println!("FAILED {}: {}", violation.property, violation.what);
     }
     Ok(outcome.violation.is_none())
+}
+
+fn lives(args: &Args) -> bool {
+    if let Some(seed) = args.seed.filter(|_| args.trace) {
+        let story = lives::run(seed, true).story;
+        story[story.len().saturating_sub(args.lines)..].iter().for_each(|line| println!("{line}"));
+    }
+    let (from, count) = args.seed.map_or((args.from, args.seeds), |seed| (seed, 1));
+    let summary = lives::campaign::campaign(from..from.saturating_add(count), args.jobs, args.failures, !args.once);
+    println!("{}", summary.report());
+    summary.failures.is_empty()
 }
 
 fn options(args: &Args) -> Options {

@@ -6,7 +6,8 @@
 //! are injected in the *safety phase*, while the [`checkers`] observe every step. Then faults end, and in the *liveness
 //! phase* all correct replicas must reach the same state. A *liar* is a Byzantine replica, driven by an [`actor`] until
 //! the end of the run. [`scenarios`] are worlds with fixed parameters that each measure one thing. The worlds of
-//! [`service`] run a replicated map in place of the ordering service. [`mutants`] are known mistakes that must be found.
+//! [`service`] run a replicated map in place of the ordering service, and those of `lives` an operator's procedures.
+//! [`mutants`] are known mistakes that must be found.
 //!
 //! Nothing reads a clock or depends on an unplanned order: two runs of a seed must have the same [`trace`] hash.
 #![forbid(unsafe_code)]
@@ -24,6 +25,8 @@ pub mod command;
 pub mod counts;
 pub mod faults;
 pub mod keys;
+#[doc(hidden)]
+pub mod lives;
 pub mod mutants;
 pub mod network;
 mod node;

@@ -1,16 +1,19 @@
 //! Derives the simulated channel from a real genesis block.
 
 use std::cell::RefCell;
+use std::num::NonZeroU32;
 
 use anyhow::Context as _;
 use blockcutter::{Command, Ordering, command};
 use bytes::Bytes;
+use fabric_channel::OrdererCapabilities;
 use fabric_proto::common::signature_policy::{self, NOutOf};
 use fabric_proto::common::{
     Block, BlockData, BlockHeader, ChannelHeader, ConfigEnvelope, ConfigGroup, Envelope, Header, HeaderType, Payload,
     Policy, SignatureHeader, SignaturePolicy, SignaturePolicyEnvelope, policy,
 };
 use fabric_proto::orderer::{BatchSize, BatchTimeout};
+use fabric_proto::wire::push_content;
 use fabric_proto::{ChannelId, block, canonical, metadata};
 use mod_smart::{Client, InstanceId, View};
 use prost::Message as _;
@@ -103,14 +106,30 @@ fn free(group: &mut ConfigGroup) {
     group.groups.values_mut().for_each(free);
 }
 
-/// The real genesis block, with blocks of this size and a quick timeout.
+/// A genesis block that is unique by its number, for a channel in which each envelope has its own block.
+pub(crate) fn one_of_many(id: &ChannelId, number: u64, incarnation: Option<NonZeroU32>) -> anyhow::Result<Bytes> {
+    let preferred_max_bytes = SMALL_BLOCKS.preferred_max_bytes + u32::try_from(number)?;
+    let size = BatchSize { max_message_count: 1, preferred_max_bytes, ..SMALL_BLOCKS };
+    genesis_of(id.as_str(), Writers::Anybody, &size, incarnation)
+}
+
 fn genesis_block(writers: Writers, size: &BatchSize) -> anyhow::Result<Bytes> {
+    genesis_of(CHANNEL, writers, size, None)
+}
+
+/// The real genesis block, with blocks of this size and a quick timeout.
+fn genesis_of(
+    name: &str,
+    writers: Writers,
+    size: &BatchSize,
+    incarnation: Option<NonZeroU32>,
+) -> anyhow::Result<Bytes> {
     let real = Block::decode(&include_bytes!("../../../integration/tests/data/bft/genesis.block")[..])?;
     let envelope = Envelope::decode(real.entries().first().context("a config block holds an envelope")?.clone())?;
     let mut payload = Payload::decode(envelope.payload)?;
     let mut header = payload.header.context("a payload has a header")?;
     let mut channel_header = ChannelHeader::decode(header.channel_header)?;
-    channel_header.channel_id = CHANNEL.to_owned();
+    channel_header.channel_id = name.to_owned();
     header.channel_header = channel_header.encode_to_vec().into();
     payload.header = Some(header);
     let mut config = ConfigEnvelope::decode(payload.data)?;
@@ -123,6 +142,14 @@ fn genesis_block(writers: Writers, size: &BatchSize) -> anyhow::Result<Bytes> {
     orderer.values.get_mut("BatchSize").context("a batch size")?.value = size.encode_to_vec().into();
     let timeout = BatchTimeout { timeout: "150ms".to_owned() };
     orderer.values.get_mut("BatchTimeout").context("a batch timeout")?.value = timeout.encode_to_vec().into();
+    if let Some(incarnation) = incarnation {
+        let capabilities = &mut orderer.values.get_mut("Capabilities").context("capabilities")?.value;
+        let (mut entries, mut entry) = (capabilities.to_vec(), Vec::new());
+        push_content(&mut entry, 1, OrdererCapabilities::incarnation_mark(incarnation).as_bytes());
+        push_content(&mut entry, 2, &[]);
+        push_content(&mut entries, 1, &entry);
+        *capabilities = entries.into();
+    }
     payload.data = config.encode_to_vec().into();
     let data = vec![canonical::encode(&payload.encode_to_vec(), b"signature")];
     let data_hash = Bytes::copy_from_slice(&block::data_hash(&data));

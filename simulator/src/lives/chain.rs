@@ -1,0 +1,154 @@
+//! Blocks as links to their parents, so that a ledger is its newest block.
+
+use std::rc::Rc;
+use std::sync::Arc;
+
+use block_store::group::{OrderingGroup, ordering_group_after};
+use blockcutter::config_block::without_signatures;
+use blockcutter::{Command, CutBlock, Tip};
+use bytes::Bytes;
+use fabric_channel::{ChannelConfig, consenter_set};
+use fabric_proto::{ChannelId, common};
+use prost::Message as _;
+use replica_host::settings::GroupSettings;
+use sha2::{Digest as _, Sha256};
+
+use crate::queue::Place;
+
+#[derive(Debug)]
+pub(super) struct Block {
+    pub tip: Tip,
+    pub parent: Option<Rc<Block>>,
+    pub data: Vec<Bytes>,
+    /// What is in force after it.
+    pub era: Rc<Era>,
+}
+
+/// The time of one configuration.
+#[derive(Debug)]
+pub(super) struct Era {
+    pub config: Arc<ChannelConfig>,
+    /// The number of its config block.
+    pub number: u64,
+    encoded: Bytes,
+    /// The block after which its group began to order.
+    pub founded_at: Tip,
+    pub group: OrderingGroup,
+    pub genesis: [u8; 32],
+}
+
+/// What a node has stored of a chain.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Ledger {
+    pub newest: Option<Rc<Block>>,
+    /// The first block without a certificate.
+    pub next: u64,
+}
+
+impl Block {
+    pub fn genesis(encoded: Bytes) -> anyhow::Result<Rc<Self>> {
+        let block = common::Block::decode(encoded.clone())?;
+        let (config, data) = (Arc::new(ChannelConfig::from_block(&block)?), block.entries().to_vec());
+        let tip = Tip { number: 0, header_hash: block.header.unwrap_or_default().hash() };
+        let group = ordering_group_after(&config, 0, &GroupSettings::default())?;
+        let era = Era { config, number: 0, encoded, founded_at: tip, group, genesis: tip.header_hash };
+        Ok(Rc::new(Self { tip, parent: None, data, era: Rc::new(era) }))
+    }
+
+    /// The next block. A config block comes with its configuration.
+    pub fn child(self: &Rc<Self>, cut: &CutBlock, config: Option<Arc<ChannelConfig>>) -> anyhow::Result<Rc<Self>> {
+        let (tip, mut era) = (Tip { number: cut.header.number, header_hash: cut.header_hash }, Rc::clone(&self.era));
+        if let Some(config) = config {
+            let has_moved = !consenter_set::is_same(&era.config, &config);
+            let moves = era.group.moves() + u64::from(has_moved);
+            era = Rc::new(Era {
+                number: tip.number,
+                encoded: without_signatures(cut.header.clone(), cut.data.clone()),
+                founded_at: if has_moved { tip } else { era.founded_at },
+                group: ordering_group_after(&config, moves, &GroupSettings::default())?,
+                genesis: era.genesis,
+                config,
+            });
+        }
+        Ok(Rc::new(Self { tip, parent: Some(Rc::clone(self)), data: cut.data.clone(), era }))
+    }
+
+    /// It and all before it, newest first.
+    pub fn chain(self: &Rc<Self>) -> impl Iterator<Item = &Rc<Self>> {
+        std::iter::successors(Some(self), |block| block.parent.as_ref())
+    }
+
+    pub fn at(self: &Rc<Self>, number: u64) -> Option<&Rc<Self>> {
+        self.chain().find(|block| block.tip.number == number)
+    }
+
+    pub fn follows(self: &Rc<Self>, tip: Tip) -> bool {
+        self.at(tip.number).is_some_and(|block| block.tip == tip)
+    }
+
+    /// The command that opens the channel after this block, which has founded its span.
+    pub fn opening_vote(self: &Rc<Self>) -> Command {
+        let (channel, encoded) = (self.era.channel().clone(), self.era.encoded.clone());
+        if self.tip.number == 0 {
+            return Command::OpenChannel { channel, genesis: encoded };
+        }
+        let envelopes = self.chain().filter(|block| block.tip.number > 0).flat_map(|block| block.data.iter().rev());
+        let mut ordered: Vec<_> = envelopes.map(|envelope| Sha256::digest(envelope).into()).collect();
+        ordered.reverse();
+        Command::TakeUpChannel { channel, config_block: encoded, tip: self.tip, ordered }
+    }
+}
+
+impl Era {
+    pub fn channel(&self) -> &ChannelId {
+        self.config.channel_id()
+    }
+
+    /// In the order of the view.
+    pub fn members(&self) -> impl Iterator<Item = Place> {
+        self.group.consenters().iter().map(|consenter| consenter.id as Place - 1)
+    }
+
+    pub fn replica_at(&self, place: Place) -> Option<mod_smart::ReplicaId> {
+        self.group.replica_of(place as u32 + 1)
+    }
+
+    /// Are the members of which this holds a quorum?
+    pub fn has_quorum(&self, counts: impl Fn(Place) -> bool) -> bool {
+        self.group
+            .view()
+            .is_quorum(self.members().filter(|it| counts(*it)).filter_map(|it| self.replica_at(it)).collect())
+    }
+}
+
+impl Ledger {
+    pub fn height(&self) -> u64 {
+        self.newest.as_ref().map_or(0, |block| block.tip.number + 1)
+    }
+
+    pub fn at(&self, number: u64) -> Option<&Rc<Block>> {
+        self.newest.as_ref()?.at(number)
+    }
+
+    pub fn has(&self, tip: Tip) -> bool {
+        self.newest.as_ref().is_some_and(|newest| newest.follows(tip))
+    }
+
+    /// Is it a beginning of the chain of this block?
+    pub fn leads_to(&self, block: &Rc<Block>) -> bool {
+        self.newest.as_ref().is_none_or(|newest| block.follows(newest.tip))
+    }
+
+    /// Its newest block with a certificate.
+    pub fn certified(&self) -> Option<&Rc<Block>> {
+        self.at(self.next.checked_sub(1)?)
+    }
+
+    /// The last era of each span, oldest first.
+    pub fn spans(&self) -> Vec<Rc<Era>> {
+        let mut eras: Vec<_> = self.newest.iter().flat_map(Block::chain).map(|block| Rc::clone(&block.era)).collect();
+        eras.dedup_by_key(|era| era.founded_at);
+        eras.reverse();
+        eras
+    }
+}

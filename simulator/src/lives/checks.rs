@@ -1,0 +1,190 @@
+//! A model peer for each channel, and what must hold whenever the operator has finished a procedure.
+
+use std::collections::BTreeSet;
+use std::fmt::Write as _;
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use channel_life::trial::Census;
+use fabric_proto::common::HeaderType;
+use fabric_proto::{ChannelId, canonical};
+
+use super::chain::{Block, Era};
+use super::clients::Route;
+use super::{NODES, World};
+use crate::channel::genesis::payload;
+use crate::checkers::Violation;
+use crate::queue::Place;
+
+/// A peer of one chain, with what its clients have sent.
+pub(super) struct Peer {
+    pub newest: Rc<Block>,
+    sent: BTreeSet<Bytes>,
+    /// Acknowledged, and not committed yet.
+    owed: BTreeSet<Bytes>,
+}
+
+impl Peer {
+    pub fn new(genesis: &Rc<Block>) -> Self {
+        Self { newest: Rc::clone(genesis), sent: BTreeSet::new(), owed: BTreeSet::new() }
+    }
+}
+
+impl World {
+    /// Sends a new envelope for the chain that exists under the name, if it is that of the route.
+    pub(super) fn send_envelope(&mut self, route: &Route, is_of_peer: bool) -> u64 {
+        let (id, number) = (route.era.channel(), self.next_number());
+        let payload =
+            payload(id.as_str(), HeaderType::EndorserTransaction, Bytes::from_static(b"client"), number, vec![1]);
+        let envelope = canonical::encode(&payload, b"signature");
+        self.peers
+            .get_mut(id)
+            .filter(|_| is_of_peer)
+            .into_iter()
+            .for_each(|peer| _ = peer.sent.insert(envelope.clone()));
+        self.note(|| format!("envelope {number} of {id} goes to group {}", route.era.group.id()));
+        self.submit(route, route.envelopes(route.era.config.sequence(), envelope))
+    }
+
+    pub(super) fn on_acknowledged(&mut self, envelope: &Bytes) {
+        self.peers
+            .values_mut()
+            .filter(|peer| peer.sent.contains(envelope))
+            .for_each(|peer| _ = peer.owed.insert(envelope.clone()));
+    }
+
+    pub(super) fn on_certified(&mut self, block: &Rc<Block>) {
+        let (id, number) = (block.era.channel(), block.tip.number);
+        let Some(peer) = self.peers.get_mut(id).filter(|peer| peer.newest.era.genesis == block.era.genesis) else {
+            return;
+        };
+        if peer.newest.follows(block.tip) {
+            return;
+        }
+        if block.parent.as_ref().is_none_or(|parent| parent.tip != peer.newest.tip) {
+            return self.violate(
+                "one chain",
+                format!("block {number} of {id} is certified and does not fit the peer's chain"),
+            );
+        }
+        peer.newest = Rc::clone(block);
+        peer.owed.retain(|envelope| !block.data.contains(envelope));
+        if block.era.number != number && !block.data.iter().all(|envelope| peer.sent.remove(envelope)) {
+            self.violate(
+                "validity",
+                format!("block {number} of {id} has an envelope of another chain, or one a second time"),
+            );
+        }
+    }
+
+    /// What a node shows as ready: it follows, or has the channel open and votes, also in the former groups that can work.
+    fn is_ready(&self, place: Place, id: &ChannelId) -> bool {
+        if self.late == Some((place, id.clone())) {
+            return true;
+        }
+        let (Some(peer), Some(ledger)) = (self.peers.get(id), self.served(place, id)) else { return false };
+        let (newest, era) = (&peer.newest, &peer.newest.era);
+        let orders = || self.route(place, id).is_some_and(|route| self.standing((place, route.era.group.id())).votes);
+        let is_back = |era: &Rc<Era>| {
+            era.replica_at(place).is_none()
+                || self.standing((place, era.group.id())).votes
+                || !Census { view: era.group.view(), replies: &self.census(&era.group, id) }.can_readmit()
+        };
+        ledger.certified().is_some_and(|block| block.tip == newest.tip)
+            && (era.replica_at(place).is_none() || orders())
+            && ledger.spans().iter().all(is_back)
+    }
+
+    pub(super) fn end_faults(&mut self) -> Result<(), Violation> {
+        self.nodes.iter_mut().for_each(|node| node.fuse = None);
+        self.wait_for("liveness", "every node runs", |world| (0..NODES).all(|place| world.process(place).is_some()))
+    }
+
+    /// Ends all faults, and waits until every node is ready and nothing is owed. Then each channel must order an envelope.
+    pub(super) fn settle(&mut self) -> Result<(), Violation> {
+        self.end_faults()?;
+        let ids: Vec<ChannelId> = self.peers.keys().cloned().collect();
+        let is_ready = |world: &mut Self| ids.iter().all(|id| (0..NODES).all(|place| world.is_ready(place, id)));
+        self.wait_for("liveness", "every node is ready", is_ready)?;
+        for id in &ids {
+            let mut sent = None;
+            self.wait_for("liveness", "an envelope is acknowledged", |world| {
+                match sent.map(|number| world.is_acknowledged(number)) {
+                    Some(Some(true)) => return true,
+                    Some(None) => {}
+                    None | Some(Some(false)) => {
+                        sent = world.any_route(id).map(|route| world.send_envelope(&route, true))
+                    }
+                }
+                false
+            })?;
+        }
+        self.wait_for("acknowledged", "all that was acknowledged is delivered", |world| {
+            world.peers.values().all(|it| it.owed.is_empty())
+        })?;
+        self.wait_for("liveness", "every node has every block", is_ready)
+    }
+
+    /// In the end no group runs that orders no channel, unless it has lost its quorum and waits with a request.
+    pub(super) fn check_rest(&mut self) -> Result<(), Violation> {
+        let mut asleep_since = None;
+        self.wait_for("rest", "the groups without channels sleep", |world| {
+            let orders = |place, group| {
+                world.peers.keys().filter_map(|id| world.route(place, id)).any(|it| it.era.group.id() == group)
+            };
+            let holds = |seat| world.group_state(seat).is_some_and(|state| state.holds_requests);
+            let is_lost = |group| (0..NODES).filter(|place| world.standing((*place, group)).votes).count() < 3;
+            let is_asleep = world.histories.keys().all(|&group| {
+                let rests = |place| world.run_of((place, group)).is_none() || orders(place, group);
+                (0..NODES).all(rests) || is_lost(group) && (0..NODES).any(|place| holds((place, group)))
+            });
+            asleep_since = is_asleep.then(|| asleep_since.unwrap_or(world.now));
+            asleep_since.is_some_and(|since| world.now >= since.after(world.rest_time))
+        })
+    }
+
+    pub(super) fn any_route(&mut self, id: &ChannelId) -> Option<Route> {
+        let first = self.random.usize(..NODES);
+        (0..NODES).find_map(|at| self.route((first + at) % NODES, id))
+    }
+
+    pub(super) fn wait_for(
+        &mut self,
+        property: &'static str,
+        what: &str,
+        is_so: impl FnMut(&mut Self) -> bool,
+    ) -> Result<(), Violation> {
+        if self.run_until(PATIENCE, is_so) {
+            return Ok(());
+        }
+        let state = self.describe();
+        self.note(|| state);
+        Err(Violation { property, what: format!("waited in vain until {what}") })
+    }
+
+    fn describe(&self) -> String {
+        let mut text = String::from("the state:");
+        self.peers.iter().for_each(|(id, peer)| _ = write!(text, "\n  {} envelopes of {id} are owed", peer.owed.len()));
+        for (place, process) in (0..NODES).filter_map(|place| Some((place, self.process(place)?))) {
+            for (id, role) in &process.roles {
+                let ledger = self.ledger(place, id);
+                _ = write!(text, "\n  {place} {id}: {role:?}, height {}, {} certified", ledger.height(), ledger.next);
+            }
+            for (group, hosted) in &process.groups {
+                let Some(run) = &hosted.run else { continue };
+                let channels: Vec<_> =
+                    hosted.channels.iter().map(|(id, it)| (id.as_str(), it.is_open, it.has_moved)).collect();
+                let (delivered, is_silent, pending) =
+                    (run.replica.delivered(), run.replica.is_silent(), run.replica.pending());
+                _ = write!(
+                    text,
+                    "\n  {place} {group}: delivered {delivered}, silent {is_silent}, pending {pending:?}, {channels:?}"
+                );
+            }
+        }
+        text
+    }
+}
+
+const PATIENCE: Duration = Duration::from_secs(180);

@@ -1,0 +1,150 @@
+//! Frontends: they send a request to every member, and acknowledge it when `f + 1` hold it.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use blockcutter::{Command, command};
+use bytes::Bytes;
+use fabric_proto::ChannelId;
+use mod_smart::{Client, Event, FrontendId, ReplicaId, Request, RequestId, Sealed, Sequence, SessionId, Time, Voters};
+
+use super::chain::Era;
+use super::memory::Role;
+use super::{Happening, Seat, World};
+use crate::keys::Key;
+use crate::queue::Place;
+
+/// What a frontend knows of a channel. A standalone one may keep it for long.
+#[derive(Clone, Debug)]
+pub(super) struct Route {
+    pub era: Rc<Era>,
+    pub base: u64,
+}
+
+/// One request, in a session of its own.
+pub(super) struct Submission {
+    era: Rc<Era>,
+    command: Command,
+    request: Sealed<Request>,
+    holders: Voters,
+    deadline: Time,
+}
+
+impl Route {
+    pub fn envelopes(&self, sequence: u64, envelope: Bytes) -> Command {
+        Command::Envelopes {
+            channel: self.era.channel().clone(),
+            sequence: self.base + sequence,
+            envelopes: vec![envelope],
+        }
+    }
+}
+
+impl World {
+    /// The way of a node's own frontend, while the channel is open there.
+    pub(super) fn route(&self, place: Place, id: &ChannelId) -> Option<Route> {
+        let Role::Ordering { group, .. } = self.role(place, id)? else { return None };
+        let (seat, newest) = ((place, *group), self.ledger(place, id).newest?);
+        self.hosted(seat)?.channels.get(id).filter(|channel| channel.is_open && !channel.has_moved)?;
+        let base = self.state(seat)?.rules.closings().base(id);
+        (newest.era.group.id() == *group).then(|| Route { era: Rc::clone(&newest.era), base })
+    }
+
+    /// Returns the number of the submission.
+    pub(super) fn submit(&mut self, route: &Route, command: Command) -> u64 {
+        let (number, mut frontend) = (self.next_number(), FrontendId([0; 32]));
+        frontend.0[..8].copy_from_slice(&number.to_le_bytes());
+        let id = RequestId {
+            client: Client::Frontend(frontend),
+            session: SessionId(self.now.0 / 1000 + 1),
+            sequence: Sequence(1),
+        };
+        let request = Request { id, body: command::encode(std::slice::from_ref(&command)) };
+        let request = request.seal(route.era.group.id(), &Key::frontend(frontend));
+        let (era, deadline) = (Rc::clone(&route.era), self.now.after(Duration::from_secs(10)));
+        self.submissions.insert(number, Submission { era, command, request, holders: Voters::NONE, deadline });
+        self.send_submission(number);
+        number
+    }
+
+    /// None while the frontend waits.
+    pub(super) fn is_acknowledged(&self, number: u64) -> Option<bool> {
+        let submission = self.submissions.get(&number)?;
+        let is_acknowledged = submission.era.group.view().is_believable(submission.holders);
+        (is_acknowledged || self.now > submission.deadline).then_some(is_acknowledged)
+    }
+
+    pub(super) fn send_submission(&mut self, number: u64) {
+        let Some(submission) = self.submissions.get(&number).filter(|it| self.now <= it.deadline) else { return };
+        let (era, holders) = (Rc::clone(&submission.era), submission.holders);
+        for place in era.members().filter(|it| era.replica_at(*it).is_some_and(|it| !holders.contains(it))) {
+            self.after_delay(Happening::Request((place, era.group.id()), number));
+        }
+        self.queue.after(self.now, Duration::from_secs(1), Happening::Resend(number));
+    }
+
+    pub(super) fn take_request(&mut self, seat: Seat, number: u64) {
+        self.knock(seat);
+        let (Some(submission), Some(hosted), Some(state)) =
+            (self.submissions.get(&number), self.hosted(seat), self.state(seat))
+        else {
+            return;
+        };
+        let (Command::Envelopes { channel, sequence, .. } | Command::Config { channel, sequence, .. }) =
+            &submission.command
+        else {
+            return;
+        };
+        let is_deserted = !hosted.channels.is_empty() && hosted.channels.values().all(|channel| channel.has_moved);
+        if is_deserted || !state.rules.can_carry(&submission.command, |id| hosted.channels.contains_key(id)) {
+            self.count("requests that a node could not carry");
+        } else if state.rules.has_reached(channel, *sequence) {
+            self.work(seat, [Event::Request(submission.request.clone())].into());
+        }
+    }
+
+    pub(super) fn on_held(&mut self, client: Client, holder: ReplicaId) {
+        let Client::Frontend(FrontendId([a, b, c, d, e, f, g, h, ..])) = client else { return };
+        let number = u64::from_le_bytes([a, b, c, d, e, f, g, h]);
+        let Some(submission) = self.submissions.get_mut(&number).filter(|it| self.now <= it.deadline) else { return };
+        submission.holders = submission.holders.iter().chain([holder]).collect();
+        if let Command::Envelopes { envelopes, .. } = &submission.command
+            && submission.era.group.view().is_believable(submission.holders)
+        {
+            envelopes.clone().iter().for_each(|envelope| self.on_acknowledged(envelope));
+        }
+    }
+
+    /// Resubmits what a group has left over to the groups that order those channels now.
+    pub(super) fn pass_on(&mut self, seat @ (place, group): Seat) -> Option<()> {
+        let mut left_over = std::mem::take(&mut self.run_mut(seat)?.left_over);
+        left_over.retain_mut(|left| {
+            match left.submission.map(|number| self.is_acknowledged(number)) {
+                Some(None) => return true,
+                Some(Some(true)) => return false,
+                None | Some(Some(false)) => {}
+            }
+            let ledger = self.ledger(place, &left.channel);
+            let Some(route) = self.route(place, &left.channel).filter(|route| route.era.group.id() != group) else {
+                let is_member = |newest: Rc<super::Block>| newest.era.replica_at(place).is_some();
+                return self.served(place, &left.channel).is_some() && ledger.newest.is_none_or(is_member);
+            };
+            // Without a span of this group they belong to another chain of the name.
+            let is_ours = ledger.spans().iter().any(|era| era.group.id() == group);
+            let is_due =
+                is_ours && !ledger.newest.iter().flat_map(|it| it.chain()).any(|it| it.data.contains(&left.envelope));
+            if is_due {
+                left.submission = Some(self.submit(&route, route.envelopes(left.sequence, left.envelope.clone())));
+            }
+            is_due
+        });
+        self.nodes[place]
+            .disk
+            .groups
+            .get_mut(&group)?
+            .spool
+            .retain(|kept| left_over.iter().any(|it| it.envelope == kept.envelope));
+        self.run_mut(seat)?.left_over.extend(left_over);
+        Some(())
+    }
+}

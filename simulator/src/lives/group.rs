@@ -1,0 +1,186 @@
+//! A group at a node: its channels, and the decisions that it executes for them.
+//!
+//! Execution is deterministic, so each decision is executed once for the whole world, after it has been compared.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use anyhow::Context as _;
+use block_store::group::OrderingGroup;
+use blockcutter::Output;
+use channel_life::life::{Event, Failure, Input};
+use fabric_proto::ChannelId;
+use mod_smart::{Decision, Digest, InstanceId, Sealed};
+
+use super::chain::Era;
+use super::memory::{Attached, Hosted, LeftOver, Role, State};
+use super::{Seat, World};
+use crate::queue::Place;
+
+impl World {
+    pub(super) fn state(&self, seat: Seat) -> Option<Rc<State>> {
+        Some(Rc::clone(&self.hosted(seat)?.run.as_ref()?.state))
+    }
+
+    /// Lets a node know a group, which does not run yet.
+    pub(super) fn host(&mut self, place: Place, group: &OrderingGroup) -> Option<&mut Hosted> {
+        Some(self.process_mut(place)?.groups.entry(group.id()).or_insert_with(|| Hosted {
+            group: group.clone(),
+            members: group.consenters().iter().map(|consenter| consenter.id as Place - 1).collect(),
+            channels: BTreeMap::new(),
+            run: None,
+            slept: Default::default(),
+        }))
+    }
+
+    /// Takes a channel in, and starts the group if it does not run.
+    pub(super) fn attach(&mut self, place: Place, era: &Rc<Era>, channel: Option<Attached>) -> Result<(), Failure> {
+        let (seat, id, is_news) = ((place, era.group.id()), era.channel(), channel.is_some());
+        let Some(hosted) = self.host(place, &era.group) else { return Ok(()) };
+        hosted.channels.extend(channel.map(|channel| (id.clone(), channel)));
+        if hosted.run.is_none() {
+            self.start_replica(seat, None);
+        } else if is_news && !self.take_up(seat, id) {
+            self.hosted_mut(seat).into_iter().for_each(|hosted| drop(hosted.channels.remove(id)));
+            return Err(Failure::OtherChain("the group has another chain of this name".to_owned()));
+        }
+        Ok(())
+    }
+
+    pub(super) fn deliver(&mut self, seat @ (place, group): Seat, decision: &Decision) {
+        let (Some(before), Some(state)) = (self.state(seat), self.execute(seat, decision)) else { return };
+        let notes = self.nodes[place].disk.notes.clone();
+        let has_reached = |id: &ChannelId| state.rules.closings().base(id) >= notes.base(group, id);
+        let Some(Hosted { run: Some(run), channels, slept, .. }) = self.hosted_mut(seat) else { return };
+        run.state = Rc::clone(&state);
+        let left_over = state.left_over.iter().filter(|it| decision.instance > slept.1 && has_reached(&it.channel));
+        run.left_over.extend(left_over.cloned());
+        for id in channels.keys().cloned().collect::<Vec<_>>() {
+            let base = state.rules.closings().base(&id);
+            let is_closed = base > before.rules.closings().base(&id) && base > notes.base(group, &id);
+            if is_closed || !self.take_up(seat, &id) {
+                self.refuse(seat, &id);
+                continue;
+            }
+            let Some(ledger) = self.nodes[place].disk.ledgers.get_mut(&id).filter(|_| has_reached(&id)) else {
+                continue;
+            };
+            for block in state.blocks.iter().filter(|block| *block.era.channel() == id) {
+                if block.tip.number == ledger.height() && ledger.leads_to(block) {
+                    ledger.newest = Some(Rc::clone(block));
+                }
+            }
+        }
+    }
+
+    /// Goes on from a checkpoint.
+    pub(super) fn restore_state(&mut self, seat: Seat, instance: InstanceId) {
+        let state = self.histories.get(&seat.1).and_then(|history| history.get(instance.0 as usize - 1)).cloned();
+        let (Some(state), Some(Hosted { run: Some(run), channels, .. })) = (state, self.hosted_mut(seat)) else {
+            return;
+        };
+        run.state = state;
+        for id in channels.keys().cloned().collect::<Vec<_>>() {
+            if !self.take_up(seat, &id) {
+                self.refuse(seat, &id);
+            }
+        }
+    }
+
+    /// Brings a channel's flags up to the state. False if that has another chain.
+    fn take_up(&mut self, seat @ (place, group): Seat, id: &ChannelId) -> bool {
+        let (ledger, base) = (self.ledger(place, id), self.nodes[place].disk.notes.base(group, id));
+        let stretch =
+            self.state(seat).filter(|it| it.rules.closings().base(id) >= base).and_then(|it| it.ordering.stretch(id));
+        let (Some(stretch), Some(channel)) = (stretch, self.hosted(seat).and_then(|it| it.channels.get(id))) else {
+            return true;
+        };
+        let fits =
+            ledger.has(stretch.tip) || self.blocks.get(&stretch.tip.header_hash).is_some_and(|it| ledger.leads_to(it));
+        if stretch.opened_at != channel.era.founded_at || !fits {
+            return false;
+        }
+        if let Some(channel) = self.hosted_mut(seat).and_then(|hosted| hosted.channels.get_mut(id)) {
+            (channel.is_open, channel.has_moved) = (true, channel.has_moved || stretch.is_moved);
+        }
+        true
+    }
+
+    fn refuse(&mut self, seat @ (place, _): Seat, id: &ChannelId) {
+        self.count("chains that a group turned down");
+        self.hosted_mut(seat).into_iter().for_each(|hosted| drop(hosted.channels.remove(id)));
+        if matches!(self.role(place, id), Some(Role::Ordering { group, .. }) if *group == seat.1) {
+            self.report(place, id, Event::Refused);
+        }
+    }
+
+    /// Reports the end of a channel's stint, once.
+    pub(super) fn report(&mut self, place: Place, id: &ChannelId, event: Event) {
+        let role = self.process_mut(place).and_then(|process| process.roles.get_mut(id));
+        if let Some(Role::Ordering { stint, .. } | Role::Following { stint, .. }) = role
+            && let Some(stint) = stint.take()
+        {
+            self.note(|| format!("{place} {id}: reports {event:?}"));
+            self.tell_soon(place, Input::Event(id.clone(), stint, event));
+        }
+    }
+
+    fn execute(&mut self, seat @ (place, group): Seat, decision: &Decision) -> Option<Rc<State>> {
+        let (before, at) = (self.state(seat)?, decision.instance);
+        let requests: Vec<Digest> = decision.requests.iter().map(Sealed::<mod_smart::Request>::digest).collect();
+        if let Some(known) = self.histories.entry(group).or_default().get(at.0 as usize - 1).cloned() {
+            if known.requests != requests {
+                self.violate(
+                    "one decision",
+                    format!("node {place} has another instance {at} of group {group} than was decided before"),
+                );
+            }
+            return Some(known);
+        }
+        let (mut ordering, mut outputs) = (before.ordering.clone(), Vec::new());
+        for request in decision.requests.iter().map(Sealed::value) {
+            ordering.apply(at, request.id.client, &request.body, &mut outputs);
+        }
+        let mut state =
+            State { requests, rules: ordering.rules(), ordering, blocks: Vec::new(), left_over: Vec::new() };
+        if let Err(error) = self.take_outputs(&mut state, &outputs) {
+            self.violate("one chain", format!("group {group}, instance {at}: {error:#}"));
+        }
+        if state.rules.closings().bases().any(|(id, base)| base > before.rules.closings().base(id)) {
+            self.count("chains closed");
+        }
+        let state = Rc::new(state);
+        self.histories.entry(group).or_default().push(Rc::clone(&state));
+        Some(state)
+    }
+
+    fn take_outputs(&mut self, state: &mut State, outputs: &[Output]) -> anyhow::Result<()> {
+        for (at, output) in outputs.iter().enumerate() {
+            match output {
+                Output::Block(cut) => {
+                    let config = match outputs.get(at + 1) {
+                        Some(Output::Configured { config, .. }) => Some(config.clone()),
+                        _ => None,
+                    };
+                    let parent = self.blocks.get(&cut.header.previous_hash[..]).context("a block without a parent")?;
+                    let block = parent.child(cut, config)?;
+                    self.note(|| {
+                        format!(
+                            "{} has block {}; group {} follows",
+                            cut.channel,
+                            block.tip.number,
+                            block.era.group.id()
+                        )
+                    });
+                    state.blocks.push(Rc::clone(self.blocks.entry(cut.header_hash).or_insert(block)));
+                }
+                Output::LeftOver { channel, sequence, envelopes } => {
+                    self.count("envelopes left over");
+                    state.left_over.extend(envelopes.iter().map(|it| LeftOver::new(channel, *sequence, it)));
+                }
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+}

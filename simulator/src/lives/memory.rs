@@ -1,0 +1,113 @@
+//! What a node's process remembers of its channels and groups.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use block_store::group::OrderingGroup;
+use blockcutter::{Command, Ordering, Rules, Tip};
+use bytes::Bytes;
+use channel_life::life::Stint;
+use fabric_proto::ChannelId;
+use mod_smart::{Digest, GroupId, InstanceId, Replica, ReplicaId, Time};
+use replica_host::replica::own_requests::OwnRequests;
+
+use super::chain::{Block, Era};
+use crate::queue::Place;
+
+/// What the node does for a channel. Its stint is taken when its end is reported.
+#[derive(Clone, Debug)]
+pub(super) enum Role {
+    Ordering { group: GroupId, stint: Option<Stint>, worked_at: Time },
+    Following { stint: Option<Stint> },
+    Waiting,
+    Failed,
+}
+
+/// A group that runs at a node, or is on call there.
+pub(super) struct Hosted {
+    pub group: OrderingGroup,
+    /// In the order of the view.
+    pub members: Vec<Place>,
+    pub channels: BTreeMap<ChannelId, Attached>,
+    pub run: Option<Run>,
+    /// When it fell asleep, and up to which instance nothing was left over then.
+    pub slept: (Time, InstanceId),
+}
+
+/// A channel in a group.
+pub(super) struct Attached {
+    pub era: Rc<Era>,
+    pub vote: Option<Command>,
+    pub is_open: bool,
+    pub has_moved: bool,
+}
+
+/// The states of a group after each of its decisions.
+pub(super) type History = Vec<Rc<State>>;
+
+pub(super) struct State {
+    pub requests: Vec<Digest>,
+    pub ordering: Ordering,
+    pub rules: Rules,
+    pub blocks: Vec<Rc<Block>>,
+    pub left_over: Vec<LeftOver>,
+}
+
+impl Attached {
+    pub fn new(era: &Rc<Era>, vote: Option<Command>, has_moved: bool) -> Self {
+        Self { era: Rc::clone(era), vote, is_open: false, has_moved }
+    }
+}
+
+impl State {
+    pub fn first(group: &OrderingGroup) -> Rc<Self> {
+        let view = group.view().clone();
+        let ordering = if group.has_marks() { Ordering::new(view) } else { Ordering::without_marks(view) };
+        Rc::new(Self {
+            requests: Vec::new(),
+            rules: ordering.rules(),
+            ordering,
+            blocks: Vec::new(),
+            left_over: Vec::new(),
+        })
+    }
+
+    pub fn tip(&self, id: &ChannelId) -> Option<Tip> {
+        self.ordering.tip(id)
+    }
+}
+
+/// A replica from its start to its end.
+pub(super) struct Run {
+    pub me: ReplicaId,
+    pub replica: Replica,
+    pub since: Time,
+    pub own_requests: OwnRequests,
+    /// When each of its own requests was last asked for.
+    pub asked: BTreeMap<Bytes, Time>,
+    pub wake_at: Option<Time>,
+    pub state: Rc<State>,
+    pub left_over: Vec<LeftOver>,
+    pub links: u64,
+    pub is_noted: bool,
+    /// How many of its own empty requests it has seen decided.
+    pub witnessed: u64,
+    /// What it had delivered when it last asked for a decision, to be readmitted.
+    pub no_op_at: InstanceId,
+    pub trials: usize,
+}
+
+/// An envelope that a group has ordered after its channel had moved.
+#[derive(Clone, Debug)]
+pub(super) struct LeftOver {
+    pub channel: ChannelId,
+    pub sequence: u64,
+    pub envelope: Bytes,
+    pub submission: Option<u64>,
+}
+
+impl LeftOver {
+    pub fn new(channel: &ChannelId, sequence: u64, envelope: &Bytes) -> Self {
+        Self { channel: channel.clone(), sequence, envelope: envelope.clone(), submission: None }
+    }
+}

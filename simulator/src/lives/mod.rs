@@ -1,0 +1,177 @@
+//! Worlds in which an operator works on channels: he creates, moves and removes them, restores nodes, and makes mistakes.
+//!
+//! Four nodes run the real `Life`, `Replica` and block cutter, from the first founding on. A node may crash between any
+//! two steps. Ledgers, journals, certificates and sessions are models (docs/internals/testing.md#worlds-of-channels).
+
+pub mod campaign;
+mod chain;
+mod checks;
+mod clients;
+mod folder;
+mod group;
+mod memory;
+mod node;
+mod operator;
+mod performer;
+mod replica;
+mod trial;
+mod upkeep;
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+use blockcutter::Level;
+use bytes::Bytes;
+use channel_life::life::Input;
+use fabric_proto::ChannelId;
+use mod_smart::{GroupId, Time};
+
+use self::chain::Block;
+use self::checks::Peer;
+use self::clients::Submission;
+use self::memory::History;
+use self::node::Node;
+use crate::checkers::Violation;
+use crate::queue::{Place, Queue};
+use crate::trace::Trace;
+
+/// The result of one world.
+#[derive(Debug)]
+pub struct Outcome {
+    /// How often each notable thing has happened.
+    pub counts: BTreeMap<&'static str, u64>,
+    /// The first property that was violated, if any.
+    pub violation: Option<Violation>,
+    /// Equal for equal runs.
+    pub hash: u64,
+    /// What happened, if that was asked for.
+    pub story: Vec<String>,
+}
+
+/// Runs the world of a seed to its end.
+#[must_use]
+pub fn run(seed: u64, tells_story: bool) -> Outcome {
+    let mut random = fastrand::Rng::with_seed(seed);
+    let mut world = World {
+        level: if random.u8(..4) == 0 { Level(4) } else { Level::HIGHEST },
+        rest_time: Duration::from_secs(random.u64(5..15)),
+        random,
+        now: Time(0),
+        queue: Queue::default(),
+        trace: if tells_story { Trace::written(usize::MAX) } else { Trace::hashed() },
+        nodes: Default::default(),
+        blocks: BTreeMap::new(),
+        histories: BTreeMap::new(),
+        peers: BTreeMap::new(),
+        late: None,
+        submissions: BTreeMap::new(),
+        numbers: 0,
+        counts: BTreeMap::new(),
+        violation: None,
+    };
+    let result = world.operate();
+    let violation = world.violation.or(result.err());
+    Outcome { counts: world.counts, violation, hash: world.trace.hash(), story: world.trace.into_lines().collect() }
+}
+
+const NODES: usize = 4;
+
+struct World {
+    random: fastrand::Rng,
+    now: Time,
+    queue: Queue<Happening>,
+    trace: Trace,
+    /// What every node consents to.
+    level: Level,
+    rest_time: Duration,
+    nodes: [Node; NODES],
+    /// Every block that was ever made, by its hash.
+    blocks: BTreeMap<[u8; 32], Rc<Block>>,
+    histories: BTreeMap<GroupId, History>,
+    /// One for each channel that exists.
+    peers: BTreeMap<ChannelId, Peer>,
+    /// A node that the operator has not joined to this channel yet.
+    late: Option<(Place, ChannelId)>,
+    submissions: BTreeMap<u64, Submission>,
+    numbers: u64,
+    counts: BTreeMap<&'static str, u64>,
+    violation: Option<Violation>,
+}
+
+/// A replica at a node.
+type Seat = (Place, GroupId);
+
+#[derive(Debug)]
+enum Happening {
+    Start(Place),
+    Crash(Place),
+    /// For the process with this number.
+    Tick(Place, u64),
+    /// Likewise. It has waited for the lock of the `Life`.
+    Tell(Place, u64, Box<Input>),
+    Wake(Seat),
+    Message {
+        to: Seat,
+        from: Place,
+        bytes: Bytes,
+    },
+    Request(Seat, u64),
+    Resend(u64),
+}
+
+impl World {
+    /// Lets time pass until the condition holds. Returns whether it does.
+    fn run_until(&mut self, limit: Duration, mut is_done: impl FnMut(&mut Self) -> bool) -> bool {
+        let end = self.now.after(limit);
+        while !is_done(self) {
+            if self.now >= end || self.violation.is_some() {
+                return false;
+            }
+            let next_look = self.now.after(Duration::from_millis(100));
+            while self.now < next_look && self.violation.is_none() {
+                let Some((now, happening)) = self.queue.pop() else { return false };
+                self.now = now;
+                self.happen(happening);
+            }
+        }
+        true
+    }
+
+    fn happen(&mut self, happening: Happening) {
+        let is_of = |world: &Self, place: Place, number| world.process(place).is_some_and(|it| it.number == number);
+        match happening {
+            Happening::Start(place) => self.start(place),
+            Happening::Crash(place) => self.crash(place),
+            Happening::Tick(place, number) if is_of(self, place, number) => self.tick(place, number),
+            Happening::Tell(place, number, input) if is_of(self, place, number) => drop(self.tell(place, *input, None)),
+            Happening::Tick(..) | Happening::Tell(..) => {}
+            Happening::Wake(seat) => self.wake(seat),
+            Happening::Message { to, from, bytes } => self.take_message(to, from, bytes),
+            Happening::Request(seat, number) => self.take_request(seat, number),
+            Happening::Resend(number) => self.send_submission(number),
+        }
+    }
+
+    fn after_delay(&mut self, happening: Happening) {
+        let micros = if self.random.u8(..50) == 0 { self.random.u64(..300_000) } else { self.random.u64(200..10_000) };
+        self.queue.after(self.now, Duration::from_micros(micros), happening);
+    }
+
+    const fn next_number(&mut self) -> u64 {
+        self.numbers += 1;
+        self.numbers
+    }
+
+    fn count(&mut self, what: &'static str) {
+        *self.counts.entry(what).or_default() += 1;
+    }
+
+    fn note(&mut self, line: impl FnOnce() -> String) {
+        self.trace.note(self.now, [self.numbers, self.queue.len() as u64, 0, 0], line);
+    }
+
+    fn violate(&mut self, property: &'static str, what: String) {
+        self.violation.get_or_insert(Violation { property, what });
+    }
+}

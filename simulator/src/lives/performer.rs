@@ -1,0 +1,207 @@
+//! Performs the steps of a node's `Life`, as the registrar does.
+
+use std::collections::VecDeque;
+use std::rc::Rc;
+
+use blockcutter::Level;
+use channel_life::life::{ChannelStep, Failure, GroupStep, Input, NameState, Opening, Refusal, Step};
+use channel_life::name_reuse::{Holders, Occupant};
+use channel_life::notes::Note;
+use channel_life::trial::Census;
+use fabric_proto::ChannelId;
+use mod_smart::GroupId;
+
+use super::chain::{Block, Era};
+use super::memory::{Attached, Role};
+use super::{Happening, Seat, World};
+use crate::queue::Place;
+
+impl World {
+    /// Gives an input and performs all that follows. Returns the administrator's answer, or none after a crash.
+    pub(super) fn tell(&mut self, place: Place, input: Input, join: Option<&Rc<Block>>) -> Option<Result<(), Refusal>> {
+        let (mut steps, mut answer) = (VecDeque::from(self.process_mut(place)?.life.on(input)), Ok(()));
+        while let Some(step) = steps.pop_front() {
+            if !is_periodic(&step) {
+                self.note(|| format!("{place} {}", describe(&step)));
+                self.burn_fuse(place)?;
+            }
+            let mut input = None;
+            match step {
+                Step::Channel(id, step) => match self.perform(place, &id, step, join) {
+                    Ok(answer) => input = answer,
+                    Err(failure) => {
+                        steps.retain(|step| !matches!(step, Step::Channel(other, _) if *other == id));
+                        input = Some(Input::Failed(id, failure));
+                    }
+                },
+                Step::Group(group, step) => self.perform_on_group((place, group), step),
+                Step::Gather => self.process_mut(place)?.is_gathering = true,
+                Step::StartGathered => {
+                    let process = self.process_mut(place)?;
+                    process.is_gathering = false;
+                    let gathered: Vec<GroupId> = process.groups.keys().copied().collect();
+                    gathered.into_iter().for_each(|group| self.start_replica((place, group), None));
+                }
+                Step::Refuse(refusal) => answer = answer.and(Err(refusal)),
+            }
+            let life = &mut self.process_mut(place)?.life;
+            input.into_iter().flat_map(|input| life.on(input)).rev().for_each(|step| steps.push_front(step));
+        }
+        Some(answer)
+    }
+
+    /// Gives an input a moment later, as a task does that waits for the lock.
+    pub(super) fn tell_soon(&mut self, place: Place, input: Input) {
+        if let Some(process) = self.process(place) {
+            self.after_delay(Happening::Tell(place, process.number, Box::new(input)));
+        }
+    }
+
+    fn burn_fuse(&mut self, place: Place) -> Option<()> {
+        let Some(fuse) = &mut self.nodes[place].fuse else { return Some(()) };
+        if *fuse > 0 {
+            *fuse -= 1;
+            return Some(());
+        }
+        self.count("crashes between two steps");
+        self.crash(place);
+        None
+    }
+
+    fn perform(
+        &mut self,
+        place: Place,
+        id: &ChannelId,
+        step: ChannelStep,
+        join: Option<&Rc<Block>>,
+    ) -> Result<Option<Input>, Failure> {
+        let disk = &mut self.nodes[place].disk;
+        match step {
+            ChannelStep::KeepJoinBlock => disk.joined.extend(join.map(|block| (id.clone(), Rc::clone(block)))),
+            ChannelStep::ForgetJoinBlock => drop(disk.joined.remove(id)),
+            ChannelStep::BeginRemoval => disk.removing.extend(disk.joined.remove(id).map(|_| id.clone())),
+            ChannelStep::EndRemoval => drop(disk.removing.remove(id)),
+            ChannelStep::Note(note) | ChannelStep::TryNote(note) => disk.notes.add(note),
+            ChannelStep::NoteLeft(left) => drop(disk.left.insert(id.clone(), left)),
+            ChannelStep::OpenLedger => drop(disk.ledgers.entry(id.clone()).or_default()),
+            ChannelStep::DeleteLedger => drop(disk.ledgers.remove(id)),
+            ChannelStep::Survey => return Ok(Some(Input::Surveyed(id.clone(), self.survey(place, id)))),
+            ChannelStep::Order { span, group, opening, stint, .. } => {
+                let (era, ledger) = (self.span(place, id, span)?, self.ledger(place, id));
+                let founding = ledger.at(era.founded_at.number).filter(|_| opening == Opening::Vote);
+                self.set_role(place, id, Role::Ordering { group, stint: Some(stint), worked_at: self.now });
+                self.attach(place, &era, Some(Attached::new(&era, founding.map(Block::opening_vote), false)))?;
+            }
+            ChannelStep::Assist(span) => {
+                let (era, is_ordered) =
+                    (self.span(place, id, span)?, matches!(self.role(place, id), Some(Role::Ordering { .. })));
+                drop(self.attach(place, &era, is_ordered.then(|| Attached::new(&era, None, true))));
+            }
+            ChannelStep::StartGroup(span) => self.attach(place, &self.span(place, id, span)?, None)?,
+            ChannelStep::Remember(span) => {
+                let era = self.span(place, id, span)?;
+                self.process_mut(place)
+                    .into_iter()
+                    .for_each(|it| drop(it.remembered.insert(era.group.id(), Rc::clone(&era))));
+            }
+            ChannelStep::Follow { stint, .. } => self.set_role(place, id, Role::Following { stint: Some(stint) }),
+            ChannelStep::Leave => {
+                self.set_role(place, id, Role::Waiting);
+                let groups = self.process_mut(place).into_iter().flat_map(|process| process.groups.values_mut());
+                groups.for_each(|hosted| drop(hosted.channels.remove(id)));
+            }
+            ChannelStep::LookAtName(group) => return Ok(self.look_at_name((place, group), id)),
+            ChannelStep::DropLeftOvers(group) => {
+                disk.groups.get_mut(&group).into_iter().for_each(|folder| folder.spool.retain(|it| it.channel != *id));
+                self.run_mut((place, group)).into_iter().for_each(|run| run.left_over.retain(|it| it.channel != *id));
+            }
+            ChannelStep::HoldBack(..) => {
+                self.count("channels that waited for their name");
+                self.set_role(place, id, Role::Waiting);
+            }
+            ChannelStep::ShowRefused
+            | ChannelStep::ShowFailed(..)
+            | ChannelStep::ShowNotTakenOver(_)
+            | ChannelStep::ShowShortfall => self.set_role(place, id, Role::Failed),
+            ChannelStep::Forget => {
+                self.process_mut(place).into_iter().for_each(|process| _ = process.roles.remove(id));
+                return Ok(Some(Input::Forgotten(id.clone())));
+            }
+            ChannelStep::EndTakeover
+            | ChannelStep::SpendTakeover
+            | ChannelStep::CloseLedger
+            | ChannelStep::LetMove(_)
+            | ChannelStep::AwaitToken(_)
+            | ChannelStep::ShowRemoving => {}
+        }
+        Ok(None)
+    }
+
+    fn perform_on_group(&mut self, seat @ (place, group): Seat, step: GroupStep) {
+        let remembered = self.process(place).and_then(|process| process.remembered.get(&group).cloned());
+        match (step, remembered) {
+            (GroupStep::NoteBegun, _) => {
+                let (votes, disk) = (self.standing(seat).votes, &mut self.nodes[place].disk);
+                disk.notes.add(Note::Begun(group));
+                disk.groups.entry(group).or_default().has_decided |= votes;
+                self.run_mut(seat).into_iter().for_each(|run| run.is_noted = votes);
+            }
+            (GroupStep::Sleep { settled, is_on_call }, _) => self.sleep(seat, settled, is_on_call),
+            (GroupStep::Inquire, Some(era)) => {
+                let replies = self.census(&era.group, era.channel());
+                if (Census { view: era.group.view(), replies: &replies }).can_readmit() {
+                    self.tell_soon(place, Input::CanReadmit(group));
+                }
+            }
+            (GroupStep::Rejoin, Some(era)) => {
+                self.count("former groups rejoined");
+                drop(self.attach(place, &era, None));
+            }
+            (GroupStep::Inquire | GroupStep::Rejoin, None) => {}
+            (GroupStep::VoteOnClosing(id, closes), _) => self.vote_on_closing(seat, &id, closes),
+        }
+    }
+
+    fn look_at_name(&self, seat @ (place, group): Seat, id: &ChannelId) -> Option<Input> {
+        let rules = &self.state(seat)?.rules;
+        let occupant = rules.stretch(id).map(|stretch| Occupant {
+            opened_at: stretch.opened_at,
+            has_blocks: stretch.tip != stretch.opened_at,
+            is_moved: stretch.is_moved,
+        });
+        let holds = |other| match self.hosted((other, group)).filter(|hosted| hosted.run.is_some()) {
+            Some(hosted) if hosted.channels.contains_key(id) => Holders::Somebody,
+            Some(_) => Holders::Nobody,
+            None => Holders::Unknown,
+        };
+        let holders = self.hosted(seat)?.members.iter().copied().filter(|other| *other != place).map(holds).max()?;
+        let (base, may_close) = (rules.closings().base(id), self.level >= Level::GUARDED);
+        Some(Input::Name(id.clone(), NameState { occupant, base, holders, may_close }))
+    }
+
+    fn span(&self, place: Place, id: &ChannelId, at: usize) -> Result<Rc<Era>, Failure> {
+        self.ledger(place, id).spans().get(at).cloned().ok_or_else(|| Failure::Other("no such span".to_owned()))
+    }
+
+    fn set_role(&mut self, place: Place, id: &ChannelId, role: Role) {
+        self.process_mut(place).into_iter().for_each(|process| _ = process.roles.insert(id.clone(), role.clone()));
+    }
+}
+
+/// These come with every tick, and change nothing on the disk that a crash could split.
+const fn is_periodic(step: &Step) -> bool {
+    matches!(
+        step,
+        Step::Channel(_, ChannelStep::LookAtName(_))
+            | Step::Group(_, GroupStep::VoteOnClosing(..) | GroupStep::NoteBegun)
+    )
+}
+
+fn describe(step: &Step) -> String {
+    match step {
+        Step::Channel(id, ChannelStep::NoteLeft(_)) => format!("{id}: NoteLeft"),
+        Step::Channel(id, step) => format!("{id}: {step:?}"),
+        Step::Group(group, step) => format!("group {group}: {step:?}"),
+        step => format!("{step:?}"),
+    }
+}

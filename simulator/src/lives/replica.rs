@@ -1,0 +1,245 @@
+//! Hosts one replica.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use blockcutter::Level;
+use blockcutter::closing::ClosingVote;
+use bytes::Bytes;
+use fabric_proto::ChannelId;
+use mod_smart::{
+    Action, Answer, Client, Event, InstanceId, Limits, Message, Recipients, Recovered, ReplicaId, Request, Sealed,
+    SessionId, Time, Voters,
+};
+use replica_host::replica::actions::name_open_sessions;
+use replica_host::replica::own_requests::OwnRequests;
+
+use super::memory::{Hosted, Run, State};
+use super::node::Node;
+use super::{Happening, Seat, World};
+use crate::keys::{Key, Keys};
+use crate::queue::Place;
+
+impl World {
+    pub(super) fn run_of(&self, seat: Seat) -> Option<&Run> {
+        self.hosted(seat)?.run.as_ref()
+    }
+
+    pub(super) fn run_mut(&mut self, seat: Seat) -> Option<&mut Run> {
+        self.hosted_mut(seat)?.run.as_mut()
+    }
+
+    /// Does nothing while groups are gathered, or if it runs.
+    pub(super) fn start_replica(&mut self, seat: Seat, founders: Option<Voters>) {
+        if self.process(seat.0).is_some_and(|process| !process.is_gathering) && self.run_of(seat).is_none() {
+            self.note(|| format!("{} starts group {}", seat.0, seat.1));
+            if let Err(error) = self.recover(seat, founders) {
+                self.violate("recovery", format!("node {} cannot start group {}: {error:#}", seat.0, seat.1));
+            }
+        }
+    }
+
+    fn recover(&mut self, seat @ (place, group): Seat, founders: Option<Voters>) -> anyhow::Result<()> {
+        let Some(Hosted { group: ordering, members, .. }) = self.hosted(seat) else { return Ok(()) };
+        let (view, members, state) = (ordering.view().clone(), members.clone(), State::first(ordering));
+        let me = ordering.replica_of(place as u32 + 1).ok_or_else(|| anyhow::anyhow!("it is no member"))?;
+        let (disk, mut replayed, mut said) = (&mut self.nodes[place].disk, Vec::new(), Vec::new());
+        let founding = disk.notes.founding(&view, founders);
+        let folder = disk.groups.entry(group).or_default();
+        let (restored, left_over) = (folder.restored(), folder.spool.clone());
+        let instance = restored.as_ref().map(|restored| restored.instance);
+        let (mut recovered, journal) =
+            (Recovered::new(me, view, limits(), restored)?.knowing(founding), &folder.journal);
+        journal.iter().try_for_each(|record| recovered.replay(record.clone(), &mut replayed))?;
+        let replica = match journal.is_empty() {
+            true => recovered.finish_silent(self.random.u64(..), &mut said),
+            false => recovered.finish(&mut said),
+        };
+        let run = Run {
+            me,
+            replica,
+            since: self.now,
+            own_requests: OwnRequests::new(me, SessionId(self.now.0 / 1000 + 1)),
+            asked: BTreeMap::new(),
+            wake_at: None,
+            state,
+            left_over,
+            links: 0,
+            is_noted: false,
+            witnessed: 0,
+            no_op_at: InstanceId(0),
+            trials: 0,
+        };
+        self.hosted_mut(seat).into_iter().zip([run]).for_each(|(hosted, run)| hosted.run = Some(run));
+        instance.into_iter().for_each(|instance| self.restore_state(seat, instance));
+        let mut events = VecDeque::from([Event::Wake]);
+        replayed.into_iter().chain(said).for_each(|action| self.act(seat, action, &mut events));
+        for (other, at) in members.into_iter().zip(0..).filter(|(other, _)| *other != place) {
+            let Some(theirs) = self.run_mut((other, group)) else { continue };
+            theirs.links += 1;
+            self.run_mut(seat).into_iter().for_each(|run| run.links += 1);
+            self.work((other, group), [Event::Connected(me)].into());
+            events.push_back(Event::Connected(ReplicaId(at)));
+        }
+        self.work(seat, events);
+        Ok(())
+    }
+
+    pub(super) fn sleep(&mut self, seat @ (place, group): Seat, settled: InstanceId, is_on_call: bool) {
+        self.count("groups that fell asleep");
+        let now = self.now;
+        match self.hosted_mut(seat) {
+            Some(hosted) if is_on_call => {
+                (hosted.run, hosted.slept) = (None, (now, settled));
+                hosted.channels.values_mut().for_each(|channel| channel.vote = None);
+            }
+            _ => self.process_mut(place).into_iter().for_each(|process| drop(process.groups.remove(&group))),
+        }
+    }
+
+    /// A member or a frontend asks for a group, which wakes if it is on call and has not just fallen asleep.
+    pub(super) fn knock(&mut self, seat: Seat) {
+        if self.hosted(seat).is_some_and(|it| it.run.is_none() && self.now >= it.slept.0.after(self.rest_time / 4)) {
+            self.count("groups woken");
+            self.start_replica(seat, None);
+        }
+    }
+
+    pub(super) fn wake(&mut self, seat: Seat) {
+        let now = self.now;
+        if self.run_mut(seat).is_some_and(|run| run.wake_at.take_if(|at| *at == now).is_some()) {
+            self.work(seat, [Event::Wake].into());
+        }
+    }
+
+    pub(super) fn take_message(&mut self, to: Seat, from: Place, bytes: Bytes) {
+        let Some(Hosted { group, run: Some(_), .. }) = self.hosted(to) else { return };
+        let Some(sender) = group.replica_of(from as u32 + 1) else { return };
+        if let Ok(message) = Sealed::<Message>::open(bytes, sender, group.view(), &Keys) {
+            self.work(to, [Event::Message(message)].into());
+        }
+    }
+
+    /// Has the replica submit this in its own name, unless it has just done so.
+    pub(super) fn ask(&mut self, seat: Seat, body: Bytes, pause: Duration) {
+        let now = self.now;
+        let Some(run) = self.run_mut(seat).filter(|run| run.asked.get(&body).is_none_or(|at| now >= at.after(pause)))
+        else {
+            return;
+        };
+        run.asked.insert(body.clone(), now);
+        let requests = run.own_requests.ask(seat.1, &Key::vote(run.me), body);
+        let mut events = VecDeque::new();
+        self.submit_own(seat, requests, &mut events);
+        self.work(seat, events);
+    }
+
+    /// Gives the replica again what it has not taken of its own requests.
+    pub(super) fn ask_again(&mut self, seat: Seat) {
+        let requests = self.run_of(seat).map(|run| run.own_requests.not_held());
+        self.work(seat, requests.into_iter().flatten().map(Event::Request).collect());
+    }
+
+    pub(super) fn vote_on_closing(&mut self, seat: Seat, id: &ChannelId, closes: bool) {
+        let Some(Run { state, me, .. }) = self.run_of(seat) else { return };
+        let closings = state.rules.closings();
+        if state.rules.level() >= Level::GUARDED && closings.voters(id).contains(*me) != closes {
+            let vote = ClosingVote { channel: id.clone(), base: closings.base(id), closes };
+            self.ask(seat, vote.encode(), Duration::from_secs(5));
+        }
+    }
+
+    pub(super) fn work(&mut self, seat: Seat, mut events: VecDeque<Event>) {
+        let now = self.now;
+        while let Some(run) = self.run_mut(seat) {
+            let Some(event) = events.pop_front() else {
+                let deadline = Time(run.replica.deadline().0.saturating_add(run.since.0)).max(now);
+                if run.wake_at.is_none_or(|planned| deadline < planned) {
+                    run.wake_at = Some(deadline);
+                    self.queue.at(deadline, Happening::Wake(seat));
+                }
+                return;
+            };
+            let mut actions = Vec::new();
+            run.replica.handle(Time(now.0 - run.since.0), event, &mut actions);
+            name_open_sessions(|client| run.replica.lowest_session(client), &mut actions);
+            let orphans = run.replica.take_orphans(usize::from(run.own_requests.has_room()));
+            let taken = run.own_requests.take_over(seat.1, &Key::vote(run.me), &orphans);
+            actions.into_iter().for_each(|action| self.act(seat, action, &mut events));
+            self.submit_own(seat, taken, &mut events);
+        }
+    }
+
+    fn act(&mut self, seat @ (place, group): Seat, action: Action, events: &mut VecDeque<Event>) {
+        let session = SessionId(self.now.0 / 1000 + 1);
+        let Node { disk, process, .. } = &mut self.nodes[place];
+        let Some(run) = process.as_mut().and_then(|it| it.groups.get_mut(&group)?.run.as_mut()) else { return };
+        let (me, folder) = (run.me, disk.groups.entry(group).or_default());
+        match action {
+            Action::Persist(record) => folder.journal.push(record),
+            Action::KeepStable(stable) => folder.stable = Some(stable),
+            Action::Truncate(mark) => folder.truncate(mark),
+            Action::TakeCheckpoint { instance, sessions } => {
+                folder.spool.clone_from(&run.left_over);
+                events.extend(
+                    folder.save(instance, sessions).map(|manifest| Event::CheckpointTaken { instance, manifest }),
+                );
+            }
+            Action::InstallState { checkpoint, sessions, .. } => {
+                let instance = checkpoint.instance();
+                events.extend(folder.save(instance, sessions).map(|_| Event::StateInstalled(instance)));
+                folder.stable = Some(checkpoint);
+                self.count("state transfers");
+                self.restore_state(seat, instance);
+            }
+            Action::SendChunk { to, instance, index } => {
+                if let Some(chunk) = folder.chunk(instance, index) {
+                    self.send(seat, Recipients::One(to), &Message::Chunk(instance, index, chunk));
+                }
+            }
+            Action::Sign(to, statement) => self.send(seat, to, &statement.sign(group, me, &Key::vote(me))),
+            Action::Send(to, message) => self.send(seat, to, &message),
+            Action::SendDecisions { to, from } => {
+                let decisions = folder.decisions(from);
+                self.send(seat, Recipients::One(to), &Message::Decisions(decisions));
+            }
+            Action::Deliver(decision) => {
+                let is_own = |request: &Request| request.id.client == Client::Replica(me) && request.body.is_empty();
+                run.witnessed += u64::from(decision.requests.iter().any(|request| is_own(request.value())));
+                self.deliver(seat, &decision);
+            }
+            Action::Answer(id, _, answer) if run.own_requests.on_answer(id, answer) => {
+                let requests = run.own_requests.begin_session(session, group, &Key::vote(me));
+                self.submit_own(seat, requests, events);
+            }
+            Action::Answer(id, _, Answer::Held) => self.on_held(id.client, me),
+            _ => {}
+        }
+    }
+
+    fn submit_own(&mut self, seat: Seat, requests: Vec<Sealed<Request>>, events: &mut VecDeque<Event>) {
+        for request in requests {
+            self.send(seat, Recipients::Others, &Message::Bodies(vec![request.clone()]));
+            events.push_back(Event::Request(request));
+        }
+    }
+
+    fn send(&mut self, seat @ (from, group): Seat, to: Recipients, message: &Message) {
+        let (members, bytes) = (self.hosted(seat).map(|hosted| hosted.members.clone()), message.encode());
+        for (at, place) in members.into_iter().flatten().enumerate() {
+            let is_meant = match to {
+                Recipients::All => true,
+                Recipients::Others => place != from,
+                Recipients::One(one) => one.index() == at,
+            };
+            if is_meant && self.run_of((place, group)).is_some() {
+                self.after_delay(Happening::Message { to: (place, group), from, bytes: bytes.clone() });
+            }
+        }
+    }
+}
+
+/// An operator of these worlds loses disks more often than a real one.
+fn limits() -> Limits {
+    Limits { checkpoint_interval: 10, readmission_interval: Duration::from_secs(1), ..Limits::default() }
+}

@@ -1,0 +1,98 @@
+//! The questions to the members of a group, before a join and before a move.
+
+use std::rc::Rc;
+
+use block_store::group::OrderingGroup;
+use bytes::Bytes;
+use channel_life::notes::Note;
+use channel_life::trial::{self, Census, Outcome, Reply, Standing, TRIAL_TIME};
+use fabric_channel::ChannelConfig;
+use fabric_proto::ChannelId;
+
+use super::chain::{Block, Era};
+use super::{Seat, World};
+use crate::queue::Place;
+
+/// A member's part in a trial.
+struct Part {
+    seat: Seat,
+    process: u64,
+    witnessed: u64,
+}
+
+impl World {
+    pub(super) fn standing(&self, seat @ (place, group): Seat) -> Standing {
+        let (disk, replica) = (&self.nodes[place].disk, self.run_of(seat).map(|run| &run.replica));
+        Standing {
+            has_begun: disk.notes.has_begun(group) || replica.is_some_and(|replica| replica.delivered().0 > 0),
+            votes: replica.map_or(disk.groups.get(&group).is_some_and(|it| it.has_decided), |it| !it.is_silent()),
+            holds_channel: false,
+        }
+    }
+
+    pub(super) fn census(&self, group: &OrderingGroup, id: &ChannelId) -> Vec<Reply> {
+        let reply = |place: Place| {
+            let standing =
+                Standing { holds_channel: self.served(place, id).is_some(), ..self.standing((place, group.id())) };
+            self.process(place).map_or(Reply::None, |_| Reply::Standing(standing))
+        };
+        group.consenters().iter().map(|consenter| reply(consenter.id as Place - 1)).collect()
+    }
+
+    /// Refuses a new channel whose group has begun before, if this node has lost it and is not being readmitted.
+    pub(super) fn check_first_group(&self, place: Place, join: &Rc<Block>) -> Result<(), String> {
+        let (group, id) = (&join.era.group, join.era.channel());
+        let ours = self.standing((place, group.id()));
+        let has_left = self.nodes[place].disk.left.get(id).is_some_and(|left| left.has_chain(join.tip.header_hash));
+        let is_lost_here = join.tip.number == 0 && ours.has_begun && !ours.votes && !has_left;
+        if is_lost_here && !(Census { view: group.view(), replies: &self.census(group, id) }).may_take_channel() {
+            return Err(trial::advice_for_genesis(&join.era.config));
+        }
+        Ok(())
+    }
+
+    /// Has the group that an update leads to show that it can decide.
+    pub(super) fn try_move(&mut self, current: &Era, next: &ChannelConfig) -> Result<(), String> {
+        let (id, group) = (current.channel(), current.group.coming(next).map_err(|error| error.to_string())?);
+        let replies = self.census(&group, id);
+        let census = Census { view: group.view(), replies: &replies };
+        census.check_move(&current.config, next)?;
+        let founders = census.may_be_new().then(|| trial::founders(&current.config, next));
+        let mut begin = |place: Place| {
+            let (seat, process) = ((place, group.id()), self.served(place, id).and(self.process(place))?.number);
+            self.host(place, &group)?;
+            self.start_replica(seat, founders);
+            let run = self.run_mut(seat)?;
+            run.trials += 1;
+            Some(Part { seat, process, witnessed: run.witnessed })
+        };
+        let parts: Vec<Option<Part>> = group.consenters().iter().map(|it| begin(it.id as Place - 1)).collect();
+        let mut outcomes = vec![None; parts.len()];
+        self.run_until(TRIAL_TIME, |world| {
+            for (part, outcome) in parts.iter().zip(&mut outcomes).filter(|(_, outcome)| outcome.is_none()) {
+                *outcome = part.as_ref().and_then(|part| world.take_part(part, id));
+            }
+            trial::check_outcomes(group.view(), next, &outcomes).is_ok()
+        });
+        for part in parts.iter().flatten() {
+            self.run_mut(part.seat).into_iter().for_each(|run| run.trials = run.trials.saturating_sub(1));
+        }
+        trial::check_outcomes(group.view(), next, &outcomes)
+    }
+
+    fn take_part(&mut self, &Part { seat, process, witnessed }: &Part, id: &ChannelId) -> Option<Outcome> {
+        self.process(seat.0).filter(|it| it.number == process)?;
+        let run = self.run_of(seat).filter(|run| !run.replica.is_silent())?;
+        if run.witnessed == witnessed {
+            self.ask(seat, Bytes::new(), TRIAL_TIME / 4);
+            return None;
+        }
+        if run.state.tip(id).is_some() && !self.hosted(seat)?.channels.contains_key(id) {
+            self.vote_on_closing(seat, id, true);
+            return None;
+        }
+        let base = run.state.rules.closings().base(id);
+        self.nodes[seat.0].disk.notes.add(Note::Base(seat.1, id.clone(), base));
+        Some(Outcome(Ok(())))
+    }
+}

@@ -1,0 +1,27 @@
+//! An operator's procedures break nothing in a sample of worlds, and the sample reaches the rare branches.
+
+use simulator::lives::campaign::campaign;
+
+#[test]
+fn channels_go_on_whatever_their_operator_does_by_the_manual() {
+    let summary = campaign(0..100, 2, 3, false);
+    assert!(summary.failures.is_empty(), "{}", summary.report());
+    let rare = [
+        "chains closed",
+        "consenters replaced in a group of three",
+        "crashes between two steps",
+        "envelopes left over",
+        "former groups rejoined",
+        "joins refused",
+        "moves that others had to prove",
+        "remedies taken",
+        "state transfers",
+    ];
+    assert!(rare.iter().all(|what| summary.counts.contains_key(what)), "{}", summary.report());
+}
+
+#[test]
+fn a_world_of_channels_runs_alike_twice() {
+    let summary = campaign(100..104, 2, 1, true);
+    assert!(summary.failures.is_empty(), "{}", summary.report());
+}
