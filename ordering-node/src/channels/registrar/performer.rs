@@ -231,13 +231,17 @@ impl<'a> Performer<'a> {
     fn report_failure(&self, id: &ChannelId, occasion: Occasion, cause: &str) {
         let known = self.inner.entries().get(id).map(|entry| entry.info(id, false).relation);
         let (relation, what) = match (occasion, known) {
-            (Occasion::Move, _) => (ConsensusRelation::Consenter, "taken to its new ordering group"),
-            (Occasion::Return, Some(ConsensusRelation::Follower)) => (ConsensusRelation::Follower, "followed"),
-            (Occasion::Return, Some(relation)) => (relation, "taken up"),
-            _ => (ConsensusRelation::Other, "taken up"),
+            (Occasion::Move, _) => {
+                (ConsensusRelation::Consenter, "the channel cannot be taken to its new ordering group")
+            }
+            (Occasion::Return, Some(ConsensusRelation::Follower)) => {
+                (ConsensusRelation::Follower, "the channel cannot be followed")
+            }
+            (Occasion::Return, Some(relation)) => (relation, "the channel cannot be taken up"),
+            _ => (ConsensusRelation::Other, "the channel cannot be taken up"),
         };
-        tracing::error!(channel = %id, error = cause, "the channel cannot be {what}");
-        self.show_failed(id, relation, format!("it cannot be {what}: {cause}"));
+        tracing::error!(channel = %id, error = cause, "{what}");
+        self.show_failed(id, relation, format!("{}: {cause}", what.replacen("the channel", "it", 1)));
     }
 
     /// It stays at the height it has. Its clients are sent to other nodes.
