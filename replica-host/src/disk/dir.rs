@@ -21,7 +21,17 @@ pub struct DirDisk {
     /// Kept open, so that a sync cannot fail for lack of file descriptors.
     folder: File,
     /// Locked as long as this lives: two processes with one journal would vote twice.
-    _lock: Option<File>,
+    _lock: Option<Lock>,
+}
+
+/// Closing the file is not enough to release it: a child process has a copy from its fork to its exec.
+#[derive(Debug)]
+struct Lock(File);
+
+impl Drop for Lock {
+    fn drop(&mut self) {
+        drop(self.0.unlock());
+    }
 }
 
 impl DirDisk {
@@ -38,7 +48,7 @@ impl DirDisk {
             TryLockError::WouldBlock => busy(&path),
             TryLockError::Error(error) => fault("lock", &path)(error),
         })?;
-        Ok(Self { root, folder, _lock: Some(lock) })
+        Ok(Self { root, folder, _lock: Some(Lock(lock)) })
     }
 
     /// The same without the lock, for writers that never use each other's names.
@@ -63,7 +73,7 @@ impl DirDisk {
         if let Some(Err(TryLockError::WouldBlock)) = lock.as_ref().map(File::try_lock_shared) {
             return Err(busy(&path));
         }
-        Ok(Self { root: root.to_owned(), folder, _lock: lock })
+        Ok(Self { root: root.to_owned(), folder, _lock: lock.map(Lock) })
     }
 
     /// Opens a file without the right to change it.
@@ -217,6 +227,15 @@ const UNCACHED_STEP_BYTES: u64 = 2 << 20;
 #[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_directory_is_free_once_it_is_closed_although_a_child_process_has_its_files() {
+        let folder = tempfile::tempdir().unwrap();
+        let disk = DirDisk::open(folder.path()).unwrap();
+        let _inherited = disk._lock.as_ref().unwrap().0.try_clone().unwrap();
+        drop(disk);
+        DirDisk::open(folder.path()).unwrap();
+    }
 
     #[test]
     fn only_a_sync_gives_pages_back_and_never_those_that_may_have_to_be_written_again() {
