@@ -101,6 +101,15 @@ async fn a_server_over_tcp_that_goes_away_is_found_again() {
     height(&mut lines).await;
     height(&mut lines).await;
     drop((lines, listener));
-    let listener = TcpListener::bind(address).await.unwrap();
+    // A child process of another test has the old socket until its exec.
+    let bind_again = async {
+        loop {
+            match TcpListener::bind(address).await {
+                Ok(listener) => return listener,
+                Err(_) => tokio::time::sleep(Duration::from_millis(10)).await,
+            }
+        }
+    };
+    let listener = tokio::time::timeout(PATIENCE, bind_again).await.expect("the port");
     height(&mut accept(&listener).await).await;
 }
