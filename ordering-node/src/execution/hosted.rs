@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use blockcutter::Level;
 use blockcutter::command::{self, Command};
 use blockcutter::limits::COMMANDS_MAX;
 use bytes::Bytes;
@@ -30,6 +31,14 @@ pub(super) struct OrderingService {
     pub opening_votes: OpeningVotes,
     pub witness: Witness,
     pub counts: watch::Sender<ApplicationCounts>,
+}
+
+impl OrderingService {
+    /// The vote for the next level, if all members consent. A member that is away may be going back to an earlier release.
+    fn raise(&self) -> Option<Command> {
+        let level = Some(self.application.level()).filter(|level| *level < Level::HIGHEST)?;
+        self.keyring.levels().raise(level).filter(|_| self.mesh.hears_all())
+    }
 }
 
 /// An administrator's instruction to a running group. It is serialised with deliveries.
@@ -150,15 +159,18 @@ impl replica_host::Application for OrderingService {
     }
 
     fn deadline(&self) -> Option<Instant> {
-        self.application.next_timer().into_iter().chain([self.opening_votes.due()]).min()
+        // A new network would otherwise serve its first seconds under the oldest rules.
+        let rises = self.raise().filter(|raise| self.opening_votes.is_new(raise)).map(|_| Instant::now());
+        self.application.next_timer().into_iter().chain(rises).chain([self.opening_votes.due()]).min()
     }
 
     fn on_timer(&mut self) -> Vec<Bytes> {
         let expired = self.application.take_expired().into_iter();
         let cuts: Vec<_> = expired.map(|(channel, number)| Command::CutAfterTimeout { channel, number }).collect();
-        // A member that is away may be going back to an earlier release.
-        let raise = self.keyring.levels().raise(self.application.level()).filter(|_| self.mesh.hears_all());
-        raise.iter().for_each(|raise| self.opening_votes.check_if_new(raise));
+        let raise = self.raise();
+        if raise.as_ref().is_some_and(|raise| self.opening_votes.is_new(raise)) {
+            self.opening_votes.check_now();
+        }
         let opening_votes =
             self.opening_votes.take_due(|| raise.into_iter().chain(self.application.to_open()).collect());
         // A member that refuses one of the other commands would refuse all that share its request.

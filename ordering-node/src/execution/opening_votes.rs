@@ -33,10 +33,8 @@ impl OpeningVotes {
         self.due = Instant::now();
     }
 
-    pub(super) fn check_if_new(&mut self, vote: &Command) {
-        if !self.asked.contains(vote) {
-            self.check_now();
-        }
+    pub(super) fn is_new(&self, vote: &Command) -> bool {
+        !self.asked.contains(vote)
     }
 
     /// The `wanted` votes that are due now.
