@@ -1,0 +1,82 @@
+//! Channels move beside nodes of the last release, and after its operators have deleted former groups.
+//!
+//! `EARLIER_BIN` names the folder with that release's `orderer`. `.ci/long upgrade` builds it.
+
+use std::collections::BTreeSet;
+use std::ffi::OsString;
+use std::path::Path;
+use std::process::Command;
+
+use nix::sys::signal::Signal;
+
+use super::levels::LEVEL;
+use crate::admin::join;
+use crate::orderers::Orderers;
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the programs of the last release"]
+async fn a_group_with_two_nodes_of_the_last_release_moves_a_channel_by_an_update_at_either() {
+    let Some(mut orderers) = founded_with_earlier(&[1, 4]).await else { return };
+    let mut sent = Vec::new();
+    for at in [2, 1] {
+        orderers.change(at, &["incarnation"]).await;
+        for id in 1..=4 {
+            sent.extend(orderers.order(id, 3).await);
+        }
+    }
+    orderers.check_chain(&sent).await;
+    (1..=4).for_each(|id| assert_eq!(groups(&orderers, id).len(), 3));
+    // Each release votes in the last group: no three nodes are of one.
+    orderers.kill(3);
+    sent.extend(orderers.order(2, 5).await);
+    orderers.check_chain_at(&[1, 2, 4], &sent).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the programs of the last release"]
+async fn the_data_of_the_last_release_opens_however_many_operators_deleted_a_former_group() {
+    for deleters in 1..=4 {
+        let Some(mut orderers) = founded_with_earlier(&[1, 2, 3, 4]).await else { return };
+        let (first, mut sent) = (groups(&orderers, 1), orderers.order(1, 5).await);
+        orderers.change(1, &["incarnation"]).await;
+        sent.extend(orderers.order(2, 5).await);
+        orderers.check_chain(&sent).await;
+        for id in 1..=4 {
+            orderers.stop(id, Signal::SIGTERM).await;
+        }
+        (1..=deleters).for_each(|id| first.iter().for_each(|group| orderers.delete_folders_of(id, group)));
+        for id in 1..=4 {
+            orderers.start_again(id).await;
+        }
+        for id in 1..=4 {
+            orderers.wait_until_ready(id).await;
+            sent.extend(orderers.order(id, 3).await);
+        }
+        orderers.change(3, &["incarnation"]).await;
+        sent.extend(orderers.order(4, 5).await);
+        orderers.check_chain(&sent).await;
+    }
+}
+
+/// Four nodes at the level that lets an update mark a channel. These run the last release.
+async fn founded_with_earlier(earlier: &[u16]) -> Option<Orderers> {
+    let Some(programs) = std::env::var_os("EARLIER_BIN") else {
+        skips::missing("EARLIER_BIN names no folder with the programs of the last release");
+        return None;
+    };
+    let mut orderers = Orderers::prepare_cutting(5, false).await;
+    orderers.set(1..=4, LEVEL, "4");
+    for id in 1..=4 {
+        match earlier.contains(&id) {
+            true => orderers.start_by(id, Command::new(Path::new(&programs).join("orderer"))).await,
+            false => orderers.start_again(id).await,
+        }
+        assert_eq!(join(orderers.admin(id), &orderers.genesis).await.status, 201);
+    }
+    orderers.reach_level(4).await;
+    Some(orderers)
+}
+
+fn groups(orderers: &Orderers, id: u16) -> BTreeSet<OsString> {
+    std::fs::read_dir(orderers.data(id).join("groups")).unwrap().map(|entry| entry.unwrap().file_name()).collect()
+}
