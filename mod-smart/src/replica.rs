@@ -2,11 +2,12 @@
 //!
 //! A replica owns its parts, which are plain values that do not know it; this file moves data between them. It is
 //! total: no event fails, blocks or panics. This file holds event dispatch and delivery. `replica/` holds the parts,
-//! and one file for each sub-protocol: ordering, early proposals, leader timeout, synchronization, retransmission,
-//! hand-over, catch-up, checkpoints, state transfer, crash recovery, readmission after a disk loss.
+//! and one file for each sub-protocol: ordering, early proposals, shares, deadlines, leader timeout, synchronization,
+//! retransmission, hand-over, catch-up, checkpoints, state transfer, crash recovery, readmission after a disk loss.
 
 mod catch_up;
 mod checkpoints;
+mod deadlines;
 mod dropped;
 mod early_proposals;
 mod hand_over;
@@ -20,6 +21,7 @@ mod promises;
 mod readmission;
 mod recovery;
 mod repair;
+mod shares;
 mod synchronization;
 mod tentative;
 mod transfer;
@@ -64,6 +66,8 @@ pub struct Replica {
     catch_up: catch_up::CatchUp,
     fetching: repair::Fetching,
     leader_timeout: leader_timeout::LeaderTimeout,
+    deadlines: deadlines::Deadlines,
+    shares: shares::Shares,
     pipeline: pipeline::Pipeline,
     early_proposals: early_proposals::EarlyProposals,
     checkpoints: checkpoints::Checkpoints,
@@ -107,6 +111,8 @@ impl Replica {
             catch_up: catch_up::CatchUp::default(),
             fetching: repair::Fetching::default(),
             leader_timeout: leader_timeout::LeaderTimeout::default(),
+            deadlines: deadlines::Deadlines::default(),
+            shares: shares::Shares::default(),
             pipeline: pipeline::Pipeline::default(),
             early_proposals: early_proposals::EarlyProposals::default(),
             checkpoints: checkpoints::Checkpoints::default(),
@@ -137,6 +143,7 @@ impl Replica {
             Event::Wake => self.on_wake(now, actions),
         }
         self.end_silence_if_due(now, actions);
+        self.watch_offer(now, actions);
         self.pass_over_absent(now, actions);
         self.deliver_tentatively(actions);
         self.propose(now, actions);
@@ -177,7 +184,7 @@ impl Replica {
         let catch_up = self.catch_up.deadline();
         let others = [
             self.pipeline_deadline(),
-            self.leader_timeout_deadline(),
+            self.request_deadline(),
             self.absence_deadline(),
             self.transfer.deadline(),
             self.readmission.deadline(),
@@ -231,10 +238,17 @@ impl Replica {
         self.pending.oldest()
     }
 
-    /// The lowest session number that this client can start. The host tells it to a client whose session has ended.
+    /// The lowest session number that this client can start.
     #[must_use]
     pub fn lowest_session(&self, client: Client) -> SessionId {
         self.sessions.lowest_session(client)
+    }
+
+    /// The session number that the host tells a client whose session has ended. The next evictions do not end it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn next_session(&self, client: Client) -> SessionId {
+        self.sessions.next_session(client)
     }
 
     /// Whether a state transfer is in progress.
@@ -298,7 +312,7 @@ impl Replica {
             Message::FetchChunk(instance, index) => self.on_fetch_chunk(now, sender, (instance, index), actions),
             Message::Chunk(instance, index, chunk) => self.on_chunk(now, sender, (instance, index), chunk, actions),
             Message::Probe(nonce) => self.on_probe(now, sender, nonce, actions),
-            Message::ProbeReply(reply) => self.on_probe_reply(sender, &reply, actions),
+            Message::ProbeReply(reply) => self.on_probe_reply(sender, &reply),
             Message::Offer(requests) => {
                 self.on_offer(sender, &requests, actions);
                 Ok(())
@@ -366,9 +380,9 @@ impl Replica {
             let Some(bodies) = bodies else {
                 return self.fetch_decided_bodies(now, next, actions);
             };
-            if let Some(waited_since) = requests.iter().filter_map(|digest| self.pending.since(*digest)).min() {
-                self.leader_timeout.voted(now, next, waited_since);
-            }
+            let promised_since = requests.iter().filter_map(|digest| self.pending.promised_since(*digest));
+            self.leader_timeout.voted(now, next, promised_since.chain(self.deadlines.owed_since()).min());
+            self.charge_leader(now, &bodies);
             self.deliver(now, Decided { proof, requests }, bodies, actions);
             self.checkpoint_if_due(actions);
             self.catch_up.advanced();

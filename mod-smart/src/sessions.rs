@@ -25,6 +25,8 @@ pub struct Sessions {
     activity: BTreeSet<(InstanceId, Client)>,
     /// The greatest session of any evicted client.
     floor: SessionId,
+    /// The greatest session of any client, evicted or not.
+    highest: SessionId,
     width: u64,
     clients_max: usize,
 }
@@ -65,7 +67,14 @@ impl Sessions {
     }
 
     pub(crate) const fn with_room(width: u64, clients_max: usize) -> Self {
-        Self { clients: BTreeMap::new(), activity: BTreeSet::new(), floor: SessionId(0), width, clients_max }
+        Self {
+            clients: BTreeMap::new(),
+            activity: BTreeSet::new(),
+            floor: SessionId(0),
+            highest: SessionId(0),
+            width,
+            clients_max,
+        }
     }
 
     /// Whether a request with this id can be ordered, and if not, why.
@@ -90,7 +99,17 @@ impl Sessions {
     /// client that learns it finds a valid number just above.
     #[must_use]
     pub fn reaches(&self, id: RequestId) -> bool {
-        id.session.0 <= self.floor.0.max(SESSION_LEAP_MAX).saturating_add(SESSION_STEP_MAX)
+        id.session <= self.reach()
+    }
+
+    fn reach(&self) -> SessionId {
+        SessionId(self.floor.0.max(SESSION_LEAP_MAX).saturating_add(SESSION_STEP_MAX))
+    }
+
+    /// Whether this is the name of a frontend that would evict a client.
+    pub(crate) fn is_new_name(&self, client: Client) -> bool {
+        let is_full = self.clients.len() >= self.clients_max;
+        is_full && matches!(client, Client::Frontend(_)) && !self.clients.contains_key(&client)
     }
 
     /// Whether ordering this request evicts a session or a client.
@@ -114,6 +133,14 @@ impl Sessions {
         SessionId(ended.0.saturating_add(1))
     }
 
+    /// The number under which this client should begin a session. The next eviction may end one that is just above the
+    /// floor. One above all others lasts until a client that comes later is evicted.
+    pub(crate) fn next_session(&self, client: Client) -> SessionId {
+        let may_be_evicted = self.floor.0 > 0 && !self.clients.contains_key(&client);
+        let lasting = if may_be_evicted { self.highest.next().min(self.reach()) } else { SessionId(0) };
+        lasting.max(self.lowest_session(client))
+    }
+
     /// Marks a request as ordered by this instance. Returns whether it was fresh; if not, nothing changes and the
     /// request must be skipped.
     pub fn order(&mut self, id: RequestId, instance: InstanceId) -> bool {
@@ -121,6 +148,7 @@ impl Sessions {
             return false;
         }
         self.make_room(id.client);
+        self.highest = self.highest.max(id.session);
         let floor = self.floor;
         let client = self
             .clients
@@ -194,7 +222,8 @@ impl Sessions {
         reader.finish()?;
         ascending(clients.iter().map(|(client, _)| client))?;
         let activity = clients.iter().map(|(id, client)| (client.active, *id)).collect();
-        Ok(Self { clients: clients.into_iter().collect(), activity, floor, width, clients_max })
+        let highest = clients.iter().flat_map(|(_, client)| client.open.keys()).copied().fold(floor, SessionId::max);
+        Ok(Self { clients: clients.into_iter().collect(), activity, floor, highest, width, clients_max })
     }
 }
 
@@ -321,6 +350,16 @@ mod tests {
             let next = of(client, sessions.lowest_session(client).0, 1);
             assert!(sessions.reaches(next) && sessions.order(next, InstanceId(instance)), "{client:?} is shut out");
         }
+    }
+
+    #[test]
+    fn the_session_that_an_evicted_client_is_told_outlasts_the_clients_before_it() {
+        let mut sessions = Sessions::with_room(4, 8);
+        let client = |n: u16| RequestId { client: Client::Replica(ReplicaId(n)), ..id(100 * u64::from(n) + 1, 1) };
+        assert!((0..9).all(|n| sessions.order(client(n), InstanceId(n.into()))));
+        let renewed = RequestId { session: sessions.next_session(client(0).client), ..client(0) };
+        assert!((9..17).all(|n| sessions.order(client(n), InstanceId(n.into()))));
+        assert_eq!(sessions.state_of(renewed), RequestState::Fresh);
     }
 
     /// Orphans must be collected exactly when a session ends.

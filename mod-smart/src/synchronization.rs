@@ -197,8 +197,7 @@ impl Sync {
         self.collects.iter().all(|collect| collect.data.is_grounded(window))
     }
 
-    /// Verifies every STOPDATA, that all are of this regency, and that they come from `n - f` distinct replicas,
-    /// or from a quorum if `f = 0`.
+    /// Verifies every STOPDATA, that all are of this regency, and that they come from a quorum.
     ///
     /// # Errors
     /// One of these checks fails.
@@ -210,7 +209,7 @@ impl Sync {
             }
             collect.verify(view, keyring)?;
         }
-        if view.is_all_correct(heard) { Ok(()) } else { Err(Reject::Certificate) }
+        if view.is_quorum(heard) { Ok(()) } else { Err(Reject::Certificate) }
     }
 }
 

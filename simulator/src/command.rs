@@ -7,7 +7,8 @@ use clap::{Parser, Subcommand};
 
 use crate::campaign::{Campaign, Summary};
 use crate::scenarios::Scenario;
-use crate::{Options, lives, mutants, run};
+use crate::series::Worlds;
+use crate::{Options, endurance, lives, mutants, run};
 
 /// Runs simulated worlds, each from one number.
 #[derive(Debug, Parser)]
@@ -54,6 +55,9 @@ struct Args {
     /// Runs an operator's procedures on several channels: joins, moves, removals and restores.
     #[arg(long, conflicts_with_all = ["service", "tentative", "crowd", "scenario", "actor", "n", "crash_only"])]
     lives: bool,
+    /// Searches for the lasting strategy with which one faulty member of four does the most harm.
+    #[arg(long, conflicts_with_all = ["lives", "service", "tentative", "crowd", "scenario", "actor", "n", "crash_only"])]
+    endurance: bool,
     /// Runs this one seed only.
     #[arg(long)]
     seed: Option<u64>,
@@ -79,7 +83,8 @@ pub fn main() -> ExitCode {
     let result = match (&args.command, &args.scenario, args.seed) {
         (Some(Command::Mutants(arguments)), ..) => mutants::command::run(arguments),
         (None, Some(name), _) => scenarios(name),
-        (None, None, _) if args.lives => Ok(lives(&args)),
+        (None, None, _) if args.lives => Ok(series(&args, lives::WORLDS)),
+        (None, None, _) if args.endurance => Ok(series(&args, endurance::WORLDS)),
         (None, None, Some(seed)) => one(&args, seed),
         (None, None, None) => many(&args),
     };
@@ -108,13 +113,13 @@ fn one(args: &Args, seed: u64) -> anyhow::Result<bool> {
     Ok(outcome.violation.is_none())
 }
 
-fn lives(args: &Args) -> bool {
+fn series(args: &Args, worlds: Worlds) -> bool {
     if let Some(seed) = args.seed.filter(|_| args.trace) {
-        let story = lives::run(seed, true).story;
+        let story = (worlds.run)(seed, true).story;
         story[story.len().saturating_sub(args.lines)..].iter().for_each(|line| println!("{line}"));
     }
     let (from, count) = args.seed.map_or((args.from, args.seeds), |seed| (seed, 1));
-    let summary = lives::campaign::campaign(from..from.saturating_add(count), args.jobs, args.failures, !args.once);
+    let summary = worlds.series(from..from.saturating_add(count), args.jobs, args.failures, !args.once);
     println!("{}", summary.report());
     summary.failures.is_empty()
 }

@@ -6,8 +6,8 @@
 //! are injected in the *safety phase*, while the [`checkers`] observe every step. Then faults end, and in the *liveness
 //! phase* all correct replicas must reach the same state. A *liar* is a Byzantine replica, driven by an [`actor`] until
 //! the end of the run. [`scenarios`] are worlds with fixed parameters that each measure one thing. The worlds of
-//! [`service`] run a replicated map in place of the ordering service, and those of `lives` an operator's procedures.
-//! [`mutants`] are known mistakes that must be found.
+//! [`service`] run a replicated map in place of the ordering service, and those of `lives` an operator's procedures,
+//! and in those of `endurance` a liar searches for the most harm. [`mutants`] are known mistakes that must be found.
 //!
 //! Nothing reads a clock or depends on an unplanned order: two runs of a seed must have the same [`trace`] hash.
 #![forbid(unsafe_code)]
@@ -23,6 +23,8 @@ mod clocks;
 #[doc(hidden)]
 pub mod command;
 pub mod counts;
+#[doc(hidden)]
+pub mod endurance;
 pub mod faults;
 pub mod keys;
 #[doc(hidden)]
@@ -33,8 +35,11 @@ mod node;
 pub mod plan;
 mod queue;
 pub mod scenarios;
+#[doc(hidden)]
+pub mod series;
 pub mod service;
 mod settling;
+mod store;
 pub mod trace;
 mod traffic;
 mod world;

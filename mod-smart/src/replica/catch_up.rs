@@ -1,4 +1,6 @@
-//! Catch-up: fetches missing decisions with their proofs from other replicas. A faulty source costs one retry.
+//! Catch-up: fetches missing decisions with their proofs from other replicas.
+//!
+//! The sources take turns by the clock, whatever they reply. So a faulty one costs one fetch interval.
 
 use super::dropped::{DropReason, Handled, drop_if};
 use super::{Replica, send};
@@ -7,6 +9,7 @@ use crate::allowance::Allowance;
 use crate::id::{Digest, InstanceId, ReplicaId, Time};
 use crate::limits::BODIES_SERVED_BYTES_MAX;
 use crate::message::{DecidedBatch, Message};
+use crate::quorum::Voters;
 use crate::record::{Decided, Record};
 use crate::seal::Sealed;
 
@@ -30,7 +33,10 @@ pub(crate) struct PeerState {
 pub(crate) struct CatchUp {
     /// When to ask the next peer.
     due: Option<Time>,
-    asked: Option<ReplicaId>,
+    /// Whose turn it is.
+    source: Option<ReplicaId>,
+    /// Those that have had a turn. A reply may take longer than that.
+    asked: Voters,
 }
 
 impl CatchUp {
@@ -40,13 +46,13 @@ impl CatchUp {
 
     /// Whether a reply from this peer is awaited.
     pub(crate) fn has_asked(&self, peer: ReplicaId) -> bool {
-        self.asked == Some(peer)
+        self.asked.contains(peer)
     }
 
     /// An instance was delivered normally. A catch-up that has not started yet is cancelled until there is new evidence
     /// of lag.
     pub(crate) const fn advanced(&mut self) {
-        if self.asked.is_none() {
+        if self.source.is_none() {
             self.due = None;
         }
     }
@@ -66,8 +72,8 @@ impl Replica {
     pub(super) fn on_far_ahead(&mut self, now: Time, peer: ReplicaId, id: InstanceId, actions: &mut Vec<Action>) {
         let delivered = InstanceId(id.0.saturating_sub(self.limits.instances_open_max));
         self.note_peer_progress(now, peer, delivered);
-        if self.catch_up.asked.is_none() {
-            self.ask_for_decisions(now, peer, actions);
+        if self.catch_up.source.is_none() {
+            self.give_turn(now, peer, actions);
         }
     }
 
@@ -75,12 +81,12 @@ impl Replica {
         if self.catch_up.due.is_none_or(|due| now < due) {
             return;
         }
-        if self.transfer.is_progressing(now) {
+        if self.transfer.is_progressing(now, &self.view) {
             self.catch_up.due = Some(now.after(self.limits.fetch_interval));
             return;
         }
         match self.next_source() {
-            Some(peer) => self.ask_for_decisions(now, peer, actions),
+            Some(peer) => self.give_turn(now, peer, actions),
             None => self.catch_up = CatchUp::default(),
         }
     }
@@ -89,7 +95,7 @@ impl Replica {
     pub(super) fn catch_up_anew(&mut self, now: Time, actions: &mut Vec<Action>) {
         self.catch_up = CatchUp::default();
         if let Some(peer) = self.next_source() {
-            self.ask_for_decisions(now, peer, actions);
+            self.give_turn(now, peer, actions);
         }
     }
 
@@ -155,10 +161,11 @@ impl Replica {
         }
         drop_if(!has_later, DropReason::Delivered)?;
         drop_if(self.delivered == before, DropReason::OutsideWindow)?;
-        self.catch_up = CatchUp::default();
         self.open_next(now, actions);
         self.deliver_ready(now, actions);
-        if self.peers.get(&sender).is_some_and(|peer| peer.delivered > self.delivered) {
+        if self.next_source().is_none() {
+            self.catch_up = CatchUp::default();
+        } else if self.peers.get(&sender).is_some_and(|peer| peer.delivered > self.delivered) {
             self.ask_for_decisions(now, sender, actions);
         }
         Ok(())
@@ -175,16 +182,21 @@ impl Replica {
         self.checkpoint_if_due(actions);
     }
 
+    fn give_turn(&mut self, now: Time, peer: ReplicaId, actions: &mut Vec<Action>) {
+        (self.catch_up.source, self.catch_up.due) = (Some(peer), None);
+        self.ask_for_decisions(now, peer, actions);
+    }
+
     fn ask_for_decisions(&mut self, now: Time, peer: ReplicaId, actions: &mut Vec<Action>) {
-        self.catch_up.asked = Some(peer);
-        self.catch_up.due = Some(now.after(self.limits.fetch_interval));
+        self.catch_up.asked.insert(peer);
+        self.catch_up.due.get_or_insert(now.after(self.limits.fetch_interval));
         send(peer, Message::FetchDecisions(self.delivered.next()), actions);
     }
 
     /// The next peer that reports being ahead, round-robin after the one asked last.
     fn next_source(&self) -> Option<ReplicaId> {
         let ahead = || self.peers.iter().filter(|(_, peer)| peer.delivered > self.delivered).map(|(id, _)| *id);
-        let after = ahead().find(|id| self.catch_up.asked.is_some_and(|asked| *id > asked));
+        let after = ahead().find(|id| self.catch_up.source.is_some_and(|source| *id > source));
         after.or_else(|| ahead().next())
     }
 }

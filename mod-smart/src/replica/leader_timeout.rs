@@ -1,18 +1,7 @@
-//! The leader timeout: the failure detector that decides when to ask for a new leader.
+//! The leader timeout, and the measurements that it adapts to.
 //!
-//! - *Stalled*: requests wait and nothing was delivered for the timeout, so they are offered to all replicas. After
-//!   twice the timeout the replica sends STOP. Each delivery and each regency restarts the timer, so load alone
-//!   triggers nothing.
-//! - *Overtaken*: a request has waited longer than the timeout, and so many others were delivered that a fair leader
-//!   would have ordered it, so it is offered. If that happens a second time, the replica sends STOP. So a leader cannot
-//!   starve a client.
-//! - *Slow*: the average time from the earliest possible proposal to the delivery, over a window of instances, is far
-//!   above the time that votes take. So a leader cannot stay just below the timeout. Over a window eight times as long
-//!   the average only has to exceed what the votes explain, unless other leaders were no faster. So a slow leader
-//!   cannot stay just below the first limit, and a group with only slow leaders tries each once.
-//!
-//! [`pace`] measures the times that these limits adapt to. [`absence`] spares the timeout of a leader that is plainly
-//! not there.
+//! `deadlines.rs` uses it to replace a leader that orders nothing, or not what waits. [`pace`] replaces one that stays just
+//! below it. [`absence`] spares the timeout of a leader that is plainly not there.
 
 mod absence;
 mod pace;
@@ -23,10 +12,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::Replica;
-use crate::action::{Action, Recipients};
-use crate::id::{Digest, InstanceId, Regency, ReplicaId, RequestId, Time};
-use crate::limits::{BATCH_REQUESTS_MAX, Limits};
-use crate::message::Message;
+use crate::id::{InstanceId, Regency, ReplicaId, Time};
+use crate::limits::Limits;
 use crate::quorum::Voters;
 use absence::Absence;
 use pace::{Measurement, Pace};
@@ -36,7 +23,7 @@ use pace::{Measurement, Pace};
 pub enum StopReason {
     /// Requests waited and nothing was delivered, or the regency did not begin.
     Stalled,
-    /// The leader skipped a request while it ordered many later ones.
+    /// The leader left out offered requests while it ordered others, or evicted clients with names of its own.
     Overtaken,
     /// Instances took far longer than the votes need.
     Slow,
@@ -70,15 +57,16 @@ impl std::fmt::Display for StopReason {
     }
 }
 
-/// The timers and averages of the three checks.
+/// What the timeout and the limits on the pace follow from.
 #[derive(Debug, Default)]
 pub(crate) struct LeaderTimeout {
     /// When something was last delivered, or the regency was entered.
     progress: Time,
     is_started: bool,
-    has_offered: bool,
-    /// Regencies entered since the last delivery. Each but the first doubles the timeout, so that a leader eventually
-    /// has enough time. One that follows a leader that this replica reported as absent does not count.
+    /// Whether something was delivered in this regency.
+    has_delivered: bool,
+    /// Regencies entered since a leader last delivered and owed no offer. Each but the first doubles the timeout, so that a
+    /// leader eventually has enough time. One that follows a leader that this replica reported as absent does not count.
     fruitless: u32,
     /// When this replica saw the WRITE certificates of open instances.
     certified: BTreeMap<InstanceId, Time>,
@@ -100,7 +88,7 @@ impl LeaderTimeout {
     /// A regency was entered: its leader gets a full timeout.
     pub(crate) fn entered(&mut self, now: Time) {
         self.progress = now;
-        self.has_offered = false;
+        self.has_delivered = false;
         if !std::mem::take(&mut self.absence.is_reporting) {
             self.fruitless = self.fruitless.saturating_add(1);
         }
@@ -117,22 +105,33 @@ impl LeaderTimeout {
     /// Restarts the timer when this replica starts voting. Earlier waiting is not the leader's fault.
     pub(crate) const fn restart(&mut self, now: Time) {
         self.progress = now;
-        self.has_offered = false;
+    }
+
+    /// When something was last delivered, or the regency was entered.
+    pub(crate) const fn progress(&self) -> Time {
+        self.progress
+    }
+
+    /// No offer of this replica is open.
+    pub(crate) const fn owes_nothing(&mut self) {
+        if self.has_delivered {
+            self.fruitless = 0;
+        }
     }
 
     pub(crate) fn certified(&mut self, now: Time, instance: InstanceId) {
         self.certified.entry(instance).or_insert(now);
     }
 
-    /// Measures an instance that was decided by votes and delivered. `waited_since` is the arrival time of its oldest
-    /// request.
-    pub(crate) fn voted(&mut self, now: Time, instance: InstanceId, waited_since: Time) {
+    /// Measures an instance that was decided by votes and delivered. `waited_since` is when the leader had a reason
+    /// to propose it. One without a known reason says nothing about the pace: a leader can make requests at will.
+    pub(crate) fn voted(&mut self, now: Time, instance: InstanceId, waited_since: Option<Time>) {
         if let Some(at) = self.certified.remove(&instance) {
             let sample = now.0.saturating_sub(at.0);
             self.accept_time = if self.is_measured { self.accept_time / 8 * 7 + sample / 8 } else { sample };
             self.is_measured = true;
         }
-        let could_propose = waited_since.max(self.progress);
+        let Some(could_propose) = waited_since.map(|since| since.max(self.progress)) else { return };
         let taken = Duration::from_nanos(now.0.saturating_sub(could_propose.0));
         self.pace.add(taken);
         self.long_pace.add(taken);
@@ -141,8 +140,7 @@ impl LeaderTimeout {
     /// A new request was delivered, by votes, catch-up or state transfer.
     pub(crate) fn progressed(&mut self, now: Time, instance: InstanceId) {
         self.progress = now;
-        self.has_offered = false;
-        self.fruitless = 0;
+        self.has_delivered = true;
         self.absence.reported = Voters::NONE;
         self.certified.retain(|at, _| *at > instance);
     }
@@ -162,6 +160,7 @@ impl Replica {
     pub(super) fn start_clocks(&mut self, now: Time) {
         if !self.leader_timeout.is_started {
             self.regencies.start_clock(now);
+            self.deadlines.restart(now);
             self.leader_timeout.is_started = true;
             self.leader_timeout.progress = now;
             self.leader_timeout.absence.listens_since = now;
@@ -176,74 +175,6 @@ impl Replica {
         let floor = floor.max(self.limits.decision_time);
         let base = measured.clamp(floor, cap.max(floor));
         base.saturating_mul(1 << self.leader_timeout.fruitless.saturating_sub(1).min(FRUITLESS_MAX)).min(cap.max(floor))
-    }
-
-    /// Since when this replica has been waiting for the leader, if it is.
-    fn owed_since(&self) -> Option<Time> {
-        if !self.regencies.is_synced() {
-            return Some(self.leader_timeout.progress);
-        }
-        self.pending.oldest().map(|since| since.max(self.leader_timeout.progress))
-    }
-
-    pub(super) fn leader_timeout_deadline(&self) -> Option<Time> {
-        let since = self.owed_since()?;
-        let has_stopped = self.regencies.wants(self.me) > self.regencies.current;
-        // A lagging replica needs no timer: the messages that end its lag resume the checks.
-        if has_stopped || self.is_silent() || (self.leader_timeout.has_offered && self.is_known_to_lag()) {
-            return None;
-        }
-        let timeouts = if self.leader_timeout.has_offered { 2 } else { 1 };
-        Some(since.after(self.timeout() * timeouts))
-    }
-
-    /// Runs the three checks.
-    pub(super) fn check_leader(&mut self, now: Time, actions: &mut Vec<Action>) {
-        let timeout = self.timeout();
-        if let Some(since) = self.owed_since() {
-            if now >= since.after(timeout) && !self.leader_timeout.has_offered {
-                self.leader_timeout.has_offered = true;
-                self.offer(self.pending.eldest(BATCH_REQUESTS_MAX), actions);
-            }
-            if now >= since.after(timeout * 2) && !self.is_known_to_lag() {
-                return self.stop(now, StopReason::Stalled, actions);
-            }
-        }
-        let (offered, left_behind) = self.pending.take_overtaken(now, timeout, BATCH_REQUESTS_MAX);
-        self.offer(offered, actions);
-        if left_behind {
-            return self.stop(now, StopReason::Overtaken, actions);
-        }
-        if self.is_leader_slow(now) {
-            self.stop(now, StopReason::Slow, actions);
-        }
-    }
-
-    /// Offers requests that waited too long to all replicas, so that a correct leader that never received them can
-    /// propose them. An offer names digests; the receiver fetches the bodies that it lacks.
-    fn offer(&self, requests: Vec<(RequestId, Digest)>, actions: &mut Vec<Action>) {
-        self.offer_to(Recipients::Others, requests, actions);
-    }
-
-    /// An offer may have been lost, and in an idle group nothing else would restart the timer.
-    pub(super) fn offer_again(&self, to: Recipients, actions: &mut Vec<Action>) {
-        if self.leader_timeout.has_offered {
-            self.offer_to(to, self.pending.eldest(BATCH_REQUESTS_MAX), actions);
-        }
-    }
-
-    pub(super) fn offer_to(&self, to: Recipients, requests: Vec<(RequestId, Digest)>, actions: &mut Vec<Action>) {
-        if !requests.is_empty() {
-            actions.push(Action::Send(to, Message::Offer(requests)));
-        }
-    }
-
-    /// Whether a correct replica has delivered beyond this replica's window. The group then makes progress, and only
-    /// this replica is stalled.
-    fn is_known_to_lag(&self) -> bool {
-        let end = self.delivered.0 + self.limits.instances_open_max;
-        let ahead = self.peers.iter().filter(|(_, peer)| peer.delivered.0 > end).map(|(id, _)| *id).collect();
-        self.view.is_any_correct(ahead)
     }
 }
 

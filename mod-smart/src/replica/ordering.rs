@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 
 use super::dropped::{DropReason, Handled, drop_if};
 use super::instance::Progress;
+use super::pending::Selection;
 use super::{Replica, report};
 use crate::action::{Action, MisbehaviourKind, Recipients, Statement};
 use crate::certificate::{Proof, SignedVote, Vote, VoteKind};
@@ -66,10 +67,12 @@ impl Replica {
         }
         let epoch = self.epoch();
         let open = self.instances.iter();
-        let proposed: BTreeSet<Digest> =
+        let proposed: Vec<Digest> =
             open.flat_map(|(id, instance)| instance.proposed(epoch, self.binding(*id).digest())).collect();
         let later = if id == self.delivered.next() { None } else { Some(self.sessions_before(id)?) };
-        Some(self.pending.next_batch(&proposed, later.as_ref().unwrap_or(&self.sessions), &self.limits))
+        let batch = Selection::new(later.as_ref().unwrap_or(&self.sessions), &self.limits, self.view.n());
+        let offered = self.shares.offer_for(id, self.view.n(), &self.sessions);
+        Some(self.pending.next_batch(batch, proposed.into_iter(), offered))
     }
 
     /// The sessions after all earlier open instances are delivered. Followers validate the batch against that state. A

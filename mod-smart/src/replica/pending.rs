@@ -1,6 +1,6 @@
 //! The request pool: requests that are known but not yet delivered (the paper's *ToOrder*).
 //!
-//! It is bounded in bytes and fair among clients. A request is *promised* once its client was answered
+//! It is bounded in bytes, and divided into [lanes](Lane). A request is *promised* once its client was answered
 //! [`Answer::Held`].
 
 mod fairness;
@@ -15,10 +15,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
+use self::fairness::Cursor;
+pub(crate) use self::fairness::Selection;
 use self::ordered_bodies::OrderedBodies;
 use crate::action::Answer;
 use crate::id::{Client, Digest, InstanceId, ReplicaId, RequestId, Sequence, SessionId, Time};
-use crate::limits::Limits;
+use crate::limits::{BATCH_REQUESTS_MAX, Limits};
 use crate::request::Request;
 use crate::seal::Sealed;
 use crate::sessions::{RequestState, Sessions};
@@ -29,19 +31,18 @@ pub(crate) struct Pending {
     bodies: BTreeMap<Digest, Waiting>,
     /// The waiting requests by arrival time.
     ages: BTreeSet<(Time, Digest)>,
-    /// The waiting requests by [`Turn::at`].
-    turns: BTreeSet<(u64, Digest)>,
-    /// How many requests were delivered since this replica started.
-    delivered: u64,
-    clients: BTreeMap<Client, Queue>,
+    /// The waiting requests by id. Two bodies can share an id until one is ordered.
+    ids: BTreeSet<(RequestId, Digest)>,
+    lanes: BTreeMap<Lane, Queue>,
+    /// How many requests have arrived.
+    arrivals: u64,
     bytes: usize,
-    /// Requests that were not promised to a client: they were fetched for a batch or after an offer.
-    unpromised: BTreeSet<Digest>,
     unpromised_bytes: usize,
     /// The bytes that were pending at start. The journal does not record which of them were promised.
     recovered_bytes: usize,
-    /// Where the last batch began its round of clients: the next one begins after it.
-    served: Option<Client>,
+    /// Where the next batch, and the next offer, begins its round of the lanes.
+    batch_cursor: Cursor,
+    offer_cursor: Cursor,
     /// How many marks the journal holds, as far as it was read or written.
     marks: u64,
     /// Bodies that no longer wait but that an open instance may still name.
@@ -64,28 +65,36 @@ pub(crate) struct Pending {
 struct Waiting {
     request: Sealed<Request>,
     since: Time,
-    turn: Turn,
+    lane: Lane,
+    /// Its place in that lane.
+    place: Place,
+    /// Whether it was the first to wait under a [new name](Sessions::is_new_name).
+    brings_name: bool,
     /// How many marks precede its newest record in the journal.
     marks: u64,
 }
 
-/// When a request is overdue, counted in delivered requests. A fair leader orders it after everything that was waiting
-/// before it, plus one request of every client for each earlier request of its own client.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Turn {
-    /// The request is overdue once this many requests are delivered.
-    at: u64,
-    /// How many requests may precede it.
-    distance: u64,
-    /// When it was last offered for being overdue.
-    offered: Option<Time>,
+/// Who answers for a waiting request. Each lane has a share of the pool, and a turn in every batch. Names cost nothing, so
+/// what a member brings is in that member's lane, under whatever name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Lane {
+    /// It was promised to this client.
+    Client(Client),
+    /// This member has sent it.
+    Member(ReplicaId),
+    /// It was fetched for a batch.
+    Proposed,
 }
 
-/// The requests of one client, in the order of their numbers. Two bodies can share an id until one is ordered.
+/// A client's requests stand in the order of their numbers, all others in that of their arrival.
+type Place = (u64, u64);
+
+/// The requests of one lane.
 #[derive(Debug, Default)]
 struct Queue {
-    requests: BTreeMap<(SessionId, Sequence), Vec<Digest>>,
+    requests: BTreeSet<(Place, Digest)>,
     bytes: usize,
+    new_names: usize,
 }
 
 /// Why a request enters the pool.
@@ -93,6 +102,10 @@ struct Queue {
 pub(crate) enum Entrance {
     /// A client submits it. The client's share and the total bound apply.
     Asked,
+    /// A member sends it unasked. The member's share and the total bound apply.
+    Brought(ReplicaId),
+    /// A member has offered it. The leader must order it, so the member gets twice its share, and may use the reserve.
+    Offered(ReplicaId),
     /// A batch needs it. Only the total bound applies, including the reserve.
     Needed,
     /// The next batch to be delivered needs it. No bound applies, because only a delivery can free space.
@@ -118,11 +131,12 @@ impl Pending {
         limits: &Limits,
     ) -> Result<bool, Answer> {
         let id = request.value().id;
+        let is_needed = matches!(entrance, Entrance::Needed | Entrance::NeededNext);
         match sessions.state_of(id) {
             RequestState::Fresh if sessions.reaches(id) => {}
-            RequestState::Fresh if entrance != Entrance::Asked => return self.keep_unreached(request, limits),
+            RequestState::Fresh if is_needed => return self.keep_unreached(request, limits),
             RequestState::Fresh => return Err(Answer::Stale),
-            RequestState::Ordered | RequestState::Ended if entrance != Entrance::Asked => {
+            RequestState::Ordered | RequestState::Ended if is_needed => {
                 return Ok(self.ordered.keep(request.clone()));
             }
             RequestState::Ordered => return Ok(false),
@@ -136,15 +150,30 @@ impl Pending {
         // An orphan's space is already counted. Only this replica's resubmission releases it: another client may be
         // faulty, or be evicted too.
         let is_kept = id.client == Client::Replica(self.me) && self.promised.contains_key(&request.value().body);
-        if !is_kept && !self.has_room(id.client, cost(request), entrance, limits) {
-            return Err(Answer::Overloaded);
-        }
-        self.insert(now, digest, request.clone());
+        let lane = match entrance {
+            Entrance::Brought(member) | Entrance::Offered(member) if !is_kept => Lane::Member(member),
+            Entrance::Needed | Entrance::NeededNext if !is_kept => Lane::Proposed,
+            _ => Lane::Client(id.client),
+        };
         if is_kept {
             self.keep_promise(request);
-            self.note_promise(digest);
+        } else if !self.has_room(lane, cost(request), entrance, limits) {
+            return Err(Answer::Overloaded);
         }
+        let (place, brings_name) = (Place::default(), self.is_new_name(id.client, sessions));
+        self.insert(Waiting { request: request.clone(), since: now, lane, place, brings_name, marks: self.marks });
         Ok(true)
+    }
+
+    /// Whether this is a [new name](Sessions::is_new_name) under which nothing waits yet.
+    pub(crate) fn is_new_name(&self, client: Client, sessions: &Sessions) -> bool {
+        let first = (RequestId { client, session: SessionId(0), sequence: Sequence(0) }, Digest([0; 32]));
+        sessions.is_new_name(client) && self.ids.range(first..).next().is_none_or(|(id, _)| id.client != client)
+    }
+
+    /// How many new names that this member has brought are waiting.
+    pub(crate) fn new_names_of(&self, member: ReplicaId) -> usize {
+        self.lanes.get(&Lane::Member(member)).map_or(0, |queue| queue.new_names)
     }
 
     /// Marks a request as promised if the bound allows it, and returns whether it is. A request that a batch needed may
@@ -159,24 +188,30 @@ impl Pending {
     }
 
     fn note_promise(&mut self, digest: Digest) {
-        if let Some(waiting) = self.bodies.get(&digest)
-            && self.unpromised.remove(&digest)
+        if !self.is_promised(digest)
+            && let Some(waiting) = self.take(digest)
         {
-            self.unpromised_bytes -= cost(&waiting.request);
+            self.insert(Waiting { lane: Lane::Client(waiting.request.value().id.client), ..waiting });
         }
     }
 
     /// Whether this request is waiting and promised.
     pub(crate) fn is_promised(&self, digest: Digest) -> bool {
-        self.bodies.contains_key(&digest) && !self.unpromised.contains(&digest)
+        self.promised_since(digest).is_some()
+    }
+
+    /// The arrival time of a request, if it is waiting and promised.
+    pub(crate) fn promised_since(&self, digest: Digest) -> Option<Time> {
+        self.bodies.get(&digest).filter(|waiting| waiting.lane.is_promised()).map(|waiting| waiting.since)
     }
 
     /// Drops requests that are not promised and that no open instance names. Otherwise bodies of undecided batches
     /// would use up the reserve, and no other batch could be completed.
     pub(crate) fn make_room(&mut self, named: &BTreeSet<Digest>) {
-        let gone: Vec<Digest> = self.unpromised.difference(named).copied().collect();
-        for digest in gone {
-            self.drop_body(digest);
+        let unpromised = self.lanes.iter().filter(|(lane, _)| !lane.is_promised());
+        let unpromised = unpromised.flat_map(|(_, queue)| &queue.requests).map(|(_, digest)| *digest);
+        for digest in unpromised.filter(|digest| !named.contains(digest)).collect::<Vec<_>>() {
+            self.take(digest);
         }
     }
 
@@ -191,9 +226,9 @@ impl Pending {
         self.ages.first().map(|(since, _)| *since)
     }
 
-    /// The arrival time of a request.
-    pub(crate) fn since(&self, digest: Digest) -> Option<Time> {
-        self.bodies.get(&digest).map(|waiting| waiting.since)
+    /// Whether this request waits.
+    pub(crate) fn is_waiting(&self, digest: Digest) -> bool {
+        self.bodies.contains_key(&digest)
     }
 
     /// Whether no request waits.
@@ -208,7 +243,6 @@ impl Pending {
 
     /// A request was ordered: nothing under its id waits any more.
     pub(crate) fn on_ordered(&mut self, request: &Sealed<Request>) {
-        self.delivered += 1;
         self.remove(request.value().id);
         if let Some(body) = self.unreached.remove(&request.digest()) {
             self.unreached_bytes -= cost(&body);
@@ -218,39 +252,30 @@ impl Pending {
 
     /// Forgets every body under an id that was ordered.
     pub(crate) fn remove(&mut self, id: RequestId) {
-        let queue = self.clients.get_mut(&id.client);
-        let digests = queue.and_then(|queue| queue.requests.get_mut(&(id.session, id.sequence)));
-        // Taken, because a copy would allocate for every request. `drop_body` removes the empty entry.
-        for digest in digests.map(std::mem::take).unwrap_or_default() {
-            if let Some(request) = self.drop_body(digest) {
-                self.ordered.keep(request);
-            }
+        while let Some(&(_, digest)) = self.ids.range((id, Digest([0; 32]))..).next().filter(|(next, _)| *next == id)
+            && let Some(waiting) = self.take(digest)
+        {
+            self.ordered.keep(waiting.request);
         }
     }
 
-    fn drop_body(&mut self, digest: Digest) -> Option<Sealed<Request>> {
-        let Waiting { request, since, turn, .. } = self.bodies.remove(&digest)?;
-        let (id, size) = (request.value().id, cost(&request));
-        self.ages.remove(&(since, digest));
-        self.turns.remove(&(turn.at, digest));
+    fn take(&mut self, digest: Digest) -> Option<Waiting> {
+        let waiting = self.bodies.remove(&digest)?;
+        let size = cost(&waiting.request);
+        self.ages.remove(&(waiting.since, digest));
+        self.ids.remove(&(waiting.request.value().id, digest));
         self.bytes -= size;
-        if self.unpromised.remove(&digest) {
-            self.unpromised_bytes -= size;
-        }
-        if let Entry::Occupied(mut client) = self.clients.entry(id.client) {
-            let queue = client.get_mut();
+        self.unpromised_bytes -= if waiting.lane.is_promised() { 0 } else { size };
+        if let Entry::Occupied(mut lane) = self.lanes.entry(waiting.lane) {
+            let queue = lane.get_mut();
+            queue.requests.remove(&(waiting.place, digest));
             queue.bytes -= size;
-            if let Some(same) = queue.requests.get_mut(&(id.session, id.sequence)) {
-                same.retain(|other| *other != digest);
-                if same.is_empty() {
-                    queue.requests.remove(&(id.session, id.sequence));
-                }
-            }
+            queue.new_names -= usize::from(waiting.brings_name);
             if queue.requests.is_empty() {
-                client.remove();
+                lane.remove();
             }
         }
-        Some(request)
+        Some(waiting)
     }
 
     /// Drops the bodies with implausible session numbers, except those that a batch names.
@@ -276,22 +301,20 @@ impl Pending {
         Ok(true)
     }
 
-    fn insert(&mut self, now: Time, digest: Digest, request: Sealed<Request>) {
-        let id = request.value().id;
-        let size = cost(&request);
-        let (waiting, clients) = (self.bodies.len(), self.clients.len() + 1);
-        let queue = self.clients.entry(id.client).or_default();
-        let before = queue.requests.len().saturating_mul(clients);
-        let distance = TURN_SLACK + 2 * (waiting + before) as u64;
-        let turn = Turn { at: self.delivered + distance, distance, offered: None };
-        queue.requests.entry((id.session, id.sequence)).or_default().push(digest);
+    /// Gives the request its place in its lane.
+    fn insert(&mut self, mut waiting: Waiting) {
+        let (id, digest, size) = (waiting.request.value().id, waiting.request.digest(), cost(&waiting.request));
+        self.arrivals += 1;
+        waiting.place = if waiting.lane.is_promised() { (id.session.0, id.sequence.0) } else { (0, self.arrivals) };
+        let queue = self.lanes.entry(waiting.lane).or_default();
+        queue.requests.insert((waiting.place, digest));
         queue.bytes += size;
+        queue.new_names += usize::from(waiting.brings_name);
         self.bytes += size;
-        self.unpromised.insert(digest);
-        self.unpromised_bytes += size;
-        self.ages.insert((now, digest));
-        self.turns.insert((turn.at, digest));
-        self.bodies.insert(digest, Waiting { request, since: now, turn, marks: self.marks });
+        self.unpromised_bytes += if waiting.lane.is_promised() { 0 } else { size };
+        self.ages.insert((waiting.since, digest));
+        self.ids.insert((id, digest));
+        self.bodies.insert(digest, waiting);
     }
 
     /// Whether the promised requests are within the total bound.
@@ -303,27 +326,34 @@ impl Pending {
         limits.pending_bytes_max.max(self.recovered_bytes.saturating_add(limits.fetched_bytes_reserve))
     }
 
-    fn has_room(&self, client: Client, size: usize, entrance: Entrance, limits: &Limits) -> bool {
-        let of_client = self.clients.get(&client).map_or(0, |queue| queue.bytes);
-        let kept = self.bytes + self.promised_bytes;
+    fn has_room(&self, lane: Lane, size: usize, entrance: Entrance, limits: &Limits) -> bool {
+        let of_lane = self.lanes.get(&lane).map_or(0, |queue| queue.bytes);
+        let free =
+            limits.pending_bytes_max.saturating_sub(self.bytes + self.promised_bytes + limits.fetched_bytes_reserve);
+        let fits_with_reserve = self.bytes + size <= self.bytes_max(limits);
+        // What the largest batch costs. A single request may be larger, so the share is checked without the new one.
+        let of_member = limits.batch_bytes_max.saturating_add(BATCH_REQUESTS_MAX * REQUEST_COST);
         match entrance {
             Entrance::NeededNext => true,
-            Entrance::Needed => self.bytes + size <= self.bytes_max(limits),
-            Entrance::Asked => {
-                of_client + size <= limits.client_pending_bytes_max
-                    && kept + size + limits.fetched_bytes_reserve <= limits.pending_bytes_max
-            }
+            Entrance::Needed => fits_with_reserve,
+            Entrance::Offered(_) => of_lane / 2 < of_member && fits_with_reserve,
+            // No lane outgrows the free space, so a few greedy ones leave room for all others.
+            Entrance::Brought(_) => of_lane < of_member && of_lane + size <= free,
+            Entrance::Asked => of_lane + size <= limits.client_pending_bytes_max.min(free),
         }
     }
 }
 
-/// What a request counts against its client's share and the total bound.
+impl Lane {
+    pub(crate) const fn is_promised(self) -> bool {
+        matches!(self, Self::Client(_))
+    }
+}
+
+/// What a request counts against its lane's share and the total bound.
 fn cost(request: &Sealed<Request>) -> usize {
     request.bytes().len() + REQUEST_COST
 }
 
 /// The memory overhead of a request, about a sixth more than was measured. It bounds the number of small requests.
 const REQUEST_COST: usize = 1 << 10;
-
-/// Allows for requests that the leader holds and this replica does not, which may precede any request.
-const TURN_SLACK: u64 = 64;

@@ -122,6 +122,11 @@ impl Promises {
         self.progress = Progress::Done;
     }
 
+    /// Whether this request is being refetched.
+    pub(super) fn lacks(&self, digest: Digest) -> bool {
+        matches!(&self.progress, Progress::Regaining(regaining) if regaining.lacking.contains_key(&digest))
+    }
+
     /// Records that a request arrived. Returns whether it was missing.
     pub(super) fn regain(&mut self, digest: Digest) -> bool {
         self.regaining().is_some_and(|regaining| regaining.lacking.remove(&digest).is_some())
@@ -172,6 +177,7 @@ impl Replica {
 
     /// Fetches the offered requests that are neither pending nor ordered.
     pub(super) fn on_offer(&mut self, sender: ReplicaId, offer: &[(RequestId, Digest)], actions: &mut Vec<Action>) {
+        self.shares.note_offer(sender, offer);
         let lacking: Vec<_> = offer.iter().filter(|(id, digest)| self.is_lacking(*id, *digest)).copied().collect();
         if self.promises.regaining().is_some() {
             // Offered requests that are already here count as promised from now on.
@@ -234,7 +240,11 @@ impl Replica {
             return;
         }
         self.promises.offered.insert(sender, now);
-        self.offer_to(Recipients::One(sender), self.pending.foremost(BATCH_REQUESTS_MAX), actions);
+        if !self.pending.is_empty() {
+            send(sender, Message::Offer(self.pending.foremost(BATCH_REQUESTS_MAX)), actions);
+        }
+        // The last offer is the one that a leader orders first.
+        self.repeat_offer(Recipients::One(sender), actions);
     }
 }
 

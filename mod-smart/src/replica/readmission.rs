@@ -18,7 +18,8 @@
 //!
 //! The replica votes again when it has delivered the first bound, knows a stable checkpoint at or after it, has fetched
 //! the requests that it had promised (`promises.rs`), and is in a regency above the second bound. If only the regency
-//! is missing, it asks for one. Correct replicas grant that rarely, because a faulty replica may ask as well.
+//! is missing, it asks for the next one, as often as need be. Correct replicas grant that rarely and never skip a leader,
+//! because a faulty replica may ask as well.
 //! `docs/internals/recovery.md#a-lost-disk` has the safety argument.
 
 use std::collections::BTreeMap;
@@ -80,6 +81,8 @@ struct Grant {
     /// No checkpoint was stable yet. A replica that may have voted waits for one, so the grant was for a member of a
     /// new group.
     is_founding: bool,
+    /// The highest regency that this replica had asked for before. It reports that to probes, so it helps to pass it.
+    through: Regency,
 }
 
 /// The state of a non-voting replica.
@@ -164,11 +167,14 @@ impl Readmission {
 
 impl Silent {
     /// The bounds that the replies give. A group with `f = 0` may never get any, because it has lost too much.
-    fn until(&self, (me, founding): (ReplicaId, Founding), view: &View, instances_open_max: u64) -> Option<Until> {
-        let has_begun = founding == Founding::Past || self.has_seen_decision();
+    fn until(&self, (me, founding): (ReplicaId, Founding), view: &View, window: u64, voting: Voters) -> Option<Until> {
+        // A decision beside replicas that know nothing may be all that is left of a group, which must not begin again. But
+        // once one of those replicas votes, the group is being founded, and the decision is among its first.
+        let is_being_founded = self.answers.iter().any(|(id, answer)| answer.is_pristine && voting.contains(*id));
+        let has_begun = founding == Founding::Past || self.has_seen_decision() && !is_being_founded;
         let passed = |answer: &Answered| match answer.is_pristine && !has_begun && view.has_writes() {
             true => 0,
-            false => answer.delivered.0.saturating_add(2 * instances_open_max),
+            false => answer.delivered.0.saturating_add(2 * window),
         };
         let answers = || self.answers.iter();
         let delivered = lowest_of_quorum(me, view, answers().map(|(id, answer)| (passed(answer), *id)).collect());
@@ -183,7 +189,6 @@ impl Silent {
         }
     }
 
-    /// One proven delivery shows that the group has begun, even if other replies report an empty history.
     fn has_seen_decision(&self) -> bool {
         self.answers.values().any(|answer| answer.delivered.0 > 0)
     }
@@ -285,13 +290,7 @@ impl Replica {
         self.delivered.0 == 0 && is_untouched
     }
 
-    pub(super) fn on_probe_reply(
-        &mut self,
-        sender: ReplicaId,
-        reply: &ProbeReply,
-        actions: &mut Vec<Action>,
-    ) -> Handled {
-        let (me, open_max) = ((self.me, self.readmission.founding), self.limits.instances_open_max);
+    pub(super) fn on_probe_reply(&mut self, sender: ReplicaId, reply: &ProbeReply) -> Handled {
         let silent = self.readmission.silent.as_mut().filter(|silent| silent.silence.nonce == reply.nonce);
         let silent = silent.ok_or(DropReason::Unsolicited)?;
         let answered = Answered {
@@ -303,12 +302,16 @@ impl Replica {
         self.promises.note_answer(sender);
         // The first reply counts, because a later one reports no less.
         silent.answers.entry(sender).or_insert(answered);
-        let until = silent.until(me, &self.view, open_max);
+        Ok(())
+    }
+
+    fn update_bounds(&mut self, actions: &mut Vec<Action>) {
+        let Readmission { silent: Some(silent), founding, seen_voting, .. } = &mut self.readmission else { return };
+        let until = silent.until((self.me, *founding), &self.view, self.limits.instances_open_max, *seen_voting);
         if until != silent.silence.until {
             silent.silence.until = until;
             actions.push(Action::Persist(Record::Silent(silent.silence)));
         }
-        Ok(())
     }
 
     /// Probes a peer as soon as its link is up, because the members of a new group start at different times.
@@ -339,6 +342,7 @@ impl Replica {
 
     /// Readmits this replica once all conditions hold. Called after each event.
     pub(super) fn end_silence_if_due(&mut self, now: Time, actions: &mut Vec<Action>) {
+        self.update_bounds(actions);
         let Some(silent) = &self.readmission.silent else { return };
         if silent.is_newcomer((self.me, self.readmission.founding), &self.view) {
             return self.end_silence(now, actions);
@@ -347,8 +351,7 @@ impl Replica {
         if self.delivered < until.delivered || self.checkpoints.stable_instance() < until.delivered {
             return;
         }
-        let is_founding = until.delivered.0 == 0 && silent.answers.len() + 1 < self.view.n();
-        if !self.holds_what_it_promised(now, is_founding, actions) {
+        if !self.holds_what_it_promised(now, until.delivered.0 == 0, actions) {
             return;
         }
         if self.regencies.current > until.regency {
@@ -356,8 +359,8 @@ impl Replica {
             self.readmission.has_past |= until.delivered.0 > 0;
             return self.end_silence(now, actions);
         }
-        let wish = until.regency.next();
-        if wish <= self.farthest_regency() && self.regencies.wants(self.me) < wish {
+        let wish = self.regencies.current.next();
+        if self.regencies.wants(self.me) < wish {
             self.regencies.reason = Some(StopReason::Readmission);
             self.want(now, wish, actions);
             self.follow_stops(now, actions);
@@ -373,6 +376,7 @@ impl Replica {
         self.promises.end();
         actions.push(Action::Persist(Record::Readmitted));
         self.leader_timeout.restart(now);
+        self.deadlines.restart(now);
         if !self.regencies.is_synced() {
             self.send_stop_data(actions);
         }
@@ -382,8 +386,8 @@ impl Replica {
     }
 
     /// A non-voting replica asks for a later regency in order to be readmitted. It cannot prove the need, so each
-    /// replica is granted this once per readmission interval. A grant at the founding of the group does not count
-    /// against later ones.
+    /// replica is granted this once per readmission interval, and gets the next regency whichever it names. A grant at the
+    /// founding of the group does not count against later ones.
     pub(super) fn grant_regency(&mut self, now: Time, sender: ReplicaId, status: Status, actions: &mut Vec<Action>) {
         let current = self.regencies.current;
         if !status.is_silent || status.wants <= current || self.is_silent() || !self.regencies.is_synced() {
@@ -392,20 +396,13 @@ impl Replica {
         let interval = self.limits.readmission_interval;
         let is_founding = self.checkpoints.stable_instance().0 == 0;
         let earlier = self.readmission.granted.get(&sender).filter(|grant| grant.is_founding == is_founding);
-        let is_granted = earlier.is_some_and(|grant| now < grant.at.after(interval));
-        if is_granted || self.regencies.wants(self.me) > current {
+        let running = earlier.filter(|grant| now < grant.at.after(interval));
+        if running.is_some_and(|grant| current > grant.through) || self.regencies.wants(self.me) > current {
             return;
         }
-        self.readmission.granted.insert(sender, Grant { at: now, is_founding });
-        self.regencies.reason = Some(StopReason::Readmission);
-        self.want(now, status.wants.min(self.farthest_regency()), actions);
-        self.follow_stops(now, actions);
-    }
-
-    /// No correct replica asks for a regency beyond this one on its own. The cap keeps a faulty replica from exhausting
-    /// the numbers.
-    fn farthest_regency(&self) -> Regency {
-        Regency(self.regencies.current.0.saturating_add(2 * self.view.n() as u64))
+        let through = running.map_or(self.regencies.highest_asked(), |grant| grant.through);
+        self.readmission.granted.insert(sender, Grant { at: now, is_founding, through });
+        self.stop(now, StopReason::Readmission, actions);
     }
 }
 

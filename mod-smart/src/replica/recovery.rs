@@ -57,6 +57,8 @@ pub struct Recovered {
     ended: BTreeMap<Digest, Sealed<Request>>,
     /// Whether there was a checkpoint or a record to start from.
     has_past: bool,
+    /// Whether all there was is the record with which a replica begins.
+    has_only_begun: bool,
     founding: Founding,
     proposed: Vec<Propose>,
     voted: Vec<Vote>,
@@ -125,6 +127,7 @@ impl Recovered {
             answered: Vec::new(),
             ended: BTreeMap::new(),
             has_past,
+            has_only_begun: false,
             founding: Founding::Unknown,
             proposed: Vec::new(),
             voted: Vec::new(),
@@ -148,6 +151,7 @@ impl Recovered {
     /// # Errors
     /// The journal does not continue the checkpoint, or contradicts itself.
     pub fn replay(&mut self, record: Record, actions: &mut Vec<Action>) -> Result<(), RecoveryError> {
+        self.has_only_begun = !self.has_past && matches!(record, Record::Silent(Silence { until: None, .. }));
         self.has_past = true;
         match record {
             Record::Body(request) => {
@@ -206,6 +210,11 @@ impl Recovered {
     /// Ends the replay. Returns the replica and appends the messages that it resends.
     #[must_use]
     pub fn finish(mut self, actions: &mut Vec<Action>) -> Replica {
+        // In crash-only mode the first commit has a second record. Without it the commit was torn, and nothing was sent.
+        if let Some(silence) = self.silence.filter(|_| self.has_only_begun && !self.replica.view.has_writes()) {
+            (self.has_past, self.has_only_begun) = (false, false);
+            return self.finish_silent(silence.nonce, actions);
+        }
         let replica = &mut self.replica;
         replica.pending.remove_ended(&replica.sessions);
         replica.pending.begin();

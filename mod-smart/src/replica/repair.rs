@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 
 use super::dropped::{DropReason, Handled, drop_if};
+use super::leader_timeout::StopReason;
 use super::pending::Entrance;
 use super::{Replica, send};
 use crate::action::{Action, Recipients};
@@ -36,7 +37,7 @@ impl Replica {
     pub(super) fn on_connected(&mut self, peer: ReplicaId, actions: &mut Vec<Action>) {
         send(peer, Message::Status(self.status()), actions);
         self.probe(peer, actions);
-        self.offer_again(Recipients::One(peer), actions);
+        self.repeat_offer(Recipients::One(peer), actions);
     }
 
     pub(super) fn on_wake(&mut self, now: Time, actions: &mut Vec<Action>) {
@@ -53,7 +54,11 @@ impl Replica {
         self.lapse_when_due(now, actions);
         self.withdraw_resignation_when_idle(now, actions);
         self.leave_ungrounded(now, actions);
-        self.check_leader(now, actions);
+        self.begin_when_enough(now, actions);
+        self.check_deadlines(now, actions);
+        if self.is_leader_slow(now) {
+            self.stop(now, StopReason::Slow, actions);
+        }
     }
 
     /// Handles a peer's STATUS. If the regencies differ, the replica in the earlier one learns of the later. If the
@@ -215,7 +220,7 @@ impl Replica {
     }
 
     /// Handles bodies fetched for a proposal or after an offer. Their clients' seals are already verified. A body that
-    /// no proposal needs is admitted like any request, within its client's share. The message counts as dropped if
+    /// no proposal needs is charged to the sender. The message counts as dropped if
     /// no body is new, for the reason of the last one.
     pub(super) fn on_bodies(
         &mut self,
@@ -227,11 +232,14 @@ impl Replica {
         let (mut is_regained, mut handled) = (false, Err(DropReason::Invalid));
         for request in requests {
             let digest = request.digest();
-            let entrance = if self.is_missing(digest) { Entrance::Needed } else { Entrance::Asked };
-            let admitted = self.admit(now, request, entrance);
-            let is_new = admitted.map_err(DropReason::of_refused_body);
+            let entrance = match (self.is_missing(digest), self.promises.lacks(digest)) {
+                (true, _) => Ok(Entrance::Needed),
+                (false, true) => Ok(Entrance::Asked),
+                (false, false) => self.charge(now, sender, request),
+            };
+            let is_new = entrance.and_then(|it| self.admit(now, request, it).map_err(DropReason::of_refused_body));
             handled = handled.or(is_new.and_then(|is_new| drop_if(!is_new, DropReason::Duplicate)));
-            if admitted == Ok(true) {
+            if is_new == Ok(true) {
                 actions.push(Action::Persist(Record::Body(request.clone())));
                 is_regained |= self.promises.regain(digest) && self.pending.promise(digest, &self.limits);
                 self.supply(now, digest, actions);

@@ -187,7 +187,6 @@ impl Replica {
             self.readmission.take_back_grants(self.regencies.asking_since);
             actions.push(Action::Persist(Record::Stopped(self.journalled_stop())));
             actions.push(Action::Send(Recipients::Others, Message::Status(self.status())));
-            self.offer_again(Recipients::Others, actions);
         }
     }
 
@@ -206,6 +205,8 @@ impl Replica {
         let wanted = self.regencies.stops.entry(self.me).or_default();
         *wanted = regency.max(*wanted);
         self.leader_timeout.entered(now);
+        self.deadlines.restart(now);
+        self.shares.entered();
         self.pipeline.entered();
         self.early_proposals.entered();
         let epoch = self.epoch();
@@ -261,14 +262,17 @@ impl Replica {
         Ok(())
     }
 
-    /// Builds the SYNC from `n - f` STOPDATA messages, whether or not the preceding STOPs were received.
-    fn begin_when_enough(&mut self, now: Time, actions: &mut Vec<Action>) {
+    /// Builds the SYNC from the STOPDATA of a quorum, whether or not the preceding STOPs were received. Earlier releases
+    /// accept no fewer than `n - f`, so the leader waits for those while so many are present.
+    pub(super) fn begin_when_enough(&mut self, now: Time, actions: &mut Vec<Action>) {
+        let has_all = self.view.is_all_correct(self.present(now));
+        let is_enough = |heard| self.view.is_all_correct(heard) || !has_all && self.view.is_quorum(heard);
         let heard = |regency: Regency| -> Voters {
             let collects = self.regencies.collects.iter();
             collects.filter(|(_, collect)| collect.data.regency == regency).map(|(sender, _)| *sender).collect()
         };
         let regencies = self.regencies.collects.values().map(|collect| collect.data.regency);
-        let begins = regencies.filter(|regency| self.view.is_all_correct(heard(*regency))).max();
+        let begins = regencies.filter(|regency| is_enough(heard(*regency))).max();
         let Some(regency) = begins.filter(|regency| *regency > self.regencies.begun()) else { return };
         let collects = std::mem::take(&mut self.regencies.collects).into_values();
         let collects = collects.filter(|collect| collect.data.regency == regency).collect();

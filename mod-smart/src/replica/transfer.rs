@@ -2,8 +2,8 @@
 //!
 //! It starts with the reply to a catch-up request, whose certificate proves that a quorum has that state. Every chunk
 //! is verified separately, so a faulty helper costs one chunk and is not asked again. While chunks arrive, the target
-//! state stays the same. A newer state may replace it when no more chunks arrive, or when all helpers have moved on;
-//! equal chunks are kept. Normal delivery continues meanwhile, and ends the transfer if it reaches the checkpoint
+//! state stays the same. A newer state may replace it when no more chunks arrive, or when the helpers that have not moved on
+//! may all be faulty; equal chunks are kept. Normal delivery continues meanwhile, and ends the transfer if it reaches the checkpoint
 //! first.
 //!
 //! A host that keeps chunks by their digests is asked first, so that only the difference is fetched.
@@ -22,6 +22,7 @@ use crate::checkpoint::{Manifest, StableCheckpoint, join_pieces, split_chunks};
 use crate::id::{Digest, InstanceId, ReplicaId, Time};
 use crate::limits::CHUNKS_SERVED_MAX;
 use crate::message::Message;
+use crate::quorum::View;
 use crate::record::Record;
 use crate::sessions::Sessions;
 
@@ -48,8 +49,8 @@ impl Transfer {
     }
 
     /// Whether the transfer is advancing, so that asking for decisions would gain nothing.
-    pub(crate) fn is_progressing(&self, now: Time) -> bool {
-        self.installing.is_some() || self.incoming.as_ref().is_some_and(|incoming| incoming.is_progressing(now))
+    pub(crate) fn is_progressing(&self, now: Time, view: &View) -> bool {
+        self.installing.is_some() || self.incoming.as_ref().is_some_and(|incoming| incoming.is_progressing(now, view))
     }
 }
 
@@ -86,7 +87,7 @@ impl Replica {
         match self.transfer.incoming.as_mut() {
             Some(running) if checkpoint.instance() == running.instance() => running.trust_again(sender),
             Some(running) if checkpoint.instance() < running.instance() => return Err(DropReason::Superseded),
-            Some(running) if running.is_progressing(now) => {}
+            Some(running) if running.is_progressing(now, &self.view) => {}
             _ => {
                 let earlier = self.transfer.incoming.take();
                 let mut incoming = Incoming::new(now, chunk_timeout, checkpoint, manifest);

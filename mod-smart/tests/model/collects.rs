@@ -1,4 +1,4 @@
-//! The selection rule, restated: what n - f collects allow a leader to propose.
+//! The selection rule, restated: what a quorum's collects allow a leader to propose.
 //!
 //! A collect is what one replica reports about one instance when it enters a regency: the WRITE certificate of the
 //! highest epoch that it holds, or nothing. The rule: *the valid certificate of the highest epoch binds; if none of the
@@ -71,7 +71,7 @@ pub struct Certificate {
 /// What one replica reports about the instance.
 pub type Collect = Option<Certificate>;
 
-/// What these collects of n - f distinct replicas allow to be proposed. Two values only if the rule fails to choose.
+/// What these collects of a quorum allow to be proposed. Two values only if the rule fails to choose.
 pub fn select(rules: &Rules, view: &View, collects: &[(ReplicaId, Collect)]) -> Values {
     let counts = |certificate: &Certificate| rules.nothing_is_not_epoch_zero || certificate.epoch > 0;
     let shown = || collects.iter().filter_map(|&(_, collect)| collect).filter(counts);

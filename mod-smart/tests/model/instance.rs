@@ -6,7 +6,7 @@
 //! it may show any certificate that can be put together, or none.
 //!
 //! *Over-approximated, so that the result is stronger.* No leader is trusted, in no regency: each replica may be sent a
-//! different PROPOSE or SYNC, as long as the choice can be recomputed from n - f collects. STOP is free: any replica may
+//! different PROPOSE or SYNC, as long as the choice can be recomputed from a quorum's collects. STOP is free: any replica may
 //! enter the next regency at any time. *Abstracted.* Bodies, timers, windows: other models.
 //!
 //! *Properties.* Agreement: no two values are decided. Finality: a value whose block signatures satisfy the block policy
@@ -281,9 +281,9 @@ impl OneInstance {
             }
         }
         let mut allowed = Values::NONE;
-        for collects in subsets(&offers, self.view.n() - self.view.f()) {
+        for collects in (1..=self.view.n() - self.view.f()).flat_map(|size| subsets(&offers, size)) {
             let distinct: Voters = collects.iter().map(|&(replica, _)| replica).collect();
-            if distinct.len() == collects.len() {
+            if distinct.len() == collects.len() && self.view.is_quorum(distinct) {
                 allowed = allowed.and(select(&self.rules, &self.view, &collects));
             }
         }

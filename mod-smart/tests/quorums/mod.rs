@@ -4,7 +4,7 @@
 //! where replicas only crash, flat ones of 1 to 9 and the same weights.
 //!
 //! The argument. A decision implies a quorum that made its WRITE certificate durable; all but `f` heads of it are correct.
-//! A new leader waits for `n - f` collects. Each such set holds a correct member of each such quorum, so the certificate is
+//! A SYNC has the collects of a quorum. Each such set holds a correct member of each such quorum, so the certificate is
 //! reported; and no second value can have one in the same epoch, because two quorums share a correct replica, which wrote
 //! once. Adding replicas to a set only helps, so smallest sets are enough.
 //!

@@ -30,7 +30,6 @@ const FOUR: Group = Group {
     weights: &[1, 1, 1, 1],
     quorum: 3,
     certificate: 3,
-    parts: 3,
     fault: Fault::Liar(3),
     window: 2,
     instances: 3,
@@ -39,24 +38,20 @@ const FOUR: Group = Group {
 };
 
 /// WHEAT weights for `f = 1` and `delta = 1`. A heavy replica lies.
-const WEIGHTED: Group = Group {
-    weights: &[2, 2, 1, 1, 1],
-    quorum: 5,
-    certificate: 5,
-    parts: 4,
-    fault: Fault::Liar(0),
-    instances: 2,
-    ..FOUR
-};
+const WEIGHTED: Group =
+    Group { weights: &[2, 2, 1, 1, 1], quorum: 5, certificate: 5, fault: Fault::Liar(0), instances: 2, ..FOUR };
+
+/// Six replicas, one of which lies. A quorum is less than `n - f`.
+const SIX: Group = Group { weights: &[1; 6], quorum: 4, certificate: 4, window: 1, instances: 1, ..FOUR };
 
 /// Three replicas tolerate no fault: messages are late, no more.
-const THREE: Group = Group { weights: &[1, 1, 1], quorum: 2, certificate: 2, parts: 2, fault: Fault::None, ..FOUR };
+const THREE: Group = Group { weights: &[1, 1, 1], quorum: 2, certificate: 2, fault: Fault::None, ..FOUR };
 
 /// Three replicas that only crash.
 const CRASH_ONLY: Group = Group { certificate: 1, ..THREE };
 
 /// Replicas that only crash, with weights for `f = 1` and `delta = 1`.
-const CRASH_ONLY_WEIGHTED: Group = Group { weights: &[2, 1, 1, 1], quorum: 3, parts: 3, ..CRASH_ONLY };
+const CRASH_ONLY_WEIGHTED: Group = Group { weights: &[2, 1, 1, 1], quorum: 3, ..CRASH_ONLY };
 
 /// What was done before: a last delivery was proven alone, and certificates bound what lies below it.
 const OLD_RULES: &[Rule] = &[Rule::ProofsBeside, Rule::BaseBeforeCertificates];
@@ -127,6 +122,13 @@ fn every_group_agrees_and_goes_on_while_disks_are_lost_one_after_the_other() {
     if is_large() {
         keep_their_promises(&[("crash only, weighted", losing_disks(CRASH_ONLY_WEIGHTED))]);
     }
+}
+
+#[test]
+fn a_sync_needs_the_parts_of_a_quorum_and_no_more() {
+    keep_their_promises(&[("six", SIX)]);
+    let fewer = Group { without: &[Rule::QuorumOfParts], promises: &[AGREEMENT], ..SIX };
+    assert_eq!(broken("six, with three parts", fewer), ["agreement"]);
 }
 
 #[test]

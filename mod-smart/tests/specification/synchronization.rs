@@ -29,6 +29,8 @@ pub enum Rule {
     ProofsBeside,
     /// Selection: up to the base no certificate binds.
     BaseBeforeCertificates,
+    /// SYNC: its parts are those of a quorum. Without it, one vote less is enough.
+    QuorumOfParts,
     /// A lost disk: its replica is silent until it has delivered `H + 2 alpha`.
     Silence,
     /// A lost disk: nobody is a newcomer twice.
@@ -42,8 +44,6 @@ pub struct Group {
     pub quorum: usize,
     /// What the writers of a certificate weigh: a quorum, or where replicas only crash the leader alone.
     pub certificate: usize,
-    /// STOPDATA in a SYNC: `n - f`, or a quorum where no fault is tolerated.
-    pub parts: usize,
     pub fault: Fault,
     /// How many instances may be open at once: `alpha`.
     pub window: usize,
@@ -168,9 +168,12 @@ impl Group {
     /// of some SYNC if enough replicas can say nothing stronger.
     fn selections(&self, state: &State, instance: usize) -> Vec<Claim> {
         let speaking = state.replicas.iter().filter(|replica| replica.silent_until.is_none());
-        let said: Vec<Vec<Claim>> = speaking.map(|replica| self.claims(state, replica, instance)).collect();
-        let yields_to = |claim: &Claim| said.iter().filter(|claims| claims.iter().any(|other| other <= claim)).count();
-        said.iter().flatten().copied().filter(|claim| yields_to(claim) >= self.parts).collect()
+        let said: Vec<_> = speaking.map(|replica| (replica.weight, self.claims(state, replica, instance))).collect();
+        let yields_to = |claim: &Claim| -> usize {
+            said.iter().filter(|(_, claims)| claims.iter().any(|other| other <= claim)).map(|(weight, _)| weight).sum()
+        };
+        let parts = self.quorum - usize::from(!self.has(Rule::QuorumOfParts));
+        said.iter().flat_map(|(_, claims)| claims).copied().filter(|claim| yields_to(claim) >= parts).collect()
     }
 
     /// PROPOSE: what may be written for an instance in this regency. Unbound, it is any batch, whether known or new.

@@ -8,6 +8,7 @@ mod early_proposals;
 mod encoding;
 mod founding;
 mod hand_over;
+mod lasting;
 mod normal_phase;
 mod readmission;
 mod regency_change;

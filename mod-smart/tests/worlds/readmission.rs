@@ -292,8 +292,9 @@ fn a_liar_that_plays_a_wiped_replica_gets_one_regency_change_in_a_long_while() {
     }
     assert!(changes.len() >= 2, "it is granted something");
     assert!(regency(&world, 0) < Regency(100), "but no numbers are used up");
-    // Each of the three others grants it one in 600 seconds, all at the same time or one after the other.
-    assert!(changes.iter().all(|second| second % 600 < 5) && changes.len() <= 9, "{changes:?}");
+    // Each of the three others grants it one in 600 seconds, all at the same time or one after the other. A regency that
+    // the liar leads ends only with a timeout, and grants wait for that.
+    assert!(changes.iter().all(|second| second % 600 < 30) && changes.len() <= 9, "{changes:?}");
     load(&mut world, 21..=40);
     world.run(5 * SECOND);
     check_all_delivered(&world, 40);

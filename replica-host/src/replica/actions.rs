@@ -203,7 +203,7 @@ pub fn accepted_in(action: &Action) -> Option<InstanceId> {
     }
 }
 
-/// Prepends an answer that names the lowest open session number for each client that is told that its session has
+/// Prepends an answer that names an open session number for each client that is told that its session has
 /// ended. The client cannot derive the number from its clock: it may have been evicted, and other clients may have
 /// started with greater numbers.
 pub fn name_open_sessions(lowest: impl Fn(Client) -> SessionId, actions: &mut Vec<Action>) {

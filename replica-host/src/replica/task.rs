@@ -189,7 +189,7 @@ pub(crate) async fn run<F: From<HostFault>>(
             missed.into_iter().for_each(|event| replica.handle(clock.now(), event, &mut actions));
         }
         replica.take_early_proposals().for_each(&mut outbox.send_early);
-        name_open_sessions(|client| replica.lowest_session(client), &mut actions);
+        name_open_sessions(|client| replica.next_session(client), &mut actions);
         for batch in split(outbox.deferred.defer(std::mem::take(&mut actions))).into_iter().flatten() {
             if outbox.batches.send(batch).await.is_err() {
                 return;

@@ -3,11 +3,9 @@
 //! Four nodes run the real `Life`, `Replica` and block cutter, from the first founding on. A node may crash between any
 //! two steps. Ledgers, journals, certificates and sessions are models (docs/internals/testing.md#worlds-of-channels).
 
-pub mod campaign;
 mod chain;
 mod checks;
 mod clients;
-mod folder;
 mod group;
 mod memory;
 mod node;
@@ -34,24 +32,13 @@ use self::memory::History;
 use self::node::Node;
 use crate::checkers::Violation;
 use crate::queue::{Place, Queue};
+use crate::series::{Outcome, Worlds};
 use crate::trace::Trace;
 
-/// The result of one world.
-#[derive(Debug)]
-pub struct Outcome {
-    /// How often each notable thing has happened.
-    pub counts: BTreeMap<&'static str, u64>,
-    /// The first property that was violated, if any.
-    pub violation: Option<Violation>,
-    /// Equal for equal runs.
-    pub hash: u64,
-    /// What happened, if that was asked for.
-    pub story: Vec<String>,
-}
+/// These worlds.
+pub const WORLDS: Worlds = Worlds { flag: "--lives", run };
 
-/// Runs the world of a seed to its end.
-#[must_use]
-pub fn run(seed: u64, tells_story: bool) -> Outcome {
+fn run(seed: u64, tells_story: bool) -> Outcome {
     let mut random = fastrand::Rng::with_seed(seed);
     let mut world = World {
         level: if random.u8(..4) == 0 { Level(4) } else { Level::HIGHEST },
@@ -72,7 +59,8 @@ pub fn run(seed: u64, tells_story: bool) -> Outcome {
     };
     let result = world.operate();
     let violation = world.violation.or(result.err());
-    Outcome { counts: world.counts, violation, hash: world.trace.hash(), story: world.trace.into_lines().collect() }
+    let (counts, hash) = (world.counts, world.trace.hash());
+    Outcome { counts, violation, hash, story: world.trace.into_lines().collect(), ..Outcome::default() }
 }
 
 const NODES: usize = 4;

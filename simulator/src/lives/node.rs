@@ -12,10 +12,10 @@ use fabric_proto::ChannelId;
 use mod_smart::GroupId;
 
 use super::chain::{Block, Era, Ledger};
-use super::folder::Folder;
-use super::memory::{Hosted, Role};
+use super::memory::{Hosted, LeftOver, Role};
 use super::{Happening, Seat, World};
 use crate::queue::Place;
+use crate::store::Store;
 
 #[derive(Default)]
 pub(super) struct Node {
@@ -43,6 +43,15 @@ pub(super) struct Process {
     /// The former groups that it may have to rejoin.
     pub remembered: BTreeMap<GroupId, Rc<Era>>,
     pub is_gathering: bool,
+}
+
+/// The folder of a group. The application's state is in the history of the world.
+#[derive(Clone, Default)]
+pub(super) struct Folder {
+    pub store: Store,
+    /// What was still left over at the last checkpoint.
+    pub spool: Vec<LeftOver>,
+    pub has_decided: bool,
 }
 
 impl World {

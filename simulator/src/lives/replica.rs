@@ -8,8 +8,8 @@ use blockcutter::closing::ClosingVote;
 use bytes::Bytes;
 use fabric_proto::ChannelId;
 use mod_smart::{
-    Action, Answer, Client, Event, InstanceId, Limits, Message, Recipients, Recovered, ReplicaId, Request, Sealed,
-    SessionId, Time, Voters,
+    Action, Answer, Client, Event, InstanceId, Limits, Message, Recipients, ReplicaId, Request, Sealed, SessionId,
+    Time, Voters,
 };
 use replica_host::replica::actions::name_open_sessions;
 use replica_host::replica::own_requests::OwnRequests;
@@ -19,6 +19,7 @@ use super::node::Node;
 use super::{Happening, Seat, World};
 use crate::keys::{Key, Keys};
 use crate::queue::Place;
+use crate::store::Effect;
 
 impl World {
     pub(super) fn run_of(&self, seat: Seat) -> Option<&Run> {
@@ -43,18 +44,11 @@ impl World {
         let Some(Hosted { group: ordering, members, .. }) = self.hosted(seat) else { return Ok(()) };
         let (view, members, state) = (ordering.view().clone(), members.clone(), State::first(ordering));
         let me = ordering.replica_of(place as u32 + 1).ok_or_else(|| anyhow::anyhow!("it is no member"))?;
-        let (disk, mut replayed, mut said) = (&mut self.nodes[place].disk, Vec::new(), Vec::new());
+        let disk = &mut self.nodes[place].disk;
         let founding = disk.notes.founding(&view, founders);
         let folder = disk.groups.entry(group).or_default();
-        let (restored, left_over) = (folder.restored(), folder.spool.clone());
-        let instance = restored.as_ref().map(|restored| restored.instance);
-        let (mut recovered, journal) =
-            (Recovered::new(me, view, limits(), restored)?.knowing(founding), &folder.journal);
-        journal.iter().try_for_each(|record| recovered.replay(record.clone(), &mut replayed))?;
-        let replica = match journal.is_empty() {
-            true => recovered.finish_silent(self.random.u64(..), &mut said),
-            false => recovered.finish(&mut said),
-        };
+        let (instance, left_over) = (folder.store.checkpoint(), folder.spool.clone());
+        let (replica, actions) = folder.store.start((me, view, limits()), founding, || self.random.u64(..))?;
         let run = Run {
             me,
             replica,
@@ -73,7 +67,7 @@ impl World {
         self.hosted_mut(seat).into_iter().zip([run]).for_each(|(hosted, run)| hosted.run = Some(run));
         instance.into_iter().for_each(|instance| self.restore_state(seat, instance));
         let mut events = VecDeque::from([Event::Wake]);
-        replayed.into_iter().chain(said).for_each(|action| self.act(seat, action, &mut events));
+        actions.into_iter().for_each(|action| self.act(seat, action, &mut events));
         for (other, at) in members.into_iter().zip(0..).filter(|(other, _)| *other != place) {
             let Some(theirs) = self.run_mut((other, group)) else { continue };
             theirs.links += 1;
@@ -162,7 +156,7 @@ impl World {
             };
             let mut actions = Vec::new();
             run.replica.handle(Time(now.0 - run.since.0), event, &mut actions);
-            name_open_sessions(|client| run.replica.lowest_session(client), &mut actions);
+            name_open_sessions(|client| run.replica.next_session(client), &mut actions);
             let orphans = run.replica.take_orphans(usize::from(run.own_requests.has_room()));
             let taken = run.own_requests.take_over(seat.1, &Key::vote(run.me), &orphans);
             actions.into_iter().for_each(|action| self.act(seat, action, &mut events));
@@ -175,34 +169,10 @@ impl World {
         let Node { disk, process, .. } = &mut self.nodes[place];
         let Some(run) = process.as_mut().and_then(|it| it.groups.get_mut(&group)?.run.as_mut()) else { return };
         let (me, folder) = (run.me, disk.groups.entry(group).or_default());
+        if matches!(action, Action::TakeCheckpoint { .. }) {
+            folder.spool.clone_from(&run.left_over);
+        }
         match action {
-            Action::Persist(record) => folder.journal.push(record),
-            Action::KeepStable(stable) => folder.stable = Some(stable),
-            Action::Truncate(mark) => folder.truncate(mark),
-            Action::TakeCheckpoint { instance, sessions } => {
-                folder.spool.clone_from(&run.left_over);
-                events.extend(
-                    folder.save(instance, sessions).map(|manifest| Event::CheckpointTaken { instance, manifest }),
-                );
-            }
-            Action::InstallState { checkpoint, sessions, .. } => {
-                let instance = checkpoint.instance();
-                events.extend(folder.save(instance, sessions).map(|_| Event::StateInstalled(instance)));
-                folder.stable = Some(checkpoint);
-                self.count("state transfers");
-                self.restore_state(seat, instance);
-            }
-            Action::SendChunk { to, instance, index } => {
-                if let Some(chunk) = folder.chunk(instance, index) {
-                    self.send(seat, Recipients::One(to), &Message::Chunk(instance, index, chunk));
-                }
-            }
-            Action::Sign(to, statement) => self.send(seat, to, &statement.sign(group, me, &Key::vote(me))),
-            Action::Send(to, message) => self.send(seat, to, &message),
-            Action::SendDecisions { to, from } => {
-                let decisions = folder.decisions(from);
-                self.send(seat, Recipients::One(to), &Message::Decisions(decisions));
-            }
             Action::Deliver(decision) => {
                 let is_own = |request: &Request| request.id.client == Client::Replica(me) && request.body.is_empty();
                 run.witnessed += u64::from(decision.requests.iter().any(|request| is_own(request.value())));
@@ -213,7 +183,17 @@ impl World {
                 self.submit_own(seat, requests, events);
             }
             Action::Answer(id, _, Answer::Held) => self.on_held(id.client, me),
-            _ => {}
+            action => match folder.store.perform(group, me, action) {
+                Some(Effect::Send(to, message)) => self.send(seat, to, &message),
+                Some(Effect::Tell(event)) => {
+                    if let Event::StateInstalled(instance) = event {
+                        self.count("state transfers");
+                        self.restore_state(seat, instance);
+                    }
+                    events.push_back(event);
+                }
+                None => {}
+            },
         }
     }
 

@@ -47,7 +47,7 @@ impl World {
             if let Some(Dropped { sender, kind, reason, .. }) = process.replica.dropped() {
                 self.trace.say(self.now, || format!("{place} drops {kind} of {sender}: {reason}"));
             }
-            name_open_sessions(|client| process.replica.lowest_session(client), &mut actions);
+            name_open_sessions(|client| process.replica.next_session(client), &mut actions);
             let room = usize::from(process.own_requests.has_room());
             let orphans = process.replica.take_orphans(room);
             let early: Vec<Message> = process.replica.take_early_proposals().collect();

@@ -170,7 +170,7 @@ impl World {
             };
             let (mut actions, group) = (Vec::new(), hosted.membership.view().group());
             hosted.replica.handle(now, event, &mut actions);
-            name_open_sessions(|client| hosted.replica.lowest_session(client), &mut actions);
+            name_open_sessions(|client| hosted.replica.next_session(client), &mut actions);
             hosted.enqueue(actions);
             let early: Vec<Message> = hosted.replica.take_early_proposals().collect();
             let orphans = hosted.replica.take_orphans(usize::from(hosted.own_requests.has_room()));

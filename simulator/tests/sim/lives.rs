@@ -1,10 +1,10 @@
 //! An operator's procedures break nothing in a sample of worlds, and the sample reaches the rare branches.
 
-use simulator::lives::campaign::campaign;
+use simulator::lives::WORLDS;
 
 #[test]
 fn channels_go_on_whatever_their_operator_does_by_the_manual() {
-    let summary = campaign(0..100, 2, 3, false);
+    let summary = WORLDS.series(0..100, 2, 3, false);
     assert!(summary.failures.is_empty(), "{}", summary.report());
     let rare = [
         "chains closed",
@@ -22,6 +22,6 @@ fn channels_go_on_whatever_their_operator_does_by_the_manual() {
 
 #[test]
 fn a_world_of_channels_runs_alike_twice() {
-    let summary = campaign(100..104, 2, 1, true);
+    let summary = WORLDS.series(100..104, 2, 1, true);
     assert!(summary.failures.is_empty(), "{}", summary.report());
 }

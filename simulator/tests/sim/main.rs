@@ -2,6 +2,7 @@
 //! The sample has to do enough work. Seeds that once failed run twice, with equal hashes.
 #![allow(clippy::unwrap_used, missing_docs)]
 
+mod endurance;
 mod lives;
 mod scenarios;
 

@@ -9,6 +9,7 @@
 //! `docs/internals/leader-change.md#absent-leaders` has the argument.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use super::StopReason;
 use crate::action::{Action, Recipients};
@@ -54,6 +55,21 @@ impl Replica {
         }
     }
 
+    /// The replicas that may take part in a leader change, as far as this one can tell.
+    pub(in crate::replica) fn present(&self, now: Time) -> Voters {
+        let (absence, silence_max) = (&self.leader_timeout.absence, self.silence_max());
+        let is_present = |replica: &ReplicaId| match absence.heard.get(replica) {
+            Some(heard) => !heard.abstains && now < heard.at.after(silence_max),
+            None => now < absence.listens_since.after(silence_max),
+        };
+        self.view.replicas().filter(is_present).chain([self.me]).collect()
+    }
+
+    /// The longest that a running replica is not heard.
+    fn silence_max(&self) -> Duration {
+        self.limits.status_interval + self.timeout() / 2
+    }
+
     /// When this replica reports the leader of its regency, unless it hears from it before.
     pub(in crate::replica) fn absence_deadline(&self) -> Option<Time> {
         let (absence, leader) = (&self.leader_timeout.absence, self.leader());
@@ -71,7 +87,7 @@ impl Replica {
         }
         // A leader that took part in the change is alive, and may be busy with its disk. It gets the whole timeout.
         // An old STOP shows nothing if its sender had fallen silent before the regency was entered.
-        let due = since.after(self.limits.status_interval + self.timeout() / 2);
+        let due = since.after(self.silence_max());
         let has_asked = self.regencies.wants(leader) >= self.regencies.current;
         (!has_asked || due <= self.leader_timeout.progress).then_some(due)
     }

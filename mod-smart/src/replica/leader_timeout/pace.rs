@@ -1,5 +1,10 @@
 //! Detection of a leader that is slow but stays below the timeout.
 //!
+//! The average time from the earliest possible proposal to the delivery, over a window of instances, must not be far above
+//! the time that votes take. Over a window eight times as long it only has to exceed what the votes explain, unless other
+//! leaders were no faster. So a slow leader cannot stay just below the first limit, and a group with only slow leaders
+//! tries each once.
+//!
 //! The reference is the *accept time*: from a WRITE certificate to the delivery, as the replicas report it to each
 //! other. The `f + 1`-th smallest report counts, so at least one correct replica measures no less. That is not enough
 //! against a malicious leader. If it delays one correct replica and withholds its own ACCEPT, every quorum has to wait,
@@ -86,7 +91,7 @@ impl Replica {
     }
 
     /// Evaluates the windows that are complete.
-    pub(super) fn is_leader_slow(&mut self, now: Time) -> bool {
+    pub(in crate::replica) fn is_leader_slow(&mut self, now: Time) -> bool {
         let (regency, agreed, fine) = (self.regencies.current, self.agreed_accept_time(), self.fine_limit());
         let floor = self.limits.pace_floor.max(self.allowed());
         let coarse = self.trusted_accept_time().saturating_mul(ACCEPT_TIMES_PER_INSTANCE).max(floor);

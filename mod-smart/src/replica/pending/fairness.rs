@@ -1,108 +1,137 @@
-//! Fairness among clients: the order in which pending requests are proposed, offered or found overdue.
+//! Fairness among lanes: the order in which pending requests are proposed and offered.
 
-use std::collections::BTreeSet;
-use std::time::Duration;
+use std::collections::{BTreeSet, VecDeque};
 
-use super::{Pending, TURN_SLACK};
-use crate::id::{Client, Digest, RequestId, Time};
+use super::{Lane, Pending, Waiting};
+use crate::id::{Client, Digest, RequestId};
 use crate::limits::Limits;
 use crate::sessions::{RequestState, Sessions};
 
+/// Where a round of the lanes begins: at this lane or, if it has had its turn, after it.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Cursor(Option<(Lane, bool)>);
+
+/// A batch or an offer in the making.
+pub(crate) struct Selection<'a> {
+    sessions: &'a Sessions,
+    limits: &'a Limits,
+    members: usize,
+    /// The ids that are selected, here or for an open instance.
+    taken: BTreeSet<RequestId>,
+    requests: Vec<(RequestId, Digest)>,
+    bytes: usize,
+}
+
+impl<'a> Selection<'a> {
+    pub(crate) const fn new(sessions: &'a Sessions, limits: &'a Limits, members: usize) -> Self {
+        Self { sessions, limits, members, taken: BTreeSet::new(), requests: Vec::new(), bytes: 0 }
+    }
+
+    fn lacks(&self, waiting: &Waiting) -> bool {
+        let id = waiting.request.value().id;
+        !self.taken.contains(&id) && self.sessions.state_of(id) == RequestState::Fresh
+    }
+
+    fn is_full(&self) -> bool {
+        self.requests.len() >= self.limits.batch_requests_max
+    }
+
+    /// Takes a request if it fits. The first always does.
+    fn take(&mut self, Waiting { request, .. }: &Waiting) -> bool {
+        let bytes = self.bytes + request.bytes().len();
+        let fits = self.requests.is_empty() || !self.is_full() && bytes <= self.limits.batch_bytes_max;
+        if fits {
+            self.bytes = bytes;
+            self.taken.insert(request.value().id);
+            self.requests.push((request.value().id, request.digest()));
+        }
+        fits
+    }
+
+    /// Whether so many requests and bytes are a member's part. All members together have a quarter of a batch.
+    fn is_members_part(&self, (requests, bytes): (usize, usize)) -> bool {
+        let parts = 4 * self.members;
+        requests >= self.limits.batch_requests_max / parts || bytes >= self.limits.batch_bytes_max / parts
+    }
+}
+
 impl Pending {
-    /// The digests of the next batch, round-robin over the clients and in each client's order. Starts after the client
-    /// that started the last batch. Skips requests that an open instance already proposes.
+    /// The digests of the next batch: those of an offer, and then the lanes in turn. Skips requests that an open instance
+    /// already proposes.
     pub(crate) fn next_batch(
         &mut self,
-        proposed: &BTreeSet<Digest>,
-        sessions: &Sessions,
-        limits: &Limits,
+        mut batch: Selection<'_>,
+        proposed: impl Iterator<Item = Digest>,
+        offered: impl Iterator<Item = Digest>,
     ) -> Vec<Digest> {
-        let (before, after): (Vec<Client>, Vec<Client>) =
-            self.clients.keys().partition(|client| self.served.is_some_and(|served| **client <= served));
-        let order: Vec<Client> = after.into_iter().chain(before).collect();
-        self.served = order.first().copied();
-        let mut turns: Vec<_> =
-            order.iter().filter_map(|c| self.clients.get(c).map(|q| (*c, q.requests.iter()))).collect();
-        let mut batch = Vec::new();
-        let mut bytes = 0;
-        while !turns.is_empty() {
-            let mut at = 0;
-            while at < turns.len() {
-                let (client, requests) = &mut turns[at];
-                let Some((&(session, sequence), digests)) = requests.next() else {
-                    drop(turns.remove(at));
-                    continue;
-                };
-                at += 1;
-                let id = RequestId { client: *client, session, sequence };
-                let taken = digests.iter().any(|digest| proposed.contains(digest));
-                let Some(&digest) = digests.first() else { continue };
-                if taken || sessions.state_of(id) != RequestState::Fresh {
-                    continue;
-                }
-                let size = self.bodies.get(&digest).map_or(0, |waiting| waiting.request.bytes().len());
-                if batch.len() == limits.batch_requests_max
-                    || (!batch.is_empty() && bytes + size > limits.batch_bytes_max)
-                {
-                    return batch;
-                }
-                bytes += size;
-                batch.push(digest);
+        batch.taken.extend(proposed.filter_map(|digest| Some(self.body(digest)?.value().id)));
+        for waiting in offered.filter_map(|digest| self.bodies.get(&digest)) {
+            if batch.lacks(waiting) {
+                batch.take(waiting);
             }
         }
-        batch
+        let is_mixed = !batch.requests.is_empty() || self.unpromised_bytes > 0;
+        self.batch_cursor = self.take_turns(self.batch_cursor, &mut batch, |_, _| true);
+        // A client's requests may have come by different ways.
+        if is_mixed {
+            batch.requests.sort_unstable();
+        }
+        batch.requests.into_iter().map(|(_, digest)| digest).collect()
     }
 
-    /// The oldest requests, at most `count_max`.
-    pub(crate) fn eldest(&self, count_max: usize) -> Vec<(RequestId, Digest)> {
-        let eldest = self.ages.iter().take(count_max);
-        eldest.filter_map(|(_, digest)| Some((self.bodies.get(digest)?.request.value().id, *digest))).collect()
+    /// What a leader would propose from this pool, of the requests that `admits` lets pass, and its bytes.
+    pub(crate) fn next_offer(
+        &mut self,
+        mut offer: Selection<'_>,
+        admits: impl FnMut(Lane, Client) -> bool,
+    ) -> (Vec<(RequestId, Digest)>, usize) {
+        self.offer_cursor = self.take_turns(self.offer_cursor, &mut offer, admits);
+        (offer.requests, offer.bytes)
     }
 
-    /// The clients' oldest requests in round-robin order, at most `count_max`. A request that the leader lacks stays at
-    /// the front of its client's queue while the rest is ordered.
+    /// Takes one request from each lane, round after round. A member's lane gets more than its part only if the clients
+    /// leave room. Returns where to begin next time: at the first lane that got nothing, or else one lane further.
+    fn take_turns(
+        &self,
+        Cursor(from): Cursor,
+        selection: &mut Selection<'_>,
+        mut admits: impl FnMut(Lane, Client) -> bool,
+    ) -> Cursor {
+        let turns = self.lanes.iter().map(|(lane, queue)| (*lane, queue.requests.iter(), (0, 0)));
+        let (mut turns, mut resting): (VecDeque<_>, _) = (turns.collect(), VecDeque::new());
+        turns.rotate_left(turns.partition_point(|(lane, ..)| Some((*lane, false)) < from));
+        let (first, mut passed_over) = (turns.front().map(|(lane, ..)| (*lane, true)), None);
+        for has_parts in [true, false] {
+            while let Some((lane, mut requests, (count, bytes))) = turns.pop_front() {
+                let mut waiting = requests.by_ref().filter_map(|(_, digest)| self.bodies.get(digest));
+                let is_next = |it: &&Waiting| selection.lacks(it) && admits(lane, it.request.value().id.client);
+                let Some(next) = waiting.find(is_next) else { continue };
+                if selection.take(next) {
+                    let got = (count + 1, bytes + next.request.bytes().len());
+                    let rests = has_parts && !lane.is_promised() && selection.is_members_part(got);
+                    if rests { &mut resting } else { &mut turns }.push_back((lane, requests, got));
+                    continue;
+                }
+                passed_over = passed_over.or((count == 0).then_some((lane, false)));
+                if selection.is_full() {
+                    return Cursor(passed_over.or(first));
+                }
+            }
+            turns.append(&mut resting);
+        }
+        Cursor(passed_over.or(first).or(from))
+    }
+
+    /// The lanes' oldest requests in round-robin order, at most `count_max`. A request that the leader lacks stays at
+    /// the front of its lane while the rest is ordered.
     pub(crate) fn foremost(&self, count_max: usize) -> Vec<(RequestId, Digest)> {
-        let queues = self.clients.iter().map(|(client, queue)| {
-            queue.requests.iter().flat_map(|(&(session, sequence), digests)| {
-                let id = RequestId { client: *client, session, sequence };
-                digests.iter().map(move |digest| (id, *digest))
-            })
-        });
-        let mut queues: Vec<_> = queues.collect();
+        let named = |(_, digest): &(_, Digest)| Some((self.bodies.get(digest)?.request.value().id, *digest));
+        let mut queues: Vec<_> = self.lanes.values().map(|queue| queue.requests.iter().filter_map(named)).collect();
         let mut foremost = Vec::new();
         while !queues.is_empty() && foremost.len() < count_max {
             queues.retain_mut(|queue| queue.next().map(|next| foremost.push(next)).is_some());
         }
         foremost.truncate(count_max);
         foremost
-    }
-
-    /// Returns up to `count_max` overdue requests that have waited longer than `timeout`, and whether one of them is
-    /// overdue for the second time. A request is returned once each time it becomes overdue.
-    pub(crate) fn take_overtaken(
-        &mut self,
-        now: Time,
-        timeout: Duration,
-        count_max: usize,
-    ) -> (Vec<(RequestId, Digest)>, bool) {
-        let passed = self.turns.range(..=(self.delivered, Digest([0xff; 32]))).map(|(_, digest)| *digest);
-        let is_old = |digest: &Digest| {
-            let waiting = self.bodies.get(digest);
-            waiting.is_some_and(|waiting| now >= waiting.turn.offered.unwrap_or(waiting.since).after(timeout))
-        };
-        let passed: Vec<Digest> = passed.take(count_max).filter(is_old).collect();
-        let mut offers = Vec::with_capacity(passed.len());
-        let mut is_second = false;
-        let waiting_now = TURN_SLACK + 2 * self.bodies.len() as u64;
-        for digest in passed {
-            let Some(waiting) = self.bodies.get_mut(&digest) else { continue };
-            is_second |= waiting.turn.offered.is_some();
-            offers.push((waiting.request.value().id, digest));
-            self.turns.remove(&(waiting.turn.at, digest));
-            waiting.turn.at = self.delivered + waiting.turn.distance.max(waiting_now);
-            waiting.turn.offered = Some(now);
-            self.turns.insert((waiting.turn.at, digest));
-        }
-        (offers, is_second)
     }
 }

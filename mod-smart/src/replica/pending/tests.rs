@@ -18,6 +18,20 @@ fn admit(pending: &mut Pending, request: &Sealed<Request>, limits: &Limits) -> R
     pending.admit(Time(0), request, Entrance::Asked, &Sessions::new(10), limits)
 }
 
+fn next_batch(pending: &mut Pending, proposed: &[Digest], limits: &Limits) -> Vec<Digest> {
+    pending.next_batch(Selection::new(&Sessions::new(10), limits, 4), proposed.iter().copied(), std::iter::empty())
+}
+
+#[test]
+fn a_request_that_does_not_fit_is_first_in_the_next_batch() {
+    let limits = Limits { batch_bytes_max: 400, ..Limits::default() };
+    let mut pending = Pending::default();
+    let requests = [request(1, 1, b"x"), request(2, 1, b"x"), request(3, 1, &[0; 400]), request(4, 1, b"x")];
+    assert!(requests.iter().all(|request| admit(&mut pending, request, &limits) == Ok(true)));
+    assert_eq!(next_batch(&mut pending, &[], &limits), [0, 1, 3].map(|at| requests[at].digest()));
+    assert_eq!(next_batch(&mut pending, &[], &limits), [requests[2].digest()]);
+}
+
 #[test]
 fn a_batch_takes_clients_in_turn_and_each_in_its_order() {
     let limits = Limits { batch_requests_max: 4, ..Limits::default() };
@@ -25,10 +39,10 @@ fn a_batch_takes_clients_in_turn_and_each_in_its_order() {
     for (client, sequence) in [(1, 2), (1, 1), (1, 3), (2, 1), (1, 4)] {
         assert_eq!(admit(&mut pending, &request(client, sequence, b"x"), &limits), Ok(true));
     }
-    let batch = pending.next_batch(&BTreeSet::new(), &Sessions::new(10), &limits);
+    let batch = next_batch(&mut pending, &[], &limits);
     let expected = [(1, 1), (2, 1), (1, 2), (1, 3)].map(|(c, s)| request(c, s, b"x").digest());
     assert_eq!(batch, expected);
-    let again = pending.next_batch(&batch.iter().copied().collect(), &Sessions::new(10), &limits);
+    let again = next_batch(&mut pending, &batch, &limits);
     assert_eq!(again, [request(1, 4, b"x").digest()], "what is proposed is left out");
 }
 
@@ -87,7 +101,7 @@ fn of_two_bodies_under_one_id_the_ordered_one_wins_and_both_are_forgotten() {
     let mut sessions = Sessions::new(10);
     admit(&mut pending, &request(1, 1, b"one"), &limits).unwrap();
     admit(&mut pending, &request(1, 1, b"two"), &limits).unwrap();
-    let batch = pending.next_batch(&BTreeSet::new(), &sessions, &limits);
+    let batch = next_batch(&mut pending, &[], &limits);
     assert_eq!(batch.len(), 1);
     sessions.order(request(1, 1, b"one").value().id, InstanceId(1));
     pending.remove(request(1, 1, b"one").value().id);

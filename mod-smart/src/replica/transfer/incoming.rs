@@ -8,6 +8,7 @@ use bytes::Bytes;
 use crate::checkpoint::{Manifest, StableCheckpoint};
 use crate::id::{Digest, InstanceId, ReplicaId, Time};
 use crate::limits::{CHUNKS_ASKED_MAX, CHUNKS_ASKED_PER_HELPER_MAX};
+use crate::quorum::View;
 
 /// A partly downloaded state. Every chunk is received, requested or missing.
 #[derive(Debug)]
@@ -74,9 +75,10 @@ impl Incoming {
         self.due
     }
 
-    /// Whether the host is searching, or a chunk arrived recently and a usable helper is left.
-    pub(super) fn is_progressing(&self, now: Time) -> bool {
-        let has_helper = self.helpers.values().any(|helper| !helper.is_useless);
+    /// Whether the host is searching, or a chunk arrived recently and a correct helper is left. Faulty ones alone could
+    /// serve an outdated state as slowly as they like.
+    pub(super) fn is_progressing(&self, now: Time, view: &View) -> bool {
+        let has_helper = view.is_believable(self.useful().map(|(id, _)| id).collect());
         self.is_searching || has_helper && now < self.progress.after(self.chunk_timeout * STALLED)
     }
 
@@ -169,7 +171,8 @@ impl Incoming {
         self.due = now.after(self.chunk_timeout);
     }
 
-    /// The next chunk requests. They go to the helpers with the fewest timeouts, a few to each.
+    /// The next chunk requests. The helpers with the fewest timeouts get a few each. Every other gets one, because a
+    /// faulty helper can be slow without a timeout.
     pub(super) fn next_questions(&mut self, now: Time) -> Vec<(ReplicaId, u32)> {
         let mut questions = Vec::new();
         let until = now.after(self.chunk_timeout);
@@ -187,14 +190,16 @@ impl Incoming {
     }
 
     fn next_helper(&self) -> Option<ReplicaId> {
-        let useful = || self.helpers.iter().filter(|(_, helper)| !helper.is_useless);
-        let fewest = useful().map(|(_, helper)| helper.failures).min()?;
-        let best = useful().filter(|(_, helper)| helper.failures == fewest);
+        let fewest = self.useful().map(|(_, failures)| failures).min()?;
         let load = |id: ReplicaId| self.asked.values().filter(|(helper, _)| *helper == id).count();
-        best.map(|(id, _)| (load(*id), *id))
-            .min()
-            .filter(|(load, _)| *load < CHUNKS_ASKED_PER_HELPER_MAX)
-            .map(|(_, id)| id)
+        let load_max = |failures| if failures == fewest { CHUNKS_ASKED_PER_HELPER_MAX } else { 1 };
+        let helpers = self.useful().map(|(id, failures)| (failures, load(id), id));
+        helpers.filter(|(failures, load, _)| *load < load_max(*failures)).min().map(|(.., id)| id)
+    }
+
+    /// The helpers that may still be asked, with their timeouts.
+    fn useful(&self) -> impl Iterator<Item = (ReplicaId, u32)> {
+        self.helpers.iter().filter(|(_, helper)| !helper.is_useless).map(|(id, helper)| (*id, helper.failures))
     }
 
     fn give_up(&mut self, is_hopeless: impl Fn(&(ReplicaId, Time)) -> bool) {
@@ -250,13 +255,16 @@ mod tests {
     #[test]
     fn a_long_search_asks_no_helper_and_does_not_stall_the_transfer() {
         let (mut incoming, late) = (download(10, b"aba"), Time::default().after(Duration::from_secs(60)));
+        let view = View::crash_only(crate::GroupId([0; 32]), 3).unwrap();
         incoming.meet(HELPER);
         assert_eq!(incoming.begin_search().len(), 2);
         incoming.expire(late);
         assert!(
-            incoming.next_questions(late).is_empty() && incoming.is_progressing(late) && incoming.deadline() > late
+            incoming.next_questions(late).is_empty()
+                && incoming.is_progressing(late, &view)
+                && incoming.deadline() > late
         );
         incoming.end_search(late, &BTreeMap::from([(incoming.manifest.digests()[0], Bytes::from_static(b"a"))]));
-        assert_eq!((incoming.next_questions(late), incoming.is_progressing(late)), (vec![(HELPER, 1)], true));
+        assert_eq!((incoming.next_questions(late), incoming.is_progressing(late, &view)), (vec![(HELPER, 1)], true));
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! The inductive step of the safety argument, checked case by case. Let `X` be decided in epoch `e`: a quorum, the liars
 //! counted, holds its certificate. Certificates of later epochs are for `X` (that is the induction), those of earlier ones
-//! for anything. Then every n - f collects, the liars showing any valid certificate or none, select `X` and nothing else.
+//! for anything. Then the collects of every quorum, the liars showing any valid certificate or none, select `X` and nothing else.
 
 use mod_smart::quorum::{View, Voters};
 use mod_smart::{GroupId, ReplicaId};
@@ -79,7 +79,8 @@ fn count<C: Copy>(
                 (false, false) => Who::Other,
             };
             for decided_in in 0..2 {
-                for members in subsets(&all, view.n() - view.f()) {
+                let sets = (1..=view.n() - view.f()).flat_map(|size| subsets(&all, size));
+                for members in sets.filter(|members| view.is_quorum(members.iter().copied().collect())) {
                     let options: Vec<Vec<C>> = members.iter().map(|member| says(decided_in, &who(member))).collect();
                     for row in product(&options) {
                         let collects: Vec<(ReplicaId, C)> = members.iter().copied().zip(row).collect();

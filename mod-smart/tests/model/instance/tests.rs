@@ -120,7 +120,7 @@ fn a_forgotten_certificate_forgets_a_decision() {
 fn heads_counted_in_certificates_forget_a_decision_from_two_spares_on() {
     let rules = Rules { certificates_are_weighed: false, ..Rules::ALL };
     holds("n = 5 weighted, certificates by heads", explore(&among(5, Weights::Wheat, 0, rules, 2)), 1000);
-    breaks("certificates are weighed (n = 6)", explore(&among(6, Weights::Wheat, 0, rules, 2)), 15);
+    breaks("certificates are weighed (n = 6)", explore(&among(6, Weights::Wheat, 0, rules, 2)), 13);
 }
 
 #[test]

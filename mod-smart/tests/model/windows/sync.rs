@@ -29,7 +29,7 @@ impl Windows {
                 all.iter().flat_map(|collects| says.iter().map(move |&delivered| with(collects, delivered))).collect();
             all.extend(more);
         }
-        for collects in all.into_iter().filter(|collects| self.view.is_all_correct(heard(collects))) {
+        for collects in all.into_iter().filter(|collects| self.view.is_quorum(heard(collects))) {
             self.sync_of(state, regency, collects, each);
         }
     }

@@ -1,0 +1,92 @@
+//! A follower brings requests of its own making, under a correct leader.
+
+use mod_smart::limits::CLIENTS_MAX;
+use mod_smart::{Answer, Limits, Message, Regency, View};
+
+use super::{STEP, empty, is_ordered, say, stranger};
+use crate::worlds::world::{GROUP, SECOND, World, regency};
+
+fn with_limits(limits: Limits) -> World {
+    World::new(View::flat(GROUP, 4).unwrap(), limits, 1)
+}
+
+/// Fills the table of clients, and gives the number of the next new name.
+fn fill_the_table(world: &mut World) -> u64 {
+    say(world, 0..3, &Message::Bodies((0..CLIENTS_MAX as u64).map(stranger).collect()));
+    world.run(SECOND);
+    CLIENTS_MAX as u64
+}
+
+#[test]
+fn ever_new_names_end_no_session_of_a_client_that_pauses_for_seconds() {
+    let mut world = World::flat(4, 1);
+    let mut name = fill_the_table(&mut world);
+    for sequence in 1..=3 {
+        let request = World::request_in_session(1, 1_000 + 100 * CLIENTS_MAX as u64, sequence);
+        world.submit(&request);
+        for _ in 0..300 {
+            say(&mut world, 0..3, &Message::Bodies((name..name + 5).map(stranger).collect()));
+            name += 5;
+            world.run(STEP);
+        }
+        assert!(is_ordered(&world, &request), "request {sequence}");
+    }
+    assert_eq!(regency(&world, 0), Regency(0));
+}
+
+#[test]
+fn names_that_only_the_followers_are_given_depose_no_leader() {
+    let mut world = World::flat(4, 1);
+    let first = fill_the_table(&mut world);
+    for name in (first..).step_by(10).take(1_000) {
+        say(&mut world, [1], &Message::Bodies((name..name + 5).map(stranger).collect()));
+        say(&mut world, [2], &Message::Bodies((name + 5..name + 10).map(stranger).collect()));
+        world.run(STEP);
+    }
+    assert_eq!([1, 2].map(|node| world.replica(node).last_stop_reason()), [None; 2]);
+    assert!(world.delivered(0).len() < CLIENTS_MAX + 200, "they are passed on slowly");
+}
+
+#[test]
+fn a_member_cannot_fill_the_pool() {
+    let limits = Limits {
+        pending_bytes_max: 12 << 20,
+        fetched_bytes_reserve: 2 << 20,
+        batch_bytes_max: 1 << 20,
+        ..Limits::default()
+    };
+    let mut world = with_limits(limits);
+    world.crash(0);
+    for session in 1..=3 {
+        say(&mut world, [1], &Message::Bodies((1..=4_000).map(|sequence| empty(session, sequence)).collect()));
+    }
+    world.run(STEP);
+    world.submit_to(&World::request(1, 1), [1]);
+    world.run(STEP);
+    assert_eq!(world.answers.last().map(|(.., answer)| *answer), Some(Answer::Held));
+}
+
+#[test]
+fn many_names_of_one_member_take_one_turn_in_a_batch() {
+    let mut world = with_limits(Limits { batch_requests_max: 16, ..Limits::default() });
+    say(&mut world, 0..3, &Message::Bodies((0..900).map(stranger).collect()));
+    world.run(STEP);
+    let requests: Vec<_> = (1..=30).map(|sequence| World::request(1, sequence)).collect();
+    requests.iter().for_each(|request| world.submit(request));
+    let before = world.replica(0).delivered();
+    assert!(world.run_until(SECOND, |world| is_ordered(world, &requests[29])));
+    assert!(world.replica(0).delivered().0 <= before.0 + 6);
+}
+
+#[test]
+fn a_busy_leader_is_not_deposed_for_what_only_its_followers_hold() {
+    let mut world = with_limits(Limits { batch_requests_max: 4, ..Limits::default() });
+    for (client, sequence) in (10..110).flat_map(|client| (1..=30).map(move |sequence| (client, sequence))) {
+        world.submit_to(&World::request(client, sequence), [0]);
+    }
+    let theirs: Vec<_> = (1..=8).map(|sequence| World::request(1, sequence)).collect();
+    theirs.iter().for_each(|request| world.submit_to(request, [1, 2]));
+    assert!(world.run_until(SECOND, |world| theirs.iter().all(|request| is_ordered(world, request))));
+    assert!(world.replica(0).pending().0 > 1_000, "it is still busy");
+    assert!((0..4).all(|node| world.replica(node).last_stop_reason().is_none()));
+}

@@ -1,0 +1,282 @@
+//! Runs one plan: four replicas that start together, two frontends, and links that lose nothing.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use bytes::Bytes;
+use frontend_client::message::RequestAnswer;
+use mod_smart::replica::Founding;
+use mod_smart::{
+    Action, Client, Event, FrontendId, GroupId, InstanceId, Limits, Message, Recipients, Replica, ReplicaId, Request,
+    Sealed, SessionId, Time, View,
+};
+use replica_host::replica::actions::name_open_sessions;
+use replica_host::replica::own_requests::OwnRequests;
+
+use super::frontend::Frontend;
+use super::judge::{Harm, Judge};
+use super::liar::Liar;
+use super::strategy::{MEMBERS, Plan, RESTART_TAKES, Setting, Topic};
+use crate::keys::{Key, Keys};
+use crate::queue::Queue;
+use crate::store::{Effect, Store};
+
+struct World {
+    setting: Setting,
+    view: View,
+    now: Duration,
+    queue: Queue<Happening>,
+    nodes: Vec<Node>,
+    frontends: Vec<Frontend>,
+    liar: Liar,
+    judge: Judge,
+}
+
+#[derive(Default)]
+struct Node {
+    store: Store,
+    process: Option<Process>,
+}
+
+struct Process {
+    replica: Replica,
+    own_requests: OwnRequests,
+    wake_at: Option<Time>,
+    /// The delivery after which it has last asked for a no-op, as a non-voting replica does.
+    no_op_at: InstanceId,
+}
+
+enum Happening {
+    Tick,
+    Start(ReplicaId),
+    Crash(ReplicaId),
+    Wake(ReplicaId),
+    Event(ReplicaId, Event),
+    Answer(usize, ReplicaId, RequestAnswer),
+}
+
+#[expect(clippy::expect_used, reason = "four members are a view")]
+pub(super) fn run(plan: &Plan) -> Harm {
+    let view = View::flat(GROUP, MEMBERS.into()).expect("a view");
+    let mut world = World {
+        setting: plan.setting,
+        now: Duration::ZERO,
+        queue: Queue::default(),
+        nodes: view.replicas().map(|_| Node::default()).collect(),
+        frontends: (0..FRONTENDS).map(|at| Frontend::new(FrontendId([at; 32]), &view)).collect(),
+        liar: Liar::new(plan, view.clone()),
+        judge: Judge::default(),
+        view,
+    };
+    (0..MEMBERS).for_each(|member| world.after(Duration::ZERO, Happening::Start(ReplicaId(member))));
+    world.after(TICK, Happening::Tick);
+    if let Some((member, at)) = plan.setting.restart {
+        world.after(at, Happening::Crash(member));
+    }
+    while let Some((now, happening)) = world.queue.pop().filter(|(now, _)| *now < Time(0).after(LENGTH)) {
+        world.now = Duration::from_nanos(now.0);
+        world.happen(happening);
+    }
+    world.judge.finish()
+}
+
+impl World {
+    fn after(&mut self, wait: Duration, happening: Happening) {
+        self.queue.at(Time(0).after(self.now + wait), happening);
+    }
+
+    fn process(&mut self, at: ReplicaId) -> Option<&mut Process> {
+        self.nodes[at.index()].process.as_mut()
+    }
+
+    fn happen(&mut self, happening: Happening) {
+        match happening {
+            Happening::Tick => self.tick(),
+            Happening::Start(at) => self.start(at),
+            Happening::Crash(at) => {
+                self.nodes[at.index()].process = None;
+                self.after(RESTART_TAKES, Happening::Start(at));
+            }
+            Happening::Wake(at) => {
+                let now = Time(0).after(self.now);
+                if self.process(at).is_some_and(|process| process.wake_at.take_if(|due| *due == now).is_some()) {
+                    self.work(at, [Event::Wake].into());
+                }
+            }
+            Happening::Event(at, event) => self.work(at, [event].into()),
+            Happening::Answer(to, from, answer) => {
+                for number in self.frontends[to].on_answer(from, &answer, self.now) {
+                    self.judge.acknowledged(number, self.now);
+                }
+            }
+        }
+    }
+
+    #[expect(clippy::expect_used, reason = "nothing damages a store here")]
+    fn start(&mut self, me: ReplicaId) {
+        let limits = Limits { instances_open_max: self.setting.window, ..Limits::default() };
+        let node = &mut self.nodes[me.index()];
+        let (replica, actions) =
+            node.store.start((me, self.view.clone(), limits), Founding::Unknown, || 1).expect("a replica");
+        let own_requests = OwnRequests::new(me, SessionId(self.now.as_secs() + 1));
+        node.process = Some(Process { replica, own_requests, wake_at: None, no_op_at: InstanceId(0) });
+        let mut events = VecDeque::from([Event::Wake]);
+        actions.into_iter().for_each(|action| self.act(me, action, &mut events));
+        self.work(me, events);
+        for peer in self.view.replicas().filter(|peer| *peer != me) {
+            for (at, to) in [(me, peer), (peer, me)] {
+                self.after(self.delay(at, to), Happening::Event(at, Event::Connected(to)));
+            }
+        }
+        self.frontends.iter_mut().for_each(|frontend| frontend.connect(me, self.now));
+        self.judge.forgive(self.now);
+    }
+
+    fn tick(&mut self) {
+        self.after(TICK, Happening::Tick);
+        let due =
+            |time: Duration| (time.saturating_sub(self.setting.load_from) * self.setting.requests_per_s).as_secs();
+        for _ in due(self.now - TICK)..due(self.now) {
+            let number = self.judge.submit();
+            self.frontends[(number % u64::from(FRONTENDS)) as usize].submit(number, self.now);
+        }
+        for at in 0..self.frontends.len() {
+            self.frontends[at].tick(self.now);
+            self.frontends[at].take_sent().into_iter().for_each(|(to, request)| self.submit(to, request));
+        }
+        self.attack();
+        self.view.replicas().for_each(|at| _ = self.ask_for_progress(at));
+        let correct = self.view.replicas().filter(|at| *at != self.liar.me);
+        let replicas = correct.filter_map(|at| Some(&self.nodes[at.index()].process.as_ref()?.replica));
+        self.judge.look(replicas, self.now);
+    }
+
+    fn submit(&mut self, to: ReplicaId, request: Bytes) {
+        let held = if to == self.liar.me {
+            self.liar.hold(Some(Topic::Request), None, self.now)
+        } else {
+            Some(Duration::ZERO)
+        };
+        if let (Some(held), Ok(request)) = (held, Sealed::<Request>::trusted(request)) {
+            self.after(self.setting.delay + held, Happening::Event(to, Event::Request(request)));
+        }
+    }
+
+    /// What the liar does of its own accord. It knows how far everybody is.
+    fn attack(&mut self) {
+        let (liar, now) = (self.liar.me, self.now);
+        let peers = self.view.replicas().filter(move |peer| *peer != liar);
+        for peer in peers {
+            let next = self.process(peer).map(|process| process.replica.delivered().next());
+            if let Some(message) = next.and_then(|next| self.liar.feed(peer, next, now)) {
+                self.post(liar, peer, &message, Duration::ZERO);
+            }
+        }
+        let stranger = Client::Frontend(FrontendId([FRONTENDS; 32]));
+        let floor = self.process(liar).map(|process| process.replica.lowest_session(stranger)).unwrap_or_default();
+        let Some((requests, habit)) = self.liar.flood((now - TICK, now), floor) else { return };
+        for peer in self.view.replicas().filter(|peer| *peer != liar && habit.applies(Some(*peer), now)) {
+            self.post(liar, peer, &Message::Bodies(requests.clone()), Duration::ZERO);
+        }
+        self.work(liar, requests.into_iter().map(Event::Request).collect());
+    }
+
+    fn ask_for_progress(&mut self, at: ReplicaId) -> Option<()> {
+        let process = self.process(at).filter(|process| process.replica.is_silent())?;
+        let delivered = process.replica.delivered();
+        (std::mem::replace(&mut process.no_op_at, delivered) < delivered).then_some(())?;
+        let (requests, mut events) = (process.own_requests.ask(GROUP, &Key::vote(at), Bytes::new()), VecDeque::new());
+        self.submit_own(at, requests, &mut events);
+        self.work(at, events);
+        Some(())
+    }
+
+    fn work(&mut self, at: ReplicaId, mut events: VecDeque<Event>) {
+        let now = Time(0).after(self.now);
+        while let Some(Process { replica, own_requests, wake_at, .. }) = self.process(at) {
+            let Some(event) = events.pop_front() else {
+                let deadline = replica.deadline().max(now);
+                if wake_at.is_none_or(|planned| deadline < planned) {
+                    *wake_at = Some(deadline);
+                    self.queue.at(deadline, Happening::Wake(at));
+                }
+                return;
+            };
+            let mut actions = Vec::new();
+            replica.handle(now, event, &mut actions);
+            name_open_sessions(|client| replica.next_session(client), &mut actions);
+            let orphans = replica.take_orphans(usize::from(own_requests.has_room()));
+            let taken = own_requests.take_over(GROUP, &Key::vote(at), &orphans);
+            actions.into_iter().for_each(|action| self.act(at, action, &mut events));
+            self.submit_own(at, taken, &mut events);
+        }
+    }
+
+    fn act(&mut self, me: ReplicaId, action: Action, events: &mut VecDeque<Event>) {
+        match action {
+            Action::Deliver(decision) if me == self.liar.me => self.liar.remember(&decision),
+            Action::Deliver(decision) => self.judge.delivered(&decision, self.now),
+            Action::Answer(id, digest, answer) => match id.client {
+                Client::Frontend(FrontendId([to, ..])) if to < FRONTENDS => {
+                    let answer = RequestAnswer { session: id.session, sequence: id.sequence, digest, answer };
+                    self.after(self.setting.delay, Happening::Answer(to.into(), me, answer));
+                }
+                _ => {
+                    let Some(Process { own_requests, .. }) = self.process(me) else { return };
+                    if own_requests.on_answer(id, answer) {
+                        let requests = own_requests.begin_session(SessionId(1), GROUP, &Key::vote(me));
+                        self.submit_own(me, requests, events);
+                    }
+                }
+            },
+            action => match self.nodes[me.index()].store.perform(GROUP, me, action) {
+                Some(Effect::Send(to, message)) => self.send(me, to, &message, events),
+                Some(Effect::Tell(event)) => events.push_back(event),
+                None => {}
+            },
+        }
+    }
+
+    fn submit_own(&mut self, me: ReplicaId, requests: Vec<Sealed<Request>>, events: &mut VecDeque<Event>) {
+        for request in requests {
+            self.send(me, Recipients::Others, &Message::Bodies(vec![request.clone()]), events);
+            events.push_back(Event::Request(request));
+        }
+    }
+
+    fn send(&mut self, from: ReplicaId, to: Recipients, message: &Message, own: &mut VecDeque<Event>) {
+        for peer in self.view.replicas() {
+            match to {
+                Recipients::Others if peer == from => {}
+                Recipients::One(one) if peer != one => {}
+                _ if peer == from => own.push_back(Event::Message(message.clone().loop_back(from))),
+                _ if from == self.liar.me => {
+                    if let Some((held, message)) = self.liar.send(peer, message.clone(), self.now) {
+                        self.post(from, peer, &message, held);
+                    }
+                }
+                _ if peer == self.liar.me => {
+                    if let Some(held) = self.liar.hold(Topic::of_received(message), Some(from), self.now) {
+                        self.post(from, peer, message, held);
+                    }
+                }
+                _ => self.post(from, peer, message, Duration::ZERO),
+            }
+        }
+    }
+
+    fn post(&mut self, from: ReplicaId, to: ReplicaId, message: &Message, held: Duration) {
+        if let Ok(message) = Sealed::<Message>::open(message.encode(), from, &self.view, &Keys) {
+            self.after(held + self.delay(from, to), Happening::Event(to, Event::Message(message)));
+        }
+    }
+
+    fn delay(&self, one: ReplicaId, other: ReplicaId) -> Duration {
+        if [one, other].contains(&self.liar.me) { self.setting.delay / 2 } else { self.setting.delay }
+    }
+}
+
+const GROUP: GroupId = GroupId([5; 32]);
+const FRONTENDS: u8 = 2;
+const TICK: Duration = Duration::from_millis(10);
+const LENGTH: Duration = Duration::from_secs(25);

@@ -1,0 +1,10 @@
+//! A short search for a strategy that stops or starves the order.
+
+use simulator::endurance::WORLDS;
+
+#[test]
+fn no_strategy_that_a_short_search_finds_stops_or_starves_the_order() {
+    let summary = WORLDS.series(0..2, 2, 1, false);
+    assert!(summary.failures.is_empty(), "{}", summary.report());
+    assert!(summary.maxima["regencies"].0 > 0, "no liar has hurt: {}", summary.report());
+}
