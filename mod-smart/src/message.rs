@@ -122,6 +122,33 @@ impl Status {
     pub fn reports_absence(&self) -> bool {
         self.wants < self.regency && !self.is_synced
     }
+
+    /// Takes apart what the released format packs into `wants`, `is_synced` and `is_silent`.
+    pub(crate) fn stance(&self) -> Stance {
+        let is_leaving = self.wants > self.regency;
+        Stance {
+            wish: (!self.reports_absence()).then_some(self.wants),
+            absent_leader: self.reports_absence().then_some(self.regency),
+            resigns: is_leaving && !self.is_synced && !self.is_silent,
+            readmission: self.is_silent.then_some(self.wants),
+            abstains: self.is_silent && !is_leaving,
+        }
+    }
+}
+
+/// What a STATUS says about who should lead, each thing in a field of its own.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Stance {
+    /// The regency that the sender asks for. A report names none, because the STOP that follows it may overtake it.
+    pub(crate) wish: Option<Regency>,
+    /// The regency whose leader it reports as absent.
+    pub(crate) absent_leader: Option<Regency>,
+    /// If it leads, it proposes nothing more in its regency.
+    pub(crate) resigns: bool,
+    /// It is non-voting, and needs at least this regency to vote again.
+    pub(crate) readmission: Option<Regency>,
+    /// It is non-voting, and a new regency would not change that.
+    pub(crate) abstains: bool,
 }
 
 /// A decided batch as it is sent during catch-up.

@@ -380,9 +380,8 @@ impl Replica {
             let Some(bodies) = bodies else {
                 return self.fetch_decided_bodies(now, next, actions);
             };
-            let promised_since = requests.iter().filter_map(|digest| self.pending.promised_since(*digest));
-            self.leader_timeout.voted(now, next, promised_since.chain(self.deadlines.owed_since()).min());
-            self.charge_leader(now, &bodies);
+            self.leader_timeout.voted(now, next);
+            self.judge_leader(now, &proof, &bodies);
             self.deliver(now, Decided { proof, requests }, bodies, actions);
             self.checkpoint_if_due(actions);
             self.catch_up.advanced();

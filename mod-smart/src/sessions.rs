@@ -106,10 +106,9 @@ impl Sessions {
         SessionId(self.floor.0.max(SESSION_LEAP_MAX).saturating_add(SESSION_STEP_MAX))
     }
 
-    /// Whether this is the name of a frontend that would evict a client.
-    pub(crate) fn is_new_name(&self, client: Client) -> bool {
-        let is_full = self.clients.len() >= self.clients_max;
-        is_full && matches!(client, Client::Frontend(_)) && !self.clients.contains_key(&client)
+    /// Whether a request under this name bears on who is evicted: it is a frontend's, and the table is full.
+    pub(crate) fn is_charged(&self, client: Client) -> bool {
+        self.clients.len() >= self.clients_max && matches!(client, Client::Frontend(_))
     }
 
     /// Whether ordering this request evicts a session or a client.

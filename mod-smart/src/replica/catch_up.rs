@@ -176,6 +176,11 @@ impl Replica {
         for request in decision.requests.iter().filter(|request| self.pending.body(request.digest()).is_none()) {
             actions.push(Action::Persist(Record::Body(request.clone())));
         }
+        // A leader can withhold its vote and send the decision instead. That must not spare it the checks.
+        let (id, epoch) = (decision.proof.instance(), self.epoch());
+        if self.instances.get(&id).is_some_and(|instance| instance.has_accepted(epoch)) {
+            self.judge_leader(now, &decision.proof, &decision.requests);
+        }
         let requests = decision.requests.iter().map(Sealed::digest).collect();
         let decided = Decided { proof: decision.proof, requests };
         self.deliver(now, decided, decision.requests, actions);

@@ -6,9 +6,9 @@
 //! so come to offer it themselves (docs/internals/liveness.md#deadlines).
 
 use super::Replica;
-use super::leader_timeout::StopReason;
+use super::leader_timeout::{StopReason, Work};
 use crate::action::{Action, Recipients};
-use crate::id::{Digest, InstanceId, RequestId, Time};
+use crate::id::{Client, Digest, InstanceId, RequestId, Time};
 use crate::message::Message;
 use crate::sessions::RequestState;
 
@@ -17,14 +17,26 @@ use crate::sessions::RequestState;
 pub(super) struct Deadlines {
     /// What it has offered and may still wait for. It outlasts a regency.
     offer: Vec<(RequestId, Digest)>,
-    /// Whether the leader may need longer to fetch it.
-    is_large: bool,
-    /// Since when the present leader owes it, and the last delivery then.
-    owed: Option<(Time, InstanceId)>,
+    /// Its size. The leader may have to fetch it.
+    bytes: usize,
+    /// Whether it had an instance's work of promised requests that were overdue.
+    was_full: bool,
+    owed: Option<Owed>,
     /// When an offer was last due.
     offered: Option<Time>,
     /// Waiting before this is not the present leader's fault.
     counts_from: Time,
+}
+
+/// The present leader's duty to order the offer.
+#[derive(Clone, Copy, Debug)]
+struct Owed {
+    since: Time,
+    /// The last delivery then.
+    delivered: InstanceId,
+    /// What the others had delivered at the deadline, if this replica lagged then. The offer may be in those decisions.
+    /// It is fixed once, because a leader can cause ever new lags.
+    judged_at: Option<InstanceId>,
 }
 
 impl Deadlines {
@@ -35,13 +47,18 @@ impl Deadlines {
 
     /// Since when the leader owes an offer.
     pub(super) fn owed_since(&self) -> Option<Time> {
-        self.owed.map(|(since, _)| since)
+        self.owed.map(|owed| owed.since)
     }
 }
 
 impl Replica {
     pub(super) fn request_deadline(&self) -> Option<Time> {
         self.offer_deadline().into_iter().chain(self.stop_deadline().map(|(due, _)| due)).min()
+    }
+
+    /// Whether more promised requests are overdue than a leader has to order in one instance.
+    pub(super) fn has_backlog(&self, now: Time) -> bool {
+        self.deadlines.was_full && self.pending.oldest().is_some_and(|since| now >= since.after(self.timeout()))
     }
 
     /// When to make the next offer, or to repeat the open one, which may have been lost.
@@ -53,37 +70,40 @@ impl Replica {
 
     /// When to give up on the leader, and why.
     fn stop_deadline(&self) -> Option<(Time, StopReason)> {
-        let is_waiting = !self.regencies.is_synced() || self.deadlines.owed.is_some();
-        let has_stopped = self.regencies.wants(self.me) > self.regencies.current;
-        if !is_waiting || has_stopped || self.is_silent() || self.is_known_to_lag() {
+        let owed = self.deadlines.owed.filter(|_| self.regencies.is_synced());
+        let is_waiting = match owed {
+            Some(owed) => owed.judged_at.is_none_or(|instance| self.delivered >= instance),
+            None => !self.regencies.is_synced() && !self.is_known_to_lag(),
+        };
+        if !is_waiting || self.regencies.wants(self.me) > self.regencies.current || self.is_silent() {
             return None;
         }
         let timeout = self.timeout();
         let stalled = self.leader_timeout.progress().after(timeout * 2);
-        let Some((since, delivered)) = self.deadlines.owed.filter(|_| self.regencies.is_synced()) else {
-            return Some((stalled, StopReason::Stalled));
-        };
+        let Some(Owed { since, delivered, .. }) = owed else { return Some((stalled, StopReason::Stalled)) };
         // Two instances for the leader to fetch the offer, those that are open then, and a turn for each member.
-        let turns = self.view.n() as u32 + 2;
-        let has_had_turn = self.delivered.0 >= delivered.0 + self.limits.instances_open_max + u64::from(turns);
-        let timeouts = if has_had_turn { 1 + u32::from(self.deadlines.is_large) } else { turns };
-        let overtaken = (since.after(timeout * timeouts), StopReason::Overtaken);
+        let turns = self.view.n() + 2;
+        let has_had_turn = self.delivered.0 >= delivered.0 + self.limits.instances_open_max + turns as u64;
+        let fetching = 1 + TIMEOUTS_PER_BATCH * self.deadlines.bytes / self.limits.batch_bytes_max.max(1);
+        let timeouts = if has_had_turn { fetching.min(turns) } else { turns };
+        let overtaken = (since.after(timeout * timeouts as u32), StopReason::Overtaken);
         Some(overtaken.min((stalled.max(since.after(timeout)), StopReason::Stalled)))
     }
 
     /// Closes the offer when nothing of it waits. Called after each event.
     pub(super) fn watch_offer(&mut self, now: Time, actions: &mut Vec<Action>) {
-        while self.deadlines.offer.last().is_some_and(|request| !self.still_waits(request)) {
+        let mut is_overtaken = std::mem::take(&mut self.shares.has_leader_exceeded);
+        while let Some(&(id, _)) = self.deadlines.offer.last().filter(|request| !self.still_waits(request)) {
             self.deadlines.offer.pop();
+            // A request whose session ends comes back as this replica's own. A leader must not be rid of it again that way.
+            let is_owed = id.client == Client::Replica(self.me) && self.deadlines.owed.is_some();
+            is_overtaken |= is_owed && self.sessions.state_of(id) == RequestState::Ended;
         }
         if self.deadlines.offer.is_empty() {
             self.deadlines.owed = None;
             self.leader_timeout.owes_nothing();
-        } else if self.deadlines.owed.is_some() && self.is_known_to_lag() {
-            // The offer may be in the decisions that this replica lacks.
-            self.deadlines.owed = Some((now, self.delivered));
         }
-        if std::mem::take(&mut self.shares.has_leader_exceeded) {
+        if is_overtaken {
             self.stop(now, StopReason::Overtaken, actions);
         }
     }
@@ -91,21 +111,32 @@ impl Replica {
     pub(super) fn check_deadlines(&mut self, now: Time, actions: &mut Vec<Action>) {
         self.watch_offer(now, actions);
         if let Some((_, reason)) = self.stop_deadline().filter(|(due, _)| now >= *due) {
-            self.stop(now, reason, actions);
+            let ahead = self.is_known_to_lag().then(|| self.highest_believed());
+            match &mut self.deadlines.owed {
+                Some(Owed { judged_at: unset @ None, .. }) if ahead.is_some() => *unset = ahead,
+                _ => self.stop(now, reason, actions),
+            }
         }
         if self.offer_deadline().is_none_or(|due| now < due) {
             return;
         }
         if self.deadlines.offer.is_empty() {
-            let (offer, bytes) = self.select_offer(now);
-            self.shares.note_offer(self.me, &offer);
-            (self.deadlines.offer, self.deadlines.is_large) = (offer, bytes > self.limits.batch_bytes_max / 2);
+            self.make_offer(now);
         }
         self.deadlines.offered = Some(now);
         if !self.deadlines.offer.is_empty() {
-            self.deadlines.owed.get_or_insert((now, self.delivered));
+            self.deadlines.owed.get_or_insert(Owed { since: now, delivered: self.delivered, judged_at: None });
         }
         self.repeat_offer(Recipients::Others, actions);
+    }
+
+    fn make_offer(&mut self, now: Time) {
+        let ((offer, bytes), timeout) = (self.select_offer(now), self.timeout());
+        let is_overdue = |digest| self.pending.promised_since(digest).is_some_and(|since| now >= since.after(timeout));
+        let overdue = offer.iter().filter_map(|(_, digest)| self.pending.body(*digest).filter(|_| is_overdue(*digest)));
+        self.deadlines.was_full = Work::of(overdue, &self.limits) == Work::INSTANCE;
+        self.pending.note_offer(self.me, &offer, &self.limits);
+        (self.deadlines.offer, self.deadlines.bytes) = (offer, bytes);
     }
 
     /// Sends the open offer. It names digests; the receivers fetch the bodies that they lack.
@@ -128,3 +159,6 @@ impl Replica {
         self.view.is_any_correct(ahead)
     }
 }
+
+/// A leader gets so many timeouts more to fetch an offer of a whole batch's bytes.
+const TIMEOUTS_PER_BATCH: usize = 4;

@@ -133,8 +133,7 @@ impl Replica {
         actions: &mut Vec<Action>,
     ) {
         let is_leaders = sender == self.leader() && status.regency == self.regencies.current;
-        let resigns = !status.is_synced && !status.is_silent && status.wants > status.regency;
-        if is_leaders && resigns && self.regencies.is_synced() {
+        if is_leaders && status.stance().resigns && self.regencies.is_synced() {
             self.stop(now, StopReason::Resigned, actions);
         }
         // A leader that was replaced while it was away did not cause that change by resigning.

@@ -12,10 +12,14 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::Replica;
+use crate::certificate::Proof;
 use crate::id::{InstanceId, Regency, ReplicaId, Time};
 use crate::limits::Limits;
 use crate::quorum::Voters;
+use crate::request::Request;
+use crate::seal::Sealed;
 use absence::Absence;
+pub(super) use pace::Work;
 use pace::{Measurement, Pace};
 
 /// Why a replica asked to leave a regency.
@@ -123,18 +127,20 @@ impl LeaderTimeout {
         self.certified.entry(instance).or_insert(now);
     }
 
-    /// Measures an instance that was decided by votes and delivered. `waited_since` is when the leader had a reason
-    /// to propose it. One without a known reason says nothing about the pace: a leader can make requests at will.
-    pub(crate) fn voted(&mut self, now: Time, instance: InstanceId, waited_since: Option<Time>) {
+    /// Measures the accept time of an instance that was decided by votes and delivered.
+    pub(crate) fn voted(&mut self, now: Time, instance: InstanceId) {
         if let Some(at) = self.certified.remove(&instance) {
             let sample = now.0.saturating_sub(at.0);
             self.accept_time = if self.is_measured { self.accept_time / 8 * 7 + sample / 8 } else { sample };
             self.is_measured = true;
         }
-        let Some(could_propose) = waited_since.map(|since| since.max(self.progress)) else { return };
-        let taken = Duration::from_nanos(now.0.saturating_sub(could_propose.0));
-        self.pace.add(taken);
-        self.long_pace.add(taken);
+    }
+
+    /// Measures the pace. `waited_since` is when the leader had a reason to propose.
+    fn paced(&mut self, now: Time, waited_since: Time, work: Work) {
+        let taken = Duration::from_nanos(now.0.saturating_sub(waited_since.max(self.progress).0));
+        self.pace.add(taken, work);
+        self.long_pace.add(taken, work);
     }
 
     /// A new request was delivered, by votes, catch-up or state transfer.
@@ -165,6 +171,22 @@ impl Replica {
             self.leader_timeout.progress = now;
             self.leader_timeout.absence.listens_since = now;
             (self.leader_timeout.pace.since, self.leader_timeout.long_pace.since) = (now, now);
+        }
+    }
+
+    /// Holds the leader to account for a batch that is about to be delivered. A leader can make requests at will, so only
+    /// promised and offered ones are a reason to propose, and during a backlog only promised ones are work.
+    pub(super) fn judge_leader(&mut self, now: Time, proof: &Proof, batch: &[Sealed<Request>]) {
+        if proof.epoch() == self.epoch() && !self.is_bound(proof.instance()) && self.leader() != self.me {
+            self.charge_leader(now, batch);
+        }
+        if self.has_backlog(now) {
+            let promised = batch.iter().filter(|request| self.pending.is_promised(request.digest()));
+            return self.leader_timeout.paced(now, Time(0), Work::of(promised, &self.limits));
+        }
+        let promised_since = batch.iter().filter_map(|request| self.pending.promised_since(request.digest()));
+        if let Some(since) = promised_since.chain(self.deadlines.owed_since()).min() {
+            self.leader_timeout.paced(now, since, Work::INSTANCE);
         }
     }
 

@@ -6,7 +6,6 @@ use std::collections::BTreeSet;
 
 use super::dropped::{DropReason, Handled, drop_if};
 use super::instance::Progress;
-use super::pending::Selection;
 use super::{Replica, report};
 use crate::action::{Action, MisbehaviourKind, Recipients, Statement};
 use crate::certificate::{Proof, SignedVote, Vote, VoteKind};
@@ -47,7 +46,7 @@ impl Replica {
             if self.holds_back(now, id) {
                 return;
             }
-            let Some(requests) = self.next_batch(id) else { return };
+            let Some(requests) = self.next_batch(now, id) else { return };
             if requests.is_empty() && id >= self.highest_bound() {
                 return;
             }
@@ -61,7 +60,7 @@ impl Replica {
     }
 
     /// The pending requests to propose for this instance. `None` while bodies of earlier instances are missing.
-    fn next_batch(&mut self, id: InstanceId) -> Option<Vec<Digest>> {
+    fn next_batch(&mut self, now: Time, id: InstanceId) -> Option<Vec<Digest>> {
         if self.pending.is_empty() {
             return Some(Vec::new());
         }
@@ -70,9 +69,7 @@ impl Replica {
         let proposed: Vec<Digest> =
             open.flat_map(|(id, instance)| instance.proposed(epoch, self.binding(*id).digest())).collect();
         let later = if id == self.delivered.next() { None } else { Some(self.sessions_before(id)?) };
-        let batch = Selection::new(later.as_ref().unwrap_or(&self.sessions), &self.limits, self.view.n());
-        let offered = self.shares.offer_for(id, self.view.n(), &self.sessions);
-        Some(self.pending.next_batch(batch, proposed.into_iter(), offered))
+        Some(self.select_batch(now, id, &proposed, later.as_ref()))
     }
 
     /// The sessions after all earlier open instances are delivered. Followers validate the batch against that state. A

@@ -16,10 +16,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 
 use self::fairness::Cursor;
-pub(crate) use self::fairness::Selection;
+pub(crate) use self::fairness::{Candidate, Selection};
 use self::ordered_bodies::OrderedBodies;
 use crate::action::Answer;
-use crate::id::{Client, Digest, InstanceId, ReplicaId, RequestId, Sequence, SessionId, Time};
+use crate::id::{Client, Digest, InstanceId, ReplicaId, RequestId, Time};
 use crate::limits::{BATCH_REQUESTS_MAX, Limits};
 use crate::request::Request;
 use crate::seal::Sealed;
@@ -68,8 +68,6 @@ struct Waiting {
     lane: Lane,
     /// Its place in that lane.
     place: Place,
-    /// Whether it was the first to wait under a [new name](Sessions::is_new_name).
-    brings_name: bool,
     /// How many marks precede its newest record in the journal.
     marks: u64,
 }
@@ -94,7 +92,10 @@ type Place = (u64, u64);
 struct Queue {
     requests: BTreeSet<(Place, Digest)>,
     bytes: usize,
-    new_names: usize,
+    /// In a member's lane, how many requests wait under each name.
+    names: BTreeMap<Client, usize>,
+    /// A member's last offer, in its order. Those requests may wait in any lane, or not have come yet.
+    offer: Vec<(RequestId, Digest)>,
 }
 
 /// Why a request enters the pool.
@@ -160,20 +161,14 @@ impl Pending {
         } else if !self.has_room(lane, cost(request), entrance, limits) {
             return Err(Answer::Overloaded);
         }
-        let (place, brings_name) = (Place::default(), self.is_new_name(id.client, sessions));
-        self.insert(Waiting { request: request.clone(), since: now, lane, place, brings_name, marks: self.marks });
+        self.insert(Waiting { request: request.clone(), since: now, lane, place: (0, 0), marks: self.marks });
         Ok(true)
     }
 
-    /// Whether this is a [new name](Sessions::is_new_name) under which nothing waits yet.
-    pub(crate) fn is_new_name(&self, client: Client, sessions: &Sessions) -> bool {
-        let first = (RequestId { client, session: SessionId(0), sequence: Sequence(0) }, Digest([0; 32]));
-        sessions.is_new_name(client) && self.ids.range(first..).next().is_none_or(|(id, _)| id.client != client)
-    }
-
-    /// How many new names that this member has brought are waiting.
-    pub(crate) fn new_names_of(&self, member: ReplicaId) -> usize {
-        self.lanes.get(&Lane::Member(member)).map_or(0, |queue| queue.new_names)
+    /// How many names a member's lane would hold with this one.
+    pub(crate) fn names_with(&self, member: ReplicaId, name: Client) -> usize {
+        let names = self.lanes.get(&Lane::Member(member)).map(|queue| &queue.names);
+        names.map_or(1, |names| names.len() + usize::from(!names.contains_key(&name)))
     }
 
     /// Marks a request as promised if the bound allows it, and returns whether it is. A request that a batch needed may
@@ -270,8 +265,13 @@ impl Pending {
             let queue = lane.get_mut();
             queue.requests.remove(&(waiting.place, digest));
             queue.bytes -= size;
-            queue.new_names -= usize::from(waiting.brings_name);
-            if queue.requests.is_empty() {
+            if let Entry::Occupied(mut name) = queue.names.entry(waiting.request.value().id.client) {
+                *name.get_mut() -= 1;
+                if *name.get() == 0 {
+                    name.remove();
+                }
+            }
+            if queue.requests.is_empty() && queue.offer.is_empty() {
                 lane.remove();
             }
         }
@@ -309,7 +309,9 @@ impl Pending {
         let queue = self.lanes.entry(waiting.lane).or_default();
         queue.requests.insert((waiting.place, digest));
         queue.bytes += size;
-        queue.new_names += usize::from(waiting.brings_name);
+        if matches!(waiting.lane, Lane::Member(_)) {
+            *queue.names.entry(id.client).or_default() += 1;
+        }
         self.bytes += size;
         self.unpromised_bytes += if waiting.lane.is_promised() { 0 } else { size };
         self.ages.insert((waiting.since, digest));

@@ -177,7 +177,7 @@ impl Replica {
 
     /// Fetches the offered requests that are neither pending nor ordered.
     pub(super) fn on_offer(&mut self, sender: ReplicaId, offer: &[(RequestId, Digest)], actions: &mut Vec<Action>) {
-        self.shares.note_offer(sender, offer);
+        self.pending.note_offer(sender, offer, &self.limits);
         let lacking: Vec<_> = offer.iter().filter(|(id, digest)| self.is_lacking(*id, *digest)).copied().collect();
         if self.promises.regaining().is_some() {
             // Offered requests that are already here count as promised from now on.

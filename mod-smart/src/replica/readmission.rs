@@ -18,7 +18,7 @@
 //!
 //! The replica votes again when it has delivered the first bound, knows a stable checkpoint at or after it, has fetched
 //! the requests that it had promised (`promises.rs`), and is in a regency above the second bound. If only the regency
-//! is missing, it asks for the next one, as often as need be. Correct replicas grant that rarely and never skip a leader,
+//! is missing, it asks for one. Correct replicas grant that rarely and one regency at a time,
 //! because a faulty replica may ask as well.
 //! `docs/internals/recovery.md#a-lost-disk` has the safety argument.
 
@@ -56,6 +56,8 @@ pub(crate) struct Readmission {
     granted: BTreeMap<ReplicaId, Grant>,
     /// The replicas that sent a message which they must remember, since this replica started.
     seen_voting: Voters,
+    /// Those that said that they vote while no checkpoint was stable. Only a founder does: a readmission needs one.
+    seen_founding: Voters,
     /// Whether this replica has run before, so that `seen_voting` may be incomplete.
     has_past: bool,
     /// The nonce of each replica's last answered probe.
@@ -133,6 +135,9 @@ impl Readmission {
         if speaks {
             self.seen_voting.insert(sender);
         }
+        if speaks && matches!(message, Message::Status(status) if status.stable.0 == 0) {
+            self.seen_founding.insert(sender);
+        }
     }
 
     /// Records an answered probe. Returns whether its nonce is new for this sender.
@@ -169,7 +174,7 @@ impl Silent {
     /// The bounds that the replies give. A group with `f = 0` may never get any, because it has lost too much.
     fn until(&self, (me, founding): (ReplicaId, Founding), view: &View, window: u64, voting: Voters) -> Option<Until> {
         // A decision beside replicas that know nothing may be all that is left of a group, which must not begin again. But
-        // once one of those replicas votes, the group is being founded, and the decision is among its first.
+        // once one of those replicas votes as a founder, the decision is among the first of a new group.
         let is_being_founded = self.answers.iter().any(|(id, answer)| answer.is_pristine && voting.contains(*id));
         let has_begun = founding == Founding::Past || self.has_seen_decision() && !is_being_founded;
         let passed = |answer: &Answered| match answer.is_pristine && !has_begun && view.has_writes() {
@@ -306,8 +311,8 @@ impl Replica {
     }
 
     fn update_bounds(&mut self, actions: &mut Vec<Action>) {
-        let Readmission { silent: Some(silent), founding, seen_voting, .. } = &mut self.readmission else { return };
-        let until = silent.until((self.me, *founding), &self.view, self.limits.instances_open_max, *seen_voting);
+        let Readmission { silent: Some(silent), founding, seen_founding, .. } = &mut self.readmission else { return };
+        let until = silent.until((self.me, *founding), &self.view, self.limits.instances_open_max, *seen_founding);
         if until != silent.silence.until {
             silent.silence.until = until;
             actions.push(Action::Persist(Record::Silent(silent.silence)));
@@ -359,7 +364,8 @@ impl Replica {
             self.readmission.has_past |= until.delivered.0 > 0;
             return self.end_silence(now, actions);
         }
-        let wish = self.regencies.current.next();
+        // Members of earlier releases grant once, and what is asked for. The cap keeps the numbers from being exhausted.
+        let wish = until.regency.next().min(Regency(self.regencies.current.0.saturating_add(2 * self.view.n() as u64)));
         if self.regencies.wants(self.me) < wish {
             self.regencies.reason = Some(StopReason::Readmission);
             self.want(now, wish, actions);
@@ -390,7 +396,10 @@ impl Replica {
     /// founding of the group does not count against later ones.
     pub(super) fn grant_regency(&mut self, now: Time, sender: ReplicaId, status: Status, actions: &mut Vec<Action>) {
         let current = self.regencies.current;
-        if !status.is_silent || status.wants <= current || self.is_silent() || !self.regencies.is_synced() {
+        if status.stance().readmission.is_none_or(|wish| wish <= current)
+            || self.is_silent()
+            || !self.regencies.is_synced()
+        {
             return;
         }
         let interval = self.limits.readmission_interval;

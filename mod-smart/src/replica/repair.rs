@@ -235,7 +235,7 @@ impl Replica {
             let entrance = match (self.is_missing(digest), self.promises.lacks(digest)) {
                 (true, _) => Ok(Entrance::Needed),
                 (false, true) => Ok(Entrance::Asked),
-                (false, false) => self.charge(now, sender, request),
+                (false, false) => self.charge(sender, request),
             };
             let is_new = entrance.and_then(|it| self.admit(now, request, it).map_err(DropReason::of_refused_body));
             handled = handled.or(is_new.and_then(|is_new| drop_if(!is_new, DropReason::Duplicate)));

@@ -1,120 +1,120 @@
-//! What one member may ask of the others: a turn for its offer, and a few new names.
+//! The names of frontends that one member may use.
 //!
-//! A name costs nothing, and one that is ordered when the table of clients is full evicts a client. So new names are
-//! charged to the member that brought them, and a leader answers for those that no client has submitted. A correct member
-//! passes on fewer than the others accept from it (docs/internals/liveness.md#shares).
+//! A name costs nothing. Once the table of clients is full, a new name evicts the client that was least recently active, and
+//! the use of known names decides which that is. So every name is charged to whoever has brought its request, and a leader
+//! answers for those that no client has submitted. A correct member passes on fewer than a leader takes from it, and a
+//! correct leader orders fewer than its followers allow (docs/internals/liveness.md#shares).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::Replica;
 use super::dropped::{DropReason, drop_if};
-use super::pending::{Entrance, Lane, Selection};
-use crate::allowance::Allowance;
-use crate::id::{Digest, InstanceId, ReplicaId, RequestId, Time};
+use super::pending::{Candidate, Entrance, Lane, Selection};
+use crate::id::{Client, Digest, InstanceId, ReplicaId, RequestId, Time};
+use crate::quorum::View;
 use crate::request::Request;
 use crate::seal::Sealed;
-use crate::sessions::{RequestState, Sessions};
+use crate::sessions::Sessions;
 
 /// What the members have used of their shares.
 #[derive(Debug, Default)]
 pub(super) struct Shares {
-    /// The last offer of each member, this one among them.
-    offers: BTreeMap<ReplicaId, BTreeSet<(RequestId, Digest)>>,
-    /// The new names that each member has brought.
-    brought: BTreeMap<ReplicaId, Allowance>,
-    /// When this replica has last offered new names.
-    passed_on: Option<Time>,
-    /// The new names that the leader has had ordered on its own.
-    proposed: Allowance,
-    /// Whether those were too many, and no STOP has followed yet.
+    /// What this replica has offered of its own clients.
+    offered: Names,
+    /// What it has offered from each other lane.
+    passed_on: BTreeMap<Lane, Names>,
+    /// What it has proposed from each of those lanes.
+    proposed: BTreeMap<Lane, Names>,
+    /// What the leader has had ordered on its own.
+    ordered: Names,
+    /// Whether that was too much, and no STOP has followed yet.
     pub(super) has_leader_exceeded: bool,
+}
+
+/// The names that were used in the current period.
+#[derive(Debug, Default)]
+struct Names {
+    until: Time,
+    used: BTreeSet<Client>,
 }
 
 impl Shares {
     pub(super) fn entered(&mut self) {
-        (self.proposed, self.has_leader_exceeded) = (Allowance::default(), false);
+        (self.ordered, self.has_leader_exceeded) = (Names::default(), false);
     }
+}
 
-    pub(super) fn note_offer(&mut self, member: ReplicaId, offer: &[(RequestId, Digest)]) {
-        self.offers.insert(member, offer.iter().copied().collect());
-    }
-
-    /// The offer that comes first in this instance. The members take turns, so each offer is ordered within `n` instances,
-    /// whatever else waits.
-    pub(super) fn offer_for(&mut self, id: InstanceId, n: usize, sessions: &Sessions) -> impl Iterator<Item = Digest> {
-        let mut offer = self.offers.get_mut(&ReplicaId((id.0 % n as u64) as u16));
-        if let Some(offer) = &mut offer {
-            offer.retain(|(id, _)| sessions.state_of(*id) == RequestState::Fresh);
+impl Names {
+    /// Uses a name, unless that makes more than `most`. The period is longer in a group with more faulty members.
+    fn take(&mut self, name: Client, most: usize, now: Time, view: &View) -> bool {
+        if now >= self.until {
+            *self = Self { until: now.after(Duration::from_secs(view.f().max(1) as u64)), used: BTreeSet::new() };
         }
-        offer.into_iter().flat_map(|offer| offer.iter().map(|(_, digest)| *digest))
+        self.used.contains(&name) || self.used.len() < most && self.used.insert(name)
     }
 }
 
 impl Replica {
     /// Charges a body that no batch needs to the member that has sent it.
-    pub(super) fn charge(
+    pub(super) fn charge(&self, member: ReplicaId, body: &Sealed<Request>) -> Result<Entrance, DropReason> {
+        let name = body.value().id.client;
+        let is_too_many = self.pending.names_with(member, name) > names_per_member(&self.view);
+        drop_if(self.sessions.is_charged(name) && is_too_many, DropReason::RateLimited)?;
+        Ok(if self.pending.has_offered(member, body) { Entrance::Offered(member) } else { Entrance::Brought(member) })
+    }
+
+    /// Charges the leader with the names in its batch whose requests no client has submitted here.
+    pub(super) fn charge_leader(&mut self, now: Time, batch: &[Sealed<Request>]) {
+        // A period may span two of the leader's, which has a lane for each member and one more.
+        let most = (self.view.clients_max() / 4).max(2 * names_per_member(&self.view) * (self.view.n() + 1));
+        for request in batch {
+            let name = request.value().id.client;
+            if self.sessions.is_charged(name) && !self.pending.is_promised(request.digest()) {
+                self.shares.has_leader_exceeded |= !self.shares.ordered.take(name, most, now, &self.view);
+            }
+        }
+    }
+
+    /// The batch for this instance, without the requests that are `proposed` already. `later` are the sessions after the
+    /// earlier open instances, if there are any.
+    pub(super) fn select_batch(
         &mut self,
         now: Time,
-        member: ReplicaId,
-        body: &Sealed<Request>,
-    ) -> Result<Entrance, DropReason> {
-        let id = body.value().id;
-        if self.is_fresh(body) && self.pending.is_new_name(id.client, &self.sessions) {
-            let (period, most) = (self.names_period(), self.names_per_member());
-            drop_if(self.pending.new_names_of(member) >= most, DropReason::RateLimited)?;
-            drop_if(
-                !self.shares.brought.entry(member).or_default().take_one(now, period, most),
-                DropReason::RateLimited,
-            )?;
-        }
-        let is_offered = self.shares.offers.get(&member).is_some_and(|offer| offer.contains(&(id, body.digest())));
-        Ok(if is_offered { Entrance::Offered(member) } else { Entrance::Brought(member) })
-    }
-
-    /// Charges the leader with the new names of a batch that no client has submitted here.
-    pub(super) fn charge_leader(&mut self, now: Time, batch: &[Sealed<Request>]) {
-        let is_leaders = |request: &&Sealed<Request>| {
-            self.sessions.is_new_name(request.value().id.client) && !self.pending.is_promised(request.digest())
+        id: InstanceId,
+        proposed: &[Digest],
+        later: Option<&Sessions>,
+    ) -> Vec<Digest> {
+        let (view, sessions) = (&self.view, later.unwrap_or(&self.sessions));
+        let admits = |Candidate { lane, name, promised_since }| {
+            promised_since.is_some()
+                || !sessions.is_charged(name)
+                || self.shares.proposed.entry(lane).or_default().take(name, names_per_member(view), now, view)
         };
-        let names: BTreeSet<_> = batch.iter().filter(is_leaders).map(|request| request.value().id.client).collect();
-        // A second may span two periods of every member.
-        let most = (self.view.clients_max() / 4).max(2 * self.names_per_member() * self.view.n());
-        let left = self.shares.proposed.left(now, SECOND, most);
-        self.shares.proposed.add(names.len());
-        self.shares.has_leader_exceeded |= names.len() > left && self.leader() != self.me;
+        // The members take turns, so each offer is ordered within `n` instances, whatever else waits.
+        let first = ReplicaId((id.0 % view.n() as u64) as u16);
+        self.pending.trim_offers(&self.sessions);
+        self.pending.next_batch(Selection::new(sessions, &self.limits, view.n()), proposed, first, admits)
     }
 
-    /// The next offer of this replica, and its bytes. Once in a period it may have new names: a few of its own clients, and one
-    /// from each other lane.
+    /// The next offer of this replica, and its bytes. In a period it has the names of a few clients that have waited too
+    /// long, and one name from each other lane.
     pub(super) fn select_offer(&mut self, now: Time) -> (Vec<(RequestId, Digest)>, usize) {
-        let may_name = self.shares.passed_on.is_none_or(|at| now >= at.after(self.names_period()));
-        let (mut names, mut own_names, mut lanes) = (BTreeSet::new(), 0, BTreeSet::new());
-        let mut has_turn = |lane: Lane| {
-            own_names += usize::from(lane.is_promised());
-            if lane.is_promised() { own_names <= OWN_NAMES_MAX } else { lanes.insert(lane) }
+        let (view, timeout, shares) = (&self.view, self.timeout(), &mut self.shares);
+        let admits = |Candidate { lane, name, promised_since }| match promised_since.filter(|_| lane.is_promised()) {
+            _ if !self.sessions.is_charged(name) => true,
+            Some(since) => now >= since.after(timeout) && shares.offered.take(name, OWN_NAMES_MAX, now, view),
+            None => shares.passed_on.entry(lane).or_default().take(name, 1, now, view),
         };
-        let admits = |lane, client| {
-            let is_known = !self.sessions.is_new_name(client) || names.contains(&client);
-            is_known || may_name && has_turn(lane) && names.insert(client)
-        };
-        let offer = self.pending.next_offer(Selection::new(&self.sessions, &self.limits, self.view.n()), admits);
-        self.shares.passed_on = if names.is_empty() { self.shares.passed_on } else { Some(now) };
-        offer
-    }
-
-    /// Twice what a correct member offers in a period, because the periods of two replicas begin at different times.
-    fn names_per_member(&self) -> usize {
-        2 * (OWN_NAMES_MAX + self.view.n())
-    }
-
-    /// Longer in a group with more faulty members.
-    fn names_period(&self) -> Duration {
-        SECOND * self.view.f().max(1) as u32
+        self.pending.trim_offers(&self.sessions);
+        self.pending.next_offer(Selection::new(&self.sessions, &self.limits, view.n()), admits)
     }
 }
 
-const SECOND: Duration = Duration::from_secs(1);
+/// Twice what a correct member offers in a period, because the periods of two replicas begin at different times.
+fn names_per_member(view: &View) -> usize {
+    2 * (OWN_NAMES_MAX + view.n())
+}
 
-/// Most new names of its own clients in one offer.
+/// Most names of its own clients that a replica offers in a period.
 const OWN_NAMES_MAX: usize = 4;

@@ -430,8 +430,7 @@ impl Replica {
     pub(super) fn follow_regency(&mut self, now: Time, sender: ReplicaId, status: Status, actions: &mut Vec<Action>) {
         self.offer_to_forgetful(now, sender, status, actions);
         self.follow_resignation(now, sender, status, actions);
-        // The STOP that follows a report may overtake it, so a report withdraws nothing.
-        let wanted = if status.reports_absence() { self.regencies.wants(sender) } else { status.wants };
+        let wanted = status.stance().wish.unwrap_or_else(|| self.regencies.wants(sender));
         self.on_wish(now, sender, wanted.max(status.regency), actions);
         self.grant_regency(now, sender, status, actions);
     }

@@ -47,8 +47,8 @@ impl Replica {
         heard.at = now;
         match message {
             Message::Status(status) => {
-                heard.abstains = status.is_silent && status.wants <= status.regency;
-                heard.reports = status.reports_absence().then_some(status.regency);
+                let stance = status.stance();
+                (heard.abstains, heard.reports) = (stance.abstains, stance.absent_leader);
             }
             Message::Stop(_) => heard.abstains = false,
             _ => {}

@@ -14,16 +14,23 @@
 use std::time::Duration;
 
 use crate::id::{Regency, ReplicaId, Time};
+use crate::limits::Limits;
 use crate::quorum::Voters;
 use crate::replica::Replica;
+use crate::request::Request;
+use crate::seal::Sealed;
 
 /// The pace of the current leader over a window of instances.
 #[derive(Debug, Default)]
 pub(super) struct Pace {
     pub(super) since: Time,
-    instances: u64,
+    work: Work,
     total: Duration,
 }
+
+/// What a leader has done, in thousandths of an instance.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(in crate::replica) struct Work(u64);
 
 /// What was measured in a regency.
 #[derive(Debug, Default)]
@@ -33,23 +40,35 @@ pub(super) struct Measurement {
     pub(super) pace: Option<Duration>,
 }
 
+impl Work {
+    pub(in crate::replica) const INSTANCE: Self = Self(1000);
+
+    /// Half a batch counts as an instance, because the members' lanes and offers may take the rest.
+    pub(in crate::replica) fn of<'a>(requests: impl Iterator<Item = &'a Sealed<Request>>, limits: &Limits) -> Self {
+        let (count, bytes) = requests.fold((0, 0), |(count, bytes), it| (count + 1, bytes + it.bytes().len()));
+        let part = |amount: usize, most: usize| 2 * Self::INSTANCE.0 * amount as u64 / most.max(1) as u64;
+        Self(part(count, limits.batch_requests_max).max(part(bytes, limits.batch_bytes_max)).min(Self::INSTANCE.0))
+    }
+}
+
 impl Pace {
     pub(super) fn beginning(now: Time) -> Self {
         Self { since: now, ..Self::default() }
     }
 
-    pub(super) fn add(&mut self, taken: Duration) {
-        self.instances += 1;
+    pub(super) fn add(&mut self, taken: Duration, work: Work) {
+        self.work.0 += work.0;
         self.total += taken;
     }
 
     /// Returns the average if the window is complete, and starts the next window.
     fn end(&mut self, now: Time, instances: u64) -> Option<Duration> {
-        if self.instances < instances || now < self.since.after(PACE_TIME_MIN) {
+        let done = self.work.0 / Work::INSTANCE.0;
+        if done < instances || now < self.since.after(PACE_TIME_MIN) {
             return None;
         }
         let ended = std::mem::replace(self, Self::beginning(now));
-        Some(ended.total / u32::try_from(ended.instances).unwrap_or(u32::MAX))
+        Some(ended.total / u32::try_from(done).unwrap_or(u32::MAX))
     }
 }
 

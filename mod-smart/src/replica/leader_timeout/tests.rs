@@ -35,7 +35,7 @@ fn measure(replica: &mut Replica, regency: u64, accept_time: Duration, pace: Dur
 fn instances_until_slow(replica: &mut Replica, each: Duration) -> Option<u64> {
     (1..=400).find(|instance| {
         let now = Time(0).after(each * *instance as u32);
-        replica.leader_timeout.voted(now, InstanceId(*instance), Some(Time(0)));
+        replica.leader_timeout.paced(now, Time(0), Work::INSTANCE);
         replica.leader_timeout.progressed(now, InstanceId(*instance));
         replica.is_leader_slow(now)
     })

@@ -3,13 +3,23 @@
 use std::collections::{BTreeSet, VecDeque};
 
 use super::{Lane, Pending, Waiting};
-use crate::id::{Client, Digest, RequestId};
+use crate::id::{Client, Digest, ReplicaId, RequestId, Time};
 use crate::limits::Limits;
+use crate::request::Request;
+use crate::seal::Sealed;
 use crate::sessions::{RequestState, Sessions};
 
 /// Where a round of the lanes begins: at this lane or, if it has had its turn, after it.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Cursor(Option<(Lane, bool)>);
+
+/// A request whose turn has come.
+pub(crate) struct Candidate {
+    /// Whose turn it is.
+    pub(crate) lane: Lane,
+    pub(crate) name: Client,
+    pub(crate) promised_since: Option<Time>,
+}
 
 /// A batch or an offer in the making.
 pub(crate) struct Selection<'a> {
@@ -20,6 +30,13 @@ pub(crate) struct Selection<'a> {
     taken: BTreeSet<RequestId>,
     requests: Vec<(RequestId, Digest)>,
     bytes: usize,
+}
+
+impl Candidate {
+    fn new(lane: Lane, waiting: &Waiting) -> Self {
+        let promised_since = waiting.lane.is_promised().then_some(waiting.since);
+        Self { lane, name: waiting.request.value().id.client, promised_since }
+    }
 }
 
 impl<'a> Selection<'a> {
@@ -56,22 +73,47 @@ impl<'a> Selection<'a> {
 }
 
 impl Pending {
-    /// The digests of the next batch: those of an offer, and then the lanes in turn. Skips requests that an open instance
-    /// already proposes.
+    /// Notes a member's offer, as far as one batch holds it.
+    pub(crate) fn note_offer(&mut self, member: ReplicaId, offer: &[(RequestId, Digest)], limits: &Limits) {
+        let offer = offer.iter().take(limits.batch_requests_max).copied().collect();
+        self.lanes.entry(Lane::Member(member)).or_default().offer = offer;
+    }
+
+    /// Whether a member's last offer has this request.
+    pub(crate) fn has_offered(&self, member: ReplicaId, request: &Sealed<Request>) -> bool {
+        let digest = request.digest();
+        self.offer_of(member).any(|offered| *offered == digest)
+    }
+
+    fn offer_of(&self, member: ReplicaId) -> impl Iterator<Item = &Digest> {
+        self.lanes.get(&Lane::Member(member)).into_iter().flat_map(|queue| &queue.offer).map(|(_, digest)| digest)
+    }
+
+    /// Forgets what is offered and can no longer be ordered.
+    pub(crate) fn trim_offers(&mut self, sessions: &Sessions) {
+        self.lanes.retain(|_, queue| {
+            queue.offer.retain(|(id, _)| matches!(sessions.state_of(*id), RequestState::Fresh | RequestState::Beyond));
+            !queue.offer.is_empty() || !queue.requests.is_empty()
+        });
+    }
+
+    /// The digests of the next batch, of the requests that `admits` lets pass: the offer of the member `first`, and then the
+    /// lanes in turn. Skips requests that an open instance already proposes.
     pub(crate) fn next_batch(
         &mut self,
         mut batch: Selection<'_>,
-        proposed: impl Iterator<Item = Digest>,
-        offered: impl Iterator<Item = Digest>,
+        proposed: &[Digest],
+        first: ReplicaId,
+        mut admits: impl FnMut(Candidate) -> bool,
     ) -> Vec<Digest> {
-        batch.taken.extend(proposed.filter_map(|digest| Some(self.body(digest)?.value().id)));
-        for waiting in offered.filter_map(|digest| self.bodies.get(&digest)) {
-            if batch.lacks(waiting) {
+        batch.taken.extend(proposed.iter().filter_map(|digest| Some(self.body(*digest)?.value().id)));
+        for waiting in self.offer_of(first).filter_map(|digest| self.bodies.get(digest)) {
+            if batch.lacks(waiting) && admits(Candidate::new(Lane::Member(first), waiting)) {
                 batch.take(waiting);
             }
         }
-        let is_mixed = !batch.requests.is_empty() || self.unpromised_bytes > 0;
-        self.batch_cursor = self.take_turns(self.batch_cursor, &mut batch, |_, _| true);
+        let is_mixed = self.lanes.last_key_value().is_some_and(|(lane, _)| !lane.is_promised());
+        self.batch_cursor = self.take_turns(self.batch_cursor, &mut batch, admits);
         // A client's requests may have come by different ways.
         if is_mixed {
             batch.requests.sort_unstable();
@@ -83,29 +125,34 @@ impl Pending {
     pub(crate) fn next_offer(
         &mut self,
         mut offer: Selection<'_>,
-        admits: impl FnMut(Lane, Client) -> bool,
+        admits: impl FnMut(Candidate) -> bool,
     ) -> (Vec<(RequestId, Digest)>, usize) {
         self.offer_cursor = self.take_turns(self.offer_cursor, &mut offer, admits);
         (offer.requests, offer.bytes)
     }
 
-    /// Takes one request from each lane, round after round. A member's lane gets more than its part only if the clients
-    /// leave room. Returns where to begin next time: at the first lane that got nothing, or else one lane further.
+    /// Takes one request from each lane, round after round, up to one that `admits` refuses. A member's lane begins with
+    /// its offer, and gets more than its part only if the clients leave room.
+    ///
+    /// Returns where to begin next time: at the first lane that got nothing, or else one lane further.
     fn take_turns(
         &self,
         Cursor(from): Cursor,
         selection: &mut Selection<'_>,
-        mut admits: impl FnMut(Lane, Client) -> bool,
+        mut admits: impl FnMut(Candidate) -> bool,
     ) -> Cursor {
-        let turns = self.lanes.iter().map(|(lane, queue)| (*lane, queue.requests.iter(), (0, 0)));
+        let turns = self.lanes.iter().map(|(lane, queue)| {
+            let offer = queue.offer.iter().map(|(_, digest)| digest);
+            (*lane, offer.chain(queue.requests.iter().map(|(_, digest)| digest)), (0, 0))
+        });
         let (mut turns, mut resting): (VecDeque<_>, _) = (turns.collect(), VecDeque::new());
         turns.rotate_left(turns.partition_point(|(lane, ..)| Some((*lane, false)) < from));
         let (first, mut passed_over) = (turns.front().map(|(lane, ..)| (*lane, true)), None);
         for has_parts in [true, false] {
             while let Some((lane, mut requests, (count, bytes))) = turns.pop_front() {
-                let mut waiting = requests.by_ref().filter_map(|(_, digest)| self.bodies.get(digest));
-                let is_next = |it: &&Waiting| selection.lacks(it) && admits(lane, it.request.value().id.client);
-                let Some(next) = waiting.find(is_next) else { continue };
+                let mut waiting = requests.by_ref().filter_map(|digest| self.bodies.get(digest));
+                let next = waiting.find(|it| selection.lacks(it));
+                let Some(next) = next.filter(|it| admits(Candidate::new(lane, it))) else { continue };
                 if selection.take(next) {
                     let got = (count + 1, bytes + next.request.bytes().len());
                     let rests = has_parts && !lane.is_promised() && selection.is_members_part(got);

@@ -19,7 +19,7 @@ fn admit(pending: &mut Pending, request: &Sealed<Request>, limits: &Limits) -> R
 }
 
 fn next_batch(pending: &mut Pending, proposed: &[Digest], limits: &Limits) -> Vec<Digest> {
-    pending.next_batch(Selection::new(&Sessions::new(10), limits, 4), proposed.iter().copied(), std::iter::empty())
+    pending.next_batch(Selection::new(&Sessions::new(10), limits, 4), proposed, ReplicaId(0), |_| true)
 }
 
 #[test]

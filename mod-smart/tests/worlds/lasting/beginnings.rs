@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use mod_smart::message::ProbeReply;
+use mod_smart::message::{ProbeReply, Status};
 use mod_smart::{Evidence, InstanceId, Limits, Message, Record, Regency, ReplicaId, View};
 
-use super::{LIAR, say};
-use crate::worlds::world::{GROUP, SECOND, World, check_all_delivered, load};
+use super::{LIAR, say, status};
+use crate::worlds::world::{GROUP, Packet, SECOND, World, check_all_delivered, load};
 
 /// What a member's probes carry.
 fn nonce(world: &World, of: u16) -> u64 {
@@ -63,4 +63,20 @@ fn a_crash_only_group_begins_after_a_torn_first_commit() {
     load(&mut world, 2..=10);
     world.run(5 * SECOND);
     check_all_delivered(&world, 10);
+}
+
+#[test]
+fn a_member_that_was_readmitted_is_not_taken_for_a_founder() {
+    let mut world = World::flat(4, 1);
+    load(&mut world, 1..=5);
+    world.run(SECOND);
+    (0..3).for_each(|node| world.wipe(node));
+    (0..3).for_each(|node| world.start_silent(node));
+    world.run(SECOND);
+    let readmitted = Message::Status(Status { stable: InstanceId(150), ..status(0, 150) });
+    world.post(ReplicaId(0), Packet::Bytes(ReplicaId(1), readmitted.encode()));
+    world.run(SECOND);
+    let mut silences = world.node(0).disk.journal.iter().rev();
+    let until = silences.find_map(|record| if let Record::Silent(silence) = record { silence.until } else { None });
+    assert!(until.unwrap().delivered > InstanceId(0));
 }

@@ -3,7 +3,7 @@
 use mod_smart::limits::CLIENTS_MAX;
 use mod_smart::{Answer, Limits, Message, Regency, View};
 
-use super::{STEP, empty, is_ordered, say, stranger};
+use super::{STEP, empty, is_ordered, say, stranger, stranger_again};
 use crate::worlds::world::{GROUP, SECOND, World, regency};
 
 fn with_limits(limits: Limits) -> World {
@@ -89,4 +89,20 @@ fn a_busy_leader_is_not_deposed_for_what_only_its_followers_hold() {
     assert!(world.run_until(SECOND, |world| theirs.iter().all(|request| is_ordered(world, request))));
     assert!(world.replica(0).pending().0 > 1_000, "it is still busy");
     assert!((0..4).all(|node| world.replica(node).last_stop_reason().is_none()));
+}
+
+#[test]
+fn a_member_that_keeps_its_names_active_does_not_make_a_busy_client_the_next_to_be_evicted() {
+    let mut world = World::flat(4, 1);
+    let names = fill_the_table(&mut world);
+    for round in 1..=4 {
+        let request = World::request_in_session(1, 1_000 + 100 * names, round);
+        world.submit(&request);
+        world.run(10 * STEP);
+        assert!(is_ordered(&world, &request), "request {round}");
+        say(&mut world, 0..3, &Message::Bodies((1..names).map(|name| stranger_again(name, 1 + round)).collect()));
+        world.run(10 * STEP);
+        say(&mut world, 0..3, &Message::Bodies(vec![stranger(names + round)]));
+        world.run(10 * STEP);
+    }
 }

@@ -8,7 +8,8 @@ mod regencies;
 
 use std::time::Duration;
 
-use mod_smart::{Client, FrontendId, Message, ReplicaId, Request, Sealed};
+use mod_smart::message::Status;
+use mod_smart::{Client, FrontendId, InstanceId, Message, Regency, ReplicaId, Request, Sealed};
 
 use super::world::{Packet, World};
 use crate::kit::keys::request;
@@ -28,9 +29,27 @@ fn empty(session: u64, sequence: u64) -> Sealed<Request> {
 
 /// An empty request under a name that nobody has used. Later names have later sessions, so each eviction raises the floor.
 fn stranger(number: u64) -> Sealed<Request> {
+    stranger_again(number, 1)
+}
+
+fn stranger_again(number: u64, sequence: u64) -> Sealed<Request> {
     let mut name = [0xff; 32];
     name[24..].copy_from_slice(&number.to_be_bytes());
-    request(Client::Frontend(FrontendId(name)), 1_000 + 100 * number, 1, "")
+    request(Client::Frontend(FrontendId(name)), 1_000 + 100 * number, sequence, "")
+}
+
+/// The STATUS of a voting member that has delivered so much and asks for nothing.
+fn status(regency: u64, delivered: u64) -> Status {
+    Status {
+        regency: Regency(regency),
+        delivered: InstanceId(delivered),
+        is_proposed: false,
+        is_synced: true,
+        wants: Regency(regency),
+        is_silent: false,
+        accept_time: 0,
+        stable: InstanceId(0),
+    }
 }
 
 fn is_ordered(world: &World, request: &Sealed<Request>) -> bool {

@@ -1,23 +1,14 @@
 //! Who leads next, and how many it takes to begin a regency.
 
 use mod_smart::message::Status;
-use mod_smart::{Event, InstanceId, Message, Regency, ReplicaId};
+use mod_smart::{Event, Message, Regency, ReplicaId};
 
-use super::{STEP, say};
+use super::{STEP, say, status};
 use crate::worlds::world::{SECOND, World, check_all_delivered, load, load_every, regency};
 
 /// The liar claims to wait for its readmission in this regency.
 fn plea(wants: u64) -> Message {
-    Message::Status(Status {
-        regency: Regency(0),
-        delivered: InstanceId(0),
-        is_proposed: false,
-        is_synced: true,
-        wants: Regency(wants),
-        is_silent: true,
-        accept_time: 0,
-        stable: InstanceId(0),
-    })
+    Message::Status(Status { wants: Regency(wants), is_silent: true, ..status(0, 0) })
 }
 
 /// Whether a member that loses its disk now votes again within 20 s.
