@@ -158,6 +158,10 @@ BFT:
   # Serve Broadcast and Deliver from this process. Turn it off if only standalone frontends should.
   EmbeddedFrontend: true
 
+  # Verify the signatures of busy clients and frontends with this project's own, faster curve arithmetic. false leaves
+  # them to AWS-LC, like votes and block signatures (docs/security.md#cryptography).
+  SignatureTables: true
+
   # Measure the processor time of each stage of the pipeline (docs/monitoring.md#processor-time-by-stage).
   StageTimes: true
 

@@ -97,12 +97,14 @@ pub use config::{config_tree, go_duration};
 pub use genesis::organization::{ApplicationOrganizationProfile, MspMaterial, OrdererOrganizationProfile};
 pub use genesis::profile::{ConsenterProfile, GenesisCapabilities, GenesisProfile};
 pub use keys::algorithm::{KeyAlgorithm, KeyError};
+#[doc(hidden)]
+pub use keys::cross_check::switch_tables_off;
 pub use keys::cross_check::table_disagreements;
 #[doc(hidden)]
 pub use keys::hashed::hashed_bytes;
 pub use keys::public_key::{PublicKey, SignatureError};
 #[doc(hidden)]
-pub use keys::table_cache::Arithmetic;
+pub use keys::table_cache::{Arithmetic, table_count};
 pub use msp::chain::{ChainError, SanitiseError};
 pub use msp::identity::{Identity, IdentityKey, serialise};
 pub use msp::identity_error::{IdentityError, InvalidIdentity};

@@ -15,6 +15,8 @@ pub struct Extras {
     pub audit: Option<AuditSettings>,
     /// Where it exports traces, if anywhere.
     pub traces: TraceSettings,
+    /// Whether it does without this project's own curve arithmetic. That holds for the whole process, until it ends.
+    pub no_signature_tables: bool,
 }
 
 /// The running extras, as the parts of the process use them.
@@ -33,9 +35,27 @@ pub struct ExtrasGuard {
 }
 
 impl Extras {
-    /// Opens the audit log and starts the exporter of traces.
+    /// Takes the place of `earlier`, but turns no tables on that it has turned off.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn replacing(self, earlier: &Self) -> Self {
+        Self { no_signature_tables: self.no_signature_tables || earlier.no_signature_tables, ..self }
+    }
+
+    /// Switches the tables of both curves off, if that is asked for.
+    #[doc(hidden)]
+    pub fn choose_arithmetic(&self) {
+        if self.no_signature_tables {
+            fabric_channel::switch_tables_off();
+            replica_host::keys::switch_tables_off();
+            tracing::info!("signature tables are off");
+        }
+    }
+
+    /// Chooses the arithmetic, opens the audit log and starts the exporter of traces.
     #[doc(hidden)]
     pub fn start(&self) -> io::Result<(Recorders, ExtrasGuard)> {
+        self.choose_arithmetic();
         let (audit, _audit) = self.audit.as_ref().map(AuditLog::open).transpose()?.unzip();
         let (tracer, _exporter) = Tracer::start(&self.traces)?.unzip();
         Ok((Recorders { audit, tracer }, ExtrasGuard { _audit, _exporter }))

@@ -20,6 +20,7 @@ pub struct RecoverArgs {
 /// # Errors
 /// The node runs, or refuses the step. The text names the remedy.
 pub fn run(config: Resolved, extras: &Extras, arguments: RecoverArgs) -> anyhow::Result<()> {
+    extras.choose_arithmetic();
     let action = format!("recover-{:?}", arguments.request.step).to_lowercase();
     let stamp = Stamp::read(&config.data_dir)?;
     let (data_dir, journal_dir) = (config.data_dir.clone(), config.journal_dir.clone());

@@ -10,9 +10,8 @@ use std::sync::Arc;
 use aws_lc_rs::encoding::AsBigEndian as _;
 use aws_lc_rs::hmac;
 use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair as _};
-use mod_smart::{FrontendId, Signature, Signer};
-use replica_host::keys::frontend::verify_frontend;
-use replica_host::keys::{MemberKey, PinnedKey};
+use mod_smart::{Signature, Signer};
+use replica_host::keys::MemberKey;
 use replica_host::net::directory::Contact;
 use replica_host::tls::Spki;
 use replica_host::tls::identity::TlsIdentity;
@@ -127,12 +126,12 @@ impl MemberKey for KeyPair {
     }
 }
 
-/// What verifies that a member's vote key is its own.
-pub(crate) fn pin(member: &Member) -> PinnedKey {
-    let key = FrontendId(member.key.0);
-    PinnedKey::new(move |message, signature| {
-        signature.try_into().is_ok_and(|signature| verify_frontend(key, message, &Signature(signature)))
-    })
+/// From now on AWS-LC verifies every signature in this process. That cannot be undone.
+///
+/// By default, the signatures of busy clients are verified with precomputed tables, which are faster and not audited.
+/// Those of members never are. Call this before the first node starts.
+pub fn switch_signature_tables_off() {
+    replica_host::keys::switch_tables_off();
 }
 
 /// How a member is dialled and recognised.

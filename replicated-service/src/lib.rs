@@ -25,6 +25,6 @@ pub use service_protocol::service::{At, BadState, Service, State};
 pub use self::client::{Client, ClientConfig};
 pub use self::error::Error;
 pub use self::files::{read_membership, write_membership};
-pub use self::key::SecretKey;
+pub use self::key::{SecretKey, switch_signature_tables_off};
 pub use self::local::LocalGroup;
 pub use self::node::{Direct, Node, NodeConfig};

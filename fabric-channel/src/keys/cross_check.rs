@@ -4,23 +4,28 @@
 //! library verifies again every rejected signature, which slows only senders of wrong signatures, and one accepted
 //! signature in [`ACCEPTANCES_PER_CHECK`]. The first disagreement disables the tables.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 /// The counters of the cross-checks in one process.
 #[derive(Debug, Default)]
 pub(crate) struct CrossCheck {
     acceptances: AtomicU64,
     disagreements: AtomicU64,
+    is_switched_off: AtomicBool,
 }
 
 impl CrossCheck {
     pub(crate) const fn new() -> Self {
-        Self { acceptances: AtomicU64::new(0), disagreements: AtomicU64::new(0) }
+        Self {
+            acceptances: AtomicU64::new(0),
+            disagreements: AtomicU64::new(0),
+            is_switched_off: AtomicBool::new(false),
+        }
     }
 
-    /// True until the first disagreement.
+    /// True until the first disagreement, or [`switch_tables_off`].
     pub(crate) fn allows_tables(&self) -> bool {
-        self.disagreements.load(Ordering::Relaxed) == 0
+        self.disagreements.load(Ordering::Relaxed) == 0 && !self.is_switched_off.load(Ordering::Relaxed)
     }
 
     /// The final verdict on a signature for which the tables gave `is_good`.
@@ -45,6 +50,11 @@ impl CrossCheck {
 #[must_use]
 pub fn table_disagreements() -> u64 {
     TABLES.disagreements.load(Ordering::Relaxed)
+}
+
+/// From now on the library verifies every P-256 signature in this process. That cannot be undone.
+pub fn switch_tables_off() {
+    TABLES.is_switched_off.store(true, Ordering::Relaxed);
 }
 
 pub(crate) static TABLES: CrossCheck = CrossCheck::new();

@@ -67,6 +67,12 @@ impl Arithmetic {
     }
 }
 
+/// How many P-256 tables this process holds, for tests.
+#[must_use]
+pub fn table_count() -> usize {
+    PREPARED.len()
+}
+
 static IS_PORTABLE: AtomicBool = AtomicBool::new(false);
 
 static PREPARED: LazyLock<Cache<KeyOctets, Arc<PreparedKey>>> = LazyLock::new(|| Cache::new(PREPARED_KEYS_MAX));

@@ -20,8 +20,10 @@ pub(crate) struct Fingerprint([u8; 32]);
 /// What found a signature valid, in ascending order of trust.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Witness {
-    /// The tables, or the signer itself. Counts only for decisions that are local to the process.
-    Local = 1,
+    /// Counts only for the admission of envelopes.
+    Tables = 1,
+    /// This process has made the signature. Counts for blocks too.
+    Signer,
     /// Counts everywhere.
     Library,
 }
@@ -108,25 +110,25 @@ mod tests {
         let all: Vec<Fingerprint> = (0..100_000).map(fingerprint).collect();
         let mut lost = 0;
         for (at, new) in all.iter().enumerate() {
-            assert!(!CACHE.contains(new, Witness::Local));
+            assert!(!CACHE.contains(new, Witness::Tables));
             CACHE.insert(new, Witness::Library);
             lost += usize::from(!CACHE.contains(&all[at.saturating_sub(8000)], Witness::Library));
         }
         assert!(lost <= 3, "{lost}");
-        assert_eq!(all.iter().filter(|one| CACHE.contains(one, Witness::Local)).count(), VALID_SIGNATURES_MAX);
+        assert_eq!(all.iter().filter(|one| CACHE.contains(one, Witness::Tables)).count(), VALID_SIGNATURES_MAX);
     }
 
     #[test]
     fn only_the_whole_fingerprint_and_a_sufficient_witness_count() {
         static CACHE: ValidSignatures = ValidSignatures::new();
-        assert!(!CACHE.contains(&Fingerprint([0; 32]), Witness::Local), "an unused way");
+        assert!(!CACHE.contains(&Fingerprint([0; 32]), Witness::Tables), "an unused way");
         let (one, mut similar) = (fingerprint(0), fingerprint(0));
         similar.0[31] ^= 1;
-        CACHE.insert(&one, Witness::Local);
-        assert!(CACHE.contains(&one, Witness::Local) && !CACHE.contains(&similar, Witness::Local));
+        CACHE.insert(&one, Witness::Tables);
+        assert!(CACHE.contains(&one, Witness::Tables) && !CACHE.contains(&similar, Witness::Tables));
         assert!(!CACHE.contains(&one, Witness::Library));
         CACHE.insert(&one, Witness::Library);
-        CACHE.insert(&one, Witness::Local);
+        CACHE.insert(&one, Witness::Tables);
         assert!(CACHE.contains(&one, Witness::Library));
     }
 }

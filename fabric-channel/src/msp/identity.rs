@@ -129,6 +129,11 @@ impl Identity {
         self.0.certificate.public_key().verify_over(self.0.signing_hash, message, signature)
     }
 
+    /// As [`Self::verify`], but believes a signature that this process has made.
+    pub(crate) fn verify_unless_own(&self, message: &[u8], signature: &[u8]) -> Result<(), SignatureError> {
+        self.0.certificate.public_key().verify_unless_own(self.0.signing_hash, message, signature)
+    }
+
     /// As [`Self::verify`], but uses the tables of frequent signers and defers the costly part for batching. Only for
     /// decisions that are local to one process.
     pub(crate) fn begin_verifying(&self, message: &[u8], signature: &[u8]) -> Verification {

@@ -95,6 +95,8 @@ impl Settings {
         if extras.audit.is_some() {
             tracing::warn!("{}: [audit] is ignored, because this program keeps no audit log", path.display());
         }
+        // The caller gets no extras, and the setting must not be lost.
+        extras.choose_arithmetic();
         Ok(settings)
     }
 
@@ -113,7 +115,8 @@ impl Settings {
             source: toml::de::Error::custom(error).into(),
         })?;
         let audit = written.audit.take().map(|audit| audit.resolve(path));
-        Ok((written.resolve(path)?, Extras { audit, traces: TraceSettings::from_environment() }))
+        let no_signature_tables = !written.signature_tables;
+        Ok((written.resolve(path)?, Extras { audit, traces: TraceSettings::from_environment(), no_signature_tables }))
     }
 }
 

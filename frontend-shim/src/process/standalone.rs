@@ -104,9 +104,9 @@ impl StandaloneBuilder {
         Settings::load_to_start(path).map(|(settings, extras)| Self { settings, extras })
     }
 
-    /// Keeps this audit log and exports these traces, whatever a file has said.
+    /// Keeps this audit log and exports these traces, whatever a file has said. Signature tables that are off stay off.
     pub fn with_extras(self, extras: Extras) -> Self {
-        Self { extras, ..self }
+        Self { extras: extras.replacing(&self.extras), ..self }
     }
 
     /// Opens the ledgers, begins to connect to the nodes, and listens.

@@ -60,7 +60,7 @@ pub struct Loaded {
 /// # Errors
 /// See [`OrdererYamlError`]; the text names the file and the line, or the variable.
 pub fn load(environment: &Environment, working_dir: &Path) -> Result<Loaded, OrdererYamlError> {
-    load_settings(environment, working_dir).map(|(loaded, _)| loaded)
+    load_settings(environment, working_dir).and_then(|(loaded, settings)| without_extras(loaded, &settings))
 }
 
 #[doc(hidden)]
@@ -68,7 +68,7 @@ pub fn load(environment: &Environment, working_dir: &Path) -> Result<Loaded, Ord
 pub fn load_and_check(environment: &Environment, working_dir: &Path) -> Result<Loaded, OrdererYamlError> {
     let (loaded, settings) = load_checked(environment, working_dir)?;
     match resolve::audit(&settings)? {
-        None => Ok(loaded),
+        None => without_extras(loaded, &settings),
         Some(_) => Err(settings.wrong("BFT.Audit.Dir", NO_AUDIT_LOG)),
     }
 }
@@ -85,10 +85,23 @@ pub(crate) fn load_to_start(
     working_dir: &Path,
 ) -> Result<(Loaded, Extras), OrdererYamlError> {
     let (loaded, settings) = load_checked(environment, working_dir)?;
-    let mut extras = Extras::default();
+    let mut extras = arithmetic(&settings)?;
     extras.audit = resolve::audit(&settings)?;
     extras.traces = TraceSettings::from_variables(environment.beginning_with(""));
     Ok((loaded, extras))
+}
+
+/// For a caller that takes no extras. The choice of the arithmetic must not be lost, so it takes effect at once.
+fn without_extras(loaded: Loaded, settings: &Settings) -> Result<Loaded, OrdererYamlError> {
+    arithmetic(settings)?.choose_arithmetic();
+    Ok(loaded)
+}
+
+/// Extras with nothing but that choice.
+fn arithmetic(settings: &Settings) -> Result<Extras, OrdererYamlError> {
+    let mut extras = Extras::default();
+    extras.no_signature_tables = !settings.flag("BFT.SignatureTables", true)?;
+    Ok(extras)
 }
 
 fn load_checked(environment: &Environment, working_dir: &Path) -> Result<(Loaded, Settings), OrdererYamlError> {

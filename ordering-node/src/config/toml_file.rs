@@ -89,7 +89,7 @@ impl Config {
     #[deprecated(since = "0.2.0", note = "use `NodeBuilder::from_toml`")]
     pub fn load_and_check(path: &Path) -> Result<Resolved, ConfigError> {
         match Self::load_to_start(path)? {
-            (config, Extras { audit: None, .. }) => Ok(config),
+            loaded @ (_, Extras { audit: None, .. }) => Ok(without_extras(loaded)),
             _ => Err(Place { path }.wrong("audit.dir", NO_AUDIT_LOG)),
         }
     }
@@ -116,8 +116,14 @@ impl Config {
     /// # Errors
     /// As [`Config::load`], except for the reading.
     pub fn parse(text: &str, path: &Path) -> Result<Resolved, ConfigError> {
-        resolve(text, path).map(|(config, _)| config)
+        resolve(text, path).map(without_extras)
     }
+}
+
+/// For a caller that takes no extras. The choice of the arithmetic must not be lost, so it takes effect at once.
+fn without_extras((config, extras): (Resolved, Extras)) -> Resolved {
+    extras.choose_arithmetic();
+    config
 }
 
 fn read(path: &Path) -> Result<String, ConfigError> {
@@ -128,6 +134,7 @@ fn resolve(text: &str, path: &Path) -> Result<(Resolved, Extras), ConfigError> {
     let mut written: Written = input_files::toml::read(text).map_err(|error| explain(error, path))?;
     let mut extras = Extras::default();
     extras.audit = written.audit.take().map(|audit| audit.resolve(path));
+    extras.no_signature_tables = !written.signature_tables;
     Ok((written.resolve(path)?, extras))
 }
 
@@ -149,6 +156,8 @@ struct Written {
     stage_times: bool,
     #[serde(default)]
     stage_times_exact: bool,
+    #[serde(default = "yes")]
+    signature_tables: bool,
     connections_max: Option<NonZeroU32>,
     #[serde(default = "default_log")]
     log: String,

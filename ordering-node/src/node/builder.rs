@@ -59,9 +59,9 @@ impl NodeBuilder {
         Ok(Self { extras, file: Some(path), notices, ..Self::new(config) })
     }
 
-    /// Keeps this audit log and exports these traces, whatever a file has said.
+    /// Keeps this audit log and exports these traces, whatever a file has said. Signature tables that are off stay off.
     pub fn with_extras(self, extras: Extras) -> Self {
-        Self { extras, ..self }
+        Self { extras: extras.replacing(&self.extras), ..self }
     }
 
     /// Serves this as `/logspec`. Without it, the node shows the configured levels and refuses to change them.

@@ -1,4 +1,7 @@
-//! Verification of Ed25519 signatures, with precomputed tables for the keys that sign often.
+//! Verification of Ed25519 signatures, with precomputed tables for the clients that sign often.
+//!
+//! What a member has signed goes to [`verify_by_library`]: quorums rest on it, and `f` does not cover a bug that all
+//! nodes share.
 //!
 //! The verdict is that of the library (aws-lc-rs), with or without a table: replicas must agree on every signature,
 //! also with those of releases that have no tables. To limit the harm of a bug, the library verifies again whatever a
@@ -21,56 +24,47 @@ use quick_cache::sync::Cache;
 use self::prepared_key::PreparedKey;
 use self::tables::Tables;
 
-/// Whose key it is. Anyone can invent frontends, so they do not compete with members for tables.
-#[derive(Clone, Copy, Debug)]
-pub(super) enum Owner {
-    Member,
-    Frontend,
+/// Did this client's key sign these bytes?
+pub(super) fn verify_client(key: &[u8; 32], message: &[u8], signature: &Signature) -> bool {
+    VERIFIER.verify(key, message, signature)
 }
 
-/// Did this key sign these bytes?
-pub(super) fn verify(owner: Owner, key: &[u8; 32], message: &[u8], signature: &Signature) -> bool {
-    static VERIFIER: LazyLock<Verifier> = LazyLock::new(Verifier::default);
-    VERIFIER.verify(owner, key, message, signature)
+/// From now on AWS-LC verifies every Ed25519 signature in this process. That cannot be undone.
+pub fn switch_tables_off() {
+    VERIFIER.is_off.store(true, Relaxed);
 }
+
+/// How many Ed25519 tables this process holds, for tests.
+#[must_use]
+pub fn table_count() -> usize {
+    VERIFIER.keys.small.len() + VERIFIER.keys.large.len()
+}
+
+static VERIFIER: LazyLock<Verifier> = LazyLock::new(Verifier::default);
 
 /// The tables of a process, for all its groups.
+#[derive(Default)]
 struct Verifier {
-    members: FrequentKeys,
-    frontends: FrequentKeys,
+    keys: FrequentKeys,
     acceptances: AtomicU32,
-    has_disagreed: AtomicBool,
-}
-
-impl Default for Verifier {
-    fn default() -> Self {
-        Self {
-            members: FrequentKeys::new(SMALL_TABLES_OF_MEMBERS_MAX),
-            frontends: FrequentKeys::new(SMALL_TABLES_OF_FRONTENDS_MAX),
-            acceptances: AtomicU32::new(0),
-            has_disagreed: AtomicBool::new(false),
-        }
-    }
+    /// By the setting, or after a disagreement.
+    is_off: AtomicBool,
 }
 
 impl Verifier {
-    fn verify(&self, owner: Owner, key: &[u8; 32], message: &[u8], signature: &Signature) -> bool {
-        if self.has_disagreed.load(Relaxed) {
+    fn verify(&self, key: &[u8; 32], message: &[u8], signature: &Signature) -> bool {
+        if self.is_off.load(Relaxed) {
             return verify_by_library(key, message, signature);
         }
-        let keys = match owner {
-            Owner::Member => &self.members,
-            Owner::Frontend => &self.frontends,
-        };
-        let by_table = keys.verify(key, message, signature);
+        let by_table = self.keys.verify(key, message, signature);
         if by_table == Some(true) && !self.acceptances.fetch_add(1, Relaxed).is_multiple_of(ACCEPTANCES_PER_CHECK) {
             return true;
         }
         let is_good = verify_by_library(key, message, signature);
         if by_table.is_none() && is_good {
-            keys.count(key);
+            self.keys.count(key);
         }
-        if by_table == Some(!is_good) && !self.has_disagreed.swap(true, Relaxed) {
+        if by_table == Some(!is_good) && !self.is_off.swap(true, Relaxed) {
             tracing::error!(
                 "a signature was judged wrongly by the tables for frequent keys: the library's verdict counted, and no \
                  tables are used for Ed25519 any more. Report this, and test the memory of this machine"
@@ -80,7 +74,7 @@ impl Verifier {
     }
 }
 
-fn verify_by_library(key: &[u8; 32], message: &[u8], signature: &Signature) -> bool {
+pub(super) fn verify_by_library(key: &[u8; 32], message: &[u8], signature: &Signature) -> bool {
     UnparsedPublicKey::new(&ED25519, key).verify(message, &signature.0).is_ok()
 }
 
@@ -93,16 +87,18 @@ struct FrequentKeys {
     verifications: AtomicU64,
 }
 
-impl FrequentKeys {
-    fn new(small_tables_max: usize) -> Self {
+impl Default for FrequentKeys {
+    fn default() -> Self {
         Self {
             large: Tables::new(LARGE_TABLES_MAX),
-            small: Tables::new(small_tables_max),
+            small: Tables::new(SMALL_TABLES_MAX),
             counts: Cache::new(COUNTED_KEYS_MAX),
             verifications: AtomicU64::new(0),
         }
     }
+}
 
+impl FrequentKeys {
     /// The verdict of the key's table, if it has one.
     fn verify(&self, key: &[u8; 32], message: &[u8], signature: &Signature) -> Option<bool> {
         let now = self.verifications.fetch_add(1, Relaxed);
@@ -133,11 +129,9 @@ impl FrequentKeys {
 /// A large table has 296 KiB, and a small one 64 KiB.
 const LARGE_BITS: usize = 7;
 const SMALL_BITS: usize = 4;
-/// For each kind of owner. A member has one vote key for all groups that pin the same key.
 const LARGE_TABLES_MAX: usize = 64;
-const SMALL_TABLES_OF_MEMBERS_MAX: usize = 64;
-const SMALL_TABLES_OF_FRONTENDS_MAX: usize = 2048;
-/// Counts for each kind of owner, about 100 bytes each.
+const SMALL_TABLES_MAX: usize = 2048;
+/// About 100 bytes each.
 const COUNTED_KEYS_MAX: usize = 4096;
 /// A large table costs as much as a dozen verifications without one, and a small table as three.
 const SIGNATURES_BEFORE_LARGE_TABLE: u32 = 128;

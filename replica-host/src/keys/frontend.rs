@@ -17,7 +17,7 @@ use x509_parser::oid_registry;
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 use x509_parser::x509::SubjectPublicKeyInfo;
 
-use super::ed25519::{self, Owner};
+use super::ed25519;
 use crate::stages::Stage;
 use crate::tls::TlsError;
 use crate::tls::identity::TlsIdentity;
@@ -63,7 +63,7 @@ impl std::fmt::Debug for FrontendKey {
 /// Did this frontend's key sign these bytes? What a node's keyring asks for each request.
 #[must_use]
 pub fn verify_frontend(frontend: FrontendId, message: &[u8], signature: &Signature) -> bool {
-    ed25519::verify(Owner::Frontend, &frontend.0, message, signature)
+    ed25519::verify_client(&frontend.0, message, signature)
 }
 
 /// Ties a frontend to the owner of a certificate, for one ordering group.

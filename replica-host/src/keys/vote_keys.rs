@@ -14,7 +14,7 @@ use aws_lc_rs::signature::{ED25519, ParsedPublicKey};
 use mod_smart::{Client, GroupId, Keyring, ReplicaId, Signature};
 use tokio::sync::watch;
 
-use super::ed25519::{self, Owner};
+use super::ed25519::verify_by_library;
 use super::frontend::verify_frontend;
 use super::pinned::PinnedKey;
 use super::vote_binding::{BindingReject, VoteBinding};
@@ -24,6 +24,8 @@ use crate::stages::Stage;
 pub struct VoteKeys {
     group: GroupId,
     pins: Vec<PinnedKey>,
+    /// The same keys, if members also sign with them as clients do. They get no tables.
+    pinned_names: Vec<[u8; 32]>,
     votes: ArcSwap<Vec<Option<Arc<Bound>>>>,
     /// Held while the vote keys are replaced, so that none is lost.
     changing: Mutex<()>,
@@ -64,7 +66,20 @@ impl VoteKeys {
     #[must_use]
     pub fn new(group: GroupId, pins: Vec<PinnedKey>) -> Self {
         let votes = ArcSwap::from_pointee(vec![None; pins.len()]);
-        Self { group, pins, votes, changing: Mutex::new(()), changes: watch::Sender::new(0) }
+        Self { group, pins, pinned_names: Vec::new(), votes, changing: Mutex::new(()), changes: watch::Sender::new(0) }
+    }
+
+    /// The same for members whose long-term keys are Ed25519 keys.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn of_ed25519(group: GroupId, keys: Vec<[u8; 32]>) -> Self {
+        let pin = |key: [u8; 32]| {
+            PinnedKey::new(move |message, signature| {
+                signature.try_into().is_ok_and(|signature| verify_by_library(&key, message, &Signature(signature)))
+            })
+        };
+        let pins = keys.iter().copied().map(pin).collect();
+        Self { pinned_names: keys, ..Self::new(group, pins) }
     }
 
     /// The ordering group it serves.
@@ -148,14 +163,16 @@ impl Keyring for VoteKeys {
         let bound = votes.get(replica.index()).and_then(Option::as_ref);
         bound.is_some_and(|bound| {
             bound.conflicting.is_some()
-                || Stage::VerifyVote
-                    .within(|| ed25519::verify(Owner::Member, &bound.binding.vote_key.0, message, signature))
+                || Stage::VerifyVote.within(|| verify_by_library(&bound.binding.vote_key.0, message, signature))
         })
     }
 
     fn verify_client(&self, client: Client, message: &[u8], signature: &Signature) -> bool {
         match client {
             Client::Replica(replica) => self.verify_replica(replica, message, signature),
+            Client::Frontend(name) if self.pinned_names.contains(&name.0) => {
+                Stage::VerifySeal.within(|| verify_by_library(&name.0, message, signature))
+            }
             Client::Frontend(frontend) => Stage::VerifySeal.within(|| verify_frontend(frontend, message, signature)),
         }
     }

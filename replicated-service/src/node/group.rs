@@ -29,7 +29,7 @@ use super::execution::{Execution, Job};
 use super::peers::Peers;
 use super::store::{Beginning, JOURNAL};
 use crate::error::Error;
-use crate::key::{SecretKey, contact, pin};
+use crate::key::{SecretKey, contact};
 
 /// What the replicas of a node share.
 pub(super) struct Host {
@@ -89,7 +89,7 @@ impl Replica {
     ) -> Result<Self, Error> {
         let (view, number, key) = (membership.view(), membership.number(), &host.key.0);
         let (group, vote_key) = (view.group(), Arc::new(VoteKey::derive(key)));
-        let keyring = Arc::new(VoteKeys::new(group, membership.members().iter().map(pin).collect()));
+        let keyring = Arc::new(VoteKeys::of_ed25519(group, membership.members().iter().map(|it| it.key.0).collect()));
         let (mesh, events) = Mesh::start(MeshSetup {
             group,
             terms: HandshakeParameters::plain(group),

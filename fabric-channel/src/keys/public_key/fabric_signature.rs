@@ -66,6 +66,17 @@ impl PublicKey {
         good_or_wrong(VALID.contains(&claim.fingerprint, Witness::Library) || claim.verify_by_library())
     }
 
+    /// As [`Self::verify_over`], but believes a signature that this process has made.
+    pub(crate) fn verify_unless_own(
+        &self,
+        hash: SigningHash,
+        message: &[u8],
+        signature: &[u8],
+    ) -> Result<(), SignatureError> {
+        let claim = Claim::new(self, hash, message, signature)?;
+        good_or_wrong(VALID.contains(&claim.fingerprint, Witness::Signer) || claim.verify_by_library())
+    }
+
     /// Starts a verification. If the key has a table, the costly part is deferred so that it can be batched.
     pub(crate) fn begin_verifying(&self, hash: SigningHash, message: &[u8], signature: &[u8]) -> Verification {
         match Claim::new(self, hash, message, signature) {
@@ -83,7 +94,7 @@ impl PublicKey {
     /// [`Self::verify`] is not affected.
     pub fn note_own_signature(&self, message: &[u8], signature: &[u8]) {
         if let Ok(claim) = Claim::new(self, SigningHash::Sha256, message, signature) {
-            VALID.insert(&claim.fingerprint, Witness::Local);
+            VALID.insert(&claim.fingerprint, Witness::Signer);
         }
     }
 
@@ -196,7 +207,7 @@ impl Deferred {
         };
         let is_good = by_tables.map_or_else(by_library, |is_good| TABLES.confirm(is_good, by_library));
         if is_good {
-            VALID.insert(&self.fingerprint, Witness::Local);
+            VALID.insert(&self.fingerprint, Witness::Tables);
         }
         is_good
     }
@@ -237,7 +248,7 @@ impl Verification {
 
 /// True if the signature is known to be valid, for a decision that is local to this process.
 fn is_known_here(fingerprint: &Fingerprint) -> bool {
-    VALID.contains(fingerprint, if TABLES.allows_tables() { Witness::Local } else { Witness::Library })
+    VALID.contains(fingerprint, if TABLES.allows_tables() { Witness::Tables } else { Witness::Library })
 }
 
 fn good_or_wrong(is_good: bool) -> Result<(), SignatureError> {
@@ -336,10 +347,20 @@ mod tests {
         // A wrong signature shows that nothing is verified.
         let (signature, hash, wrong) = (sign(b"another"), SigningHash::Sha256, Err(SignatureError::Wrong));
         key.note_own_signature(b"block", &signature);
+        assert_eq!(key.verify_unless_own(hash, b"block", &signature), Ok(()));
         assert_eq!(key.begin_verifying(hash, b"block", &signature).verdict(), Ok(()));
         assert_eq!(key.verify(b"block", &signature), wrong);
         assert_eq!(key.begin_verifying(SigningHash::Sha3, b"block", &signature).verdict(), wrong);
         assert_eq!(other_key.begin_verifying(hash, b"block", &signature).verdict(), wrong);
+    }
+
+    #[test]
+    fn what_the_tables_have_wrongly_accepted_counts_for_no_block() {
+        let (key, sign) = frequent_key("wrongly accepted");
+        let (signature, hash) = (sign(b"another"), SigningHash::Sha256);
+        VALID.insert(&Claim::new(&key, hash, b"block", &signature).unwrap().fingerprint, Witness::Tables);
+        assert_eq!(key.begin_verifying(hash, b"block", &signature).verdict(), Ok(()));
+        assert_eq!(key.verify_unless_own(hash, b"block", &signature), Err(SignatureError::Wrong));
     }
 
     #[test]

@@ -30,6 +30,8 @@ pub(super) struct Written {
     stage_times: bool,
     #[serde(default)]
     stage_times_exact: bool,
+    #[serde(default = "yes")]
+    pub(super) signature_tables: bool,
     connections_max: Option<NonZeroU32>,
     identity: WrittenIdentity,
     msp: Option<WrittenMsp>,

@@ -128,6 +128,12 @@ fn a_node_that_no_first_block_names_may_be_named_later() {
 }
 
 #[test]
+fn signature_tables_are_on_unless_they_are_turned_off() {
+    let is_off = |line| load_with_extras("signature_tables = true", line).unwrap().1.no_signature_tables;
+    assert_eq!(["", "signature_tables = true", "signature_tables = false"].map(is_off), [false, false, true]);
+}
+
+#[test]
 fn a_file_from_windows_is_read() {
     let dir = folder();
     let text = format!("\u{feff}{}", EXAMPLE.replace("= 8192", "= 2e4").replace('\n', "\r\n"));

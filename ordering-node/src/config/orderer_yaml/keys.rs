@@ -244,6 +244,7 @@ const KEYS: &[(&str, Use)] = &[
     ("BFT.Durability", Read),
     ("BFT.Verification", Read),
     ("BFT.EmbeddedFrontend", Read),
+    ("BFT.SignatureTables", Read),
     ("BFT.StageTimes", Read),
     ("BFT.StageTimesExact", Read),
     ("BFT.ConnectionsMax", Read),

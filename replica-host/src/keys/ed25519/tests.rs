@@ -103,15 +103,15 @@ fn unusual_keys_are_left_to_the_library_however_often_they_sign() {
     let unusual = small.chain(mixed).chain(misspelled().into_iter().map(|key| (key, Scalar::ZERO)));
     let (verifier, mut accepted) = (Verifier::default(), 0);
     for (key, secret) in unusual {
-        (0..SIGNATURES_BEFORE_LARGE_TABLE).for_each(|_| verifier.members.count(&key));
+        (0..SIGNATURES_BEFORE_LARGE_TABLE).for_each(|_| verifier.keys.count(&key));
         for message in 0..16 {
             let signature = sign(&key, secret, (Point::mulgen(&nonce).encode(), nonce), &[message]);
-            let is_good = verifier.verify(Owner::Member, &key, &[message], &signature);
+            let is_good = verifier.verify(&key, &[message], &signature);
             assert_eq!(is_good, verify_by_library(&key, &[message], &signature));
             accepted += usize::from(is_good);
         }
     }
-    assert!(accepted > 16 && verifier.members.large.len() + verifier.members.small.len() == 0, "{accepted}");
+    assert!(accepted > 16 && verifier.keys.large.len() + verifier.keys.small.len() == 0, "{accepted}");
 }
 
 #[test]
@@ -132,20 +132,21 @@ fn digits_carry_correctly() {
 }
 
 #[test]
-fn only_valid_signatures_earn_a_table_and_invented_frontends_displace_no_member() {
+fn only_valid_signatures_earn_a_table_and_invented_frontends_displace_no_busy_one() {
     let (verifier, (key, signature)) = (Verifier::default(), signed(0, b"vote"));
     let tables = |keys: &FrequentKeys| (keys.small.len(), keys.large.len());
     for valid in 0..SIGNATURES_BEFORE_LARGE_TABLE {
-        assert!(!verifier.verify(Owner::Member, &key, b"another", &signature));
-        assert_eq!(tables(&verifier.members), (usize::from(valid >= SIGNATURES_BEFORE_SMALL_TABLE), 0));
-        assert!(verifier.verify(Owner::Member, &key, b"vote", &signature));
+        assert!(!verifier.verify(&key, b"another", &signature));
+        assert_eq!(tables(&verifier.keys), (usize::from(valid >= SIGNATURES_BEFORE_SMALL_TABLE), 0));
+        assert!(verifier.verify(&key, b"vote", &signature));
     }
     for number in 1..=LARGE_TABLES_MAX as u32 + 3 {
         let invented = signed(number, b"").0;
-        (0..SIGNATURES_BEFORE_LARGE_TABLE).for_each(|_| verifier.frontends.count(&invented));
+        (0..SIGNATURES_BEFORE_LARGE_TABLE).for_each(|_| verifier.keys.count(&invented));
     }
-    assert_eq!((tables(&verifier.members), tables(&verifier.frontends)), ((0, 1), (3, LARGE_TABLES_MAX)));
-    assert!(verifier.verify(Owner::Member, &key, b"vote", &signature) && !verifier.has_disagreed.load(Relaxed));
+    assert_eq!(tables(&verifier.keys), (4, LARGE_TABLES_MAX));
+    assert!(verifier.keys.large.get(&key, 0).is_some());
+    assert!(verifier.verify(&key, b"vote", &signature) && !verifier.is_off.load(Relaxed));
 }
 
 #[test]
@@ -163,9 +164,9 @@ fn a_wrong_table_is_overruled_and_ends_the_use_of_tables() {
     let ((key, own), (other, foreign)) = (signed(0, b"vote"), signed(1, b"vote"));
     for (first, is_good) in [(&own, true), (&foreign, false)] {
         let verifier = Verifier::default();
-        verifier.members.large.offer(&key, 0, || PreparedKey::new(&other));
-        assert_eq!(verifier.verify(Owner::Member, &key, b"vote", first), is_good);
-        assert!(verifier.has_disagreed.load(Relaxed));
-        assert!((0..3).all(|_| !verifier.verify(Owner::Member, &key, b"vote", &foreign)));
+        verifier.keys.large.offer(&key, 0, || PreparedKey::new(&other));
+        assert_eq!(verifier.verify(&key, b"vote", first), is_good);
+        assert!(verifier.is_off.load(Relaxed));
+        assert!((0..3).all(|_| !verifier.verify(&key, b"vote", &foreign)));
     }
 }

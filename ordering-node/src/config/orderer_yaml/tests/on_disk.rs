@@ -64,6 +64,19 @@ fn a_program_without_an_audit_log_does_not_start_with_its_settings() {
 }
 
 #[test]
+fn signature_tables_are_on_unless_they_are_turned_off() {
+    let machine = Machine::with(&["a.crt", "a.key"]);
+    let is_off = |variable| {
+        let variables =
+            environment(&[("FABRIC_CFG_PATH", "config"), ("ORDERER_ADMIN_TLS_CLIENTROOTCAS", "a.crt"), variable]);
+        load_to_start(&variables, machine.0.path()).ok().map(|(_, extras)| extras.no_signature_tables)
+    };
+    assert_eq!(is_off(("OTHER", "false")), Some(false));
+    assert_eq!(is_off(("ORDERER_BFT_SIGNATURETABLES", "false")), Some(true));
+    assert_eq!(is_off(("ORDERER_BFT_SIGNATURETABLES", "never")), None);
+}
+
+#[test]
 fn a_missing_file_is_named_with_its_key_and_its_line_or_variable() {
     let machine = Machine::with(&["a.crt"]);
     let error = machine.load(&[]).unwrap_err().to_string();
