@@ -7,6 +7,7 @@ use clap::{Args, Parser, Subcommand};
 use replica_host::settings::WrittenSettings;
 
 use super::absent::{AbsentPlan, absent};
+use super::faulty_member::{Attack, FaultyMemberPlan, faulty_member};
 use super::figures::Figures;
 use super::full_disk::{FullDiskPlan, full_disk};
 use super::hand_over::{HandOverPlan, hand_over};
@@ -34,6 +35,10 @@ enum Campaign {
     StopLeader(LeaderArgs),
     /// Let each node in turn give the lead to the next one, under load
     HandOver(HandOverArgs),
+    /// Play a follower that sends 500 empty requests a second under ever new names
+    NameFlood(FaultyMemberArgs),
+    /// Play a member that takes the lead, and orders only a request of its own every 700 ms
+    IdleLeader(FaultyMemberArgs),
     /// Remove everything that a node has stored, under load
     Wipe(WipeArgs),
     /// Fill the disk that all nodes share, make room, take its power away, again and again; needs an administrator
@@ -89,6 +94,15 @@ struct HandOverArgs {
     /// How many leaders, one after another: one leader can do it once a minute
     #[arg(long, value_name = "N", default_value_t = 4, value_parser = clap::value_parser!(u32).range(1..=4))]
     rounds: u32,
+    #[command(flatten)]
+    load: LoadArgs,
+}
+
+#[derive(Clone, Copy, Debug, Args)]
+struct FaultyMemberArgs {
+    /// How long the load lasts without the attack, and then with it
+    #[arg(long, value_name = "SECONDS", default_value_t = 20, value_parser = clap::value_parser!(u64).range(10..=600))]
+    seconds: u64,
     #[command(flatten)]
     load: LoadArgs,
 }
@@ -182,6 +196,8 @@ impl CampaignArgs {
                 let gap_max = mod_smart::Limits::default().request_timeout;
                 hand_over(&HandOverPlan { rounds, load: load.plan(), gap_max }).await
             }
+            Campaign::NameFlood(args) => faulty_member(&args.plan(Attack::NameFlood)).await,
+            Campaign::IdleLeader(args) => faulty_member(&args.plan(Attack::IdleLeader)).await,
             Campaign::Wipe(WipeArgs { rounds, blocks, load }) => {
                 wiped(&WipedPlan { rounds, blocks_before: blocks, load: load.plan() }).await
             }
@@ -221,6 +237,12 @@ impl LeaderArgs {
         let away = Duration::from_secs(self.away);
         let Self { rounds, load, .. } = self;
         LeaderPlan { fault, rounds, away, load: load.plan(), gap_max: promise, gap_median_max: promise }
+    }
+}
+
+impl FaultyMemberArgs {
+    const fn plan(self, attack: Attack) -> FaultyMemberPlan {
+        FaultyMemberPlan { attack, time: Duration::from_secs(self.seconds), load: self.load.plan() }
     }
 }
 

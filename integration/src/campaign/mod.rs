@@ -1,13 +1,14 @@
 //! Fault campaigns on four real nodes, checked from a client's view.
 //!
-//! Nodes are killed, stopped, wiped or starved. Each campaign is one function with a plan: the tests run it with a
-//! small plan, the `campaign` program with a large one, and both print their measurements. At the end of every campaign
-//! all nodes must have one chain of verified blocks. It must hold every acknowledged envelope, none twice, and every
-//! block that a client received.
+//! Nodes are killed, stopped, wiped or starved, or one is malicious. Each campaign is one function with a plan: the tests
+//! run most with a small plan, the `campaign` program with a large one, and both print their measurements. At the end of
+//! every campaign all correct nodes must have one chain of verified blocks. It must hold every acknowledged envelope,
+//! none twice, and every block that a client received.
 
 mod absent;
 mod args;
 mod audit;
+mod faulty_member;
 mod figures;
 mod full_disk;
 mod group;

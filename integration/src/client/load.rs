@@ -28,7 +28,8 @@ pub struct Load {
 #[derive(Debug, Default)]
 struct Record {
     sent: BTreeSet<Key>,
-    acknowledged: BTreeSet<Key>,
+    /// With the time of the first SUCCESS.
+    acknowledged: BTreeMap<Key, Instant>,
     refused: Vec<String>,
     unavailable: BTreeMap<NodeId, u64>,
 }
@@ -106,6 +107,11 @@ impl Load {
     /// # Errors
     /// Envelopes were refused for good, which no correct node does here.
     pub async fn stop(self) -> anyhow::Result<Outcome> {
+        Ok(self.stop_with_times().await?.0)
+    }
+
+    /// The same, and says when each envelope was acknowledged.
+    pub(crate) async fn stop_with_times(self) -> anyhow::Result<(Outcome, BTreeMap<Key, Instant>)> {
         self.stop.cancel();
         for lane in self.lanes {
             lane.await?;
@@ -114,7 +120,8 @@ impl Load {
         if let Some(refusal) = record.refused.first() {
             bail!("{} envelopes were refused, the first with {refusal}", record.refused.len());
         }
-        Ok(Outcome { sent: std::mem::take(&mut record.sent), acknowledged: std::mem::take(&mut record.acknowledged) })
+        let times = std::mem::take(&mut record.acknowledged);
+        Ok((Outcome { sent: std::mem::take(&mut record.sent), acknowledged: times.keys().copied().collect() }, times))
     }
 }
 
@@ -257,7 +264,7 @@ async fn note(pending: Pending, key: Key, id: NodeId, record: Arc<Mutex<Record>>
     let mut record = lock(&record);
     match answer.status {
         Status::Success => {
-            record.acknowledged.insert(key);
+            record.acknowledged.entry(key).or_insert_with(Instant::now);
             return true;
         }
         Status::ServiceUnavailable => *record.unavailable.entry(id).or_default() += 1,
