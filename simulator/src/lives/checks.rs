@@ -6,6 +6,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use channel_life::serving::Verdict;
 use channel_life::trial::Census;
 use fabric_proto::common::HeaderType;
 use fabric_proto::{ChannelId, canonical};
@@ -78,9 +79,9 @@ impl World {
         }
     }
 
-    /// What a node shows as ready: it follows, or has the channel open and votes, also in the former groups that can work.
+    /// Whether a node is well and says so: it follows, or has the channel open and votes, also in the former groups that can work.
     fn is_ready(&self, place: Place, id: &ChannelId) -> bool {
-        if self.late == Some((place, id.clone())) {
+        if self.late == Some((place, id.clone())) || self.is_faulty(place) {
             return true;
         }
         let (Some(peer), Some(ledger)) = (self.peers.get(id), self.served(place, id)) else { return false };
@@ -93,7 +94,8 @@ impl World {
         };
         ledger.certified().is_some_and(|block| block.tip == newest.tip)
             && (era.replica_at(place).is_none() || orders())
-            && ledger.spans().iter().all(is_back)
+            && self.verdict(place, id).is_some_and(Verdict::is_well)
+            && (self.faulty.is_some() || ledger.spans().iter().all(is_back))
     }
 
     pub(super) fn end_faults(&mut self) -> Result<(), Violation> {
@@ -120,10 +122,14 @@ impl World {
                 false
             })?;
         }
+        self.wait_until_nothing_is_owed()?;
+        self.wait_for("liveness", "every node has every block", is_ready)
+    }
+
+    pub(super) fn wait_until_nothing_is_owed(&mut self) -> Result<(), Violation> {
         self.wait_for("acknowledged", "all that was acknowledged is delivered", |world| {
             world.peers.values().all(|it| it.owed.is_empty())
-        })?;
-        self.wait_for("liveness", "every node has every block", is_ready)
+        })
     }
 
     /// In the end no group runs that orders no channel, unless it has lost its quorum and waits with a request.
@@ -144,9 +150,12 @@ impl World {
         })
     }
 
+    /// Through a correct node that says that it takes envelopes.
     pub(super) fn any_route(&mut self, id: &ChannelId) -> Option<Route> {
         let first = self.random.usize(..NODES);
-        (0..NODES).find_map(|at| self.route((first + at) % NODES, id))
+        let takes =
+            |place: &Place| !self.is_faulty(*place) && self.verdict(*place, id).is_some_and(Verdict::takes_envelopes);
+        (0..NODES).map(|at| (first + at) % NODES).filter(takes).find_map(|place| self.route(place, id))
     }
 
     pub(super) fn wait_for(

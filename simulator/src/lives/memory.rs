@@ -2,11 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::sync::Arc;
 
 use block_store::group::OrderingGroup;
 use blockcutter::{Command, Ordering, Rules, Tip};
 use bytes::Bytes;
 use channel_life::life::Stint;
+use channel_life::report::MemberReport;
 use fabric_proto::ChannelId;
 use mod_smart::{Digest, GroupId, InstanceId, Replica, ReplicaId, Time};
 use replica_host::replica::own_requests::OwnRequests;
@@ -95,6 +97,8 @@ pub(super) struct Run {
     /// What it had delivered when it last asked for a decision, to be readmitted.
     pub no_op_at: InstanceId,
     pub trials: usize,
+    /// What it has last told the other members.
+    pub report: Option<Arc<MemberReport>>,
 }
 
 /// An envelope that a group has ordered after its channel had moved.

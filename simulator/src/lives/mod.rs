@@ -1,17 +1,21 @@
 //! Worlds in which an operator works on channels: he creates, moves and removes them, restores nodes, and makes mistakes.
 //!
-//! Four nodes run the real `Life`, `Replica` and block cutter, from the first founding on. A node may crash between any
-//! two steps. Ledgers, journals, certificates and sessions are models (docs/internals/testing.md#worlds-of-channels).
+//! Four nodes run the real `Life`, `Replica`, block cutter and verdict on serving, from the first founding on. A node may
+//! crash between any two steps, and one may lie. Ledgers, journals, certificates and sessions are models
+//! (docs/internals/testing.md#worlds-of-channels).
 
 mod chain;
 mod checks;
 mod clients;
+mod faults;
 mod group;
 mod memory;
 mod node;
 mod operator;
+mod outages;
 mod performer;
 mod replica;
+mod serving;
 mod trial;
 mod upkeep;
 
@@ -28,6 +32,7 @@ use mod_smart::{GroupId, Time};
 use self::chain::Block;
 use self::checks::Peer;
 use self::clients::Submission;
+use self::faults::Faulty;
 use self::memory::History;
 use self::node::Node;
 use crate::checkers::Violation;
@@ -52,6 +57,8 @@ fn run(seed: u64, tells_story: bool) -> Outcome {
         histories: BTreeMap::new(),
         peers: BTreeMap::new(),
         late: None,
+        faulty: None,
+        hanging: None,
         submissions: BTreeMap::new(),
         numbers: 0,
         counts: BTreeMap::new(),
@@ -81,6 +88,9 @@ struct World {
     peers: BTreeMap<ChannelId, Peer>,
     /// A node that the operator has not joined to this channel yet.
     late: Option<(Place, ChannelId)>,
+    faulty: Option<Faulty>,
+    /// A node whose replicas get no message and no request.
+    hanging: Option<Place>,
     submissions: BTreeMap<u64, Submission>,
     numbers: u64,
     counts: BTreeMap<&'static str, u64>,
@@ -135,6 +145,7 @@ impl World {
             Happening::Tell(place, number, input) if is_of(self, place, number) => drop(self.tell(place, *input, None)),
             Happening::Tick(..) | Happening::Tell(..) => {}
             Happening::Wake(seat) => self.wake(seat),
+            Happening::Message { to, .. } | Happening::Request(to, _) if self.hanging == Some(to.0) => {}
             Happening::Message { to, from, bytes } => self.take_message(to, from, bytes),
             Happening::Request(seat, number) => self.take_request(seat, number),
             Happening::Resend(number) => self.send_submission(number),

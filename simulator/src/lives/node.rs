@@ -6,8 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use blockcutter::Level;
+use channel_life::Signers;
 use channel_life::life::{Found, Input, Life, Span, Survey};
 use channel_life::notes::{Left, Notes};
+use channel_life::serving::Judge;
 use fabric_proto::ChannelId;
 use mod_smart::GroupId;
 
@@ -42,6 +44,8 @@ pub(super) struct Process {
     pub groups: BTreeMap<GroupId, Hosted>,
     /// The former groups that it may have to rejoin.
     pub remembered: BTreeMap<GroupId, Rc<Era>>,
+    pub judges: BTreeMap<ChannelId, Judge>,
+    pub signers: Arc<Signers>,
     pub is_gathering: bool,
 }
 
@@ -90,8 +94,9 @@ impl World {
         }
         self.note(|| format!("{place} starts"));
         let (number, life) = (self.next_number(), Life::new(self.rest_time));
-        let (roles, groups, remembered) = Default::default();
-        self.nodes[place].process = Some(Process { number, life, roles, groups, remembered, is_gathering: false });
+        let (roles, groups, remembered, judges, signers) = Default::default();
+        self.nodes[place].process =
+            Some(Process { number, life, roles, groups, remembered, judges, signers, is_gathering: false });
         for id in self.nodes[place].disk.removing.clone() {
             drop(self.tell(place, Input::ResumeRemoval(id), None));
         }

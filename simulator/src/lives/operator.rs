@@ -7,6 +7,7 @@ use std::time::Duration;
 use blockcutter::{Command, Level};
 use channel_life::life::{Input, Refusal};
 use channel_life::notes::Notes;
+use channel_life::serving::Verdict;
 use fabric_channel::authoring::UpdateDraft;
 use fabric_channel::authoring::edit::{self, ConsenterSelector, NewConsenter};
 use fabric_channel::config_transaction;
@@ -21,7 +22,7 @@ use crate::channel::{genesis, updates};
 use crate::checkers::Violation;
 use crate::queue::Place;
 
-type Done = Result<(), Violation>;
+pub(super) type Done = Result<(), Violation>;
 
 /// What the operator keeps in his drawer.
 #[derive(Default)]
@@ -52,18 +53,32 @@ impl World {
         for _ in 0..self.random.u32(6..16) {
             let (name, place) = (["a", "b", "c"][self.random.usize(..3)], self.random.usize(..NODES));
             let id = ChannelId::new(name).map_err(mishap)?;
-            match (self.peers.contains_key(&id), self.random.u8(..16)) {
+            let (exists, procedure) = (self.peers.contains_key(&id), self.random.u8(..18));
+            // A name is used again only with the vote of every member.
+            let tolerates_a_fault = if exists { procedure < 4 } else { drawer.removals(&id) == 0 };
+            if tolerates_a_fault && self.random.u8(..3) == 0 {
+                self.corrupt_a_node();
+            }
+            match (exists, procedure) {
                 (false, _) => self.create(&id, &drawer)?,
                 (true, 0..4) => self.reconfigure(&id, Change::Incarnation(self.next_incarnation(&id)))?,
                 (true, 4..6) => self.change_consenters(&id, place)?,
-                (true, 6..8) => self.restore(place, &mut drawer)?,
+                (true, 6..8) => {
+                    let places = self.in_some_order().into_iter().take(self.random.usize(1..=2));
+                    places.into_iter().try_for_each(|place| self.restore(place, &mut drawer))?;
+                }
                 (true, 8..10) => self.delete_former_group()?,
                 (true, 10..12) => self.remove_everywhere(&id, &mut drawer)?,
                 (true, 12..14) => self.join_again(place, &id)?,
                 (true, 14) => (0..NODES).for_each(|place| self.crash(place)),
+                (true, 15) => self.remove_at_two(&id)?,
+                (true, 16) => self.hang(place)?,
                 (true, _) => _ = self.run_until(3 * self.rest_time, |_| false),
             }
             self.settle()?;
+            if self.faulty.take().is_some() {
+                self.settle()?;
+            }
             drawer.routes.extend(self.any_route(&id).map(|route| (route, drawer.removals(&id))));
             if let Some((route, removals)) = self.random.choice(&drawer.routes) {
                 self.count("envelopes of frontends that were cut off");
@@ -75,15 +90,21 @@ impl World {
                 drawer.backups[place] = Disk { groups: Default::default(), ..self.nodes[place].disk.clone() };
             }
         }
-        self.check_rest()
+        self.check_rest()?;
+        self.end_badly()
     }
 
-    /// In half of all procedures a node crashes: at some time, or between two steps.
-    fn begin(&mut self, procedure: &'static str) {
+    pub(super) fn announce(&mut self, procedure: &'static str) {
         self.count(procedure);
         self.note(|| format!("== {procedure}"));
+    }
+
+    /// In half of the procedures without a faulty member a node crashes: at some time, or between two steps.
+    fn begin(&mut self, procedure: &'static str) {
+        self.announce(procedure);
         let (place, wait) = (self.random.usize(..NODES), Duration::from_millis(self.random.u64(..2_000)));
         match self.random.u8(..6) {
+            _ if self.faulty.is_some() => {}
             0 => self.queue.after(self.now, wait, Happening::Crash(place)),
             1 | 2 => self.nodes[place].fuse = Some(self.random.u32(..12)),
             _ => {}
@@ -150,7 +171,7 @@ impl World {
     }
 
     /// With the genesis block if that is taken, or else with the newest config block.
-    fn join_existing(&mut self, place: Place, id: &ChannelId) -> Done {
+    pub(super) fn join_existing(&mut self, place: Place, id: &ChannelId) -> Done {
         let Some(newest) = self.peers.get(id).map(|peer| Rc::clone(&peer.newest)) else { return Ok(()) };
         let mut why = String::new();
         for block in [0, newest.era.number].into_iter().skip(self.random.usize(..2)).filter_map(|it| newest.at(it)) {
@@ -162,6 +183,7 @@ impl World {
         Err(refused("a join", &why))
     }
 
+    /// He goes on as soon as the node says that it is ready, perhaps with the next node.
     fn restore(&mut self, place: Place, drawer: &mut Drawer) -> Done {
         if !self
             .peers
@@ -175,7 +197,10 @@ impl World {
         self.stop(place);
         self.nodes[place].disk = if self.random.bool() { drawer.backups[place].clone() } else { Disk::default() };
         self.start(place);
-        self.peers.keys().cloned().collect::<Vec<_>>().iter().try_for_each(|id| self.join_existing(place, id))
+        self.peers.keys().cloned().collect::<Vec<_>>().iter().try_for_each(|id| self.join_existing(place, id))?;
+        self.wait_for("liveness", "the restored node says that it is ready", |world| {
+            world.peers.keys().all(|id| world.verdict(place, id).is_some_and(Verdict::is_well))
+        })
     }
 
     /// The manuals of earlier releases allowed it, and those kept no notes.
@@ -304,7 +329,7 @@ impl World {
     }
 
     /// Joins until the node answers. That it has the channel already is as good as a success.
-    fn join(&mut self, place: Place, block: &Rc<Block>) -> Result<Result<(), String>, Violation> {
+    pub(super) fn join(&mut self, place: Place, block: &Rc<Block>) -> Result<Result<(), String>, Violation> {
         let (id, mut answer) = (block.era.channel(), None);
         self.note(|| format!("join {id} at {place} with block {}", block.tip.number));
         self.wait_for("liveness", "a node answers a join", |world| {
@@ -321,7 +346,7 @@ impl World {
         Ok(if let Some(Err(Refusal::Failed(why))) = answer { Err(why) } else { Ok(()) })
     }
 
-    fn remove(&mut self, place: Place, id: &ChannelId) -> Done {
+    pub(super) fn remove(&mut self, place: Place, id: &ChannelId) -> Done {
         self.wait_for("liveness", "a node answers a removal", |world| {
             world.tell(place, Input::Remove(id.clone()), None).is_some()
         })
@@ -339,7 +364,7 @@ impl World {
         now.map_or(NonZeroU32::MIN, |now| now.saturating_add(1))
     }
 
-    fn in_some_order(&mut self) -> [Place; NODES] {
+    pub(super) fn in_some_order(&mut self) -> [Place; NODES] {
         let mut places = std::array::from_fn(|place| place);
         self.random.shuffle(&mut places);
         places

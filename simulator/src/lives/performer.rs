@@ -124,7 +124,10 @@ impl World {
             | ChannelStep::ShowNotTakenOver(_)
             | ChannelStep::ShowShortfall => self.set_role(place, id, Role::Failed),
             ChannelStep::Forget => {
-                self.process_mut(place).into_iter().for_each(|process| _ = process.roles.remove(id));
+                if let Some(process) = self.process_mut(place) {
+                    process.roles.remove(id);
+                    process.judges.remove(id);
+                }
                 return Ok(Some(Input::Forgotten(id.clone())));
             }
             ChannelStep::EndTakeover

@@ -14,6 +14,7 @@ use mod_smart::{
 use replica_host::replica::actions::name_open_sessions;
 use replica_host::replica::own_requests::OwnRequests;
 
+use super::faults::Deed;
 use super::memory::{Hosted, Run, State};
 use super::node::Node;
 use super::{Happening, Seat, World};
@@ -48,7 +49,7 @@ impl World {
         let founding = disk.notes.founding(&view, founders);
         let folder = disk.groups.entry(group).or_default();
         let (instance, left_over) = (folder.store.checkpoint(), folder.spool.clone());
-        let (replica, actions) = folder.store.start((me, view, limits()), founding, || self.random.u64(..))?;
+        let (replica, actions) = folder.store.start((me, view, limits(place)), founding, || self.random.u64(..))?;
         let run = Run {
             me,
             replica,
@@ -63,6 +64,7 @@ impl World {
             witnessed: 0,
             no_op_at: InstanceId(0),
             trials: 0,
+            report: None,
         };
         self.hosted_mut(seat).into_iter().zip([run]).for_each(|(hosted, run)| hosted.run = Some(run));
         instance.into_iter().for_each(|instance| self.restore_state(seat, instance));
@@ -183,6 +185,8 @@ impl World {
                 self.submit_own(seat, requests, events);
             }
             Action::Answer(id, _, Answer::Held) => self.on_held(id.client, me),
+            // The faulty member of these worlds signs nothing false.
+            Action::Report(report) => self.violate("accusation", format!("node {place} reports {report:?}")),
             action => match folder.store.perform(group, me, action) {
                 Some(Effect::Send(to, message)) => self.send(seat, to, &message),
                 Some(Effect::Tell(event)) => {
@@ -212,14 +216,20 @@ impl World {
                 Recipients::Others => place != from,
                 Recipients::One(one) => one.index() == at,
             };
-            if is_meant && self.run_of((place, group)).is_some() {
+            if is_meant && (place == from || !self.does(seat, Deed::Mute)) && self.run_of((place, group)).is_some() {
                 self.after_delay(Happening::Message { to: (place, group), from, bytes: bytes.clone() });
             }
         }
     }
 }
 
-/// An operator of these worlds loses disks more often than a real one.
-fn limits() -> Limits {
-    Limits { checkpoint_interval: 10, readmission_interval: Duration::from_secs(1), ..Limits::default() }
+/// An operator of these worlds loses disks more often than a real one, and has given one node another size of batches.
+fn limits(place: Place) -> Limits {
+    let batch_requests_max = if place == 1 { 2 } else { 400 };
+    Limits {
+        batch_requests_max,
+        checkpoint_interval: 10,
+        readmission_interval: Duration::from_secs(1),
+        ..Limits::default()
+    }
 }

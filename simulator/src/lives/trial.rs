@@ -10,6 +10,7 @@ use fabric_channel::ChannelConfig;
 use fabric_proto::ChannelId;
 
 use super::chain::{Block, Era};
+use super::faults::Deed;
 use super::{Seat, World};
 use crate::queue::Place;
 
@@ -32,11 +33,21 @@ impl World {
 
     pub(super) fn census(&self, group: &OrderingGroup, id: &ChannelId) -> Vec<Reply> {
         let reply = |place: Place| {
-            let standing =
-                Standing { holds_channel: self.served(place, id).is_some(), ..self.standing((place, group.id())) };
+            let standing = match self.false_claim(place, group) {
+                Some(is_well) => Standing { has_begun: true, votes: is_well, holds_channel: is_well },
+                None => {
+                    Standing { holds_channel: self.served(place, id).is_some(), ..self.standing((place, group.id())) }
+                }
+            };
             self.process(place).map_or(Reply::None, |_| Reply::Standing(standing))
         };
         group.consenters().iter().map(|consenter| reply(consenter.id as Place - 1)).collect()
+    }
+
+    /// Whether a member that lies says that all is well, or that nothing is.
+    fn false_claim(&self, place: Place, group: &OrderingGroup) -> Option<bool> {
+        let boasts = self.would(place, Deed::Boast);
+        (group.view().f() > 0 && (boasts || self.would(place, Deed::Deny))).then_some(boasts)
     }
 
     /// Refuses a new channel whose group has begun before, if this node has lost it and is not being readmitted.
@@ -67,7 +78,10 @@ impl World {
             Some(Part { seat, process, witnessed: run.witnessed })
         };
         let parts: Vec<Option<Part>> = group.consenters().iter().map(|it| begin(it.id as Place - 1)).collect();
-        let mut outcomes = vec![None; parts.len()];
+        let claims = group.consenters().iter().map(|it| self.false_claim(it.id as Place - 1, &group));
+        let mut outcomes: Vec<_> = claims
+            .map(|is_well| Some(Outcome(is_well?.then_some(()).ok_or_else(|| "it will not".to_owned()))))
+            .collect();
         self.run_until(TRIAL_TIME, |world| {
             for (part, outcome) in parts.iter().zip(&mut outcomes).filter(|(_, outcome)| outcome.is_none()) {
                 *outcome = part.as_ref().and_then(|part| world.take_part(part, id));

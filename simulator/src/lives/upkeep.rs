@@ -10,6 +10,7 @@ use fabric_proto::ChannelId;
 use mod_smart::request::have_content;
 
 use super::chain::{Block, Ledger};
+use super::faults::Deed;
 use super::memory::Role;
 use super::{Happening, NODES, Seat, World};
 use crate::queue::Place;
@@ -21,12 +22,14 @@ impl World {
         let (roles, seats): (_, Vec<Seat>) =
             (process.roles.clone(), process.groups.keys().map(|it| (place, *it)).collect());
         seats.iter().for_each(|seat| _ = self.tend_group(*seat));
+        seats.iter().for_each(|seat| _ = self.report_to_members(*seat));
         for (id, role) in roles {
             match role {
                 Role::Ordering { group, stint: Some(_), .. } => _ = self.tend_consenter((place, group), &id),
                 Role::Following { stint: Some(_) } => _ = self.follow(place, &id),
                 _ => {}
             }
+            self.judge(place, &id);
         }
         let states = seats.into_iter().filter_map(|seat| self.group_state(seat)).collect();
         drop(self.tell(place, Input::Tick(Duration::from_nanos(self.now.0), states), None));
@@ -62,7 +65,7 @@ impl World {
             self.ask(seat, Bytes::new(), Duration::ZERO);
         }
         self.ask_again(seat);
-        self.pass_on(seat)
+        if self.does(seat, Deed::Withhold) { None } else { self.pass_on(seat) }
     }
 
     fn tend_consenter(&mut self, seat @ (place, group): Seat, id: &ChannelId) -> Option<()> {
@@ -72,6 +75,7 @@ impl World {
         let shared = |other| {
             self.run_of((other, group))
                 .and(self.hosted((other, group))?.channels.get(id))
+                .filter(|_| other == place || !self.does((other, group), Deed::Withhold))
                 .map(|_| self.ledger(other, id))
         };
         let (others, mut ledger): ([Option<Ledger>; NODES], _) = (std::array::from_fn(shared), self.ledger(place, id));

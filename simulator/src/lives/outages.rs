@@ -1,0 +1,80 @@
+//! Mistakes and faults after which some nodes cannot serve, and must say so.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use blockcutter::Level;
+use channel_life::notes::Notes;
+use channel_life::serving::Verdict;
+use fabric_proto::ChannelId;
+
+use super::operator::Done;
+use super::{NODES, World};
+use crate::queue::Place;
+
+impl World {
+    /// The operator removes a channel at two nodes, sees what he has done, and joins them again.
+    pub(super) fn remove_at_two(&mut self, id: &ChannelId) -> Done {
+        self.announce("channels removed at too many nodes");
+        let [one, other, ..] = self.in_some_order();
+        [one, other].into_iter().try_for_each(|place| self.remove(place, id))?;
+        self.check_serving(AT_ONCE)?;
+        self.check_others_are_served(id)?;
+        [one, other].into_iter().try_for_each(|place| self.join_existing(place, id))
+    }
+
+    /// A node stays linked, and its replicas get nothing.
+    pub(super) fn hang(&mut self, place: Place) -> Done {
+        self.announce("nodes that hung");
+        self.hanging = Some(place);
+        for id in self.peers.keys().cloned().collect::<Vec<_>>() {
+            self.any_route(&id).into_iter().for_each(|route| _ = self.send_envelope(&route, true));
+        }
+        self.run_until(AT_ONCE, |_| false);
+        self.wait_until_nothing_is_owed()?;
+        self.check_serving(PROMISED)?;
+        self.hanging = None;
+        Ok(())
+    }
+
+    /// Ends a world with a mistake that no procedure here undoes.
+    pub(super) fn end_badly(&mut self) -> Done {
+        let unmoved = self.peers.values().filter(|peer| peer.newest.era.group.moves() == 0);
+        let genesis = unmoved.filter_map(|peer| peer.newest.at(0)).next().map(Rc::clone);
+        match genesis.filter(|_| self.level < Level::GUARDED && self.random.bool()) {
+            Some(genesis) => {
+                self.announce("channels removed everywhere and joined again below level 5");
+                (0..NODES).try_for_each(|place| self.remove(place, genesis.era.channel()))?;
+                (0..NODES).try_for_each(|place| self.join(place, &genesis).map(drop))?;
+                self.check_serving(AT_ONCE)?;
+                self.check_others_are_served(genesis.era.channel())
+            }
+            None if self.random.u8(..3) == 0 => {
+                self.announce("sites restored without their journals");
+                (0..NODES).for_each(|place| self.stop(place));
+                for node in &mut self.nodes {
+                    node.disk.groups.clear();
+                    if self.level < Level::GUARDED {
+                        node.disk.notes = Notes::default();
+                    }
+                }
+                (0..NODES).for_each(|place| self.start(place));
+                self.check_serving(PROMISED)
+            }
+            None => Ok(()),
+        }
+    }
+
+    fn check_others_are_served(&mut self, stopped: &ChannelId) -> Done {
+        self.wait_for("isolation", "the other channels are served", |world| {
+            let mut others = world.peers.keys().filter(|id| *id != stopped);
+            others.all(|id| (0..NODES).all(|place| world.verdict(place, id).is_some_and(Verdict::is_well)))
+        })
+    }
+}
+
+/// A cause that can be computed shows within two looks: one for a member's report, and one for the verdict.
+const AT_ONCE: Duration = Duration::from_secs(1);
+
+/// Any other shows within the time that the manual names.
+const PROMISED: Duration = Duration::from_secs(15);

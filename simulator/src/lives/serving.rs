@@ -1,0 +1,146 @@
+//! Has each channel of a node judged by the real rules, and checks that "serving" is true.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use channel_life::report::MemberReport;
+use channel_life::serving::{
+    self, Consenter, Evidence, Follower, Group, Heights, Judge, Member, Presence, Sources, Verdict,
+};
+use fabric_proto::ChannelId;
+
+use super::faults::Deed;
+use super::memory::Role;
+use super::{NODES, Seat, World};
+use crate::checkers::Violation;
+use crate::queue::Place;
+
+impl World {
+    pub(super) fn verdict(&self, place: Place, id: &ChannelId) -> Option<&Verdict> {
+        self.process(place)?.judges.get(id).map(Judge::verdict)
+    }
+
+    /// Every correct node that says "serving" after so long must get an envelope into a block that it can show to peers.
+    pub(super) fn check_serving(&mut self, after: Duration) -> Result<(), Violation> {
+        self.run_until(after, |_| false);
+        for id in self.peers.keys().cloned().collect::<Vec<_>>() {
+            let serves =
+                |place: &Place| !self.is_faulty(*place) && self.verdict(*place, &id) == Some(&Verdict::Serving);
+            let serving: Vec<Place> = (0..NODES).filter(serves).collect();
+            let Some(&entry) = self.random.choice(&serving) else {
+                self.count("channels that no node claimed to serve");
+                continue;
+            };
+            let height = self.peers.get(&id).map_or(0, |peer| peer.newest.tip.number + 1);
+            self.route(entry, &id).into_iter().for_each(|route| _ = self.send_envelope(&route, true));
+            self.wait_for("serving", "each node that says so has certified an envelope", |world| {
+                serving.iter().all(|place| world.ledger(*place, &id).next > height)
+            })?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn report_to_members(&mut self, seat: Seat) -> Option<()> {
+        let (hosted, run) = (self.hosted(seat)?, self.run_of(seat)?);
+        let has_blocks = |id: &&ChannelId| self.heights(seat, id).is_some_and(|it| it.stored >= it.taken_up);
+        let mut report = MemberReport {
+            votes: !run.replica.is_silent(),
+            delivered: run.replica.delivered(),
+            channels: hosted.channels.keys().filter(has_blocks).cloned().collect(),
+            ..MemberReport::default()
+        };
+        if self.does(seat, Deed::Boast) {
+            (report.votes, report.delivered.0) = (true, u64::MAX);
+            report.channels.extend(self.peers.keys().cloned());
+        } else if self.does(seat, Deed::Deny) {
+            report = MemberReport::default();
+        }
+        self.run_mut(seat)?.report = Some(Arc::new(report));
+        Some(())
+    }
+
+    pub(super) fn judge(&mut self, place: Place, id: &ChannelId) -> Option<()> {
+        let (now, group) = (Duration::from_nanos(self.now.0), &mut None);
+        let role = match *self.role(place, id)? {
+            Role::Ordering { group: group_id, .. } => {
+                *group = self.group_evidence((place, group_id));
+                let evidence = self.consenter_evidence((place, group_id), id, group.as_ref());
+                evidence.map(Box::new).map_or(serving::Role::Changing, serving::Role::Consenter)
+            }
+            Role::Following { .. } => serving::Role::Follower(self.follower_evidence(place, id)?),
+            Role::Waiting => serving::Role::Changing,
+            Role::Failed => serving::Role::Failed(String::new()),
+        };
+        let evidence = Evidence { height: self.ledger(place, id).next, role };
+        let judge = self.process_mut(place)?.judges.entry(id.clone()).or_insert_with(|| Judge::joined(now));
+        let before = (judge.verdict().state(), judge.verdict().reason());
+        let verdict = judge.judge(now, &evidence);
+        let (state, reason) = (verdict.state(), verdict.reason());
+        if (state, reason) != before {
+            self.note(|| format!("{place} {id}: {state} {reason:?}"));
+        }
+        Some(())
+    }
+
+    fn heights(&self, seat: Seat, id: &ChannelId) -> Option<Heights> {
+        let (channel, ledger) = (self.hosted(seat)?.channels.get(id)?, self.ledger(seat.0, id));
+        let tip = self.state(seat).and_then(|state| state.tip(id)).filter(|_| channel.is_open);
+        let cut = tip.unwrap_or(channel.era.founded_at).number + 1;
+        // A block is stored as it is cut, so whatever is missing has to come from others.
+        Some(Heights { taken_up: cut, cut, stored: ledger.height(), certified: ledger.next })
+    }
+
+    fn consenter_evidence<'a>(&self, seat: Seat, id: &ChannelId, group: Option<&'a Group>) -> Option<Consenter<'a>> {
+        let (channel, heights) = (self.hosted(seat)?.channels.get(id)?, self.heights(seat, id)?);
+        let newest = self.ledger(seat.0, id).newest?;
+        Some(Consenter {
+            group_id: seat.1,
+            group,
+            config: Arc::clone(&newest.era.config),
+            signers: Arc::clone(&self.process(seat.0)?.signers),
+            heights,
+            is_open: channel.is_open,
+            has_blocks_of_group: heights.stored > channel.era.founded_at.number + 1,
+            has_moved: channel.has_moved || newest.era.group.id() != seat.1,
+            has_heartbeats: true,
+            is_starved: heights.stored < heights.cut,
+            has_storage_failed: false,
+            identity_fault: None,
+            link_fault: None,
+            token_fault: None,
+            room_fault: None,
+        })
+    }
+
+    fn group_evidence(&self, seat @ (place, group): Seat) -> Option<Group> {
+        let (hosted, run) = (self.hosted(seat)?, self.run_of(seat)?);
+        let member = |other: &Place| {
+            let report = self.run_of((*other, group)).and_then(|theirs| theirs.report.clone());
+            Member { id: *other as u32 + 1, presence: report.map_or(Presence::Away(None), Presence::Reporting) }
+        };
+        Some(Group {
+            view: hosted.group.view().clone(),
+            me: run.me,
+            members: hosted.members.iter().map(member).collect(),
+            has_begun: self.nodes[place].disk.notes.has_begun(group),
+            is_transferring: run.replica.is_transferring(),
+            delivered: run.replica.delivered(),
+            believed: run.replica.highest_believed(),
+            executed: run.replica.delivered(),
+            has_pending: run.replica.pending().0 > 0,
+        })
+    }
+
+    fn follower_evidence(&self, place: Place, id: &ChannelId) -> Option<Follower> {
+        let (join, ledger) = (self.nodes[place].disk.joined.get(id)?, self.ledger(place, id));
+        let is_onboarding = ledger.next <= join.tip.number;
+        let era = &ledger.newest.as_ref().filter(|_| !is_onboarding).unwrap_or(join).era;
+        let newest = era.members().filter(|it| *it != place).filter_map(|it| self.served(it, id)?.next.checked_sub(1));
+        Some(Follower {
+            is_member: era.replica_at(place).is_some(),
+            is_onboarding,
+            sources: Sources::of(newest.collect(), era.group.view().f()),
+            ..Follower::default()
+        })
+    }
+}
