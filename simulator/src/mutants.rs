@@ -136,7 +136,8 @@ fn run_test(tree: &Tree, arguments: &[String]) -> anyhow::Result<Verdict> {
 }
 
 fn build_simulator(tree: &Tree) -> anyhow::Result<std::path::PathBuf> {
-    build(tree, ["build", "--quiet", "--package", "simulator"])?;
+    // With the features of the whole workspace, it shares its dependencies with the tests.
+    build(tree, ["build", "--quiet", "--workspace", "--bin", "simulator"])?;
     Ok(target(tree).join("debug/simulator"))
 }
 
@@ -152,9 +153,8 @@ fn cargo<'a>(tree: &Tree, arguments: impl IntoIterator<Item = &'a str>) -> anyho
     Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
         .args(arguments)
         .env("CARGO_TARGET_DIR", target(tree))
-        // A mutant changes a few lines, and may leave code unused.
+        // A mutant changes only a few lines.
         .env("CARGO_INCREMENTAL", "1")
-        .env("RUSTFLAGS", "-Awarnings")
         .current_dir(tree.root())
         .output()
         .context("cannot run cargo")

@@ -4,12 +4,12 @@ use clap::Parser;
 
 use crate::mutants::{self, Budget, Tree, Verdict};
 
-/// Builds the simulator with each known mistake and runs seeds until one fails. Takes one to three minutes for each.
+/// Builds the simulator with each known mistake and runs seeds until one fails.
 #[derive(Debug, Parser)]
 pub struct Arguments {
-    /// Only mutants whose name contains this.
+    /// Only mutants whose name contains one of these.
     #[arg(default_value = "")]
-    name: String,
+    names: Vec<String>,
     /// Seeds after which a mutant counts as alive.
     #[arg(long, default_value_t = 2000)]
     seeds: u64,
@@ -29,7 +29,13 @@ pub fn run(arguments: &Arguments) -> anyhow::Result<bool> {
     let tree = Tree::new(mutants::folder());
     let budget = Budget { seeds: arguments.seeds, jobs: arguments.jobs };
     let mut alive = 0;
-    for mutant in mutants::all()?.into_iter().filter(|mutant| mutant.name.contains(&arguments.name)) {
+    let mut chosen = mutants::all()?;
+    chosen.retain(|mutant| arguments.names.iter().any(|name| mutant.name.contains(name)));
+    if !arguments.list {
+        // Mutants of one file follow each other, so that few crates are built again.
+        chosen.sort_by_key(|mutant| (mutant.test.is_some(), mutant.replacements[0].file.clone()));
+    }
+    for mutant in chosen {
         if arguments.list {
             println!("{}: {}", mutant.name, mutant.prose);
             continue;

@@ -63,7 +63,7 @@ impl Mutant {
                 mutant.test = Some(arguments.split_whitespace().map(str::to_owned).collect());
             } else if let Some(numbers) = line.strip_prefix("lives: ") {
                 let given = format!("env.LIFE='{numbers}'");
-                let arguments = ["--config", &given, "-p", "integration", "--test", "replacement", "lives::"];
+                let arguments = ["--config", &given, "--workspace", "--test", "replacement", "lives::"];
                 mutant.test = Some(arguments.map(str::to_owned).to_vec());
             } else if line == "<<<<" {
                 let mut take_until = |end: &str| -> anyhow::Result<String> {
