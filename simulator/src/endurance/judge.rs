@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use mod_smart::{Decision, Digest, Replica};
 
+use super::setting::{Group, Mishap};
 use super::strategy::Plan;
 use crate::checkers::Violation;
 use crate::series::Outcome;
@@ -17,7 +18,7 @@ pub(super) struct Harm {
     wait: Duration,
     /// From the first delivery of an instance to that at another correct replica.
     lag: Duration,
-    /// From the start to the first vote of a correct replica.
+    /// From the start on an empty disk to the first vote of a correct replica.
     founding: Duration,
     /// Of the requests that clients had. Without a liar all are ordered.
     unordered_percent: u64,
@@ -67,13 +68,14 @@ impl Judge {
         self.owed.values_mut().for_each(|since| *since = now);
     }
 
-    pub fn look<'a>(&mut self, correct: impl Iterator<Item = &'a Replica>, now: Duration) {
+    /// Each replica comes with the time at which its disk was new.
+    pub fn look<'a>(&mut self, correct: impl Iterator<Item = (&'a Replica, Duration)>, now: Duration) {
         let harm = &mut self.harm;
         harm.wait = self.owed.values().min().map_or(harm.wait, |since| harm.wait.max(now - *since));
-        for replica in correct {
+        for (replica, born) in correct {
             let next = self.decided.get(replica.delivered().0 as usize);
-            harm.lag = next.map_or(harm.lag, |(_, since)| harm.lag.max(now - *since));
-            harm.founding = if replica.is_silent() { now } else { harm.founding };
+            harm.lag = next.map_or(harm.lag, |(_, since)| harm.lag.max(now - born.max(*since)));
+            harm.founding = if replica.is_silent() { harm.founding.max(now - born) } else { harm.founding };
             harm.leader_changes = harm.leader_changes.max(replica.regency().0);
         }
     }
@@ -92,9 +94,10 @@ impl Harm {
     }
 
     pub fn violation(&self, plan: &Plan) -> Option<Violation> {
+        let is_readmission = matches!(plan.setting.mishap, Some((Mishap::LostDisk(_), _)));
         let broken = [
             ("agreement", self.is_forked),
-            ("founding", self.founding > BOUND),
+            ("voting", self.founding > if is_readmission { READMISSION_BOUND } else { BOUND }),
             ("bounded lag", self.lag > BOUND),
             ("bounded wait", self.wait > BOUND),
             ("throughput", self.unordered_percent >= UNORDERED_PERCENT_MAX),
@@ -103,8 +106,12 @@ impl Harm {
         Some(Violation { property, what: format!("{self}, in {plan}") })
     }
 
-    pub fn record(&self, outcome: &mut Outcome) {
-        *outcome.counts.entry("strategies").or_default() += 1;
+    pub fn record(&self, plan: &Plan, outcome: &mut Outcome) {
+        let is_of_four = plan.setting.group == Group::Flat(4);
+        *outcome.counts.entry(if is_of_four { "strategies" } else { "runs of other groups" }).or_default() += 1;
+        if !is_of_four {
+            return;
+        }
         let figures = [
             ("ms from acknowledgement to order", self.wait.as_millis() as u64),
             ("ms of lag", self.lag.as_millis() as u64),
@@ -128,4 +135,6 @@ impl fmt::Display for Harm {
 }
 
 const BOUND: Duration = Duration::from_secs(10);
+/// A replica that has lost its disk first waits 10 s for the liar to offer what it had promised.
+const READMISSION_BOUND: Duration = Duration::from_secs(15);
 const UNORDERED_PERCENT_MAX: u64 = 50;

@@ -7,7 +7,8 @@ use bytes::Bytes;
 use mod_smart::limits::SESSION_LEAP_MAX;
 use mod_smart::message::DecidedBatch;
 use mod_smart::{
-    Client, Decision, FrontendId, InstanceId, Message, ReplicaId, Request, RequestId, Sealed, Sequence, SessionId, View,
+    Client, Decision, FrontendId, InstanceId, Message, Regency, ReplicaId, Request, RequestId, Sealed, Sequence,
+    SessionId, View,
 };
 
 use super::strategy::{Claim, Deed, Habit, Plan, Topic};
@@ -44,6 +45,9 @@ impl Liar {
                 }
                 if claims(Claim::SlowVotes) {
                     status.accept_time = u64::MAX / 2;
+                }
+                if claims(Claim::FarReadmission) {
+                    (status.is_silent, status.wants) = (true, Regency(1 << 40));
                 }
                 if claims(Claim::Readmission) && self.view.leader(status.regency) != self.me {
                     (status.is_silent, status.wants) = (true, self.view.next_led_by(self.me, status.regency)?);

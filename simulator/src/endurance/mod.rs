@@ -1,18 +1,21 @@
 //! Worlds in which one faulty member attacks the liveness of a group, from before its founding to the end.
 //!
 //! The network is timely, the limits are the defaults, and the load never stops. The liar follows no script but a drawn
-//! [`strategy`]. A seed is a search: it draws some, and then varies the one that does the most harm. The replicas and
-//! the frontends' rules are real (docs/internals/testing.md#worlds-of-endurance).
+//! [`strategy`]. A seed is a search: it draws some, and then varies the one that does the most harm. Every fourth
+//! seed draws other groups instead. The replicas and the frontends' rules are real
+//! (docs/internals/testing.md#worlds-of-endurance).
 
 mod frontend;
 mod judge;
 mod liar;
+mod setting;
 mod strategy;
 mod world;
 
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
 use self::judge::Harm;
+use self::setting::Group;
 use self::strategy::Plan;
 use crate::series::{Outcome, Worlds};
 
@@ -25,15 +28,16 @@ fn search(seed: u64, tells_story: bool) -> Outcome {
     let mut worst: Option<(Plan, Harm)> = None;
     for step in 0..DRAWS + VARIATIONS {
         let plan = match &worst {
+            _ if seed % 4 == 3 => Plan::draw(Group::draw_other(&mut random), &mut random),
             Some((plan, _)) if step >= DRAWS => plan.vary(&mut random),
-            _ => Plan::draw(&mut random),
+            _ => Plan::draw(Group::Flat(4), &mut random),
         };
         // A flood hurts at once, and would draw every search away from the harm that takes several habits.
         let plan = if seed.is_multiple_of(2) { plan } else { plan.without_floods() };
         let harm = world::run(&plan);
         harm.hash(&mut hash);
         outcome.story.extend(tells_story.then(|| format!("{plan}\n    {harm}")));
-        harm.record(&mut outcome);
+        harm.record(&plan, &mut outcome);
         outcome.violation = harm.violation(&plan);
         if outcome.violation.is_some() {
             break;

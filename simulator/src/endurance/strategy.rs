@@ -1,4 +1,4 @@
-//! What the liar does for the whole run, and in which surroundings.
+//! What the liar does for the whole run.
 
 use std::fmt;
 use std::time::Duration;
@@ -7,6 +7,8 @@ use fastrand::Rng;
 use mod_smart::certificate::VoteKind;
 use mod_smart::{Message, ReplicaId};
 
+use super::setting::{Group, Setting, pick};
+
 /// One run.
 #[derive(Clone, Debug)]
 pub(super) struct Plan {
@@ -14,25 +16,12 @@ pub(super) struct Plan {
     pub habits: Vec<Habit>,
 }
 
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Setting {
-    pub liar: ReplicaId,
-    /// Of a message between correct parties. The liar's links take half as long.
-    pub delay: Duration,
-    pub window: u64,
-    pub requests_per_s: u32,
-    /// The frontends are idle until then.
-    pub load_from: Duration,
-    /// A correct member that is down for [`RESTART_TAKES`], and from when.
-    pub restart: Option<(ReplicaId, Duration)>,
-}
-
 /// Something that the liar does to some of the others, from some time on.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Habit {
     pub deed: Deed,
     /// A bit for each member. Frontends are always among them.
-    peers: u8,
+    peers: u16,
     from: Duration,
 }
 
@@ -75,25 +64,27 @@ pub(super) enum Claim {
     Ahead,
     /// While it does not lead, it waits for a readmission in the next regency that it would lead.
     Readmission,
+    /// The same, in a regency far ahead.
+    FarReadmission,
     /// Votes take a long time.
     SlowVotes,
     /// It has seen votes of whoever probes it.
     Acquainted,
 }
 
-pub(super) const MEMBERS: u16 = 4;
-pub(super) const RESTART_TAKES: Duration = Duration::from_secs(1);
-
 impl Plan {
-    pub fn draw(random: &mut Rng) -> Self {
-        let mut deeds = Vec::new();
+    pub fn draw(group: Group, random: &mut Rng) -> Self {
+        let (setting, mut deeds) = (Setting::draw(group, random), Vec::new());
+        if !setting.has_liar() {
+            return Self { setting, habits: Vec::new() };
+        }
         for topic in TOPICS {
             deeds.extend((random.u8(..4) == 0).then(|| Deed::hinder(topic, random)));
         }
         deeds.extend(CLAIMS.map(Deed::Claim).into_iter().filter(|_| random.bool()));
         deeds.extend(random.bool().then(|| Deed::flood(random)));
         deeds.extend((random.u8(..4) == 0).then_some(Deed::Leave));
-        Self { setting: Setting::draw(random), habits: deeds.into_iter().map(|deed| Habit::of(deed, random)).collect() }
+        Self { setting, habits: deeds.into_iter().map(|deed| Habit::of(deed, group, random)).collect() }
     }
 
     pub fn without_floods(mut self) -> Self {
@@ -103,40 +94,24 @@ impl Plan {
 
     /// The same with one habit more, one less, one changed, or in another setting.
     pub fn vary(&self, random: &mut Rng) -> Self {
-        let (mut plan, other) = (self.clone(), Self::draw(random));
+        let Setting { group, liar, .. } = self.setting;
+        let (mut plan, other) = (self.clone(), Self::draw(group, random));
         let at = random.choice(0..plan.habits.len());
         match (random.u8(..6), at) {
-            (0, _) => plan.setting = Setting { liar: plan.setting.liar, ..other.setting }.without_restart_of_the_liar(),
+            (0, _) => plan.setting = Setting::around(group, liar, random),
             (1, Some(at)) => drop(plan.habits.remove(at)),
-            (2 | 3, Some(at)) => plan.habits[at] = Habit::of(plan.habits[at].deed.vary(random), random),
+            (2 | 3, Some(at)) => plan.habits[at] = Habit::of(plan.habits[at].deed.vary(random), group, random),
             _ => plan.habits.splice(..0, random.choice(other.habits)).for_each(drop),
         }
         plan
     }
 }
 
-impl Setting {
-    fn draw(random: &mut Rng) -> Self {
-        let restart = (ReplicaId(random.u16(..MEMBERS)), Duration::from_millis(random.u64(3_000..8_000)));
-        Self {
-            liar: ReplicaId(random.u16(..MEMBERS)),
-            delay: Duration::from_millis(random.u64(5..=25)),
-            window: pick(&[1, 1, 1, 4], random),
-            requests_per_s: pick(&[20, 50, 50, 200], random),
-            load_from: Duration::from_secs(pick(&[0, 0, 4], random)),
-            restart: random.bool().then_some(restart),
-        }
-        .without_restart_of_the_liar()
-    }
-
-    fn without_restart_of_the_liar(self) -> Self {
-        Self { restart: self.restart.filter(|(member, _)| *member != self.liar), ..self }
-    }
-}
-
 impl Habit {
-    fn of(deed: Deed, random: &mut Rng) -> Self {
-        let peers = pick(&[u8::MAX, u8::MAX, 1 << random.u16(..MEMBERS), !(1 << random.u16(..MEMBERS))], random);
+    fn of(deed: Deed, group: Group, random: &mut Rng) -> Self {
+        let view = group.view();
+        let few = (0..view.f()).fold(0, |peers, _| peers | 1 << random.usize(..view.n()));
+        let peers = pick(&[u16::MAX, u16::MAX, few, !few], random);
         let is_late = deed == Deed::Leave || random.u8(..4) == 0;
         let from = if is_late { pick(&[100, 300, 1_000, 3_000, 10_000], random) } else { 0 };
         Self { deed, peers, from: Duration::from_millis(from) }
@@ -196,19 +171,17 @@ impl fmt::Display for Plan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:?}", self.setting)?;
         for Habit { deed, peers, from } in &self.habits {
-            let peers: Vec<_> = (0..MEMBERS).filter(|it| peers >> it & 1 == 1 && *it != self.setting.liar.0).collect();
+            let peers: Vec<_> =
+                self.setting.group.view().replicas().map(|it| it.0).filter(|it| peers >> it & 1 == 1).collect();
             write!(f, "; {deed:?} at {peers:?} from {from:?}")?;
         }
         Ok(())
     }
 }
 
-fn pick<T: Copy>(choices: &[T], random: &mut Rng) -> T {
-    choices[random.usize(..choices.len())]
-}
-
 const TOPICS: [Topic; 11] = {
     use Topic::{Accept, Bodies, CatchUp, Checkpoint, LeaderChange, Offer, Probe, Propose, Request, Status, Write};
     [Propose, Write, Accept, Status, LeaderChange, Checkpoint, Bodies, CatchUp, Request, Offer, Probe]
 };
-const CLAIMS: [Claim; 4] = [Claim::Ahead, Claim::Readmission, Claim::SlowVotes, Claim::Acquainted];
+const CLAIMS: [Claim; 5] =
+    [Claim::Ahead, Claim::Readmission, Claim::FarReadmission, Claim::SlowVotes, Claim::Acquainted];

@@ -1,4 +1,4 @@
-//! Runs one plan: four replicas that start together, two frontends, and links that lose nothing.
+//! Runs one plan: replicas that start together, two frontends, and links that lose nothing.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -7,8 +7,8 @@ use bytes::Bytes;
 use frontend_client::message::RequestAnswer;
 use mod_smart::replica::Founding;
 use mod_smart::{
-    Action, Client, Event, FrontendId, GroupId, InstanceId, Limits, Message, Recipients, Replica, ReplicaId, Request,
-    Sealed, SessionId, Time, View,
+    Action, Client, Event, FrontendId, InstanceId, Message, Recipients, Replica, ReplicaId, Request, Sealed, SessionId,
+    Time, View,
 };
 use replica_host::replica::actions::name_open_sessions;
 use replica_host::replica::own_requests::OwnRequests;
@@ -16,7 +16,8 @@ use replica_host::replica::own_requests::OwnRequests;
 use super::frontend::Frontend;
 use super::judge::{Harm, Judge};
 use super::liar::Liar;
-use super::strategy::{MEMBERS, Plan, RESTART_TAKES, Setting, Topic};
+use super::setting::{GROUP, Mishap, RESTART_TAKES, Setting};
+use super::strategy::{Plan, Topic};
 use crate::keys::{Key, Keys};
 use crate::queue::Queue;
 use crate::store::{Effect, Store};
@@ -35,6 +36,8 @@ struct World {
 #[derive(Default)]
 struct Node {
     store: Store,
+    /// When its disk was new.
+    born: Duration,
     process: Option<Process>,
 }
 
@@ -49,15 +52,14 @@ struct Process {
 enum Happening {
     Tick,
     Start(ReplicaId),
-    Crash(ReplicaId),
+    Mishap(Mishap),
     Wake(ReplicaId),
     Event(ReplicaId, Event),
     Answer(usize, ReplicaId, RequestAnswer),
 }
 
-#[expect(clippy::expect_used, reason = "four members are a view")]
 pub(super) fn run(plan: &Plan) -> Harm {
-    let view = View::flat(GROUP, MEMBERS.into()).expect("a view");
+    let view = plan.setting.group.view();
     let mut world = World {
         setting: plan.setting,
         now: Duration::ZERO,
@@ -68,11 +70,13 @@ pub(super) fn run(plan: &Plan) -> Harm {
         judge: Judge::default(),
         view,
     };
-    (0..MEMBERS).for_each(|member| world.after(Duration::ZERO, Happening::Start(ReplicaId(member))));
-    world.after(TICK, Happening::Tick);
-    if let Some((member, at)) = plan.setting.restart {
-        world.after(at, Happening::Crash(member));
+    match plan.setting.mishap {
+        Some((mishap @ Mishap::TornFirstCommit(_), _)) => world.befall(mishap),
+        Some((mishap, at)) => world.after(at, Happening::Mishap(mishap)),
+        None => {}
     }
+    world.view.replicas().for_each(|member| world.after(Duration::ZERO, Happening::Start(member)));
+    world.after(TICK, Happening::Tick);
     while let Some((now, happening)) = world.queue.pop().filter(|(now, _)| *now < Time(0).after(LENGTH)) {
         world.now = Duration::from_nanos(now.0);
         world.happen(happening);
@@ -93,10 +97,7 @@ impl World {
         match happening {
             Happening::Tick => self.tick(),
             Happening::Start(at) => self.start(at),
-            Happening::Crash(at) => {
-                self.nodes[at.index()].process = None;
-                self.after(RESTART_TAKES, Happening::Start(at));
-            }
+            Happening::Mishap(mishap) => self.befall(mishap),
             Happening::Wake(at) => {
                 let now = Time(0).after(self.now);
                 if self.process(at).is_some_and(|process| process.wake_at.take_if(|due| *due == now).is_some()) {
@@ -113,11 +114,37 @@ impl World {
     }
 
     #[expect(clippy::expect_used, reason = "nothing damages a store here")]
+    fn recover(&self, me: ReplicaId) -> (Replica, Vec<Action>) {
+        let (member, nonce) = ((me, self.view.clone(), self.setting.limits()), || self.now.as_secs() + 1);
+        self.nodes[me.index()].store.start(member, Founding::Unknown, nonce).expect("a replica")
+    }
+
+    fn befall(&mut self, mishap: Mishap) {
+        match mishap {
+            Mishap::Restart(at) => {
+                self.nodes[at.index()].process = None;
+                self.after(RESTART_TAKES, Happening::Start(at));
+            }
+            Mishap::LostDisk(at) => {
+                self.nodes[at.index()] = Node { born: self.now + RESTART_TAKES, ..Node::default() };
+                self.after(RESTART_TAKES, Happening::Start(at));
+            }
+            Mishap::Outage(left) => {
+                self.view
+                    .replicas()
+                    .filter(|at| !left.contains(*at))
+                    .for_each(|at| self.nodes[at.index()].process = None);
+            }
+            Mishap::TornFirstCommit(at) => {
+                let first = self.recover(at).1.into_iter().find(|action| matches!(action, Action::Persist(_)));
+                first.and_then(|record| self.nodes[at.index()].store.perform(GROUP, at, record));
+            }
+        }
+    }
+
     fn start(&mut self, me: ReplicaId) {
-        let limits = Limits { instances_open_max: self.setting.window, ..Limits::default() };
+        let (replica, actions) = self.recover(me);
         let node = &mut self.nodes[me.index()];
-        let (replica, actions) =
-            node.store.start((me, self.view.clone(), limits), Founding::Unknown, || 1).expect("a replica");
         let own_requests = OwnRequests::new(me, SessionId(self.now.as_secs() + 1));
         node.process = Some(Process { replica, own_requests, wake_at: None, no_op_at: InstanceId(0) });
         let mut events = VecDeque::from([Event::Wake]);
@@ -146,8 +173,9 @@ impl World {
         }
         self.attack();
         self.view.replicas().for_each(|at| _ = self.ask_for_progress(at));
-        let correct = self.view.replicas().filter(|at| *at != self.liar.me);
-        let replicas = correct.filter_map(|at| Some(&self.nodes[at.index()].process.as_ref()?.replica));
+        let correct = self.view.replicas().filter(|at| *at != self.liar.me || !self.setting.has_liar());
+        let nodes = correct.map(|at| &self.nodes[at.index()]);
+        let replicas = nodes.filter_map(|node| Some((&node.process.as_ref()?.replica, node.born)));
         self.judge.look(replicas, self.now);
     }
 
@@ -272,11 +300,13 @@ impl World {
     }
 
     fn delay(&self, one: ReplicaId, other: ReplicaId) -> Duration {
-        if [one, other].contains(&self.liar.me) { self.setting.delay / 2 } else { self.setting.delay }
+        let is_late = matches!(self.setting.mishap, Some((Mishap::TornFirstCommit(at), _)) if at != one && at != other);
+        let until_up = if is_late { LATE_LINKS_FROM.saturating_sub(self.now) } else { Duration::ZERO };
+        until_up + if [one, other].contains(&self.liar.me) { self.setting.delay / 2 } else { self.setting.delay }
     }
 }
 
-const GROUP: GroupId = GroupId([5; 32]);
+const LATE_LINKS_FROM: Duration = Duration::from_millis(300);
 const FRONTENDS: u8 = 2;
 const TICK: Duration = Duration::from_millis(10);
 const LENGTH: Duration = Duration::from_secs(25);

@@ -8,3 +8,9 @@ fn no_strategy_that_a_short_search_finds_stops_or_starves_the_order() {
     assert!(summary.failures.is_empty(), "{}", summary.report());
     assert!(summary.maxima["regencies"].0 > 0, "no liar has hurt: {}", summary.report());
 }
+
+#[test]
+fn other_groups_go_on_after_a_lost_disk_and_with_a_bare_quorum() {
+    let summary = WORLDS.series(3..4, 1, 1, false);
+    assert!(summary.failures.is_empty() && summary.counts["runs of other groups"] > 0, "{}", summary.report());
+}
