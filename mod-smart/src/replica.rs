@@ -347,6 +347,9 @@ impl Replica {
             Err(answer) => answer,
         };
         actions.push(Action::Answer(id, digest, answer));
+        if answer == Answer::Stale && self.shares.blames_leader(now) {
+            self.stop(now, StopReason::Overtaken, actions);
+        }
     }
 
     /// Admits a request. If a batch needs it and the pool is full, bodies that no batch needs are dropped first.

@@ -106,9 +106,9 @@ impl Sessions {
         SessionId(self.floor.0.max(SESSION_LEAP_MAX).saturating_add(SESSION_STEP_MAX))
     }
 
-    /// Whether a request under this name bears on who is evicted: it is a frontend's, and the table is full.
-    pub(crate) fn is_charged(&self, client: Client) -> bool {
-        self.clients.len() >= self.clients_max && matches!(client, Client::Frontend(_))
+    /// Whether a further client evicts one.
+    pub(crate) fn is_full(&self) -> bool {
+        self.clients.len() >= self.clients_max
     }
 
     /// Whether ordering this request evicts a session or a client.
@@ -119,7 +119,7 @@ impl Sessions {
         }
         match self.clients.get(&id.client) {
             Some(client) => client.open.len() >= SESSIONS_MAX && !client.open.contains_key(&id.session),
-            None => self.clients.len() >= self.clients_max,
+            None => self.is_full(),
         }
     }
 

@@ -91,10 +91,11 @@ impl Replica {
         }
     }
 
-    /// Restarts the catch-up after a state transfer, with a peer that is still ahead.
+    /// Restarts the catch-up after a state transfer, with the next peer that is still ahead.
     pub(super) fn catch_up_anew(&mut self, now: Time, actions: &mut Vec<Action>) {
+        let next = self.next_source();
         self.catch_up = CatchUp::default();
-        if let Some(peer) = self.next_source() {
+        if let Some(peer) = next {
             self.give_turn(now, peer, actions);
         }
     }

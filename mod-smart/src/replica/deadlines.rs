@@ -7,6 +7,7 @@
 
 use super::Replica;
 use super::leader_timeout::{StopReason, Work};
+use super::shares::Offer;
 use crate::action::{Action, Recipients};
 use crate::id::{Client, Digest, InstanceId, RequestId, Time};
 use crate::message::Message;
@@ -19,8 +20,11 @@ pub(super) struct Deadlines {
     offer: Vec<(RequestId, Digest)>,
     /// Its size. The leader may have to fetch it.
     bytes: usize,
-    /// Whether it had an instance's work of promised requests that were overdue.
-    was_full: bool,
+    /// Whether an instance's work of promised requests was overdue when it was made.
+    had_backlog: bool,
+    /// Requests that the share of names has kept out of an offer, and when. Each was the next of its client, so a leader
+    /// that these clients reach orders them in one round of its lanes.
+    left_out: (Vec<Digest>, Time),
     owed: Option<Owed>,
     /// When an offer was last due.
     offered: Option<Time>,
@@ -32,7 +36,7 @@ pub(super) struct Deadlines {
 #[derive(Clone, Copy, Debug)]
 struct Owed {
     since: Time,
-    /// The last delivery then.
+    /// The group's last delivery then.
     delivered: InstanceId,
     /// What the others had delivered at the deadline, if this replica lagged then. The offer may be in those decisions.
     /// It is fixed once, because a leader can cause ever new lags.
@@ -41,8 +45,9 @@ struct Owed {
 
 impl Deadlines {
     /// The replica starts, enters a regency or begins to vote: the leader gets its whole time.
-    pub(super) const fn restart(&mut self, now: Time) {
+    pub(super) fn restart(&mut self, now: Time) {
         (self.owed, self.counts_from) = (None, now);
+        self.left_out.0.clear();
     }
 
     /// Since when the leader owes an offer.
@@ -58,7 +63,7 @@ impl Replica {
 
     /// Whether more promised requests are overdue than a leader has to order in one instance.
     pub(super) fn has_backlog(&self, now: Time) -> bool {
-        self.deadlines.was_full && self.pending.oldest().is_some_and(|since| now >= since.after(self.timeout()))
+        self.deadlines.had_backlog && self.pending.oldest().is_some_and(|since| now >= since.after(self.timeout()))
     }
 
     /// When to make the next offer, or to repeat the open one, which may have been lost.
@@ -66,6 +71,11 @@ impl Replica {
         let (since, timeout) = (self.pending.oldest()?.max(self.deadlines.counts_from), self.timeout());
         let pause = if self.deadlines.owed.is_some() { timeout * 2 } else { timeout / 4 };
         Some(since.after(timeout).max(self.deadlines.offered.map_or(Time(0), |at| at.after(pause))))
+    }
+
+    /// The instances that an offer may take besides the open ones: two for the leader to fetch it, and a turn for each member.
+    pub(super) fn turns(&self) -> usize {
+        self.view.n() + 2
     }
 
     /// When to give up on the leader, and why.
@@ -81,8 +91,7 @@ impl Replica {
         let timeout = self.timeout();
         let stalled = self.leader_timeout.progress().after(timeout * 2);
         let Some(Owed { since, delivered, .. }) = owed else { return Some((stalled, StopReason::Stalled)) };
-        // Two instances for the leader to fetch the offer, those that are open then, and a turn for each member.
-        let turns = self.view.n() + 2;
+        let turns = self.turns();
         let has_had_turn = self.delivered.0 >= delivered.0 + self.limits.instances_open_max + turns as u64;
         let fetching = 1 + TIMEOUTS_PER_BATCH * self.deadlines.bytes / self.limits.batch_bytes_max.max(1);
         let timeouts = if has_had_turn { fetching.min(turns) } else { turns };
@@ -92,7 +101,7 @@ impl Replica {
 
     /// Closes the offer when nothing of it waits. Called after each event.
     pub(super) fn watch_offer(&mut self, now: Time, actions: &mut Vec<Action>) {
-        let mut is_overtaken = std::mem::take(&mut self.shares.has_leader_exceeded);
+        let mut is_overtaken = false;
         while let Some(&(id, _)) = self.deadlines.offer.last().filter(|request| !self.still_waits(request)) {
             self.deadlines.offer.pop();
             // A request whose session ends comes back as this replica's own. A leader must not be rid of it again that way.
@@ -121,22 +130,29 @@ impl Replica {
             return;
         }
         if self.deadlines.offer.is_empty() {
-            self.make_offer(now);
+            self.make_offer(now, actions);
         }
         self.deadlines.offered = Some(now);
         if !self.deadlines.offer.is_empty() {
-            self.deadlines.owed.get_or_insert(Owed { since: now, delivered: self.delivered, judged_at: None });
+            let delivered = self.highest_believed();
+            self.deadlines.owed.get_or_insert(Owed { since: now, delivered, judged_at: None });
         }
         self.repeat_offer(Recipients::Others, actions);
     }
 
-    fn make_offer(&mut self, now: Time) {
-        let ((offer, bytes), timeout) = (self.select_offer(now), self.timeout());
-        let is_overdue = |digest| self.pending.promised_since(digest).is_some_and(|since| now >= since.after(timeout));
-        let overdue = offer.iter().filter_map(|(_, digest)| self.pending.body(*digest).filter(|_| is_overdue(*digest)));
-        self.deadlines.was_full = Work::of(overdue, &self.limits) == Work::INSTANCE;
-        self.pending.note_offer(self.me, &offer, &self.limits);
-        (self.deadlines.offer, self.deadlines.bytes) = (offer, bytes);
+    fn make_offer(&mut self, now: Time, actions: &mut Vec<Action>) {
+        let (Offer { requests, bytes, left_out }, timeout) = (self.select_offer(now), self.timeout());
+        let overdue = self.pending.promised_by_age().take_while(|(since, _)| now >= since.after(timeout));
+        let overdue = overdue.map(|(_, request)| request).take(self.limits.batch_requests_max);
+        self.deadlines.had_backlog = Work::of(overdue, &self.limits) == Work::INSTANCE;
+        self.pending.note_offer(self.me, &requests, &self.limits);
+        (self.deadlines.offer, self.deadlines.bytes) = (requests, bytes);
+        let (earlier, since) = &self.deadlines.left_out;
+        if !earlier.iter().any(|digest| self.pending.is_waiting(*digest)) {
+            self.deadlines.left_out = (left_out, now);
+        } else if now >= since.after(timeout * 2 * self.turns() as u32) {
+            self.stop(now, StopReason::Overtaken, actions);
+        }
     }
 
     /// Sends the open offer. It names digests; the receivers fetch the bodies that they lack.

@@ -221,6 +221,12 @@ impl Pending {
         self.ages.first().map(|(since, _)| *since)
     }
 
+    /// The promised requests with their arrival times, oldest first.
+    pub(crate) fn promised_by_age(&self) -> impl Iterator<Item = (Time, &Sealed<Request>)> {
+        let all = self.ages.iter().filter_map(|(_, digest)| self.bodies.get(digest));
+        all.filter(|waiting| waiting.lane.is_promised()).map(|waiting| (waiting.since, &waiting.request))
+    }
+
     /// Whether this request waits.
     pub(crate) fn is_waiting(&self, digest: Digest) -> bool {
         self.bodies.contains_key(&digest)

@@ -28,8 +28,8 @@ pub(super) struct Shares {
     proposed: BTreeMap<Lane, Names>,
     /// What the leader has had ordered on its own.
     ordered: Names,
-    /// Whether that was too much, and no STOP has followed yet.
-    pub(super) has_leader_exceeded: bool,
+    /// If that was too much: until when the leader is blamed for sessions that end.
+    blamed_until: Time,
 }
 
 /// The names that were used in the current period.
@@ -39,17 +39,31 @@ struct Names {
     used: BTreeSet<Client>,
 }
 
+/// An offer as it is selected.
+pub(super) struct Offer {
+    pub(super) requests: Vec<(RequestId, Digest)>,
+    pub(super) bytes: usize,
+    /// The next request of each client that has waited too long and whose name is beyond the share.
+    pub(super) left_out: Vec<Digest>,
+}
+
 impl Shares {
     pub(super) fn entered(&mut self) {
-        (self.ordered, self.has_leader_exceeded) = (Names::default(), false);
+        (self.ordered, self.blamed_until) = (Names::default(), Time(0));
+    }
+
+    /// Whether a session that has ended is the leader's doing. Many names alone show nothing: their clients may not have
+    /// reached this replica yet.
+    pub(super) fn blames_leader(&self, now: Time) -> bool {
+        now < self.blamed_until
     }
 }
 
 impl Names {
-    /// Uses a name, unless that makes more than `most`. The period is longer in a group with more faulty members.
+    /// Uses a name, unless that makes more than `most`.
     fn take(&mut self, name: Client, most: usize, now: Time, view: &View) -> bool {
         if now >= self.until {
-            *self = Self { until: now.after(Duration::from_secs(view.f().max(1) as u64)), used: BTreeSet::new() };
+            *self = Self { until: now.after(period(view)), used: BTreeSet::new() };
         }
         self.used.contains(&name) || self.used.len() < most && self.used.insert(name)
     }
@@ -60,7 +74,7 @@ impl Replica {
     pub(super) fn charge(&self, member: ReplicaId, body: &Sealed<Request>) -> Result<Entrance, DropReason> {
         let name = body.value().id.client;
         let is_too_many = self.pending.names_with(member, name) > names_per_member(&self.view);
-        drop_if(self.sessions.is_charged(name) && is_too_many, DropReason::RateLimited)?;
+        drop_if(is_charged(name, &self.sessions, &self.view) && is_too_many, DropReason::RateLimited)?;
         Ok(if self.pending.has_offered(member, body) { Entrance::Offered(member) } else { Entrance::Brought(member) })
     }
 
@@ -70,8 +84,10 @@ impl Replica {
         let most = (self.view.clients_max() / 4).max(2 * names_per_member(&self.view) * (self.view.n() + 1));
         for request in batch {
             let name = request.value().id.client;
-            if self.sessions.is_charged(name) && !self.pending.is_promised(request.digest()) {
-                self.shares.has_leader_exceeded |= !self.shares.ordered.take(name, most, now, &self.view);
+            let is_leaders =
+                is_charged(name, &self.sessions, &self.view) && !self.pending.is_promised(request.digest());
+            if is_leaders && !self.shares.ordered.take(name, most, now, &self.view) {
+                self.shares.blamed_until = now.after(2 * period(&self.view));
             }
         }
     }
@@ -86,9 +102,9 @@ impl Replica {
         later: Option<&Sessions>,
     ) -> Vec<Digest> {
         let (view, sessions) = (&self.view, later.unwrap_or(&self.sessions));
-        let admits = |Candidate { lane, name, promised_since }| {
+        let admits = |Candidate { lane, name, promised_since, .. }| {
             promised_since.is_some()
-                || !sessions.is_charged(name)
+                || !is_charged(name, sessions, view)
                 || self.shares.proposed.entry(lane).or_default().take(name, names_per_member(view), now, view)
         };
         // The members take turns, so each offer is ordered within `n` instances, whatever else waits.
@@ -97,18 +113,34 @@ impl Replica {
         self.pending.next_batch(Selection::new(sessions, &self.limits, view.n()), proposed, first, admits)
     }
 
-    /// The next offer of this replica, and its bytes. In a period it has the names of a few clients that have waited too
-    /// long, and one name from each other lane.
-    pub(super) fn select_offer(&mut self, now: Time) -> (Vec<(RequestId, Digest)>, usize) {
-        let (view, timeout, shares) = (&self.view, self.timeout(), &mut self.shares);
-        let admits = |Candidate { lane, name, promised_since }| match promised_since.filter(|_| lane.is_promised()) {
-            _ if !self.sessions.is_charged(name) => true,
-            Some(since) => now >= since.after(timeout) && shares.offered.take(name, OWN_NAMES_MAX, now, view),
-            None => shares.passed_on.entry(lane).or_default().take(name, 1, now, view),
+    /// The next offer of this replica. In a period it has the names of a few clients that have waited too long, and one name
+    /// from each other lane.
+    pub(super) fn select_offer(&mut self, now: Time) -> Offer {
+        let (view, timeout, shares, mut left_out) = (&self.view, self.timeout(), &mut self.shares, Vec::new());
+        let admits = |Candidate { lane, name, digest, promised_since }| match promised_since {
+            _ if !is_charged(name, &self.sessions, view) => true,
+            _ if !lane.is_promised() => shares.passed_on.entry(lane).or_default().take(name, 1, now, view),
+            Some(since) if now >= since.after(timeout) => {
+                let has_turn = shares.offered.take(name, OWN_NAMES_MAX, now, view);
+                left_out.extend((!has_turn).then_some(digest));
+                has_turn
+            }
+            _ => false,
         };
         self.pending.trim_offers(&self.sessions);
-        self.pending.next_offer(Selection::new(&self.sessions, &self.limits, view.n()), admits)
+        let (requests, bytes) = self.pending.next_offer(Selection::new(&self.sessions, &self.limits, view.n()), admits);
+        Offer { requests, bytes, left_out }
     }
+}
+
+/// Whether a request under this name bears on who is evicted, in a group whose members may lie.
+fn is_charged(name: Client, sessions: &Sessions, view: &View) -> bool {
+    sessions.is_full() && matches!(name, Client::Frontend(_)) && view.has_writes() && view.f() > 0
+}
+
+/// Longer in a group with more faulty members.
+fn period(view: &View) -> Duration {
+    Duration::from_secs(view.f() as u64)
 }
 
 /// Twice what a correct member offers in a period, because the periods of two replicas begin at different times.

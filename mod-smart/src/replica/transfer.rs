@@ -92,7 +92,9 @@ impl Replica {
                 let earlier = self.transfer.incoming.take();
                 let mut incoming = Incoming::new(now, chunk_timeout, checkpoint, manifest);
                 incoming.trust_again(sender);
-                incoming.reuse(&earlier.map(Incoming::into_received).unwrap_or_default());
+                if let Some(earlier) = earlier {
+                    incoming.replace(earlier);
+                }
                 if self.transfer.reuses_chunks && !incoming.is_complete() {
                     let digests = incoming.begin_search();
                     actions.push(Action::FindChunks { instance: incoming.instance(), digests });
@@ -178,7 +180,7 @@ impl Replica {
         for (peer, _) in self.peers.iter().filter(|(peer, at)| **peer != self.me && at.delivered >= instance) {
             incoming.meet(*peer);
         }
-        for (helper, index) in incoming.next_questions(now) {
+        for (helper, index) in incoming.next_questions(now).into_iter().chain(incoming.repeated_questions(&self.view)) {
             send(helper, Message::FetchChunk(instance, index), actions);
         }
     }

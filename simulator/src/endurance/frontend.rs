@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use frontend_client::in_flight::{Answered, InFlight, RequestSender};
-use frontend_client::limits::SESSIONS_APART;
+use frontend_client::limits::{BATCH_ENVELOPES_MAX, SESSIONS_APART};
 use frontend_client::link::Mailbox;
 use frontend_client::message::RequestAnswer;
 use mod_smart::{FrontendId, Limits, ReplicaId, SessionId, View};
@@ -15,9 +15,10 @@ use crate::keys::Key;
 pub(super) struct Frontend {
     /// An arbitrary origin: the rules see only the time since then.
     began: Instant,
-    /// The waiter of a request is the number in its body.
+    /// The waiters of a request are the numbers in its body.
     requests: InFlight<u64, Key, Mailbox>,
     outboxes: Vec<Mailbox>,
+    gathered: Vec<u64>,
     has_session_ended: bool,
     renews_from: Duration,
 }
@@ -28,17 +29,31 @@ impl Frontend {
         let (key, session_window) = (Arc::new(Key::frontend(frontend)), Limits::default().session_window);
         let sender = RequestSender { view: view.clone(), frontend, key, session: SessionId(1), session_window };
         let requests = InFlight::new(sender, outboxes.clone(), Arc::default());
-        Self { began: Instant::now(), requests, outboxes, has_session_ended: false, renews_from: Duration::ZERO }
+        Self {
+            began: Instant::now(),
+            requests,
+            outboxes,
+            gathered: Vec::new(),
+            has_session_ended: false,
+            renews_from: Duration::ZERO,
+        }
     }
 
     pub fn connect(&mut self, to: ReplicaId, now: Duration) {
         self.requests.on_connected(to, self.began + now);
     }
 
-    /// A request for which there is no room is refused.
     pub fn submit(&mut self, number: u64, now: Duration) {
-        if self.requests.has_room() {
-            self.requests.submit(Bytes::copy_from_slice(&number.to_be_bytes()), vec![number], self.began + now);
+        self.gathered.push(number);
+        self.flush(now);
+    }
+
+    /// What has come while there was no room goes into one request, as a frontend's envelopes do.
+    fn flush(&mut self, now: Duration) {
+        if self.requests.has_room() && !self.gathered.is_empty() {
+            let numbers: Vec<_> = self.gathered.drain(..self.gathered.len().min(BATCH_ENVELOPES_MAX)).collect();
+            let body = numbers.iter().flat_map(|number| number.to_be_bytes()).collect();
+            self.requests.submit(body, numbers, self.began + now);
         }
     }
 
@@ -57,6 +72,7 @@ impl Frontend {
             (self.has_session_ended, self.renews_from) = (false, now + SESSIONS_APART);
             self.requests.begin_session(SessionId(1), self.began + now);
         }
+        self.flush(now);
         self.requests.on_wake(self.began + now);
     }
 

@@ -57,7 +57,7 @@ impl Judge {
             Some((first, _)) => self.harm.is_forked |= *first != digest,
             None => self.decided.push((digest, now)),
         }
-        for body in decision.requests.iter().filter_map(|request| request.value().body[..].try_into().ok()) {
+        for &body in decision.requests.iter().flat_map(|request| request.value().body.as_chunks().0) {
             self.ordered.insert(u64::from_be_bytes(body));
             self.owed.remove(&u64::from_be_bytes(body));
         }

@@ -78,13 +78,19 @@ impl Plan {
         if !setting.has_liar() {
             return Self { setting, habits: Vec::new() };
         }
+        // Habits that are drawn one by one seldom work together. So half of all liars do one thing, to the same peers.
+        let manner = random.bool().then(|| random.fork());
+        let draw = |random: &mut Rng| manner.clone().unwrap_or_else(|| random.fork());
         for topic in TOPICS {
-            deeds.extend((random.u8(..4) == 0).then(|| Deed::hinder(topic, random)));
+            deeds.extend((random.u8(..3) == 0).then(|| Deed::hinder(topic, &mut draw(random))));
         }
         deeds.extend(CLAIMS.map(Deed::Claim).into_iter().filter(|_| random.bool()));
         deeds.extend(random.bool().then(|| Deed::flood(random)));
         deeds.extend((random.u8(..4) == 0).then_some(Deed::Leave));
-        Self { setting, habits: deeds.into_iter().map(|deed| Habit::of(deed, group, random)).collect() }
+        Self {
+            setting,
+            habits: deeds.into_iter().map(|deed| Habit::of(deed, group, &mut draw(random).fork())).collect(),
+        }
     }
 
     pub fn without_floods(mut self) -> Self {

@@ -8,13 +8,17 @@ fn channels_go_on_whatever_their_operator_does_by_the_manual() {
     assert!(summary.failures.is_empty(), "{}", summary.report());
     let rare = [
         "chains closed",
+        "channels that no node claimed to serve",
         "consenters replaced in a group of three",
         "crashes between two steps",
         "envelopes left over",
         "former groups rejoined",
         "joins refused",
         "moves that others had to prove",
+        "nodes that hung",
+        "procedures beside a faulty member",
         "remedies taken",
+        "sites restored without their journals",
         "state transfers",
     ];
     assert!(rare.iter().all(|what| summary.counts.contains_key(what)), "{}", summary.report());

@@ -61,14 +61,13 @@ impl Pace {
         self.total += taken;
     }
 
-    /// Returns the average if the window is complete, and starts the next window.
-    fn end(&mut self, now: Time, instances: u64) -> Option<Duration> {
-        let done = self.work.0 / Work::INSTANCE.0;
-        if done < instances || now < self.since.after(PACE_TIME_MIN) {
-            return None;
-        }
-        let ended = std::mem::replace(self, Self::beginning(now));
-        Some(ended.total / u32::try_from(done).unwrap_or(u32::MAX))
+    /// Returns the average if the window is complete, and starts the next window. It ends early once the leader has lost more
+    /// than `slack` against its `limit`, or the slowest leaders would be judged last.
+    fn end(&mut self, now: Time, instances: u64, limit: Duration, slack: Duration) -> Option<Duration> {
+        let done = u32::try_from(self.work.0 / Work::INSTANCE.0).unwrap_or(u32::MAX);
+        let is_complete = u64::from(done) >= instances && now >= self.since.after(PACE_TIME_MIN);
+        let is_lost = self.total > limit.saturating_mul(done).saturating_add(slack);
+        (is_complete || is_lost).then(|| std::mem::replace(self, Self::beginning(now)).total / done.max(1))
     }
 }
 
@@ -114,16 +113,19 @@ impl Replica {
         let (regency, agreed, fine) = (self.regencies.current, self.agreed_accept_time(), self.fine_limit());
         let floor = self.limits.pace_floor.max(self.allowed());
         let coarse = self.trusted_accept_time().saturating_mul(ACCEPT_TIMES_PER_INSTANCE).max(floor);
+        let slack = self.timeout() * self.turns() as u32;
         let leads = self.leader() == self.me;
         let leader_timeout = &mut self.leader_timeout;
-        let window = self.limits.pace_window << leader_timeout.doublings.min(PACE_DOUBLINGS_MAX);
+        let doublings = leader_timeout.doublings.min(PACE_DOUBLINGS_MAX);
+        let (window, long_window) =
+            (self.limits.pace_window << doublings, self.limits.pace_window * WINDOWS_PER_LONG_WINDOW);
         let mut is_slow = false;
-        if let Some(average) = leader_timeout.pace.end(now, window) {
+        if let Some(average) = leader_timeout.pace.end(now, window, coarse, slack * (1 << doublings)) {
             is_slow = average > coarse && !leads;
             leader_timeout.doublings = if is_slow { leader_timeout.doublings + 1 } else { 0 };
             leader_timeout.measurements.entry(regency).or_default().accept_time = agreed;
         }
-        if let Some(average) = leader_timeout.long_pace.end(now, self.limits.pace_window * WINDOWS_PER_LONG_WINDOW) {
+        if let Some(average) = leader_timeout.long_pace.end(now, long_window, fine, slack) {
             is_slow |= average > fine && !leads;
             let measured = Measurement { accept_time: agreed, pace: Some(average) };
             leader_timeout.measurements.insert(regency, measured);

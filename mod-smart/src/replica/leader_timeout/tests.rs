@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use super::pace::Measurement;
+use super::pace::{Measurement, Work};
 use crate::id::{GroupId, InstanceId, Regency, ReplicaId, Time};
 use crate::limits::Limits;
 use crate::quorum::View;

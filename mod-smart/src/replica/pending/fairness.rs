@@ -18,6 +18,7 @@ pub(crate) struct Candidate {
     /// Whose turn it is.
     pub(crate) lane: Lane,
     pub(crate) name: Client,
+    pub(crate) digest: Digest,
     pub(crate) promised_since: Option<Time>,
 }
 
@@ -35,7 +36,7 @@ pub(crate) struct Selection<'a> {
 impl Candidate {
     fn new(lane: Lane, waiting: &Waiting) -> Self {
         let promised_since = waiting.lane.is_promised().then_some(waiting.since);
-        Self { lane, name: waiting.request.value().id.client, promised_since }
+        Self { lane, name: waiting.request.value().id.client, digest: waiting.request.digest(), promised_since }
     }
 }
 
@@ -65,10 +66,10 @@ impl<'a> Selection<'a> {
         fits
     }
 
-    /// Whether so many requests and bytes are a member's part. All members together have a quarter of a batch.
-    fn is_members_part(&self, (requests, bytes): (usize, usize)) -> bool {
+    /// Whether so many requests and bytes are more than a member's part. All members together have a quarter of a batch.
+    fn exceeds_members_part(&self, (requests, bytes): (usize, usize)) -> bool {
         let parts = 4 * self.members;
-        requests >= self.limits.batch_requests_max / parts || bytes >= self.limits.batch_bytes_max / parts
+        requests > (self.limits.batch_requests_max / parts).max(1) || bytes > self.limits.batch_bytes_max / parts
     }
 }
 
@@ -132,7 +133,7 @@ impl Pending {
     }
 
     /// Takes one request from each lane, round after round, up to one that `admits` refuses. A member's lane begins with
-    /// its offer, and gets more than its part only if the clients leave room.
+    /// its offer, and gets more than its part only if the clients leave room, or if it got nothing last time.
     ///
     /// Returns where to begin next time: at the first lane that got nothing, or else one lane further.
     fn take_turns(
@@ -150,13 +151,18 @@ impl Pending {
         let (first, mut passed_over) = (turns.front().map(|(lane, ..)| (*lane, true)), None);
         for has_parts in [true, false] {
             while let Some((lane, mut requests, (count, bytes))) = turns.pop_front() {
+                let untouched = requests.clone();
                 let mut waiting = requests.by_ref().filter_map(|digest| self.bodies.get(digest));
                 let next = waiting.find(|it| selection.lacks(it));
                 let Some(next) = next.filter(|it| admits(Candidate::new(lane, it))) else { continue };
+                let got = (count + 1, bytes + next.request.bytes().len());
+                let is_due = count == 0 && from == Some((lane, false));
+                if has_parts && !lane.is_promised() && !is_due && selection.exceeds_members_part(got) {
+                    resting.push_back((lane, untouched, (count, bytes)));
+                    continue;
+                }
                 if selection.take(next) {
-                    let got = (count + 1, bytes + next.request.bytes().len());
-                    let rests = has_parts && !lane.is_promised() && selection.is_members_part(got);
-                    if rests { &mut resting } else { &mut turns }.push_back((lane, requests, got));
+                    turns.push_back((lane, requests, got));
                     continue;
                 }
                 passed_over = passed_over.or((count == 0).then_some((lane, false)));

@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used)]
 
 use super::*;
-use crate::id::{FrontendId, GroupId};
+use crate::id::{FrontendId, GroupId, Sequence, SessionId};
 use crate::seal::NoKey;
 
 fn request(client: u8, sequence: u64, body: &'static [u8]) -> Sealed<Request> {

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use crate::checkpoint::{Manifest, StableCheckpoint};
 use crate::id::{Digest, InstanceId, ReplicaId, Time};
 use crate::limits::{CHUNKS_ASKED_MAX, CHUNKS_ASKED_PER_HELPER_MAX};
-use crate::quorum::View;
+use crate::quorum::{View, Voters};
 
 /// A partly downloaded state. Every chunk is received, requested or missing.
 #[derive(Debug)]
@@ -19,6 +19,8 @@ pub(super) struct Incoming {
     /// The helper and the deadline of each requested chunk.
     asked: BTreeMap<u32, (ReplicaId, Time)>,
     missing: BTreeSet<u32>,
+    /// Who has been asked for each of the last chunks, if those are asked of several.
+    asked_too: Option<BTreeMap<u32, Voters>>,
     helpers: BTreeMap<ReplicaId, Helper>,
     /// Whether the host is looking for chunks in its own states. No helper is asked meanwhile.
     is_searching: bool,
@@ -59,6 +61,7 @@ impl Incoming {
             chunks: BTreeMap::new(),
             asked: BTreeMap::new(),
             missing,
+            asked_too: None,
             helpers: BTreeMap::new(),
             is_searching: false,
             progress: now,
@@ -98,7 +101,7 @@ impl Incoming {
     }
 
     /// The chunks that have arrived, by their digests.
-    pub(super) fn into_received(self) -> BTreeMap<Digest, Bytes> {
+    fn into_received(self) -> BTreeMap<Digest, Bytes> {
         self.chunks.into_iter().filter_map(|(index, chunk)| Some((self.manifest.chunk(index)?, chunk))).collect()
     }
 
@@ -189,6 +192,26 @@ impl Incoming {
         questions
     }
 
+    /// Takes the place of a state that went out of date before it was complete.
+    pub(super) fn replace(&mut self, earlier: Self) {
+        self.reuse(&earlier.into_received());
+        self.asked_too = Some(BTreeMap::new());
+    }
+
+    /// After such a state, the last chunks are asked of so many helpers that one is correct. Otherwise a faulty one could hold
+    /// back one chunk of each state until that is out of date too.
+    pub(super) fn repeated_questions(&mut self, view: &View) -> Vec<(ReplicaId, u32)> {
+        let (useful, mut questions): (Voters, _) = (self.useful().map(|(id, _)| id).collect(), Vec::new());
+        let Some(asked_too) = self.asked_too.as_mut().filter(|_| self.missing.is_empty()) else { return questions };
+        for (index, (first, _)) in &self.asked {
+            let asked = asked_too.entry(*index).or_default();
+            asked.insert(*first);
+            let more = useful.iter().filter(|helper| !view.is_believable(*asked) && asked.insert(*helper));
+            questions.extend(more.map(|helper| (helper, *index)));
+        }
+        questions
+    }
+
     fn next_helper(&self) -> Option<ReplicaId> {
         let fewest = self.useful().map(|(_, failures)| failures).min()?;
         let load = |id: ReplicaId| self.asked.values().filter(|(helper, _)| *helper == id).count();
@@ -250,6 +273,17 @@ mod tests {
         assert_eq!(later.take(now, HELPER, 2, Bytes::from_static(b"d")), Checked::Right);
         assert!(later.is_complete());
         assert_eq!(later.into_state().2.concat(), b"bcd");
+    }
+
+    #[test]
+    fn one_helper_cannot_hold_back_the_last_chunk_of_state_after_state() {
+        let (mut incoming, view) = (download(20, b"a"), View::flat(crate::GroupId([0; 32]), 4).unwrap());
+        (0..3).for_each(|helper| incoming.meet(ReplicaId(helper)));
+        assert_eq!(incoming.next_questions(Time::default()), [(ReplicaId(0), 0)]);
+        assert_eq!(incoming.repeated_questions(&view), []);
+        incoming.replace(download(10, b"b"));
+        assert_eq!(incoming.repeated_questions(&view), [(ReplicaId(1), 0)]);
+        assert_eq!(incoming.repeated_questions(&view), []);
     }
 
     #[test]

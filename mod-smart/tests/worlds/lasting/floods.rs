@@ -1,9 +1,10 @@
 //! A follower brings requests of its own making, under a correct leader.
 
 use mod_smart::limits::CLIENTS_MAX;
-use mod_smart::{Answer, Limits, Message, Regency, View};
+use mod_smart::{Answer, Client, Limits, Message, Regency, View};
 
-use super::{STEP, empty, is_ordered, say, stranger, stranger_again};
+use super::{LIAR, STEP, empty, is_ordered, say, stranger, stranger_again};
+use crate::kit::keys::request;
 use crate::worlds::world::{GROUP, SECOND, World, regency};
 
 fn with_limits(limits: Limits) -> World {
@@ -105,4 +106,28 @@ fn a_member_that_keeps_its_names_active_does_not_make_a_busy_client_the_next_to_
         say(&mut world, 0..3, &Message::Bodies(vec![stranger(names + round)]));
         world.run(10 * STEP);
     }
+}
+
+#[test]
+fn clients_that_do_not_reach_a_busy_leader_wait_for_no_ration_of_names() {
+    let mut world = World::flat(4, 1);
+    fill_the_table(&mut world);
+    let stranded: Vec<_> = (1..=150).map(|name| stranger_again(name, 2)).collect();
+    stranded.iter().for_each(|request| world.submit_to(request, 1..4));
+    for sequence in 2..700 {
+        world.submit(&stranger_again(0, sequence));
+        world.run(STEP);
+    }
+    assert!(stranded.iter().all(|request| is_ordered(&world, request)));
+}
+
+#[test]
+fn large_requests_of_a_member_take_at_most_every_second_batch() {
+    let mut world = with_limits(Limits { batch_bytes_max: 10_000, ..Limits::default() });
+    let large = |sequence| request(Client::Replica(LIAR), 1, sequence, "x".repeat(9_700));
+    say(&mut world, 0..3, &Message::Bodies((1..=100).map(large).collect()));
+    let requests: Vec<_> = (1..=100).map(|sequence| World::request(1, sequence)).collect();
+    requests.iter().for_each(|request| world.submit(request));
+    assert!(world.run_until(SECOND, |world| requests.iter().all(|request| is_ordered(world, request))));
+    assert!(world.replica(0).delivered().0 <= 8, "{}", world.replica(0).delivered());
 }

@@ -85,6 +85,8 @@ fn a_leader_with_ever_new_names_is_replaced() {
         say(&mut world, 0..3, &Message::Bodies(names));
         world.run(2 * STEP);
     }
+    world.submit(&World::request(1, 1));
+    world.run(5 * STEP);
     assert!(is_replaced(&world));
     assert!((0..3).any(|node| world.replica(node).last_stop_reason() == Some(StopReason::Overtaken)));
 }
@@ -105,9 +107,13 @@ fn push_through(world: &mut World, requests: Vec<Sealed<Request>>) {
 }
 
 #[test]
-fn a_leader_that_keeps_all_its_names_active_is_replaced() {
+fn a_leader_that_keeps_all_its_names_active_is_replaced_once_that_ends_a_session() {
     let mut world = with_a_full_table();
     push_through(&mut world, (0..CLIENTS_MAX as u64).map(|name| stranger_again(name, 2)).collect());
+    assert!(!is_replaced(&world), "they may be clients that have not reached the followers");
+    order(&mut world, &[stranger(CLIENTS_MAX as u64)]);
+    world.submit(&World::request(1, 1));
+    world.run(5 * STEP);
     assert!(is_replaced(&world));
 }
 
@@ -129,7 +135,10 @@ fn names_that_a_leader_leaves_behind_depose_no_successor() {
     let names: Vec<_> = (2_000..4_000).map(stranger).collect();
     propose(&mut world, &names);
     say(&mut world, 0..3, &Message::Bodies(names[1..].to_vec()));
-    world.run(5 * SECOND);
+    for _ in 0..50 {
+        world.run(10 * STEP);
+        world.submit(&World::request(1, 1));
+    }
     assert_eq!(regency(&world, 1), Regency(4));
 }
 
@@ -181,4 +190,16 @@ fn quick_instances_of_its_own_do_not_hide_a_leader_that_orders_only_the_offers()
     }
     assert!(is_replaced(&world));
     assert!((0..3).any(|node| world.replica(node).last_stop_reason() == Some(StopReason::Slow)));
+}
+
+#[test]
+fn a_leader_that_does_little_for_a_backlog_does_not_postpone_the_verdict_by_that() {
+    let mut world = led_by_the_liar();
+    let backlog: Vec<_> = (1..=4_000).map(|sequence| World::request(1, sequence)).collect();
+    backlog.iter().for_each(|request| world.submit(request));
+    for few in backlog.chunks(200).take(8) {
+        world.run(70 * STEP);
+        propose(&mut world, few);
+    }
+    assert!(is_replaced(&world));
 }
