@@ -47,7 +47,7 @@ fn a_leader_cannot_raise_its_own_limits_far() {
     assert_eq!(replica(0, millis(40)).timeout(), millis(640), "sixteen times what is measured");
     let mut raised = replica(0, millis(5_000));
     assert_eq!(raised.timeout(), millis(800));
-    assert_eq!(instances_until_slow(&mut raised, millis(601)), Some(16), "and twelve times as much for its pace");
+    assert_eq!(instances_until_slow(&mut raised, millis(601)), Some(12), "six timeouts lost against 200 ms");
 }
 
 #[test]
@@ -69,7 +69,8 @@ fn what_was_measured_in_an_earlier_turn_of_the_same_leader_counts_no_more() {
 fn a_leader_slower_than_votes_explain_is_slow_over_a_long_window() {
     assert_eq!(instances_until_slow(&mut replica(0, millis(40)), millis(159)), None);
     assert_eq!(instances_until_slow(&mut replica(0, millis(40)), millis(161)), Some(128));
-    assert_eq!(instances_until_slow(&mut replica(0, millis(40)), millis(481)), Some(16));
+    assert_eq!(instances_until_slow(&mut replica(0, millis(40)), millis(481)), Some(12), "six timeouts lost");
+    assert_eq!(instances_until_slow(&mut replica(0, millis(10)), millis(121)), Some(16), "twelve accept times");
 }
 
 #[test]
@@ -93,8 +94,8 @@ fn what_operators_say_that_a_decision_takes_is_allowed_to_every_leader() {
         far.limits.decision_time = decision_time;
         far
     };
-    assert_eq!(instances_until_slow(&mut far(Duration::ZERO), millis(640)), Some(16));
-    assert_eq!(instances_until_slow(&mut far(Duration::ZERO), millis(450)), Some(128));
+    assert_eq!(instances_until_slow(&mut far(Duration::ZERO), millis(640)), Some(11));
+    assert_eq!(instances_until_slow(&mut far(Duration::ZERO), millis(450)), Some(20));
     assert_eq!(instances_until_slow(&mut far(millis(720)), millis(950)), None, "a third more");
     assert_eq!(instances_until_slow(&mut far(millis(720)), millis(970)), Some(16));
     assert_eq!((far(millis(720)).timeout(), far(millis(1_000)).timeout()), (millis(800), millis(1_000)));
