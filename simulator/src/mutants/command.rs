@@ -7,9 +7,9 @@ use crate::mutants::{self, Budget, Tree, Verdict};
 /// Builds the simulator with each known mistake and runs seeds until one fails.
 #[derive(Debug, Parser)]
 pub struct Arguments {
-    /// Only mutants whose name contains one of these.
+    /// Only mutants whose name contains this.
     #[arg(default_value = "")]
-    names: Vec<String>,
+    name: String,
     /// Seeds after which a mutant counts as alive.
     #[arg(long, default_value_t = 2000)]
     seeds: u64,
@@ -30,7 +30,7 @@ pub fn run(arguments: &Arguments) -> anyhow::Result<bool> {
     let budget = Budget { seeds: arguments.seeds, jobs: arguments.jobs };
     let mut alive = 0;
     let mut chosen = mutants::all()?;
-    chosen.retain(|mutant| arguments.names.iter().any(|name| mutant.name.contains(name)));
+    chosen.retain(|mutant| mutant.name.contains(&arguments.name));
     if !arguments.list {
         // Mutants of one file follow each other, so that few crates are built again.
         chosen.sort_by_key(|mutant| (mutant.test.is_some(), mutant.replacements[0].file.clone()));
