@@ -28,6 +28,10 @@ async fn after_two_moves() -> (Orderers, OsString, Bytes) {
     orderers.change(1, &["incarnation"]).await;
     let sent = orderers.order(1, 5).await;
     orderers.check_chain(&sent).await;
+    // A member that was late for that group must vote there before another loses it.
+    for id in 1..=4 {
+        orderers.wait_until_ready(id).await;
+    }
     (orderers, between, other)
 }
 
