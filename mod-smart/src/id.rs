@@ -110,6 +110,21 @@ bytes32! {
     FrontendId
 }
 
+/// Who answers for the clients that submit through it: a member, or an organisation. Unlike the name of a client, it cannot be
+/// had for nothing. It means something only within one node.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Sponsor([u8; 15]);
+
+impl Sponsor {
+    /// The sponsor that the host knows by these parts.
+    pub fn named<P: AsRef<[u8]>>(parts: impl IntoIterator<Item = P>) -> Self {
+        let hash =
+            parts.into_iter().fold(Sha256::new(), |hash, part| hash.chain_update(Sha256::digest(part))).finalize();
+        Self(std::array::from_fn(|at| hash[at]))
+    }
+}
+
 impl Digest {
     /// Hashes a batch: the digests of its requests, in order. An empty batch (a no-op) has a digest too.
     #[must_use]

@@ -133,7 +133,7 @@ impl Replica {
         self.start_clocks(now);
         self.remove_ended_when_due(now);
         match event {
-            Event::Request(request) => self.on_request(now, &request, actions),
+            Event::Request(request) => self.on_request(now, request, actions),
             Event::Message(message) => self.on_message(now, message, actions),
             Event::Connected(peer) => self.on_connected(peer, actions),
             Event::CheckpointTaken { instance, manifest } => self.on_checkpoint_taken(instance, manifest, actions),
@@ -325,17 +325,17 @@ impl Replica {
 
     /// Alg. 1 lines 3 to 5: adds a request to the pool and answers its client. The body is made durable first, so an
     /// answer of `Held` is a promise that survives a crash.
-    fn on_request(&mut self, now: Time, request: &Sealed<Request>, actions: &mut Vec<Action>) {
-        let (id, digest) = (request.value().id, request.digest());
-        let entrance = if self.is_missing(digest) { Entrance::Needed } else { Entrance::Asked };
-        let answer = match self.admit(now, request, entrance) {
+    fn on_request(&mut self, now: Time, mut request: Sealed<Request>, actions: &mut Vec<Action>) {
+        let (id, digest, sponsor) = (request.value().id, request.digest(), request.sponsor.take());
+        let entrance = if self.is_missing(digest) { Entrance::Needed } else { Entrance::Asked(sponsor) };
+        let answer = match self.admit(now, &request, entrance) {
             Ok(is_new) => {
                 self.promises.regain(digest);
                 // A body may be kept because a batch names it, although it will never be ordered for its client.
                 let is_open = self.sessions.state_of(id) != RequestState::Ended && self.sessions.reaches(id);
-                let has_room = !is_open || self.pending.promise(digest, &self.limits);
+                let has_room = !is_open || self.pending.promise_submitted(digest, sponsor, &self.limits);
                 if is_new {
-                    actions.push(Action::Persist(Record::Body(request.clone())));
+                    actions.push(Action::Persist(Record::Body(request)));
                     self.supply(now, digest, actions);
                 }
                 match (is_open, has_room) {

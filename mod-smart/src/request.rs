@@ -4,7 +4,7 @@ use bytes::Bytes;
 use sha2::{Digest as _, Sha256};
 
 use crate::codec::{self, CodecError, Reader, Wire, Writer};
-use crate::id::{Client, Digest, GroupId, ReplicaId, RequestId, SessionId};
+use crate::id::{Client, Digest, GroupId, ReplicaId, RequestId, SessionId, Sponsor};
 use crate::seal::{Domain, Keyring, Reject, Seal, Sealed, Signature, Signer};
 
 /// What a client asks to be ordered.
@@ -73,6 +73,14 @@ impl Sealed<Request> {
         let (request, _) = parse(bytes.clone())?;
         let digest = request.digest();
         Ok(Self::assemble(request, Seal::Request { digest }, bytes))
+    }
+
+    /// Tells the replica through whom the request was submitted. Without a sponsor, every name has a share of its own.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn sponsored_by(mut self, sponsor: Sponsor) -> Self {
+        self.sponsor = Some(sponsor);
+        self
     }
 
     /// Verifies the seal of a request that was decoded as [`Self::trusted`].

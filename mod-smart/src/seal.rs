@@ -6,7 +6,7 @@
 use bytes::Bytes;
 
 use crate::codec::CodecError;
-use crate::id::{Client, Digest, GroupId, ReplicaId};
+use crate::id::{Client, Digest, GroupId, ReplicaId, Sponsor};
 
 /// A value whose origin was checked, with the bytes it arrived as.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -14,6 +14,8 @@ pub struct Sealed<M> {
     value: M,
     seal: Seal,
     bytes: Bytes,
+    /// Set only on a request's way from the host to the replica.
+    pub(crate) sponsor: Option<Sponsor>,
 }
 
 /// How the origin of a sealed value is known.
@@ -33,7 +35,7 @@ pub enum Seal {
 
 impl<M> Sealed<M> {
     pub(crate) const fn assemble(value: M, seal: Seal, bytes: Bytes) -> Self {
-        Self { value, seal, bytes }
+        Self { value, seal, bytes, sponsor: None }
     }
 
     /// The authenticated value.

@@ -190,6 +190,7 @@ where
         host: Arc::clone(&host),
         frontend,
         caller: Arc::clone(&caller),
+        sponsor: host.sponsor_of(&caller),
         refusal: refusal.clone(),
         held_back: BTreeSet::new(),
         hints: Hints::new(&host, caller.replica(), frontend),

@@ -2,6 +2,7 @@
 
 use blockcutter::Verification;
 use bytes::Bytes;
+use mod_smart::id::Sponsor;
 use mod_smart::{Event, Message, ReplicaId, Request, Sealed};
 
 use super::checkers::{Health, Observation};
@@ -46,7 +47,7 @@ impl World {
                     return;
                 }
                 self.nodes[place].remember(&request);
-                self.receive(place, Event::Request(request));
+                self.receive(place, Event::Request(request.sponsored_by(Sponsor::named([[from as u8]]))));
             }
             Frame::Follow(number) => self.push_from(place, from, number),
             Frame::FetchBody(number) => self.push_body(place, from, number),

@@ -19,7 +19,7 @@ use self::fairness::Cursor;
 pub(crate) use self::fairness::{Candidate, Selection};
 use self::ordered_bodies::OrderedBodies;
 use crate::action::Answer;
-use crate::id::{Client, Digest, InstanceId, ReplicaId, RequestId, Time};
+use crate::id::{Client, Digest, InstanceId, ReplicaId, RequestId, Sponsor, Time};
 use crate::limits::{BATCH_REQUESTS_MAX, Limits};
 use crate::request::Request;
 use crate::seal::Sealed;
@@ -34,8 +34,10 @@ pub(crate) struct Pending {
     /// The waiting requests by id. Two bodies can share an id until one is ordered.
     ids: BTreeSet<(RequestId, Digest)>,
     lanes: BTreeMap<Lane, Queue>,
-    /// How many requests have arrived.
-    arrivals: u64,
+    /// The bytes that each sponsor has submitted.
+    sponsored: BTreeMap<Sponsor, usize>,
+    /// How many requests have come or gone.
+    changes: u64,
     bytes: usize,
     unpromised_bytes: usize,
     /// The bytes that were pending at start. The journal does not record which of them were promised.
@@ -66,6 +68,8 @@ struct Waiting {
     request: Sealed<Request>,
     since: Time,
     lane: Lane,
+    /// Who is charged with its bytes.
+    sponsor: Option<Sponsor>,
     /// Its place in that lane.
     place: Place,
     /// How many marks precede its newest record in the journal.
@@ -94,6 +98,10 @@ struct Queue {
     bytes: usize,
     /// In a member's lane, how many requests wait under each name.
     names: BTreeMap<Client, usize>,
+    /// In a client's lane, all who have submitted to it. One that replays another's requests thus cannot take turns away.
+    sponsors: BTreeSet<Sponsor>,
+    /// The count of changes when it was opened, or a request last left it.
+    served: u64,
     /// A member's last offer, in its order. Those requests may wait in any lane, or not have come yet.
     offer: Vec<(RequestId, Digest)>,
 }
@@ -101,8 +109,8 @@ struct Queue {
 /// Why a request enters the pool.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Entrance {
-    /// A client submits it. The client's share and the total bound apply.
-    Asked,
+    /// A client submits it. Its share, that of its sponsor and the total bound apply.
+    Asked(Option<Sponsor>),
     /// A member sends it unasked. The member's share and the total bound apply.
     Brought(ReplicaId),
     /// A member has offered it. The leader must order it, so the member gets twice its share, and may use the reserve.
@@ -161,7 +169,8 @@ impl Pending {
         } else if !self.has_room(lane, cost(request), entrance, limits) {
             return Err(Answer::Overloaded);
         }
-        self.insert(Waiting { request: request.clone(), since: now, lane, place: (0, 0), marks: self.marks });
+        let sponsor = if let Entrance::Asked(sponsor) = entrance { sponsor } else { None };
+        self.insert(Waiting { request: request.clone(), since: now, lane, sponsor, place: (0, 0), marks: self.marks });
         Ok(true)
     }
 
@@ -171,22 +180,40 @@ impl Pending {
         names.map_or(1, |names| names.len() + usize::from(!names.contains_key(&name)))
     }
 
-    /// Marks a request as promised if the bound allows it, and returns whether it is. A request that a batch needed may
-    /// occupy the reserve, which promises must not use.
+    /// Promises a request that its client has submitted, if the shares allow it, and returns whether it is promised.
+    pub(crate) fn promise_submitted(&mut self, digest: Digest, sponsor: Option<Sponsor>, limits: &Limits) -> bool {
+        let Some(Waiting { request, lane, .. }) = self.bodies.get(&digest) else { return true };
+        let own_lane = Lane::Client(request.value().id.client);
+        if *lane != own_lane {
+            if !self.is_within_shares(own_lane, sponsor, cost(request), self.promisable(limits), limits) {
+                return false;
+            }
+            self.note_promise(digest, sponsor);
+        }
+        self.lanes.entry(own_lane).and_modify(|queue| queue.sponsors.extend(sponsor));
+        true
+    }
+
+    /// Promises a request again after a lost disk, if the total bound allows it, and returns whether it is promised.
     pub(crate) fn promise(&mut self, digest: Digest, limits: &Limits) -> bool {
         let Some(size) = self.bodies.get(&digest).map(|waiting| cost(&waiting.request)) else { return true };
-        let promised = self.bytes - self.unpromised_bytes + self.promised_bytes;
-        if promised + size + limits.fetched_bytes_reserve <= limits.pending_bytes_max {
-            self.note_promise(digest);
+        if size <= self.promisable(limits) {
+            self.note_promise(digest, None);
         }
         self.is_promised(digest)
     }
 
-    fn note_promise(&mut self, digest: Digest) {
+    /// The bytes that may still be promised. A request that a batch needed may occupy the reserve, which promises must not use.
+    const fn promisable(&self, limits: &Limits) -> usize {
+        let promised = self.bytes - self.unpromised_bytes + self.promised_bytes;
+        limits.pending_bytes_max.saturating_sub(promised + limits.fetched_bytes_reserve)
+    }
+
+    fn note_promise(&mut self, digest: Digest, sponsor: Option<Sponsor>) {
         if !self.is_promised(digest)
             && let Some(waiting) = self.take(digest)
         {
-            self.insert(Waiting { lane: Lane::Client(waiting.request.value().id.client), ..waiting });
+            self.insert(Waiting { lane: Lane::Client(waiting.request.value().id.client), sponsor, ..waiting });
         }
     }
 
@@ -266,17 +293,17 @@ impl Pending {
         self.ages.remove(&(waiting.since, digest));
         self.ids.remove(&(waiting.request.value().id, digest));
         self.bytes -= size;
+        self.changes += 1;
+        if let Some(sponsor) = waiting.sponsor {
+            subtract(&mut self.sponsored, sponsor, size);
+        }
         self.unpromised_bytes -= if waiting.lane.is_promised() { 0 } else { size };
         if let Entry::Occupied(mut lane) = self.lanes.entry(waiting.lane) {
             let queue = lane.get_mut();
             queue.requests.remove(&(waiting.place, digest));
             queue.bytes -= size;
-            if let Entry::Occupied(mut name) = queue.names.entry(waiting.request.value().id.client) {
-                *name.get_mut() -= 1;
-                if *name.get() == 0 {
-                    name.remove();
-                }
-            }
+            queue.served = self.changes;
+            subtract(&mut queue.names, waiting.request.value().id.client, 1);
             if queue.requests.is_empty() && queue.offer.is_empty() {
                 lane.remove();
             }
@@ -310,13 +337,17 @@ impl Pending {
     /// Gives the request its place in its lane.
     fn insert(&mut self, mut waiting: Waiting) {
         let (id, digest, size) = (waiting.request.value().id, waiting.request.digest(), cost(&waiting.request));
-        self.arrivals += 1;
-        waiting.place = if waiting.lane.is_promised() { (id.session.0, id.sequence.0) } else { (0, self.arrivals) };
-        let queue = self.lanes.entry(waiting.lane).or_default();
+        self.changes += 1;
+        waiting.place = if waiting.lane.is_promised() { (id.session.0, id.sequence.0) } else { (0, self.changes) };
+        let queue =
+            self.lanes.entry(waiting.lane).or_insert_with(|| Queue { served: self.changes, ..Queue::default() });
         queue.requests.insert((waiting.place, digest));
         queue.bytes += size;
         if matches!(waiting.lane, Lane::Member(_)) {
             *queue.names.entry(id.client).or_default() += 1;
+        }
+        if let Some(sponsor) = waiting.sponsor {
+            *self.sponsored.entry(sponsor).or_default() += size;
         }
         self.bytes += size;
         self.unpromised_bytes += if waiting.lane.is_promised() { 0 } else { size };
@@ -347,14 +378,37 @@ impl Pending {
             Entrance::Offered(_) => of_lane / 2 < of_member && fits_with_reserve,
             // No lane outgrows the free space, so a few greedy ones leave room for all others.
             Entrance::Brought(_) => of_lane < of_member && of_lane + size <= free,
-            Entrance::Asked => of_lane + size <= limits.client_pending_bytes_max.min(free),
+            Entrance::Asked(sponsor) => self.is_within_shares(lane, sponsor, size, free, limits),
         }
+    }
+
+    fn is_within_shares(
+        &self,
+        lane: Lane,
+        sponsor: Option<Sponsor>,
+        size: usize,
+        free: usize,
+        limits: &Limits,
+    ) -> bool {
+        let of_lane = self.lanes.get(&lane).map_or(0, |queue| queue.bytes);
+        let of_sponsor = sponsor.and_then(|sponsor| self.sponsored.get(&sponsor)).map_or(0, |bytes| *bytes);
+        of_lane + size <= limits.client_pending_bytes_max && of_lane.max(of_sponsor) + size <= free
     }
 }
 
 impl Lane {
     pub(crate) const fn is_promised(self) -> bool {
         matches!(self, Self::Client(_))
+    }
+}
+
+/// Lowers a count, if there is one, and forgets it at zero.
+fn subtract<K: Ord>(counts: &mut BTreeMap<K, usize>, key: K, amount: usize) {
+    if let Entry::Occupied(mut count) = counts.entry(key) {
+        *count.get_mut() -= amount;
+        if *count.get() == 0 {
+            count.remove();
+        }
     }
 }
 

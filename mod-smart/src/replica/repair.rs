@@ -234,7 +234,7 @@ impl Replica {
             let digest = request.digest();
             let entrance = match (self.is_missing(digest), self.promises.lacks(digest)) {
                 (true, _) => Ok(Entrance::Needed),
-                (false, true) => Ok(Entrance::Asked),
+                (false, true) => Ok(Entrance::Asked(None)),
                 (false, false) => self.charge(sender, request),
             };
             let is_new = entrance.and_then(|it| self.admit(now, request, it).map_err(DropReason::of_refused_body));

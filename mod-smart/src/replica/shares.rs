@@ -117,12 +117,14 @@ impl Replica {
     /// from each other lane.
     pub(super) fn select_offer(&mut self, now: Time) -> Offer {
         let (view, timeout, shares, mut left_out) = (&self.view, self.timeout(), &mut self.shares, Vec::new());
+        // A correct leader may take long to come to these.
+        let crowded = self.pending.crowded();
         let admits = |Candidate { lane, name, digest, promised_since }| match promised_since {
             _ if !is_charged(name, &self.sessions, view) => true,
             _ if !lane.is_promised() => shares.passed_on.entry(lane).or_default().take(name, 1, now, view),
             Some(since) if now >= since.after(timeout) => {
                 let has_turn = shares.offered.take(name, OWN_NAMES_MAX, now, view);
-                left_out.extend((!has_turn).then_some(digest));
+                left_out.extend((!has_turn && !crowded.contains_key(&lane)).then_some(digest));
                 has_turn
             }
             _ => false,

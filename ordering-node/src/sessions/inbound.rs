@@ -12,6 +12,7 @@ use frontend_shim::links::frame::{HEARTBEAT, HEARTBEAT_INTERVAL, HEARTBEATS_WANT
 use frontend_shim::links::hint::{COOPERATES, Hint};
 use frontend_shim::release::{Notice, RELEASE_NOTICE};
 use mod_smart::FrontendId;
+use mod_smart::id::Sponsor;
 use replica_host::net::framing::{FIRST_NOTICE, Frame, FrameReader, encode_frame};
 use replica_host::replica::waiting_room::WaitingRoom;
 use replica_host::stages::Stage;
@@ -33,6 +34,7 @@ pub(super) struct Session {
     pub(super) host: Arc<SessionHost>,
     pub(super) frontend: FrontendId,
     pub(super) caller: Arc<Reader>,
+    pub(super) sponsor: Sponsor,
     /// Why the session ends, once it has lost a right.
     pub(super) refusal: watch::Sender<Option<String>>,
     /// Channels that it has asked for too early, or in vain.
@@ -115,7 +117,7 @@ impl Session {
     async fn submit(&self, bytes: Bytes) {
         let Some(room) = self.work.room(bytes.len()).await else { return };
         let (host, waiting, work) = (Arc::clone(&self.host), self.waiting.clone(), self.work.clone());
-        let sender = Sender { frontend: self.frontend, is_ours: self.caller.is_ours() };
+        let sender = Sender { frontend: self.frontend, is_ours: self.caller.is_ours(), sponsor: self.sponsor };
         tokio::spawn(Stage::Intake.follow(async move {
             match host.take(&room, sender, bytes.clone()).await {
                 Err(NotTaken::Body(Objection::Ahead { channel, sequence })) => {

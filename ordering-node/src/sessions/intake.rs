@@ -5,6 +5,7 @@ use std::sync::Arc;
 use blockcutter::{Command, Objection};
 use bytes::Bytes;
 use fabric_proto::ChannelId;
+use mod_smart::id::Sponsor;
 use mod_smart::{Client, Event, FrontendId, Keyring, Reject, ReplicaId, Request, Sealed, Signature};
 use replica_host::replica::waiting_room::WaitingRoom;
 use replica_host::stages::Stage;
@@ -21,6 +22,7 @@ pub(super) struct Sender {
     pub frontend: FrontendId,
     /// Is it the frontend in our own process? What that has verified and sealed need not be verified again.
     pub is_ours: bool,
+    pub sponsor: Sponsor,
 }
 
 impl SessionHost {
@@ -45,7 +47,7 @@ impl SessionHost {
         };
         let checked = if is_cheap { Some(check()) } else { room.run(check).await };
         let Some(request) = checked.ok_or(NotTaken::Panicked)?? else { return Ok(()) };
-        drop(self.inbox.send(Event::Request(request)).await);
+        drop(self.inbox.send(Event::Request(request.sponsored_by(sender.sponsor))).await);
         Ok(())
     }
 
@@ -99,7 +101,7 @@ pub(super) enum NotTaken {
 /// and whether the configuration that it names permits what it holds.
 fn check(
     bytes: Bytes,
-    Sender { frontend, is_ours }: Sender,
+    Sender { frontend, is_ours, .. }: Sender,
     group: mod_smart::GroupId,
     keyring: &NodeKeyring,
     validator: &BodyValidator,

@@ -18,7 +18,7 @@
 //! open connection. An idle group remembers TLS keys that have since been replaced; a caller with such a key does not
 //! count as a consenter.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
@@ -27,6 +27,7 @@ use fabric_proto::ChannelId;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use mod_smart::ReplicaId;
+use mod_smart::id::Sponsor;
 use replica_host::net::directory::Contact;
 use replica_host::tls::{Spki, TlsError};
 
@@ -171,13 +172,9 @@ impl Who {
         let is_caller = |consenter: &Consenter| {
             (*was_named && member.as_ref() == Some(consenter.pinned_key())) || has_tls_key(consenter, key)
         };
-        let has_issued = |certificate: &Certificate| {
-            let mut organisations = config.msps().iter().filter(|msp| config.is_orderer_msp(msp.id()));
-            organisations.any(|msp| msp.has_issued_tls(certificate))
-        };
         if config.consenters().iter().any(is_caller) {
             Ok(Right::Consenter)
-        } else if certificate.as_deref().is_some_and(has_issued) {
+        } else if issuers(certificate.as_deref(), config).next().is_some() {
             Ok(Right::Frontend)
         } else if member.is_some() {
             Ok(Right::FormerMember)
@@ -193,6 +190,12 @@ pub(crate) fn right_of(caller: &Caller, config: &ChannelConfig) -> Option<Right>
     let certificate = Certificate::from_der(shown).ok().map(Box::new);
     let who = Spki::of_certificate(shown).map(|key| Who::Other { key, certificate, member: None, was_named: false });
     who.ok()?.right_under(config).ok()
+}
+
+/// The orderer organisations whose TLS authority has issued a certificate.
+fn issuers<'a>(certificate: Option<&'a Certificate>, config: &'a ChannelConfig) -> impl Iterator<Item = &'a str> {
+    let organisations = config.msps().iter().filter(|msp| config.is_orderer_msp(msp.id()));
+    organisations.filter(move |msp| certificate.is_some_and(|it| msp.has_issued_tls(it))).map(|msp| msp.id())
 }
 
 fn has_tls_key(consenter: &Consenter, key: &Spki) -> bool {
@@ -212,6 +215,18 @@ impl SessionHost {
         }
         let why = configs.iter().find_map(|config| reader.who.right_under(config).err());
         Err(why.map_or_else(|| "this ordering group has no channel here".to_owned(), |why| why.to_string()))
+    }
+
+    /// Who answers for the caller's frontends: the member, or else the organisations that have issued its certificate. One
+    /// that lists another's authority as its own thus does not come to share with that one's frontends.
+    pub(super) fn sponsor_of(&self, reader: &Reader) -> Sponsor {
+        let Who::Other { certificate, member, .. } = &reader.who else { return Sponsor::named([""]) };
+        if let Some(key) = member {
+            return Sponsor::named([key]);
+        }
+        let configs = self.newest_configs();
+        let issuers = configs.iter().flat_map(|config| issuers(certificate.as_deref(), config));
+        Sponsor::named(issuers.collect::<BTreeSet<_>>())
     }
 
     /// Waits until a caller may have no session any more, and says why.

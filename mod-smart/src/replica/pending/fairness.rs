@@ -1,9 +1,9 @@
 //! Fairness among lanes: the order in which pending requests are proposed and offered.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::{Lane, Pending, Waiting};
-use crate::id::{Client, Digest, ReplicaId, RequestId, Time};
+use crate::id::{Client, Digest, ReplicaId, RequestId, Sponsor, Time};
 use crate::limits::Limits;
 use crate::request::Request;
 use crate::seal::Sealed;
@@ -133,7 +133,8 @@ impl Pending {
     }
 
     /// Takes one request from each lane, round after round, up to one that `admits` refuses. A member's lane begins with
-    /// its offer, and gets more than its part only if the clients leave room, or if it got nothing last time.
+    /// its offer, and gets more than its part only if the clients leave room, or if it got nothing last time. The same
+    /// holds for a client that [waits among those of its sponsor](Self::crowded).
     ///
     /// Returns where to begin next time: at the first lane that got nothing, or else one lane further.
     fn take_turns(
@@ -149,14 +150,19 @@ impl Pending {
         let (mut turns, mut resting): (VecDeque<_>, _) = (turns.collect(), VecDeque::new());
         turns.rotate_left(turns.partition_point(|(lane, ..)| Some((*lane, false)) < from));
         let (first, mut passed_over) = (turns.front().map(|(lane, ..)| (*lane, true)), None);
+        let crowded = self.crowded();
         for has_parts in [true, false] {
             while let Some((lane, mut requests, (count, bytes))) = turns.pop_front() {
+                let is_due = count == 0 && from == Some((lane, false));
+                if has_parts && !is_due && crowded.get(&lane) == Some(&false) {
+                    resting.push_back((lane, requests, (count, bytes)));
+                    continue;
+                }
                 let untouched = requests.clone();
                 let mut waiting = requests.by_ref().filter_map(|digest| self.bodies.get(digest));
                 let next = waiting.find(|it| selection.lacks(it));
                 let Some(next) = next.filter(|it| admits(Candidate::new(lane, it))) else { continue };
                 let got = (count + 1, bytes + next.request.bytes().len());
-                let is_due = count == 0 && from == Some((lane, false));
                 if has_parts && !lane.is_promised() && !is_due && selection.exceeds_members_part(got) {
                     resting.push_back((lane, untouched, (count, bytes)));
                     continue;
@@ -175,6 +181,28 @@ impl Pending {
         Cursor(passed_over.or(first).or(from))
     }
 
+    /// The lanes whose sponsors have more busy clients than turns, each with whether it has one now. Names cost nothing, so a
+    /// sponsor's turns go to the few that were served longest ago.
+    pub(crate) fn crowded(&self) -> BTreeMap<Lane, bool> {
+        if self.lanes.len() <= TURNS_PER_SPONSOR {
+            return BTreeMap::new();
+        }
+        let mut by_sponsor: BTreeMap<Sponsor, Vec<(u64, Lane)>> = BTreeMap::new();
+        for (lane, queue) in &self.lanes {
+            queue
+                .sponsors
+                .iter()
+                .for_each(|sponsor| by_sponsor.entry(*sponsor).or_default().push((queue.served, *lane)));
+        }
+        let (many, few): (Vec<_>, Vec<_>) = by_sponsor.into_values().partition(|lanes| lanes.len() > TURNS_PER_SPONSOR);
+        let mut crowded: BTreeMap<_, _> = many.iter().flatten().map(|(_, lane)| (*lane, false)).collect();
+        for mut lanes in many {
+            crowded.extend(lanes.select_nth_unstable(TURNS_PER_SPONSOR).0.iter().map(|(_, lane)| (*lane, true)));
+        }
+        few.iter().flatten().for_each(|(_, lane)| _ = crowded.remove(lane));
+        crowded
+    }
+
     /// The lanes' oldest requests in round-robin order, at most `count_max`. A request that the leader lacks stays at
     /// the front of its lane while the rest is ordered.
     pub(crate) fn foremost(&self, count_max: usize) -> Vec<(RequestId, Digest)> {
@@ -188,3 +216,6 @@ impl Pending {
         foremost
     }
 }
+
+/// How many clients of one sponsor take turns in a batch. Few organisations have more frontends.
+const TURNS_PER_SPONSOR: usize = 4;

@@ -29,7 +29,7 @@ impl Pending {
         if let Some(waiting) = self.bodies.get_mut(&digest) {
             waiting.marks = self.marks;
         }
-        self.note_promise(digest);
+        self.note_promise(digest, None);
     }
 
     /// Ends the replay of the journal.

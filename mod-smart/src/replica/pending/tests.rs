@@ -15,7 +15,7 @@ fn request(client: u8, sequence: u64, body: &'static [u8]) -> Sealed<Request> {
 }
 
 fn admit(pending: &mut Pending, request: &Sealed<Request>, limits: &Limits) -> Result<bool, Answer> {
-    pending.admit(Time(0), request, Entrance::Asked, &Sessions::new(10), limits)
+    pending.admit(Time(0), request, Entrance::Asked(None), &Sessions::new(10), limits)
 }
 
 fn next_batch(pending: &mut Pending, proposed: &[Digest], limits: &Limits) -> Vec<Digest> {
@@ -106,5 +106,5 @@ fn of_two_bodies_under_one_id_the_ordered_one_wins_and_both_are_forgotten() {
     sessions.order(request(1, 1, b"one").value().id, InstanceId(1));
     pending.remove(request(1, 1, b"one").value().id);
     assert!(pending.is_empty());
-    assert_eq!(pending.admit(Time(0), &request(1, 1, b"two"), Entrance::Asked, &sessions, &limits), Ok(false));
+    assert_eq!(pending.admit(Time(0), &request(1, 1, b"two"), Entrance::Asked(None), &sessions, &limits), Ok(false));
 }

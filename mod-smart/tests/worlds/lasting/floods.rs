@@ -1,7 +1,8 @@
 //! A follower brings requests of its own making, under a correct leader.
 
+use mod_smart::id::Sponsor;
 use mod_smart::limits::CLIENTS_MAX;
-use mod_smart::{Answer, Client, Limits, Message, Regency, View};
+use mod_smart::{Answer, Client, Event, Limits, Message, Regency, ReplicaId, Request, Sealed, View};
 
 use super::{LIAR, STEP, empty, is_ordered, say, stranger, stranger_again};
 use crate::kit::keys::request;
@@ -130,4 +131,51 @@ fn large_requests_of_a_member_take_at_most_every_second_batch() {
     requests.iter().for_each(|request| world.submit(request));
     assert!(world.run_until(SECOND, |world| requests.iter().all(|request| is_ordered(world, request))));
     assert!(world.replica(0).delivered().0 <= 8, "{}", world.replica(0).delivered());
+}
+
+/// Submits in a frontend's session with each correct replica.
+fn submit_through(sponsor: &str, world: &mut World, requests: impl IntoIterator<Item = Sealed<Request>>) {
+    for request in requests {
+        let request = request.sponsored_by(Sponsor::named([sponsor]));
+        (0..3).for_each(|node| world.handle(ReplicaId(node), Event::Request(request.clone())));
+    }
+}
+
+fn with_a_small_pool() -> World {
+    with_limits(Limits { pending_bytes_max: 3 << 18, fetched_bytes_reserve: 1 << 18, ..Limits::default() })
+}
+
+fn is_held_at_once(world: &mut World) -> bool {
+    submit_through("correct", world, [World::request(1, 1)]);
+    world.run(STEP);
+    world.held.contains_key(&World::request(1, 1).digest())
+}
+
+#[test]
+fn the_sessions_of_one_sponsor_cannot_fill_the_pool() {
+    let mut world = with_a_small_pool();
+    submit_through("liar", &mut world, (0..600).map(stranger));
+    assert!(is_held_at_once(&mut world));
+}
+
+#[test]
+fn a_member_gains_no_room_by_submitting_what_it_has_brought() {
+    let mut world = with_a_small_pool();
+    for request in (1..=600).map(|sequence| stranger_again(0, sequence)) {
+        let brought = Message::Bodies(vec![request.clone()]).loop_back(LIAR);
+        (0..3).for_each(|node| world.handle(ReplicaId(node), Event::Message(brought.clone())));
+        submit_through("liar", &mut world, [request]);
+    }
+    assert!(is_held_at_once(&mut world));
+}
+
+#[test]
+fn the_sessions_of_one_sponsor_take_a_few_turns_in_a_batch_even_if_it_submits_the_others_requests_first() {
+    let mut world = with_limits(Limits { batch_requests_max: 16, ..Limits::default() });
+    let requests: Vec<_> = (1..=30).map(|sequence| World::request(1, sequence)).collect();
+    submit_through("liar", &mut world, (0..900).map(stranger).chain(requests.clone()));
+    submit_through("correct", &mut world, requests.clone());
+    assert!(world.run_until(SECOND, |world| is_ordered(world, &requests[29])));
+    assert!(world.replica(0).delivered().0 <= 8, "{}", world.replica(0).delivered());
+    assert!(world.run_until(SECOND, |world| world.delivered(0).len() == 930), "every promise is kept");
 }
