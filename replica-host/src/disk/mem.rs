@@ -265,10 +265,7 @@ impl Content {
 
     fn write(&mut self, offset: usize, bytes: &[u8]) {
         let (begin, end) = (offset.min(self.live.len()), offset + bytes.len());
-        if self.live.len() < end {
-            self.live.resize(end, 0);
-        }
-        self.live[offset..end].copy_from_slice(bytes);
+        write_into(&mut self.live, offset, bytes);
         self.soil(begin..end);
     }
 
@@ -296,10 +293,10 @@ impl Content {
     }
 
     fn sync(&mut self) {
-        self.synced.resize(self.live.len(), 0);
         for range in self.dirty.drain(..) {
-            self.synced[range.clone()].copy_from_slice(&self.live[range]);
+            write_into(&mut self.synced, range.start, &self.live[range]);
         }
+        self.synced.resize(self.live.len(), 0);
     }
 
     fn fail_to_sync(&mut self) {
@@ -325,6 +322,14 @@ impl Content {
         }
         self.live.clone_from(&self.synced);
     }
+}
+
+/// Fills only a hole with zeros, not what it then writes.
+fn write_into(file: &mut Vec<u8>, offset: usize, bytes: &[u8]) {
+    file.resize(file.len().max(offset), 0);
+    let (over, beyond) = bytes.split_at(bytes.len().min(file.len() - offset));
+    file[offset..][..over.len()].copy_from_slice(over);
+    file.extend_from_slice(beyond);
 }
 
 /// A file of a [`MemDisk`], valid until the next crash.
