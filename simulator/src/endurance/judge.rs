@@ -30,6 +30,7 @@ pub(super) struct Harm {
 #[derive(Default)]
 pub(super) struct Judge {
     harm: Harm,
+    is_calm: bool,
     submitted: u64,
     /// Acknowledged and not ordered, since when.
     owed: BTreeMap<u64, Duration>,
@@ -70,14 +71,27 @@ impl Judge {
 
     /// Each replica comes with the time at which its disk was new.
     pub fn look<'a>(&mut self, correct: impl Iterator<Item = (&'a Replica, Duration)>, now: Duration) {
-        let harm = &mut self.harm;
-        harm.wait = self.owed.values().min().map_or(harm.wait, |since| harm.wait.max(now - *since));
+        let (harm, wait) = (&mut self.harm, self.owed.values().min().map_or(Duration::ZERO, |since| now - *since));
+        harm.wait = harm.wait.max(wait);
+        self.is_calm = wait < CALM && 10 * self.ordered.len() as u64 >= 9 * self.submitted;
         for (replica, born) in correct {
             let next = self.decided.get(replica.delivered().0 as usize);
-            harm.lag = next.map_or(harm.lag, |(_, since)| harm.lag.max(now - born.max(*since)));
+            let lag = next.map_or(Duration::ZERO, |(_, since)| now - born.max(*since));
+            harm.lag = harm.lag.max(lag);
             harm.founding = if replica.is_silent() { harm.founding.max(now - born) } else { harm.founding };
             harm.leader_changes = harm.leader_changes.max(replica.regency().0);
+            self.is_calm &= lag < CALM && !replica.is_silent();
         }
+    }
+
+    /// Whether, at the last look, all voted and nothing was late.
+    pub const fn is_calm(&self) -> bool {
+        self.is_calm
+    }
+
+    /// Leaves the throughput out: in a short run, what is under way would count as lost.
+    pub const fn cut_short(&self) -> Harm {
+        self.harm
     }
 
     pub fn finish(self) -> Harm {
@@ -107,9 +121,7 @@ impl Harm {
     }
 
     pub fn record(&self, plan: &Plan, outcome: &mut Outcome) {
-        let is_of_four = plan.setting.group == Group::Flat(4);
-        *outcome.counts.entry(if is_of_four { "strategies" } else { "runs of other groups" }).or_default() += 1;
-        if !is_of_four {
+        if plan.setting.group != Group::Flat(4) {
             return;
         }
         let figures = [
@@ -134,6 +146,7 @@ impl fmt::Display for Harm {
     }
 }
 
+const CALM: Duration = Duration::from_millis(200);
 const BOUND: Duration = Duration::from_secs(10);
 /// A replica that has lost its disk first waits 10 s for the liar to offer what it had promised.
 const READMISSION_BOUND: Duration = Duration::from_secs(15);

@@ -99,7 +99,7 @@ impl Liar {
         floor: SessionId,
     ) -> Option<(Vec<Sealed<Request>>, Habit)> {
         let (per_s, under_new_names, habit) = self.habits.iter().find_map(|habit| match habit.deed {
-            Deed::Flood { per_s, under_new_names } if habit.applies(None, now) => {
+            Deed::Flood { per_s, under_new_names, .. } if habit.applies(None, now) => {
                 Some((per_s, under_new_names, *habit))
             }
             _ => None,

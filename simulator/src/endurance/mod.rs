@@ -17,6 +17,7 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use self::judge::Harm;
 use self::setting::Group;
 use self::strategy::Plan;
+use self::world::Stage;
 use crate::series::{Outcome, Worlds};
 
 /// These worlds.
@@ -26,28 +27,35 @@ fn search(seed: u64, tells_story: bool) -> Outcome {
     let (mut random, mut outcome, mut hash) =
         (fastrand::Rng::with_seed(seed), Outcome::default(), DefaultHasher::new());
     let mut worst: Option<(Plan, Harm)> = None;
-    for step in 0..DRAWS + VARIATIONS {
+    for step in 0..FOUNDINGS + DRAWS + VARIATIONS {
+        let stage = match step {
+            ..FOUNDINGS => Stage::Founding,
+            _ if step < FOUNDINGS + DRAWS => Stage::Screening,
+            _ => Stage::Lasting,
+        };
         let plan = match &worst {
+            Some((plan, _)) if stage == Stage::Lasting => plan.vary(&mut random),
             _ if seed % 4 == 3 => Plan::draw(Group::draw_other(&mut random), &mut random),
-            Some((plan, _)) if step >= DRAWS => plan.vary(&mut random),
             _ => Plan::draw(Group::Flat(4), &mut random),
         };
         // A flood hurts at once, and would draw every search away from the harm that takes several habits.
         let plan = if seed.is_multiple_of(2) { plan } else { plan.without_floods() };
-        let harm = world::run(&plan);
+        let harm = world::run(&plan, stage);
         harm.hash(&mut hash);
         outcome.story.extend(tells_story.then(|| format!("{plan}\n    {harm}")));
+        *outcome.counts.entry(stage.name()).or_default() += 1;
         harm.record(&plan, &mut outcome);
         outcome.violation = harm.violation(&plan);
         if outcome.violation.is_some() {
             break;
         }
-        if worst.as_ref().is_none_or(|(_, worst)| harm.severity() >= worst.severity()) {
+        if stage != Stage::Founding && worst.as_ref().is_none_or(|(_, worst)| harm.severity() >= worst.severity()) {
             worst = Some((plan, harm));
         }
     }
     Outcome { hash: hash.finish(), ..outcome }
 }
 
-const DRAWS: usize = 6;
-const VARIATIONS: usize = 10;
+const FOUNDINGS: usize = 32;
+const DRAWS: usize = 16;
+const VARIATIONS: usize = 6;

@@ -63,7 +63,7 @@ impl Setting {
             window: pick(&[1, 1, 1, 4], random),
             requests_per_s: if is_heavy { 2_000 } else { pick(&[20, 50, 50, 200], random) },
             load_from: Duration::from_secs(pick(&[0, 0, 4], random)),
-            mishap: mishap.map(|mishap| (mishap, Duration::from_millis(random.u64(3_000..8_000)))),
+            mishap: mishap.map(|mishap| (mishap, Duration::from_millis(random.u64(3_000..5_000)))),
         }
     }
 

@@ -35,6 +35,8 @@ pub(super) enum Deed {
     Flood {
         per_s: u32,
         under_new_names: bool,
+        /// As a frontend does, not over the links between members.
+        in_sessions: bool,
     },
     Claim(Claim),
     /// Sends nothing.
@@ -81,12 +83,15 @@ impl Plan {
         // Habits that are drawn one by one seldom work together. So half of all liars do one thing, to the same peers.
         let manner = random.bool().then(|| random.fork());
         let draw = |random: &mut Rng| manner.clone().unwrap_or_else(|| random.fork());
+        // Much harm needs a liar that takes its part in the instances, and so is not found out.
+        let is_discreet = random.bool();
         for topic in TOPICS {
-            deeds.extend((random.u8(..3) == 0).then(|| Deed::hinder(topic, &mut draw(random))));
+            let sixths = if is_discreet { 4 * u8::from(topic >= Topic::CatchUp) } else { 2 };
+            deeds.extend((random.u8(..6) < sixths).then(|| Deed::hinder(topic, &mut draw(random))));
         }
         deeds.extend(CLAIMS.map(Deed::Claim).into_iter().filter(|_| random.bool()));
         deeds.extend(random.bool().then(|| Deed::flood(random)));
-        deeds.extend((random.u8(..4) == 0).then_some(Deed::Leave));
+        deeds.extend((random.u8(..3) == 0).then_some(Deed::Leave));
         Self {
             setting,
             habits: deeds.into_iter().map(|deed| Habit::of(deed, group, &mut draw(random).fork())).collect(),
@@ -102,6 +107,9 @@ impl Plan {
     pub fn vary(&self, random: &mut Rng) -> Self {
         let Setting { group, liar, .. } = self.setting;
         let (mut plan, other) = (self.clone(), Self::draw(group, random));
+        if !plan.setting.has_liar() {
+            return other;
+        }
         let at = random.choice(0..plan.habits.len());
         match (random.u8(..6), at) {
             (0, _) => plan.setting = Setting::around(group, liar, random),
@@ -137,7 +145,8 @@ impl Deed {
     }
 
     fn flood(random: &mut Rng) -> Self {
-        Self::Flood { per_s: pick(&[3, 30, 500], random), under_new_names: random.bool() }
+        let (under_new_names, in_sessions) = pick(&[(false, false), (true, false), (true, true)], random);
+        Self::Flood { per_s: pick(&[3, 30, 500], random), under_new_names, in_sessions }
     }
 
     fn vary(self, random: &mut Rng) -> Self {

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use frontend_client::message::RequestAnswer;
+use mod_smart::id::Sponsor;
 use mod_smart::replica::Founding;
 use mod_smart::{
     Action, Client, Event, FrontendId, InstanceId, Message, Recipients, Replica, ReplicaId, Request, Sealed, SessionId,
@@ -17,7 +18,7 @@ use super::frontend::Frontend;
 use super::judge::{Harm, Judge};
 use super::liar::Liar;
 use super::setting::{GROUP, Mishap, RESTART_TAKES, Setting};
-use super::strategy::{Plan, Topic};
+use super::strategy::{Deed, Plan, Topic};
 use crate::keys::{Key, Keys};
 use crate::queue::Queue;
 use crate::store::{Effect, Store};
@@ -58,7 +59,33 @@ enum Happening {
     Answer(usize, ReplicaId, RequestAnswer),
 }
 
-pub(super) fn run(plan: &Plan) -> Harm {
+/// How long a run lasts at least. Most strategies do no harm, and a search that drops those early tries more.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Stage {
+    Founding,
+    Screening,
+    Lasting,
+}
+
+impl Stage {
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Founding => "foundings",
+            Self::Screening => "strategies screened",
+            Self::Lasting => "variations run to the end",
+        }
+    }
+
+    fn length_min(self, setting: &Setting) -> Duration {
+        match self {
+            Self::Founding => Duration::ZERO,
+            Self::Screening => setting.mishap.map_or(SCREENING, |(_, at)| at).max(setting.load_from) + SCREENING,
+            Self::Lasting => LENGTH,
+        }
+    }
+}
+
+pub(super) fn run(plan: &Plan, stage: Stage) -> Harm {
     let view = plan.setting.group.view();
     let mut world = World {
         setting: plan.setting,
@@ -80,6 +107,9 @@ pub(super) fn run(plan: &Plan) -> Harm {
     while let Some((now, happening)) = world.queue.pop().filter(|(now, _)| *now < Time(0).after(LENGTH)) {
         world.now = Duration::from_nanos(now.0);
         world.happen(happening);
+        if world.judge.is_calm() && world.now >= stage.length_min(&plan.setting) {
+            return world.judge.cut_short();
+        }
     }
     world.judge.finish()
 }
@@ -204,7 +234,13 @@ impl World {
         let floor = self.process(liar).map(|process| process.replica.lowest_session(stranger)).unwrap_or_default();
         let Some((requests, habit)) = self.liar.flood((now - TICK, now), floor) else { return };
         for peer in self.view.replicas().filter(|peer| *peer != liar && habit.applies(Some(*peer), now)) {
-            self.post(liar, peer, &Message::Bodies(requests.clone()), Duration::ZERO);
+            if !matches!(habit.deed, Deed::Flood { in_sessions: true, .. }) {
+                self.post(liar, peer, &Message::Bodies(requests.clone()), Duration::ZERO);
+                continue;
+            }
+            for request in requests.iter().map(|request| request.clone().sponsored_by(Sponsor::named(["liar"]))) {
+                self.after(self.delay(liar, peer), Happening::Event(peer, Event::Request(request)));
+            }
         }
         self.work(liar, requests.into_iter().map(Event::Request).collect());
     }
@@ -309,4 +345,5 @@ impl World {
 const LATE_LINKS_FROM: Duration = Duration::from_millis(300);
 const FRONTENDS: u8 = 2;
 const TICK: Duration = Duration::from_millis(10);
+const SCREENING: Duration = Duration::from_secs(2);
 const LENGTH: Duration = Duration::from_secs(25);
