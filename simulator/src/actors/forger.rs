@@ -246,7 +246,11 @@ fn complete(vote: Vote, heard: Signatures, hand: &Hand<'_>) -> Signatures {
 fn send_false_request(to: ReplicaId, hand: &mut Hand<'_>) {
     let Some(seen) = hand.requests.last().map(|request| request.value().clone()) else { return };
     let Client::Frontend(_) = seen.id.client else { return };
-    let id = RequestId { session: SessionId(seen.id.session.0), sequence: Sequence(seen.id.sequence.0 + 1), ..seen.id };
+    let id = RequestId {
+        session: SessionId(seen.id.session.0),
+        sequence: Sequence(seen.id.sequence.0.wrapping_add(1)),
+        ..seen.id
+    };
     let forged: Sealed<Request> = Request { id, body: seen.body }.seal(hand.group, &hand.key());
     hand.send(to, Message::Bodies(vec![forged]));
 }
