@@ -58,6 +58,9 @@ struct Args {
     /// Searches for the lasting strategy with which one faulty member of four does the most harm.
     #[arg(long, conflicts_with_all = ["lives", "service", "tentative", "crowd", "scenario", "actor", "n", "crash_only"])]
     endurance: bool,
+    /// Searches in larger, weighted and crash-only groups instead.
+    #[arg(long, requires = "endurance")]
+    other_groups: bool,
     /// Runs this one seed only.
     #[arg(long)]
     seed: Option<u64>,
@@ -84,6 +87,7 @@ pub fn main() -> ExitCode {
         (Some(Command::Mutants(arguments)), ..) => mutants::command::run(arguments),
         (None, Some(name), _) => scenarios(name),
         (None, None, _) if args.lives => Ok(series(&args, lives::WORLDS)),
+        (None, None, _) if args.other_groups => Ok(series(&args, endurance::OTHER_GROUPS)),
         (None, None, _) if args.endurance => Ok(series(&args, endurance::WORLDS)),
         (None, None, Some(seed)) => one(&args, seed),
         (None, None, None) => many(&args),

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use mod_smart::{Decision, Digest, Replica};
 
-use super::setting::{Group, Mishap};
+use super::setting::Mishap;
 use super::strategy::Plan;
 use crate::checkers::Violation;
 use crate::series::Outcome;
@@ -120,10 +120,7 @@ impl Harm {
         Some(Violation { property, what: format!("{self}, in {plan}") })
     }
 
-    pub fn record(&self, plan: &Plan, outcome: &mut Outcome) {
-        if plan.setting.group != Group::Flat(4) {
-            return;
-        }
+    pub fn record(&self, outcome: &mut Outcome) {
         let figures = [
             ("ms from acknowledgement to order", self.wait.as_millis() as u64),
             ("ms of lag", self.lag.as_millis() as u64),

@@ -53,7 +53,9 @@ impl Liar {
                     (status.is_silent, status.wants) = (true, self.view.next_led_by(self.me, status.regency)?);
                 }
             }
-            Message::ProbeReply(reply) => reply.is_stranger &= !claims(Claim::Acquainted),
+            Message::ProbeReply(reply) if claims(Claim::Acquainted) => {
+                (reply.is_stranger, reply.wants) = (false, Regency(1 << 40))
+            }
             _ => {}
         }
         Some((self.hold(topic, Some(to), now)?, message))

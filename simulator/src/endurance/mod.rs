@@ -1,8 +1,8 @@
 //! Worlds in which one faulty member attacks the liveness of a group, from before its founding to the end.
 //!
 //! The network is timely, the limits are the defaults, and the load never stops. The liar follows no script but a drawn
-//! [`strategy`]. A seed is a search: it draws some, and then varies the one that does the most harm. Every fourth
-//! seed draws other groups instead. The replicas and the frontends' rules are real
+//! [`strategy`]. A seed is a search: it draws some, and then varies the one that does the most harm.
+//! The replicas and the frontends' rules are real
 //! (docs/internals/testing.md#worlds-of-endurance).
 
 mod frontend;
@@ -20,10 +20,14 @@ use self::strategy::Plan;
 use self::world::Stage;
 use crate::series::{Outcome, Worlds};
 
-/// These worlds.
-pub const WORLDS: Worlds = Worlds { flag: "--endurance", run: search };
+/// Groups of four, for which the bound is stated.
+pub const WORLDS: Worlds = Worlds { flag: "--endurance", run: |seed, tells| search(|_| Group::Flat(4), seed, tells) };
 
-fn search(seed: u64, tells_story: bool) -> Outcome {
+/// Larger, weighted and crash-only groups.
+pub const OTHER_GROUPS: Worlds =
+    Worlds { flag: "--endurance --other-groups", run: |seed, tells| search(Group::draw_other, seed, tells) };
+
+fn search(group: fn(&mut fastrand::Rng) -> Group, seed: u64, tells_story: bool) -> Outcome {
     let (mut random, mut outcome, mut hash) =
         (fastrand::Rng::with_seed(seed), Outcome::default(), DefaultHasher::new());
     let mut worst: Option<(Plan, Harm)> = None;
@@ -35,16 +39,15 @@ fn search(seed: u64, tells_story: bool) -> Outcome {
         };
         let plan = match &worst {
             Some((plan, _)) if stage == Stage::Lasting => plan.vary(&mut random),
-            _ if seed % 4 == 3 => Plan::draw(Group::draw_other(&mut random), &mut random),
-            _ => Plan::draw(Group::Flat(4), &mut random),
+            _ => Plan::draw(group(&mut random), &mut random),
         };
-        // A flood hurts at once, and would draw every search away from the harm that takes several habits.
-        let plan = if seed.is_multiple_of(2) { plan } else { plan.without_floods() };
+        // A heavy flood hurts at once, and would draw every search away from the harm that takes several habits.
+        let plan = if seed.is_multiple_of(2) { plan } else { plan.without_heavy_floods() };
         let harm = world::run(&plan, stage);
         harm.hash(&mut hash);
         outcome.story.extend(tells_story.then(|| format!("{plan}\n    {harm}")));
         *outcome.counts.entry(stage.name()).or_default() += 1;
-        harm.record(&plan, &mut outcome);
+        harm.record(&mut outcome);
         outcome.violation = harm.violation(&plan);
         if outcome.violation.is_some() {
             break;

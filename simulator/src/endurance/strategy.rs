@@ -70,7 +70,7 @@ pub(super) enum Claim {
     FarReadmission,
     /// Votes take a long time.
     SlowVotes,
-    /// It has seen votes of whoever probes it.
+    /// It has seen votes of whoever probes it, and has asked for a regency far ahead.
     Acquainted,
 }
 
@@ -98,8 +98,8 @@ impl Plan {
         }
     }
 
-    pub fn without_floods(mut self) -> Self {
-        self.habits.retain(|habit| !matches!(habit.deed, Deed::Flood { .. }));
+    pub fn without_heavy_floods(mut self) -> Self {
+        self.habits.retain(|habit| !matches!(habit.deed, Deed::Flood { per_s: 100.., .. }));
         self
     }
 

@@ -1,6 +1,6 @@
 //! A short search for a strategy that stops or starves the order.
 
-use simulator::endurance::WORLDS;
+use simulator::endurance::{OTHER_GROUPS, WORLDS};
 
 #[test]
 fn no_strategy_that_a_short_search_finds_stops_or_starves_the_order() {
@@ -11,6 +11,6 @@ fn no_strategy_that_a_short_search_finds_stops_or_starves_the_order() {
 
 #[test]
 fn other_groups_go_on_after_a_lost_disk_and_with_a_bare_quorum() {
-    let summary = WORLDS.series(3..4, 1, 1, false);
-    assert!(summary.failures.is_empty() && summary.counts["runs of other groups"] > 0, "{}", summary.report());
+    let summary = OTHER_GROUPS.series(3..4, 1, 1, false);
+    assert!(summary.failures.is_empty() && summary.counts["strategies screened"] > 0, "{}", summary.report());
 }
