@@ -16,3 +16,5 @@ pub mod group;
 pub mod ledger;
 pub mod limits;
 pub mod tentative_blocks;
+#[doc(hidden)]
+pub mod verified_chain;

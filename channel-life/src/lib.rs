@@ -5,12 +5,15 @@
 #![forbid(unsafe_code)]
 #![doc(hidden)]
 
+pub mod following;
 pub mod guard;
 pub mod life;
+pub mod metadata_votes;
 pub mod name_reuse;
 pub mod notes;
 pub mod pruning;
 pub mod report;
+pub mod resubmission;
 pub mod serving;
 mod signers;
 pub mod trial;

@@ -4,4 +4,3 @@ pub mod administration;
 pub mod catch_up;
 pub mod participation;
 pub mod registrar;
-pub(crate) mod verified_chain;

@@ -183,7 +183,7 @@ impl Turn<'_> {
         self.note(survey, Note::TakenUp(self.id.clone()));
         self.take(self.channel.group().map(|_| Do::Leave));
         let (attempt, stint) = (self.channel.attempt, self.enter(Phase::Following));
-        self.take([Do::Follow { why, attempt, stint }]);
+        self.take([Do::Follow { why, next: survey.next, attempt, stint }]);
         if self.channel.occasion == Occasion::Start {
             self.assist(survey, survey.present().map_or(0, |present| present + 1));
         }

@@ -72,6 +72,8 @@ pub enum ChannelStep {
     Follow {
         /// Why it is none yet.
         why: Why,
+        /// The first block to pull. A crash may have left later ones without their certificates.
+        next: u64,
         /// Where among the sources to begin.
         attempt: usize,
         /// For the events that follow.

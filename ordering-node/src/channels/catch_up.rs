@@ -23,7 +23,6 @@ mod channel;
 mod failure;
 mod flow;
 mod limits;
-mod metadata_votes;
 mod reading;
 mod section;
 mod source;

@@ -14,6 +14,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
+use channel_life::resubmission::time_in_memory;
 use fabric_proto::ChannelId;
 use frontend_shim::admission::order::{Order, Submit, SubmitError};
 use futures::StreamExt as _;
@@ -183,13 +184,12 @@ async fn resubmit_or_spool(
 ) {
     let Resubmission { what, is_replay, _room } = resubmission;
     let mut attempt = Attempt::new(what, is_replay);
-    // If earlier envelopes of the channel are spooled, these would fail too.
-    let mut is_hopeful = !spool.waiting().contains_key(&attempt.what.channel);
+    let mut limit = time_in_memory(spool.after, spool.waiting().contains_key(&attempt.what.channel));
     loop {
-        if is_hopeful && attempt.pass_on(spool.after, group, destinations).await {
+        if !limit.is_zero() && attempt.pass_on(limit, group, destinations).await {
             return;
         }
-        is_hopeful = true;
+        limit = spool.after;
         let (on_disk, keeping) = (Arc::clone(spool), attempt.what.clone());
         let Envelopes { channel, envelopes, .. } = &attempt.what;
         match tokio::task::spawn_blocking(move || on_disk.keep(&keeping)).await {

@@ -19,7 +19,10 @@ use crate::queue::Place;
 pub(super) struct Block {
     pub tip: Tip,
     pub parent: Option<Rc<Block>>,
+    pub header: common::BlockHeader,
     pub data: Vec<Bytes>,
+    /// What its signatures cover beside the header.
+    pub value: Bytes,
     /// What is in force after it.
     pub era: Rc<Era>,
 }
@@ -43,16 +46,19 @@ pub(super) struct Ledger {
     pub newest: Option<Rc<Block>>,
     /// The first block without a certificate.
     pub next: u64,
+    /// The blocks that this node has signed with another value than the others.
+    pub missigned: Vec<u64>,
 }
 
 impl Block {
     pub fn genesis(encoded: Bytes) -> anyhow::Result<Rc<Self>> {
         let block = common::Block::decode(encoded.clone())?;
         let (config, data) = (Arc::new(ChannelConfig::from_block(&block)?), block.entries().to_vec());
-        let tip = Tip { number: 0, header_hash: block.header.unwrap_or_default().hash() };
+        let header = block.header.unwrap_or_default();
+        let tip = Tip { number: 0, header_hash: header.hash() };
         let group = ordering_group_after(&config, 0, &GroupSettings::default())?;
         let era = Era { config, number: 0, encoded, founded_at: tip, group, genesis: tip.header_hash };
-        Ok(Rc::new(Self { tip, parent: None, data, era: Rc::new(era) }))
+        Ok(Rc::new(Self { tip, parent: None, header, data, value: Bytes::new(), era: Rc::new(era) }))
     }
 
     /// The next block. A config block comes with its configuration.
@@ -70,7 +76,15 @@ impl Block {
                 config,
             });
         }
-        Ok(Rc::new(Self { tip, parent: Some(Rc::clone(self)), data: cut.data.clone(), era }))
+        let (header, data, value) = (cut.header.clone(), cut.data.clone(), cut.metadata_value.clone());
+        Ok(Rc::new(Self { tip, parent: Some(Rc::clone(self)), header, data, value, era }))
+    }
+
+    /// The block in its place in another history, which nobody here has ordered.
+    pub fn foreign_twin(&self) -> Rc<Self> {
+        let header = common::BlockHeader { data_hash: Bytes::from_static(&[0; 32]), ..self.header.clone() };
+        let (tip, parent) = (Tip { header_hash: header.hash(), ..self.tip }, self.parent.clone());
+        Rc::new(Self { tip, parent, header, data: Vec::new(), value: self.value.clone(), era: Rc::clone(&self.era) })
     }
 
     /// It and all before it, newest first.
@@ -93,7 +107,7 @@ impl Block {
             return Command::OpenChannel { channel, genesis: encoded };
         }
         let envelopes = self.chain().filter(|block| block.tip.number > 0).flat_map(|block| block.data.iter().rev());
-        let mut ordered: Vec<_> = envelopes.map(|envelope| Sha256::digest(envelope).into()).collect();
+        let mut ordered: Vec<_> = envelopes.take(MEMORY).map(|envelope| Sha256::digest(envelope).into()).collect();
         ordered.reverse();
         Command::TakeUpChannel { channel, config_block: encoded, tip: self.tip, ordered }
     }
@@ -134,6 +148,10 @@ impl Ledger {
         self.newest.as_ref().is_some_and(|newest| newest.follows(tip))
     }
 
+    pub fn has_signed(&self, tip: Tip) -> bool {
+        self.has(tip) && !self.missigned.contains(&tip.number)
+    }
+
     /// Is it a beginning of the chain of this block?
     pub fn leads_to(&self, block: &Rc<Block>) -> bool {
         self.newest.as_ref().is_none_or(|newest| block.follows(newest.tip))
@@ -152,3 +170,6 @@ impl Ledger {
         eras
     }
 }
+
+/// How many envelopes a new group is told of. Few, so that a short life outlasts the memory of duplicates.
+pub(super) const MEMORY: usize = 8;

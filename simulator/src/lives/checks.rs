@@ -69,13 +69,20 @@ impl World {
                 format!("block {number} of {id} is certified and does not fit the peer's chain"),
             );
         }
-        peer.newest = Rc::clone(block);
+        let parent = std::mem::replace(&mut peer.newest, Rc::clone(block));
         peer.owed.retain(|envelope| !block.data.contains(envelope));
         if block.era.number != number && !block.data.iter().all(|envelope| peer.sent.remove(envelope)) {
             self.violate(
                 "validity",
                 format!("block {number} of {id} has an envelope of another chain, or one a second time"),
             );
+        }
+        // The later blocks under a configuration have the same signers.
+        if parent.era.number == parent.tip.number
+            && let Err(why) =
+                block.delivered().map_err(|it| it.to_string()).and_then(|it| parent.verifier().verify(id, &it))
+        {
+            self.violate("validity", format!("peers refuse block {number} of {id}: {why}"));
         }
     }
 

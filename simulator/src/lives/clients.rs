@@ -114,37 +114,4 @@ impl World {
             envelopes.clone().iter().for_each(|envelope| self.on_acknowledged(envelope));
         }
     }
-
-    /// Resubmits what a group has left over to the groups that order those channels now.
-    pub(super) fn pass_on(&mut self, seat @ (place, group): Seat) -> Option<()> {
-        let mut left_over = std::mem::take(&mut self.run_mut(seat)?.left_over);
-        left_over.retain_mut(|left| {
-            match left.submission.map(|number| self.is_acknowledged(number)) {
-                Some(None) => return true,
-                Some(Some(true)) => return false,
-                None | Some(Some(false)) => {}
-            }
-            let ledger = self.ledger(place, &left.channel);
-            let Some(route) = self.route(place, &left.channel).filter(|route| route.era.group.id() != group) else {
-                let is_member = |newest: Rc<super::Block>| newest.era.replica_at(place).is_some();
-                return self.served(place, &left.channel).is_some() && ledger.newest.is_none_or(is_member);
-            };
-            // Without a span of this group they belong to another chain of the name.
-            let is_ours = ledger.spans().iter().any(|era| era.group.id() == group);
-            let is_due =
-                is_ours && !ledger.newest.iter().flat_map(|it| it.chain()).any(|it| it.data.contains(&left.envelope));
-            if is_due {
-                left.submission = Some(self.submit(&route, route.envelopes(left.sequence, left.envelope.clone())));
-            }
-            is_due
-        });
-        self.nodes[place]
-            .disk
-            .groups
-            .get_mut(&group)?
-            .spool
-            .retain(|kept| left_over.iter().any(|it| it.envelope == kept.envelope));
-        self.run_mut(seat)?.left_over.extend(left_over);
-        Some(())
-    }
 }

@@ -14,8 +14,10 @@ pub(super) struct Faulty {
 pub(super) enum Deed {
     /// It sends no message of the consensus.
     Mute,
-    /// It gives out no block and no signature, and passes no envelope on.
+    /// It gives members no block and no signature, gives followers blocks one by one, and passes no envelope on.
     Withhold,
+    /// It signs blocks with a false value, and gives followers another genesis block or padded blocks.
+    Mislead,
     /// It says that it votes, is far ahead, has every channel and has passed every trial.
     Boast,
     /// It says that it has lost its journal, has no channel and has failed every trial.
@@ -24,7 +26,8 @@ pub(super) enum Deed {
 
 impl World {
     pub(super) fn corrupt_a_node(&mut self) {
-        let mut deeds = vec![Deed::Mute, Deed::Withhold, if self.random.bool() { Deed::Boast } else { Deed::Deny }];
+        let of_blocks = if self.random.bool() { Deed::Withhold } else { Deed::Mislead };
+        let mut deeds = vec![Deed::Mute, of_blocks, if self.random.bool() { Deed::Boast } else { Deed::Deny }];
         deeds.retain(|_| self.random.u8(..3) > 0);
         let faulty = Faulty { place: self.random.usize(..NODES), deeds };
         self.count("procedures beside a faulty member");

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::time::Duration;
 
 use anyhow::Context as _;
 use block_store::group::OrderingGroup;
@@ -116,12 +117,17 @@ impl World {
 
     /// Reports the end of a channel's stint, once.
     pub(super) fn report(&mut self, place: Place, id: &ChannelId, event: Event) {
+        self.report_after(Duration::ZERO, place, id, event);
+    }
+
+    /// The report comes even if the stint has ended meanwhile.
+    pub(super) fn report_after(&mut self, pause: Duration, place: Place, id: &ChannelId, event: Event) {
         let role = self.process_mut(place).and_then(|process| process.roles.get_mut(id));
         if let Some(Role::Ordering { stint, .. } | Role::Following { stint, .. }) = role
             && let Some(stint) = stint.take()
         {
             self.note(|| format!("{place} {id}: reports {event:?}"));
-            self.tell_soon(place, Input::Event(id.clone(), stint, event));
+            self.tell_after(pause, place, Input::Event(id.clone(), stint, event));
         }
     }
 

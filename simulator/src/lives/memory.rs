@@ -42,6 +42,8 @@ pub(super) struct Attached {
     pub vote: Option<Command>,
     pub is_open: bool,
     pub has_moved: bool,
+    /// Since when the members have not agreed on the value of the block that is fetched next.
+    pub unclear_since: Option<Time>,
 }
 
 /// The states of a group after each of its decisions.
@@ -57,7 +59,7 @@ pub(super) struct State {
 
 impl Attached {
     pub fn new(era: &Rc<Era>, vote: Option<Command>, has_moved: bool) -> Self {
-        Self { era: Rc::clone(era), vote, is_open: false, has_moved }
+        Self { era: Rc::clone(era), vote, is_open: false, has_moved, unclear_since: None }
     }
 }
 
@@ -108,10 +110,24 @@ pub(super) struct LeftOver {
     pub sequence: u64,
     pub envelope: Bytes,
     pub submission: Option<u64>,
+    /// When the node first tried to pass it on.
+    pub since: Option<Time>,
+    pub is_spooled: bool,
 }
 
 impl LeftOver {
+    pub fn spooled(&self) -> Self {
+        Self { is_spooled: true, ..Self::new(&self.channel, self.sequence, &self.envelope) }
+    }
+
     pub fn new(channel: &ChannelId, sequence: u64, envelope: &Bytes) -> Self {
-        Self { channel: channel.clone(), sequence, envelope: envelope.clone(), submission: None }
+        Self {
+            channel: channel.clone(),
+            sequence,
+            envelope: envelope.clone(),
+            submission: None,
+            since: None,
+            is_spooled: false,
+        }
     }
 }

@@ -4,10 +4,12 @@
 //! crash between any two steps, and one may lie. Ledgers, journals, certificates and sessions are models
 //! (docs/internals/testing.md#worlds-of-channels).
 
+mod certificates;
 mod chain;
 mod checks;
 mod clients;
 mod faults;
+mod follower;
 mod group;
 mod memory;
 mod node;
@@ -15,8 +17,10 @@ mod operator;
 mod outages;
 mod performer;
 mod replica;
+mod resubmission;
 mod serving;
 mod trial;
+mod updates;
 mod upkeep;
 
 use std::collections::BTreeMap;
@@ -153,8 +157,12 @@ impl World {
     }
 
     fn after_delay(&mut self, happening: Happening) {
+        self.after_pause(Duration::ZERO, happening);
+    }
+
+    fn after_pause(&mut self, pause: Duration, happening: Happening) {
         let micros = if self.random.u8(..50) == 0 { self.random.u64(..300_000) } else { self.random.u64(200..10_000) };
-        self.queue.after(self.now, Duration::from_micros(micros), happening);
+        self.queue.after(self.now, pause + Duration::from_micros(micros), happening);
     }
 
     const fn next_number(&mut self) -> u64 {

@@ -9,11 +9,13 @@ use blockcutter::Level;
 use channel_life::Signers;
 use channel_life::life::{Found, Input, Life, Span, Survey};
 use channel_life::notes::{Left, Notes};
+use channel_life::resubmission::Destinations;
 use channel_life::serving::Judge;
 use fabric_proto::ChannelId;
-use mod_smart::GroupId;
+use mod_smart::{GroupId, Time};
 
 use super::chain::{Block, Era, Ledger};
+use super::follower::Follower;
 use super::memory::{Hosted, LeftOver, Role};
 use super::{Happening, Seat, World};
 use crate::queue::Place;
@@ -47,6 +49,9 @@ pub(super) struct Process {
     pub judges: BTreeMap<ChannelId, Judge>,
     pub signers: Arc<Signers>,
     pub is_gathering: bool,
+    pub followers: BTreeMap<ChannelId, Follower>,
+    pub destinations: Destinations<()>,
+    pub began: Time,
 }
 
 /// The folder of a group. The application's state is in the history of the world.
@@ -94,9 +99,20 @@ impl World {
         }
         self.note(|| format!("{place} starts"));
         let (number, life) = (self.next_number(), Life::new(self.rest_time));
-        let (roles, groups, remembered, judges, signers) = Default::default();
-        self.nodes[place].process =
-            Some(Process { number, life, roles, groups, remembered, judges, signers, is_gathering: false });
+        let (roles, groups, remembered, judges, signers, followers, destinations) = Default::default();
+        self.nodes[place].process = Some(Process {
+            number,
+            life,
+            roles,
+            groups,
+            remembered,
+            judges,
+            signers,
+            is_gathering: false,
+            followers,
+            destinations,
+            began: self.now,
+        });
         for id in self.nodes[place].disk.removing.clone() {
             drop(self.tell(place, Input::ResumeRemoval(id), None));
         }
@@ -125,7 +141,7 @@ impl World {
             return Survey::default();
         };
         if join.tip.number == 0 && ledger.newest.is_none() {
-            *ledger = Ledger { newest: Some(Rc::clone(join)), next: 1 };
+            *ledger = Ledger { newest: Some(Rc::clone(join)), next: 1, ..Ledger::default() };
         }
         let (height, next) = (ledger.height(), ledger.next);
         let eras = if height > join.tip.number { ledger.spans() } else { Vec::new() };

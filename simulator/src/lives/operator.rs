@@ -4,21 +4,18 @@ use std::num::NonZeroU32;
 use std::rc::Rc;
 use std::time::Duration;
 
-use blockcutter::{Command, Level};
+use blockcutter::Level;
 use channel_life::life::{Input, Refusal};
 use channel_life::notes::Notes;
 use channel_life::serving::Verdict;
-use fabric_channel::authoring::UpdateDraft;
-use fabric_channel::authoring::edit::{self, ConsenterSelector, NewConsenter};
-use fabric_channel::config_transaction;
-use fabric_proto::{ChannelId, Envelope};
+use fabric_proto::ChannelId;
 
 use super::chain::Block;
 use super::checks::Peer;
 use super::clients::Route;
 use super::node::Disk;
 use super::{Happening, NODES, World};
-use crate::channel::{genesis, updates};
+use crate::channel::genesis;
 use crate::checkers::Violation;
 use crate::queue::Place;
 
@@ -36,16 +33,6 @@ struct Drawer {
     routes: Vec<(Route, usize)>,
 }
 
-#[derive(Clone, Copy, Debug)]
-enum Change {
-    Incarnation(NonZeroU32),
-    /// One node leaves, or returns, or takes the place of another.
-    Consenters {
-        leaves: Option<Place>,
-        comes: Option<Place>,
-    },
-}
-
 impl World {
     pub(super) fn operate(&mut self) -> Done {
         (0..NODES).for_each(|place| self.start(place));
@@ -53,15 +40,15 @@ impl World {
         for _ in 0..self.random.u32(6..16) {
             let (name, place) = (["a", "b", "c"][self.random.usize(..3)], self.random.usize(..NODES));
             let id = ChannelId::new(name).map_err(mishap)?;
-            let (exists, procedure) = (self.peers.contains_key(&id), self.random.u8(..18));
+            let (exists, procedure) = (self.peers.contains_key(&id), self.random.u8(..20));
             // A name is used again only with the vote of every member.
-            let tolerates_a_fault = if exists { procedure < 4 } else { drawer.removals(&id) == 0 };
+            let tolerates_a_fault = if exists { matches!(procedure, 0..4 | 12..14) } else { drawer.removals(&id) == 0 };
             if tolerates_a_fault && self.random.u8(..3) == 0 {
                 self.corrupt_a_node();
             }
             match (exists, procedure) {
                 (false, _) => self.create(&id, &drawer)?,
-                (true, 0..4) => self.reconfigure(&id, Change::Incarnation(self.next_incarnation(&id)))?,
+                (true, 0..4) => self.raise_incarnation(&id)?,
                 (true, 4..6) => self.change_consenters(&id, place)?,
                 (true, 6..8) => {
                     let places = self.in_some_order().into_iter().take(self.random.usize(1..=2));
@@ -73,6 +60,8 @@ impl World {
                 (true, 14) => (0..NODES).for_each(|place| self.crash(place)),
                 (true, 15) => self.remove_at_two(&id)?,
                 (true, 16) => self.hang(place)?,
+                (true, 17) => self.update_carelessly(&id)?,
+                (true, 18) => self.restore_another_history(place, &id)?,
                 (true, _) => _ = self.run_until(3 * self.rest_time, |_| false),
             }
             self.settle()?;
@@ -100,7 +89,7 @@ impl World {
     }
 
     /// In half of the procedures without a faulty member a node crashes: at some time, or between two steps.
-    fn begin(&mut self, procedure: &'static str) {
+    pub(super) fn begin(&mut self, procedure: &'static str) {
         self.announce(procedure);
         let (place, wait) = (self.random.usize(..NODES), Duration::from_millis(self.random.u64(..2_000)));
         match self.random.u8(..6) {
@@ -156,15 +145,20 @@ impl World {
         self.in_some_order().into_iter().try_for_each(|place| self.remove(place, id))
     }
 
-    /// Perhaps he takes a wrong genesis block first.
+    /// Clients go on meanwhile. Perhaps he takes a block of another chain first.
     fn join_again(&mut self, place: Place, id: &ChannelId) -> Done {
         self.begin("channels removed and joined again at one node");
+        let route = self.any_route(id);
         self.remove(place, id)?;
+        route.iter().for_each(|route| _ = self.send_envelope(route, true));
+        self.pause();
         if self.random.u8(..3) == 0 {
-            self.count("joins with a wrong genesis block");
-            let wrong = self.genesis(id, None)?;
+            self.count("joins with a block of another chain");
+            let later = self.peers.get(id).filter(|_| self.random.bool()).map(|peer| peer.newest.foreign_twin());
+            let wrong = later.map_or_else(|| self.genesis(id, None), Ok)?;
             drop(self.join(place, &wrong)?);
             self.pause();
+            self.check_others_are_served(id)?;
             self.remove(place, id)?;
         }
         self.join_existing(place, id)
@@ -228,106 +222,6 @@ impl World {
         Ok(())
     }
 
-    /// In a group of three he may follow Fabric's procedure for a new key: the newcomer joins only after the update.
-    fn change_consenters(&mut self, id: &ChannelId, place: Place) -> Done {
-        let Some(era) = self.peers.get(id).map(|peer| Rc::clone(&peer.newest.era)) else { return Ok(()) };
-        let comes = (0..NODES).find(|place| era.replica_at(*place).is_none());
-        let leaves = Some(place).filter(|_| comes != Some(place) && (comes.is_none() || self.random.bool()));
-        self.late = comes.filter(|_| leaves.is_some()).map(|place| (place, id.clone()));
-        if let Some((late, _)) = self.late {
-            self.count("consenters replaced in a group of three");
-            self.remove(late, id)?;
-        }
-        self.reconfigure(id, Change::Consenters { leaves, comes })?;
-        self.late.take().map_or(Ok(()), |(late, _)| self.join_existing(late, id))
-    }
-
-    fn reconfigure(&mut self, id: &ChannelId, wanted: Change) -> Done {
-        self.begin("moves asked for");
-        let (mut changes, mut is_calm) = (vec![wanted], false);
-        for _ in 0..2 * ATTEMPTS {
-            let Some(&change) = changes.last() else { return Ok(()) };
-            let Err(why) = self.update(id, change)? else {
-                changes.pop();
-                self.settle()?;
-                continue;
-            };
-            self.count("moves refused");
-            self.note(|| format!("refused: {why}"));
-            self.late.take().map_or(Ok(()), |(late, _)| self.join_existing(late, id))?;
-            self.settle()?;
-            // He mends the nodes and tries once more, before he takes the way out.
-            if std::mem::replace(&mut is_calm, true) {
-                let to = number_after("incarnation --to ", &why).ok_or_else(|| refused("an update", &why))?;
-                changes.retain(|change| matches!(change, Change::Consenters { .. }));
-                changes.push(Change::Incarnation(to));
-                self.count("remedies taken");
-            }
-        }
-        changes.is_empty().then_some(()).ok_or_else(|| refused("an update", "each remedy leads to another refusal"))
-    }
-
-    /// Sends an update while clients send envelopes. Returns the refusal, or waits for the config block.
-    fn update(&mut self, id: &ChannelId, change: Change) -> Result<Result<(), String>, Violation> {
-        let Some(route) = self.any_route(id) else { return Ok(Err("no node takes it".to_owned())) };
-        let (era, number) = (Rc::clone(&route.era), self.next_number());
-        let envelope =
-            self.draft(&route, change).and_then(|it| updates::wrap(&era.config, &it, number)).map_err(mishap)?;
-        let next = config_transaction::verify(&era.config, &Envelope::decode(envelope.clone()).map_err(mishap)?)
-            .map_err(mishap)?;
-        let processes = |world: &Self| (0..NODES).map(|it| Some(world.process(it)?.number)).collect::<Option<Vec<_>>>();
-        let (before, is_new) =
-            (processes(self), era.group.coming(&next).is_ok_and(|it| !self.histories.contains_key(&it.id())));
-        if let Err(why) = self.try_move(&era, &next) {
-            if is_new && before.is_some() && before == processes(self) {
-                return Err(Violation {
-                    property: "liveness",
-                    what: format!("a new group is refused although all nodes run: {why}"),
-                });
-            }
-            return Ok(Err(why));
-        }
-        let sequence = route.base + era.config.sequence();
-        let sent = self.submit(&route, Command::Config { channel: id.clone(), sequence, envelope });
-        for _ in 0..self.random.u8(..4) {
-            self.send_envelope(&route, true);
-        }
-        self.wait_for("liveness", "the update is answered", |world| world.is_acknowledged(sent).is_some())?;
-        if self.is_acknowledged(sent) == Some(false) {
-            // It may still be ordered, so he looks at the chain before he does anything else.
-            return self.settle().map(Ok);
-        }
-        let has_come = |world: &mut Self| world.peers.get(id).is_some_and(|peer| peer.newest.era.number > era.number);
-        self.wait_for("acknowledged", "the update is in the chain", has_come)?;
-        self.count("moves");
-        Ok(Ok(()))
-    }
-
-    fn draft(&self, Route { era, .. }: &Route, change: Change) -> anyhow::Result<Envelope> {
-        let mut tree = era.config.bundle().tree().clone();
-        let (leaves, comes) = match change {
-            Change::Incarnation(to) => edit::set_incarnation(&mut tree, to).map(|()| (None, None))?,
-            Change::Consenters { leaves, comes } => (leaves, comes),
-        };
-        let founder = |place: Place| self.blocks.get(&era.genesis)?.era.config.consenters().get(place).cloned();
-        if let Some(it) = comes.and_then(founder) {
-            let consenter = NewConsenter {
-                id: Some(it.id),
-                host: it.host,
-                port: it.port,
-                msp_id: it.msp_id,
-                identity_pem: it.identity.map(|identity| identity.pem),
-                client_tls_cert_pem: it.client_tls_cert.to_pem().into(),
-                server_tls_cert_pem: it.server_tls_cert.to_pem().into(),
-            };
-            edit::add_consenter(&mut tree, &consenter)?;
-        }
-        if let Some(it) = leaves.and_then(founder) {
-            edit::remove_consenter(&mut tree, &ConsenterSelector::Id(it.id))?;
-        }
-        Ok(Envelope::decode(UpdateDraft::new(era.config.bundle(), &tree)?.envelope())?)
-    }
-
     /// Joins until the node answers. That it has the channel already is as good as a success.
     pub(super) fn join(&mut self, place: Place, block: &Rc<Block>) -> Result<Result<(), String>, Violation> {
         let (id, mut answer) = (block.era.channel(), None);
@@ -352,16 +246,11 @@ impl World {
         })
     }
 
-    fn genesis(&mut self, id: &ChannelId, incarnation: Option<NonZeroU32>) -> Result<Rc<Block>, Violation> {
+    pub(super) fn genesis(&mut self, id: &ChannelId, incarnation: Option<NonZeroU32>) -> Result<Rc<Block>, Violation> {
         let block =
             genesis::one_of_many(id, self.next_number(), incarnation).and_then(Block::genesis).map_err(mishap)?;
         self.blocks.insert(block.tip.header_hash, Rc::clone(&block));
         Ok(block)
-    }
-
-    fn next_incarnation(&self, id: &ChannelId) -> NonZeroU32 {
-        let now = self.peers.get(id).and_then(|peer| peer.newest.era.config.orderer_capabilities().incarnation());
-        now.map_or(NonZeroU32::MIN, |now| now.saturating_add(1))
     }
 
     pub(super) fn in_some_order(&mut self) -> [Place; NODES] {
@@ -383,17 +272,17 @@ impl Drawer {
 }
 
 /// The number with which a remedy goes on after these words.
-fn number_after(words: &str, remedy: &str) -> Option<NonZeroU32> {
+pub(super) fn number_after(words: &str, remedy: &str) -> Option<NonZeroU32> {
     remedy.split_once(words)?.1.split(|it: char| !it.is_ascii_digit()).next()?.parse().ok()
 }
 
-fn refused(what: &str, why: &str) -> Violation {
+pub(super) fn refused(what: &str, why: &str) -> Violation {
     Violation { property: "remedy", what: format!("{what} is refused without a way out: {why}") }
 }
 
-fn mishap(error: impl Into<anyhow::Error>) -> Violation {
+pub(super) fn mishap(error: impl Into<anyhow::Error>) -> Violation {
     Violation { property: "operator", what: format!("{:#}", error.into()) }
 }
 
 /// More than the groups that a world can have lost.
-const ATTEMPTS: usize = 6;
+pub(super) const ATTEMPTS: usize = 6;

@@ -23,6 +23,20 @@ impl World {
         [one, other].into_iter().try_for_each(|place| self.join_existing(place, id))
     }
 
+    /// He restores one ledger from a rehearsal of the same channel, sees that it is not served, and joins it again.
+    pub(super) fn restore_another_history(&mut self, place: Place, id: &ChannelId) -> Done {
+        self.announce("ledgers restored from another history");
+        self.stop(place);
+        if let Some(ledger) = self.nodes[place].disk.ledgers.get_mut(id) {
+            ledger.newest = ledger.newest.as_ref().map(|newest| newest.foreign_twin());
+        }
+        self.start(place);
+        self.check_serving(PROMISED)?;
+        self.check_others_are_served(id)?;
+        self.remove(place, id)?;
+        self.join_existing(place, id)
+    }
+
     /// A node stays linked, and its replicas get nothing.
     pub(super) fn hang(&mut self, place: Place) -> Done {
         self.announce("nodes that hung");
@@ -65,10 +79,12 @@ impl World {
         }
     }
 
-    fn check_others_are_served(&mut self, stopped: &ChannelId) -> Done {
+    pub(super) fn check_others_are_served(&mut self, stopped: &ChannelId) -> Done {
         self.wait_for("isolation", "the other channels are served", |world| {
             let mut others = world.peers.keys().filter(|id| *id != stopped);
-            others.all(|id| (0..NODES).all(|place| world.verdict(place, id).is_some_and(Verdict::is_well)))
+            others.all(|id| {
+                (0..NODES).all(|place| world.is_faulty(place) || world.verdict(place, id).is_some_and(Verdict::is_well))
+            })
         })
     }
 }

@@ -2,9 +2,10 @@
 
 use std::collections::VecDeque;
 use std::rc::Rc;
+use std::time::Duration;
 
 use blockcutter::Level;
-use channel_life::life::{ChannelStep, Failure, GroupStep, Input, NameState, Opening, Refusal, Step};
+use channel_life::life::{ChannelStep, Failure, GroupStep, Input, NameState, Opening, Refusal, Step, Why};
 use channel_life::name_reuse::{Holders, Occupant};
 use channel_life::notes::Note;
 use channel_life::trial::Census;
@@ -12,6 +13,7 @@ use fabric_proto::ChannelId;
 use mod_smart::GroupId;
 
 use super::chain::{Block, Era};
+use super::follower::Follower;
 use super::memory::{Attached, Role};
 use super::{Happening, Seat, World};
 use crate::queue::Place;
@@ -50,14 +52,14 @@ impl World {
         Some(answer)
     }
 
-    /// Gives an input a moment later, as a task does that waits for the lock.
-    pub(super) fn tell_soon(&mut self, place: Place, input: Input) {
+    /// Gives an input after a pause and a moment more, as a task does that waits for the lock.
+    pub(super) fn tell_after(&mut self, pause: Duration, place: Place, input: Input) {
         if let Some(process) = self.process(place) {
-            self.after_delay(Happening::Tell(place, process.number, Box::new(input)));
+            self.after_pause(pause, Happening::Tell(place, process.number, Box::new(input)));
         }
     }
 
-    fn burn_fuse(&mut self, place: Place) -> Option<()> {
+    pub(super) fn burn_fuse(&mut self, place: Place) -> Option<()> {
         let Some(fuse) = &mut self.nodes[place].fuse else { return Some(()) };
         if *fuse > 0 {
             *fuse -= 1;
@@ -75,7 +77,7 @@ impl World {
         step: ChannelStep,
         join: Option<&Rc<Block>>,
     ) -> Result<Option<Input>, Failure> {
-        let disk = &mut self.nodes[place].disk;
+        let (now, disk) = (self.now, &mut self.nodes[place].disk);
         match step {
             ChannelStep::KeepJoinBlock => disk.joined.extend(join.map(|block| (id.clone(), Rc::clone(block)))),
             ChannelStep::ForgetJoinBlock => drop(disk.joined.remove(id)),
@@ -84,13 +86,19 @@ impl World {
             ChannelStep::Note(note) | ChannelStep::TryNote(note) => disk.notes.add(note),
             ChannelStep::NoteLeft(left) => drop(disk.left.insert(id.clone(), left)),
             ChannelStep::OpenLedger => drop(disk.ledgers.entry(id.clone()).or_default()),
-            ChannelStep::DeleteLedger => drop(disk.ledgers.remove(id)),
+            ChannelStep::DeleteLedger => {
+                let deleted = disk.ledgers.remove(id).filter(|ledger| ledger.height() > 1);
+                if deleted.zip(disk.joined.get(id)).is_some_and(|(ledger, join)| ledger.has(join.tip)) {
+                    self.violate("durability", format!("node {place} deletes the chain of {id} that was joined"));
+                }
+            }
             ChannelStep::Survey => return Ok(Some(Input::Surveyed(id.clone(), self.survey(place, id)))),
             ChannelStep::Order { span, group, opening, stint, .. } => {
                 let (era, ledger) = (self.span(place, id, span)?, self.ledger(place, id));
                 let founding = ledger.at(era.founded_at.number).filter(|_| opening == Opening::Vote);
                 self.set_role(place, id, Role::Ordering { group, stint: Some(stint), worked_at: self.now });
                 self.attach(place, &era, Some(Attached::new(&era, founding.map(Block::opening_vote), false)))?;
+                self.process_mut(place).into_iter().for_each(|it| it.destinations.set(id.clone(), group, ()));
             }
             ChannelStep::Assist(span) => {
                 let (era, is_ordered) =
@@ -104,11 +112,22 @@ impl World {
                     .into_iter()
                     .for_each(|it| drop(it.remembered.insert(era.group.id(), Rc::clone(&era))));
             }
-            ChannelStep::Follow { stint, .. } => self.set_role(place, id, Role::Following { stint: Some(stint) }),
+            ChannelStep::Follow { why, next, attempt, stint } => {
+                let follower = disk.joined.get(id).map(|join| Follower::new(Rc::clone(join), why, next, attempt, now));
+                self.set_role(place, id, Role::Following { stint: Some(stint) });
+                if let Some((process, follower)) = self.process_mut(place).zip(follower) {
+                    process.followers.insert(id.clone(), follower);
+                    if why == Why::NoMember {
+                        process.destinations.set_elsewhere(id);
+                    }
+                }
+            }
             ChannelStep::Leave => {
                 self.set_role(place, id, Role::Waiting);
-                let groups = self.process_mut(place).into_iter().flat_map(|process| process.groups.values_mut());
-                groups.for_each(|hosted| drop(hosted.channels.remove(id)));
+                if let Some(process) = self.process_mut(place) {
+                    process.destinations.remove(id, Duration::from_nanos(now.0 - process.began.0));
+                    process.groups.values_mut().for_each(|hosted| drop(hosted.channels.remove(id)));
+                }
             }
             ChannelStep::LookAtName(group) => return Ok(self.look_at_name((place, group), id)),
             ChannelStep::DropLeftOvers(group) => {
@@ -153,7 +172,7 @@ impl World {
             (GroupStep::Inquire, Some(era)) => {
                 let replies = self.census(&era.group, era.channel());
                 if (Census { view: era.group.view(), replies: &replies }).can_readmit() {
-                    self.tell_soon(place, Input::CanReadmit(group));
+                    self.tell_after(Duration::ZERO, place, Input::CanReadmit(group));
                 }
             }
             (GroupStep::Rejoin, Some(era)) => {

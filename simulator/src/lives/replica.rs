@@ -15,7 +15,7 @@ use replica_host::replica::actions::name_open_sessions;
 use replica_host::replica::own_requests::OwnRequests;
 
 use super::faults::Deed;
-use super::memory::{Hosted, Run, State};
+use super::memory::{Hosted, LeftOver, Run, State};
 use super::node::Node;
 use super::{Happening, Seat, World};
 use crate::keys::{Key, Keys};
@@ -172,7 +172,7 @@ impl World {
         let Some(run) = process.as_mut().and_then(|it| it.groups.get_mut(&group)?.run.as_mut()) else { return };
         let (me, folder) = (run.me, disk.groups.entry(group).or_default());
         if matches!(action, Action::TakeCheckpoint { .. }) {
-            folder.spool.clone_from(&run.left_over);
+            folder.spool = run.left_over.iter().map(LeftOver::spooled).collect();
         }
         match action {
             Action::Deliver(decision) => {

@@ -1,12 +1,14 @@
-//! What the tasks of a node do meanwhile: they vote, fetch blocks, collect certificates, follow, and watch for moves.
+//! What the tasks of a node do meanwhile: they vote, fetch blocks, collect certificates, and watch for moves.
 
 use std::rc::Rc;
 use std::time::Duration;
 
 use blockcutter::{Command, Level, command};
 use bytes::Bytes;
-use channel_life::life::{self, Event, GroupState, Input, Survey};
+use channel_life::life::{Event, GroupState, Input};
+use channel_life::metadata_votes::MetadataVotes;
 use fabric_proto::ChannelId;
+use fabric_proto::metadata::{metadata_value, ordered_by, signatures_slot};
 use mod_smart::request::have_content;
 
 use super::chain::{Block, Ledger};
@@ -78,16 +80,16 @@ impl World {
                 .filter(|_| other == place || !self.does((other, group), Deed::Withhold))
                 .map(|_| self.ledger(other, id))
         };
-        let (others, mut ledger): ([Option<Ledger>; NODES], _) = (std::array::from_fn(shared), self.ledger(place, id));
-        if let Some(tip) =
-            state.tip(id).filter(|tip| is_open && !ledger.has(*tip) && others.iter().flatten().any(|it| it.has(*tip)))
-        {
-            self.count("ledgers that were filled from others");
-            ledger.newest = self.blocks.get(&tip.header_hash).cloned();
+        let mut others: [Option<Ledger>; NODES] = std::array::from_fn(shared);
+        let missing = state.tip(id).filter(|tip| is_open && !self.ledger(place, id).has(*tip));
+        if let Some(newest) = missing.and_then(|tip| self.blocks.get(&tip.header_hash)).cloned() {
+            self.fetch(seat, &newest, &others);
         }
+        (0..NODES).filter(|it| *it != place && self.does((*it, group), Deed::Mislead)).for_each(|it| others[it] = None);
+        let mut ledger = self.ledger(place, id);
         let last = state.tip(id).filter(|_| is_open).map_or(0, |tip| tip.number);
         while let Some(block) = ledger.at(ledger.next).filter(|block| block.tip.number <= last).cloned()
-            && era.has_quorum(|member| others[member].as_ref().is_some_and(|theirs| theirs.has(block.tip)))
+            && era.has_quorum(|member| others[member].as_ref().is_some_and(|theirs| theirs.has_signed(block.tip)))
         {
             ledger.next += 1;
             self.on_certified(&block);
@@ -112,30 +114,38 @@ impl World {
         Some(())
     }
 
-    /// Pulls certified blocks from one source, until the node is a consenter.
-    fn follow(&mut self, place: Place, id: &ChannelId) -> Option<()> {
-        let join = Rc::clone(self.nodes[place].disk.joined.get(id)?);
-        let is_onboarding = self.ledger(place, id).height() <= join.tip.number;
-        let other = (place + self.random.usize(1..NODES)) % NODES;
-        let source = self.served(other, id).unwrap_or_default();
-        loop {
-            let (survey, mut ledger) = (self.survey(place, id), self.ledger(place, id));
-            if ledger.next > join.tip.number && matches!(Survey::role(&survey), life::Role::Consenter(_)) {
-                self.count("followers promoted");
-                self.report(place, id, Event::Promoted);
-                return Some(());
+    /// Fetches and signs the blocks up to this one, from the members that have it. A liar answers first.
+    fn fetch(&mut self, seat @ (place, group): Seat, newest: &Rc<Block>, others: &[Option<Ledger>]) -> Option<()> {
+        let (id, now) = (newest.era.channel(), self.now);
+        let era = Rc::clone(&self.hosted(seat)?.channels.get(id)?.era);
+        let holders = era.members().filter_map(|it| Some((it, others[it].as_ref().filter(|it| it.has(newest.tip))?)));
+        let mut sources: Vec<_> =
+            holders.map(|(it, ledger)| (it, self.does((it, group), Deed::Mislead), ledger)).collect();
+        sources.sort_by_key(|(_, lies, _)| !lies);
+        let (_, first_lies, first) = sources.first()?;
+        let votes = MetadataVotes::new(era.group.view().clone(), era.group.view().n() - 1);
+        for number in self.ledger(place, id).height()..=newest.tip.number {
+            let (block, is_certified) = (newest.at(number)?, !first_lies && number < first.next);
+            let ask = |(source, lies, ledger): &(Place, bool, &Ledger)| {
+                let is_false = *lies || ledger.missigned.contains(&number);
+                let value =
+                    if is_false { metadata_value(block.era.number, ordered_by(u64::MAX)) } else { block.value.clone() };
+                votes.record(number, era.replica_at(*source)?, &signatures_slot(value, Vec::new()));
+                votes.value_to_sign(number, block.era.number)
+            };
+            let known = if is_certified { Some(block.value.clone()) } else { sources.iter().find_map(ask) };
+            let unclear_since = &mut self.hosted_mut(seat)?.channels.get_mut(id)?.unclear_since;
+            if known.is_none() && now >= unclear_since.get_or_insert(now).after(Duration::from_secs(5)) {
+                votes.settle(number..newest.tip.number + 1);
             }
-            if is_onboarding && ledger.next > join.tip.number {
-                self.report(place, id, Event::Onboarded);
-                return Some(());
-            }
-            let block = source.at(ledger.next).filter(|_| ledger.next < source.next)?;
-            (ledger.has(block.tip) || ledger.leads_to(block)).then_some(())?;
-            if !ledger.has(block.tip) {
-                ledger.newest = Some(Rc::clone(block));
-            }
-            ledger.next += 1;
-            self.nodes[place].disk.ledgers.insert(id.clone(), ledger);
+            let value = known.or_else(|| votes.value_to_sign(number, block.era.number))?;
+            *unclear_since = None;
+            self.count(if is_certified { "blocks fetched" } else { "blocks fetched without a certificate" });
+            let ledger = self.nodes[place].disk.ledgers.get_mut(id)?;
+            ledger.newest = Some(Rc::clone(block));
+            ledger.next += u64::from(is_certified && ledger.next == number);
+            ledger.missigned.extend((value != block.value).then_some(number));
         }
+        Some(())
     }
 }

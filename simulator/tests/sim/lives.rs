@@ -7,11 +7,16 @@ fn channels_go_on_whatever_their_operator_does_by_the_manual() {
     let summary = WORLDS.series(0..100, 2, 3, false);
     assert!(summary.failures.is_empty(), "{}", summary.report());
     let rare = [
+        "blocks fetched without a certificate",
+        "careless updates refused",
         "chains closed",
         "channels that no node claimed to serve",
         "consenters replaced in a group of three",
         "crashes between two steps",
         "envelopes left over",
+        "envelopes spooled",
+        "false blocks given to followers",
+        "followers misled",
         "former groups rejoined",
         "joins refused",
         "moves that others had to prove",

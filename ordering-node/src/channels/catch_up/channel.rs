@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use block_store::fetch::{Ask, LINKS_MAX, Told};
 use block_store::ledger::{Ledger, Missing, Tip};
+use channel_life::metadata_votes::MetadataVotes;
 use fabric_proto::ChannelId;
 use frontend_client::misbehaviour::Misbehaviour;
 use tokio::sync::OwnedSemaphorePermit;
@@ -17,7 +18,6 @@ use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 use super::Shared;
 use super::failure::Failure;
 use super::limits::{FIRST_BLOCK_BYTES, SECTION_BLOCKS, STUCK_LOG_INTERVAL};
-use super::metadata_votes::MetadataVotes;
 use super::reading::{Reading, ReadingError};
 use super::section::Section;
 use super::source::SourceChoice;

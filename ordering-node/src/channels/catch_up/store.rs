@@ -8,7 +8,9 @@ use block_store::consenter_history::HistoryError;
 use block_store::fetch::GivenBlock;
 use block_store::group::OrderingGroup;
 use block_store::ledger::Ledger;
+use block_store::verified_chain::{VerifiedChain, good_signatures};
 use bytes::Bytes;
+use channel_life::metadata_votes::{MetadataVotes, names};
 use fabric_channel::BlockVerifier;
 use fabric_proto::ChannelId;
 use fabric_proto::block::{data_hash, header_hash, is_config};
@@ -19,9 +21,7 @@ use mod_smart::ReplicaId;
 use prost::Message as _;
 
 use super::failure::{Complaint, Failure};
-use super::metadata_votes::MetadataVotes;
 use super::section::Expected;
-use crate::channels::verified_chain::{VerifiedChain, good_signatures};
 use crate::execution::signer::{BlockSigner, SignatureStyle};
 use crate::fault::Fault;
 
@@ -128,15 +128,11 @@ impl BlockStore {
         last_config: u64,
         signatures: Result<Signatures, String>,
     ) -> Result<Signed, Failure> {
-        let own_value = || metadata_value(last_config, Bytes::new());
-        let known = || {
-            let value = self.votes.value(header.number).ok_or(Failure::Unclear);
-            value.map(|value| if names(&value, last_config) { value } else { own_value() })
-        };
+        let known = || self.votes.value_to_sign(header.number, last_config).ok_or(Failure::Unclear);
         let (certificate, value, complaint) = match signatures {
             Ok(Signatures::Complete(certificate)) => (Some(certificate.clone()), certificate.value, None),
             Ok(Signatures::Few) => (None, known()?, None),
-            Ok(Signatures::Unknown) => (None, own_value(), None),
+            Ok(Signatures::Unknown) => (None, metadata_value(last_config, Bytes::new()), None),
             Err(what) => (None, known()?, Some((Misbehaviour::WrongSignature, what))),
         };
         let said = OrdererBlockMetadata::decode(value.clone()).unwrap_or_default();
@@ -256,12 +252,6 @@ impl Rules {
     fn verifier_of_others(&self, number: u64) -> Option<&BlockVerifier> {
         self.others.as_ref().filter(|(last, _)| number <= *last).map(|(_, verifier)| verifier)
     }
-}
-
-/// Does a metadata value name this block as the last config block?
-fn names(value: &Bytes, last_config: u64) -> bool {
-    let said = OrdererBlockMetadata::decode(value.clone()).ok().and_then(|said| said.last_config);
-    said.is_some_and(|said| said.index == last_config)
 }
 
 /// The data of a block, and its hash, if it is what the header's hash says.

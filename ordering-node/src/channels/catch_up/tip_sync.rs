@@ -9,6 +9,7 @@ use std::sync::Arc;
 use block_store::body::read_body;
 use block_store::fetch::{Ask, BLOCKS_MAX, GivenBlock, Told};
 use block_store::ledger::Ledger;
+use block_store::verified_chain::VerifiedChain;
 use fabric_channel::ChannelConfig;
 use fabric_proto::ChannelId;
 use fabric_proto::block::data_hash;
@@ -22,7 +23,6 @@ use tokio::time::timeout;
 use super::BlockCatchUp;
 use super::reading::{Reading, ReadingError};
 use super::source::BlockSource;
-use crate::channels::verified_chain::VerifiedChain;
 
 /// What the other members answered about their blocks.
 #[derive(Debug, Default)]
@@ -76,7 +76,7 @@ impl BlockCatchUp {
             Ok::<_, NoAnswer>(Reading::begin(io, self.shared.group.id()).await?)
         };
         let mut reading = timeout(answer_timeout, beginning).await.map_err(|_| NoAnswer::Late)??;
-        let mut chain = off_task(ledger, |ledger| VerifiedChain::below(ledger, ledger.height())).await?;
+        let mut chain = off_task(ledger, |ledger| Ok(VerifiedChain::below(ledger, ledger.height())?)).await?;
         loop {
             let from = chain.next();
             reading.ask(&Ask::Blocks { channel: channel.clone(), from, count: BLOCKS_MAX as u16 }).await?;

@@ -2,29 +2,26 @@
 //!
 //! A node does this when it joins from a later block (onboarding), and on a channel where it is no consenter. It reads
 //! from one source at a time and verifies as a peer does: each block needs the next number and hash, and a signature
-//! set that satisfies BlockValidation under the configuration in force. Nothing anchors that configuration before the
-//! join block, so the pulled chain is valid only once it contains exactly that block. Until then a source can only
-//! waste time: when `f + 1` sources send a block that does not fit, the pulled chain is discarded. See
-//! docs/fabric-contract.md#joining-a-channel and docs/fabric-contract.md#onboarding.
+//! set that satisfies BlockValidation under the configuration in force. [`Turns`] decides whom it asks, and when it gives up.
 
-use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
-use block_store::ledger::{Ledger, LedgerError};
+use block_store::ledger::{Ledger, LedgerError, Tip};
+use block_store::verified_chain::{VerifiedBlock, VerifiedChain};
+use channel_life::following::{End, Next, PAUSE_MAX, PAUSE_MIN, Turns};
 use channel_life::life::{Role, Survey};
 use channel_life::serving::Sources;
 use fabric_channel::ChannelConfig;
 use fabric_proto::common::Block;
 use futures::future::join_all;
 use tokio::sync::watch;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use super::Inner;
 use super::join_block::{JoinBlock, OurKeys, group_of};
 use super::sources::{OpenError, Puller, Source};
-use crate::channels::verified_chain::{VerifiedBlock, VerifiedChain};
 use crate::client::{ClientError, Content, Position, Seek};
 
 /// One channel that is followed.
@@ -106,28 +103,6 @@ impl Progress {
     }
 }
 
-/// The sources whose last answer was FORBIDDEN.
-#[derive(Debug, Default)]
-struct Forbidding(BTreeSet<String>);
-
-impl Forbidding {
-    /// Notes how a pull ended. A source that is out of reach keeps its last answer.
-    fn note(&mut self, source: &str, end: &PullEnd) {
-        match end {
-            PullEnd::Client(ClientError::Status { status, .. }) if status == "FORBIDDEN" => {
-                self.0.insert(source.to_owned());
-            }
-            PullEnd::Silent(_) => _ = self.0.remove(source),
-            _ => {}
-        }
-    }
-
-    /// Are they more than may be faulty, or all that there are?
-    fn is_conclusive<'a>(&self, faults: usize, mut sources: impl Iterator<Item = &'a str>) -> bool {
-        self.0.len() > faults || sources.all(|source| self.0.contains(source))
-    }
-}
-
 /// Why a channel is followed no longer.
 #[derive(Debug)]
 pub(super) enum Outcome {
@@ -139,6 +114,8 @@ pub(super) enum Outcome {
     OtherChain {
         /// The source of its newest block.
         source: String,
+        /// Before the next attempt.
+        pause: Duration,
     },
 }
 
@@ -167,6 +144,20 @@ enum PullEnd {
     OtherChain,
 }
 
+impl PullEnd {
+    fn kind(&self) -> End {
+        match self {
+            Self::Client(ClientError::Status { status, .. }) if status == "FORBIDDEN" => End::Forbidden,
+            Self::Client(ClientError::Status { status, .. }) if status == "NOT_FOUND" => End::Lacks,
+            Self::Silent(_) => End::Silent,
+            Self::Refused { .. } => End::Unfit,
+            Self::Contradicted(_) => End::Contradicts,
+            Self::OtherChain => End::OtherJoinBlock,
+            _ => End::Failed,
+        }
+    }
+}
+
 impl From<OpenError> for PullEnd {
     fn from(error: OpenError) -> Self {
         match error {
@@ -185,18 +176,13 @@ impl Follower {
         let mut position = VerifiedChain::below(&self.ledger, self.next)?;
         self.progress.on_advanced(&position, &self.join);
         let channel = self.join.config.channel_id().clone();
-        let (mut failures, mut pause) = (0_u64, PAUSE_MIN);
-        // The sources that sent a block that does not fit, and the source of the newest stored block.
-        let (mut unfitting, mut newest_from) = (BTreeSet::new(), None);
-        let (mut contradicting, mut forbidding) = (BTreeSet::new(), Forbidding::default());
-        // The turns since the last block, and whether a source has lacked the next one.
-        let (mut fruitless, mut is_lacked) = (0, false);
-        for turn in self.attempt.. {
+        let join = Tip { number: self.join.number, header_hash: self.join.header_hash };
+        let (mut turns, mut failures) = (Turns::new(join, self.faults(), self.attempt, self.next), 0_u64);
+        loop {
             if position.next() < self.ledger.first() {
                 position = VerifiedChain::below(&self.ledger, self.ledger.first())?;
                 self.progress.on_advanced(&position, &self.join);
-                (fruitless, is_lacked, pause) = (0, false, PAUSE_MIN);
-                unfitting.clear();
+                turns.on_late_start(position.next());
             }
             if self.is_consenter(&position) {
                 return Ok(Outcome::IsConsenter);
@@ -205,59 +191,30 @@ impl Follower {
                 return Ok(Outcome::Onboarded);
             }
             let sources = self.sources(&position);
-            let Some(endpoint) = sources.get(turn % sources.len().max(1)) else {
+            let Some(source) = turns.source(&sources) else {
                 anyhow::bail!("the configuration of the channel names no orderer that blocks could be had from");
             };
-            let before = position.next();
-            let pulled = self.pull(endpoint, &mut position).await;
-            if position.next() < self.ledger.first() {
-                continue;
-            }
-            if position.next() > before {
-                (fruitless, is_lacked) = (0, false);
-                contradicting.clear();
-                forbidding = Forbidding::default();
-                newest_from = Some(endpoint.name().to_owned());
-            }
-            // Waiting for a silent source counts as the pause.
-            let is_prompt = position.next() > before || matches!(pulled, Err(PullEnd::Silent(_)));
-            match pulled {
-                Ok(()) => continue,
-                Err(PullEnd::OtherChain) => return Ok(Outcome::OtherChain { source: endpoint.name().to_owned() }),
+            let failure = match self.pull(source, &turns, &mut position).await {
+                _ if position.next() < self.ledger.first() => continue,
                 Err(PullEnd::Ledger(error)) => return Err(error.into()),
-                Err(end) => {
-                    fruitless += 1;
-                    is_lacked |=
-                        matches!(&end, PullEnd::Client(ClientError::Status { status, .. }) if status == "NOT_FOUND");
-                    self.progress.is_starved.store(is_lacked && fruitless >= sources.len(), Ordering::Relaxed);
-                    forbidding.note(endpoint.name(), &end);
-                    let is_forbidden = forbidding.is_conclusive(self.faults(), sources.iter().map(Source::name));
-                    self.progress.is_forbidden.store(is_forbidden, Ordering::Relaxed);
-                    if matches!(end, PullEnd::Refused { .. }) && position.next() <= self.join.number {
-                        unfitting.insert(endpoint.name().to_owned());
-                        if unfitting.len() > self.faults() {
-                            let source = newest_from.unwrap_or_else(|| "an earlier source".to_owned());
-                            return Ok(Outcome::OtherChain { source });
-                        }
-                    }
-                    if matches!(end, PullEnd::Contradicted(_)) {
-                        // When a source comes a second time, all have had their turn, and none continued our chain.
-                        let is_again = !contradicting.insert(endpoint.name().to_owned());
-                        if is_again && contradicting.len() > self.faults() {
-                            anyhow::bail!("{end}: remove the channel here and join it again");
-                        }
-                    }
-                    failures += 1;
-                    if failures.is_power_of_two() {
-                        let next = position.next();
-                        tracing::info!(%channel, source = endpoint.name(), next, failures, "pulling blocks ended: {end}");
-                    }
+                pulled => pulled.err(),
+            };
+            let (source, next) = (source.name(), position.next());
+            let pause = match turns.on_end(source, next, failure.as_ref().map_or(End::Over, PullEnd::kind)) {
+                Next::Turn(pause) => pause,
+                Next::Misled { source, pause } => return Ok(Outcome::OtherChain { source, pause }),
+                Next::Lost => {
+                    anyhow::bail!("{}: remove the channel here and join it again", PullEnd::Contradicted(next))
                 }
+            };
+            self.progress.is_starved.store(turns.is_starved(sources.len()), Ordering::Relaxed);
+            self.progress.is_forbidden.store(turns.is_forbidden(sources.iter().map(Source::name)), Ordering::Relaxed);
+            failures += u64::from(failure.is_some());
+            if let Some(failure) = failure.filter(|_| failures.is_power_of_two()) {
+                tracing::info!(%channel, source, next, failures, "pulling blocks ended: {failure}");
             }
-            pause = if is_prompt { PAUSE_MIN } else { (pause * 2).min(PAUSE_MAX) };
             tokio::time::sleep(pause).await;
         }
-        unreachable!("turns do not end")
     }
 
     fn is_onboarded(&self, position: &VerifiedChain) -> bool {
@@ -294,26 +251,26 @@ impl Follower {
         self.puller.sources(config)
     }
 
-    /// Pulls from one source, until it fails or this node turns out to be a consenter.
-    async fn pull(&self, endpoint: &Source, position: &mut VerifiedChain) -> Result<(), PullEnd> {
-        let wait_for = |number: u64| if number <= self.join.number { BLOCK_WAIT_MAX } else { QUIET_MAX };
-        let mut blocks = endpoint.open(Seek::from(position.next()), wait_for(position.next())).await?;
-        while !self.is_consenter(position) && !self.is_onboarded(position) {
-            let answer_timeout = wait_for(position.next());
+    /// Pulls from one source, until its turn ends or this node turns out to be a consenter.
+    async fn pull(&self, source: &Source, turns: &Turns, position: &mut VerifiedChain) -> Result<(), PullEnd> {
+        let mut blocks = source.open(Seek::from(position.next()), turns.timeout(position.next())).await?;
+        let began = Instant::now();
+        while !self.is_consenter(position) && !self.is_onboarded(position) && !turns.is_over(began.elapsed()) {
+            let answer_timeout = turns.timeout(position.next());
             let block = timeout(answer_timeout, blocks.next()).await.map_err(|_| PullEnd::Silent(answer_timeout))??;
-            self.take(block.ok_or(PullEnd::Ended)?, position).await?;
+            self.take(block.ok_or(PullEnd::Ended)?, turns, position).await?;
         }
         Ok(())
     }
 
     /// Verifies the next block and stores it.
-    async fn take(&self, block: Block, position: &mut VerifiedChain) -> Result<(), PullEnd> {
+    async fn take(&self, block: Block, turns: &Turns, position: &mut VerifiedChain) -> Result<(), PullEnd> {
         let (number, channel) = (position.next(), self.join.config.channel_id());
-        if number > self.join.number && position.is_contradicted_by(&block) {
+        if position.is_contradicted_by(&block) {
             return Err(PullEnd::Contradicted(number));
         }
         let verified = position.verify(channel, &block).map_err(|why| PullEnd::Refused { number, why })?;
-        if number == self.join.number && verified.hash() != self.join.header_hash {
+        if turns.is_other_join_block(Tip { number, header_hash: verified.hash() }) {
             return Err(PullEnd::OtherChain);
         }
         position.advance(store(&self.ledger, number, verified).await?);
@@ -340,20 +297,11 @@ async fn store(ledger: &Arc<Ledger>, number: u64, block: VerifiedBlock) -> Resul
     Ok(stored?)
 }
 
-/// While the join block is ahead, a block is known to exist.
-const BLOCK_WAIT_MAX: Duration = Duration::from_secs(10);
-
-/// A channel may be quiet; a source that is silent for so long may also be hiding blocks, and another is asked.
-const QUIET_MAX: Duration = Duration::from_secs(15);
-
 /// A source that works answers sooner.
 const NEWEST_WAIT_MAX: Duration = Duration::from_secs(3);
 
 /// Each question costs a connection to every orderer.
 const ASKED_AGAIN_AFTER: Duration = Duration::from_secs(30);
-
-const PAUSE_MIN: Duration = Duration::from_millis(100);
-const PAUSE_MAX: Duration = Duration::from_secs(10);
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
@@ -390,18 +338,5 @@ mod tests {
             assert!(matches!(store(&ledger, number, verified).await, Err(PullEnd::Overtaken)));
         }
         assert_eq!(ledger.tip(), truth.tip());
-    }
-
-    #[test]
-    fn a_follower_is_forbidden_only_if_a_correct_source_says_so() {
-        let forbidden = PullEnd::Client(ClientError::Status { endpoint: String::new(), status: "FORBIDDEN".into() });
-        let (mut forbidding, all) = (Forbidding::default(), || ["a", "b", "c", "d"].into_iter());
-        (0..3).for_each(|_| forbidding.note("a", &forbidden));
-        assert!(!forbidding.is_conclusive(1, all()));
-        assert!(forbidding.is_conclusive(1, ["a"].into_iter()), "there is no other source");
-        forbidding.note("b", &forbidden);
-        assert!(forbidding.is_conclusive(1, all()));
-        forbidding.note("b", &PullEnd::Silent(QUIET_MAX));
-        assert!(!forbidding.is_conclusive(1, all()));
     }
 }

@@ -215,7 +215,7 @@ impl Hosting {
         let Some(frontend) = &hosted.frontend else {
             // Its resubmissions after a move wait for its next group.
             for (id, channel) in channels {
-                self.destinations.set(id, Destination { group: hosted.id(), way: None, channel });
+                self.destinations.set(id, hosted.id(), Destination { way: None, channel });
             }
             return Ok(());
         };
@@ -225,7 +225,7 @@ impl Hosting {
                 frontend.add_channel(Arc::clone(&channel.served))?;
             }
             let way = Some(frontend.as_submit());
-            self.destinations.set(id.clone(), Destination { group: hosted.id(), way, channel });
+            self.destinations.set(id.clone(), hosted.id(), Destination { way, channel });
             let Some(router) = &self.setup.router else { continue };
             match arrival {
                 Arrival::Here => router.add(id, frontend.as_submit()),

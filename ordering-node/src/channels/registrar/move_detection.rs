@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
+use block_store::verified_chain::VerifiedChain;
 use channel_life::life::Event;
 use channel_life::notes::Mark;
 use fabric_channel::{BlockVerifier, ChannelConfig, consenter_set};
@@ -27,7 +28,6 @@ use super::Inner;
 use super::hosting::HostedGroup;
 use super::performer::Reporter;
 use super::sources::Source;
-use crate::channels::verified_chain::VerifiedChain;
 use crate::client::{Content, DeliverClient, Position, Seek};
 use crate::execution::joined::JoinedChannel;
 

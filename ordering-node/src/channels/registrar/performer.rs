@@ -158,7 +158,9 @@ impl<'a> Performer<'a> {
             }
             ChannelStep::StartGroup(span) => self.start_group(id, span).await?,
             ChannelStep::Remember(span) => self.remember(id, span)?,
-            ChannelStep::Follow { why, attempt, stint } => self.follow(self.reporter(id, stint), why, attempt)?,
+            ChannelStep::Follow { why, next, attempt, stint } => {
+                self.follow(self.reporter(id, stint), why, next, attempt)?
+            }
             ChannelStep::LetMove(group) => self.let_move(id, group),
             ChannelStep::Leave => self.leave(id).await,
             ChannelStep::LookAtName(group) => return Ok(self.look_at_name(id, group)),

@@ -16,6 +16,7 @@ use std::time::{Duration, Instant};
 use anyhow::Context as _;
 use block_store::fabric_ledger::{FabricBlocks, chains};
 use block_store::ledger::{Ledger, Tip};
+use block_store::verified_chain::VerifiedChain;
 use bytes::Bytes;
 use channel_life::notes::Mark;
 use fabric_channel::join_block::JoinBlockError;
@@ -31,7 +32,6 @@ use super::hosting::HostedGroup;
 use super::opening::take_up_at;
 use super::store::StoredJoins;
 use crate::channels::catch_up::TipAnswers;
-use crate::channels::verified_chain::VerifiedChain;
 use crate::execution::joined::JoinedChannel;
 
 impl Inner {

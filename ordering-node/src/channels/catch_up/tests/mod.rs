@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod sources;
+mod verified_chain;
 pub(crate) mod world;
 
 use std::sync::Arc;

@@ -7,13 +7,12 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context as _, ensure};
 use block_store::ledger::Tip;
+use block_store::verified_chain::VerifiedChain;
 use bytes::Bytes;
 use fabric_proto::ChannelId;
 use fabric_proto::common::Block;
 use fabric_proto::metadata::last_config_index;
 use prost::Message as _;
-
-use crate::channels::verified_chain::VerifiedChain;
 
 /// The blocks that one source has given so far.
 pub(in crate::channels::registrar) struct KeptBlocks {

@@ -11,6 +11,7 @@ use anyhow::{Context as _, ensure};
 use block_store::consenter_history::{config_of, last_config};
 use block_store::ledger::{DamageReport, Ledger, Tip};
 use block_store::limits::LEDGER_SEGMENT_BYTES;
+use block_store::verified_chain::VerifiedChain;
 use bytes::Bytes;
 use channel_life::life::Input;
 use fabric_channel::ChannelConfig;
@@ -30,7 +31,6 @@ use crate::channels::registrar::join_block::JoinBlock;
 use crate::channels::registrar::move_detection::the_one;
 use crate::channels::registrar::sources::Source;
 use crate::channels::registrar::{Entry, Inner, Registrar};
-use crate::channels::verified_chain::VerifiedChain;
 use crate::client::{Content, Seek};
 
 /// The ledger that was last opened for each channel. That of a failed channel is held nowhere else.

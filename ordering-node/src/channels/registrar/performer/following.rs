@@ -1,7 +1,6 @@
 //! Runs a channel's follower until it is promoted to a consenter, is misled or fails.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use channel_life::life::{Event, Why};
 use tokio_util::task::AbortOnDropHandle;
@@ -13,7 +12,7 @@ use crate::channels::registrar::join_block::group_of;
 use crate::channels::registrar::{Entry, Following, fitness};
 
 impl Performer<'_> {
-    pub(super) fn follow(&self, reporter: Reporter, why: Why, attempt: usize) -> anyhow::Result<()> {
+    pub(super) fn follow(&self, reporter: Reporter, why: Why, next: u64, attempt: usize) -> anyhow::Result<()> {
         let (inner, id) = (self.inner, reporter.id.clone());
         let material = self.material(&id)?;
         let (join, ledger, height) = (material.join.clone(), Arc::clone(&material.ledger), material.ledger.height());
@@ -41,7 +40,7 @@ impl Performer<'_> {
         let watching = tokio::spawn(fitness::watch_follower(reporter.inner.clone(), following.clone()));
         let (asked, puller) = (Arc::clone(&progress), inner.puller.clone());
         let asking = tokio::spawn(async move { asked.ask_how_far(&puller).await });
-        let (next, keys, puller) = (inner.next_final(&ledger), inner.keys.clone(), inner.puller.clone());
+        let (keys, puller) = (inner.keys.clone(), inner.puller.clone());
         let (registrar, role) = (reporter.inner.clone(), Default::default());
         let is_onboarding = why == Why::Onboarding;
         let follower = Follower { join, ledger, next, registrar, role, keys, puller, progress, attempt, is_onboarding };
@@ -59,10 +58,9 @@ async fn follow_to_the_end(reporter: Reporter, follower: Follower) {
             Event::Promoted
         }
         Ok(Outcome::Onboarded) => Event::Onboarded,
-        Ok(Outcome::OtherChain { source }) => {
+        Ok(Outcome::OtherChain { source, pause }) => {
             tracing::error!(%channel, source, attempt, "the chain pulled here is not that of the join block; begins again");
-            // A source is malicious, or the join block is of another chain. Fast retries cure neither.
-            tokio::time::sleep(Duration::from_secs(1 << attempt.min(6))).await;
+            tokio::time::sleep(pause).await;
             Event::Misled
         }
         Err(error) => Event::Lost(format!("{error:#}")),

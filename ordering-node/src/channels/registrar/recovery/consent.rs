@@ -7,6 +7,7 @@ use anyhow::{Context as _, bail, ensure};
 use block_store::certificate::CertificateVerifier;
 use block_store::group::{OrderingGroup, contact_of};
 use block_store::ledger::Tip;
+use block_store::verified_chain::good_signatures;
 use channel_life::notes::{Genesis, Parting};
 use fabric_channel::recovery::{Memory, Proposal, Proposed};
 use fabric_channel::{BlockVerifier, ChannelConfig, Consenter};
@@ -21,7 +22,6 @@ use super::StoppedNode;
 use super::chain::{Chain, tip_of};
 use super::copying::{Fork, check_anchor};
 use crate::channels::registrar::join_block::signature_style;
-use crate::channels::verified_chain::good_signatures;
 use crate::execution::signer::BlockSigner;
 
 impl StoppedNode {

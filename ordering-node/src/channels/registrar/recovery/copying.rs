@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context as _, bail, ensure};
+use block_store::consenter_history::HistoryError;
 use block_store::ledger::{Ledger, LedgerError, Tip};
+use block_store::verified_chain::VerifiedChain;
 use fabric_channel::ChannelConfig;
 use fabric_proto::common::Block;
 use futures::future::join_all;
@@ -15,7 +17,6 @@ use super::origins::BlockReader;
 use crate::channels::registrar::ledgers::kept_blocks::KeptBlocks;
 use crate::channels::registrar::ledgers::statement;
 use crate::channels::registrar::sources::Source;
-use crate::channels::verified_chain::VerifiedChain;
 use crate::client::ClientError;
 
 /// Two chains that cannot both be the channel's.
@@ -75,7 +76,9 @@ impl StoppedNode {
                 continue;
             }
             match self.read(chain, name, BlockReader::Deliver(source, None)).await {
-                Err(error) if error.is::<Fork>() || error.is::<LedgerError>() => return Err(error),
+                Err(error) if error.is::<Fork>() || error.is::<LedgerError>() || error.is::<HistoryError>() => {
+                    return Err(error);
+                }
                 Err(error) => chain.say(format!("left out: {error:#}")),
                 Ok(()) => {}
             }

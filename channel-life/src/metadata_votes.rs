@@ -9,13 +9,14 @@ use std::ops::Range;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
-use fabric_proto::common::Metadata;
+use fabric_proto::common::{Metadata, OrdererBlockMetadata};
+use fabric_proto::metadata::metadata_value;
 use mod_smart::{ReplicaId, View, Voters};
 use prost::Message as _;
 
 /// The votes on the blocks that are fetched next.
 #[derive(Debug)]
-pub(super) struct MetadataVotes {
+pub struct MetadataVotes {
     view: View,
     /// How many members can be asked.
     sources: usize,
@@ -31,13 +32,14 @@ struct BlockVotes {
 }
 
 impl MetadataVotes {
-    pub(super) fn new(view: View, sources: usize) -> Self {
+    /// For a member of this view, which can ask so many others.
+    pub fn new(view: View, sources: usize) -> Self {
         Self { view, sources, by_number: Mutex::default() }
     }
 
     /// Records a member's signatures slot for a block. A value that no correct member would sign counts as a vote for
     /// the empty value.
-    pub(super) fn record(&self, number: u64, source: ReplicaId, slot0: &Bytes) {
+    pub fn record(&self, number: u64, source: ReplicaId, slot0: &Bytes) {
         let value = Metadata::decode(slot0.clone()).map(|slot0| slot0.value).unwrap_or_default();
         let value = if value.len() > VALUE_BYTES_MAX { Bytes::new() } else { value };
         let mut by_number = self.by_number();
@@ -54,9 +56,15 @@ impl MetadataVotes {
         }
     }
 
-    /// The value to sign, once it is known. When all sources were asked, the most frequent value must do: a block
+    /// The value to sign, once it is known. Stored data depends on the config block that it names, so that is checked.
+    pub fn value_to_sign(&self, number: u64, last_config: u64) -> Option<Bytes> {
+        let reported = self.value(number)?;
+        Some(if names(&reported, last_config) { reported } else { metadata_value(last_config, Bytes::new()) })
+    }
+
+    /// When all sources were asked, the most frequent value must do: a block
     /// without a useful signature is better than none.
-    pub(super) fn value(&self, number: u64) -> Option<Bytes> {
+    fn value(&self, number: u64) -> Option<Bytes> {
         let by_number = self.by_number();
         let BlockVotes { values, is_settled } = by_number.get(&number)?;
         // The first value wins a tie.
@@ -67,18 +75,18 @@ impl MetadataVotes {
     }
 
     /// The first of these blocks whose value is not known.
-    pub(super) fn first_unclear(&self, mut blocks: Range<u64>) -> Option<u64> {
+    pub fn first_unclear(&self, mut blocks: Range<u64>) -> Option<u64> {
         blocks.find(|number| self.value(*number).is_none())
     }
 
     /// No further source can be asked about these blocks.
-    pub(super) fn settle(&self, blocks: Range<u64>) {
+    pub fn settle(&self, blocks: Range<u64>) {
         let mut by_number = self.by_number();
         blocks.for_each(|number| by_number.entry(number).or_default().is_settled = true);
     }
 
     /// Blocks up to this one are stored.
-    pub(super) fn forget(&self, number: u64) {
+    pub fn forget(&self, number: u64) {
         let mut by_number = self.by_number();
         *by_number = by_number.split_off(&(number + 1));
     }
@@ -86,6 +94,12 @@ impl MetadataVotes {
     fn by_number(&self) -> MutexGuard<'_, BTreeMap<u64, BlockVotes>> {
         self.by_number.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// Does a metadata value name this block as the last config block?
+pub fn names(value: &Bytes, last_config: u64) -> bool {
+    let said = OrdererBlockMetadata::decode(value.clone()).ok().and_then(|said| said.last_config);
+    said.is_some_and(|said| said.index == last_config)
 }
 
 /// Longest value that is remembered. Those of our blocks have some twenty bytes.

@@ -3,18 +3,20 @@
 //! It checks number, link, form, data hash, and a signature set that satisfies BlockValidation under the configuration
 //! in force (docs/fabric-contract.md#onboarding).
 
-use block_store::ledger::{Ledger, LedgerError};
 use bytes::Bytes;
 use fabric_channel::{BlockVerifier, ChannelConfig};
 use fabric_proto::ChannelId;
 use fabric_proto::block::{data_hash, is_config};
 use fabric_proto::common::{Block, BlockHeader, Metadata};
-use fabric_proto::metadata::{last_config_index, parse_signatures_slot, signatures_slot};
+use fabric_proto::metadata::{parse_signatures_slot, signatures_slot};
 use prost::Message as _;
+
+use crate::consenter_history::{HistoryError, config_of, last_config};
+use crate::ledger::{Ledger, LedgerError, Tip};
 
 /// What the next block has to fit.
 #[derive(Debug, Default)]
-pub(crate) struct VerifiedChain {
+pub struct VerifiedChain {
     next: u64,
     previous_hash: Option<[u8; 32]>,
     /// None before block 0.
@@ -31,7 +33,7 @@ struct Rules {
 
 /// A block that fits.
 #[derive(Debug)]
-pub(crate) struct VerifiedBlock {
+pub struct VerifiedBlock {
     number: u64,
     hash: [u8; 32],
     encoded: Bytes,
@@ -44,37 +46,39 @@ impl VerifiedChain {
     ///
     /// # Errors
     /// The ledger lacks a block below, or it cannot be read.
-    pub(crate) fn below(ledger: &Ledger, next: u64) -> anyhow::Result<Self> {
-        let Some(newest) = next.checked_sub(1) else { return Ok(Self { next, previous_hash: None, rules: None }) };
-        let read = |number: u64| -> anyhow::Result<Block> {
-            let stored = ledger.read(number)?;
-            let stored = stored.ok_or_else(|| anyhow::anyhow!("block {number} is not in the ledger"))?;
-            Ok(Block::decode(stored.encoded())?)
-        };
-        let block = read(newest)?;
-        let number = last_config_index(&block)?;
-        let config = ChannelConfig::from_block(&read(number)?)?;
-        let previous_hash = block.header.as_ref().map(BlockHeader::hash);
-        Ok(Self { next, previous_hash, rules: Some(Rules::new(number, config)) })
+    pub fn below(ledger: &Ledger, next: u64) -> Result<Self, HistoryError> {
+        let Some(number) = next.checked_sub(1) else { return Ok(Self::default()) };
+        let header_hash = ledger.read(number)?.ok_or(HistoryError::Missing(number))?.header.hash();
+        let config_block = last_config(ledger, number)?;
+        Ok(Self::after(Tip { number, header_hash }, config_block, config_of(ledger, config_block)?))
+    }
+
+    /// The chain up to a block that is trusted, after which this configuration is in force.
+    pub fn after(tip: Tip, config_block: u64, config: ChannelConfig) -> Self {
+        Self {
+            next: tip.number + 1,
+            previous_hash: Some(tip.header_hash),
+            rules: Some(Rules::new(config_block, config)),
+        }
     }
 
     /// The number of the next block.
-    pub(crate) const fn next(&self) -> u64 {
+    pub const fn next(&self) -> u64 {
         self.next
     }
 
     /// The hash of the newest block's header.
-    pub(crate) const fn previous_hash(&self) -> Option<[u8; 32]> {
+    pub const fn previous_hash(&self) -> Option<[u8; 32]> {
         self.previous_hash
     }
 
     /// The configuration in force. None before block 0.
-    pub(crate) fn config(&self) -> Option<&ChannelConfig> {
+    pub fn config(&self) -> Option<&ChannelConfig> {
         self.rules.as_ref().map(|rules| &rules.config)
     }
 
     /// The number of the block with that configuration.
-    pub(crate) fn config_block(&self) -> u64 {
+    pub fn config_block(&self) -> u64 {
         self.rules.as_ref().map_or(0, |rules| rules.number)
     }
 
@@ -82,7 +86,7 @@ impl VerifiedChain {
     ///
     /// # Errors
     /// What is wrong with it.
-    pub(crate) fn verify(&self, channel: &ChannelId, block: &Block) -> Result<VerifiedBlock, String> {
+    pub fn verify(&self, channel: &ChannelId, block: &Block) -> Result<VerifiedBlock, String> {
         let bytes = block.metadata.as_ref().map_or(0, |metadata| metadata.encoded_len());
         if bytes > SIGNATURES_BYTES_MAX {
             return Err(format!("its signatures take {bytes} bytes, and {SIGNATURES_BYTES_MAX} are allowed"));
@@ -114,7 +118,7 @@ impl VerifiedChain {
     }
 
     /// Is this the next block of another history: signed as the configuration demands, behind another block than ours?
-    pub(crate) fn is_contradicted_by(&self, block: &Block) -> bool {
+    pub fn is_contradicted_by(&self, block: &Block) -> bool {
         let (Some(rules), Some(ours), Some(header)) = (&self.rules, self.previous_hash, &block.header) else {
             return false;
         };
@@ -122,14 +126,14 @@ impl VerifiedChain {
     }
 
     /// Goes on at a later block under the same configuration. Only its signatures vouch for that one.
-    pub(crate) fn skip_to(&mut self, number: u64) {
+    pub fn skip_to(&mut self, number: u64) {
         if number > self.next {
             (self.next, self.previous_hash) = (number, None);
         }
     }
 
     /// Goes on after a block that has been stored.
-    pub(crate) fn advance(&mut self, block: VerifiedBlock) {
+    pub fn advance(&mut self, block: VerifiedBlock) {
         self.next = block.number + 1;
         self.previous_hash = Some(block.hash);
         if let Some(config) = block.config {
@@ -140,17 +144,17 @@ impl VerifiedChain {
 
 impl VerifiedBlock {
     /// The hash of its header.
-    pub(crate) const fn hash(&self) -> [u8; 32] {
+    pub const fn hash(&self) -> [u8; 32] {
         self.hash
     }
 
     /// The block with those of its signatures that count.
-    pub(crate) fn encoded(&self) -> Bytes {
+    pub fn encoded(&self) -> Bytes {
         self.encoded.clone()
     }
 
     /// What it configures, if it is a config block.
-    pub(crate) const fn config(&self) -> Option<&ChannelConfig> {
+    pub const fn config(&self) -> Option<&ChannelConfig> {
         self.config.as_ref()
     }
 
@@ -158,7 +162,7 @@ impl VerifiedBlock {
     ///
     /// # Errors
     /// The ledger's.
-    pub(crate) fn store(&self, ledger: &Ledger) -> Result<(), LedgerError> {
+    pub fn store(&self, ledger: &Ledger) -> Result<(), LedgerError> {
         ledger.append(self.number, self.encoded.clone())?;
         ledger.certify(self.number, self.slot0.clone())
     }
@@ -179,7 +183,7 @@ impl Rules {
 
 /// Drops signatures that count for nothing. Peers ignore them, so a source can add some, but members would report the
 /// node that forwards them as misbehaving.
-pub(crate) fn good_signatures(verifier: &BlockVerifier, header: &BlockHeader, mut slot0: Metadata) -> Metadata {
+pub fn good_signatures(verifier: &BlockVerifier, header: &BlockHeader, mut slot0: Metadata) -> Metadata {
     let (der, mut signers) = (header.der(), Vec::new());
     slot0.signatures.retain(|signature| {
         let signer = verifier.verify_signature(&der, &slot0.value, signature).ok();
@@ -204,44 +208,4 @@ fn check_first(block: &Block) -> Result<[u8; 32], String> {
         return Err("it configures no channel".to_owned());
     }
     Ok(header.hash())
-}
-
-#[cfg(test)]
-#[allow(clippy::unwrap_used)]
-mod tests {
-    use super::*;
-    use crate::channels::catch_up::tests::world::{World, channel};
-
-    /// A ledger that took such a block would have no room for its certificate, and the node could never become a
-    /// consenter.
-    #[test]
-    fn a_source_cannot_make_a_block_too_large_for_its_certificate() {
-        let world = World::new();
-        let (truth, ledger) = (world.ledger(), world.ledger());
-        world.grow(&truth, 3, 3);
-        let chain = VerifiedChain::below(&ledger, 1).unwrap();
-        let mut block = Block::decode(truth.read(1).unwrap().unwrap().encoded()).unwrap();
-        assert!(chain.verify(&channel(), &block).is_ok());
-        let mut slot0 = parse_signatures_slot(block.metadata.as_ref().unwrap()).unwrap();
-        let mut more = slot0.signatures[0].clone();
-        more.signature = vec![7; 51 << 20].into();
-        slot0.signatures.push(more);
-        block.metadata.as_mut().unwrap().metadata[0] = signatures_slot(slot0.value, slot0.signatures);
-        assert!(chain.verify(&channel(), &block).unwrap_err().contains("its signatures take"));
-    }
-
-    #[test]
-    fn signatures_that_count_for_nothing_are_not_stored() {
-        let world = World::new();
-        let (truth, ledger) = (world.ledger(), world.ledger());
-        world.grow(&truth, 3, 3);
-        let right = Block::decode(truth.read(1).unwrap().unwrap().encoded()).unwrap();
-        let (mut block, chain) = (right.clone(), VerifiedChain::below(&ledger, 1).unwrap());
-        let Metadata { value, mut signatures } = parse_signatures_slot(block.metadata.as_ref().unwrap()).unwrap();
-        signatures.extend_from_within(..2);
-        signatures.last_mut().unwrap().signature = vec![7; 70].into();
-        block.metadata.as_mut().unwrap().metadata[0] = signatures_slot(value, signatures);
-        chain.verify(&channel(), &block).unwrap().store(&ledger).unwrap();
-        assert_eq!(Block::decode(ledger.read(1).unwrap().unwrap().encoded()).unwrap(), right);
-    }
 }

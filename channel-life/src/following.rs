@@ -1,0 +1,210 @@
+//! Which source a follower asks for blocks, for how long, and what it concludes from the answers.
+//!
+//! Nothing anchors a pulled chain before the join block, so it is valid only once it contains exactly that block. Until then
+//! a source can only waste time: when `f + 1` sources send a block that does not fit, the pulled chain is discarded
+//! (docs/fabric-contract.md#onboarding).
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use fabric_proto::block::Tip;
+
+/// The turns of a follower's sources, which are known by their names.
+#[derive(Clone, Debug)]
+pub struct Turns {
+    join: Tip,
+    /// How many of the sources may be malicious.
+    faults: usize,
+    /// How often this follower has been misled before.
+    attempt: usize,
+    taken: usize,
+    /// The first block that is missing, when the last turn ended.
+    next: u64,
+    pause: Duration,
+    /// The sources that sent a block that does not fit.
+    unfitting: BTreeSet<String>,
+    /// The source of the newest block.
+    newest_from: Option<String>,
+    wait: Wait,
+}
+
+/// What the sources have answered since the last block.
+#[derive(Clone, Debug, Default)]
+struct Wait {
+    turns: usize,
+    is_lacked: bool,
+    contradicting: BTreeSet<String>,
+    /// A source that is out of reach keeps its last answer.
+    forbidding: BTreeSet<String>,
+}
+
+/// How a turn has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum End {
+    /// Its time is over, or nothing more is needed.
+    Over,
+    /// No block came in time.
+    Silent,
+    /// The source does not let this node read.
+    Forbidden,
+    /// It has pruned the block.
+    Lacks,
+    /// Its block does not verify.
+    Unfit,
+    /// Its block is signed by the consenters, and follows another one than ours.
+    Contradicts,
+    /// Its block fits, and is in the place of the join block.
+    OtherJoinBlock,
+    /// Any other failure.
+    Failed,
+}
+
+/// What follows a turn.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Next {
+    /// The next turn, after this pause.
+    Turn(Duration),
+    /// What was pulled is worth nothing. Fast retries would cure neither a malicious source nor a wrong join block.
+    Misled {
+        /// Who gave its newest block.
+        source: String,
+        /// Before the follower begins again.
+        pause: Duration,
+    },
+    /// The ledger holds another history than the orderers.
+    Lost,
+}
+
+impl Turns {
+    /// For a follower that lacks the blocks from `next` on. Each attempt begins with another source.
+    #[must_use]
+    pub fn new(join: Tip, faults: usize, attempt: usize, next: u64) -> Self {
+        let (unfitting, newest_from, wait) = Default::default();
+        Self { join, faults, attempt, taken: 0, next, pause: PAUSE_MIN, unfitting, newest_from, wait }
+    }
+
+    /// Whose turn it is.
+    #[must_use]
+    pub fn source<'a, S>(&self, sources: &'a [S]) -> Option<&'a S> {
+        sources.get((self.attempt + self.taken) % sources.len().max(1))
+    }
+
+    /// How long to wait for this block.
+    #[must_use]
+    pub const fn timeout(&self, number: u64) -> Duration {
+        if number <= self.join.number { BLOCK_WAIT_MAX } else { QUIET_MAX }
+    }
+
+    /// Whether a turn that has lasted so long ends. Blocks do not prolong it, or a source could give them one by one.
+    #[must_use]
+    pub fn is_over(&self, lasted: Duration) -> bool {
+        lasted >= TURN
+    }
+
+    /// Whether a block that fits shows that the pulled chain is not that of the join block.
+    #[must_use]
+    pub fn is_other_join_block(&self, block: Tip) -> bool {
+        block.number == self.join.number && block != self.join
+    }
+
+    /// The ledger begins at this later block now.
+    pub fn on_late_start(&mut self, first: u64) {
+        *self = Self { taken: self.taken, ..Self::new(self.join, self.faults, self.attempt, first) };
+    }
+
+    /// Ends a turn, after which the blocks from `next` on are missing.
+    pub fn on_end(&mut self, source: &str, next: u64, end: End) -> Next {
+        let has_advanced = std::mem::replace(&mut self.next, next) < next;
+        if has_advanced {
+            (self.wait, self.newest_from) = (Wait::default(), Some(source.to_owned()));
+        }
+        self.taken += 1;
+        match end {
+            End::Over => return Next::Turn(Duration::ZERO),
+            End::OtherJoinBlock => return self.misled_by(source),
+            End::Silent => _ = self.wait.forbidding.remove(source),
+            End::Forbidden => _ = self.wait.forbidding.insert(source.to_owned()),
+            End::Lacks => self.wait.is_lacked = true,
+            End::Unfit | End::Contradicts if next <= self.join.number => {
+                self.unfitting.insert(source.to_owned());
+                if self.unfitting.len() > self.faults {
+                    return self.misled_by(self.newest_from.as_deref().unwrap_or("an earlier source"));
+                }
+            }
+            End::Contradicts => {
+                // When a source comes a second time, all have had their turn, and none continued our chain.
+                let is_again = !self.wait.contradicting.insert(source.to_owned());
+                if is_again && self.wait.contradicting.len() > self.faults {
+                    return Next::Lost;
+                }
+            }
+            End::Unfit | End::Failed => {}
+        }
+        self.wait.turns += 1;
+        // Waiting for a silent source counts as the pause.
+        self.pause = if has_advanced || end == End::Silent { PAUSE_MIN } else { (self.pause * 2).min(PAUSE_MAX) };
+        Next::Turn(self.pause)
+    }
+
+    /// Has each of so many sources been asked for the next block in vain, and one has pruned it?
+    #[must_use]
+    pub const fn is_starved(&self, sources: usize) -> bool {
+        self.wait.is_lacked && self.wait.turns >= sources
+    }
+
+    /// Do more sources forbid this node to read than may be faulty, or all that there are?
+    pub fn is_forbidden<'a>(&self, mut sources: impl Iterator<Item = &'a str>) -> bool {
+        self.wait.forbidding.len() > self.faults || sources.all(|source| self.wait.forbidding.contains(source))
+    }
+
+    fn misled_by(&self, source: &str) -> Next {
+        Next::Misled { source: source.to_owned(), pause: Duration::from_secs(1 << self.attempt.min(6)) }
+    }
+}
+
+/// While the join block is ahead, a block is known to exist.
+const BLOCK_WAIT_MAX: Duration = Duration::from_secs(10);
+
+/// A channel may be quiet; a source that is silent for so long may also be hiding blocks, and another is asked.
+const QUIET_MAX: Duration = Duration::from_secs(15);
+
+/// Each turn costs a connection, and the blocks that were under way.
+const TURN: Duration = Duration::from_secs(15);
+
+/// The first pause after a failure.
+pub const PAUSE_MIN: Duration = Duration::from_millis(100);
+/// The longest.
+pub const PAUSE_MAX: Duration = Duration::from_secs(10);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn turns(next: u64) -> Turns {
+        Turns::new(Tip { number: 5, header_hash: [5; 32] }, 1, 0, next)
+    }
+
+    #[test]
+    fn a_follower_is_forbidden_only_if_a_correct_source_says_so() {
+        let (mut turns, all) = (turns(1), || ["a", "b", "c", "d"].into_iter());
+        (0..3).for_each(|_| _ = turns.on_end("a", 1, End::Forbidden));
+        assert!(!turns.is_forbidden(all()));
+        assert!(turns.is_forbidden(["a"].into_iter()), "there is no other source");
+        turns.on_end("b", 1, End::Forbidden);
+        assert!(turns.is_forbidden(all()));
+        turns.on_end("b", 1, End::Silent);
+        assert!(!turns.is_forbidden(all()));
+    }
+
+    #[test]
+    fn one_source_alone_makes_a_follower_give_up_neither_before_the_join_block_nor_after_it() {
+        let (mut before, mut after) = (turns(1), turns(6));
+        for _ in 0..3 {
+            assert!(matches!(before.on_end("a", 2, End::Unfit), Next::Turn(_)));
+            assert!(matches!(after.on_end("a", 6, End::Contradicts), Next::Turn(_)));
+        }
+        assert!(matches!(before.on_end("b", 2, End::Unfit), Next::Misled { source, .. } if source == "a"));
+        assert!(matches!(after.on_end("b", 6, End::Contradicts), Next::Turn(_)));
+        assert_eq!(after.on_end("a", 6, End::Contradicts), Next::Lost);
+    }
+}

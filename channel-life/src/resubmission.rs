@@ -1,0 +1,152 @@
+//! What becomes of the envelopes that a group orders after their channel has moved.
+//!
+//! They were acknowledged, so every member that moves along resubmits them to the new group, which drops duplicates as far
+//! as it remembers (docs/internals/membership.md#succession). Times are by any steady clock that begins with the process.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use bytes::Bytes;
+use fabric_proto::ChannelId;
+use mod_smart::GroupId;
+
+/// Which group orders each channel at this node, with whatever the host needs to submit there.
+#[derive(Debug)]
+pub struct Destinations<D> {
+    here: BTreeMap<ChannelId, (GroupId, D)>,
+    /// Channels that have gone to groups without this node. Any other one may be ordered here soon.
+    elsewhere: BTreeSet<ChannelId>,
+    /// When a channel was ordered here last.
+    absent_since: BTreeMap<ChannelId, Duration>,
+}
+
+/// Where the envelopes go that a group has left over.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Onward<D> {
+    /// That is not known yet, so they wait.
+    Unknown,
+    /// The members of the new group see to them.
+    Nowhere,
+    /// To another group of this node.
+    To(D),
+}
+
+impl<D> Default for Destinations<D> {
+    fn default() -> Self {
+        Self { here: BTreeMap::new(), elsewhere: BTreeSet::new(), absent_since: BTreeMap::new() }
+    }
+}
+
+impl<D> Destinations<D> {
+    /// This group orders the channel now.
+    pub fn set(&mut self, channel: ChannelId, group: GroupId, destination: D) {
+        self.elsewhere.remove(&channel);
+        self.absent_since.remove(&channel);
+        self.here.insert(channel, (group, destination));
+    }
+
+    /// The channel has gone to a group without this node.
+    pub fn set_elsewhere(&mut self, channel: &ChannelId) {
+        self.elsewhere.insert(channel.clone());
+    }
+
+    /// No group orders it here any more.
+    pub fn remove(&mut self, channel: &ChannelId, now: Duration) {
+        if self.here.remove(channel).is_some() {
+            self.absent_since.insert(channel.clone(), now);
+        }
+    }
+
+    /// Where it is ordered here.
+    #[must_use]
+    pub fn get(&self, channel: &ChannelId) -> Option<&(GroupId, D)> {
+        self.here.get(channel)
+    }
+
+    /// Where it has gone from this group.
+    #[must_use]
+    pub fn after(&self, channel: &ChannelId, group: GroupId) -> Onward<&D> {
+        match self.here.get(channel) {
+            Some((now, destination)) if *now != group => Onward::To(destination),
+            None if self.elsewhere.contains(channel) => Onward::Nowhere,
+            _ => Onward::Unknown,
+        }
+    }
+
+    /// For how long this node has not ordered the channel. None if it does.
+    #[must_use]
+    pub fn absent_for(&self, channel: &ChannelId, now: Duration) -> Option<Duration> {
+        let since = self.absent_since.get(channel).copied().unwrap_or_default();
+        (!self.here.contains_key(channel)).then(|| now.saturating_sub(since))
+    }
+}
+
+/// How long envelopes are tried from memory before they go to the disk. Meanwhile they hold back the checkpoints of their group,
+/// which orders other channels too. If earlier ones of the channel are on the disk, these would fail as well.
+#[must_use]
+pub const fn time_in_memory(usual: Duration, has_spooled: bool) -> Duration {
+    if has_spooled { Duration::ZERO } else { usual }
+}
+
+/// A look into the chain for envelopes that it has already. A node that was away or has restarted comes long after the others.
+#[derive(Clone, Copy, Debug)]
+pub struct Search {
+    /// The block with which the channel left the group.
+    pub last: u64,
+    /// The height of the ledger.
+    pub height: u64,
+    /// Most envelopes in a block.
+    pub per_block: u64,
+    /// How many envelopes a group remembers.
+    pub memory: usize,
+}
+
+impl Search {
+    /// Drops what was ordered soon after the move, or shortly before it if the new group may have forgotten that. `read`
+    /// gives the envelopes of a block, unless it is pruned.
+    ///
+    /// # Errors
+    /// Those of `read`.
+    pub fn not_ordered<E>(
+        self,
+        mut envelopes: Vec<Bytes>,
+        mut read: impl FnMut(u64) -> Result<Option<Vec<Bytes>>, E>,
+    ) -> Result<Vec<Bytes>, E> {
+        let Self { last, height, per_block, memory } = self;
+        let mut left: BTreeSet<Bytes> = envelopes.iter().cloned().collect();
+        let mut look = |numbers: &mut dyn Iterator<Item = u64>, most: usize| {
+            let mut seen = 0;
+            while let Some(number) = numbers.next().filter(|_| seen < most && !left.is_empty())
+                && let Some(ordered) = read(number)?
+            {
+                seen += ordered.len();
+                ordered.iter().for_each(|envelope| _ = left.remove(envelope));
+            }
+            Ok(())
+        };
+        look(&mut (last + 1..height), MEMORIES_AFTER_A_MOVE * memory)?;
+        if height.saturating_sub(last).saturating_mul(per_block) > memory as u64 {
+            look(&mut (1..=last).rev(), memory)?;
+        }
+        envelopes.retain(|envelope| left.contains(envelope));
+        Ok(envelopes)
+    }
+}
+
+/// Resubmissions are ordered soon after a move, so the search ends after so many times what a group remembers.
+const MEMORIES_AFTER_A_MOVE: usize = 4;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_was_left_over_and_ordered_since_is_not_passed_on_again() {
+        let of = |numbers: &[u64]| numbers.iter().map(|number| Bytes::from(number.to_string())).collect::<Vec<_>>();
+        let read = |number| Ok::<_, ()>(Some(of(&[number, 10 + number])));
+        let search =
+            |memory| Search { last: 3, height: 6, per_block: 2, memory }.not_ordered(of(&[5, 9, 1, 12, 5]), read);
+        assert_eq!(search(5), Ok(of(&[9])));
+        assert_eq!(search(100), Ok(of(&[9, 1, 12])), "the new group drops those from before the move");
+    }
+}

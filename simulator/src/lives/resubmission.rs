@@ -1,0 +1,71 @@
+//! Passes on what a group has left over, by the real rules.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use channel_life::resubmission::{Onward, Search, time_in_memory};
+
+use super::chain::MEMORY;
+use super::memory::LeftOver;
+use super::{Seat, World};
+
+impl World {
+    pub(super) fn pass_on(&mut self, seat @ (place, group): Seat) -> Option<()> {
+        let mut left_over = std::mem::take(&mut self.run_mut(seat)?.left_over);
+        left_over.retain_mut(|left| self.try_to_pass_on(seat, left).is_none());
+        let (now, spool) = (self.now, &mut self.nodes[place].disk.groups.get_mut(&group)?.spool);
+        spool.retain(|kept| left_over.iter().any(|it| it.envelope == kept.envelope));
+        let (mut spooled, mut is_held_back) = (0, false);
+        for left in left_over.iter_mut().filter(|left| !left.is_spooled) {
+            let (since, has_spooled) =
+                (*left.since.get_or_insert(now), spool.iter().any(|it| it.channel == left.channel));
+            left.is_spooled = now >= since.after(time_in_memory(SPOOLED_AFTER, has_spooled));
+            spool.extend(left.is_spooled.then(|| left.spooled()));
+            spooled += u64::from(left.is_spooled);
+            is_held_back |= !left.is_spooled && now >= since.after(CHECKPOINT_WAIT_MAX);
+        }
+        (0..spooled).for_each(|_| self.count("envelopes spooled"));
+        if is_held_back {
+            self.violate(
+                "isolation",
+                format!("a moved channel holds back the checkpoints of group {group} at {place}"),
+            );
+        }
+        self.run_mut(seat)?.left_over.extend(left_over);
+        Some(())
+    }
+
+    /// None as long as the envelope has to wait.
+    fn try_to_pass_on(&mut self, (place, group): Seat, left: &mut LeftOver) -> Option<()> {
+        if left.submission.map_or(Some(false), |number| self.is_acknowledged(number))? {
+            return Some(());
+        }
+        let (id, process) = (&left.channel, self.process(place)?);
+        match process.destinations.after(id, group) {
+            Onward::To(()) => {}
+            Onward::Nowhere => return Some(()),
+            Onward::Unknown => {
+                let absent = process.destinations.absent_for(id, Duration::from_nanos(self.now.0 - process.began.0))?;
+                return (left.is_spooled && absent >= UNWANTED_AFTER).then_some(());
+            }
+        }
+        let (route, ledger) = (self.route(place, id)?, self.ledger(place, id));
+        // It may be in a block that is being fetched.
+        self.state((place, route.era.group.id()))?.tip(id).filter(|tip| ledger.has(*tip))?;
+        let spans = ledger.spans();
+        // Without a span of this group it belongs to another chain of the name.
+        let Some(next) = spans.iter().skip_while(|era| era.group.id() != group).nth(1) else { return Some(()) };
+        let search = Search { last: next.founded_at.number, height: ledger.height(), per_block: 1, memory: MEMORY };
+        let read = |number| Ok::<_, Infallible>(ledger.at(number).map(|block| block.data.clone()));
+        let Ok(mut due) = search.not_ordered(vec![left.envelope.clone()], read);
+        let Some(envelope) = due.pop() else { return Some(()) };
+        left.submission = Some(self.submit(&route, route.envelopes(left.sequence, envelope)));
+        None
+    }
+}
+
+const SPOOLED_AFTER: Duration = Duration::from_secs(10);
+const CHECKPOINT_WAIT_MAX: Duration = Duration::from_secs(20);
+
+/// A real node waits for an hour.
+const UNWANTED_AFTER: Duration = Duration::from_secs(40);
