@@ -12,10 +12,12 @@ pub mod metadata_votes;
 pub mod name_reuse;
 pub mod notes;
 pub mod pruning;
+pub mod recovery;
 pub mod report;
 pub mod resubmission;
 pub mod serving;
 mod signers;
+pub mod takeover;
 pub mod trial;
 
 pub use self::signers::Signers;

@@ -1,4 +1,4 @@
-//! How far a ledger may be pruned (docs/internals/pruning.md#what-must-stay).
+//! How far a ledger may be pruned, and when it looks for a later start (docs/internals/pruning.md).
 
 use mod_smart::GroupId;
 
@@ -41,5 +41,28 @@ impl Needs {
             Some((group, last)) => Limit::LeftOver(group, last.min(newest)),
             None => Limit::Newest(newest),
         }
+    }
+}
+
+/// What a consenter's ledger waits for.
+#[derive(Clone, Copy, Debug)]
+pub enum Lack {
+    /// Blocks that its group has made.
+    Blocks {
+        /// Has no member given the next one, and one has said that it lacks it?
+        is_starved: bool,
+    },
+    /// A certificate.
+    Certificate,
+    /// Nothing that it knows of.
+    Nothing,
+}
+
+impl Lack {
+    /// Whether to ask if the others have pruned the next block. A group that does not work on the channel here may have ended
+    /// long ago, and only a later start can show that.
+    #[must_use]
+    pub const fn may_be_pruned(self, is_group_at_work: bool) -> bool {
+        !is_group_at_work || matches!(self, Self::Blocks { is_starved: true } | Self::Certificate)
     }
 }

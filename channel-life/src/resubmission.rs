@@ -125,7 +125,8 @@ impl Search {
             Ok(())
         };
         look(&mut (last + 1..height), MEMORIES_AFTER_A_MOVE * memory)?;
-        if height.saturating_sub(last).saturating_mul(per_block) > memory as u64 {
+        // Each later envelope has displaced one of those that the new group was told of.
+        if height.saturating_sub(last).saturating_mul(per_block) > memory as u64 / 2 {
             look(&mut (1..=last).rev(), memory)?;
         }
         envelopes.retain(|envelope| left.contains(envelope));

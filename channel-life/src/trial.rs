@@ -45,9 +45,12 @@ pub struct Census<'a> {
 impl Census<'_> {
     /// Has the group begun, and are its journals lost at so many members that it can never decide again?
     fn is_lost(&self) -> bool {
+        self.view.is_believable(self.those(|standing| standing.has_begun)) && self.lacks_journals()
+    }
+
+    fn lacks_journals(&self) -> bool {
         let without_votes = self.those(|standing| !standing.votes);
-        self.view.is_believable(self.those(|standing| standing.has_begun))
-            && self.view.n() > 1
+        self.view.n() > 1
             && !self.view.is_quorum(self.view.replicas().filter(|member| !without_votes.contains(*member)).collect())
     }
 
@@ -57,9 +60,13 @@ impl Census<'_> {
         self.view.is_quorum(self.those(|standing| standing.has_begun && standing.votes))
     }
 
-    /// May a node that has lost the group give it a new channel? A member of an earlier release gets the benefit of the doubt.
+    /// May a node that knows the group to have begun give it a new channel? If it `votes` there, only the others' word that they
+    /// do not stands against that. Else it needs a quorum's word that they do, where an earlier release counts as such.
     #[must_use]
-    pub fn may_take_channel(&self) -> bool {
+    pub fn may_take_channel(&self, votes: bool) -> bool {
+        if votes {
+            return !self.lacks_journals();
+        }
         let keeps = |reply: &Reply| matches!(reply, Reply::Older | Reply::Standing(Standing { votes: true, .. }));
         let keepers = self.view.replicas().zip(self.replies).filter(|(_, reply)| keeps(reply));
         self.view.n() == 1 || self.view.is_quorum(keepers.map(|(member, _)| member).collect())
@@ -218,7 +225,7 @@ mod tests {
 
     #[test]
     fn a_node_that_has_lost_a_group_gives_it_a_channel_only_beside_a_quorum_that_may_have_kept_it() {
-        let takes = |last| Census { view: &view(4), replies: &[LOST, KEEPS, KEEPS, last] }.may_take_channel();
+        let takes = |last| Census { view: &view(4), replies: &[LOST, KEEPS, KEEPS, last] }.may_take_channel(false);
         assert_eq!([KEEPS, Reply::Older, Reply::None, LOST].map(takes), [true, true, false, false]);
     }
 

@@ -356,6 +356,12 @@ impl<E: Envelope> Dispatcher<E> {
         self.submit_gathered_if_due(None, now, outlet);
     }
 
+    /// The group has closed a chain. What was ordered there is new to the next chain of that name.
+    #[doc(hidden)]
+    pub fn on_chain_closed(&mut self) {
+        self.recent = Recent::new(RECENT_ENVELOPES);
+    }
+
     /// An envelope that waits here, if this member may refer to it: only the leader may, and only once.
     pub fn refer_to(&mut self, (digest, member): (&EnvelopeDigest, ReplicaId)) -> Option<&E> {
         if self.is_led_by(member) { self.waiting.refer_to(digest) } else { None }

@@ -147,9 +147,9 @@ impl Turn<'_> {
             for id in [span.group, span.members] {
                 is_news |= left.add(survey.genesis, id, Parting::Moved);
             }
-            if span.is_member && span.has_begun {
+            if span.is_member && (span.has_begun || span.is_given_up) {
                 self.note(survey, Note::Begun(span.group));
-                if !survey.fenced.contains(&span.members) {
+                if !span.is_given_up && !survey.fenced.contains(&span.members) {
                     self.take([Do::Remember(at)]);
                     if !span.has_folder {
                         self.groups.miss(span.group);

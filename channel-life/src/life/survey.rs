@@ -37,6 +37,8 @@ pub struct Span {
     pub founded_at: Tip,
     /// Has its group ordered its last block here, and not Fabric's orderers or a recovery?
     pub has_begun: bool,
+    /// Has a recovery made that block?
+    pub is_given_up: bool,
     /// Its group under the settings with which that has worked here.
     pub group: GroupId,
     /// Its group under the settings that this node has now.

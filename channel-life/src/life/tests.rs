@@ -28,6 +28,7 @@ fn span(number: u64, group: GroupId) -> Span {
         members: group,
         is_member: true,
         has_folder: false,
+        is_given_up: false,
         has_other_orderers: true,
         may_close: true,
     }

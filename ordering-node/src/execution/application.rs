@@ -8,6 +8,7 @@ use blockcutter::closing::Closings;
 use blockcutter::command::CommandError;
 use blockcutter::{Ahead, Command, CutBlock, CutTimers, Level, Ordering, Output, SkipReason, Stretch};
 use bytes::Bytes;
+use channel_life::takeover;
 use fabric_channel::ChannelConfig;
 use fabric_proto::ChannelId;
 use frontend_client::finality::Finality;
@@ -212,15 +213,12 @@ impl Application {
         Ok(())
     }
 
-    /// The group must go on with the chain that is here. One that was taken over from orderers of Fabric may have been
-    /// taken up after any block: what is missing here up to that one is fetched then.
+    /// The group must go on with the chain that is here.
     fn check_opening(&self, id: &ChannelId, channel: &JoinedChannel) -> Result<(), Fault> {
         let Some(opened) = self.stretch(id).map(|it| it.opened_at) else { return Ok(()) };
-        if opened == channel.opened_at {
-            return Ok(());
-        }
-        let is_ours = channel.ledger.header_hash(opened.number)?.is_none_or(|hash| hash == opened.header_hash);
-        if opened.number > channel.opened_at.number && is_ours {
+        if opened == channel.opened_at
+            || takeover::continues(channel.opened_at, opened, channel.ledger.header_hash(opened.number)?)
+        {
             return Ok(());
         }
         Err(Fault::OtherGenesis { channel: id.to_string() })

@@ -8,6 +8,8 @@ use blockcutter::config_block::without_signatures;
 use blockcutter::{Command, CutBlock, Tip};
 use bytes::Bytes;
 use fabric_channel::{ChannelConfig, consenter_set};
+use fabric_proto::block::data_hash;
+use fabric_proto::metadata::{is_ordered_by_group, metadata_value, signatures_slot};
 use fabric_proto::{ChannelId, common};
 use prost::Message as _;
 use replica_host::settings::GroupSettings;
@@ -44,6 +46,8 @@ pub(super) struct Era {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Ledger {
     pub newest: Option<Rc<Block>>,
+    /// Those below are pruned, but for the config blocks.
+    pub first: u64,
     /// The first block without a certificate.
     pub next: u64,
     /// The blocks that this node has signed with another value than the others.
@@ -63,20 +67,53 @@ impl Block {
 
     /// The next block. A config block comes with its configuration.
     pub fn child(self: &Rc<Self>, cut: &CutBlock, config: Option<Arc<ChannelConfig>>) -> anyhow::Result<Rc<Self>> {
-        let (tip, mut era) = (Tip { number: cut.header.number, header_hash: cut.header_hash }, Rc::clone(&self.era));
+        self.followed_by(cut.header.clone(), cut.data.clone(), cut.metadata_value.clone(), config)
+    }
+
+    /// The same from Fabric's orderers or a recovery, with their consenter metadata.
+    pub fn made_by_others(
+        self: &Rc<Self>,
+        envelope: Bytes,
+        metadata: Bytes,
+        config: Option<Arc<ChannelConfig>>,
+    ) -> anyhow::Result<Rc<Self>> {
+        let (number, data) = (self.tip.number + 1, vec![envelope]);
+        let (previous_hash, data_hash) = (self.tip.header_hash.to_vec().into(), data_hash(&data).to_vec().into());
+        let value = metadata_value(if config.is_some() { number } else { self.era.number }, metadata);
+        self.followed_by(common::BlockHeader { number, previous_hash, data_hash }, data, value, config)
+    }
+
+    /// Has a group made it?
+    pub fn is_ordered(&self) -> bool {
+        is_ordered_by_group(&self.outline())
+    }
+
+    /// Without data and signatures.
+    pub fn outline(&self) -> common::Block {
+        let metadata = common::BlockMetadata { metadata: vec![signatures_slot(self.value.clone(), Vec::new())] };
+        common::Block { header: Some(self.header.clone()), data: None, metadata: Some(metadata) }
+    }
+
+    fn followed_by(
+        self: &Rc<Self>,
+        header: common::BlockHeader,
+        data: Vec<Bytes>,
+        value: Bytes,
+        config: Option<Arc<ChannelConfig>>,
+    ) -> anyhow::Result<Rc<Self>> {
+        let (tip, mut era) = (Tip { number: header.number, header_hash: header.hash() }, Rc::clone(&self.era));
         if let Some(config) = config {
             let has_moved = !consenter_set::is_same(&era.config, &config);
             let moves = era.group.moves() + u64::from(has_moved);
             era = Rc::new(Era {
                 number: tip.number,
-                encoded: without_signatures(cut.header.clone(), cut.data.clone()),
+                encoded: without_signatures(header.clone(), data.clone()),
                 founded_at: if has_moved { tip } else { era.founded_at },
                 group: ordering_group_after(&config, moves, &GroupSettings::default())?,
                 genesis: era.genesis,
                 config,
             });
         }
-        let (header, data, value) = (cut.header.clone(), cut.data.clone(), cut.metadata_value.clone());
         Ok(Rc::new(Self { tip, parent: Some(Rc::clone(self)), header, data, value, era }))
     }
 
@@ -149,7 +186,15 @@ impl Ledger {
     }
 
     pub fn has_signed(&self, tip: Tip) -> bool {
-        self.has(tip) && !self.missigned.contains(&tip.number)
+        tip.number >= self.first && self.has(tip) && !self.missigned.contains(&tip.number)
+    }
+
+    /// Takes the chain up to this block with its certificates, if that fits.
+    pub fn take_certified(&mut self, block: &Rc<Block>) {
+        if self.leads_to(block) {
+            self.newest = Some(Rc::clone(block));
+        }
+        self.next = self.next.max(if self.has(block.tip) { block.tip.number + 1 } else { 0 });
     }
 
     /// Is it a beginning of the chain of this block?

@@ -35,17 +35,28 @@ impl Peer {
 impl World {
     /// Sends a new envelope for the chain that exists under the name, if it is that of the route.
     pub(super) fn send_envelope(&mut self, route: &Route, is_of_peer: bool) -> u64 {
-        let (id, number) = (route.era.channel(), self.next_number());
-        let payload =
-            payload(id.as_str(), HeaderType::EndorserTransaction, Bytes::from_static(b"client"), number, vec![1]);
-        let envelope = canonical::encode(&payload, b"signature");
-        self.peers
-            .get_mut(id)
-            .filter(|_| is_of_peer)
-            .into_iter()
-            .for_each(|peer| _ = peer.sent.insert(envelope.clone()));
+        let id = route.era.channel();
+        let (envelope, number) = (self.new_envelope(id), self.numbers);
+        if is_of_peer {
+            self.on_sent(id, &envelope);
+        }
         self.note(|| format!("envelope {number} of {id} goes to group {}", route.era.group.id()));
         self.submit(route, route.envelopes(route.era.config.sequence(), envelope))
+    }
+
+    pub(super) fn new_envelope(&mut self, id: &ChannelId) -> Bytes {
+        let (kind, creator) = (HeaderType::EndorserTransaction, Bytes::from_static(b"client"));
+        canonical::encode(&payload(id.as_str(), kind, creator, self.next_number(), vec![1]), b"signature")
+    }
+
+    pub(super) fn on_sent(&mut self, id: &ChannelId, envelope: &Bytes) {
+        self.peers.get_mut(id).into_iter().for_each(|peer| _ = peer.sent.insert(envelope.clone()));
+    }
+
+    /// A disaster loses what was acknowledged and is in no block.
+    pub(super) fn forgive(&mut self) {
+        self.submissions.clear();
+        self.peers.values_mut().for_each(|peer| peer.owed.clear());
     }
 
     pub(super) fn on_acknowledged(&mut self, envelope: &Bytes) {

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use blockcutter::{Command, command};
 use bytes::Bytes;
-use fabric_proto::ChannelId;
+use fabric_proto::{ChannelId, Envelope};
+use frontend_client::dispatch::Amount;
 use mod_smart::{Client, Event, FrontendId, ReplicaId, Request, RequestId, Sealed, Sequence, SessionId, Time, Voters};
 
 use super::chain::Era;
@@ -26,6 +27,8 @@ pub(super) struct Submission {
     era: Rc<Era>,
     command: Command,
     request: Sealed<Request>,
+    /// The node whose own frontend has made it.
+    pub frontend_at: Option<Place>,
     holders: Voters,
     deadline: Time,
 }
@@ -62,7 +65,8 @@ impl World {
         let request = Request { id, body: command::encode(std::slice::from_ref(&command)) };
         let request = request.seal(route.era.group.id(), &Key::frontend(frontend));
         let (era, deadline) = (Rc::clone(&route.era), self.now.after(Duration::from_secs(10)));
-        self.submissions.insert(number, Submission { era, command, request, holders: Voters::NONE, deadline });
+        self.submissions
+            .insert(number, Submission { era, command, request, frontend_at: None, holders: Voters::NONE, deadline });
         self.send_submission(number);
         number
     }
@@ -99,7 +103,14 @@ impl World {
         if is_deserted || !state.rules.can_carry(&submission.command, |id| hosted.channels.contains_key(id)) {
             self.count("requests that a node could not carry");
         } else if state.rules.has_reached(channel, *sequence) {
-            self.work(seat, [Event::Request(submission.request.clone())].into());
+            let (request, channel) = (submission.request.clone(), channel.clone());
+            if let Command::Envelopes { envelopes, .. } = &submission.command {
+                let of_others = envelopes.iter().filter(|_| submission.frontend_at != Some(seat.0));
+                let digests: Vec<_> = of_others.map(|envelope| Envelope::digest_of(envelope)).collect();
+                let content = (request.digest(), &channel, Amount::one(request.bytes().len()));
+                self.dispatch(seat, |dispatcher, now, exits| dispatcher.on_request(content, &digests, now, exits));
+            }
+            self.work(seat, [Event::Request(request)].into());
         }
     }
 

@@ -34,6 +34,14 @@ impl Follower {
 impl World {
     pub(super) fn follow(&mut self, place: Place, id: &ChannelId) -> Option<()> {
         let mut follower = self.process(place)?.followers.get(id).filter(|it| self.now >= it.turn_at)?.clone();
+        if follower.turns.is_starved(NODES - 1) {
+            self.look_for_late_start(place, &follower.join.era);
+        }
+        let first = self.ledger(place, id).first;
+        if follower.next < first {
+            follower.next = first;
+            follower.turns.on_late_start(first);
+        }
         let sources: Vec<Place> = (1..NODES).map(|step| (place + step) % NODES).collect();
         let source = *follower.turns.source(&sources)?;
         if let Some(end) = self.pull(place, source, &mut follower) {
@@ -63,6 +71,9 @@ impl World {
             self.check_for_promotion(place, follower)?;
             let Some(theirs) = self.served(source, id) else { return Some(End::Failed) };
             let (number, timeout) = (follower.next, follower.turns.timeout(follower.next));
+            if (1..theirs.first).contains(&number) {
+                return Some(End::Lacks);
+            }
             let is_due = number < theirs.next && (!drips || now >= follower.block_at.after(timeout * 9 / 10));
             let Some(block) = theirs.at(number).filter(|_| is_due) else {
                 return (now >= follower.block_at.after(timeout)).then_some(End::Silent);

@@ -10,6 +10,7 @@ use anyhow::Context as _;
 use block_store::group::OrderingGroup;
 use blockcutter::Output;
 use channel_life::life::{Event, Failure, Input};
+use channel_life::takeover;
 use fabric_proto::ChannelId;
 use mod_smart::{Decision, Digest, InstanceId, Sealed};
 
@@ -50,13 +51,21 @@ impl World {
 
     pub(super) fn deliver(&mut self, seat @ (place, group): Seat, decision: &Decision) {
         let (Some(before), Some(state)) = (self.state(seat), self.execute(seat, decision)) else { return };
-        let notes = self.nodes[place].disk.notes.clone();
+        let (now, notes) = (self.now, self.nodes[place].disk.notes.clone());
         let has_reached = |id: &ChannelId| state.rules.closings().base(id) >= notes.base(group, id);
         let Some(Hosted { run: Some(run), channels, slept, .. }) = self.hosted_mut(seat) else { return };
         run.state = Rc::clone(&state);
         let left_over = state.left_over.iter().filter(|it| decision.instance > slept.1 && has_reached(&it.channel));
-        run.left_over.extend(left_over.cloned());
-        for id in channels.keys().cloned().collect::<Vec<_>>() {
+        let is_replay = run.since == now || run.replica.is_silent();
+        run.left_over.extend(left_over.map(|it| LeftOver { is_replay, ..it.clone() }));
+        let ids: Vec<_> = channels.keys().cloned().collect();
+        self.dispatch(seat, |dispatcher, now, exits| {
+            if state.has_closed_since(&before) {
+                dispatcher.on_chain_closed();
+            }
+            dispatcher.on_decision((state.requests.iter().copied(), &state.ordered), [], now, exits);
+        });
+        for id in ids {
             let base = state.rules.closings().base(&id);
             let is_closed = base > before.rules.closings().base(&id) && base > notes.base(group, &id);
             if is_closed || !self.take_up(seat, &id) {
@@ -80,6 +89,9 @@ impl World {
         let (Some(state), Some(Hosted { run: Some(run), channels, .. })) = (state, self.hosted_mut(seat)) else {
             return;
         };
+        if state.has_closed_since(&run.state) {
+            run.dispatcher.on_chain_closed();
+        }
         run.state = state;
         for id in channels.keys().cloned().collect::<Vec<_>>() {
             if !self.take_up(seat, &id) {
@@ -98,7 +110,8 @@ impl World {
         };
         let fits =
             ledger.has(stretch.tip) || self.blocks.get(&stretch.tip.header_hash).is_some_and(|it| ledger.leads_to(it));
-        if stretch.opened_at != channel.era.founded_at || !fits {
+        let stored = ledger.at(stretch.opened_at.number).map(|block| block.tip.header_hash);
+        if !takeover::continues(channel.era.founded_at, stretch.opened_at, stored) || !fits {
             return false;
         }
         if let Some(channel) = self.hosted_mut(seat).and_then(|hosted| hosted.channels.get_mut(id)) {
@@ -143,16 +156,18 @@ impl World {
             }
             return Some(known);
         }
-        let (mut ordering, mut outputs) = (before.ordering.clone(), Vec::new());
+        let (mut ordering, mut outputs, mut ordered) = (before.ordering.clone(), Vec::new(), Vec::new());
         for request in decision.requests.iter().map(Sealed::value) {
-            ordering.apply(at, request.id.client, &request.body, &mut outputs);
+            ordering.apply_noting(at, (request.id.client, &request.body), &mut outputs, &mut |_, digest| {
+                ordered.push(digest)
+            });
         }
         let mut state =
-            State { requests, rules: ordering.rules(), ordering, blocks: Vec::new(), left_over: Vec::new() };
+            State { requests, rules: ordering.rules(), ordering, ordered, blocks: Vec::new(), left_over: Vec::new() };
         if let Err(error) = self.take_outputs(&mut state, &outputs) {
             self.violate("one chain", format!("group {group}, instance {at}: {error:#}"));
         }
-        if state.rules.closings().bases().any(|(id, base)| base > before.rules.closings().base(id)) {
+        if state.has_closed_since(&before) {
             self.count("chains closed");
         }
         let state = Rc::new(state);

@@ -9,11 +9,14 @@ use blockcutter::{Command, Ordering, Rules, Tip};
 use bytes::Bytes;
 use channel_life::life::Stint;
 use channel_life::report::MemberReport;
+use channel_life::takeover::Wait;
 use fabric_proto::ChannelId;
+use frontend_client::dispatch::{Dispatcher, EnvelopeDigest};
 use mod_smart::{Digest, GroupId, InstanceId, Replica, ReplicaId, Time};
 use replica_host::replica::own_requests::OwnRequests;
 
 use super::chain::{Block, Era};
+use super::dispatch::Admitted;
 use crate::queue::Place;
 
 /// What the node does for a channel. Its stint is taken when its end is reported.
@@ -40,6 +43,7 @@ pub(super) struct Hosted {
 pub(super) struct Attached {
     pub era: Rc<Era>,
     pub vote: Option<Command>,
+    pub takeover: Option<Wait>,
     pub is_open: bool,
     pub has_moved: bool,
     /// Since when the members have not agreed on the value of the block that is fetched next.
@@ -54,12 +58,13 @@ pub(super) struct State {
     pub ordering: Ordering,
     pub rules: Rules,
     pub blocks: Vec<Rc<Block>>,
+    pub ordered: Vec<EnvelopeDigest>,
     pub left_over: Vec<LeftOver>,
 }
 
 impl Attached {
     pub fn new(era: &Rc<Era>, vote: Option<Command>, has_moved: bool) -> Self {
-        Self { era: Rc::clone(era), vote, is_open: false, has_moved, unclear_since: None }
+        Self { era: Rc::clone(era), vote, takeover: None, is_open: false, has_moved, unclear_since: None }
     }
 }
 
@@ -72,8 +77,13 @@ impl State {
             rules: ordering.rules(),
             ordering,
             blocks: Vec::new(),
+            ordered: Vec::new(),
             left_over: Vec::new(),
         })
+    }
+
+    pub fn has_closed_since(&self, before: &Self) -> bool {
+        self.rules.closings().bases().any(|(id, base)| base > before.rules.closings().base(id))
     }
 
     pub fn tip(&self, id: &ChannelId) -> Option<Tip> {
@@ -87,6 +97,7 @@ pub(super) struct Run {
     pub replica: Replica,
     pub since: Time,
     pub own_requests: OwnRequests,
+    pub dispatcher: Dispatcher<Admitted>,
     /// When each of its own requests was last asked for.
     pub asked: BTreeMap<Bytes, Time>,
     pub wake_at: Option<Time>,
@@ -113,11 +124,13 @@ pub(super) struct LeftOver {
     /// When the node first tried to pass it on.
     pub since: Option<Time>,
     pub is_spooled: bool,
+    /// Does it come from the disk, or from the history that a restored node catches up with?
+    pub is_replay: bool,
 }
 
 impl LeftOver {
     pub fn spooled(&self) -> Self {
-        Self { is_spooled: true, ..Self::new(&self.channel, self.sequence, &self.envelope) }
+        Self { is_spooled: true, is_replay: true, ..Self::new(&self.channel, self.sequence, &self.envelope) }
     }
 
     pub fn new(channel: &ChannelId, sequence: u64, envelope: &Bytes) -> Self {
@@ -128,6 +141,7 @@ impl LeftOver {
             submission: None,
             since: None,
             is_spooled: false,
+            is_replay: false,
         }
     }
 }

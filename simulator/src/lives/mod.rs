@@ -8,34 +8,36 @@ mod certificates;
 mod chain;
 mod checks;
 mod clients;
+mod dispatch;
 mod faults;
 mod follower;
 mod group;
 mod memory;
 mod node;
 mod operator;
-mod outages;
 mod performer;
+mod pruning;
 mod replica;
 mod resubmission;
 mod serving;
+mod takeover;
 mod trial;
-mod updates;
 mod upkeep;
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use blockcutter::Level;
 use bytes::Bytes;
 use channel_life::life::Input;
 use fabric_proto::ChannelId;
-use mod_smart::{GroupId, Time};
+use mod_smart::{GroupId, ReplicaId, Time};
 
 use self::chain::Block;
 use self::checks::Peer;
 use self::clients::Submission;
+use self::dispatch::Admitted;
 use self::faults::Faulty;
 use self::memory::History;
 use self::node::Node;
@@ -52,8 +54,10 @@ fn run(seed: u64, tells_story: bool) -> Outcome {
     let mut world = World {
         level: if random.u8(..4) == 0 { Level(4) } else { Level::HIGHEST },
         rest_time: Duration::from_secs(random.u64(5..15)),
+        delay_max_us: if random.bool() { 1_500 } else { 10_000 },
         random,
         now: Time(0),
+        began: Instant::now(),
         queue: Queue::default(),
         trace: if tells_story { Trace::written(usize::MAX) } else { Trace::hashed() },
         nodes: Default::default(),
@@ -79,11 +83,15 @@ const NODES: usize = 4;
 struct World {
     random: fastrand::Rng,
     now: Time,
+    /// An arbitrary origin, for rules that take instants and see only the time since then.
+    began: Instant,
     queue: Queue<Happening>,
     trace: Trace,
     /// What every node consents to.
     level: Level,
     rest_time: Duration,
+    /// Frontends forward only in a group that is near.
+    delay_max_us: u64,
     nodes: [Node; NODES],
     /// Every block that was ever made, by its hash.
     blocks: BTreeMap<[u8; 32], Rc<Block>>,
@@ -120,6 +128,9 @@ enum Happening {
     },
     Request(Seat, u64),
     Resend(u64),
+    Broadcast(ChannelId, Bytes),
+    /// From the frontend of this member to that of the leader.
+    Forward(Seat, ReplicaId, Admitted),
 }
 
 impl World {
@@ -152,6 +163,8 @@ impl World {
             Happening::Message { to, .. } | Happening::Request(to, _) if self.hanging == Some(to.0) => {}
             Happening::Message { to, from, bytes } => self.take_message(to, from, bytes),
             Happening::Request(seat, number) => self.take_request(seat, number),
+            Happening::Forward(seat, from, envelope) => self.take_forwarded(seat, from, envelope),
+            Happening::Broadcast(id, envelope) => self.broadcast(&id, &envelope),
             Happening::Resend(number) => self.send_submission(number),
         }
     }
@@ -161,8 +174,16 @@ impl World {
     }
 
     fn after_pause(&mut self, pause: Duration, happening: Happening) {
-        let micros = if self.random.u8(..50) == 0 { self.random.u64(..300_000) } else { self.random.u64(200..10_000) };
+        let micros = if self.random.u8(..50) == 0 {
+            self.random.u64(..300_000)
+        } else {
+            self.random.u64(200..self.delay_max_us)
+        };
         self.queue.after(self.now, pause + Duration::from_micros(micros), happening);
+    }
+
+    fn instant(&self) -> Instant {
+        self.began + Duration::from_nanos(self.now.0)
     }
 
     const fn next_number(&mut self) -> u64 {

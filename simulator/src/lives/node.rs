@@ -8,7 +8,8 @@ use std::time::Duration;
 use blockcutter::Level;
 use channel_life::Signers;
 use channel_life::life::{Found, Input, Life, Span, Survey};
-use channel_life::notes::{Left, Notes};
+use channel_life::notes::{Left, Mark, Notes};
+use channel_life::recovery::is_by_recovery;
 use channel_life::resubmission::Destinations;
 use channel_life::serving::Judge;
 use fabric_proto::ChannelId;
@@ -17,6 +18,7 @@ use mod_smart::{GroupId, Time};
 use super::chain::{Block, Era, Ledger};
 use super::follower::Follower;
 use super::memory::{Hosted, LeftOver, Role};
+use super::pruning::Search;
 use super::{Happening, Seat, World};
 use crate::queue::Place;
 use crate::store::Store;
@@ -35,6 +37,10 @@ pub(super) struct Disk {
     pub removing: BTreeSet<ChannelId>,
     pub left: BTreeMap<ChannelId, Left>,
     pub notes: Notes,
+    pub fenced: BTreeSet<GroupId>,
+    pub marks: BTreeMap<ChannelId, Mark>,
+    /// What Fabric's orderer has left.
+    pub old_chains: BTreeMap<ChannelId, Rc<Block>>,
     pub ledgers: BTreeMap<ChannelId, Ledger>,
     pub groups: BTreeMap<GroupId, Folder>,
 }
@@ -51,6 +57,7 @@ pub(super) struct Process {
     pub is_gathering: bool,
     pub followers: BTreeMap<ChannelId, Follower>,
     pub destinations: Destinations<()>,
+    pub late_starts: BTreeMap<ChannelId, Search>,
     pub began: Time,
 }
 
@@ -61,6 +68,13 @@ pub(super) struct Folder {
     /// What was still left over at the last checkpoint.
     pub spool: Vec<LeftOver>,
     pub has_decided: bool,
+}
+
+impl Disk {
+    /// What the manual has the operator copy.
+    pub fn backup(&self) -> Self {
+        Self { groups: BTreeMap::new(), old_chains: BTreeMap::new(), ..self.clone() }
+    }
 }
 
 impl World {
@@ -99,7 +113,7 @@ impl World {
         }
         self.note(|| format!("{place} starts"));
         let (number, life) = (self.next_number(), Life::new(self.rest_time));
-        let (roles, groups, remembered, judges, signers, followers, destinations) = Default::default();
+        let (roles, groups, remembered, judges, signers, followers, destinations, late_starts) = Default::default();
         self.nodes[place].process = Some(Process {
             number,
             life,
@@ -111,8 +125,12 @@ impl World {
             is_gathering: false,
             followers,
             destinations,
+            late_starts,
             began: self.now,
         });
+        if self.import(place).is_none() {
+            return;
+        }
         for id in self.nodes[place].disk.removing.clone() {
             drop(self.tell(place, Input::ResumeRemoval(id), None));
         }
@@ -148,7 +166,9 @@ impl World {
         let ends = eras.iter().skip(1).map(|later| later.founded_at.number).chain([height.saturating_sub(1)]);
         let span = |(era, last): (&Rc<Era>, u64)| Span {
             founded_at: era.founded_at,
-            has_begun: last > era.founded_at.number,
+            has_begun: last > era.founded_at.number && ledger.at(last).is_some_and(|block| block.is_ordered()),
+            is_given_up: last > era.founded_at.number
+                && ledger.at(last).is_some_and(|it| is_by_recovery(&it.outline())),
             group: era.group.id(),
             configured: era.group.id(),
             members: era.group.plain_id(),
@@ -164,7 +184,8 @@ impl World {
             spans: eras.iter().zip(ends).map(span).collect(),
             left: disk.left.get(id).cloned().unwrap_or_default(),
             notes: Arc::new(disk.notes.clone()),
-            ..Survey::default()
+            fenced: disk.fenced.clone(),
+            mark: disk.marks.get(id).copied(),
         }
     }
 }

@@ -1,5 +1,10 @@
 //! The operator: he takes the manual's procedures in random order, makes mistakes, and does what refusals tell him.
 
+mod disaster;
+mod migration;
+mod outages;
+mod updates;
+
 use std::num::NonZeroU32;
 use std::rc::Rc;
 use std::time::Duration;
@@ -10,7 +15,7 @@ use channel_life::notes::Notes;
 use channel_life::serving::Verdict;
 use fabric_proto::ChannelId;
 
-use super::chain::Block;
+use super::chain::{Block, MEMORY};
 use super::checks::Peer;
 use super::clients::Route;
 use super::node::Disk;
@@ -37,10 +42,13 @@ impl World {
     pub(super) fn operate(&mut self) -> Done {
         (0..NODES).for_each(|place| self.start(place));
         let mut drawer = Drawer::default();
-        for _ in 0..self.random.u32(6..16) {
-            let (name, place) = (["a", "b", "c"][self.random.usize(..3)], self.random.usize(..NODES));
+        if self.random.u8(..5) == 0 {
+            self.migrate(&ChannelId::new("a").map_err(mishap)?)?;
+        }
+        for _ in 0..self.random.u32(8..18) {
+            let (name, place) = (["a", "a", "b", "b", "c"][self.random.usize(..5)], self.random.usize(..NODES));
             let id = ChannelId::new(name).map_err(mishap)?;
-            let (exists, procedure) = (self.peers.contains_key(&id), self.random.u8(..20));
+            let (exists, procedure) = (self.peers.contains_key(&id), self.random.u8(..23));
             // A name is used again only with the vote of every member.
             let tolerates_a_fault = if exists { matches!(procedure, 0..4 | 12..14) } else { drawer.removals(&id) == 0 };
             if tolerates_a_fault && self.random.u8(..3) == 0 {
@@ -62,6 +70,8 @@ impl World {
                 (true, 16) => self.hang(place)?,
                 (true, 17) => self.update_carelessly(&id)?,
                 (true, 18) => self.restore_another_history(place, &id)?,
+                (true, 19) => self.recover_from_disaster(&mut drawer)?,
+                (true, 20..22) => self.prune_some(&id)?,
                 (true, _) => _ = self.run_until(3 * self.rest_time, |_| false),
             }
             self.settle()?;
@@ -76,20 +86,20 @@ impl World {
                 self.settle()?;
             }
             if self.random.bool() {
-                drawer.backups[place] = Disk { groups: Default::default(), ..self.nodes[place].disk.clone() };
+                drawer.backups[place] = self.nodes[place].disk.backup();
             }
         }
         self.check_rest()?;
         self.end_badly()
     }
 
-    pub(super) fn announce(&mut self, procedure: &'static str) {
+    fn announce(&mut self, procedure: &'static str) {
         self.count(procedure);
         self.note(|| format!("== {procedure}"));
     }
 
     /// In half of the procedures without a faulty member a node crashes: at some time, or between two steps.
-    pub(super) fn begin(&mut self, procedure: &'static str) {
+    fn begin(&mut self, procedure: &'static str) {
         self.announce(procedure);
         let (place, wait) = (self.random.usize(..NODES), Duration::from_millis(self.random.u64(..2_000)));
         match self.random.u8(..6) {
@@ -112,13 +122,34 @@ impl World {
         let mut block = same.cloned().map_or_else(|| self.genesis(id, None), Ok)?;
         for _ in 0..ATTEMPTS {
             self.peers.insert(id.clone(), Peer::new(&block));
-            let Some(why) = self.join_all(&block)? else { return Ok(()) };
+            let Some(why) = self.join_all(&block)? else {
+                return earlier.map_or(Ok(()), |(_, last)| self.send_again(last));
+            };
             self.count("joins refused");
             (0..NODES).try_for_each(|place| self.remove(place, id))?;
             let mark = number_after("MOD_SMART_INCARNATION_", &why).ok_or_else(|| refused("a join", &why))?;
             block = self.genesis(id, Some(mark))?;
         }
         Err(refused("a join", "each remedy leads to another refusal"))
+    }
+
+    /// A client's script sends to a new chain what it has sent to the last one of that name.
+    fn send_again(&mut self, last: &Block) -> Done {
+        self.settle()?;
+        last.data.iter().for_each(|envelope| self.broadcast(last.era.channel(), envelope));
+        Ok(())
+    }
+
+    /// The chain grows beyond what must stay, and some operators prune as far as their nodes allow.
+    fn prune_some(&mut self, id: &ChannelId) -> Done {
+        self.announce("channels pruned");
+        (0..self.random.usize(..=MEMORY)).for_each(|_| self.broadcast_new(id));
+        self.settle()?;
+        self.in_some_order()
+            .into_iter()
+            .take(self.random.usize(2..=2 * NODES))
+            .for_each(|place| _ = self.prune(place, id));
+        Ok(())
     }
 
     /// Where a node refuses, he tries again once all nodes run. Returns the first refusal that stays.
@@ -165,16 +196,17 @@ impl World {
     }
 
     /// With the genesis block if that is taken, or else with the newest config block.
-    pub(super) fn join_existing(&mut self, place: Place, id: &ChannelId) -> Done {
-        let Some(newest) = self.peers.get(id).map(|peer| Rc::clone(&peer.newest)) else { return Ok(()) };
-        let mut why = String::new();
-        for block in [0, newest.era.number].into_iter().skip(self.random.usize(..2)).filter_map(|it| newest.at(it)) {
-            match self.join(place, block)? {
-                Ok(()) => return Ok(()),
-                Err(refusal) => why = refusal,
-            }
+    fn join_existing(&mut self, place: Place, id: &ChannelId) -> Done {
+        let genesis = self.peers.get(id).and_then(|peer| peer.newest.at(0)).filter(|_| self.random.bool()).cloned();
+        match genesis {
+            Some(genesis) if self.join(place, &genesis)?.is_ok() => Ok(()),
+            _ => self.join_with_config(place, id),
         }
-        Err(refused("a join", &why))
+    }
+
+    fn join_with_config(&mut self, place: Place, id: &ChannelId) -> Done {
+        let block = self.peers.get(id).and_then(|peer| peer.newest.at(peer.newest.era.number)).cloned();
+        block.map_or(Ok(()), |block| self.join(place, &block)?.map_err(|why| refused("a join", &why)))
     }
 
     /// He goes on as soon as the node says that it is ready, perhaps with the next node.
@@ -187,14 +219,18 @@ impl World {
             return Ok(());
         }
         self.begin("nodes restored");
-        drawer.removed_at_restore = drawer.removed.len();
-        self.stop(place);
-        self.nodes[place].disk = if self.random.bool() { drawer.backups[place].clone() } else { Disk::default() };
+        self.lose_disk(place, drawer);
         self.start(place);
         self.peers.keys().cloned().collect::<Vec<_>>().iter().try_for_each(|id| self.join_existing(place, id))?;
         self.wait_for("liveness", "the restored node says that it is ready", |world| {
             world.peers.keys().all(|id| world.verdict(place, id).is_some_and(Verdict::is_well))
         })
+    }
+
+    fn lose_disk(&mut self, place: Place, drawer: &mut Drawer) {
+        drawer.removed_at_restore = drawer.removed.len();
+        self.stop(place);
+        self.nodes[place].disk = if self.random.bool() { drawer.backups[place].clone() } else { Disk::default() };
     }
 
     /// The manuals of earlier releases allowed it, and those kept no notes.
@@ -223,7 +259,7 @@ impl World {
     }
 
     /// Joins until the node answers. That it has the channel already is as good as a success.
-    pub(super) fn join(&mut self, place: Place, block: &Rc<Block>) -> Result<Result<(), String>, Violation> {
+    fn join(&mut self, place: Place, block: &Rc<Block>) -> Result<Result<(), String>, Violation> {
         let (id, mut answer) = (block.era.channel(), None);
         self.note(|| format!("join {id} at {place} with block {}", block.tip.number));
         self.wait_for("liveness", "a node answers a join", |world| {
@@ -240,7 +276,7 @@ impl World {
         Ok(if let Some(Err(Refusal::Failed(why))) = answer { Err(why) } else { Ok(()) })
     }
 
-    pub(super) fn remove(&mut self, place: Place, id: &ChannelId) -> Done {
+    fn remove(&mut self, place: Place, id: &ChannelId) -> Done {
         self.wait_for("liveness", "a node answers a removal", |world| {
             world.tell(place, Input::Remove(id.clone()), None).is_some()
         })
@@ -253,7 +289,7 @@ impl World {
         Ok(block)
     }
 
-    pub(super) fn in_some_order(&mut self) -> [Place; NODES] {
+    fn in_some_order(&mut self) -> [Place; NODES] {
         let mut places = std::array::from_fn(|place| place);
         self.random.shuffle(&mut places);
         places
@@ -272,17 +308,17 @@ impl Drawer {
 }
 
 /// The number with which a remedy goes on after these words.
-pub(super) fn number_after(words: &str, remedy: &str) -> Option<NonZeroU32> {
+fn number_after(words: &str, remedy: &str) -> Option<NonZeroU32> {
     remedy.split_once(words)?.1.split(|it: char| !it.is_ascii_digit()).next()?.parse().ok()
 }
 
-pub(super) fn refused(what: &str, why: &str) -> Violation {
+fn refused(what: &str, why: &str) -> Violation {
     Violation { property: "remedy", what: format!("{what} is refused without a way out: {why}") }
 }
 
-pub(super) fn mishap(error: impl Into<anyhow::Error>) -> Violation {
+fn mishap(error: impl Into<anyhow::Error>) -> Violation {
     Violation { property: "operator", what: format!("{:#}", error.into()) }
 }
 
 /// More than the groups that a world can have lost.
-pub(super) const ATTEMPTS: usize = 6;
+const ATTEMPTS: usize = 6;

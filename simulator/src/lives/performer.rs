@@ -7,12 +7,13 @@ use std::time::Duration;
 use blockcutter::Level;
 use channel_life::life::{ChannelStep, Failure, GroupStep, Input, NameState, Opening, Refusal, Step, Why};
 use channel_life::name_reuse::{Holders, Occupant};
-use channel_life::notes::Note;
+use channel_life::notes::{Mark, Note};
+use channel_life::takeover::Wait;
 use channel_life::trial::Census;
 use fabric_proto::ChannelId;
 use mod_smart::GroupId;
 
-use super::chain::{Block, Era};
+use super::chain::{Block, Era, MEMORY};
 use super::follower::Follower;
 use super::memory::{Attached, Role};
 use super::{Happening, Seat, World};
@@ -95,9 +96,15 @@ impl World {
             ChannelStep::Survey => return Ok(Some(Input::Surveyed(id.clone(), self.survey(place, id)))),
             ChannelStep::Order { span, group, opening, stint, .. } => {
                 let (era, ledger) = (self.span(place, id, span)?, self.ledger(place, id));
-                let founding = ledger.at(era.founded_at.number).filter(|_| opening == Opening::Vote);
+                let has_window = ledger.first <= (era.founded_at.number + 1).saturating_sub(MEMORY as u64).max(1);
+                let founding = ledger.at(era.founded_at.number).filter(|_| opening == Opening::Vote && has_window);
+                let takeover = (opening == Opening::Takeover).then(Wait::default);
                 self.set_role(place, id, Role::Ordering { group, stint: Some(stint), worked_at: self.now });
-                self.attach(place, &era, Some(Attached::new(&era, founding.map(Block::opening_vote), false)))?;
+                self.attach(
+                    place,
+                    &era,
+                    Some(Attached { takeover, ..Attached::new(&era, founding.map(Block::opening_vote), false) }),
+                )?;
                 self.process_mut(place).into_iter().for_each(|it| it.destinations.set(id.clone(), group, ()));
             }
             ChannelStep::Assist(span) => {
@@ -149,9 +156,9 @@ impl World {
                 }
                 return Ok(Some(Input::Forgotten(id.clone())));
             }
-            ChannelStep::EndTakeover
-            | ChannelStep::SpendTakeover
-            | ChannelStep::CloseLedger
+            ChannelStep::EndTakeover => disk.end_takeover(id),
+            ChannelStep::SpendTakeover => disk.marks.get_mut(id).into_iter().for_each(|mark| *mark = Mark::Spent),
+            ChannelStep::CloseLedger
             | ChannelStep::LetMove(_)
             | ChannelStep::AwaitToken(_)
             | ChannelStep::ShowRemoving => {}

@@ -7,6 +7,7 @@ use blockcutter::Level;
 use blockcutter::closing::ClosingVote;
 use bytes::Bytes;
 use fabric_proto::ChannelId;
+use frontend_client::dispatch::Dispatcher;
 use mod_smart::{
     Action, Answer, Client, Event, InstanceId, Limits, Message, Recipients, ReplicaId, Request, Sealed, SessionId,
     Time, Voters,
@@ -55,6 +56,7 @@ impl World {
             replica,
             since: self.now,
             own_requests: OwnRequests::new(me, SessionId(self.now.0 / 1000 + 1)),
+            dispatcher: Dispatcher::new(me, members.len()),
             asked: BTreeMap::new(),
             wake_at: None,
             state,

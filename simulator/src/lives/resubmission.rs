@@ -55,8 +55,13 @@ impl World {
         let spans = ledger.spans();
         // Without a span of this group it belongs to another chain of the name.
         let Some(next) = spans.iter().skip_while(|era| era.group.id() != group).nth(1) else { return Some(()) };
+        if left.is_replay && ledger.first > next.founded_at.number + 1 {
+            return Some(());
+        }
         let search = Search { last: next.founded_at.number, height: ledger.height(), per_block: 1, memory: MEMORY };
-        let read = |number| Ok::<_, Infallible>(ledger.at(number).map(|block| block.data.clone()));
+        let read = |number| {
+            Ok::<_, Infallible>(ledger.at(number).filter(|_| number >= ledger.first).map(|block| block.data.clone()))
+        };
         let Ok(mut due) = search.not_ordered(vec![left.envelope.clone()], read);
         let Some(envelope) = due.pop() else { return Some(()) };
         left.submission = Some(self.submit(&route, route.envelopes(left.sequence, envelope)));

@@ -100,7 +100,8 @@ impl World {
             signers: Arc::clone(&self.process(seat.0)?.signers),
             heights,
             is_open: channel.is_open,
-            has_blocks_of_group: heights.stored > channel.era.founded_at.number + 1,
+            has_blocks_of_group: heights.stored > channel.era.founded_at.number + 1
+                && (channel.is_open || channel.takeover.is_none()),
             has_moved: channel.has_moved || newest.era.group.id() != seat.1,
             has_heartbeats: true,
             is_starved: heights.stored < heights.cut,

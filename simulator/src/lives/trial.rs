@@ -24,6 +24,9 @@ struct Part {
 impl World {
     pub(super) fn standing(&self, seat @ (place, group): Seat) -> Standing {
         let (disk, replica) = (&self.nodes[place].disk, self.run_of(seat).map(|run| &run.replica));
+        if disk.fenced.contains(&group) {
+            return Standing { has_begun: true, ..Standing::default() };
+        }
         Standing {
             has_begun: disk.notes.has_begun(group) || replica.is_some_and(|replica| replica.delivered().0 > 0),
             votes: replica.map_or(disk.groups.get(&group).is_some_and(|it| it.has_decided), |it| !it.is_silent()),
@@ -50,13 +53,15 @@ impl World {
         (group.view().f() > 0 && (boasts || self.would(place, Deed::Deny))).then_some(boasts)
     }
 
-    /// Refuses a new channel whose group has begun before, if this node has lost it and is not being readmitted.
+    /// Refuses a new channel whose group has begun before, and has lost too many journals.
     pub(super) fn check_first_group(&self, place: Place, join: &Rc<Block>) -> Result<(), String> {
         let (group, id) = (&join.era.group, join.era.channel());
         let ours = self.standing((place, group.id()));
         let has_left = self.nodes[place].disk.left.get(id).is_some_and(|left| left.has_chain(join.tip.header_hash));
-        let is_lost_here = join.tip.number == 0 && ours.has_begun && !ours.votes && !has_left;
-        if is_lost_here && !(Census { view: group.view(), replies: &self.census(group, id) }).may_take_channel() {
+        let may_be_lost = join.tip.number == 0 && ours.has_begun && !has_left;
+        if may_be_lost
+            && !(Census { view: group.view(), replies: &self.census(group, id) }).may_take_channel(ours.votes)
+        {
             return Err(trial::advice_for_genesis(&join.era.config));
         }
         Ok(())
@@ -71,6 +76,7 @@ impl World {
         let founders = census.may_be_new().then(|| trial::founders(&current.config, next));
         let mut begin = |place: Place| {
             let (seat, process) = ((place, group.id()), self.served(place, id).and(self.process(place))?.number);
+            (!self.nodes[place].disk.fenced.contains(&group.plain_id())).then_some(())?;
             self.host(place, &group)?;
             self.start_replica(seat, founders);
             let run = self.run_mut(seat)?;

@@ -7,6 +7,7 @@ use blockcutter::{Command, Level, command};
 use bytes::Bytes;
 use channel_life::life::{Event, GroupState, Input};
 use channel_life::metadata_votes::MetadataVotes;
+use channel_life::pruning::Lack;
 use fabric_proto::ChannelId;
 use fabric_proto::metadata::{metadata_value, ordered_by, signatures_slot};
 use mod_smart::request::have_content;
@@ -67,6 +68,7 @@ impl World {
             self.ask(seat, Bytes::new(), Duration::ZERO);
         }
         self.ask_again(seat);
+        self.dispatch(seat, |dispatcher, now, exits| _ = dispatcher.on_wake(now, exits));
         if self.does(seat, Deed::Withhold) { None } else { self.pass_on(seat) }
     }
 
@@ -81,6 +83,7 @@ impl World {
                 .map(|_| self.ledger(other, id))
         };
         let mut others: [Option<Ledger>; NODES] = std::array::from_fn(shared);
+        self.ask_to_go_on(seat, id, &others);
         let missing = state.tip(id).filter(|tip| is_open && !self.ledger(place, id).has(*tip));
         if let Some(newest) = missing.and_then(|tip| self.blocks.get(&tip.header_hash)).cloned() {
             self.fetch(seat, &newest, &others);
@@ -98,15 +101,30 @@ impl World {
         if has_moved && ledger.next > last {
             self.report(place, id, Event::Moved);
         }
-        let (now, is_at_work) =
-            (self.now, is_open && !has_moved && era.has_quorum(|it| self.run_of((it, group)).is_some()));
+        let (now, has_quorum) = (self.now, era.has_quorum(|it| self.run_of((it, group)).is_some()));
+        let is_at_work = is_open && !has_moved && has_quorum;
+        let lack = match ledger.height() {
+            height if height <= last => Lack::Blocks { is_starved: true },
+            height if height > ledger.next => Lack::Certificate,
+            _ => Lack::Nothing,
+        };
+        if lack.may_be_pruned(is_at_work) {
+            self.look_for_late_start(place, &era);
+        }
         let Role::Ordering { worked_at, .. } = self.process_mut(place)?.roles.get_mut(id)? else { return None };
         if is_at_work {
             *worked_at = now;
         } else if now >= worked_at.after(Duration::from_secs(5)) {
             let ours = ledger.certified()?;
             let proves = |theirs: Rc<Block>| theirs.follows(ours.tip) && theirs.era.founded_at.number > ours.tip.number;
-            if (0..NODES).filter_map(|other| self.served(other, id)?.certified().cloned()).any(proves) {
+            let skipped = era.founded_at.number + 1..ledger.first;
+            if ledger.spans().iter().any(|span| skipped.contains(&span.founded_at.number))
+                || (0..NODES)
+                    .filter_map(|other| {
+                        self.served(other, id).filter(|it| it.first <= ledger.next)?.certified().cloned()
+                    })
+                    .any(proves)
+            {
                 self.count("moves that others had to prove");
                 self.report(place, id, Event::Ended);
             }
@@ -118,13 +136,16 @@ impl World {
     fn fetch(&mut self, seat @ (place, group): Seat, newest: &Rc<Block>, others: &[Option<Ledger>]) -> Option<()> {
         let (id, now) = (newest.era.channel(), self.now);
         let era = Rc::clone(&self.hosted(seat)?.channels.get(id)?.era);
-        let holders = era.members().filter_map(|it| Some((it, others[it].as_ref().filter(|it| it.has(newest.tip))?)));
+        let height = self.ledger(place, id).height();
+        let holders = era
+            .members()
+            .filter_map(|it| Some((it, others[it].as_ref().filter(|it| it.has(newest.tip) && it.first <= height)?)));
         let mut sources: Vec<_> =
             holders.map(|(it, ledger)| (it, self.does((it, group), Deed::Mislead), ledger)).collect();
         sources.sort_by_key(|(_, lies, _)| !lies);
         let (_, first_lies, first) = sources.first()?;
         let votes = MetadataVotes::new(era.group.view().clone(), era.group.view().n() - 1);
-        for number in self.ledger(place, id).height()..=newest.tip.number {
+        for number in height..=newest.tip.number {
             let (block, is_certified) = (newest.at(number)?, !first_lies && number < first.next);
             let ask = |(source, lies, ledger): &(Place, bool, &Ledger)| {
                 let is_false = *lies || ledger.missigned.contains(&number);

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
+use block_store::consenter_history::consenter_spans;
 use block_store::verified_chain::VerifiedChain;
 use channel_life::life::Event;
 use channel_life::notes::Mark;
@@ -37,11 +38,8 @@ pub(super) async fn watch_for_move(reporter: Reporter, group: GroupId, channel: 
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
         let Some(inner) = reporter.inner.upgrade() else { return };
-        // A group that is not attached yet is starting. Too few of its members may still have the channel to certify
-        // its last block, and a group of only late members does not know that block.
-        let is_at_work =
-            |hosted: &HostedGroup| hosted.has_quorum() && *channel.open.borrow() && channel.moved.borrow().is_none();
-        if inner.hosting.find(group).is_none_or(|hosted| is_at_work(&hosted)) {
+        // A group that is not attached yet is starting.
+        if inner.hosting.find(group).is_none_or(|hosted| is_at_work(&hosted, &channel)) {
             (missed, due) = (0, MISSED_MIN);
             continue;
         }
@@ -64,6 +62,12 @@ pub(super) async fn watch_for_move(reporter: Reporter, group: GroupId, channel: 
     }
 }
 
+/// Too few members may still have the channel to certify its last block, and a group of only late members does not know that
+/// block.
+pub(super) fn is_at_work(hosted: &HostedGroup, channel: &JoinedChannel) -> bool {
+    hosted.has_quorum() && *channel.open.borrow() && channel.moved.borrow().is_none()
+}
+
 impl Inner {
     /// Does any orderer prove that the channel has other consenters now?
     async fn has_ended(&self, id: &ChannelId, channel: &JoinedChannel, group: GroupId) -> anyhow::Result<bool> {
@@ -72,12 +76,17 @@ impl Inner {
         {
             return Ok(false);
         }
-        let (ledger, collects) = (Arc::clone(&channel.ledger), self.hosting.collects());
+        let (ledger, opened, collects) =
+            (Arc::clone(&channel.ledger), channel.opened_at.number, self.hosting.collects());
         let reading = tokio::task::spawn_blocking(move || {
             let next = if collects { ledger.certified_height() } else { ledger.height() };
-            VerifiedChain::below(&ledger, next.max(1))
+            let skipped = opened + 1..ledger.first();
+            let has_skipped_move = !skipped.is_empty()
+                && consenter_spans(&ledger)?.iter().any(|span| skipped.contains(&span.founded_at.number));
+            (!has_skipped_move).then(|| VerifiedChain::below(&ledger, next.max(1))).transpose()
         });
-        let known = reading.await.context("reading the ledger")??;
+        // A late start has brought the proof already.
+        let Some(known) = reading.await.context("reading the ledger")?? else { return Ok(true) };
         let config = known.config().context("the ledger is empty")?;
         let sources = self.puller.sources(config);
         let mut asked: FuturesUnordered<_> = sources.iter().map(|source| moves_behind(source, &known)).collect();

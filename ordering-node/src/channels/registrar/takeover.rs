@@ -19,6 +19,7 @@ use block_store::ledger::{Ledger, Tip};
 use block_store::verified_chain::VerifiedChain;
 use bytes::Bytes;
 use channel_life::notes::Mark;
+use channel_life::takeover::{self, Wait};
 use fabric_channel::join_block::JoinBlockError;
 use fabric_channel::{consenter_set, join_block};
 use fabric_proto::ChannelId;
@@ -28,7 +29,6 @@ use prost::Message as _;
 use tokio::time::timeout;
 
 use super::Inner;
-use super::hosting::HostedGroup;
 use super::opening::take_up_at;
 use super::store::StoredJoins;
 use crate::channels::catch_up::TipAnswers;
@@ -41,13 +41,7 @@ impl Inner {
         let (began, mut failed) = (Instant::now(), Vec::new());
         for (id, dir) in chains(&self.data_dir)? {
             let is_joined = joins.joined.iter().any(|(joined, _)| *joined == id);
-            let is_wanted = match self.store.marked(&id)? {
-                None => !is_joined,
-                // As long as nothing was ordered here, the old orderer may have been started once more.
-                Some(Mark::Asking(_)) => true,
-                Some(Mark::Open(_) | Mark::Spent) => false,
-            };
-            if !is_wanted || joins.removing.contains(&id) {
+            if !takeover::imports(self.store.marked(&id)?, is_joined) || joins.removing.contains(&id) {
                 continue;
             }
             match self.import(&id, &dir) {
@@ -125,7 +119,8 @@ impl Inner {
 
 /// Votes for the group to continue a channel at the highest tip that its members have. Ends when the channel is open.
 pub(super) async fn ask_to_go_on(inner: Weak<Inner>, id: ChannelId, group: GroupId, channel: Arc<JoinedChannel>) {
-    let mut asking = Asking { id, group, channel, quorum_since: None, asked: None, said: None };
+    let mut asking =
+        Asking { id, group, channel, began: Instant::now(), wait: Wait::default(), asked: None, said: None };
     let mut open = asking.channel.open.subscribe();
     loop {
         if let Some(inner) = inner.upgrade()
@@ -147,8 +142,8 @@ struct Asking {
     id: ChannelId,
     group: GroupId,
     channel: Arc<JoinedChannel>,
-    /// Since when a quorum has been reporting its tips.
-    quorum_since: Option<Instant>,
+    began: Instant,
+    wait: Wait,
     /// The tip that the group was asked to go on after.
     asked: Option<Tip>,
     /// When the wait was last logged.
@@ -174,9 +169,13 @@ impl Asking {
                 return Ok(());
             }
         }
-        // A member with as much to copy on a slower disk comes later.
-        let waited_for = SILENT_WAITED_FOR + inner.took_over_in.get().copied().unwrap_or_default() * 3;
-        if !self.is_heard_enough(&hosted, &heard, waited_for) {
+        let (level, copying) = (heard.members.iter().chain([hosted.me]), inner.took_over_in.get().copied());
+        if !self.wait.is_over(
+            self.began.elapsed(),
+            &hosted.group.sessions.view,
+            level.collect(),
+            copying.unwrap_or_default(),
+        ) {
             self.say_what_is_waited_for(&heard);
             return Ok(());
         }
@@ -190,19 +189,6 @@ impl Asking {
                 "asking the group to go on with the channel after its newest block");
         }
         Ok(())
-    }
-
-    /// Has every member confirmed our tip? With a quorum of answers, silent members are waited for only `waited_for`.
-    fn is_heard_enough(&mut self, hosted: &HostedGroup, heard: &TipAnswers, waited_for: Duration) -> bool {
-        let view = &hosted.group.sessions.view;
-        let mut voters = heard.members;
-        voters.insert(hosted.me);
-        if !view.is_quorum(voters) {
-            self.quorum_since = None;
-            return false;
-        }
-        let since = *self.quorum_since.get_or_insert_with(Instant::now);
-        view.replicas().all(|replica| voters.contains(replica)) || since.elapsed() > waited_for
     }
 
     fn say_what_is_waited_for(&mut self, heard: &TipAnswers) {
@@ -236,9 +222,6 @@ const TURN_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The least time between log lines about progress.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
-
-/// How long a silent member is waited for once a quorum has answered. Extended if there was much to copy.
-const SILENT_WAITED_FOR: Duration = Duration::from_secs(60);
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]

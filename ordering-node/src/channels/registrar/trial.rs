@@ -105,15 +105,12 @@ impl Inner {
         join_all(group.view().replicas().zip(group.consenters()).map(ask)).await
     }
 
-    /// Refuses a new channel whose group has begun before, if this node has lost it and is not being readmitted.
+    /// Refuses a new channel whose group has begun before, and has lost too many journals.
     pub(super) async fn check_first_group(&self, join: &JoinBlock) -> anyhow::Result<()> {
         // A configuration that names no group is refused later, with its reason.
         let Ok(group) = ordering_group_after(&join.config, 0, self.hosting.settings()) else { return Ok(()) };
         let ours = self.standing(group.id(), group.plain_id());
-        if join.number > 0
-            || !ours.has_begun
-            || ours.votes
-            || self.store.left(join.config.channel_id())?.has_chain(join.header_hash)
+        if join.number > 0 || !ours.has_begun || self.store.left(join.config.channel_id())?.has_chain(join.header_hash)
         {
             return Ok(());
         }
@@ -122,9 +119,9 @@ impl Inner {
         ensure!(!is_fenced, "the ordering group of these consenters was given up in a recovery. {advice}");
         let replies = self.census(&group, join.config.channel_id()).await;
         ensure!(
-            Census { view: group.view(), replies: &replies }.may_take_channel(),
-            "the ordering group of these consenters has worked before, this node has no journal of it, and too few of those \
-             that run have one. Start the others, if they are only down. {advice}"
+            Census { view: group.view(), replies: &replies }.may_take_channel(ours.votes),
+            "the ordering group of these consenters has worked before, and too few of those that run have a \
+             journal of it. Start the others, if they are only down. {advice}"
         );
         Ok(())
     }

@@ -11,6 +11,7 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use block_store::consenter_history::last_config;
 use block_store::ledger::{Ledger, Tip};
+use channel_life::pruning::Lack;
 use fabric_channel::ChannelConfig;
 use fabric_proto::ChannelId;
 use frontend_client::late_start::{LateStart, Witnesses};
@@ -21,7 +22,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::kept_blocks::{KeptBlocks, Start};
 use super::{Change, archive, statement};
 use crate::channels::registrar::join_block::{JoinBlock, group_of};
-use crate::channels::registrar::move_detection::the_one;
+use crate::channels::registrar::move_detection::{is_at_work, the_one};
 use crate::channels::registrar::sources::Source;
 use crate::channels::registrar::{Entry, Inner};
 use crate::client::{Content, Position, Seek};
@@ -52,13 +53,12 @@ pub(super) async fn look(registrar: Weak<Inner>, id: ChannelId, first_want: Want
 }
 
 impl Inner {
-    /// The block that a channel waits for, if it may be pruned: no source gives it and one lacks it, or its
-    /// certificate stays incomplete although a quorum is in reach.
+    /// The block that a channel waits for, if it may be pruned.
     pub(super) fn want(&self, id: &ChannelId) -> Option<Want> {
         let collects = self.hosting.collects();
         let (ledger, config, group) = match self.entries().get(id)? {
             Entry::Consenter { channel, group, .. } => {
-                (Arc::clone(&channel.ledger), channel.served.config(), Some(*group))
+                (Arc::clone(&channel.ledger), channel.served.config(), Some((*group, Arc::clone(channel))))
             }
             Entry::Follower { following, .. } if following.progress.is_starved.load(Ordering::Relaxed) => {
                 (Arc::clone(&following.ledger), Arc::clone(&following.progress.config.borrow()), None)
@@ -66,12 +66,14 @@ impl Inner {
             _ => return None,
         };
         let next = if collects { ledger.certified_height() } else { ledger.height() };
-        let is_wanting = match group {
-            Some(group) if ledger.missing().is_some() => self.hosting.find(group)?.group.catch_up.is_starved(id),
-            Some(group) => next < ledger.height() && self.hosting.find(group)?.has_quorum(),
-            None => true,
+        let Some((group, channel)) = group else { return Some(Want { ledger, next, config }) };
+        let hosted = self.hosting.find(group)?;
+        let lack = match ledger.missing() {
+            Some(_) => Lack::Blocks { is_starved: hosted.group.catch_up.is_starved(id) },
+            None if next < ledger.height() => Lack::Certificate,
+            None => Lack::Nothing,
         };
-        is_wanting.then_some(Want { ledger, next, config })
+        lack.may_be_pruned(is_at_work(&hosted, &channel)).then_some(Want { ledger, next, config })
     }
 
     /// Does nothing unless a source says that it has pruned the block.

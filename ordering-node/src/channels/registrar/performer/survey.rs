@@ -7,6 +7,7 @@ use block_store::consenter_history::{ConsenterSpan, consenter_spans};
 use block_store::ledger::Ledger;
 use blockcutter::Level;
 use channel_life::life::{Span, Survey};
+use channel_life::recovery::is_by_recovery;
 use fabric_proto::ChannelId;
 use fabric_proto::common::Block;
 use fabric_proto::metadata::is_ordered_by_group;
@@ -95,6 +96,7 @@ impl Inner {
         Ok(Span {
             founded_at: span.founded_at,
             has_begun: last.as_ref().is_some_and(is_ordered_by_group),
+            is_given_up: last.as_ref().is_some_and(is_by_recovery),
             group: group.id(),
             configured,
             members: group.plain_id(),

@@ -19,6 +19,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::{Context as _, ensure};
+use channel_life::recovery::Past;
 use fabric_proto::ChannelId;
 use frontend_shim::identity::local_msp::LocalMsp;
 use frontend_shim::identity::signing::{SigningIdentity, SigningKey};
@@ -168,10 +169,14 @@ impl StoppedNode {
                 self.prepare_signing(chain).await.with_context(|| format!("channel {}", chain.id()))?;
             }
         }
+        let past = match self.request.step {
+            Step::Gather | Step::Propose => self.read_past(&chains).await?,
+            Step::Sign | Step::Apply => Past::default(),
+        };
         for chain in &chains {
             let taken = match self.request.step {
-                Step::Gather => self.gather(chain).await,
-                Step::Propose => self.propose(chain).await,
+                Step::Gather => self.gather(chain, &past),
+                Step::Propose => self.propose(chain, &past),
                 Step::Sign => self.sign(chain),
                 Step::Apply => self.apply(chain).await,
             };

@@ -1,18 +1,21 @@
 //! The steps that lead to a proposal: `gather` and `propose`. Neither commits a node to anything.
 
+use std::num::NonZeroU32;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use anyhow::{Context as _, anyhow, bail};
+use anyhow::{Context as _, anyhow, bail, ensure};
 use block_store::group::OrderingGroup;
 use block_store::ledger::Tip;
 use bytes::Bytes;
 use channel_life::guard::weak_policy;
+use channel_life::recovery::Past;
 use fabric_channel::authoring::edit::{ConsenterSelector, remove_consenter, set_incarnation};
 use fabric_channel::authoring::{Outcome, SignedUpdate, UpdateDraft};
 use fabric_channel::recovery::{ChainEnd, Memory, Proposal, merge_tails};
 use fabric_channel::{ChannelConfig, ConfigChange, ExpiryCheck, config_transaction, consenter_set};
 use fabric_proto::common::{Block, SignatureHeader};
 use fabric_proto::{Envelope, canonical};
+use mod_smart::GroupId;
 
 use super::StoppedNode;
 use super::attendance::founders;
@@ -21,12 +24,29 @@ use super::copying::check_anchor;
 use crate::channels::registrar::join_block::group_of;
 
 impl StoppedNode {
-    pub(super) async fn gather(&self, chain: &Chain) -> anyhow::Result<Tip> {
-        if let Some(tip) = self.read_all(chain).await? {
+    /// Brings this node and the folder up to date for all channels, because each must avoid the groups of the others.
+    pub(super) async fn read_past(&self, chains: &[Chain]) -> anyhow::Result<Past> {
+        let mut past = Past { notes: self.store.notes(), members: self.store.fenced()? };
+        for chain in chains {
+            let reading = async {
+                if self.read_all(chain).await?.is_some() {
+                    return Ok(Vec::new());
+                }
+                self.contribute(chain).await?;
+                chain.history(&with_tails(chain)?.1)
+            };
+            let groups = reading.await.with_context(|| format!("channel {}", chain.id()))?;
+            past.members.extend(groups.iter().map(OrderingGroup::plain_id));
+        }
+        Ok(past)
+    }
+
+    pub(super) fn gather(&self, chain: &Chain, past: &Past) -> anyhow::Result<Tip> {
+        if let Some(tip) = chain.recovered()? {
             return Ok(tip);
         }
-        let (end, tail) = self.contribute(chain).await?;
-        self.draft(chain, &end)?;
+        let (end, tail) = with_tails(chain)?;
+        self.draft(chain, &end, &chain.history(&tail)?.pop().context("the chain has no group")?, past)?;
         if let Some(flaw) = weak_policy(&end.config) {
             chain.say(format!("name only sources that you trust: {flaw}"));
         }
@@ -42,12 +62,12 @@ impl StoppedNode {
         Ok(certified)
     }
 
-    pub(super) async fn propose(&self, chain: &Chain) -> anyhow::Result<Tip> {
-        if let Some(tip) = self.read_all(chain).await? {
+    pub(super) fn propose(&self, chain: &Chain, past: &Past) -> anyhow::Result<Tip> {
+        if let Some(tip) = chain.recovered()? {
             return Ok(tip);
         }
-        let (end, mut blocks) = self.contribute(chain).await?;
-        let proposal = match standing_proposal(chain, &end)? {
+        let (end, mut blocks) = with_tails(chain)?;
+        let proposal = match standing_proposal(chain, &end, past)? {
             Some(proposal) => proposal,
             None => {
                 let path = chain.exchange.update_path();
@@ -55,6 +75,10 @@ impl StoppedNode {
                 let envelope = self.wrap(&end, &update).with_context(|| path.display().to_string())?;
                 blocks.push(end.recovery_block(envelope));
                 let proposal = Proposal::check(chain.end_before(chain.ledger.certified_height())?, blocks.clone())?;
+                ensure!(
+                    !leads_into(past, chain, &proposal)?,
+                    "the update leads to a group that has existed before: run `gather` here, and have its new update signed"
+                );
                 self.check_effect(chain, &proposal)?;
                 chain.exchange.write_proposal(&blocks)?;
                 proposal
@@ -72,29 +96,38 @@ impl StoppedNode {
     }
 
     /// Drafts the update, unless the folder has one that will do: administrators may have signed that.
-    fn draft(&self, chain: &Chain, end: &ChainEnd) -> anyhow::Result<()> {
+    fn draft(&self, chain: &Chain, end: &ChainEnd, group: &OrderingGroup, past: &Past) -> anyhow::Result<()> {
         let (config, without) = (&end.config, &self.request.without);
         let lost: Vec<_> = config.consenters().iter().filter(|it| without.contains(&it.id)).collect();
         if let Some(id) = without.iter().find(|id| lost.iter().all(|it| it.id != **id)) {
             bail!("--without {id}: there is no such consenter; name the channels that have it with --channel");
         }
-        let keeps_none = |next: ChannelConfig| {
+        let ids_of = |next: &ChannelConfig| anyhow::Ok(ids(&group.coming(next)?));
+        let will_do = |next: &ChannelConfig| {
             next.consenters().iter().all(|kept| lost.iter().all(|it| it.pinned_key() != kept.pinned_key()))
+                && ids_of(next).is_ok_and(|ids| !past.has(ids))
         };
-        if chain.exchange.update()?.is_some_and(|update| outcome(config, &update).is_ok_and(keeps_none)) {
+        let drafted = chain.exchange.update()?.and_then(|update| outcome(config, &update).ok());
+        if drafted.as_ref().is_some_and(will_do) {
             return Ok(());
         }
-        let mut desired = config.bundle().tree().clone();
-        set_incarnation(&mut desired, end.next_incarnation().context("there is no higher incarnation")?)?;
-        // On type etcdraft ids are positions, so the last one goes first.
-        for consenter in lost.iter().rev() {
-            remove_consenter(&mut desired, &ConsenterSelector::Id(consenter.id))?;
-        }
-        let update = UpdateDraft::new(config.bundle(), &desired)?.envelope();
+        let update_to = |incarnation| {
+            let mut desired = config.bundle().tree().clone();
+            set_incarnation(&mut desired, incarnation)?;
+            // On type etcdraft ids are positions, so the last one goes first.
+            for consenter in lost.iter().rev() {
+                remove_consenter(&mut desired, &ConsenterSelector::Id(consenter.id))?;
+            }
+            anyhow::Ok(UpdateDraft::new(config.bundle(), &desired)?.envelope())
+        };
         if !lost.is_empty() {
-            let checked = outcome(config, &update).and_then(|next| Ok(consenter_set::check(config, &next)?));
+            let checked =
+                outcome(config, &update_to(NonZeroU32::MAX)?).and_then(|next| Ok(consenter_set::check(config, &next)?));
             checked.context("the channel cannot do without them (docs/disaster-recovery.md#keys-are-lost)")?;
         }
+        let drafted = drafted.and_then(|next| next.orderer_capabilities().incarnation());
+        let incarnation = past.next_incarnation(config, drafted, |it| ids_of(&outcome(config, &update_to(it)?)?))?;
+        let update = update_to(incarnation.context("there is no higher incarnation")?)?;
         for consenter in lost {
             chain.say(format!("the update removes consenter {} at {}", consenter.id, consenter.address()));
         }
@@ -115,22 +148,17 @@ impl StoppedNode {
         Ok(recovered)
     }
 
-    /// Puts what this node has into the folder. Returns the tail of all operators, and the end of the chain with it.
-    async fn contribute(&self, chain: &Chain) -> anyhow::Result<(ChainEnd, Vec<Block>)> {
+    /// Puts what this node has into the folder.
+    async fn contribute(&self, chain: &Chain) -> anyhow::Result<()> {
         self.share(chain).await?;
         self.attend(chain)?;
-        let mut end = chain.end_before(chain.ledger.certified_height())?;
-        let differ = |number| anyhow!("two tails differ at block {number} (docs/disaster-recovery.md#tails-differ)");
+        let end = chain.end_before(chain.ledger.certified_height())?;
         let group = group_of(&end.config).map_err(anyhow::Error::msg)?;
         if let Some(consenter) = self.keys.membership(&group).and_then(|membership| group.consenter(membership.me)) {
             let own = merge_tails(end.next, self.tail(chain)?.blocks).map_err(differ)?;
             chain.exchange.write_tail(consenter.id, &own)?;
         }
-        let tail = merge_tails(end.next, chain.exchange.tails()?).map_err(differ)?;
-        for block in &tail {
-            end.extend(block).context("a tail does not fit (docs/disaster-recovery.md#tails-differ)")?;
-        }
-        Ok((end, tail))
+        Ok(())
     }
 
     /// Makes the CONFIG envelope, as a frontend does from an update that it is sent.
@@ -147,6 +175,28 @@ impl StoppedNode {
     }
 }
 
+/// The end of the chain with the tails of all operators, and those blocks.
+fn with_tails(chain: &Chain) -> anyhow::Result<(ChainEnd, Vec<Block>)> {
+    let mut end = chain.end_before(chain.ledger.certified_height())?;
+    let tail = merge_tails(end.next, chain.exchange.tails()?).map_err(differ)?;
+    for block in &tail {
+        end.extend(block).context("a tail does not fit (docs/disaster-recovery.md#tails-differ)")?;
+    }
+    Ok((end, tail))
+}
+
+fn differ(number: u64) -> anyhow::Error {
+    anyhow!("two tails differ at block {number} (docs/disaster-recovery.md#tails-differ)")
+}
+
+fn ids(group: &OrderingGroup) -> (GroupId, GroupId) {
+    (group.id(), group.plain_id())
+}
+
+fn leads_into(past: &Past, chain: &Chain, proposal: &Proposal) -> anyhow::Result<bool> {
+    Ok(chain.groups(proposal)?.last().is_some_and(|group| past.has(ids(group))))
+}
+
 /// The configuration that an update leads to once it is signed.
 fn outcome(config: &ChannelConfig, update: &Bytes) -> anyhow::Result<ChannelConfig> {
     let envelope = Envelope::decode(SignedUpdate::read(update)?.to_unsigned_envelope())?;
@@ -156,7 +206,7 @@ fn outcome(config: &ChannelConfig, update: &Bytes) -> anyhow::Result<ChannelConf
 /// The folder's proposal, unless it is outdated. Once a node has signed it, that node signs no other after the same
 /// blocks. So from then on only a certified block replaces it, and neither a longer tail nor an update with other
 /// consenters does.
-fn standing_proposal(chain: &Chain, end: &ChainEnd) -> anyhow::Result<Option<Proposal>> {
+fn standing_proposal(chain: &Chain, end: &ChainEnd, past: &Past) -> anyhow::Result<Option<Proposal>> {
     if chain.exchange.proposal()?.is_none() {
         return Ok(None);
     }
@@ -167,8 +217,10 @@ fn standing_proposal(chain: &Chain, end: &ChainEnd) -> anyhow::Result<Option<Pro
     let is_signed = !chain.exchange.signatures(&proposal)?.is_empty();
     // A draft that was made anew does not outdate a proposal that was copied here.
     let drafted = chain.exchange.update()?.and_then(|update| outcome(&end.config, &update).ok());
-    let is_overtaken = drafted.is_some_and(|drafted| {
-        drafted.consenters() != end.config.consenters() && drafted.consenters() != proposal.end().config.consenters()
-    });
+    let is_overtaken = leads_into(past, chain, &proposal)?
+        || drafted.is_some_and(|drafted| {
+            drafted.consenters() != end.config.consenters()
+                && drafted.consenters() != proposal.end().config.consenters()
+        });
     Ok((fits(certified) && (is_signed || !is_overtaken && fits(tip_of(end)))).then_some(proposal))
 }

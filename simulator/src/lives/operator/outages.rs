@@ -8,8 +8,8 @@ use channel_life::notes::Notes;
 use channel_life::serving::Verdict;
 use fabric_proto::ChannelId;
 
-use super::operator::Done;
-use super::{NODES, World};
+use super::Done;
+use crate::lives::{NODES, World};
 use crate::queue::Place;
 
 impl World {

@@ -2,29 +2,31 @@
 
 use std::num::NonZeroU32;
 use std::rc::Rc;
+use std::sync::Arc;
 
 use anyhow::Context as _;
 use blockcutter::Command;
+use bytes::Bytes;
 use channel_life::Signers;
 use channel_life::guard::{self, Known};
 use fabric_channel::authoring::UpdateDraft;
 use fabric_channel::authoring::edit::{self, BatchEdit, ConsenterSelector, NewConsenter};
 use fabric_channel::config_tree::ConfigTree;
-use fabric_channel::{config_transaction, consenter_set};
+use fabric_channel::{ChannelConfig, config_transaction, consenter_set};
 use fabric_proto::msp::{FabricMspConfig, MspConfig};
 use fabric_proto::{ChannelId, Envelope};
 use mod_smart::settings::GroupSettings;
 use prost::Message as _;
 
-use super::clients::Route;
-use super::operator::{ATTEMPTS, Done, mishap, number_after, refused};
-use super::{NODES, World};
+use super::{ATTEMPTS, Done, mishap, number_after, refused};
 use crate::channel::updates;
 use crate::checkers::Violation;
+use crate::lives::chain::Era;
+use crate::lives::{NODES, World};
 use crate::queue::Place;
 
 #[derive(Clone, Copy, Debug)]
-enum Change {
+pub(super) enum Change {
     Incarnation(NonZeroU32),
     BlockBytes(u32),
     /// The orderers' organisation renames the node OU of its orderers, or that of its peers.
@@ -104,10 +106,7 @@ impl World {
     fn update(&mut self, id: &ChannelId, change: Change) -> Result<Result<(), String>, Violation> {
         let Some(route) = self.any_route(id) else { return Ok(Err("no node takes it".to_owned())) };
         let (era, number) = (Rc::clone(&route.era), self.next_number());
-        let envelope =
-            self.draft(&route, change).and_then(|it| updates::wrap(&era.config, &it, number)).map_err(mishap)?;
-        let next = config_transaction::verify(&era.config, &Envelope::decode(envelope.clone()).map_err(mishap)?)
-            .map_err(mishap)?;
+        let (envelope, next) = self.config_envelope(&era, change, number).map_err(mishap)?;
         let known = Known { signers: &Signers::default(), settings: &GroupSettings::default() };
         if let Err(refusal) = guard::check_update(&era.config, &next, known) {
             return Ok(Err(refusal.to_string()));
@@ -128,7 +127,7 @@ impl World {
         let sequence = route.base + era.config.sequence();
         let sent = self.submit(&route, Command::Config { channel: id.clone(), sequence, envelope });
         for _ in 0..self.random.u8(..4) {
-            self.send_envelope(&route, true);
+            if self.random.bool() { self.broadcast_new(id) } else { _ = self.send_envelope(&route, true) }
         }
         self.wait_for("liveness", "the update is answered", |world| world.is_acknowledged(sent).is_some())?;
         if self.is_acknowledged(sent) == Some(false) {
@@ -141,7 +140,18 @@ impl World {
         Ok(Ok(()))
     }
 
-    fn draft(&self, Route { era, .. }: &Route, change: Change) -> anyhow::Result<Envelope> {
+    /// With the configuration in it.
+    pub(super) fn config_envelope(
+        &self,
+        era: &Era,
+        change: Change,
+        number: u64,
+    ) -> anyhow::Result<(Bytes, Arc<ChannelConfig>)> {
+        let envelope = updates::wrap(&era.config, &self.draft(era, change)?, number)?;
+        Ok((envelope.clone(), config_transaction::verify(&era.config, &Envelope::decode(envelope)?)?))
+    }
+
+    fn draft(&self, era: &Era, change: Change) -> anyhow::Result<Envelope> {
         let mut tree = era.config.bundle().tree().clone();
         let (leaves, comes) = match change {
             Change::Incarnation(to) => edit::set_incarnation(&mut tree, to).map(|()| (None, None))?,

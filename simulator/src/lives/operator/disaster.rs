@@ -1,0 +1,100 @@
+//! More disks are lost than the groups tolerate, and the operators recover all channels by the manual.
+
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Context as _;
+use channel_life::notes::Parting;
+use channel_life::recovery::Past;
+use fabric_channel::recovery::{ChainEnd, Memory, Proposal};
+use fabric_proto::metadata::ordered_by;
+
+use super::updates::Change;
+use super::{Done, Drawer, mishap};
+use crate::lives::chain::Block;
+use crate::lives::{NODES, World};
+use crate::queue::Place;
+
+impl World {
+    /// It strikes while clients send. One operator may take no part, and only start his node afterwards.
+    pub(super) fn recover_from_disaster(&mut self, drawer: &mut Drawer) -> Done {
+        self.announce("disasters recovered from");
+        let ids: Vec<_> = self.peers.keys().cloned().collect();
+        ids.iter().for_each(|id| self.broadcast_new(id));
+        let moment = Duration::from_millis(self.random.u64(..600));
+        self.run_until(moment, |_| false);
+        (0..NODES).for_each(|place| self.stop(place));
+        self.in_some_order()
+            .into_iter()
+            .take(self.random.usize(2..NODES))
+            .for_each(|place| self.lose_disk(place, drawer));
+        let may_lack_one = self.peers.values().all(|peer| peer.newest.era.members().count() == NODES);
+        let (order, absent) = (self.in_some_order(), usize::from(may_lack_one && self.random.bool()));
+        let (absent, signers) = order.split_at(absent);
+        for certified in self.peers.values().map(|peer| Rc::clone(&peer.newest)).collect::<Vec<_>>() {
+            let block = self.propose(&certified, signers).map_err(mishap)?;
+            self.sign_and_apply(&certified, &block, signers).map_err(mishap)?;
+            absent.iter().for_each(|place| {
+                if !self.ledger(*place, block.era.channel()).leads_to(&block) {
+                    self.count("nodes restored because a recovery had left their blocks out");
+                    self.lose_disk(*place, drawer);
+                }
+            });
+        }
+        self.forgive();
+        signers.iter().for_each(|place| drawer.backups[*place] = self.nodes[*place].disk.backup());
+        for place in self.in_some_order() {
+            self.start(place);
+            self.pause();
+        }
+        absent.iter().try_for_each(|place| ids.iter().try_for_each(|id| self.join_with_config(*place, id)))
+    }
+
+    /// The recovery block, after the longest tail. Each operator's `gather` drafts anew if his node knows the group.
+    fn propose(&mut self, certified: &Rc<Block>, signers: &[Place]) -> anyhow::Result<Rc<Block>> {
+        let tails = signers.iter().filter_map(|place| self.ledger(*place, certified.era.channel()).newest);
+        let end = tails.chain([Rc::clone(certified)]).max_by_key(|block| block.tip.number).context("a chain")?;
+        let named = self.peers.values().flat_map(|peer| peer.newest.chain()).filter(|block| block.is_ordered());
+        let (named, number): (Vec<_>, _) =
+            (named.map(|block| block.era.group.plain_id()).collect(), self.next_number());
+        let update_to = |incarnation| self.config_envelope(&end.era, Change::Incarnation(incarnation), number);
+        let mut incarnation = None;
+        for disk in signers.iter().map(|place| &self.nodes[*place].disk) {
+            let past = Past {
+                notes: Arc::new(disk.notes.clone()),
+                members: disk.fenced.iter().chain(&named).copied().collect(),
+            };
+            let ids_of = |it| anyhow::Ok(end.era.group.coming(&update_to(it)?.1).map(|it| (it.id(), it.plain_id()))?);
+            incarnation = past.next_incarnation(&end.era.config, incarnation, ids_of)?;
+        }
+        let (envelope, config) = update_to(incarnation.context("an incarnation")?)?;
+        end.made_by_others(envelope, ordered_by(0), Some(config))
+    }
+
+    fn sign_and_apply(&mut self, certified: &Rc<Block>, block: &Rc<Block>, signers: &[Place]) -> anyhow::Result<()> {
+        let (era, next) = (&certified.era, certified.tip.number + 1);
+        let end = ChainEnd {
+            next,
+            previous_hash: certified.tip.header_hash,
+            last_config: era.number,
+            config: Arc::clone(&era.config),
+        };
+        let blocks: Vec<_> = (next..).map_while(|number| block.at(number)).collect();
+        let proposal =
+            Proposal::check(end, blocks.iter().map(|block| block.delivered()).collect::<anyhow::Result<_>>()?)?;
+        for place in signers {
+            let (id, disk) = (era.channel(), &mut self.nodes[*place].disk);
+            let ledger = disk.ledgers.entry(id.clone()).or_default();
+            let held = ledger.newest.iter().map(|it| (it.tip.number, it.tip.header_hash)).collect();
+            proposal.consent(&Memory { held, ..Memory::default() })?;
+            ledger.take_certified(block);
+            disk.joined.entry(id.clone()).or_insert(Rc::clone(block.at(0).context("a genesis block")?));
+            disk.fenced.insert(era.group.plain_id());
+            disk.left.entry(id.clone()).or_default().add(era.genesis, era.group.id(), Parting::Ended);
+        }
+        self.blocks.insert(block.tip.header_hash, Rc::clone(block));
+        blocks.into_iter().for_each(|block| self.on_certified(block));
+        Ok(())
+    }
+}

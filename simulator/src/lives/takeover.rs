@@ -1,0 +1,67 @@
+//! Continues the chains of Fabric's orderers, by the real rules.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use channel_life::notes::Mark;
+use channel_life::takeover;
+use fabric_proto::ChannelId;
+
+use super::chain::Ledger;
+use super::node::Disk;
+use super::{Seat, World};
+use crate::queue::Place;
+
+impl World {
+    /// Copies the old files at a start. None if the node crashes meanwhile.
+    pub(super) fn import(&mut self, place: Place) -> Option<()> {
+        for (id, newest) in self.nodes[place].disk.old_chains.clone() {
+            let disk = &mut self.nodes[place].disk;
+            if !takeover::imports(disk.marks.get(&id).copied(), disk.joined.contains_key(&id))
+                || disk.removing.contains(&id)
+            {
+                continue;
+            }
+            let ledger = disk.ledgers.entry(id.clone()).or_default();
+            ledger.take_certified(&newest);
+            let mark = Mark::Asking(ledger.next - 1);
+            self.burn_fuse(place)?;
+            self.nodes[place].disk.marks.insert(id.clone(), mark);
+            self.burn_fuse(place)?;
+            self.nodes[place].disk.joined.insert(id, Rc::clone(newest.at(0)?));
+        }
+        Some(())
+    }
+
+    /// Fetches the later blocks of the members that answer, and votes for the newest when it is time.
+    pub(super) fn ask_to_go_on(
+        &mut self,
+        seat @ (place, _): Seat,
+        id: &ChannelId,
+        others: &[Option<Ledger>],
+    ) -> Option<()> {
+        let (now, node) = (Duration::from_nanos(self.now.0), &mut self.nodes[place]);
+        let channel = node.process.as_mut()?.groups.get_mut(&seat.1)?.channels.get_mut(id)?;
+        let wait = channel.takeover.as_mut()?;
+        if channel.is_open {
+            channel.takeover = None;
+            node.disk.end_takeover(id);
+            return None;
+        }
+        let (era, ledger) = (&channel.era, node.disk.ledgers.get_mut(id)?);
+        others.iter().flatten().filter_map(Ledger::certified).for_each(|block| ledger.take_certified(block));
+        let level = era.members().filter(|it| others[*it].is_some()).filter_map(|it| era.replica_at(it)).collect();
+        let newest = ledger.newest.as_ref().filter(|_| wait.is_over(now, era.group.view(), level, Duration::ZERO))?;
+        node.disk.marks.insert(id.clone(), Mark::Asking(newest.tip.number));
+        channel.vote = Some(newest.opening_vote());
+        Some(())
+    }
+}
+
+impl Disk {
+    pub(super) fn end_takeover(&mut self, id: &ChannelId) {
+        if let Some(&Mark::Asking(last)) = self.marks.get(id) {
+            self.marks.insert(id.clone(), Mark::Open(last));
+        }
+    }
+}
