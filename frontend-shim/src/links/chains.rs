@@ -47,7 +47,7 @@ impl Chains {
         self.doubt.notified().await;
     }
 
-    pub(crate) fn base(&self, channel: &ChannelId) -> u64 {
+    fn base(&self, channel: &ChannelId) -> u64 {
         self.bases.load().get(channel).copied().unwrap_or(0)
     }
 }

@@ -108,3 +108,15 @@ fn of_two_bodies_under_one_id_the_ordered_one_wins_and_both_are_forgotten() {
     assert!(pending.is_empty());
     assert_eq!(pending.admit(Time(0), &request(1, 1, b"two"), Entrance::Asked(None), &sessions, &limits), Ok(false));
 }
+
+#[test]
+fn a_promised_request_of_an_evicted_client_becomes_an_orphan() {
+    let (mut pending, mut sessions, promised) = (Pending::default(), Sessions::with_room(10, 1), request(1, 2, b"x"));
+    admit(&mut pending, &promised, &Limits::default()).unwrap();
+    for client in [1, 2] {
+        sessions.order(request(client, 1, b"").value().id, InstanceId(client.into()));
+    }
+    pending.remove_ended(&sessions);
+    assert!(pending.is_empty() && pending.has_promises_to_renew());
+    assert_eq!(pending.take_orphans(9), [promised]);
+}

@@ -65,3 +65,13 @@ fn a_quorum_goes_on_without_its_leader_and_after_a_power_loss() {
         check_all_delivered(&world, 20);
     }
 }
+
+#[test]
+fn one_members_word_for_a_later_regency_moves_nobody() {
+    for message in [Message::Status(status(7, 0)), Message::Stop(Regency(7))] {
+        let mut world = World::flat(4, 1);
+        say(&mut world, 0..3, &message);
+        world.run(SECOND);
+        assert_eq!(regency(&world, 0), Regency(0), "{message:?}");
+    }
+}
