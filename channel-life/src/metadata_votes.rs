@@ -6,7 +6,6 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use fabric_proto::common::{Metadata, OrdererBlockMetadata};
@@ -20,7 +19,7 @@ pub struct MetadataVotes {
     view: View,
     /// How many members can be asked.
     sources: usize,
-    by_number: Mutex<BTreeMap<u64, BlockVotes>>,
+    by_number: BTreeMap<u64, BlockVotes>,
 }
 
 #[derive(Debug, Default)]
@@ -34,16 +33,15 @@ struct BlockVotes {
 impl MetadataVotes {
     /// For a member of this view, which can ask so many others.
     pub fn new(view: View, sources: usize) -> Self {
-        Self { view, sources, by_number: Mutex::default() }
+        Self { view, sources, by_number: BTreeMap::new() }
     }
 
     /// Records a member's signatures slot for a block. A value that no correct member would sign counts as a vote for
     /// the empty value.
-    pub fn record(&self, number: u64, source: ReplicaId, slot0: &Bytes) {
+    pub fn record(&mut self, number: u64, source: ReplicaId, slot0: &Bytes) {
         let value = Metadata::decode(slot0.clone()).map(|slot0| slot0.value).unwrap_or_default();
         let value = if value.len() > VALUE_BYTES_MAX { Bytes::new() } else { value };
-        let mut by_number = self.by_number();
-        let values = &mut by_number.entry(number).or_default().values;
+        let values = &mut self.by_number.entry(number).or_default().values;
         if values.iter().any(|(_, members)| members.contains(source)) {
             return;
         }
@@ -65,8 +63,7 @@ impl MetadataVotes {
     /// When all sources were asked, the most frequent value must do: a block
     /// without a useful signature is better than none.
     fn value(&self, number: u64) -> Option<Bytes> {
-        let by_number = self.by_number();
-        let BlockVotes { values, is_settled } = by_number.get(&number)?;
+        let BlockVotes { values, is_settled } = self.by_number.get(&number)?;
         // The first value wins a tie.
         let (value, members) = values.iter().rev().max_by_key(|(_, members)| members.len())?;
         let voters: usize = values.iter().map(|(_, members)| members.len()).sum();
@@ -80,19 +77,13 @@ impl MetadataVotes {
     }
 
     /// No further source can be asked about these blocks.
-    pub fn settle(&self, blocks: Range<u64>) {
-        let mut by_number = self.by_number();
-        blocks.for_each(|number| by_number.entry(number).or_default().is_settled = true);
+    pub fn settle(&mut self, blocks: Range<u64>) {
+        blocks.for_each(|number| self.by_number.entry(number).or_default().is_settled = true);
     }
 
     /// Blocks up to this one are stored.
-    pub fn forget(&self, number: u64) {
-        let mut by_number = self.by_number();
-        *by_number = by_number.split_off(&(number + 1));
-    }
-
-    fn by_number(&self) -> MutexGuard<'_, BTreeMap<u64, BlockVotes>> {
-        self.by_number.lock().unwrap_or_else(PoisonError::into_inner)
+    pub fn forget(&mut self, number: u64) {
+        self.by_number = self.by_number.split_off(&(number + 1));
     }
 }
 
@@ -115,24 +106,24 @@ mod tests {
 
     #[test]
     fn a_value_is_signed_that_a_correct_member_gives() {
-        let votes = MetadataVotes::new(View::flat(GroupId([0; 32]), 4).unwrap(), 3);
+        let votes = &mut MetadataVotes::new(View::flat(GroupId([0; 32]), 4).unwrap(), 3);
         let (right, wrong) = (Bytes::from_static(b"instance 7"), Bytes::from_static(b"instance 9"));
-        let record = |number, source, value: &Bytes| {
+        let record = |votes: &mut MetadataVotes, number, source, value: &Bytes| {
             votes.record(number, ReplicaId(source), &signatures_slot(value.clone(), Vec::new()));
             votes.value(number)
         };
-        assert_eq!(record(1, 3, &wrong), None);
-        assert_eq!(record(1, 3, &right), None, "its first word counts");
-        assert_eq!(record(2, 0, &right), None, "that is another block");
-        assert_eq!(record(1, 0, &right), None);
-        assert_eq!(record(1, 1, &right), Some(right));
+        assert_eq!(record(votes, 1, 3, &wrong), None);
+        assert_eq!(record(votes, 1, 3, &right), None, "its first word counts");
+        assert_eq!(record(votes, 2, 0, &right), None, "that is another block");
+        assert_eq!(record(votes, 1, 0, &right), None);
+        assert_eq!(record(votes, 1, 1, &right), Some(right));
         assert_eq!(votes.first_unclear(1..4), Some(2));
         votes.forget(1);
-        assert_eq!(record(3, 3, &wrong), None);
+        assert_eq!(record(votes, 3, 3, &wrong), None);
         votes.settle(3..4);
         assert_eq!(votes.value(3), Some(wrong), "nobody else can be reached");
         votes.record(4, ReplicaId(3), &Bytes::from_static(b"garbage"));
-        assert_eq!(record(5, 3, &vec![7; VALUE_BYTES_MAX + 1].into()), None);
+        assert_eq!(record(votes, 5, 3, &vec![7; VALUE_BYTES_MAX + 1].into()), None);
         votes.settle(4..6);
         assert_eq!((votes.value(4), votes.value(5)), (Some(Bytes::new()), Some(Bytes::new())));
     }

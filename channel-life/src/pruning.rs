@@ -63,6 +63,12 @@ impl Lack {
     /// long ago, and only a later start can show that.
     #[must_use]
     pub const fn may_be_pruned(self, is_group_at_work: bool) -> bool {
-        !is_group_at_work || matches!(self, Self::Blocks { is_starved: true } | Self::Certificate)
+        !is_group_at_work || self.was_asked_for(true)
+    }
+
+    /// Whether the members have had their chance to give it. If not, no later start is taken while one has the block.
+    #[must_use]
+    pub const fn was_asked_for(self, has_quorum: bool) -> bool {
+        matches!((self, has_quorum), (Self::Blocks { is_starved: true }, _) | (Self::Certificate, true))
     }
 }

@@ -147,7 +147,7 @@ mod tests {
         let read = |number| Ok::<_, ()>(Some(of(&[number, 10 + number])));
         let search =
             |memory| Search { last: 3, height: 6, per_block: 2, memory }.not_ordered(of(&[5, 9, 1, 12, 5]), read);
-        assert_eq!(search(5), Ok(of(&[9])));
+        assert_eq!(search(6), Ok(of(&[9])));
         assert_eq!(search(100), Ok(of(&[9, 1, 12])), "the new group drops those from before the move");
     }
 }

@@ -217,6 +217,12 @@ mod tests {
     }
 
     #[test]
+    fn a_survivor_takes_no_channel_into_a_group_that_too_many_have_forgotten() {
+        let takes = |last| Census { view: &view(4), replies: &[KEEPS, KEEPS, NEW, last] }.may_take_channel(true);
+        assert_eq!([NEW, Reply::None, Reply::Older].map(takes), [false, true, true]);
+    }
+
+    #[test]
     fn one_liar_cannot_make_a_new_group_look_lost_or_a_lost_one_alive() {
         assert_eq!([KEEPS, LOST].map(|lie| judged([lie, NEW, NEW, NEW])), [Ok(()), Ok(())]);
         assert!(!Census { view: &view(4), replies: &[KEEPS, KEEPS, NEW, LOST] }.can_readmit());

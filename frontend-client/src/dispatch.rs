@@ -24,6 +24,7 @@ mod tests;
 mod traffic;
 mod waiting;
 
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use fabric_proto::ChannelId;
@@ -120,6 +121,7 @@ pub struct Dispatcher<E> {
     members: usize,
     leader: Leader,
     recent: Recent<Seen>,
+    bases: BTreeMap<ChannelId, u64>,
     /// The members that have announced an envelope. Kept apart, so that announcements displace nothing else.
     holders: Recent<Voters>,
     /// The members whose announcements are worth waiting for.
@@ -158,6 +160,7 @@ impl<E: Envelope> Dispatcher<E> {
             members,
             leader: Leader::Unknown,
             recent: Recent::new(RECENT_ENVELOPES),
+            bases: BTreeMap::new(),
             holders: Recent::new(RECENT_ENVELOPES / 8),
             announcers: Voters::NONE,
             announcer_backoffs: vec![Backoff::default(); members],
@@ -356,10 +359,12 @@ impl<E: Envelope> Dispatcher<E> {
         self.submit_gathered_if_due(None, now, outlet);
     }
 
-    /// The group has closed a chain. What was ordered there is new to the next chain of that name.
+    /// The group's state has this base for a name. It rises when a chain is closed, and what that has ordered is new to the next.
     #[doc(hidden)]
-    pub fn on_chain_closed(&mut self) {
-        self.recent = Recent::new(RECENT_ENVELOPES);
+    pub fn on_base(&mut self, channel: &ChannelId, base: u64) {
+        if self.bases.insert(channel.clone(), base).unwrap_or(0) != base {
+            self.recent = Recent::new(RECENT_ENVELOPES);
+        }
     }
 
     /// An envelope that waits here, if this member may refer to it: only the leader may, and only once.

@@ -221,8 +221,8 @@ fn a_recovery() {
     assert_eq!(steps, "Gather; follow (Fenced); StartGathered");
     node.sees(Event::Promoted, "Survey");
     let mut recovered = fenced(moved_chain(true));
-    recovered.spans[0].has_begun = false;
-    node.finds(recovered, "NoteLeft; order in second (Vote, Here)");
+    (recovered.spans[0].has_begun, recovered.spans[0].is_given_up) = (false, true);
+    node.finds(recovered, "note that first has begun; NoteLeft; order in second (Vote, Here)");
 }
 
 #[test]

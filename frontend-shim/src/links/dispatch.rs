@@ -143,9 +143,7 @@ impl Dispatch {
     /// The group's state has this base for a name.
     #[doc(hidden)]
     pub fn on_base(&self, channel: &ChannelId, base: u64) {
-        if base > self.queue.chains().base(channel) {
-            self.with(|dispatcher, _, _| dispatcher.on_chain_closed());
-        }
+        self.with(|dispatcher, _, _| dispatcher.on_base(channel, base));
         self.queue.chains().raise_base(channel, base);
     }
 

@@ -79,7 +79,28 @@ async fn nodes_are_pruned_while_clients_send_and_one_that_was_away_or_lost_its_d
 
     let outcome = load.stop().await.unwrap();
     let end = network.check_ordered_since(height, &network.ids(), &outcome).await.unwrap();
-    change_consenters(&network, &config, end).await;
+    let config = restore_into_a_dead_group(&mut network, &config, end).await;
+    change_consenters(&network, &config, end + 1).await;
+}
+
+/// Moves the channel with block `number`, which it returns. Node 4 then begins in the first group, which nobody has any more.
+async fn restore_into_a_dead_group(network: &mut Network, config: &Block, number: u64) -> Block {
+    let groups = network.ids().into_iter().flat_map(|id| fs::read_dir(network.file(id, "data/groups")).unwrap());
+    let folders: Vec<_> = groups.map(|entry| entry.unwrap().path()).collect();
+    broadcast(&network.endpoint(2).unwrap(), [update(&config.encode_to_vec(), &["incarnation"])]).await.unwrap();
+    for id in network.ids() {
+        network.wait_for_height(id, number + 1).await.unwrap();
+    }
+    network.kill_all().unwrap();
+    folders.iter().for_each(|folder| fs::remove_dir_all(folder).unwrap());
+    network.wipe(4).unwrap();
+    configure(network, 4, |file| file["channels"] = vec!["../genesis.block"].into());
+    network.start_all().unwrap();
+    wait_until("node 4 has the move", async || Ok(network.height(4).await.is_ok_and(|own| own > number)))
+        .await
+        .unwrap();
+    network.wait_until_open().await.unwrap();
+    deliver(network, 2, Seek::range(number, number)).await.0.remove(0)
 }
 
 /// Removes node 4 with block `number`. The new group needs the votes of nodes that were pruned as far as they could be.
@@ -90,7 +111,7 @@ async fn change_consenters(network: &Network, config: &Block, number: u64) {
     broadcast(&endpoint, [network.user().transaction_of_size(100)]).await.unwrap();
     network.wait_for_height(2, number + 2).await.unwrap();
     let refusal = network.prune(2, number + 1, None).unwrap_err().to_string();
-    assert!(refusal.contains("its former group") && refusal.contains(&format!("around block {number} ")), "{refusal}");
+    assert!(refusal.contains("the last 65536 envelopes"), "{refusal}");
 }
 
 fn update(config_block: &[u8], wish: &[&str]) -> Bytes {

@@ -252,11 +252,14 @@ impl Registrar {
             Refusal::Failed(why) => JoinError::Refused(why),
             Refusal::Exists | Refusal::NotFound => JoinError::AlreadyExists,
         };
+        inner.life.lock().await.may_join(&id).map_err(refused)?;
+        // A member that does not answer must not hold up the other channels' moves.
+        let first_group = inner.check_first_group(&join).await;
         let mut life = inner.life.lock().await;
         life.may_join(&id).map_err(refused)?;
         inner.check_join(&join).map_err(JoinError::Refused)?;
         inner.check_genesis(&join).map_err(JoinError::Refused)?;
-        inner.check_first_group(&join).await.map_err(|error| JoinError::Refused(format!("{error:#}")))?;
+        first_group.map_err(|error| JoinError::Refused(format!("{error:#}")))?;
         Performer::new(inner, &mut life).join(join).await.map_err(refused)?;
         self.info(&id).ok_or(JoinError::PendingRemoval)
     }

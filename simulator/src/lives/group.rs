@@ -60,9 +60,7 @@ impl World {
         run.left_over.extend(left_over.map(|it| LeftOver { is_replay, ..it.clone() }));
         let ids: Vec<_> = channels.keys().cloned().collect();
         self.dispatch(seat, |dispatcher, now, exits| {
-            if state.has_closed_since(&before) {
-                dispatcher.on_chain_closed();
-            }
+            state.rules.closings().bases().for_each(|(id, base)| dispatcher.on_base(id, base));
             dispatcher.on_decision((state.requests.iter().copied(), &state.ordered), [], now, exits);
         });
         for id in ids {
@@ -89,9 +87,7 @@ impl World {
         let (Some(state), Some(Hosted { run: Some(run), channels, .. })) = (state, self.hosted_mut(seat)) else {
             return;
         };
-        if state.has_closed_since(&run.state) {
-            run.dispatcher.on_chain_closed();
-        }
+        state.rules.closings().bases().for_each(|(id, base)| run.dispatcher.on_base(id, base));
         run.state = state;
         for id in channels.keys().cloned().collect::<Vec<_>>() {
             if !self.take_up(seat, &id) {

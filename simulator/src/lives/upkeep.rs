@@ -108,7 +108,8 @@ impl World {
             height if height > ledger.next => Lack::Certificate,
             _ => Lack::Nothing,
         };
-        if lack.may_be_pruned(is_at_work) {
+        let has_it = |other| self.served(other, id).is_some_and(|it| (it.first..it.next).contains(&ledger.next));
+        if lack.may_be_pruned(is_at_work) && (lack.was_asked_for(has_quorum) || !(0..NODES).any(has_it)) {
             self.look_for_late_start(place, &era);
         }
         let Role::Ordering { worked_at, .. } = self.process_mut(place)?.roles.get_mut(id)? else { return None };
@@ -144,7 +145,7 @@ impl World {
             holders.map(|(it, ledger)| (it, self.does((it, group), Deed::Mislead), ledger)).collect();
         sources.sort_by_key(|(_, lies, _)| !lies);
         let (_, first_lies, first) = sources.first()?;
-        let votes = MetadataVotes::new(era.group.view().clone(), era.group.view().n() - 1);
+        let mut votes = MetadataVotes::new(era.group.view().clone(), era.group.view().n() - 1);
         for number in height..=newest.tip.number {
             let (block, is_certified) = (newest.at(number)?, !first_lies && number < first.next);
             let ask = |(source, lies, ledger): &(Place, bool, &Ledger)| {

@@ -56,6 +56,18 @@ async fn a_name_is_used_again_with_the_same_and_with_another_genesis_block_and_r
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_envelope_that_the_old_chain_has_ordered_is_new_to_the_next() {
+    let mut orderers = first_chain().await;
+    let (mut sent, genesis) = (orderers.order(1, 1).await, orderers.genesis.clone());
+    // The update comes after it, so it has been ordered.
+    orderers.change(1, &["batch-size", "--max-messages", "2"]).await;
+    make_again(&mut orderers, genesis).await;
+    sent.extend(orderers.order(1, 1).await);
+    broadcast(&orderers.endpoint(1), [sent[0].clone()]).await.unwrap();
+    orderers.check_chain(&sent).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_chain_goes_on_as_long_as_one_member_holds_it() {
     let mut orderers = first_chain().await;
     let height = orderers.blocks(1).await.unwrap().len() as u64;

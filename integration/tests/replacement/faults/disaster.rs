@@ -90,6 +90,36 @@ async fn four_nodes_lose_three_disks_and_order_again_and_nobody_forks_them_after
     try_to_fork(&mut orderers, sent).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_channel_is_not_recovered_into_the_group_that_another_has_lost() {
+    let mut orderers = Orderers::start_cutting(5, false).await;
+    let second_genesis = orderers.genesis_of(SECOND);
+    fs::write(orderers.file("second.block"), &second_genesis).unwrap();
+    for id in 1..=4 {
+        for genesis in [&orderers.genesis, &second_genesis] {
+            assert_eq!(join(orderers.admin(id), genesis).await.status, 201);
+        }
+    }
+    orderers.reach_level(5).await;
+    orderers.change(1, &["incarnation"]).await;
+    let mut sent = orderers.order(1, 5).await;
+    orderers.check_chain(&sent).await;
+    (1..=4).for_each(|id| orderers.kill(id));
+    [1, 3, 4].into_iter().for_each(|id| orderers.wipe(id));
+
+    let joins = joining(orderers.file("genesis.block")) + &joining(orderers.file("second.block"));
+    let recovery = Recovery::new(&orderers, "recovery");
+    // An empty node drafts first, and knows of no move.
+    (1..=4).for_each(|id| drop(recovery.take(&orderers, "gather", id, &joins)));
+    recovery.finish(&mut orderers, &[1, 2, 3, 4]).await;
+    sent.extend(orderers.order(1, 5).await);
+    orderers.check_chain(&sent).await;
+    let (msp, msp_id) = orderers.keys.user();
+    let second = EnvelopeFactory::load(ChannelId::new(SECOND).unwrap(), &msp, msp_id).unwrap();
+    orderers.order_from(&second, 3, (1, 10)).await;
+    assert_eq!(blocks(&orderers.endpoint(1), &second, 3).await.unwrap().len(), 3);
+}
+
 /// Nodes 1 to 3 recover.
 async fn recover_with_mistakes(orderers: &mut Orderers, copy: &str) {
     let joins = joining(orderers.file("genesis.block")) + &joining(orderers.file("second.block"));

@@ -66,7 +66,7 @@ impl ChannelCatchUp {
             signer: shared.signer.clone(),
             style,
             taken_up_at,
-            votes: MetadataVotes::new(shared.group.view().clone(), shared.sources.len()),
+            votes: MetadataVotes::new(shared.group.view().clone(), shared.sources.len()).into(),
         };
         Self {
             shared: Arc::clone(shared),

@@ -1,6 +1,6 @@
 //! Turns fetched blocks into verified, signed entries of the ledger.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use block_store::body::read_body;
 use block_store::certificate::{CertificateVerifier, Verdict, VerifierError};
@@ -35,7 +35,7 @@ pub(super) struct BlockStore {
     /// The last block that the group did not make: the one after which it took the channel up.
     pub(super) taken_up_at: u64,
     /// The metadata values of blocks without a certificate.
-    pub(super) votes: MetadataVotes,
+    pub(super) votes: Mutex<MetadataVotes>,
 }
 
 /// What a configuration says of the blocks under it. The same until the next config block.
@@ -94,6 +94,10 @@ pub(super) struct Stored {
 }
 
 impl BlockStore {
+    pub(super) fn votes(&self) -> MutexGuard<'_, MetadataVotes> {
+        self.votes.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// Verifies that a block is the expected one, and its certificate under these rules. It is slow but does not touch
     /// the ledger, so any number of blocks can be verified in parallel.
     pub(super) fn verify_block(
@@ -115,7 +119,7 @@ impl BlockStore {
         let last_config = if is_config { number } else { rules.last_config };
         let signatures = rules.verify_signatures(&header, &given.signatures, last_config);
         if !matches!(signatures, Ok(Signatures::Complete(_) | Signatures::Unknown)) {
-            self.votes.record(number, source, &given.signatures);
+            self.votes().record(number, source, &given.signatures);
         }
         let signed = self.sign((header, data), last_config, signatures);
         Ok(Verified { expected, given, source, rules, signed, is_config })
@@ -128,7 +132,7 @@ impl BlockStore {
         last_config: u64,
         signatures: Result<Signatures, String>,
     ) -> Result<Signed, Failure> {
-        let known = || self.votes.value_to_sign(header.number, last_config).ok_or(Failure::Unclear);
+        let known = || self.votes().value_to_sign(header.number, last_config).ok_or(Failure::Unclear);
         let (certificate, value, complaint) = match signatures {
             Ok(Signatures::Complete(certificate)) => (Some(certificate.clone()), certificate.value, None),
             Ok(Signatures::Few) => (None, known()?, None),
@@ -176,7 +180,7 @@ impl BlockStore {
         if let Some(slot0) = certificate {
             self.ledger.certify(number, slot0)?;
         }
-        self.votes.forget(number);
+        self.votes().forget(number);
         if verified.is_config {
             *rules = self.rules_after(number)?;
         }

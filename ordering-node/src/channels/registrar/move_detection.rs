@@ -35,6 +35,7 @@ use crate::execution::joined::JoinedChannel;
 /// Runs for as long as the group orders the channel here.
 pub(super) async fn watch_for_move(reporter: Reporter, group: GroupId, channel: Arc<JoinedChannel>) {
     let (id, mut missed, mut due) = (&reporter.id, 0, MISSED_MIN);
+    let mut first = channel.ledger.first();
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
         let Some(inner) = reporter.inner.upgrade() else { return };
@@ -44,7 +45,8 @@ pub(super) async fn watch_for_move(reporter: Reporter, group: GroupId, channel: 
             continue;
         }
         missed += 1;
-        if missed < due {
+        let has_started_late = std::mem::replace(&mut first, channel.ledger.first()) != first;
+        if missed < due && !has_started_late {
             continue;
         }
         (missed, due) = (0, (due * 2).min(MISSED_MAX));

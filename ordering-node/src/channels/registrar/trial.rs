@@ -121,7 +121,7 @@ impl Inner {
         ensure!(
             Census { view: group.view(), replies: &replies }.may_take_channel(ours.votes),
             "the ordering group of these consenters has worked before, and too few of those that run have a \
-             journal of it. Start the others, if they are only down. {advice}"
+             journal of it. Try again once the others run and vote. {advice}"
         );
         Ok(())
     }

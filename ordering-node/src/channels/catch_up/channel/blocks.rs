@@ -42,13 +42,13 @@ impl ChannelCatchUp {
                 sleep(self.shared.limits.silent_avoided).await;
             }
             for source in std::mem::take(&mut failed) {
-                let Some(from) = self.store.votes.first_unclear(blocks.clone()) else { return };
+                let Some(from) = self.store.votes().first_unclear(blocks.clone()) else { return };
                 if self.ask_for_votes(source, from..blocks.end).await.is_none() {
                     failed.push(source);
                 }
             }
         }
-        self.store.votes.settle(blocks);
+        self.store.votes().settle(blocks);
     }
 
     /// None if the source gives nothing, or not in time.
@@ -65,7 +65,7 @@ impl ChannelCatchUp {
                 if given.number != blocks.start || blocks.is_empty() {
                     return None;
                 }
-                self.store.votes.record(given.number, source.record().replica(), &given.signatures);
+                self.store.votes().record(given.number, source.record().replica(), &given.signatures);
                 blocks.start += 1;
             }
             if blocks.start == from {

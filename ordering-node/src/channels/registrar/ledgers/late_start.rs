@@ -33,6 +33,7 @@ pub(super) struct Want {
     next: u64,
     /// The newest configuration known.
     config: Arc<ChannelConfig>,
+    was_asked_for: bool,
 }
 
 /// Looks for a later start for as long as the channel waits for the same block. With `keeps_own`, the blocks that the
@@ -66,14 +67,15 @@ impl Inner {
             _ => return None,
         };
         let next = if collects { ledger.certified_height() } else { ledger.height() };
-        let Some((group, channel)) = group else { return Some(Want { ledger, next, config }) };
+        let Some((group, channel)) = group else { return Some(Want { ledger, next, config, was_asked_for: true }) };
         let hosted = self.hosting.find(group)?;
         let lack = match ledger.missing() {
             Some(_) => Lack::Blocks { is_starved: hosted.group.catch_up.is_starved(id) },
             None if next < ledger.height() => Lack::Certificate,
             None => Lack::Nothing,
         };
-        lack.may_be_pruned(is_at_work(&hosted, &channel)).then_some(Want { ledger, next, config })
+        let was_asked_for = lack.was_asked_for(hosted.has_quorum());
+        lack.may_be_pruned(is_at_work(&hosted, &channel)).then_some(Want { ledger, next, config, was_asked_for })
     }
 
     /// Does nothing unless a source says that it has pruned the block.
@@ -90,6 +92,10 @@ impl Inner {
         let claims: Vec<_> = sources.iter().map(Source::name).zip(firsts.into_iter().map(Result::ok)).collect();
         let mut attempt = late.on_claims(Instant::now().into_std(), &witnesses, &claims);
         while let Some((first, name)) = attempt.next_start() {
+            if !want.was_asked_for {
+                let answers = join_all(sources.iter().map(|source| has_blocks_from(source, want.next))).await;
+                ensure!(!answers.iter().any(Result::is_ok), "another one still has it");
+            }
             let _turn = ONE_AT_A_TIME.acquire().await?;
             let known = self.known_config(id, want).await?;
             let source = sources.iter().find(|source| source.name() == name).context("no such source")?;
@@ -187,6 +193,13 @@ pub(super) async fn first_of(source: &Source) -> anyhow::Result<u64> {
     let mut blocks = source.open(seek, ANSWER_TIMEOUT).await?;
     let block = timeout(ANSWER_TIMEOUT, blocks.next()).await??;
     Ok(block.and_then(|block| block.header).context("no block")?.number)
+}
+
+/// Succeeds if the source has neither pruned this block nor still to get it.
+async fn has_blocks_from(source: &Source, number: u64) -> anyhow::Result<()> {
+    ensure!(first_of(source).await? <= number, "it is pruned");
+    let seek = Seek::range(number, number).with_content(Content::HeadersWithSignatures);
+    the_one(&mut source.open(seek, ANSWER_TIMEOUT).await?).await.map(drop)
 }
 
 async fn fetch(source: &Source, id: &ChannelId, first: u64, known: Tip) -> anyhow::Result<Start> {

@@ -168,6 +168,7 @@ impl StoppedNode {
             for chain in &chains {
                 self.prepare_signing(chain).await.with_context(|| format!("channel {}", chain.id()))?;
             }
+            self.check_new_groups(&chains)?;
         }
         let past = match self.request.step {
             Step::Gather | Step::Propose => self.read_past(&chains).await?,

@@ -12,7 +12,7 @@ use channel_life::recovery::Past;
 use fabric_channel::authoring::edit::{ConsenterSelector, remove_consenter, set_incarnation};
 use fabric_channel::authoring::{Outcome, SignedUpdate, UpdateDraft};
 use fabric_channel::recovery::{ChainEnd, Memory, Proposal, merge_tails};
-use fabric_channel::{ChannelConfig, ConfigChange, ExpiryCheck, config_transaction, consenter_set};
+use fabric_channel::{ChannelConfig, ConfigChange, Consenter, ExpiryCheck, config_transaction, consenter_set};
 use fabric_proto::common::{Block, SignatureHeader};
 use fabric_proto::{Envelope, canonical};
 use mod_smart::GroupId;
@@ -30,7 +30,7 @@ impl StoppedNode {
         for chain in chains {
             let reading = async {
                 if self.read_all(chain).await?.is_some() {
-                    return Ok(Vec::new());
+                    return former_groups(chain);
                 }
                 self.contribute(chain).await?;
                 chain.history(&with_tails(chain)?.1)
@@ -39,6 +39,23 @@ impl StoppedNode {
             past.members.extend(groups.iter().map(OrderingGroup::plain_id));
         }
         Ok(past)
+    }
+
+    /// Refuses to be the first who signs for a group that this node knows. A signer can sign no other proposal, so later ones
+    /// let it pass, and a second recovery follows.
+    pub(super) fn check_new_groups(&self, chains: &[Chain]) -> anyhow::Result<()> {
+        let (mut past, mut unsigned) = (Past { notes: self.store.notes(), ..Past::default() }, Vec::new());
+        for chain in chains {
+            if chain.recovered()?.is_none() {
+                past.members.extend(chain.history(&[])?.iter().map(OrderingGroup::plain_id));
+                let proposal = chain.proposal()?;
+                unsigned.extend(chain.exchange.signatures(&proposal)?.is_empty().then_some((chain, proposal)));
+            }
+        }
+        for (chain, proposal) in unsigned {
+            ensure!(!leads_into(&past, chain, &proposal)?, "channel {}: {NO_NEW_GROUP}", chain.id());
+        }
+        Ok(())
     }
 
     pub(super) fn gather(&self, chain: &Chain, past: &Past) -> anyhow::Result<Tip> {
@@ -75,10 +92,7 @@ impl StoppedNode {
                 let envelope = self.wrap(&end, &update).with_context(|| path.display().to_string())?;
                 blocks.push(end.recovery_block(envelope));
                 let proposal = Proposal::check(chain.end_before(chain.ledger.certified_height())?, blocks.clone())?;
-                ensure!(
-                    !leads_into(past, chain, &proposal)?,
-                    "the update leads to a group that has existed before: run `gather` here, and have its new update signed"
-                );
+                ensure!(!leads_into(past, chain, &proposal)?, NO_NEW_GROUP);
                 self.check_effect(chain, &proposal)?;
                 chain.exchange.write_proposal(&blocks)?;
                 proposal
@@ -98,16 +112,21 @@ impl StoppedNode {
     /// Drafts the update, unless the folder has one that will do: administrators may have signed that.
     fn draft(&self, chain: &Chain, end: &ChainEnd, group: &OrderingGroup, past: &Past) -> anyhow::Result<()> {
         let (config, without) = (&end.config, &self.request.without);
-        let lost: Vec<_> = config.consenters().iter().filter(|it| without.contains(&it.id)).collect();
+        let drafted = chain.exchange.update()?.and_then(|update| outcome(config, &update).ok());
+        let keeps = |next: &ChannelConfig, one: &Consenter| {
+            next.consenters().iter().any(|it| it.pinned_key() == one.pinned_key())
+        };
+        // Another operator's removals stay, unless this one names his own.
+        let is_removed = |it| without.is_empty() && drafted.as_ref().is_some_and(|next| !keeps(next, it));
+        let lost: Vec<_> =
+            config.consenters().iter().filter(|it| without.contains(&it.id) || is_removed(*it)).collect();
         if let Some(id) = without.iter().find(|id| lost.iter().all(|it| it.id != **id)) {
             bail!("--without {id}: there is no such consenter; name the channels that have it with --channel");
         }
         let ids_of = |next: &ChannelConfig| anyhow::Ok(ids(&group.coming(next)?));
         let will_do = |next: &ChannelConfig| {
-            next.consenters().iter().all(|kept| lost.iter().all(|it| it.pinned_key() != kept.pinned_key()))
-                && ids_of(next).is_ok_and(|ids| !past.has(ids))
+            !lost.iter().any(|it| keeps(next, it)) && ids_of(next).is_ok_and(|ids| !past.has(ids))
         };
-        let drafted = chain.exchange.update()?.and_then(|update| outcome(config, &update).ok());
         if drafted.as_ref().is_some_and(will_do) {
             return Ok(());
         }
@@ -128,6 +147,9 @@ impl StoppedNode {
         let drafted = drafted.and_then(|next| next.orderer_capabilities().incarnation());
         let incarnation = past.next_incarnation(config, drafted, |it| ids_of(&outcome(config, &update_to(it)?)?))?;
         let update = update_to(incarnation.context("there is no higher incarnation")?)?;
+        if drafted.is_some() {
+            chain.say("the update in the folder is replaced: administrators must sign the new one");
+        }
         for consenter in lost {
             chain.say(format!("the update removes consenter {} at {}", consenter.id, consenter.address()));
         }
@@ -185,6 +207,14 @@ fn with_tails(chain: &Chain) -> anyhow::Result<(ChainEnd, Vec<Block>)> {
     Ok((end, tail))
 }
 
+/// Those of a chain that is recovered. Other channels may still come to its new group.
+fn former_groups(chain: &Chain) -> anyhow::Result<Vec<OrderingGroup>> {
+    let mut groups = chain.history(&[])?;
+    let new = groups.pop().map(|group| group.id());
+    groups.retain(|group| Some(group.id()) != new);
+    Ok(groups)
+}
+
 fn differ(number: u64) -> anyhow::Error {
     anyhow!("two tails differ at block {number} (docs/disaster-recovery.md#tails-differ)")
 }
@@ -224,3 +254,6 @@ fn standing_proposal(chain: &Chain, end: &ChainEnd, past: &Past) -> anyhow::Resu
         });
     Ok((fits(certified) && (is_signed || !is_overtaken && fits(tip_of(end)))).then_some(proposal))
 }
+
+const NO_NEW_GROUP: &str = "the update leads to a group that has existed before: run `gather` on this node, have its new \
+                            update signed, and run `propose` again";
