@@ -12,7 +12,10 @@ use crate::orderers::{CHANNEL, Orderers};
 
 /// Two channels begin in one group. Gives the group that the test channel has passed through, and the other genesis block.
 async fn after_two_moves() -> (Orderers, OsString, Bytes) {
-    let orderers = Orderers::start(false).await;
+    let mut orderers = Orderers::prepare_cutting(5, false).await;
+    // A readmission waits for a checkpoint.
+    orderers.set(1..=4, "ORDERER_BFT_ORDERING_CHECKPOINTINTERVAL", "20");
+    let orderers = orderers.started().await;
     let other = orderers.genesis_of(OTHER);
     for genesis in [&orderers.genesis, &other] {
         for id in 1..=4 {

@@ -8,7 +8,7 @@ use block_store::consenter_history::ConsenterSpan;
 use channel_life::life::{GroupState, GroupStep, Input};
 use channel_life::trial::Census;
 use fabric_proto::ChannelId;
-use mod_smart::GroupId;
+use mod_smart::{GroupId, InstanceId};
 use tokio::time::Instant;
 
 use super::Performer;
@@ -24,6 +24,7 @@ struct Missed {
     span: ConsenterSpan,
     /// Until when its members are expected to readmit this node. None once they are found unable to.
     expected_until: Option<Instant>,
+    delivered: InstanceId,
 }
 
 impl Remembered {
@@ -44,6 +45,13 @@ impl Remembered {
         }
     }
 
+    /// A readmission takes a checkpoint's worth of decisions, however slowly they come.
+    fn follow(&self, group: &GroupState) {
+        if let Some(missed) = self.lock().get_mut(&group.id).filter(|missed| missed.delivered < group.delivered) {
+            (missed.delivered, missed.expected_until) = (group.delivered, Some(Instant::now() + READMITTED_WITHIN));
+        }
+    }
+
     fn lock(&self) -> MutexGuard<'_, BTreeMap<GroupId, Missed>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -59,7 +67,8 @@ pub(in crate::channels::registrar) async fn tick(registrar: Weak<Inner>, rest_ti
         let running = inner.hosting.list();
         running.iter().for_each(|hosted| hosted.update_resting());
         // A group that falls asleep waits until nobody holds it.
-        let states = running.into_iter().map(|hosted| inner.state_of(&hosted)).collect();
+        let states: Vec<_> = running.into_iter().map(|hosted| inner.state_of(&hosted)).collect();
+        states.iter().for_each(|state| inner.remembered.follow(state));
         inner.hosting.inherit_levels().await;
         drop(Performer::new(&inner, &mut life).run(Input::Tick(epoch.elapsed(), states)).await);
         inner.hosting.start_wanted((rest_time / 4).clamp(RESTART_DELAY_MIN, RESTART_DELAY_MAX)).await;
@@ -69,7 +78,11 @@ pub(in crate::channels::registrar) async fn tick(registrar: Weak<Inner>, rest_ti
 impl Performer<'_> {
     pub(super) fn remember(&self, id: &ChannelId, at: usize) -> anyhow::Result<()> {
         let span = self.span(id, at)?;
-        let missed = Missed { span: span.clone(), expected_until: Some(Instant::now() + READMITTED_WITHIN) };
+        let missed = Missed {
+            span: span.clone(),
+            expected_until: Some(Instant::now() + READMITTED_WITHIN),
+            delivered: InstanceId(0),
+        };
         self.inner.remembered.lock().insert(self.inner.hosting.former_group(span)?.id(), missed);
         Ok(())
     }
@@ -126,7 +139,7 @@ impl Inner {
     }
 }
 
-/// After this a node stops telling its operator to wait for a former group.
+/// After so long without a decision, a node stops telling its operator to wait for a former group.
 const READMITTED_WITHIN: Duration = Duration::from_secs(60);
 
 const TICK_INTERVAL: Duration = Duration::from_millis(250);
