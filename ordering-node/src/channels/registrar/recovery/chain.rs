@@ -68,11 +68,8 @@ impl Chain {
         self.join.config.channel_id()
     }
 
-    /// Prints a line for the operator. A closed output stops no step.
     pub(super) fn say(&self, line: impl Display) {
-        // Sources choose some of the words.
-        let line = escaped(line.to_string().into(), |out, _| out.push('?'));
-        let _ = writeln!(std::io::stdout(), "{}: {line}", self.id());
+        say(self.id(), line);
     }
 
     pub(super) fn block(&self, number: u64) -> anyhow::Result<Block> {
@@ -147,4 +144,11 @@ impl Chain {
 /// The newest block of a chain that ends so.
 pub(super) const fn tip_of(end: &ChainEnd) -> Tip {
     Tip { number: end.next.saturating_sub(1), header_hash: end.previous_hash }
+}
+
+/// Prints a line for the operator. A closed output stops no step.
+pub(super) fn say(channel: &ChannelId, line: impl Display) {
+    // Sources choose some of the words.
+    let line = escaped(line.to_string().into(), |out, _| out.push('?'));
+    let _ = writeln!(std::io::stdout(), "{channel}: {line}");
 }

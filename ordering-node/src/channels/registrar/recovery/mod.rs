@@ -25,7 +25,7 @@ use frontend_shim::identity::local_msp::LocalMsp;
 use frontend_shim::identity::signing::{SigningIdentity, SigningKey};
 use replica_host::tls::identity::TlsIdentity;
 
-use self::chain::Chain;
+use self::chain::{Chain, say};
 use self::exchange::Exchange;
 use super::JOINED;
 use super::join_block::{JoinBlock, OurKeys};
@@ -162,6 +162,14 @@ impl StoppedNode {
         let mut chains = Vec::new();
         for channel in self.channels()? {
             chains.push(Chain::open(self, &channel).with_context(|| format!("channel {channel}"))?);
+        }
+        for left_out in
+            self.joined.iter().filter(|id| self.request.channel.is_empty() && chains.iter().all(|it| it.id() != *id))
+        {
+            say(
+                left_out,
+                "WARNING: it is not in the folder, and is not recovered. If it has stopped too, run `gather` here",
+            );
         }
         // A fence holds for all channels of a group, so none is signed unless all can be.
         if self.request.step == Step::Sign {

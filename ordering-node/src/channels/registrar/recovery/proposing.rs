@@ -41,21 +41,16 @@ impl StoppedNode {
         Ok(past)
     }
 
-    /// Refuses to be the first who signs for a group that this node knows. A signer can sign no other proposal, so later ones
-    /// let it pass, and a second recovery follows.
+    /// Looks at the proposals with what this node knows, which may not have gathered.
     pub(super) fn check_new_groups(&self, chains: &[Chain]) -> anyhow::Result<()> {
-        let (mut past, mut unsigned) = (Past { notes: self.store.notes(), ..Past::default() }, Vec::new());
+        let (mut past, mut open) = (Past { notes: self.store.notes(), ..Past::default() }, Vec::new());
         for chain in chains {
             if chain.recovered()?.is_none() {
                 past.members.extend(chain.history(&[])?.iter().map(OrderingGroup::plain_id));
-                let proposal = chain.proposal()?;
-                unsigned.extend(chain.exchange.signatures(&proposal)?.is_empty().then_some((chain, proposal)));
+                open.push(chain);
             }
         }
-        for (chain, proposal) in unsigned {
-            ensure!(!leads_into(&past, chain, &proposal)?, "channel {}: {NO_NEW_GROUP}", chain.id());
-        }
-        Ok(())
+        open.into_iter().try_for_each(|chain| check_new_group(&past, chain, &chain.proposal()?))
     }
 
     pub(super) fn gather(&self, chain: &Chain, past: &Past) -> anyhow::Result<Tip> {
@@ -85,14 +80,14 @@ impl StoppedNode {
         }
         let (end, mut blocks) = with_tails(chain)?;
         let proposal = match standing_proposal(chain, &end, past)? {
-            Some(proposal) => proposal,
+            Some(proposal) => check_new_group(past, chain, &proposal).map(|()| proposal)?,
             None => {
                 let path = chain.exchange.update_path();
                 let update = chain.exchange.update()?.context("the folder holds no update: run `gather` first")?;
                 let envelope = self.wrap(&end, &update).with_context(|| path.display().to_string())?;
                 blocks.push(end.recovery_block(envelope));
                 let proposal = Proposal::check(chain.end_before(chain.ledger.certified_height())?, blocks.clone())?;
-                ensure!(!leads_into(past, chain, &proposal)?, NO_NEW_GROUP);
+                check_new_group(past, chain, &proposal)?;
                 self.check_effect(chain, &proposal)?;
                 chain.exchange.write_proposal(&blocks)?;
                 proposal
@@ -165,7 +160,7 @@ impl StoppedNode {
         check_anchor(chain)?;
         let recovered = chain.recovered()?;
         if let Some(tip) = recovered {
-            chain.say(format!("recovery block {} is certified already: only `apply` is left to do", tip.number));
+            chain.say(format!("recovery block {} is certified already: only `apply` is left to do. Another recovery needs a new folder", tip.number));
         }
         Ok(recovered)
     }
@@ -223,6 +218,23 @@ fn ids(group: &OrderingGroup) -> (GroupId, GroupId) {
     (group.id(), group.plain_id())
 }
 
+/// Refuses a proposal whose group has existed. Its signers can sign no other, so once there are any it passes with a warning.
+fn check_new_group(past: &Past, chain: &Chain, proposal: &Proposal) -> anyhow::Result<()> {
+    if leads_into(past, chain, proposal)? {
+        let id = chain.id();
+        ensure!(
+            !chain.exchange.signatures(proposal)?.is_empty(),
+            "the update of {id} leads to a group that has existed before: run `gather` on this node, have its new update \
+             signed, and run `propose` again"
+        );
+        chain.say(format!(
+            "WARNING: the proposal leads to a group that has existed before, and stays because a node has signed it. After \
+             `apply`, recover once more with a new folder and --channel {id}"
+        ));
+    }
+    Ok(())
+}
+
 fn leads_into(past: &Past, chain: &Chain, proposal: &Proposal) -> anyhow::Result<bool> {
     Ok(chain.groups(proposal)?.last().is_some_and(|group| past.has(ids(group))))
 }
@@ -254,6 +266,3 @@ fn standing_proposal(chain: &Chain, end: &ChainEnd, past: &Past) -> anyhow::Resu
         });
     Ok((fits(certified) && (is_signed || !is_overtaken && fits(tip_of(end)))).then_some(proposal))
 }
-
-const NO_NEW_GROUP: &str = "the update leads to a group that has existed before: run `gather` on this node, have its new \
-                            update signed, and run `propose` again";
