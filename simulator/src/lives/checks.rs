@@ -12,7 +12,7 @@ use fabric_proto::common::HeaderType;
 use fabric_proto::{ChannelId, canonical};
 
 use super::chain::{Block, Era};
-use super::clients::Route;
+use super::route::Route;
 use super::{NODES, World};
 use crate::channel::genesis::payload;
 use crate::checkers::Violation;

@@ -4,23 +4,16 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use blockcutter::{Command, command};
-use bytes::Bytes;
 use fabric_proto::{ChannelId, Envelope};
 use frontend_client::dispatch::Amount;
 use mod_smart::{Client, Event, FrontendId, ReplicaId, Request, RequestId, Sealed, Sequence, SessionId, Time, Voters};
 
 use super::chain::Era;
 use super::memory::Role;
+use super::route::Route;
 use super::{Happening, Seat, World};
 use crate::keys::Key;
 use crate::queue::Place;
-
-/// What a frontend knows of a channel. A standalone one may keep it for long.
-#[derive(Clone, Debug)]
-pub(super) struct Route {
-    pub era: Rc<Era>,
-    pub base: u64,
-}
 
 /// One request, in a session of its own.
 pub(super) struct Submission {
@@ -31,16 +24,6 @@ pub(super) struct Submission {
     pub frontend_at: Option<Place>,
     holders: Voters,
     deadline: Time,
-}
-
-impl Route {
-    pub fn envelopes(&self, sequence: u64, envelope: Bytes) -> Command {
-        Command::Envelopes {
-            channel: self.era.channel().clone(),
-            sequence: self.base + sequence,
-            envelopes: vec![envelope],
-        }
-    }
 }
 
 impl World {

@@ -19,6 +19,7 @@ mod performer;
 mod pruning;
 mod replica;
 mod resubmission;
+mod route;
 mod serving;
 mod takeover;
 mod trial;

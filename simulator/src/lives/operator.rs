@@ -17,8 +17,8 @@ use fabric_proto::ChannelId;
 
 use super::chain::{Block, MEMORY};
 use super::checks::Peer;
-use super::clients::Route;
 use super::node::Disk;
+use super::route::Route;
 use super::{Happening, NODES, World};
 use crate::channel::genesis;
 use crate::checkers::Violation;
