@@ -72,11 +72,14 @@ impl Setting {
         !matches!(self.mishap, Some((Mishap::Outage(_) | Mishap::TornFirstCommit(_), _)))
     }
 
-    /// The defaults, except that a readmission does not wait for most of the run for its checkpoint.
+    /// The defaults, except that a readmission waits neither most of the run for its checkpoint, nor minutes because its
+    /// member has needed one as a late founder.
     pub fn limits(&self) -> Limits {
         let limits = Limits { instances_open_max: self.window, ..Limits::default() };
         match self.mishap {
-            Some((Mishap::LostDisk(_), _)) => Limits { checkpoint_interval: 4, ..limits },
+            Some((Mishap::LostDisk(_), _)) => {
+                Limits { checkpoint_interval: 4, readmission_interval: Duration::from_secs(10), ..limits }
+            }
             _ => limits,
         }
     }

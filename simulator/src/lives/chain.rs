@@ -216,5 +216,22 @@ impl Ledger {
     }
 }
 
+/// What a frontend knows of a channel. A standalone one may keep it for long.
+#[derive(Clone, Debug)]
+pub(super) struct Route {
+    pub era: Rc<Era>,
+    pub base: u64,
+}
+
+impl Route {
+    pub fn envelopes(&self, sequence: u64, envelope: Bytes) -> Command {
+        Command::Envelopes {
+            channel: self.era.channel().clone(),
+            sequence: self.base + sequence,
+            envelopes: vec![envelope],
+        }
+    }
+}
+
 /// How many envelopes a new group is told of. Few, so that a short life outlasts the memory of duplicates.
 pub(super) const MEMORY: usize = 8;

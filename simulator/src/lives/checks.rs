@@ -11,8 +11,7 @@ use channel_life::trial::Census;
 use fabric_proto::common::HeaderType;
 use fabric_proto::{ChannelId, canonical};
 
-use super::chain::{Block, Era};
-use super::route::Route;
+use super::chain::{Block, Era, Route};
 use super::{NODES, World};
 use crate::channel::genesis::payload;
 use crate::checkers::Violation;

@@ -8,9 +8,8 @@ use fabric_proto::{ChannelId, Envelope};
 use frontend_client::dispatch::Amount;
 use mod_smart::{Client, Event, FrontendId, ReplicaId, Request, RequestId, Sealed, Sequence, SessionId, Time, Voters};
 
-use super::chain::Era;
+use super::chain::{Era, Route};
 use super::memory::Role;
-use super::route::Route;
 use super::{Happening, Seat, World};
 use crate::keys::Key;
 use crate::queue::Place;

@@ -8,8 +8,8 @@ use fabric_proto::{ChannelId, Envelope};
 use frontend_client::dispatch::{self, Dispatcher, EnvelopeDigest, Leader, Outlet, Source};
 use mod_smart::{ReplicaId, Voters};
 
+use super::chain::Route;
 use super::faults::Deed;
-use super::route::Route;
 use super::{Happening, NODES, Seat, World};
 
 /// An envelope with what its frontend knew of the channel when it came.

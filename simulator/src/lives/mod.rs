@@ -19,7 +19,6 @@ mod performer;
 mod pruning;
 mod replica;
 mod resubmission;
-mod route;
 mod serving;
 mod takeover;
 mod trial;

@@ -15,10 +15,9 @@ use channel_life::notes::Notes;
 use channel_life::serving::Verdict;
 use fabric_proto::ChannelId;
 
-use super::chain::{Block, MEMORY};
+use super::chain::{Block, MEMORY, Route};
 use super::checks::Peer;
 use super::node::Disk;
-use super::route::Route;
 use super::{Happening, NODES, World};
 use crate::channel::genesis;
 use crate::checkers::Violation;
