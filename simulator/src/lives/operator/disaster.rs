@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use channel_life::notes::Parting;
-use channel_life::recovery::Past;
+use channel_life::recovery::incarnation;
 use fabric_channel::recovery::{ChainEnd, Memory, Proposal};
 use fabric_proto::metadata::ordered_by;
 
@@ -51,38 +51,23 @@ impl World {
         absent.iter().try_for_each(|place| ids.iter().try_for_each(|id| self.join_with_config(*place, id)))
     }
 
-    /// The recovery block, after the longest tail. Each operator's `gather` drafts anew if his node knows the group.
+    /// The recovery block, after the longest tail.
     fn propose(&mut self, certified: &Rc<Block>, signers: &[Place]) -> anyhow::Result<Rc<Block>> {
         let tails = signers.iter().filter_map(|place| self.ledger(*place, certified.era.channel()).newest);
         let end = tails.chain([Rc::clone(certified)]).max_by_key(|block| block.tip.number).context("a chain")?;
-        let named = self.peers.values().flat_map(|peer| peer.newest.chain()).filter(|block| block.is_ordered());
-        let (named, number): (Vec<_>, _) =
-            (named.map(|block| block.era.group.plain_id()).collect(), self.next_number());
-        let update_to = |incarnation| self.config_envelope(&end.era, Change::Incarnation(incarnation), number);
-        let mut incarnation = None;
-        for disk in signers.iter().map(|place| &self.nodes[*place].disk) {
-            let past = Past {
-                notes: Arc::new(disk.notes.clone()),
-                members: disk.fenced.iter().chain(&named).copied().collect(),
-            };
-            let ids_of = |it| anyhow::Ok(end.era.group.coming(&update_to(it)?.1).map(|it| (it.id(), it.plain_id()))?);
-            incarnation = past.next_incarnation(&end.era.config, incarnation, ids_of)?;
-        }
-        let (envelope, config) = update_to(incarnation.context("an incarnation")?)?;
+        let to = incarnation(&end_of(&end), BEGAN_UNIX_S + Duration::from_nanos(self.now.0).as_secs());
+        let (change, number) = (Change::Incarnation(to.context("an incarnation")?), self.next_number());
+        let (envelope, config) = self.config_envelope(&end.era, change, number)?;
         end.made_by_others(envelope, ordered_by(0), Some(config))
     }
 
     fn sign_and_apply(&mut self, certified: &Rc<Block>, block: &Rc<Block>, signers: &[Place]) -> anyhow::Result<()> {
         let (era, next) = (&certified.era, certified.tip.number + 1);
-        let end = ChainEnd {
-            next,
-            previous_hash: certified.tip.header_hash,
-            last_config: era.number,
-            config: Arc::clone(&era.config),
-        };
         let blocks: Vec<_> = (next..).map_while(|number| block.at(number)).collect();
-        let proposal =
-            Proposal::check(end, blocks.iter().map(|block| block.delivered()).collect::<anyhow::Result<_>>()?)?;
+        let proposal = Proposal::check(
+            end_of(certified),
+            blocks.iter().map(|block| block.delivered()).collect::<anyhow::Result<_>>()?,
+        )?;
         for place in signers {
             let (id, disk) = (era.channel(), &mut self.nodes[*place].disk);
             let ledger = disk.ledgers.entry(id.clone()).or_default();
@@ -98,3 +83,15 @@ impl World {
         Ok(())
     }
 }
+
+fn end_of(Block { tip, era, .. }: &Block) -> ChainEnd {
+    ChainEnd {
+        next: tip.number + 1,
+        previous_hash: tip.header_hash,
+        last_config: era.number,
+        config: Arc::clone(&era.config),
+    }
+}
+
+/// The date at which a world begins.
+const BEGAN_UNIX_S: u64 = 1_800_000_000;

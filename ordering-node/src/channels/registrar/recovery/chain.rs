@@ -9,7 +9,6 @@ use anyhow::Context as _;
 use block_store::consenter_history::{config_of, consenter_spans, last_config, span_of};
 use block_store::group::{OrderingGroup, ordering_group_after};
 use block_store::ledger::{Ledger, Scrub, Tip};
-use fabric_channel::ChannelConfig;
 use fabric_channel::recovery::{ChainEnd, Proposal};
 use fabric_proto::ChannelId;
 use fabric_proto::common::Block;
@@ -106,32 +105,11 @@ impl Chain {
     /// The group whose members sign each block of a proposal, and last the group that goes on after it.
     pub(super) fn groups(&self, proposal: &Proposal) -> anyhow::Result<Vec<OrderingGroup>> {
         let first = proposal.blocks().first().context("the proposal is empty")?;
-        let configs = proposal.blocks().iter().map(|it| &*it.config).chain([&*proposal.end().config]);
-        self.groups_from(first.header.number, &first.config, configs)
-    }
-
-    /// The groups that the chain has had, oldest first, with this tail after its certified blocks. Some may come twice.
-    pub(super) fn history(&self, tail: &[Block]) -> anyhow::Result<Vec<OrderingGroup>> {
-        let end = self.end_before(self.ledger.certified_height())?;
-        let later: Vec<_> = tail.iter().filter_map(|block| ChannelConfig::from_block(block).ok()).collect();
         let spans = consenter_spans(&self.ledger)?;
-        let mut groups: Vec<_> = spans.iter().map(|span| span.group(&self.settings)).collect::<Result<_, _>>()?;
-        groups.extend(self.groups_from(end.next, &end.config, [&*end.config].into_iter().chain(&later))?);
-        Ok(groups)
-    }
-
-    /// The group of each of these configurations. They follow `first`, which governs block `number`.
-    fn groups_from<'a>(
-        &self,
-        number: u64,
-        first: &ChannelConfig,
-        configs: impl Iterator<Item = &'a ChannelConfig>,
-    ) -> anyhow::Result<Vec<OrderingGroup>> {
-        let spans = consenter_spans(&self.ledger)?;
-        let moves = span_of(&spans, number).map_or(0, |span| span.moves);
-        let mut group = ordering_group_after(first, moves, &self.settings)?;
+        let moves = span_of(&spans, first.header.number).map_or(0, |span| span.moves);
+        let mut group = ordering_group_after(&first.config, moves, &self.settings)?;
         let mut groups = Vec::new();
-        for config in configs {
+        for config in proposal.blocks().iter().map(|it| &it.config).chain([&proposal.end().config]) {
             if !group.is_of(config) {
                 group = group.coming(config)?;
             }

@@ -38,7 +38,10 @@ impl StoppedNode {
         let is_member = groups.iter().rev().skip(1).any(|group| self.keys.membership(group).is_some());
         ensure!(is_member, "this node is no consenter, so its signature counts for nothing: go on with `apply`");
         let is_fenced = self.store.fenced()?.contains(&new.plain_id());
-        ensure!(!is_fenced, "the update leads to a group that was given up too: run `gather` on this node");
+        ensure!(
+            !is_fenced,
+            "the update leads to a group that was given up too (docs/disaster-recovery.md#a-channel-was-left-out)"
+        );
         self.attend(chain)?;
         self.check_effect(chain, &proposal).map(drop)
     }

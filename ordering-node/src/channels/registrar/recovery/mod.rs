@@ -17,9 +17,9 @@ mod proposing;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::UNIX_EPOCH;
 
 use anyhow::{Context as _, ensure};
-use channel_life::recovery::Past;
 use fabric_proto::ChannelId;
 use frontend_shim::identity::local_msp::LocalMsp;
 use frontend_shim::identity::signing::{SigningIdentity, SigningKey};
@@ -176,16 +176,13 @@ impl StoppedNode {
             for chain in &chains {
                 self.prepare_signing(chain).await.with_context(|| format!("channel {}", chain.id()))?;
             }
-            self.check_new_groups(&chains)?;
         }
-        let past = match self.request.step {
-            Step::Gather | Step::Propose => self.read_past(&chains).await?,
-            Step::Sign | Step::Apply => Past::default(),
-        };
+        // One time for all, so that channels which have shared a group share the new one.
+        let now_unix_s = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
         for chain in &chains {
             let taken = match self.request.step {
-                Step::Gather => self.gather(chain, &past),
-                Step::Propose => self.propose(chain, &past),
+                Step::Gather => self.gather(chain, now_unix_s).await,
+                Step::Propose => self.propose(chain).await,
                 Step::Sign => self.sign(chain),
                 Step::Apply => self.apply(chain).await,
             };
