@@ -48,6 +48,7 @@ use crate::audit::{Answer, AuditLog, Call, Caller, Entry};
 use crate::channels::Channels;
 use crate::channels::traffic::{BroadcastTimes, CountedWith, Counters};
 use crate::limits::{BROADCAST_OUTSTANDING_MAX, VALIDATION_LONG_BYTES_MIN};
+use crate::links::trial;
 use crate::traces::{CallTracer, OpenTrace};
 
 /// The parts of the process that a Broadcast stream works with. Clones share them.
@@ -227,6 +228,8 @@ impl BroadcastHandler {
     ) -> BoxFuture<'static, Result<(), Refusal>> {
         let order = match (admitted.what, &self.signer) {
             (Admissible::Update(update), Some((signer, _))) => {
+                // The refusal after a trial names the remedy, so the client must get it.
+                let deadline = if update.moves_to.is_some() { deadline + trial::TIME_MAX } else { deadline };
                 let taken = self.updates.submit(admitted.channel, *update, signer.clone(), self.timing.clone());
                 let timed_out = |_| Err(SubmitError::TimedOut.into());
                 return Box::pin(async move { timeout_at(deadline, taken).await.unwrap_or_else(timed_out) });

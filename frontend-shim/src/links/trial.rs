@@ -94,3 +94,6 @@ impl Line {
 
 /// A node that works answers sooner.
 pub(crate) const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The inquiry and the proposal together.
+pub(crate) const TIME_MAX: Duration = TRIAL_TIME.saturating_add(ANSWER_TIMEOUT.saturating_mul(2));

@@ -1,7 +1,7 @@
 //! A channel that is removed everywhere is made again under its name.
 
 use bytes::Bytes;
-use integration::client::broadcast;
+use integration::client::{answer, broadcast};
 use integration::site::wait_until;
 use integration::standalone::StandaloneFrontend;
 
@@ -51,7 +51,7 @@ async fn a_name_is_used_again_with_the_same_and_with_another_genesis_block_and_r
     orderers.wipe(4);
     orderers.start_again(4).await;
     assert_eq!(join(orderers.admin(4), &orderers.genesis).await.status, 201);
-    let sent = orderers.order(4, 2).await;
+    let sent = orderers.order(4, 1).await;
     assert_eq!(orderers.check_chain(&sent).await, 5);
 }
 
@@ -106,4 +106,20 @@ async fn a_frontend_of_the_old_chain_gets_nothing_into_the_new_one_and_a_new_fro
     sent.extend(orderers.order(1, 1).await);
     orderers.frontend = None;
     assert_eq!(orderers.check_chain(&sent).await, 3);
+}
+
+/// The trial lasts longer than a client waits for any other answer.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_administrator_gets_the_remedy_for_a_move_whose_trial_runs_out_of_time() {
+    let mut orderers = first_chain().await;
+    orderers.change(1, &["incarnation"]).await;
+    let sent = orderers.order(1, 1).await;
+    orderers.check_chain(&sent).await;
+    let genesis = orderers.another_genesis();
+    make_again(&mut orderers, genesis).await;
+    orderers.kill(4);
+    let sent = orderers.order(1, 1).await;
+    let (_, why) = answer(&orderers.endpoint(1), orderers.update(&orderers.genesis, &["incarnation"])).await.unwrap();
+    assert!(why.contains("has not shown that it can decide") && why.contains("incarnation --to 2"), "{why}");
+    assert_eq!(orderers.check_chain_at(&[1, 2, 3], &sent).await, 2);
 }
