@@ -60,7 +60,7 @@ impl Network {
         Self::prepare_with(cutting, &WrittenSettings::default()).await
     }
 
-    async fn prepare_with(cutting: &Cutting, settings: &WrittenSettings) -> anyhow::Result<Self> {
+    pub(crate) async fn prepare_with(cutting: &Cutting, settings: &WrittenSettings) -> anyhow::Result<Self> {
         let all: Vec<_> = (1..=ORDERERS).collect();
         let profile = |port| material::profile_of(CHANNEL, port, cutting, &all);
         Self::prepare_of(&material::crypto(), settings, profile).await
@@ -136,7 +136,11 @@ impl Network {
     }
 
     /// The same for one node, in the section `ordering`.
-    pub(crate) fn set_ordering(&self, id: NodeId, key: &str, value: i64) -> anyhow::Result<()> {
+    ///
+    /// # Errors
+    /// The file cannot be read or written.
+    #[doc(hidden)]
+    pub fn set_ordering(&self, id: NodeId, key: &str, value: i64) -> anyhow::Result<()> {
         let file = self.file(id, "node.toml");
         let mut config: toml::Table = fs::read_to_string(&file)?.parse()?;
         config["ordering"].as_table_mut().context("no section ordering")?.insert(key.to_owned(), value.into());

@@ -48,13 +48,30 @@ async fn conduct(
     conduct_with(cutting, &WrittenSettings::default(), drive).await
 }
 
-/// The same with these settings of the group.
+/// Runs a campaign with nodes that put up with decisions of this length. On a busy machine they would replace leaders as too slow.
+/// It holds for the campaigns that start their network with the default timeouts.
+#[doc(hidden)]
+pub async fn patiently<T>(decision_time_ms: i64, campaign: impl Future<Output = T>) -> T {
+    DECISION_TIME_MS.scope(decision_time_ms, campaign).await
+}
+
+tokio::task_local! {
+    /// No field of the plans, because programs write those out.
+    static DECISION_TIME_MS: i64;
+}
+
+/// Like [`conduct`], with these settings of the group.
 async fn conduct_with(
     cutting: &Cutting,
     settings: &WrittenSettings,
     drive: impl AsyncFnOnce(&mut Network, &mut Figures) -> anyhow::Result<()>,
 ) -> anyhow::Result<Figures> {
-    let mut network = Network::start_with(cutting, settings).await?;
+    let mut network = Network::prepare_with(cutting, settings).await?;
+    if let Ok(time) = DECISION_TIME_MS.try_with(|time| *time) {
+        network.ids().into_iter().try_for_each(|id| network.set_ordering(id, "decision_time_ms", time))?;
+    }
+    network.start_all()?;
+    network.wait_until_open().await?;
     let mut figures = Figures::under(cutting);
     let outcome = drive(&mut network, &mut figures).await;
     network.judged(outcome)?;

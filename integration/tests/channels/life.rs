@@ -25,7 +25,8 @@ async fn a_join_that_was_taken_back_does_not_come_back() {
     nodes.at(4).remove(&first).await.unwrap();
     nodes.at(4).join(later).await.unwrap();
     let (since, mut height) = (Instant::now(), 0);
-    while since.elapsed() < Duration::from_secs(2) {
+    let is_active = || nodes.at(4).info(&first).unwrap().status == Status::Active;
+    while since.elapsed() < if is_active() { Duration::from_secs(2) } else { PATIENCE } {
         let now = nodes.at(4).info(&first).unwrap();
         assert!(now.height >= height, "{now:?} after {height}");
         height = now.height;

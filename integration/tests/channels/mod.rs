@@ -32,7 +32,7 @@ async fn a_channel_opens_when_a_quorum_has_joined_it_in_any_order_and_the_last_n
     // Node 2 comes when everything is over.
     nodes.at(2).join(genesis).await.unwrap();
     let more = nodes.order(2, "first", 10).await;
-    let chain = nodes.one_chain("first", &[1, 2, 3, 4]).await;
+    let chain = nodes.chain_of("first", &[1, 2, 3, 4], sent.len() + more.len()).await;
     let found = occurrences(&chain);
     assert!(sent.iter().chain(&more).all(|envelope| found.get(&key_of(envelope)) == Some(&1)));
 }
@@ -82,7 +82,7 @@ async fn a_channel_that_is_removed_is_gone_there_goes_on_elsewhere_and_can_be_jo
     assert!(info.status == Status::Onboarding || info.height > 1, "it is active only with its blocks: {info:?}");
     nodes.order(2, "first", 20).await;
     assert_eq!(nodes.at(2).info(&first).unwrap().status, Status::Active);
-    let chain = nodes.one_chain("first", &[1, 2, 3, 4]).await;
+    let chain = nodes.chain_of("first", &[1, 2, 3, 4], 60).await;
     assert_eq!(chain.iter().map(|block| block.envelopes.len()).sum::<usize>(), 60);
 }
 
@@ -97,7 +97,7 @@ async fn a_node_that_is_no_consenter_follows_and_serves_nobody() {
     let info = nodes.at(4).join(genesis).await.unwrap();
     assert_eq!((info.relation, info.status), (ConsensusRelation::Follower, Status::Active));
     nodes.order(2, "first", 20).await;
-    let height = nodes.one_chain("first", &[1, 2, 3]).await.len() as u64 + 1;
+    let height = nodes.chain_of("first", &[1, 2, 3], 40).await.len() as u64 + 1;
     nodes.wait_for(4, "first", |info| info.height == height).await;
     assert_eq!(nodes.answer(4, "first").await.0, Answer::BadRequest);
     nodes.at(4).remove(&nodes.id("first")).await.unwrap();

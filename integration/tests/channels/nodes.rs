@@ -175,6 +175,19 @@ impl Nodes {
         chain.unwrap()
     }
 
+    /// The same once it has so many envelopes. An acknowledged one may be ordered much later.
+    pub async fn chain_of(&self, channel: &str, ids: &[u16], envelopes: usize) -> Vec<VerifiedBlock> {
+        let since = Instant::now();
+        loop {
+            let chain = self.one_chain(channel, ids).await;
+            let found: usize = chain.iter().map(|block| block.envelopes.len()).sum();
+            if found >= envelopes {
+                return chain;
+            }
+            assert!(since.elapsed() < PATIENCE, "{channel} has {found} of {envelopes} envelopes");
+        }
+    }
+
     pub async fn wait_for(&self, id: u16, channel: &str, mut is_so: impl FnMut(&ChannelInfo) -> bool) {
         let since = Instant::now();
         while !self.info(id, channel).is_some_and(|info| is_so(&info)) {

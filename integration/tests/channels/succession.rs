@@ -62,7 +62,7 @@ async fn channels_that_make_the_same_moves_share_a_group_again() {
     nodes.order(1, "second", 10).await;
     nodes.order(3, "first", 10).await;
     for channel in ["first", "second"] {
-        let chain = nodes.one_chain(channel, &[1, 2, 3]).await;
+        let chain = nodes.chain_of(channel, &[1, 2, 3], 31).await;
         assert_eq!(chain.iter().map(|block| block.envelopes.len()).sum::<usize>(), 31);
     }
     assert_eq!(nodes.at(1).hosting().list().len(), 2);

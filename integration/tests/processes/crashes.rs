@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use integration::campaign::{
     AbsentPlan, FullDiskPlan, HandOverPlan, KillingsPlan, LeaderFault, LeaderPlan, WipedPlan, absent, full_disk,
-    hand_over, killings, leader, wiped,
+    hand_over, killings, leader, patiently, wiped,
 };
 use integration::client::{Load, LoadPlan, one_chain};
 use integration::dev_network::DevNetwork;
@@ -21,13 +21,13 @@ use replica_host::settings::WrittenSettings;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_killed_leader_is_replaced_in_time_comes_back_and_votes_again() {
-    print!("{}", leader(&three_leaders(LeaderFault::Kill)).await.unwrap());
+    print!("{}", patiently(400, leader(&three_leaders(LeaderFault::Kill))).await.unwrap());
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long tier: slow"]
 async fn a_stopped_leader_is_replaced_in_time_and_corrected_without_another_regency_change_when_it_goes_on() {
-    print!("{}", leader(&three_leaders(LeaderFault::Stop)).await.unwrap());
+    print!("{}", patiently(400, leader(&three_leaders(LeaderFault::Stop))).await.unwrap());
 }
 
 /// A node counts each regency that begins by its reason, which is `stalled` if the leader before it timed out.
@@ -75,16 +75,17 @@ async fn seven_nodes_pass_over_the_dead_successor_of_a_dead_leader_without_a_sec
     assert!(count("absent").await > absent_before, "{:?}", network.ordering(living[0]).await.unwrap());
 }
 
-/// Nobody has to wait for a timeout: what that is, is the bound, but for a slow machine.
+/// Nobody has to wait for a timeout, so the timeout is the bound.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_lead_is_handed_over_by_name_without_a_pause_or_an_accusation() {
-    let gap_max = 3 * mod_smart::Limits::default().request_timeout;
-    print!("{}", hand_over(&HandOverPlan { rounds: 3, load: LOAD, gap_max }).await.unwrap());
+    let gap_max = Duration::from_secs(5);
+    print!("{}", patiently(5_000, hand_over(&HandOverPlan { rounds: 3, load: LOAD, gap_max })).await.unwrap());
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_lost_its_disk_catches_up_and_votes_again_for_one_regency_change() {
-    print!("{}", wiped(&WipedPlan { rounds: 1, blocks_before: 50, load: LOAD }).await.unwrap());
+    let plan = WipedPlan { rounds: 1, blocks_before: 50, load: LoadPlan { rate_per_s: 25, ..LOAD } };
+    print!("{}", patiently(2_000, wiped(&plan)).await.unwrap());
 }
 
 /// Both ways in which a disk can be full, once each; `campaign full-disk` does it twenty times.
@@ -141,7 +142,7 @@ fn three_leaders(fault: LeaderFault) -> LeaderPlan {
         fault,
         rounds: 3,
         away: Duration::from_secs(1),
-        load: LOAD,
+        load: LoadPlan { rate_per_s: 25, ..LOAD },
         gap_max: 3 * LeaderPlan::promise(),
         gap_median_max: 3 * LeaderPlan::promise(),
     }

@@ -42,6 +42,7 @@ async fn updates_go_through_it_and_it_judges_by_them_also_after_it_was_killed() 
     let administrators = [(material::orderer_administrator_msp(), material::ORDERER_MSP_ID)];
     let sender = (material::user_msp(), material::PEER_MSP_ID);
     let small = ["batch-size", "--max-messages", "2", "--absolute-bytes", "100000", "--preferred-bytes", "50000"];
+    let small = [&small[..], &["--timeout", "60s"]].concat();
     let update = ready(network.genesis(), &small, &administrators, (&sender.0, sender.1)).unwrap();
     broadcast(&endpoint, [update]).await.unwrap();
     wait_until("the update is in force", async || Ok(frontend.is_open(1).await)).await.unwrap();

@@ -44,7 +44,7 @@ async fn the_status_command_shows_what_a_running_node_says_of_itself() {
     assert_eq!(report["counters"]["broadcast"]["SUCCESS"].as_u64(), Some(50));
     let ordering = &report["sections"]["ordering"][0];
     assert_eq!((ordering["replica"].as_u64(), ordering["replicas"].as_u64()), (Some(1), Some(4)));
-    assert_eq!(ordering["leader"].as_u64(), Some(0));
+    assert_eq!(ordering["leader"], ordering["regency"].as_u64().unwrap() % 4);
     assert_eq!(report["complaints"], Value::Array(Vec::new()));
 }
 

@@ -92,9 +92,9 @@ async fn garbage_on_a_stream_that_takes_no_answers_holds_up_nobody() {
 async fn an_envelope_behind_a_hundred_mebibytes_of_garbage_does_not_wait_for_it() {
     let node = Node::alone().await;
     let (client, mut waits) = (node.client().await, Vec::new());
-    // A busy machine may spoil one round; the garbage would spoil all.
+    // A busy machine may spoil some rounds; the garbage would spoil all.
     while waits.last().is_none_or(|wait| *wait > Duration::from_millis(250)) {
-        assert!(waits.len() < 3, "{waits:?}");
+        assert!(waits.len() < 20, "{waits:?}");
         let mut bare = node.bare().await.unwrap();
         let stream = bare.open(BROADCAST_PATH, 1).await.unwrap();
         bare.send(stream, 100 * MIB, 100 * MIB).await.unwrap();

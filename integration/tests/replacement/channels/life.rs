@@ -27,6 +27,7 @@ async fn a_group_whose_folder_was_deleted_does_not_begin_its_channels_anew() {
     orderers.change(1, &["consenter", "remove", "--id", "4"]).await;
     orderers.wait_for_relation(4, "follower", "active").await;
     sent.extend(orderers.order(2, 20).await);
+    orderers.check_chain_at(&[1, 2, 3], &sent).await;
     for id in 1..=4 {
         orderers.delete_group(id, &first).await;
     }

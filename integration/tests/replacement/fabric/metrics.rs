@@ -18,6 +18,7 @@ use crate::orderers::{CHANNEL, Orderers};
 #[tokio::test(flavor = "multi_thread")]
 async fn the_metrics_of_smartbft_follow_blocks_and_a_change_of_leader() {
     let mut orderers = Orderers::prepare_cutting(5, false).await;
+    orderers.set(1..=ORDERERS, "ORDERER_BFT_ORDERING_DECISIONTIME", "2s");
     for id in 1..=ORDERERS {
         orderers.start_again(id).await;
     }

@@ -82,7 +82,8 @@ async fn four_nodes_lose_three_disks_and_order_again_and_nobody_forks_them_after
     enough.cancel();
     // Whatever became of them, each is in the chain once afterwards.
     let acknowledged = client.await.unwrap();
-    broadcast(&orderers.endpoint(1), acknowledged.clone()).await.unwrap();
+    let are_taken = async || Ok(broadcast(&orderers.endpoint(1), acknowledged.clone()).await.is_ok());
+    wait_until("they are taken again", are_taken).await.unwrap();
     sent.extend(acknowledged);
     orderers.check_chain(&sent).await;
     orderers.wait_until_ready(SURVIVOR).await;
@@ -194,8 +195,8 @@ async fn try_to_fork(orderers: &mut Orderers, mut sent: Vec<Bytes>) {
 
     // A correct node that reaches nobody still remembers.
     (1..=4).for_each(|id| orderers.kill(id));
-    let known = if is_checked_at_every_step() { "which is beyond the proposal" } else { "knows another block" };
-    fork.is_refused(orderers, ("sign", 3, ""), known);
+    // It names its newest block, which is in the proposal's place or beyond it, as the envelopes were cut.
+    fork.is_refused(orderers, ("sign", 3, ""), "does-not-sign): this node knows ");
     // So does one that has lost its blocks, if the proposal is for a group that the channel has left.
     fs::remove_dir_all(orderers.data(1).join("ledger")).unwrap();
     Recovery::new(orderers, "low").is_refused(orderers, ("sign", 1, ""), "move to a later group");

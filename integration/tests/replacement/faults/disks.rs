@@ -75,8 +75,7 @@ async fn a_node_whose_disk_is_full_warns_before_waits_and_goes_on_by_itself_when
     orderers.stop(4, Signal::SIGTERM).await;
     orderers.launch(4, disk.command(&binary::orderer().unwrap()));
 
-    disk.make_room();
-    orderers.serves_again(4).await;
+    orderers.serves_again(4, || disk.make_room()).await;
     sent.extend(orderers.order(4, 20).await);
     orderers.check_chain(&sent).await;
     nothing_was_lost(&orderers);

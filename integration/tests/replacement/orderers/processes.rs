@@ -66,8 +66,9 @@ impl Orderers {
     }
 
     /// Waits until a node that waited for something logs that it serves.
-    pub async fn serves_again(&mut self, id: u16) {
+    pub async fn serves_again(&mut self, id: u16, remedy: impl FnOnce()) {
         let before = read_log(&self.log(id)).matches(SERVING).count();
+        remedy();
         self.serves_after(id, Instant::now(), before).await;
     }
 

@@ -167,10 +167,13 @@ async fn order_on(network: &Network) {
             sent.insert(envelope);
         }
         let first = chain_up_to(network, 1, channel, sent.clone()).await;
-        let mut verifier = Verifier::from_genesis(&first[0].encode_to_vec()).unwrap();
-        for block in &first[1..] {
-            verifier.verify_next(&block.encode_to_vec()).unwrap();
-        }
+        let encoded: Vec<_> = first.iter().map(Block::encode_to_vec).collect();
+        let verify = move || {
+            let mut verifier = Verifier::from_genesis(&encoded[0]).unwrap();
+            encoded[1..].iter().for_each(|block| drop(verifier.verify_next(block).unwrap()));
+        };
+        // It takes seconds, and another network's handshake may be under way in this task.
+        tokio::task::spawn_blocking(verify).await.unwrap();
         for id in network.servers().skip(1) {
             let chain = chain_up_to(network, id, channel, sent.clone()).await;
             chain.iter().zip(&first).for_each(|(found, expected)| assert_same(found, expected, channel, id));
