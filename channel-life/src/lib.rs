@@ -9,6 +9,7 @@ pub mod following;
 pub mod guard;
 pub mod life;
 pub mod metadata_votes;
+pub mod missed_move;
 pub mod name_reuse;
 pub mod notes;
 pub mod pruning;

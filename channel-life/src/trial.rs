@@ -60,10 +60,24 @@ impl Census<'_> {
         self.view.is_quorum(self.those(|standing| standing.has_begun && standing.votes))
     }
 
+    /// Checks the join of a genesis block with this configuration, at a node that knows its group to have begun.
+    ///
+    /// # Errors
+    /// The cause and the ways out.
+    pub fn check_join(&self, config: &ChannelConfig, votes: bool) -> Result<(), String> {
+        if self.may_take_channel(votes) {
+            return Ok(());
+        }
+        Err(format!(
+            "the ordering group of these consenters has worked before, and too few of those that run have a journal of it. \
+             Try again once the others run and vote. {}",
+            advice_for_genesis(config)
+        ))
+    }
+
     /// May a node that knows the group to have begun give it a new channel? If it `votes` there, only the others' word that they
     /// do not stands against that. Else it needs a quorum's word that they do, where an earlier release counts as such.
-    #[must_use]
-    pub fn may_take_channel(&self, votes: bool) -> bool {
+    fn may_take_channel(&self, votes: bool) -> bool {
         if votes {
             return !self.lacks_journals();
         }

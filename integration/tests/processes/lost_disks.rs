@@ -5,8 +5,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::ensure;
+use block_store::ledger::Ledger;
 use bytes::Bytes;
-use fabric_proto::common::Status;
+use fabric_proto::common::{Block, Status};
+use fabric_proto::metadata::{parse_signatures_slot, signatures_slot};
 use integration::client::serving::is_probe;
 use integration::client::{Load, LoadPlan, Outcome, answer, blocks, broadcast, one_chain};
 use integration::folder;
@@ -14,6 +16,7 @@ use integration::material::Cutting;
 use integration::network::Network;
 use integration::site::{NodeId, PATIENCE, wait_until};
 use nix::sys::signal::Signal;
+use prost::Message as _;
 
 /// How many blocks node 1 has made, without those that hold only envelopes of the checks of "serving".
 async fn own_blocks(network: &Network) -> u64 {
@@ -78,6 +81,33 @@ async fn a_node_is_restored_from_an_older_copy_of_its_blocks_without_its_groups(
     speaks_again(&network, RESTORED).await;
     let outcome = load.stop().await.unwrap();
     outcome.check(&one_chain(&network, &ids).await.unwrap()).unwrap();
+}
+
+/// Two members are no quorum, as when a third has pruned the blocks and a fourth withholds its signatures.
+#[tokio::test(flavor = "multi_thread")]
+async fn certificates_that_no_quorum_signs_again_come_from_one_member_that_has_them() {
+    let mut network = Network::start(&Cutting::default()).await.unwrap();
+    let load = Load::start(&network, &[1], LOAD).unwrap();
+    for id in [1, 2] {
+        network.wait_for_height(id, 4).await.unwrap();
+    }
+    load.stop().await.unwrap();
+    network.kill_all().unwrap();
+    let (dir, aside) = (network.ledger_dir(2), network.file(2, "aside"));
+    fs::rename(&dir, &aside).unwrap();
+    let (certified, bare) = (Ledger::open(&aside).unwrap(), Ledger::open(&dir).unwrap());
+    for number in 0..certified.height() {
+        let mut block = Block::decode(certified.read(number).unwrap().unwrap().encoded()).unwrap();
+        if let Some(metadata) = block.metadata.as_mut().filter(|_| number > 0) {
+            metadata.metadata[0] = signatures_slot(parse_signatures_slot(metadata).unwrap().value, Vec::new());
+        }
+        bare.append(number, block.encode_to_vec().into()).unwrap();
+    }
+    assert_eq!(bare.certified_height(), 1);
+    bare.sync().unwrap();
+    drop(bare);
+    [1, 2].into_iter().for_each(|id| network.start_node(id).unwrap());
+    network.wait_for_height(2, 4).await.unwrap();
 }
 
 /// What the manual forbids, done by mistake: a snapshot of the volume is started, and the node has voted since. The

@@ -1,5 +1,6 @@
 //! One faulty member, for the length of a procedure and of the checks after it.
 
+use super::chain::Era;
 use super::{NODES, Seat, World};
 use crate::queue::Place;
 
@@ -33,6 +34,15 @@ impl World {
         self.count("procedures beside a faulty member");
         self.note(|| format!("== {faulty:?}"));
         self.faulty = Some(faulty);
+    }
+
+    /// A member without its journal counts as faulty, so no other one lies beside it about the group of a new channel.
+    pub(super) fn keep_within_tolerance(&mut self, era: &Era) {
+        let group = era.group.id();
+        let has_forgotten = |place| !self.is_faulty(place) && !self.standing((place, group)).votes;
+        if self.histories.contains_key(&group) && era.members().any(has_forgotten) {
+            self.faulty = None;
+        }
     }
 
     pub(super) fn is_faulty(&self, place: Place) -> bool {

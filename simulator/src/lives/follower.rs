@@ -35,7 +35,7 @@ impl World {
     pub(super) fn follow(&mut self, place: Place, id: &ChannelId) -> Option<()> {
         let mut follower = self.process(place)?.followers.get(id).filter(|it| self.now >= it.turn_at)?.clone();
         if follower.turns.is_starved(NODES - 1) {
-            self.look_for_late_start(place, &follower.join.era);
+            self.look_for_late_start(place, &follower.join.era, true);
         }
         let first = self.ledger(place, id).first;
         if follower.next < first {
@@ -67,6 +67,11 @@ impl World {
         let id = join.era.channel();
         let [lies, drips] =
             [Deed::Mislead, Deed::Withhold].map(|it| join.era.group.view().f() > 0 && self.would(source, it));
+        // One that alone has the old blocks could delay by the length of the chain (docs/internals/pruning.md#a-late-start).
+        if drips && self.correct_holder(id, follower.next).is_none() {
+            self.check_for_promotion(place, follower)?;
+            return (now >= follower.block_at.after(follower.turns.timeout(follower.next))).then_some(End::Silent);
+        }
         loop {
             self.check_for_promotion(place, follower)?;
             let Some(theirs) = self.served(source, id) else { return Some(End::Failed) };

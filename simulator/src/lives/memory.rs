@@ -8,6 +8,7 @@ use block_store::group::OrderingGroup;
 use blockcutter::{Command, Ordering, Rules, Tip};
 use bytes::Bytes;
 use channel_life::life::Stint;
+use channel_life::missed_move::Searches;
 use channel_life::report::MemberReport;
 use channel_life::takeover::Wait;
 use fabric_proto::ChannelId;
@@ -22,7 +23,7 @@ use crate::queue::Place;
 /// What the node does for a channel. Its stint is taken when its end is reported.
 #[derive(Clone, Debug)]
 pub(super) enum Role {
-    Ordering { group: GroupId, stint: Option<Stint>, worked_at: Time },
+    Ordering { group: GroupId, stint: Option<Stint>, searches: Searches },
     Following { stint: Option<Stint> },
     Waiting,
     Failed,

@@ -49,7 +49,8 @@ impl World {
             let id = ChannelId::new(name).map_err(mishap)?;
             let (exists, procedure) = (self.peers.contains_key(&id), self.random.u8(..23));
             // A name is used again only with the vote of every member.
-            let tolerates_a_fault = if exists { matches!(procedure, 0..4 | 12..14) } else { drawer.removals(&id) == 0 };
+            let tolerates_a_fault =
+                if exists { matches!(procedure, 0..4 | 12..14 | 17 | 20..) } else { drawer.removals(&id) == 0 };
             if tolerates_a_fault && self.random.u8(..3) == 0 {
                 self.corrupt_a_node();
             }
@@ -74,6 +75,10 @@ impl World {
                 (true, _) => _ = self.run_until(3 * self.rest_time, |_| false),
             }
             self.settle()?;
+            // Not always: a channel whose only config block is its genesis block has cases of its own.
+            if self.peers.contains_key(&id) && self.random.u8(..4) == 0 {
+                self.check_update(&id)?;
+            }
             if self.faulty.take().is_some() {
                 self.settle()?;
             }
@@ -120,6 +125,7 @@ impl World {
         let same = same.filter(|_| self.random.bool()).and_then(|(_, last)| last.at(0));
         let mut block = same.cloned().map_or_else(|| self.genesis(id, None), Ok)?;
         for _ in 0..ATTEMPTS {
+            self.keep_within_tolerance(&block.era);
             self.peers.insert(id.clone(), Peer::new(&block));
             let Some(why) = self.join_all(&block)? else {
                 return earlier.map_or(Ok(()), |(_, last)| self.send_again(last));
@@ -205,7 +211,13 @@ impl World {
 
     fn join_with_config(&mut self, place: Place, id: &ChannelId) -> Done {
         let block = self.peers.get(id).and_then(|peer| peer.newest.at(peer.newest.era.number)).cloned();
-        block.map_or(Ok(()), |block| self.join(place, &block)?.map_err(|why| refused("a join", &why)))
+        let Some(block) = block else { return Ok(()) };
+        let mut answer = self.join(place, &block)?;
+        if answer.as_ref().is_err_and(|why| why.contains("Try again once the others run")) {
+            self.end_faults()?;
+            answer = self.join(place, &block)?;
+        }
+        answer.map_err(|why| refused("a join", &why))
     }
 
     /// He goes on as soon as the node says that it is ready, perhaps with the next node.

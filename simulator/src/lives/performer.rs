@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use blockcutter::Level;
 use channel_life::life::{ChannelStep, Failure, GroupStep, Input, NameState, Opening, Refusal, Step, Why};
+use channel_life::missed_move::Searches;
 use channel_life::name_reuse::{Holders, Occupant};
 use channel_life::notes::{Mark, Note};
 use channel_life::takeover::Wait;
@@ -99,7 +100,8 @@ impl World {
                 let has_window = ledger.first <= (era.founded_at.number + 1).saturating_sub(MEMORY as u64).max(1);
                 let founding = ledger.at(era.founded_at.number).filter(|_| opening == Opening::Vote && has_window);
                 let takeover = (opening == Opening::Takeover).then(Wait::default);
-                self.set_role(place, id, Role::Ordering { group, stint: Some(stint), worked_at: self.now });
+                let searches = Searches::new(Duration::from_nanos(now.0), ledger.first);
+                self.set_role(place, id, Role::Ordering { group, stint: Some(stint), searches });
                 self.attach(
                     place,
                     &era,

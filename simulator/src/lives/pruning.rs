@@ -7,7 +7,7 @@ use fabric_proto::ChannelId;
 use frontend_client::late_start::{LateStart, Witnesses};
 use mod_smart::Time;
 
-use super::chain::{Era, MEMORY};
+use super::chain::{Era, Ledger, MEMORY};
 use super::{NODES, World};
 use crate::queue::Place;
 
@@ -37,11 +37,18 @@ impl World {
         Some(())
     }
 
+    /// The ledger of a correct node that gives this block with its certificate.
+    pub(super) fn correct_holder(&self, id: &ChannelId, number: u64) -> Option<Ledger> {
+        let mut ledgers = (0..NODES).filter(|it| !self.is_faulty(*it)).filter_map(|it| self.served(it, id));
+        ledgers.find(|it| (it.first..it.next).contains(&number))
+    }
+
     /// Called as long as nobody gives the next block, or its certificate. `era` is the newest that the node knows.
-    pub(super) fn look_for_late_start(&mut self, place: Place, era: &Era) -> Option<()> {
+    pub(super) fn look_for_late_start(&mut self, place: Place, era: &Era, was_asked_for: bool) -> Option<()> {
         let (id, now, instant) = (era.channel(), self.now, self.instant());
         let (ours, names) = (self.ledger(place, id), ["0:1", "1:1", "2:1", "3:1"]);
         let sources: Vec<_> = (0..NODES).filter(|it| *it != place).map(|it| (names[it], self.served(it, id))).collect();
+        let holder = self.correct_holder(id, ours.next);
         let searches = &mut self.process_mut(place)?.late_starts;
         let Some(search) = searches.get_mut(id).filter(|search| search.next == ours.next) else {
             let mut rules = LateStart::new(ours.next);
@@ -50,12 +57,17 @@ impl World {
                 .map(drop);
         };
         search.due = (now >= search.due).then(|| now.after(search.rules.pause()))?;
+        let shared = holder.as_ref().and_then(|it| it.at(it.next.min(ours.height()).checked_sub(1)?));
+        if let Some(block) = shared.filter(|it| it.tip.number >= ours.next && ours.has(it.tip)) {
+            self.count("certificates fetched");
+            return self.nodes[place].disk.ledgers.get_mut(id).map(|ledger| ledger.take_certified(block));
+        }
         let (hosts, addresses) =
             (era.members().map(|it| (it.to_string(), None)), names.map(|it| (it.to_owned(), None)));
         let witnesses = Witnesses::new(era.group.view().clone(), hosts.collect(), addresses.into());
         let claims: Vec<_> = sources.iter().map(|(name, theirs)| (*name, theirs.as_ref().map(|it| it.first))).collect();
         let mut attempt = search.rules.on_claims(instant, &witnesses, &claims);
-        while let Some((first, name)) = attempt.next_start() {
+        while let Some((first, name)) = attempt.next_start().filter(|_| was_asked_for || holder.is_none()) {
             let last = Rc::clone(sources.iter().find(|it| it.0 == name)?.1.as_ref()?.at(first - 1)?);
             let confirming = sources.iter().filter(|(_, theirs)| theirs.as_ref().is_some_and(|it| it.has(last.tip)));
             if last.era.genesis == era.genesis && attempt.may_begin(name, confirming.map(|it| it.0)) {

@@ -58,13 +58,10 @@ impl World {
         let (group, id) = (&join.era.group, join.era.channel());
         let ours = self.standing((place, group.id()));
         let has_left = self.nodes[place].disk.left.get(id).is_some_and(|left| left.has_chain(join.tip.header_hash));
-        let may_be_lost = join.tip.number == 0 && ours.has_begun && !has_left;
-        if may_be_lost
-            && !(Census { view: group.view(), replies: &self.census(group, id) }).may_take_channel(ours.votes)
-        {
-            return Err(trial::advice_for_genesis(&join.era.config));
+        if join.tip.number > 0 || !ours.has_begun || has_left {
+            return Ok(());
         }
-        Ok(())
+        Census { view: group.view(), replies: &self.census(group, id) }.check_join(&join.era.config, ours.votes)
     }
 
     /// Has the group that an update leads to show that it can decide.

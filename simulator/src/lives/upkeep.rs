@@ -7,6 +7,7 @@ use blockcutter::{Command, Level, command};
 use bytes::Bytes;
 use channel_life::life::{Event, GroupState, Input};
 use channel_life::metadata_votes::MetadataVotes;
+use channel_life::missed_move;
 use channel_life::pruning::Lack;
 use fabric_proto::ChannelId;
 use fabric_proto::metadata::{metadata_value, ordered_by, signatures_slot};
@@ -102,24 +103,21 @@ impl World {
             self.report(place, id, Event::Moved);
         }
         let (now, has_quorum) = (self.now, era.has_quorum(|it| self.run_of((it, group)).is_some()));
-        let is_at_work = is_open && !has_moved && has_quorum;
+        let is_at_work = missed_move::is_at_work(self.verdict(place, id)?, is_open && !has_moved);
         let lack = match ledger.height() {
             height if height <= last => Lack::Blocks { is_starved: true },
             height if height > ledger.next => Lack::Certificate,
             _ => Lack::Nothing,
         };
-        let has_it = |other| self.served(other, id).is_some_and(|it| (it.first..it.next).contains(&ledger.next));
-        if lack.may_be_pruned(is_at_work) && (lack.was_asked_for(has_quorum) || !(0..NODES).any(has_it)) {
-            self.look_for_late_start(place, &era);
+        if lack.may_be_pruned(is_at_work) {
+            self.look_for_late_start(place, &era, lack.was_asked_for(has_quorum));
         }
-        let Role::Ordering { worked_at, .. } = self.process_mut(place)?.roles.get_mut(id)? else { return None };
-        if is_at_work {
-            *worked_at = now;
-        } else if now >= worked_at.after(Duration::from_secs(5)) {
+        let Role::Ordering { searches, .. } = self.process_mut(place)?.roles.get_mut(id)? else { return None };
+        if searches.is_due(Duration::from_nanos(now.0), is_at_work, ledger.first) {
             let ours = ledger.certified()?;
             let proves = |theirs: Rc<Block>| theirs.follows(ours.tip) && theirs.era.founded_at.number > ours.tip.number;
-            let skipped = era.founded_at.number + 1..ledger.first;
-            if ledger.spans().iter().any(|span| skipped.contains(&span.founded_at.number))
+            let moves = ledger.spans().into_iter().map(|span| span.founded_at.number);
+            if missed_move::is_in_ledger(era.founded_at.number, ledger.next, moves)
                 || (0..NODES)
                     .filter_map(|other| {
                         self.served(other, id).filter(|it| it.first <= ledger.next)?.certified().cloned()
@@ -138,17 +136,16 @@ impl World {
         let (id, now) = (newest.era.channel(), self.now);
         let era = Rc::clone(&self.hosted(seat)?.channels.get(id)?.era);
         let height = self.ledger(place, id).height();
-        let holders = era
-            .members()
-            .filter_map(|it| Some((it, others[it].as_ref().filter(|it| it.has(newest.tip) && it.first <= height)?)));
+        let holders = era.members().filter_map(|it| Some((it, others[it].as_ref().filter(|it| it.has(newest.tip))?)));
         let mut sources: Vec<_> =
             holders.map(|(it, ledger)| (it, self.does((it, group), Deed::Mislead), ledger)).collect();
         sources.sort_by_key(|(_, lies, _)| !lies);
-        let (_, first_lies, first) = sources.first()?;
+        let (_, first_lies, first) = sources.iter().find(|(.., ledger)| ledger.first <= height)?;
         let mut votes = MetadataVotes::new(era.group.view().clone(), era.group.view().n() - 1);
         for number in height..=newest.tip.number {
             let (block, is_certified) = (newest.at(number)?, !first_lies && number < first.next);
             let ask = |(source, lies, ledger): &(Place, bool, &Ledger)| {
+                (ledger.first <= number).then_some(())?;
                 let is_false = *lies || ledger.missigned.contains(&number);
                 let value =
                     if is_false { metadata_value(block.era.number, ordered_by(u64::MAX)) } else { block.value.clone() };
@@ -158,10 +155,10 @@ impl World {
             let known = if is_certified { Some(block.value.clone()) } else { sources.iter().find_map(ask) };
             let unclear_since = &mut self.hosted_mut(seat)?.channels.get_mut(id)?.unclear_since;
             if known.is_none() && now >= unclear_since.get_or_insert(now).after(Duration::from_secs(5)) {
-                votes.settle(number..newest.tip.number + 1);
+                votes.settle(number..number + 1);
             }
             let value = known.or_else(|| votes.value_to_sign(number, block.era.number))?;
-            *unclear_since = None;
+            unclear_since.take_if(|_| number == newest.tip.number);
             self.count(if is_certified { "blocks fetched" } else { "blocks fetched without a certificate" });
             let ledger = self.nodes[place].disk.ledgers.get_mut(id)?;
             ledger.newest = Some(Rc::clone(block));

@@ -1,6 +1,7 @@
 //! Manages the ledger folders of this node's channels.
 
 mod archive;
+mod certificates;
 mod folder_locks;
 mod join_copy;
 pub(super) mod kept_blocks;

@@ -2,7 +2,7 @@
 //!
 //! That happens if the group's folders were lost, or this node was restored from an old backup.
 //!
-//! When the group has had no quorum for a while, or makes no progress with the channel, this node asks the channel's
+//! When the group has not worked on the channel for a while, this node asks the channel's
 //! orderers for the config blocks after its own. It trusts none of them: each block must be signed as the configuration
 //! before it requires, and the one that names other consenters must be linked to our newest block, header by header.
 //! That block is the last that the group ordered, so the node leaves the group and follows the channel to its new
@@ -15,6 +15,7 @@ use anyhow::Context as _;
 use block_store::consenter_history::consenter_spans;
 use block_store::verified_chain::VerifiedChain;
 use channel_life::life::Event;
+use channel_life::missed_move::{self, Searches};
 use channel_life::notes::Mark;
 use fabric_channel::{BlockVerifier, ChannelConfig, consenter_set};
 use fabric_proto::ChannelId;
@@ -23,10 +24,9 @@ use fabric_proto::metadata::last_config_index;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use mod_smart::GroupId;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use super::Inner;
-use super::hosting::HostedGroup;
 use super::performer::Reporter;
 use super::sources::Source;
 use crate::client::{Content, DeliverClient, Position, Seek};
@@ -34,22 +34,16 @@ use crate::execution::joined::JoinedChannel;
 
 /// Runs for as long as the group orders the channel here.
 pub(super) async fn watch_for_move(reporter: Reporter, group: GroupId, channel: Arc<JoinedChannel>) {
-    let (id, mut missed, mut due) = (&reporter.id, 0, MISSED_MIN);
-    let mut first = channel.ledger.first();
+    let (id, began) = (&reporter.id, Instant::now());
+    let mut searches = Searches::new(Duration::ZERO, channel.ledger.first());
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
         let Some(inner) = reporter.inner.upgrade() else { return };
         // A group that is not attached yet is starting.
-        if inner.hosting.find(group).is_none_or(|hosted| is_at_work(&hosted, &channel)) {
-            (missed, due) = (0, MISSED_MIN);
+        let is_at_work = inner.hosting.find(group).is_none() || inner.is_at_work(&channel);
+        if !searches.is_due(began.elapsed(), is_at_work, channel.ledger.first()) {
             continue;
         }
-        missed += 1;
-        let has_started_late = std::mem::replace(&mut first, channel.ledger.first()) != first;
-        if missed < due && !has_started_late {
-            continue;
-        }
-        (missed, due) = (0, (due * 2).min(MISSED_MAX));
         match inner.has_ended(id, &channel, group).await {
             Ok(false) => {}
             Ok(true) => {
@@ -64,13 +58,12 @@ pub(super) async fn watch_for_move(reporter: Reporter, group: GroupId, channel: 
     }
 }
 
-/// Too few members may still have the channel to certify its last block, and a group of only late members does not know that
-/// block.
-pub(super) fn is_at_work(hosted: &HostedGroup, channel: &JoinedChannel) -> bool {
-    hosted.has_quorum() && *channel.open.borrow() && channel.moved.borrow().is_none()
-}
-
 impl Inner {
+    pub(super) fn is_at_work(&self, channel: &JoinedChannel) -> bool {
+        let orders = *channel.open.borrow() && channel.moved.borrow().is_none();
+        missed_move::is_at_work(&self.judges.last_verdict(channel.served.id()), orders)
+    }
+
     /// Does any orderer prove that the channel has other consenters now?
     async fn has_ended(&self, id: &ChannelId, channel: &JoinedChannel, group: GroupId) -> anyhow::Result<bool> {
         // During a takeover, later blocks come from the group if it has a quorum.
@@ -82,12 +75,11 @@ impl Inner {
             (Arc::clone(&channel.ledger), channel.opened_at.number, self.hosting.collects());
         let reading = tokio::task::spawn_blocking(move || {
             let next = if collects { ledger.certified_height() } else { ledger.height() };
-            let skipped = opened + 1..ledger.first();
-            let has_skipped_move = !skipped.is_empty()
-                && consenter_spans(&ledger)?.iter().any(|span| skipped.contains(&span.founded_at.number));
-            (!has_skipped_move).then(|| VerifiedChain::below(&ledger, next.max(1))).transpose()
+            let known = VerifiedChain::below(&ledger, next.max(1))?;
+            let spans = if known.config_block() > opened { consenter_spans(&ledger)? } else { Vec::new() };
+            let moves = spans.iter().map(|span| span.founded_at.number);
+            anyhow::Ok((!missed_move::is_in_ledger(opened, next, moves)).then_some(known))
         });
-        // A late start has brought the proof already.
         let Some(known) = reading.await.context("reading the ledger")?? else { return Ok(true) };
         let config = known.config().context("the ledger is empty")?;
         let sources = self.puller.sources(config);
@@ -162,12 +154,8 @@ pub(super) async fn the_one(blocks: &mut DeliverClient) -> anyhow::Result<Block>
     Ok(block)
 }
 
-/// The interval of checking for a quorum.
+/// The interval of looking whether the group is at work.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
-
-/// Failed checks in a row before other orderers are asked: at first, and after many fruitless searches.
-const MISSED_MIN: u32 = 5;
-const MISSED_MAX: u32 = 300;
 
 /// How long an orderer may take for a block.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);

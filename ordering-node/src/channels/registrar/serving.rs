@@ -62,6 +62,10 @@ impl Judges {
         self.lock().remove(id);
     }
 
+    pub(super) fn last_verdict(&self, id: &ChannelId) -> Verdict {
+        self.lock().get(id).map_or_else(Verdict::starting, |judge| judge.verdict().clone())
+    }
+
     fn lock(&self) -> MutexGuard<'_, BTreeMap<ChannelId, Judge>> {
         self.by_channel.lock().unwrap_or_else(PoisonError::into_inner)
     }

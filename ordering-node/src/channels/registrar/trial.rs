@@ -118,12 +118,9 @@ impl Inner {
         let is_fenced = self.store.fenced()?.contains(&group.plain_id());
         ensure!(!is_fenced, "the ordering group of these consenters was given up in a recovery. {advice}");
         let replies = self.census(&group, join.config.channel_id()).await;
-        ensure!(
-            Census { view: group.view(), replies: &replies }.may_take_channel(ours.votes),
-            "the ordering group of these consenters has worked before, and too few of those that run have a \
-             journal of it. Try again once the others run and vote. {advice}"
-        );
-        Ok(())
+        Census { view: group.view(), replies: &replies }
+            .check_join(&join.config, ours.votes)
+            .map_err(anyhow::Error::msg)
     }
 
     /// Has this node given up the group with this plain id? In doubt it has. Reads files.

@@ -47,6 +47,13 @@ impl World {
         self.reconfigure(id, Change::Incarnation(now.map_or(NonZeroU32::MIN, |now| now.saturating_add(1))))
     }
 
+    /// An update that moves nothing must pass.
+    pub(super) fn check_update(&mut self, id: &ChannelId) -> Done {
+        let change = Change::BlockBytes(200_000 + self.next_number() as u32);
+        self.update(id, change)?.map_err(|why| refused("a harmless update", &why))?;
+        self.settle()
+    }
+
     /// He takes a refusal for an answer. Whatever passes must leave a channel that takes a further update.
     pub(super) fn update_carelessly(&mut self, id: &ChannelId) -> Done {
         self.announce("careless updates");

@@ -68,9 +68,8 @@ impl ChannelCatchUp {
                 self.store.votes().record(given.number, source.record().replica(), &given.signatures);
                 blocks.start += 1;
             }
-            if blocks.start == from {
-                break;
-            }
+            // A source that has pruned this block still counts for later ones, which may need our signature.
+            blocks.start = blocks.start.max(from + 1);
         }
         reading.close().await;
         Some(())

@@ -548,11 +548,31 @@ async fn a_block_without_a_certificate_is_signed_over_what_its_makers_signed_who
     let node = world.node(Arc::clone(&ledger), sources);
     assert!(node.start(truth.tip().unwrap()));
     node.has_all(100).await;
-    let value = |ledger: &Ledger, number| {
-        let block = Block::decode(encoded(ledger, number)).unwrap();
-        parse_signatures_slot(block.metadata.as_ref().unwrap()).unwrap().value
-    };
     for number in 1..100 {
         assert_eq!(value(&ledger, number), value(&truth, number), "block {number}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn members_that_have_pruned_older_blocks_outvote_a_liar_on_the_newer_ones() {
+    let world = World::new();
+    let (pruned, lie, ledger) = (world.ledger(), world.ledger(), world.ledger());
+    for number in 1..30 {
+        world.append_of_instance(&pruned, 0, vec![entry(number, 10)], 3 * number);
+        world.append_of_instance(&lie, 0, vec![entry(number, 10)], 7);
+    }
+    (1..=20).for_each(|number| world.certify(&pruned, number, &[1, 2, 3]));
+    pruned.prune(20, b"").unwrap();
+    let sources = [(1, &lie), (2, &pruned), (3, &pruned)].map(|(at, it)| world.source(at, it, Manners::Honest));
+    let node = world.node(Arc::clone(&ledger), sources.into());
+    assert!(node.start(lie.tip().unwrap()));
+    node.has_all(30).await;
+    for number in 20..30 {
+        assert_eq!(value(&ledger, number), value(&pruned, number), "block {number}");
+    }
+}
+
+fn value(ledger: &Ledger, number: u64) -> Bytes {
+    let block = Block::decode(encoded(ledger, number)).unwrap();
+    parse_signatures_slot(block.metadata.as_ref().unwrap()).unwrap().value
 }

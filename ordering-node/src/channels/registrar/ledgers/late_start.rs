@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use block_store::consenter_history::last_config;
+use block_store::group::OrderingGroup;
 use block_store::ledger::{Ledger, Tip};
 use channel_life::pruning::Lack;
 use fabric_channel::ChannelConfig;
@@ -22,7 +23,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::kept_blocks::{KeptBlocks, Start};
 use super::{Change, archive, statement};
 use crate::channels::registrar::join_block::{JoinBlock, group_of};
-use crate::channels::registrar::move_detection::{is_at_work, the_one};
+use crate::channels::registrar::move_detection::the_one;
 use crate::channels::registrar::sources::Source;
 use crate::channels::registrar::{Entry, Inner};
 use crate::client::{Content, Position, Seek};
@@ -33,10 +34,12 @@ pub(super) struct Want {
     next: u64,
     /// The newest configuration known.
     config: Arc<ChannelConfig>,
+    /// None at a follower.
+    group: Option<Arc<OrderingGroup>>,
     was_asked_for: bool,
 }
 
-/// Looks for a later start for as long as the channel waits for the same block. With `keeps_own`, the blocks that the
+/// Looks for its certificate or a later start for as long as the channel waits for the same block. With `keeps_own`, the blocks that the
 /// ledger loses by that are archived.
 pub(super) async fn look(registrar: Weak<Inner>, id: ChannelId, first_want: Want, keeps_own: bool) {
     let (mut late, next) = (LateStart::new(first_want.next), first_want.next);
@@ -45,6 +48,12 @@ pub(super) async fn look(registrar: Weak<Inner>, id: ChannelId, first_want: Want
         sleep(late.pause()).await;
         let Some(inner) = registrar.upgrade() else { return };
         let Some(want) = inner.want(&id).filter(|want| want.next == next) else { return };
+        if let Some(group) = want.group.as_ref().filter(|_| next < want.ledger.height()) {
+            inner.fetch_certificates((&id, &want.ledger), group, &inner.other_orderers(&want.config)).await;
+            if want.ledger.certified_height() > next {
+                return;
+            }
+        }
         if let Err(error) = inner.start_late(&id, &want, &mut late, keeps_own).await {
             tracing::warn!(channel = %id, next, error = format!("{error:#}"),
                 "other orderers say that they have pruned the next block, and \
@@ -67,7 +76,9 @@ impl Inner {
             _ => return None,
         };
         let next = if collects { ledger.certified_height() } else { ledger.height() };
-        let Some((group, channel)) = group else { return Some(Want { ledger, next, config, was_asked_for: true }) };
+        let Some((group, channel)) = group else {
+            return Some(Want { ledger, next, config, group: None, was_asked_for: true });
+        };
         let hosted = self.hosting.find(group)?;
         let lack = match ledger.missing() {
             Some(_) => Lack::Blocks { is_starved: hosted.group.catch_up.is_starved(id) },
@@ -75,7 +86,8 @@ impl Inner {
             None => Lack::Nothing,
         };
         let was_asked_for = lack.was_asked_for(hosted.has_quorum());
-        lack.may_be_pruned(is_at_work(&hosted, &channel)).then_some(Want { ledger, next, config, was_asked_for })
+        let group = Some(hosted.group.catch_up.group());
+        lack.may_be_pruned(self.is_at_work(&channel)).then_some(Want { ledger, next, config, group, was_asked_for })
     }
 
     /// Does nothing unless a source says that it has pruned the block.

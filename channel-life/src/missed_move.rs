@@ -1,0 +1,68 @@
+//! When a consenter asks whether its channel has moved without it (docs/internals/membership.md#a-member-that-missed-the-move).
+
+use std::time::Duration;
+
+use crate::serving::{Reason, Verdict};
+
+/// Whether the group works on the channel, if its state `orders` it: has opened it, and has not let it move.
+///
+/// Links alone do not show that. Restored members of a dead group link with each other, and never vote.
+#[must_use]
+pub const fn is_at_work(verdict: &Verdict, orders: bool) -> bool {
+    orders && matches!(verdict.reason(), None | Some(Reason::Fetching | Reason::Behind))
+}
+
+/// Does the ledger itself prove a move, by a late start or a fetched certificate? `moves` are the numbers of its blocks that found
+/// a span, and `next` is its first block without a certificate.
+#[must_use]
+pub fn is_in_ledger(opened_at: u64, next: u64, moves: impl IntoIterator<Item = u64>) -> bool {
+    moves.into_iter().any(|number| opened_at < number && number < next)
+}
+
+/// Spaces the searches of one stint, each of which costs a connection to every orderer.
+#[derive(Clone, Debug)]
+pub struct Searches {
+    /// When the group was last at work, or the last search began.
+    since: Duration,
+    pause: Duration,
+    first: u64,
+}
+
+impl Searches {
+    /// For a ledger that begins at block `first`.
+    #[must_use]
+    pub const fn new(now: Duration, first: u64) -> Self {
+        Self { since: now, pause: PAUSE_MIN, first }
+    }
+
+    /// Whether to search now. A late start may have brought the proof, so a search follows it at once.
+    pub fn is_due(&mut self, now: Duration, is_at_work: bool, first: u64) -> bool {
+        if is_at_work {
+            *self = Self::new(now, self.first);
+            return false;
+        }
+        let is_due = first != self.first || now >= self.since + self.pause;
+        if is_due {
+            *self = Self { since: now, pause: (2 * self.pause).min(PAUSE_MAX), first };
+        }
+        is_due
+    }
+}
+
+const PAUSE_MIN: Duration = Duration::from_secs(10);
+const PAUSE_MAX: Duration = Duration::from_secs(60);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn members_of_a_dead_group_that_link_now_and_then_put_no_search_off() {
+        let mut searches = Searches::new(Duration::ZERO, 0);
+        let is_due = |second: &u64| {
+            let reason = if second % 14 < 11 { Reason::JournalsLost } else { Reason::NoQuorum };
+            searches.is_due(Duration::from_secs(*second), is_at_work(&Verdict::Waiting(reason.into()), true), 0)
+        };
+        assert_eq!((0..200).filter(is_due).collect::<Vec<_>>(), [10, 30, 70, 130, 190]);
+    }
+}
