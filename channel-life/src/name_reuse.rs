@@ -18,6 +18,8 @@ pub struct Sight {
     pub is_fresh: bool,
     /// Has the group's state turned this chain down since the name got its present base?
     pub is_refused: bool,
+    /// Has this node seen a chain of the name leave the group, and never the one that is joined here?
+    pub has_seen_other_leave: bool,
     /// The chain that the group's state has under the name.
     pub occupant: Option<Occupant>,
     /// What the other members report.
@@ -83,7 +85,8 @@ impl Sight {
         let Some(occupant) = self.occupant.filter(|_| self.may_close && self.is_fresh) else { return otherwise };
         let is_same = occupant.opened_at == self.opening;
         // A chain that was taken over from Fabric's orderers opened at a later block.
-        let may_be_same = is_same || !self.is_refused && occupant.opened_at.number > self.opening.number;
+        let is_other = self.is_refused || self.has_seen_other_leave;
+        let may_be_same = is_same || !is_other && occupant.opened_at.number > self.opening.number;
         if may_be_same && occupant.is_moved || is_same && (self.is_refused || !occupant.has_blocks) {
             return otherwise;
         }
@@ -110,7 +113,15 @@ mod tests {
 
     fn sight(occupant: Occupant) -> Sight {
         let (occupant, holders) = (Some(occupant), Holders::Nobody);
-        Sight { opening: OURS, is_fresh: true, is_refused: false, occupant, holders, may_close: true }
+        Sight {
+            opening: OURS,
+            is_fresh: true,
+            is_refused: false,
+            has_seen_other_leave: false,
+            occupant,
+            holders,
+            may_close: true,
+        }
     }
 
     #[test]
@@ -130,6 +141,12 @@ mod tests {
             assert_eq!(sight(Occupant { is_moved: true, ..occupant }).next(), Next::TakeUp);
         }
         assert_eq!(sight(Occupant { is_moved: true, ..OTHER }).next(), Next::Close);
+    }
+
+    #[test]
+    fn the_name_of_a_chain_that_was_taken_over_and_has_moved_is_free_for_another_genesis_block() {
+        let occupant = Occupant { opened_at: Tip { number: 9, header_hash: [3; 32] }, is_moved: true, ..SAME };
+        assert_eq!(Sight { has_seen_other_leave: true, ..sight(occupant) }.next(), Next::Close);
     }
 
     #[test]

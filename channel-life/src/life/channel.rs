@@ -222,7 +222,8 @@ impl Turn<'_> {
         // Each base gets one more attempt: a node that replays the group's history passes through earlier chains.
         let is_refused = refusal.is_some() && base <= survey.notes.base(group, self.id);
         let is_fresh = survey.height == opening.number + 1;
-        let next = Sight { opening, is_fresh, is_refused, occupant, holders, may_close }.next();
+        let has_seen_other_leave = survey.left.has_group(group) && !survey.left.has_chain(survey.genesis);
+        let next = Sight { opening, is_fresh, is_refused, has_seen_other_leave, occupant, holders, may_close }.next();
         match (next, refusal) {
             (Next::TakeUp, refusal) => {
                 if base > survey.notes.base(group, self.id) {

@@ -20,6 +20,8 @@ impl Lag {
     /// Notes both counters, and returns whether `reached` is behind.
     pub(super) fn is_behind(&mut self, now: Duration, goal: u64, reached: u64) -> bool {
         let age = |since: Duration| now.saturating_sub(since);
+        // A replay may pass through a longer chain of the same name.
+        self.goals.iter_mut().for_each(|(_, earlier)| *earlier = goal.min(*earlier));
         let met = self.goals.iter().take_while(|(_, goal)| *goal <= reached).count();
         let is_prompt = self.goals.drain(..met).next_back().is_some_and(|(since, _)| age(since) <= PROMPT);
         if goal > reached && self.goals.back().is_none_or(|(since, last)| goal > *last && age(*since) >= GOALS_APART) {
@@ -60,6 +62,11 @@ mod tests {
     fn a_counter_that_is_always_a_little_late_is_behind_only_until_its_first_goal() {
         assert_eq!(behind(|_| (7, 7)), [0_u64; 0]);
         assert_eq!(behind(|at| (at + 3, at)), [0, 1, 2]);
+    }
+
+    #[test]
+    fn a_goal_ends_when_its_counter_begins_again() {
+        assert_eq!(behind(|at| (if at < 2 { 20 } else { 1 }, 1)), [0, 1]);
     }
 
     #[test]

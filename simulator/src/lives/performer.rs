@@ -14,7 +14,7 @@ use channel_life::trial::Census;
 use fabric_proto::ChannelId;
 use mod_smart::GroupId;
 
-use super::chain::{Block, Era, MEMORY};
+use super::chain::{Block, Era, Ledger, MEMORY};
 use super::follower::Follower;
 use super::memory::{Attached, Role};
 use super::{Happening, Seat, World};
@@ -89,7 +89,11 @@ impl World {
             ChannelStep::NoteLeft(left) => drop(disk.left.insert(id.clone(), left)),
             ChannelStep::OpenLedger => drop(disk.ledgers.entry(id.clone()).or_default()),
             ChannelStep::DeleteLedger => {
-                let deleted = disk.ledgers.remove(id).filter(|ledger| ledger.height() > 1);
+                // A replay may have stored blocks of a closed chain with the same genesis block.
+                let is_live = |ledger: &Ledger| {
+                    self.peers.get(id).is_some_and(|it| ledger.leads_to(&it.newest) || ledger.has(it.newest.tip))
+                };
+                let deleted = disk.ledgers.remove(id).filter(|ledger| ledger.height() > 1 && is_live(ledger));
                 if deleted.zip(disk.joined.get(id)).is_some_and(|(ledger, join)| ledger.has(join.tip)) {
                     self.violate("durability", format!("node {place} deletes the chain of {id} that was joined"));
                 }
