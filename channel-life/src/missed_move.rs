@@ -12,11 +12,14 @@ pub const fn is_at_work(verdict: &Verdict, orders: bool) -> bool {
     orders && matches!(verdict.reason(), None | Some(Reason::Fetching | Reason::Behind))
 }
 
-/// Does the ledger itself prove a move, by a late start or a fetched certificate? `moves` are the numbers of its blocks that found
-/// a span, and `next` is its first block without a certificate.
+/// Whether to leave the group, if the ledger has a move; if not, others may prove one. `moves` are the numbers of its blocks that
+/// found a span, oldest first, and `next` is its first block without a certificate.
+///
+/// A member stays until it has the move's certificate itself. A faulty one could show that once, and withhold it after the
+/// others have left and sign no more.
 #[must_use]
-pub fn is_in_ledger(opened_at: u64, next: u64, moves: impl IntoIterator<Item = u64>) -> bool {
-    moves.into_iter().any(|number| opened_at < number && number < next)
+pub fn by_own_ledger(opened_at: u64, next: u64, moves: impl IntoIterator<Item = u64>) -> Option<bool> {
+    moves.into_iter().find(|number| *number > opened_at).map(|number| number < next)
 }
 
 /// Spaces the searches of one stint, each of which costs a connection to every orderer.
@@ -38,7 +41,7 @@ impl Searches {
     /// Whether to search now. A late start may have brought the proof, so a search follows it at once.
     pub fn is_due(&mut self, now: Duration, is_at_work: bool, first: u64) -> bool {
         if is_at_work {
-            *self = Self::new(now, self.first);
+            *self = Self::new(now, first);
             return false;
         }
         let is_due = first != self.first || now >= self.since + self.pause;
@@ -55,6 +58,12 @@ const PAUSE_MAX: Duration = Duration::from_secs(60);
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_member_that_has_the_block_of_a_move_leaves_only_with_its_certificate() {
+        assert_eq!([9, 10].map(|next| by_own_ledger(4, next, [0, 4, 9])), [Some(false), Some(true)]);
+        assert_eq!(by_own_ledger(4, 9, [0, 4]), None);
+    }
 
     #[test]
     fn members_of_a_dead_group_that_link_now_and_then_put_no_search_off() {

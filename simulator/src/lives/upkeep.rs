@@ -117,13 +117,9 @@ impl World {
             let ours = ledger.certified()?;
             let proves = |theirs: Rc<Block>| theirs.follows(ours.tip) && theirs.era.founded_at.number > ours.tip.number;
             let moves = ledger.spans().into_iter().map(|span| span.founded_at.number);
-            if missed_move::is_in_ledger(era.founded_at.number, ledger.next, moves)
-                || (0..NODES)
-                    .filter_map(|other| {
-                        self.served(other, id).filter(|it| it.first <= ledger.next)?.certified().cloned()
-                    })
-                    .any(proves)
-            {
+            let newest = |other| self.served(other, id).filter(|it| it.first <= ledger.next)?.certified().cloned();
+            let has_ended = missed_move::by_own_ledger(era.founded_at.number, ledger.next, moves);
+            if has_ended.unwrap_or_else(|| (0..NODES).filter_map(newest).any(proves)) {
                 self.count("moves that others had to prove");
                 self.report(place, id, Event::Ended);
             }

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use block_store::consenter_history::consenter_spans;
+use block_store::consenter_history::{consenter_spans, last_config};
 use block_store::verified_chain::VerifiedChain;
 use channel_life::life::Event;
 use channel_life::missed_move::{self, Searches};
@@ -75,12 +75,15 @@ impl Inner {
             (Arc::clone(&channel.ledger), channel.opened_at.number, self.hosting.collects());
         let reading = tokio::task::spawn_blocking(move || {
             let next = if collects { ledger.certified_height() } else { ledger.height() };
-            let known = VerifiedChain::below(&ledger, next.max(1))?;
-            let spans = if known.config_block() > opened { consenter_spans(&ledger)? } else { Vec::new() };
+            let is_configured_since = last_config(&ledger, ledger.height().saturating_sub(1))? > opened;
+            let spans = if is_configured_since { consenter_spans(&ledger)? } else { Vec::new() };
             let moves = spans.iter().map(|span| span.founded_at.number);
-            anyhow::Ok((!missed_move::is_in_ledger(opened, next, moves)).then_some(known))
+            anyhow::Ok((missed_move::by_own_ledger(opened, next, moves), VerifiedChain::below(&ledger, next.max(1))?))
         });
-        let Some(known) = reading.await.context("reading the ledger")?? else { return Ok(true) };
+        let (has_ended, known) = reading.await.context("reading the ledger")??;
+        if let Some(has_ended) = has_ended {
+            return Ok(has_ended);
+        }
         let config = known.config().context("the ledger is empty")?;
         let sources = self.puller.sources(config);
         let mut asked: FuturesUnordered<_> = sources.iter().map(|source| moves_behind(source, &known)).collect();
