@@ -54,9 +54,9 @@ impl Progress {
         consenter: &Consenter<'_>,
     ) -> Option<Obstacle> {
         let Heights { taken_up, cut, stored, certified } = consenter.heights;
-        let is_ledger_ahead = self.replay.is_behind(now, stored, cut);
-        let is_ledger_behind = self.storage.is_behind(now, cut, stored);
-        let is_uncertified = self.certificates.is_behind(now, stored, certified);
+        let is_ledger_ahead = self.replay.is_below(now, stored, cut);
+        let is_ledger_behind = self.storage.is_below(now, cut, stored);
+        let is_uncertified = self.certificates.is_below(now, stored, certified);
         let is_behind = self.is_execution_behind(now, consenter.group);
         let is_still = self.is_still(now, consenter.group);
         let given = |reason, fault: &Option<String>| fault.as_ref().map(|fault| Obstacle::new(reason, fault));

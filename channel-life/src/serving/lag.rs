@@ -17,11 +17,15 @@ pub(super) struct Lag {
 }
 
 impl Lag {
+    /// Like [`Self::is_behind`], for a goal that falls when a replay has passed through a longer chain of the same name.
+    pub(super) fn is_below(&mut self, now: Duration, height: u64, reached: u64) -> bool {
+        self.goals.iter_mut().for_each(|(_, goal)| *goal = height.min(*goal));
+        self.is_behind(now, height, reached)
+    }
+
     /// Notes both counters, and returns whether `reached` is behind.
     pub(super) fn is_behind(&mut self, now: Duration, goal: u64, reached: u64) -> bool {
         let age = |since: Duration| now.saturating_sub(since);
-        // A replay may pass through a longer chain of the same name.
-        self.goals.iter_mut().for_each(|(_, earlier)| *earlier = goal.min(*earlier));
         let met = self.goals.iter().take_while(|(_, goal)| *goal <= reached).count();
         let is_prompt = self.goals.drain(..met).next_back().is_some_and(|(since, _)| age(since) <= PROMPT);
         if goal > reached && self.goals.back().is_none_or(|(since, last)| goal > *last && age(*since) >= GOALS_APART) {
@@ -65,8 +69,10 @@ mod tests {
     }
 
     #[test]
-    fn a_goal_ends_when_its_counter_begins_again() {
-        assert_eq!(behind(|at| (if at < 2 { 20 } else { 1 }, 1)), [0, 1]);
+    fn a_goal_falls_with_a_height_of_our_own_and_not_with_a_claim() {
+        let (mut height, mut claim) = (Lag::default(), Lag::default());
+        assert_eq!([20, 1].map(|goal| height.is_below(Duration::ZERO, goal, 1)), [true, false]);
+        assert_eq!([20, 1].map(|goal| claim.is_behind(Duration::ZERO, goal, 1)), [true, true]);
     }
 
     #[test]

@@ -74,7 +74,7 @@ async fn a_node_restored_from_before_a_move_finds_its_channel_though_the_old_gro
     orderers.restore(4).await;
     sent.extend(orderers.order(4, 5).await);
     orderers.check_chain_at(&[1, 2, 4], &sent).await;
-    assert!(orderers.said(4).contains("nobody of its old group is there"));
+    assert!(orderers.said(4).contains("its old group does not bring this node there"));
     orderers.wait_until_ready(4).await;
 }
 

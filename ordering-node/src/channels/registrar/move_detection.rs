@@ -48,7 +48,7 @@ pub(super) async fn watch_for_move(reporter: Reporter, group: GroupId, channel: 
             Ok(false) => {}
             Ok(true) => {
                 tracing::info!(channel = %id, %group, height = channel.ledger.height(),
-                    "the channel has moved to other consenters, and nobody of its old group is there: its blocks are fetched from those who have them");
+                    "the channel has moved to other consenters, and its old group does not bring this node there: its blocks are fetched from those who have them");
                 return reporter.report(Event::Ended);
             }
             Err(error) => {

@@ -43,16 +43,21 @@ impl ChannelCatchUp {
             }
             for source in std::mem::take(&mut failed) {
                 let Some(from) = self.store.votes().first_unclear(blocks.clone()) else { return };
-                if self.ask_for_votes(source, from..blocks.end).await.is_none() {
+                if self.ask_for_votes(source, from..blocks.end, false).await.is_none() {
                     failed.push(source);
                 }
             }
         }
+        // A source that has pruned the first still counts for later ones, which may need our signature.
+        for source in (0..self.shared.sources.len()).filter(|source| !failed.contains(source)) {
+            let Some(from) = self.store.votes().first_unclear(blocks.clone()) else { return };
+            self.ask_for_votes(source, from..blocks.end, true).await;
+        }
         self.store.votes().settle(blocks);
     }
 
-    /// None if the source gives nothing, or not in time.
-    async fn ask_for_votes(&mut self, source: usize, mut blocks: Range<u64>) -> Option<()> {
+    /// None if the source gives nothing, or not in time. To pass over a gap costs a round trip for each block.
+    async fn ask_for_votes(&mut self, source: usize, mut blocks: Range<u64>, passes_gaps: bool) -> Option<()> {
         let (source, group) = (&self.shared.sources[source], self.shared.group.id());
         let beginning = async { Reading::begin(source.dial().await?, group).await };
         let mut reading = timeout(self.answer_timeout, beginning).await.ok()?.ok()?;
@@ -68,7 +73,9 @@ impl ChannelCatchUp {
                 self.store.votes().record(given.number, source.record().replica(), &given.signatures);
                 blocks.start += 1;
             }
-            // A source that has pruned this block still counts for later ones, which may need our signature.
+            if blocks.start == from && !passes_gaps {
+                break;
+            }
             blocks.start = blocks.start.max(from + 1);
         }
         reading.close().await;

@@ -3,19 +3,25 @@
 //! Collecting one needs the signatures of a quorum. For an old block those may never come again: one member has pruned it,
 //! and another is faulty.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, bail, ensure};
 use block_store::certificate::{CertificateVerifier, Verdict};
 use block_store::consenter_history::last_config;
 use block_store::group::OrderingGroup;
 use block_store::ledger::Ledger;
+use block_store::verified_chain::VerifiedChain;
+use bytes::Bytes;
 use channel_life::metadata_votes::names;
+use fabric_channel::ChannelConfig;
 use fabric_proto::ChannelId;
-use fabric_proto::common::Metadata;
+use fabric_proto::common::Block;
 use fabric_proto::metadata::{parse_signatures_slot, signatures_slot};
 use futures::future::select_ok;
+use prost::Message as _;
+use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
@@ -25,25 +31,26 @@ use crate::channels::registrar::sources::Source;
 use crate::client::{Content, Seek};
 
 impl Inner {
-    /// Asks all sources at once, so that a slow one delays nothing that another has.
+    /// Asks all orderers at once, so that a slow one delays nothing that another has. After a move, those of the `newest`
+    /// configuration may have the certificates, or only those who made the blocks.
     pub(super) async fn fetch_certificates(
         self: &Arc<Self>,
-        channel @ (id, _): (&ChannelId, &Arc<Ledger>),
+        channel @ (_, ledger): (&ChannelId, &Arc<Ledger>),
         group: &Arc<OrderingGroup>,
-        sources: &[Source],
-    ) {
-        if sources.is_empty() {
-            return;
-        }
-        let asked = sources.iter().map(|source| Box::pin(self.certificates_from(channel, group, source)));
-        if let Ok(Err(error)) = timeout(TURN, select_ok(asked)).await {
-            tracing::debug!(channel = %id, error = format!("{error:#}"), "no orderer gives the missing certificates");
-        }
+        newest: &ChannelConfig,
+    ) -> anyhow::Result<()> {
+        let read = Arc::clone(ledger);
+        let known = spawn_blocking(move || VerifiedChain::below(&read, read.certified_height())).await??;
+        let sources = known.config().into_iter().chain([newest]).flat_map(|config| self.other_orderers(config));
+        let sources: BTreeMap<_, _> = sources.map(|source| (source.name().to_owned(), source)).collect();
+        ensure!(!sources.is_empty(), "there is no other orderer");
+        let asked = sources.values().map(|source| Box::pin(self.certificates_from(channel, group, source)));
+        timeout(TURN, select_ok(asked)).await?.map(drop)
     }
 
     async fn certificates_from(
         self: &Arc<Self>,
-        channel @ (_, ledger): (&ChannelId, &Arc<Ledger>),
+        channel @ (id, ledger): (&ChannelId, &Arc<Ledger>),
         group: &Arc<OrderingGroup>,
         source: &Source,
     ) -> anyhow::Result<()> {
@@ -51,29 +58,51 @@ impl Inner {
         let seek = Seek::range(next, last).with_content(Content::HeadersWithSignatures);
         let (mut blocks, mut verifier) = (source.open(seek, TURN).await?, None);
         for number in next..=last {
-            let metadata = blocks.next().await?.and_then(|block| block.metadata).context("the blocks end early")?;
-            let (slot0, ledger, group) = (parse_signatures_slot(&metadata)?, Arc::clone(ledger), Arc::clone(group));
-            let certificate = signatures_slot(slot0.value.clone(), slot0.signatures.clone());
-            verifier = spawn_blocking(move || verify((&ledger, number), &group, verifier, &slot0)).await??;
-            self.change_ledger(channel, Change::OldBlocks, move |it| Ok(it.certify(number, certificate)?)).await?;
+            let given = blocks.next().await?.context("the blocks end early")?;
+            let (id, ledger, group) = (id.clone(), Arc::clone(ledger), Arc::clone(group));
+            let certificate;
+            (certificate, verifier) =
+                spawn_blocking(move || verify((&id, &ledger, number), &group, verifier, given)).await??;
+            let turn = WRITERS.acquire().await?;
+            let certify = move |ledger: &Ledger| {
+                let _turn = turn;
+                Ok(ledger.certify(number, certificate)?)
+            };
+            self.change_ledger(channel, Change::OldBlocks, certify).await?;
         }
         Ok(())
     }
 }
 
-/// Verifies a certificate against our own block. Gives the verifier back if it does for the next block too.
+/// The certificate of a given block, if it certifies our own, and the verifier if that does for the next block too.
 fn verify(
-    (ledger, number): (&Ledger, u64),
+    (id, ledger, number): (&ChannelId, &Ledger, u64),
     group: &Arc<OrderingGroup>,
     verifier: Option<CertificateVerifier>,
-    slot0: &Metadata,
-) -> anyhow::Result<Option<CertificateVerifier>> {
+    given: Block,
+) -> anyhow::Result<(Bytes, Option<CertificateVerifier>)> {
+    let (header, metadata) =
+        given.header.filter(|it| it.number == number).zip(given.metadata).context("no such block")?;
+    ensure!(metadata.encoded_len() <= METADATA_BYTES_MAX, "the certificate of block {number} is padded");
+    let slot0 = parse_signatures_slot(&metadata)?;
     let verifier = verifier.map_or_else(|| CertificateVerifier::after(ledger, number - 1, group), Ok)?;
-    let (block, config_block) = (ledger.read(number)?.context("it is pruned")?, last_config(ledger, number)?);
-    ensure!(verifier.verify(&block.header, slot0) == Verdict::Certified, "block {number} comes without a certificate");
+    ensure!(verifier.verify(&header, &slot0) == Verdict::Certified, "block {number} comes without a certificate");
+    let (ours, config_block) = (ledger.read(number)?.context("it is pruned")?, last_config(ledger, number)?);
+    if header != ours.header {
+        tracing::error!(channel = %id, number,
+            "another orderer has a certified block in the place of the one here, which has no certificate. If the channel \
+             was recovered without this node, remove it here and join it with the newest config block");
+        bail!("it has another block {number}");
+    }
     ensure!(names(&slot0.value, config_block), "the certificate of block {number} names another config block");
-    Ok((config_block != number).then_some(verifier))
+    Ok((signatures_slot(slot0.value, slot0.signatures), (config_block != number).then_some(verifier)))
 }
+
+/// A writer waits for the `Life` on a blocking thread, and the `Life` needs such threads itself.
+static WRITERS: Semaphore = Semaphore::const_new(4);
+
+/// Half of what others take from this node. The first certificate of a block stays, so a padded one would bar them for good.
+const METADATA_BYTES_MAX: usize = 512 << 10;
 
 /// A source that lacks the certificate too keeps the request waiting, and a late start waits for that.
 const TURN: Duration = Duration::from_secs(10);
@@ -81,25 +110,25 @@ const TURN: Duration = Duration::from_secs(10);
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
-    use fabric_proto::common::BlockMetadata;
-    use prost::Message as _;
-
     use super::*;
-    use crate::channels::catch_up::tests::world::{World, entry};
+    use crate::channels::catch_up::tests::world::{World, channel, entry};
 
     #[test]
     fn only_a_quorum_certifies_and_only_our_block_under_our_configuration() {
         let world = World::new();
         let ours = world.ledger();
         world.append(&ours, 0, vec![entry(1, 10)]);
-        let passes = |last_config, bytes, signers: &[usize]| {
+        let theirs = |last_config, bytes, signers: &[usize]| {
             let theirs = world.ledger();
             world.append(&theirs, last_config, vec![entry(1, bytes)]);
             world.certify(&theirs, 1, signers);
-            let metadata = BlockMetadata::decode(theirs.read(1).unwrap().unwrap().metadata()).unwrap();
-            verify((&ours, 1), &world.group, None, &parse_signatures_slot(&metadata).unwrap()).is_ok()
+            Block::decode(theirs.read(1).unwrap().unwrap().encoded()).unwrap()
         };
-        assert!(passes(0, 10, &[1, 2, 3]));
-        assert_eq!([passes(0, 10, &[1, 2]), passes(0, 20, &[1, 2, 3]), passes(1, 10, &[1, 2, 3])], [false; 3]);
+        let passes = |given| verify((&channel(), &ours, 1), &world.group, None, given).is_ok();
+        let mut padded = theirs(0, 10, &[1, 2, 3]);
+        assert!(passes(padded.clone()));
+        padded.metadata.as_mut().unwrap().metadata.push(vec![0; METADATA_BYTES_MAX].into());
+        let false_ones = [theirs(0, 10, &[1, 2]), theirs(0, 20, &[1, 2, 3]), theirs(1, 10, &[1, 2, 3]), padded];
+        assert_eq!(false_ones.map(passes), [false; 4]);
     }
 }

@@ -49,7 +49,9 @@ pub(super) async fn look(registrar: Weak<Inner>, id: ChannelId, first_want: Want
         let Some(inner) = registrar.upgrade() else { return };
         let Some(want) = inner.want(&id).filter(|want| want.next == next) else { return };
         if let Some(group) = want.group.as_ref().filter(|_| next < want.ledger.height()) {
-            inner.fetch_certificates((&id, &want.ledger), group, &inner.other_orderers(&want.config)).await;
+            if let Err(error) = inner.fetch_certificates((&id, &want.ledger), group, &want.config).await {
+                tracing::debug!(channel = %id, error = format!("{error:#}"), "no orderer gives all missing certificates");
+            }
             if want.ledger.certified_height() > next {
                 return;
             }
