@@ -220,7 +220,7 @@ impl Recovered {
         replica.pending.begin();
         let past = (self.has_past, self.founding);
         replica.readmission = Readmission::recover((self.silence, self.was_silent), past, replica.me, &self.answered);
-        replica.checkpoints.begin_log(self.log.start(replica.delivered));
+        replica.checkpoints.begin_log(self.log.start(replica.delivered, replica.checkpoints.stable_instance()));
         replica.regencies = Regencies::recover(self.asked, self.entered, self.sync, replica.me);
         replica.recover_resignation();
         let (first, epoch) = (replica.delivered, replica.epoch());
@@ -339,14 +339,15 @@ impl Log {
     }
 
     /// The last instance whose decision or bodies may be missing. A truncated journal holds at least three marks, and
-    /// the bodies of every decision after its second one.
-    fn start(&self, delivered: InstanceId) -> InstanceId {
+    /// the bodies of every decision after its second one, which lies before the `stable` checkpoint. Any other journal
+    /// is whole, even if it begins after a transferred state, and no state may exist that could replace its decisions.
+    fn start(&self, delivered: InstanceId, stable: InstanceId) -> InstanceId {
         let Some((first, last)) = self.range else { return delivered };
         if last < delivered {
             return delivered;
         }
-        let first_whole =
-            if first.0 > 1 && self.marks >= 2 { self.second_mark } else { InstanceId(first.0.saturating_sub(1)) };
+        let may_be_truncated = first.0 > 1 && self.marks >= 2 && self.second_mark < stable;
+        let first_whole = if may_be_truncated { self.second_mark } else { InstanceId(first.0.saturating_sub(1)) };
         first_whole.max(self.gap)
     }
 }
@@ -368,6 +369,13 @@ mod tests {
             recovered.replay(record, &mut actions).expect("the journal fits");
         }
         (recovered.finish(&mut actions), actions)
+    }
+
+    #[test]
+    fn a_journal_that_begins_after_a_transfer_serves_every_decision_after_the_stable_checkpoint() {
+        let mut log = Log { marks: 2, second_mark: InstanceId(120), ..Log::default() };
+        (101..=135).for_each(|instance| log.decided(InstanceId(instance)));
+        assert_eq!([100, 110, 130].map(|stable| log.start(InstanceId(135), InstanceId(stable)).0), [100, 100, 120]);
     }
 
     /// A frontend is evicted when more than `CLIENTS_MAX` others were active since, and its session ends then.

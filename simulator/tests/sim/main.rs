@@ -39,7 +39,8 @@ fn nothing_that_the_rules_of_the_channel_forbid_is_smuggled_into_it() {
 }
 
 /// Worlds that once failed, for as long as a seed still draws them. Each is one bug, said beside it.
-const ONCE_FAILED: [(u64, &str); 9] = [
+const ONCE_FAILED: [(u64, &str); 10] = [
+    (42_412, "after a transfer and a restart, a replica withheld decisions that no stable checkpoint covered"),
     (
         47_556,
         "two checkpoints that could not become stable took the place of the one that the rest of the quorum needed",
