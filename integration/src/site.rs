@@ -168,7 +168,7 @@ impl Site {
     /// The heights stay different, or do not come to rest.
     pub async fn wait_until_quiet(&self, ids: &[NodeId]) -> anyhow::Result<u64> {
         let since = Instant::now();
-        let (mut last, mut unchanged_since) = (BTreeMap::new(), Instant::now());
+        let (mut last, mut unchanged_since, mut idle_since) = (BTreeMap::new(), since, since);
         while since.elapsed() < PATIENCE {
             // Only the time before the heights are read counts: on a busy machine the answers themselves take long.
             let (pending, asked) = (self.pending(ids).await, Instant::now());
@@ -182,8 +182,12 @@ impl Site {
             let first = last.values().next().copied().flatten().context("nobody answers")?;
             let is_equal = last.values().all(|it| it.is_some_and(|it| it.certified == first.certified));
             let is_certified = last.values().flatten().all(|it| it.certified == it.height);
-            let waited = if pending == 0 && is_certified { QUIET_AFTER } else { STUCK_AFTER };
-            if is_equal && asked.saturating_duration_since(unchanged_since) >= waited {
+            // A request that has just been ordered lies in an open cut, however long the heights have stood before.
+            if pending > 0 || !is_certified {
+                idle_since = Instant::now();
+            }
+            let is_quiet = asked >= idle_since.max(unchanged_since) + QUIET_AFTER;
+            if is_equal && (is_quiet || asked >= unchanged_since + STUCK_AFTER) {
                 return Ok(first.certified);
             }
             tokio::time::sleep(POLL).await;
