@@ -201,10 +201,6 @@ impl BlockCatchUp {
         running.get(channel).is_some_and(|running| running.is_starved.load(Ordering::Relaxed))
     }
 
-    pub(crate) fn group(&self) -> Arc<OrderingGroup> {
-        Arc::clone(&self.shared.group)
-    }
-
     /// Stops fetching for a channel.
     pub fn forget(&self, channel: &ChannelId) {
         let mut running = self.running.lock().unwrap_or_else(PoisonError::into_inner);

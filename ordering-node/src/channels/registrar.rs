@@ -88,7 +88,7 @@ struct Inner {
     /// How long it took at this start to copy what an orderer of Fabric left.
     took_over_in: OnceLock<Duration>,
     /// Its lock serialises all changes of channels and groups.
-    life: tokio::sync::Mutex<Life>,
+    life: Arc<tokio::sync::Mutex<Life>>,
     folders: FolderLocks,
     open_ledgers: OpenLedgers,
     judges: Judges,
@@ -180,7 +180,7 @@ impl Registrar {
             lanes: trial::Lanes::default(),
             entries: Mutex::default(),
             took_over_in: OnceLock::new(),
-            life: tokio::sync::Mutex::new(Life::new(life.rest_time)),
+            life: Arc::new(tokio::sync::Mutex::new(Life::new(life.rest_time))),
             folders: FolderLocks::default(),
             open_ledgers: OpenLedgers::default(),
             judges: Judges::new(),

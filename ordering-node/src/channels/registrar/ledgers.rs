@@ -60,19 +60,18 @@ impl Inner {
     /// Changes the files of a channel's ledger on a blocking thread. The channel cannot be removed meanwhile, which
     /// would give its folder to another ledger.
     async fn change_ledger(
-        self: &Arc<Self>,
+        &self,
         (id, ledger): (&ChannelId, &Arc<Ledger>),
         kind: Change,
         change: impl FnOnce(&Ledger) -> anyhow::Result<()> + Send + 'static,
     ) -> anyhow::Result<()> {
-        let (inner, id, ledger) = (Arc::clone(self), id.clone(), Arc::clone(ledger));
+        // No blocking thread waits for the `Life`, which needs such threads itself.
+        let turn = Arc::clone(&self.life).lock_owned().await;
+        anyhow::ensure!(self.is_open(id, ledger), "channel {id} has been removed meanwhile");
+        let in_use = self.folders.of(id).read_owned().await;
+        let (locks, ledger) = ((in_use, (kind == Change::NewestBlocks).then_some(turn)), Arc::clone(ledger));
         let changing = tokio::task::spawn_blocking(move || {
-            let (turn, folder) = (inner.life.blocking_lock(), inner.folders.of(&id));
-            anyhow::ensure!(inner.is_open(&id, &ledger), "channel {id} has been removed meanwhile");
-            let _in_use = folder.blocking_read();
-            if kind == Change::OldBlocks {
-                drop(turn);
-            }
+            let _locks = locks;
             change(&ledger)
         });
         changing.await?

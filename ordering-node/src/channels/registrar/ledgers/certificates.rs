@@ -21,7 +21,6 @@ use fabric_proto::common::Block;
 use fabric_proto::metadata::{parse_signatures_slot, signatures_slot};
 use futures::future::select_ok;
 use prost::Message as _;
-use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
@@ -63,11 +62,7 @@ impl Inner {
             let certificate;
             (certificate, verifier) =
                 spawn_blocking(move || verify((&id, &ledger, number), &group, verifier, given)).await??;
-            let turn = WRITERS.acquire().await?;
-            let certify = move |ledger: &Ledger| {
-                let _turn = turn;
-                Ok(ledger.certify(number, certificate)?)
-            };
+            let certify = move |ledger: &Ledger| Ok(ledger.certify(number, certificate)?);
             self.change_ledger(channel, Change::OldBlocks, certify).await?;
         }
         Ok(())
@@ -97,9 +92,6 @@ fn verify(
     ensure!(names(&slot0.value, config_block), "the certificate of block {number} names another config block");
     Ok((signatures_slot(slot0.value, slot0.signatures), (config_block != number).then_some(verifier)))
 }
-
-/// A writer waits for the `Life` on a blocking thread, and the `Life` needs such threads itself.
-static WRITERS: Semaphore = Semaphore::const_new(4);
 
 /// Half of what others take from this node. The first certificate of a block stays, so a padded one would bar them for good.
 const METADATA_BYTES_MAX: usize = 512 << 10;

@@ -88,7 +88,7 @@ impl Inner {
             None => Lack::Nothing,
         };
         let was_asked_for = lack.was_asked_for(hosted.has_quorum());
-        let group = Some(hosted.group.catch_up.group());
+        let group = Some(Arc::clone(&hosted.group.sessions.group));
         lack.may_be_pruned(self.is_at_work(&channel)).then_some(Want { ledger, next, config, group, was_asked_for })
     }
 
