@@ -10,13 +10,14 @@
 mod messages;
 
 use std::num::NonZeroU32;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use fabric_channel::{ChannelConfig, OrdererCapabilities};
 use mod_smart::{ReplicaId, View, Voters};
 
 pub use self::messages::{Inquiry, Outcome, Proposal, Standing};
 use crate::guard::name;
+use crate::incarnation;
 
 /// How long a member tries. A new group that lacks two leaders in a row begins within it.
 pub const TRIAL_TIME: Duration = Duration::from_secs(20);
@@ -64,14 +65,14 @@ impl Census<'_> {
     ///
     /// # Errors
     /// The cause and the ways out.
-    pub fn check_join(&self, config: &ChannelConfig, votes: bool) -> Result<(), String> {
+    pub fn check_join(&self, config: &ChannelConfig, votes: bool, now: SystemTime) -> Result<(), String> {
         if self.may_take_channel(votes) {
             return Ok(());
         }
         Err(format!(
             "the ordering group of these consenters has worked before, and too few of those that run have a journal of it. \
              Try again once the others run and vote. {}",
-            advice_for_genesis(config)
+            advice_for_genesis(config, now)
         ))
     }
 
@@ -102,13 +103,13 @@ impl Census<'_> {
     ///
     /// # Errors
     /// The cause and the way out.
-    pub fn check_move(&self, current: &ChannelConfig, next: &ChannelConfig) -> Result<(), String> {
+    pub fn check_move(&self, current: &ChannelConfig, next: &ChannelConfig, now: SystemTime) -> Result<(), String> {
         if self.is_lost() {
             let lost = names(next, self.those(|standing| !standing.votes));
             return Err(format!(
                 "it leads to an ordering group that has worked before and cannot decide any more, because its journals \
                  are lost at {lost}. {}",
-                move_elsewhere(next)
+                move_elsewhere(next, now)
             ));
         }
         let holders = self.those(|standing| standing.holds_channel);
@@ -145,7 +146,12 @@ pub fn can_begin(view: &View, founders: Voters, there: Voters) -> bool {
 ///
 /// # Errors
 /// Who has not passed and why, and the way out.
-pub fn check_outcomes(view: &View, next: &ChannelConfig, outcomes: &[Option<Outcome>]) -> Result<(), String> {
+pub fn check_outcomes(
+    view: &View,
+    next: &ChannelConfig,
+    outcomes: &[Option<Outcome>],
+    now: SystemTime,
+) -> Result<(), String> {
     let members = || view.replicas().zip(next.consenters()).zip(outcomes);
     let passed = members().filter(|(_, outcome)| matches!(outcome, Some(Outcome(Ok(())))));
     let passed: Voters = passed.map(|((member, _), _)| member).collect();
@@ -161,17 +167,17 @@ pub fn check_outcomes(view: &View, next: &ChannelConfig, outcomes: &[Option<Outc
         "the ordering group that it leads to has not shown that it can decide, so the channel stays where it is ({}). \
          Mend these nodes and send the update again. If they all run: {}",
         failed.collect::<Vec<_>>().join("; "),
-        move_elsewhere(next)
+        move_elsewhere(next, now)
     ))
 }
 
 /// What to tell an administrator whose new channel would begin in a group that is gone.
 #[must_use]
-pub fn advice_for_genesis(config: &ChannelConfig) -> String {
+pub fn advice_for_genesis(config: &ChannelConfig, now: SystemTime) -> String {
     format!(
         "For a new channel, add the orderer capability {} in configtx.yaml; join an existing one with its newest config \
          block",
-        OrdererCapabilities::incarnation_mark(next_incarnation(config))
+        OrdererCapabilities::incarnation_mark(advised(config, now))
     )
 }
 
@@ -179,12 +185,12 @@ fn names(config: &ChannelConfig, members: Voters) -> String {
     members.iter().filter_map(|member| config.consenters().get(member.index())).map(name).collect::<Vec<_>>().join(", ")
 }
 
-fn next_incarnation(config: &ChannelConfig) -> NonZeroU32 {
-    config.orderer_capabilities().incarnation().map_or(NonZeroU32::MIN, |now| now.saturating_add(1))
+fn advised(config: &ChannelConfig, now: SystemTime) -> NonZeroU32 {
+    incarnation::unused(config, now).unwrap_or(NonZeroU32::MAX)
 }
 
-fn move_elsewhere(next: &ChannelConfig) -> String {
-    let incarnation = next_incarnation(next);
+fn move_elsewhere(next: &ChannelConfig, now: SystemTime) -> String {
+    let incarnation = advised(next, now);
     format!(
         "Move the channel to another group with `channel update incarnation --to {incarnation}`, and then make this change"
     )
@@ -217,14 +223,21 @@ mod tests {
         ChannelConfig::from_block(&Block::decode(&genesis[..]).unwrap()).unwrap()
     }
 
+    fn now() -> SystemTime {
+        SystemTime::UNIX_EPOCH + Duration::from_secs(1_800_000_000)
+    }
+
     fn judged(replies: [Reply; 4]) -> Result<(), String> {
-        Census { view: &view(4), replies: &replies }.check_move(&config(), &config())
+        Census { view: &view(4), replies: &replies }.check_move(&config(), &config(), now())
     }
 
     #[test]
     fn a_group_is_lost_when_those_who_may_still_have_their_journals_are_no_quorum() {
         for replies in [[KEEPS, KEEPS, NEW, NEW], [LOST, LOST, LOST, Reply::None], [LOST, LOST, KEEPS, Reply::Older]] {
-            assert!(judged(replies).unwrap_err().contains("`channel update incarnation --to 1`"), "{replies:?}");
+            assert!(
+                judged(replies).unwrap_err().contains("`channel update incarnation --to 1800000000`"),
+                "{replies:?}"
+            );
         }
         assert_eq!(judged([KEEPS, KEEPS, KEEPS, LOST]), Ok(()));
         assert!(!Census { view: &view(4), replies: &[KEEPS, KEEPS, LOST, Reply::None] }.is_lost());
@@ -234,6 +247,14 @@ mod tests {
     fn a_survivor_takes_no_channel_into_a_group_that_too_many_have_forgotten() {
         let takes = |last| Census { view: &view(4), replies: &[KEEPS, KEEPS, NEW, last] }.may_take_channel(true);
         assert_eq!([NEW, Reply::None, Reply::Older].map(takes), [false, true, true]);
+    }
+
+    #[test]
+    fn a_refused_join_names_no_group_that_an_earlier_refusal_has_led_to() {
+        let refusal =
+            |now| Census { view: &view(4), replies: &[LOST; 4] }.check_join(&config(), false, now).unwrap_err();
+        assert!(refusal(now()).contains("MOD_SMART_INCARNATION_1800000000 "));
+        assert!(refusal(now() + Duration::from_secs(1)).contains("MOD_SMART_INCARNATION_1800000001 "));
     }
 
     #[test]
@@ -266,7 +287,7 @@ mod tests {
     #[test]
     fn a_trial_is_passed_by_members_that_can_change_the_leader() {
         let (passed, failed) = (Some(Outcome(Ok(()))), Some(Outcome(Err("no disk".to_owned()))));
-        let check = |third| check_outcomes(&view(4), &config(), &[passed.clone(), passed.clone(), third, None]);
+        let check = |third| check_outcomes(&view(4), &config(), &[passed.clone(), passed.clone(), third, None], now());
         assert_eq!(check(passed.clone()), Ok(()));
         let why = check(failed).unwrap_err();
         assert!(why.contains(": no disk; consenter 4 at") && why.contains(": no answer)"), "{why}");

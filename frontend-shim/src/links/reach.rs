@@ -2,7 +2,7 @@
 //! and has them show it in a [trial](channel_life::trial).
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use block_store::group::{OrderingGroup, contact_of};
 use blockcutter::Level;
@@ -56,7 +56,7 @@ impl Lookout<'_> {
         let asking = sightings.iter().map(|(consenter, seen)| self.inquire(consenter, *seen, &coming, next));
         let (replies, lines): (Vec<_>, Vec<_>) = join_all(asking).await.into_iter().unzip();
         let census = Census { view, replies: &replies };
-        census.check_move(current, next)?;
+        census.check_move(current, next, SystemTime::now())?;
         if census.has_older() {
             return reach::check_move(view, Voters::NONE, &sightings);
         }

@@ -1,7 +1,7 @@
 //! The asking side of a [trial](channel_life::trial).
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use block_store::group::OrderingGroup;
 use bytes::Bytes;
@@ -66,7 +66,7 @@ pub(crate) async fn propose(
     };
     let mut trying: FuturesUnordered<_> = lines.into_iter().enumerate().map(try_at).collect();
     loop {
-        let verdict = check_outcomes(group.view(), next, &outcomes);
+        let verdict = check_outcomes(group.view(), next, &outcomes, SystemTime::now());
         if verdict.is_ok() {
             return verdict;
         }

@@ -26,7 +26,7 @@ mod upkeep;
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use blockcutter::Level;
 use bytes::Bytes;
@@ -79,6 +79,9 @@ fn run(seed: u64, tells_story: bool) -> Outcome {
 }
 
 const NODES: usize = 4;
+
+/// The date at which a world begins.
+const BEGAN_UNIX_S: u64 = 1_800_000_000;
 
 struct World {
     random: fastrand::Rng,
@@ -184,6 +187,10 @@ impl World {
 
     fn instant(&self) -> Instant {
         self.began + Duration::from_nanos(self.now.0)
+    }
+
+    fn date(&self) -> SystemTime {
+        SystemTime::UNIX_EPOCH + Duration::from_secs(BEGAN_UNIX_S) + Duration::from_nanos(self.now.0)
     }
 
     const fn next_number(&mut self) -> u64 {

@@ -61,7 +61,11 @@ impl World {
         if join.tip.number > 0 || !ours.has_begun || has_left {
             return Ok(());
         }
-        Census { view: group.view(), replies: &self.census(group, id) }.check_join(&join.era.config, ours.votes)
+        Census { view: group.view(), replies: &self.census(group, id) }.check_join(
+            &join.era.config,
+            ours.votes,
+            self.date(),
+        )
     }
 
     /// Has the group that an update leads to show that it can decide.
@@ -69,7 +73,7 @@ impl World {
         let (id, group) = (current.channel(), current.group.coming(next).map_err(|error| error.to_string())?);
         let replies = self.census(&group, id);
         let census = Census { view: group.view(), replies: &replies };
-        census.check_move(&current.config, next)?;
+        census.check_move(&current.config, next, self.date())?;
         let founders = census.may_be_new().then(|| trial::founders(&current.config, next));
         let mut begin = |place: Place| {
             let (seat, process) = ((place, group.id()), self.served(place, id).and(self.process(place))?.number);
@@ -89,12 +93,12 @@ impl World {
             for (part, outcome) in parts.iter().zip(&mut outcomes).filter(|(_, outcome)| outcome.is_none()) {
                 *outcome = part.as_ref().and_then(|part| world.take_part(part, id));
             }
-            trial::check_outcomes(group.view(), next, &outcomes).is_ok()
+            trial::check_outcomes(group.view(), next, &outcomes, world.date()).is_ok()
         });
         for part in parts.iter().flatten() {
             self.run_mut(part.seat).into_iter().for_each(|run| run.trials = run.trials.saturating_sub(1));
         }
-        trial::check_outcomes(group.view(), next, &outcomes)
+        trial::check_outcomes(group.view(), next, &outcomes, self.date())
     }
 
     fn take_part(&mut self, &Part { seat, process, witnessed }: &Part, id: &ChannelId) -> Option<Outcome> {

@@ -72,7 +72,8 @@ async fn a_move_into_a_group_whose_journals_are_lost_is_refused_and_the_remedy_w
     let (status, why) = answer(&orderers.endpoint(1), update).await.unwrap();
     assert!(status == Status::BadRequest && why.contains("lost at consenter 3") && why.contains("--to"), "{why}");
     sent.extend(orderers.order(3, 5).await);
-    orderers.change(1, &["incarnation", "--to", "2"]).await;
+    let advised = why.split("--to ").nth(1).and_then(|rest| rest.split('`').next()).unwrap();
+    orderers.change(1, &["incarnation", "--to", advised]).await;
     sent.extend(orderers.order(4, 5).await);
     orderers.check_chain(&sent).await;
 }
@@ -93,7 +94,7 @@ async fn no_new_channel_founds_a_group_again_whose_journals_are_lost() {
     orderers.lose_group(&[1, 2, 3], &first).await;
     for id in 1..=3 {
         let refusal = join(orderers.admin(id), &orderers.genesis_of(OTHER)).await;
-        assert!(refusal.status == 400 && refusal.text().contains("MOD_SMART_INCARNATION_1"), "{}", refusal.text());
+        assert!(refusal.status == 400 && refusal.text().contains("MOD_SMART_INCARNATION_"), "{}", refusal.text());
         orderers.wait_until_ready(id).await;
     }
     sent.extend(orderers.order(2, 5).await);

@@ -75,7 +75,7 @@ async fn four_nodes_lose_three_disks_and_order_again_and_nobody_forks_them_after
     assert!(["recover-sign", "recover-apply", "\"failed\""].iter().all(|it| audited.contains(it)), "{audited}");
 
     let refused = join(orderers.admin(1), &orderers.genesis_of("third")).await;
-    assert!(refused.status == 400 && refused.text().contains("MOD_SMART_INCARNATION_1"), "{}", refused.text());
+    assert!(refused.status == 400 && refused.text().contains("MOD_SMART_INCARNATION_"), "{}", refused.text());
     // The fourth operator took no part, and begins in the dead group.
     orderers.start_again(4).await;
     assert_eq!(join(orderers.admin(4), &orderers.genesis).await.status, 201);

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use anyhow::{Context as _, ensure};
 use block_store::consenter_history::consenter_spans;
@@ -114,12 +114,12 @@ impl Inner {
         {
             return Ok(());
         }
-        let advice = trial::advice_for_genesis(&join.config);
+        let advice = trial::advice_for_genesis(&join.config, SystemTime::now());
         let is_fenced = self.store.fenced()?.contains(&group.plain_id());
         ensure!(!is_fenced, "the ordering group of these consenters was given up in a recovery. {advice}");
         let replies = self.census(&group, join.config.channel_id()).await;
         Census { view: group.view(), replies: &replies }
-            .check_join(&join.config, ours.votes)
+            .check_join(&join.config, ours.votes, SystemTime::now())
             .map_err(anyhow::Error::msg)
     }
 

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
+use channel_life::incarnation;
 use channel_life::notes::Parting;
-use channel_life::recovery::incarnation;
 use fabric_channel::recovery::{ChainEnd, Memory, Proposal};
 use fabric_proto::metadata::ordered_by;
 
@@ -55,7 +55,7 @@ impl World {
     fn propose(&mut self, certified: &Rc<Block>, signers: &[Place]) -> anyhow::Result<Rc<Block>> {
         let tails = signers.iter().filter_map(|place| self.ledger(*place, certified.era.channel()).newest);
         let end = tails.chain([Rc::clone(certified)]).max_by_key(|block| block.tip.number).context("a chain")?;
-        let to = incarnation(&end_of(&end), BEGAN_UNIX_S + Duration::from_nanos(self.now.0).as_secs());
+        let to = incarnation::unused(&end.era.config, self.date());
         let (change, number) = (Change::Incarnation(to.context("an incarnation")?), self.next_number());
         let (envelope, config) = self.config_envelope(&end.era, change, number)?;
         end.made_by_others(envelope, ordered_by(0), Some(config))
@@ -92,6 +92,3 @@ fn end_of(Block { tip, era, .. }: &Block) -> ChainEnd {
         config: Arc::clone(&era.config),
     }
 }
-
-/// The date at which a world begins.
-const BEGAN_UNIX_S: u64 = 1_800_000_000;

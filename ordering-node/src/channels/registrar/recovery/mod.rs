@@ -17,7 +17,7 @@ mod proposing;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::UNIX_EPOCH;
+use std::time::SystemTime;
 
 use anyhow::{Context as _, ensure};
 use fabric_proto::ChannelId;
@@ -178,10 +178,10 @@ impl StoppedNode {
             }
         }
         // One time for all, so that channels which have shared a group share the new one.
-        let now_unix_s = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
+        let now = SystemTime::now();
         for chain in &chains {
             let taken = match self.request.step {
-                Step::Gather => self.gather(chain, now_unix_s).await,
+                Step::Gather => self.gather(chain, now).await,
                 Step::Propose => self.propose(chain).await,
                 Step::Sign => self.sign(chain),
                 Step::Apply => self.apply(chain).await,

@@ -7,7 +7,7 @@ use block_store::group::OrderingGroup;
 use block_store::ledger::Tip;
 use bytes::Bytes;
 use channel_life::guard::weak_policy;
-use channel_life::recovery::incarnation;
+use channel_life::incarnation;
 use fabric_channel::authoring::edit::{ConsenterSelector, remove_consenter, set_incarnation};
 use fabric_channel::authoring::{Outcome, SignedUpdate, UpdateDraft};
 use fabric_channel::recovery::{ChainEnd, Memory, Proposal, merge_tails};
@@ -22,12 +22,12 @@ use super::copying::check_anchor;
 use crate::channels::registrar::join_block::group_of;
 
 impl StoppedNode {
-    pub(super) async fn gather(&self, chain: &Chain, now_unix_s: u64) -> anyhow::Result<Tip> {
+    pub(super) async fn gather(&self, chain: &Chain, now: SystemTime) -> anyhow::Result<Tip> {
         if let Some(tip) = self.read_all(chain).await? {
             return Ok(tip);
         }
         let (end, tail) = self.contribute(chain).await?;
-        self.draft(chain, &end, now_unix_s)?;
+        self.draft(chain, &end, now)?;
         if let Some(flaw) = weak_policy(&end.config) {
             chain.say(format!("name only sources that you trust: {flaw}"));
         }
@@ -73,7 +73,7 @@ impl StoppedNode {
     }
 
     /// Drafts the update, unless the folder has one that will do: administrators may have signed that.
-    fn draft(&self, chain: &Chain, end: &ChainEnd, now_unix_s: u64) -> anyhow::Result<()> {
+    fn draft(&self, chain: &Chain, end: &ChainEnd, now: SystemTime) -> anyhow::Result<()> {
         let (config, without) = (&end.config, &self.request.without);
         let lost: Vec<_> = config.consenters().iter().filter(|it| without.contains(&it.id)).collect();
         if let Some(id) = without.iter().find(|id| lost.iter().all(|it| it.id != **id)) {
@@ -87,7 +87,7 @@ impl StoppedNode {
             return Ok(());
         }
         let mut desired = config.bundle().tree().clone();
-        set_incarnation(&mut desired, incarnation(end, now_unix_s).context("there is no higher incarnation")?)?;
+        set_incarnation(&mut desired, incarnation::unused(config, now).context("there is no higher incarnation")?)?;
         // On type etcdraft ids are positions, so the last one goes first.
         for consenter in lost.iter().rev() {
             remove_consenter(&mut desired, &ConsenterSelector::Id(consenter.id))?;
