@@ -8,6 +8,7 @@
 pub mod following;
 pub mod guard;
 pub mod incarnation;
+pub mod isolation;
 pub mod life;
 pub mod metadata_votes;
 pub mod missed_move;

@@ -2,6 +2,10 @@
 
 use std::time::Duration;
 
+use fabric_channel::{BlockVerifier, ChannelConfig, consenter_set};
+use fabric_proto::common::Block;
+
+use crate::guard;
 use crate::serving::{Reason, Verdict};
 
 /// Whether the group works on the channel, if its state `orders` it: has opened it, and has not let it move.
@@ -20,6 +24,25 @@ pub const fn is_at_work(verdict: &Verdict, orders: bool) -> bool {
 #[must_use]
 pub fn by_own_ledger(opened_at: u64, next: u64, moves: impl IntoIterator<Item = u64>) -> Option<bool> {
     moves.into_iter().find(|number| *number > opened_at).map(|number| number < next)
+}
+
+/// Takes the next config block that an orderer shows, and returns whether it moves the channel. That proves the move once the
+/// headers before it are seen to follow our own: a channel of the same name may have had the same consenters.
+///
+/// # Errors
+/// It proves nothing, and `config` stays as it is.
+pub fn advance(config: &mut ChannelConfig, number: u64, block: &Block) -> Result<bool, String> {
+    if guard::weak_policy(config).is_some() {
+        return Err(format!("one malicious node could have signed block {number}"));
+    }
+    BlockVerifier::new(config).verify_block(block, number, None).map_err(|why| why.to_string())?;
+    let later = ChannelConfig::from_block(block).map_err(|why| why.to_string())?;
+    if later.channel_id() != config.channel_id() {
+        return Err(format!("block {number} configures another channel"));
+    }
+    let moves = !consenter_set::is_same(config, &later);
+    *config = later;
+    Ok(moves)
 }
 
 /// Spaces the searches of one stint, each of which costs a connection to every orderer.

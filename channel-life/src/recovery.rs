@@ -1,7 +1,80 @@
-//! Recognises the block of a disaster recovery (docs/internals/disaster-recovery.md).
+//! What a node gives up in a disaster recovery, and when it may (docs/internals/disaster-recovery.md).
+//!
+//! The node is stopped meanwhile, so its `Life` learns of all this from the notes, at the next start.
+
+use std::collections::BTreeSet;
 
 use fabric_proto::common::Block;
 use fabric_proto::metadata::{metadata_value, ordered_by, parse_signatures_slot};
+use mod_smart::{GroupId, ReplicaId, View, Voters};
+
+use crate::notes::{Genesis, Left, Parting};
+
+/// The groups that one channel's recovery ends: all under which its proposal has a block.
+#[derive(Clone, Debug)]
+pub struct Fence {
+    genesis: Genesis,
+    /// Each with the id of its members under plain settings. The last is that of the recovery block.
+    groups: Vec<(GroupId, GroupId)>,
+}
+
+impl Fence {
+    /// From the group of each proposed block, and then the one that the recovery leads to. Each comes with its plain id.
+    pub fn new(genesis: Genesis, groups: impl IntoIterator<Item = (GroupId, GroupId)>) -> Self {
+        let mut groups: Vec<_> = groups.into_iter().collect();
+        groups.pop();
+        Self { genesis, groups }
+    }
+
+    /// What to note as fenced, before a signature leaves. Plain ids hold whatever settings the node gets later.
+    pub fn members(&self) -> impl Iterator<Item = GroupId> {
+        self.groups.iter().map(|(_, members)| *members)
+    }
+
+    /// The second note, which is the only one that an earlier release knows.
+    pub fn add_to(&self, left: &mut Left) {
+        for (group, _) in &self.groups {
+            left.add(self.genesis, *group, Parting::Ended);
+        }
+    }
+
+    /// Does a node with these notes know that the chain went on beyond the proposal? Its own fence does not show that.
+    #[must_use]
+    pub fn has_seen_move(&self, left: &Left, fenced: &BTreeSet<GroupId>) -> bool {
+        self.groups.last().is_some_and(|(group, members)| {
+            let has = |parting| left.has(self.genesis, *group, parting);
+            has(Parting::Moved) || has(Parting::Ended) && !fenced.contains(members)
+        })
+    }
+}
+
+/// A group that could order with this node needs no recovery. `f` liars cannot make it look so.
+#[must_use]
+pub fn may_be_alive(view: &View, running: Voters, me: Option<ReplicaId>) -> bool {
+    !running.is_empty() && view.is_quorum(running.iter().chain(me).collect())
+}
+
+/// How many members must start for the group to begin, whichever they are.
+#[must_use]
+pub fn founders(view: &View) -> usize {
+    let lightest = by_weight(view);
+    (1..view.n())
+        .find(|count| view.is_founding_quorum(lightest[..*count].iter().copied().collect()))
+        .unwrap_or(view.n())
+}
+
+/// Whether any members that can sign the recovery block are enough for the new group of the same consenters.
+#[must_use]
+pub fn any_quorum_founds(old: &View, new: &View) -> bool {
+    !old.is_quorum(by_weight(old).into_iter().rev().take(founders(new) - 1).collect())
+}
+
+/// The members, the lightest first.
+fn by_weight(view: &View) -> Vec<ReplicaId> {
+    let mut members: Vec<ReplicaId> = view.replicas().collect();
+    members.sort_by_key(|member| view.weight(*member));
+    members
+}
 
 /// Whether this is a config block that was signed in a recovery.
 #[must_use]
@@ -10,4 +83,37 @@ pub fn is_by_recovery(block: &Block) -> bool {
     signed
         .zip(block.header.as_ref())
         .is_some_and(|(signed, header)| signed.value == metadata_value(header.number, ordered_by(0)))
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    fn view(n: usize) -> View {
+        View::flat(GroupId([1; 32]), n).unwrap()
+    }
+
+    #[test]
+    fn a_fence_ends_every_group_but_the_new_one_and_is_not_taken_for_a_move() {
+        let fence = Fence::new([9; 32], [1, 2, 3].map(|it| (GroupId([it; 32]), GroupId([10 + it; 32]))));
+        let (mut left, fenced) = (Left::default(), fence.members().collect());
+        fence.add_to(&mut left);
+        assert_eq!(fenced, BTreeSet::from([GroupId([11; 32]), GroupId([12; 32])]));
+        assert!(!fence.has_seen_move(&left, &fenced));
+        assert!(fence.has_seen_move(&left, &BTreeSet::new()), "others have proven that one");
+        left.add([9; 32], GroupId([2; 32]), Parting::Moved);
+        assert!(fence.has_seen_move(&left, &fenced));
+    }
+
+    #[test]
+    fn neither_one_liar_nor_a_lone_node_itself_prevents_a_recovery() {
+        let is_alive = |n, running| may_be_alive(&view(n), Voters::from_bits(running), Some(ReplicaId(0)));
+        assert_eq!([is_alive(1, 0), is_alive(4, 0b0010), is_alive(4, 0b0110)], [false, false, true]);
+    }
+
+    #[test]
+    fn those_who_can_sign_can_begin_in_a_group_of_four_but_not_of_three() {
+        assert_eq!([4, 3].map(|n| any_quorum_founds(&view(n), &view(n))), [true, false]);
+    }
 }

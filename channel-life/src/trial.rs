@@ -34,6 +34,31 @@ pub enum Reply {
     Standing(Standing),
 }
 
+/// What a node knows by itself of the group in which a chain begins.
+#[derive(Clone, Copy, Debug)]
+pub struct FirstGroup {
+    /// What it has of the group.
+    pub ours: Standing,
+    /// Has it given the group up in a recovery?
+    pub is_fenced: bool,
+    /// Has it seen this very chain leave the group? Then the chain does not need it.
+    pub has_left: bool,
+}
+
+impl FirstGroup {
+    /// Whether the join of the genesis block with this configuration depends on [`Census::check_join`].
+    ///
+    /// # Errors
+    /// It is refused whatever the members say: the cause and the ways out.
+    pub fn needs_census(&self, config: &ChannelConfig, now: SystemTime) -> Result<bool, String> {
+        if self.is_fenced && !self.has_left {
+            let advice = advice_for_genesis(config, now);
+            return Err(format!("the ordering group of these consenters was given up in a recovery. {advice}"));
+        }
+        Ok(self.ours.has_begun && !self.has_left)
+    }
+}
+
 /// The replies of all members of a group, in the order of its view.
 #[derive(Clone, Copy, Debug)]
 pub struct Census<'a> {
@@ -172,11 +197,10 @@ pub fn check_outcomes(
 }
 
 /// What to tell an administrator whose new channel would begin in a group that is gone.
-#[must_use]
-pub fn advice_for_genesis(config: &ChannelConfig, now: SystemTime) -> String {
+fn advice_for_genesis(config: &ChannelConfig, now: SystemTime) -> String {
     format!(
-        "For a new channel, add the orderer capability {} in configtx.yaml; join an existing one with its newest config \
-         block",
+        "For a new channel, add the orderer capability {} in configtx.yaml, in the place of any earlier incarnation; \
+         join an existing one with its newest config block",
         OrdererCapabilities::incarnation_mark(advised(config, now))
     )
 }

@@ -68,6 +68,9 @@ impl Inquiry {
 }
 
 impl Standing {
+    /// At a node that has given the group up in a recovery, whatever its folder holds.
+    pub const FENCED: Self = Self { has_begun: true, votes: false, holds_channel: false };
+
     /// The payload of its frame.
     #[must_use]
     pub fn encode(&self) -> Bytes {

@@ -18,7 +18,7 @@ pub(super) struct Follower {
     join: Rc<Block>,
     turns: Turns,
     next: u64,
-    is_onboarding: bool,
+    pub why: Why,
     /// The beginning of the present turn, or of the next one.
     turn_at: Time,
     block_at: Time,
@@ -27,7 +27,7 @@ pub(super) struct Follower {
 impl Follower {
     pub fn new(join: Rc<Block>, why: Why, next: u64, attempt: usize, now: Time) -> Self {
         let turns = Turns::new(join.tip, join.era.group.view().f(), attempt, next);
-        Self { join, turns, next, is_onboarding: why == Why::Onboarding, turn_at: now, block_at: now }
+        Self { join, turns, next, why, turn_at: now, block_at: now }
     }
 }
 
@@ -104,7 +104,7 @@ impl World {
         let event = match self.survey(place, id).role() {
             _ if follower.next <= follower.join.tip.number => return Some(()),
             Role::Consenter(_) => Event::Promoted,
-            Role::Follower(_) if follower.is_onboarding => Event::Onboarded,
+            Role::Follower(_) if follower.why == Why::Onboarding => Event::Onboarded,
             Role::Follower(_) => return Some(()),
         };
         self.count(if event == Event::Promoted { "followers promoted" } else { "followers onboarded" });

@@ -9,6 +9,7 @@ use std::time::Duration;
 use anyhow::Context as _;
 use block_store::group::OrderingGroup;
 use blockcutter::Output;
+use channel_life::isolation::Cause;
 use channel_life::life::{Event, Failure, Input};
 use channel_life::takeover;
 use fabric_proto::ChannelId;
@@ -16,7 +17,7 @@ use mod_smart::{Decision, Digest, InstanceId, Sealed};
 
 use super::chain::Era;
 use super::memory::{Attached, Hosted, LeftOver, Role, State};
-use super::{Seat, World};
+use super::{Happening, Seat, World};
 use crate::queue::Place;
 
 impl World {
@@ -42,7 +43,7 @@ impl World {
         hosted.channels.extend(channel.map(|channel| (id.clone(), channel)));
         if hosted.run.is_none() {
             self.start_replica(seat, None);
-        } else if is_news && !self.take_up(seat, id) {
+        } else if is_news && self.take_up(seat, id).is_err() {
             self.hosted_mut(seat).into_iter().for_each(|hosted| drop(hosted.channels.remove(id)));
             return Err(Failure::OtherChain("the group has another chain of this name".to_owned()));
         }
@@ -66,8 +67,8 @@ impl World {
         for id in ids {
             let base = state.rules.closings().base(&id);
             let is_closed = base > before.rules.closings().base(&id) && base > notes.base(group, &id);
-            if is_closed || !self.take_up(seat, &id) {
-                self.refuse(seat, &id);
+            if let Err(cause) = if is_closed { Err(Cause::OtherGenesis) } else { self.take_up(seat, &id) } {
+                self.refuse(seat, &id, cause);
                 continue;
             }
             let Some(ledger) = self.nodes[place].disk.ledgers.get_mut(&id).filter(|_| has_reached(&id)) else {
@@ -90,33 +91,39 @@ impl World {
         state.rules.closings().bases().for_each(|(id, base)| run.dispatcher.on_base(id, base));
         run.state = state;
         for id in channels.keys().cloned().collect::<Vec<_>>() {
-            if !self.take_up(seat, &id) {
-                self.refuse(seat, &id);
+            if let Err(cause) = self.take_up(seat, &id) {
+                self.refuse(seat, &id, cause);
             }
         }
     }
 
-    /// Brings a channel's flags up to the state. False if that has another chain.
-    fn take_up(&mut self, seat @ (place, group): Seat, id: &ChannelId) -> bool {
+    /// Brings a channel's flags up to the state, unless that has another chain.
+    fn take_up(&mut self, seat @ (place, group): Seat, id: &ChannelId) -> Result<(), Cause> {
         let (ledger, base) = (self.ledger(place, id), self.nodes[place].disk.notes.base(group, id));
         let stretch =
             self.state(seat).filter(|it| it.rules.closings().base(id) >= base).and_then(|it| it.ordering.stretch(id));
         let (Some(stretch), Some(channel)) = (stretch, self.hosted(seat).and_then(|it| it.channels.get(id))) else {
-            return true;
+            return Ok(());
         };
         let fits =
             ledger.has(stretch.tip) || self.blocks.get(&stretch.tip.header_hash).is_some_and(|it| ledger.leads_to(it));
         let stored = ledger.at(stretch.opened_at.number).map(|block| block.tip.header_hash);
-        if !takeover::continues(channel.era.founded_at, stretch.opened_at, stored) || !fits {
-            return false;
+        if !takeover::continues(channel.era.founded_at, stretch.opened_at, stored) {
+            return Err(Cause::OtherGenesis);
+        }
+        if !fits {
+            return Err(Cause::OtherHistory);
         }
         if let Some(channel) = self.hosted_mut(seat).and_then(|hosted| hosted.channels.get_mut(id)) {
             (channel.is_open, channel.has_moved) = (true, channel.has_moved || stretch.is_moved);
         }
-        true
+        Ok(())
     }
 
-    fn refuse(&mut self, seat @ (place, _): Seat, id: &ChannelId) {
+    fn refuse(&mut self, seat @ (place, _): Seat, id: &ChannelId, cause: Cause) {
+        if !cause.spares_other_channels() {
+            return self.queue.after(self.now, Duration::ZERO, Happening::Crash(place));
+        }
         self.count("chains that a group turned down");
         self.hosted_mut(seat).into_iter().for_each(|hosted| drop(hosted.channels.remove(id)));
         if matches!(self.role(place, id), Some(Role::Ordering { group, .. }) if *group == seat.1) {

@@ -38,9 +38,11 @@ pub(super) struct Disk {
     pub left: BTreeMap<ChannelId, Left>,
     pub notes: Notes,
     pub fenced: BTreeSet<GroupId>,
+    /// The blocks that it has signed in recoveries, by their predecessors.
+    pub signed: BTreeMap<[u8; 32], [u8; 32]>,
     pub marks: BTreeMap<ChannelId, Mark>,
-    /// What Fabric's orderer has left.
-    pub old_chains: BTreeMap<ChannelId, Rc<Block>>,
+    /// What Fabric's orderer has left; none where its files are damaged.
+    pub old_chains: BTreeMap<ChannelId, Option<Rc<Block>>>,
     pub ledgers: BTreeMap<ChannelId, Ledger>,
     pub groups: BTreeMap<GroupId, Folder>,
 }
@@ -128,14 +130,12 @@ impl World {
             late_starts,
             began: self.now,
         });
-        if self.import(place).is_none() {
-            return;
-        }
+        let Some(mut found) = self.import(place) else { return };
         for id in self.nodes[place].disk.removing.clone() {
             drop(self.tell(place, Input::ResumeRemoval(id), None));
         }
         let joined: Vec<ChannelId> = self.nodes[place].disk.joined.keys().cloned().collect();
-        let found = joined.into_iter().map(|id| (id.clone(), Found::Joined(self.survey(place, &id)))).collect();
+        found.extend(joined.into_iter().map(|id| (id.clone(), Found::Joined(self.survey(place, &id)))));
         drop(self.tell(place, Input::Start(found), None));
         self.after_delay(Happening::Tick(place, number));
     }

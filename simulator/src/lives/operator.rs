@@ -44,6 +44,8 @@ impl World {
         if self.random.u8(..5) == 0 {
             self.migrate(&ChannelId::new("a").map_err(mishap)?)?;
         }
+        // Not in every world: a channel whose only config block is its genesis block has cases of its own.
+        let procedures_per_update = if self.random.u8(..5) == 0 { 1 } else { 8 };
         for _ in 0..self.random.u32(8..18) {
             let (name, place) = (["a", "a", "b", "b", "c"][self.random.usize(..5)], self.random.usize(..NODES));
             let id = ChannelId::new(name).map_err(mishap)?;
@@ -75,8 +77,7 @@ impl World {
                 (true, _) => _ = self.run_until(3 * self.rest_time, |_| false),
             }
             self.settle()?;
-            // Not always: a channel whose only config block is its genesis block has cases of its own.
-            if self.peers.contains_key(&id) && self.random.u8(..4) == 0 {
+            if self.peers.contains_key(&id) && self.random.u8(..procedures_per_update) == 0 {
                 self.check_update(&id)?;
             }
             if self.faulty.take().is_some() {

@@ -163,7 +163,11 @@ impl World {
                 return Ok(Some(Input::Forgotten(id.clone())));
             }
             ChannelStep::EndTakeover => disk.end_takeover(id),
-            ChannelStep::SpendTakeover => disk.marks.get_mut(id).into_iter().for_each(|mark| *mark = Mark::Spent),
+            ChannelStep::SpendTakeover => {
+                if disk.marks.contains_key(id) || disk.old_chains.contains_key(id) {
+                    disk.marks.insert(id.clone(), Mark::Spent);
+                }
+            }
             ChannelStep::CloseLedger
             | ChannelStep::LetMove(_)
             | ChannelStep::AwaitToken(_)

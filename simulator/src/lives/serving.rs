@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use channel_life::life::Why;
 use channel_life::report::MemberReport;
 use channel_life::serving::{
     self, Consenter, Evidence, Follower, Group, Heights, Judge, Member, Presence, Sources, Verdict,
@@ -36,6 +37,16 @@ impl World {
             self.wait_for("serving", "each node that says so has certified an envelope", |world| {
                 serving.iter().all(|place| world.ledger(*place, &id).next > height)
             })?;
+        }
+        Ok(())
+    }
+
+    /// A node that cannot work for a channel must say so: silence would leave it ready.
+    pub(super) fn check_complaint(&mut self, place: Place, id: &ChannelId) -> Result<(), Violation> {
+        self.wait_for("serving", "a node says how it does", |world| world.verdict(place, id).is_some())?;
+        if self.run_until(Duration::from_secs(1), |world| world.verdict(place, id).is_some_and(Verdict::is_well)) {
+            let what = format!("node {place} cannot work for {id}, and says that all is well");
+            return Err(Violation { property: "serving", what });
         }
         Ok(())
     }
@@ -140,6 +151,7 @@ impl World {
         Some(Follower {
             is_member: era.replica_at(place).is_some(),
             is_onboarding,
+            is_fenced: self.process(place)?.followers.get(id)?.why == Why::Fenced,
             sources: Sources::of(newest.collect(), era.group.view().f()),
             ..Follower::default()
         })

@@ -3,6 +3,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use channel_life::life::Found;
 use channel_life::notes::Mark;
 use channel_life::takeover;
 use fabric_proto::ChannelId;
@@ -13,8 +14,9 @@ use super::{Seat, World};
 use crate::queue::Place;
 
 impl World {
-    /// Copies the old files at a start. None if the node crashes meanwhile.
-    pub(super) fn import(&mut self, place: Place) -> Option<()> {
+    /// Copies the old files at a start, and returns the channels for which that fails. None if the node crashes meanwhile.
+    pub(super) fn import(&mut self, place: Place) -> Option<Vec<(ChannelId, Found)>> {
+        let mut failed = Vec::new();
         for (id, newest) in self.nodes[place].disk.old_chains.clone() {
             let disk = &mut self.nodes[place].disk;
             if !takeover::imports(disk.marks.get(&id).copied(), disk.joined.contains_key(&id))
@@ -23,6 +25,10 @@ impl World {
                 continue;
             }
             let ledger = disk.ledgers.entry(id.clone()).or_default();
+            let Some(newest) = newest else {
+                failed.push((id, Found::NotTakenOver("its files are damaged".to_owned())));
+                continue;
+            };
             ledger.take_certified(&newest);
             let mark = Mark::Asking(ledger.next - 1);
             self.burn_fuse(place)?;
@@ -30,7 +36,7 @@ impl World {
             self.burn_fuse(place)?;
             self.nodes[place].disk.joined.insert(id, Rc::clone(newest.at(0)?));
         }
-        Some(())
+        Some(failed)
     }
 
     /// Fetches the later blocks of the members that answer, and votes for the newest when it is time.

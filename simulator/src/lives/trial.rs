@@ -5,7 +5,7 @@ use std::rc::Rc;
 use block_store::group::OrderingGroup;
 use bytes::Bytes;
 use channel_life::notes::Note;
-use channel_life::trial::{self, Census, Outcome, Reply, Standing, TRIAL_TIME};
+use channel_life::trial::{self, Census, FirstGroup, Outcome, Reply, Standing, TRIAL_TIME};
 use fabric_channel::ChannelConfig;
 use fabric_proto::ChannelId;
 
@@ -24,8 +24,9 @@ struct Part {
 impl World {
     pub(super) fn standing(&self, seat @ (place, group): Seat) -> Standing {
         let (disk, replica) = (&self.nodes[place].disk, self.run_of(seat).map(|run| &run.replica));
+        // All settings here are plain ones, so the id is the plain id.
         if disk.fenced.contains(&group) {
-            return Standing { has_begun: true, ..Standing::default() };
+            return Standing::FENCED;
         }
         Standing {
             has_begun: disk.notes.has_begun(group) || replica.is_some_and(|replica| replica.delivered().0 > 0),
@@ -58,7 +59,8 @@ impl World {
         let (group, id) = (&join.era.group, join.era.channel());
         let ours = self.standing((place, group.id()));
         let has_left = self.nodes[place].disk.left.get(id).is_some_and(|left| left.has_chain(join.tip.header_hash));
-        if join.tip.number > 0 || !ours.has_begun || has_left {
+        let first = FirstGroup { ours, is_fenced: self.nodes[place].disk.fenced.contains(&group.plain_id()), has_left };
+        if join.tip.number > 0 || !first.needs_census(&join.era.config, self.date())? {
             return Ok(());
         }
         Census { view: group.view(), replies: &self.census(group, id) }.check_join(

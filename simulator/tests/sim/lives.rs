@@ -23,11 +23,13 @@ fn channels_go_on_whatever_their_operator_does_by_the_manual() {
         "joins refused",
         "late starts",
         "moves that others had to prove",
+        "nodes started behind their fence",
         "nodes that hung",
         "procedures beside a faulty member",
         "remedies taken",
         "sites restored without their journals",
         "state transfers",
+        "takeovers that failed at a node",
     ];
     assert!(rare.iter().all(|what| summary.counts.contains_key(what)), "{}", summary.report());
 }

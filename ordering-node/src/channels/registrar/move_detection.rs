@@ -17,7 +17,6 @@ use block_store::verified_chain::VerifiedChain;
 use channel_life::life::Event;
 use channel_life::missed_move::{self, Searches};
 use channel_life::notes::Mark;
-use fabric_channel::{BlockVerifier, ChannelConfig, consenter_set};
 use fabric_proto::ChannelId;
 use fabric_proto::common::{Block, BlockHeader};
 use fabric_proto::metadata::last_config_index;
@@ -117,21 +116,12 @@ async fn moves_behind(source: &Source, known: &VerifiedChain) -> anyhow::Result<
     }
     let mut config = known_config.clone();
     for number in numbers.into_iter().rev() {
-        // If one malicious node can satisfy the policy, the block proves nothing.
-        if channel_life::guard::weak_policy(&config).is_some() {
-            return Ok(false);
-        }
         blocks.seek(Seek::range(number, number)).await?;
         let block = the_one(&mut blocks).await?;
-        BlockVerifier::new(&config).verify_block(&block, number, None)?;
-        let later = ChannelConfig::from_block(&block)?;
-        anyhow::ensure!(later.channel_id() == known_config.channel_id(), "block {number} configures another channel");
-        if !consenter_set::is_same(&config, &later) {
-            // A channel of the same name may have had the same consenters before.
+        if missed_move::advance(&mut config, number, &block).map_err(anyhow::Error::msg)? {
             follows(&mut blocks, known, &block.header.unwrap_or_default()).await?;
             return Ok(true);
         }
-        config = later;
     }
     Ok(false)
 }

@@ -10,7 +10,7 @@ use block_store::group::{OrderingGroup, contact_of, ordering_group_after};
 use block_store::ledger::Ledger;
 use blockcutter::limits::CONFIG_BLOCK_BYTES_MAX;
 use channel_life::notes::Note;
-use channel_life::trial::{self, Census, Inquiry, Outcome, Proposal, Reply, Standing, TRIAL_TIME};
+use channel_life::trial::{self, Census, FirstGroup, Inquiry, Outcome, Proposal, Reply, Standing, TRIAL_TIME};
 use fabric_channel::{ChannelConfig, bounds, config_transaction, consenter_set};
 use fabric_proto::{ChannelId, Envelope};
 use frontend_shim::links::trial::{OwnNode, Way, inquire};
@@ -109,18 +109,15 @@ impl Inner {
     pub(super) async fn check_first_group(&self, join: &JoinBlock) -> anyhow::Result<()> {
         // A configuration that names no group is refused later, with its reason.
         let Ok(group) = ordering_group_after(&join.config, 0, self.hosting.settings()) else { return Ok(()) };
-        let ours = self.standing(group.id(), group.plain_id());
-        if join.number > 0 || !ours.has_begun || self.store.left(join.config.channel_id())?.has_chain(join.header_hash)
-        {
+        let (id, ours, now) =
+            (join.config.channel_id(), self.standing(group.id(), group.plain_id()), SystemTime::now());
+        let is_fenced = self.store.fenced()?.contains(&group.plain_id());
+        let first = FirstGroup { ours, is_fenced, has_left: self.store.left(id)?.has_chain(join.header_hash) };
+        if join.number > 0 || !first.needs_census(&join.config, now).map_err(anyhow::Error::msg)? {
             return Ok(());
         }
-        let advice = trial::advice_for_genesis(&join.config, SystemTime::now());
-        let is_fenced = self.store.fenced()?.contains(&group.plain_id());
-        ensure!(!is_fenced, "the ordering group of these consenters was given up in a recovery. {advice}");
-        let replies = self.census(&group, join.config.channel_id()).await;
-        Census { view: group.view(), replies: &replies }
-            .check_join(&join.config, ours.votes, SystemTime::now())
-            .map_err(anyhow::Error::msg)
+        let census = Census { view: group.view(), replies: &self.census(&group, id).await };
+        census.check_join(&join.config, ours.votes, now).map_err(anyhow::Error::msg)
     }
 
     /// Has this node given up the group with this plain id? In doubt it has. Reads files.
@@ -130,7 +127,7 @@ impl Inner {
 
     fn standing(&self, group: GroupId, members: GroupId) -> Standing {
         match self.is_fenced(members) {
-            true => Standing { has_begun: true, ..Standing::default() },
+            true => Standing::FENCED,
             false => self.hosting.standing(group),
         }
     }

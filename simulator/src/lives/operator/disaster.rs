@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use channel_life::incarnation;
-use channel_life::notes::Parting;
+use channel_life::recovery::Fence;
 use fabric_channel::recovery::{ChainEnd, Memory, Proposal};
 use fabric_proto::metadata::ordered_by;
 
@@ -32,9 +32,17 @@ impl World {
         let may_lack_one = self.peers.values().all(|peer| peer.newest.era.members().count() == NODES);
         let (order, absent) = (self.in_some_order(), usize::from(may_lack_one && self.random.bool()));
         let (absent, signers) = order.split_at(absent);
+        let mut recoveries = Vec::new();
         for certified in self.peers.values().map(|peer| Rc::clone(&peer.newest)).collect::<Vec<_>>() {
             let block = self.propose(&certified, signers).map_err(mishap)?;
-            self.sign_and_apply(&certified, &block, signers).map_err(mishap)?;
+            self.sign(&certified, &block, signers).map_err(mishap)?;
+            recoveries.push((certified, block));
+        }
+        if self.random.bool() {
+            self.start_before_apply(signers)?;
+        }
+        for (certified, block) in recoveries {
+            self.apply(&certified, &block, signers);
             absent.iter().for_each(|place| {
                 if !self.ledger(*place, block.era.channel()).leads_to(&block) {
                     self.count("nodes restored because a recovery had left their blocks out");
@@ -61,27 +69,51 @@ impl World {
         end.made_by_others(envelope, ordered_by(0), Some(config))
     }
 
-    fn sign_and_apply(&mut self, certified: &Rc<Block>, block: &Rc<Block>, signers: &[Place]) -> anyhow::Result<()> {
-        let (era, next) = (&certified.era, certified.tip.number + 1);
-        let blocks: Vec<_> = (next..).map_while(|number| block.at(number)).collect();
-        let proposal = Proposal::check(
-            end_of(certified),
-            blocks.iter().map(|block| block.delivered()).collect::<anyhow::Result<_>>()?,
-        )?;
+    fn sign(&mut self, certified: &Rc<Block>, block: &Rc<Block>, signers: &[Place]) -> anyhow::Result<()> {
+        let delivered = proposed(certified, block).map(|block| block.delivered());
+        let proposal = Proposal::check(end_of(certified), delivered.collect::<anyhow::Result<_>>()?)?;
+        let groups = [certified].into_iter().chain(proposed(certified, block)).map(|block| &block.era.group);
+        let fence = Fence::new(block.era.genesis, groups.map(|group| (group.id(), group.plain_id())));
         for place in signers {
-            let (id, disk) = (era.channel(), &mut self.nodes[*place].disk);
-            let ledger = disk.ledgers.entry(id.clone()).or_default();
-            let held = ledger.newest.iter().map(|it| (it.tip.number, it.tip.header_hash)).collect();
-            proposal.consent(&Memory { held, ..Memory::default() })?;
-            ledger.take_certified(block);
+            let (id, disk) = (block.era.channel(), &mut self.nodes[*place].disk);
+            let (ledger, left) =
+                (disk.ledgers.entry(id.clone()).or_default(), disk.left.entry(id.clone()).or_default());
+            ledger.take_certified(certified);
             disk.joined.entry(id.clone()).or_insert(Rc::clone(block.at(0).context("a genesis block")?));
-            disk.fenced.insert(era.group.plain_id());
-            disk.left.entry(id.clone()).or_default().add(era.genesis, era.group.id(), Parting::Ended);
+            let held = ledger.newest.iter().map(|it| (it.tip.number, it.tip.header_hash)).collect();
+            let has_seen_move = fence.has_seen_move(left, &disk.fenced);
+            proposal.consent(&Memory { held, signed: disk.signed.clone(), has_seen_move })?;
+            disk.fenced.extend(fence.members());
+            fence.add_to(left);
+            disk.signed.extend(proposal.links());
         }
-        self.blocks.insert(block.tip.header_hash, Rc::clone(block));
-        blocks.into_iter().for_each(|block| self.on_certified(block));
         Ok(())
     }
+
+    /// The operators take their signatures for the end of it.
+    fn start_before_apply(&mut self, signers: &[Place]) -> Done {
+        self.count("nodes started behind their fence");
+        signers.iter().for_each(|place| self.start(*place));
+        for era in self.peers.values().map(|peer| Rc::clone(&peer.newest.era)).collect::<Vec<_>>() {
+            let mut fenced = era.members().filter(|place| signers.contains(place));
+            fenced.try_for_each(|place| self.check_complaint(place, era.channel()))?;
+        }
+        signers.iter().for_each(|place| self.stop(*place));
+        Ok(())
+    }
+
+    fn apply(&mut self, certified: &Block, block: &Rc<Block>, signers: &[Place]) {
+        for place in signers {
+            self.nodes[*place].disk.ledgers.entry(block.era.channel().clone()).or_default().take_certified(block);
+        }
+        self.blocks.insert(block.tip.header_hash, Rc::clone(block));
+        proposed(certified, block).for_each(|block| self.on_certified(block));
+    }
+}
+
+/// The tail, and then the recovery block.
+fn proposed<'a>(certified: &Block, block: &'a Rc<Block>) -> impl Iterator<Item = &'a Rc<Block>> + use<'a> {
+    (certified.tip.number + 1..).map_while(|number| block.at(number))
 }
 
 fn end_of(Block { tip, era, .. }: &Block) -> ChainEnd {

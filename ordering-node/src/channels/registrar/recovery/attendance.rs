@@ -7,9 +7,10 @@ use anyhow::{Context as _, anyhow, ensure};
 use block_store::group::OrderingGroup;
 use channel_life::Signers;
 use channel_life::guard::{self, Known};
+use channel_life::recovery::{any_quorum_founds, founders};
 use fabric_channel::recovery::Proposal;
-use fabric_channel::{ChannelConfig, name_consenters};
-use mod_smart::{ReplicaId, View, Voters};
+use fabric_channel::{ChannelConfig, Consenter, name_consenters};
+use mod_smart::Voters;
 
 use super::StoppedNode;
 use super::chain::Chain;
@@ -49,7 +50,7 @@ impl StoppedNode {
         let mut warnings = guard::check_update(&last.config, next, known).context("the update is refused")?;
         let is_flawless = configs.iter().all(|config| guard::warnings(config, known).is_empty());
         // Then `apply` waits for enough operators by itself, and without them no other proposal would do better.
-        if is_flawless && any_quorum_founds(old, new) {
+        if is_flawless && have_same_consenters(old, new) && any_quorum_founds(old.view(), new.view()) {
             return Ok(warnings);
         }
         let absent = name_consenters(&ids(next, &[false]));
@@ -75,25 +76,6 @@ impl StoppedNode {
     }
 }
 
-/// How many members must start for the group to begin, whichever they are.
-pub(super) fn founders(view: &View) -> usize {
-    let lightest = by_weight(view);
-    (1..view.n())
-        .find(|count| view.is_founding_quorum(lightest[..*count].iter().copied().collect()))
-        .unwrap_or(view.n())
-}
-
-/// Whether the consenters stay, and any that can sign the recovery block are enough for the new group.
-fn any_quorum_founds(old: &OrderingGroup, new: &OrderingGroup) -> bool {
-    let keys =
-        |group: &OrderingGroup| -> Vec<_> { group.consenters().iter().map(|it| it.pinned_key().clone()).collect() };
-    let too_few = by_weight(old.view()).into_iter().rev().take(founders(new.view()) - 1);
-    keys(old) == keys(new) && !old.view().is_quorum(too_few.collect())
-}
-
-/// The members, the lightest first.
-fn by_weight(view: &View) -> Vec<ReplicaId> {
-    let mut members: Vec<ReplicaId> = view.replicas().collect();
-    members.sort_by_key(|member| view.weight(*member));
-    members
+fn have_same_consenters(old: &OrderingGroup, new: &OrderingGroup) -> bool {
+    old.consenters().iter().map(Consenter::pinned_key).eq(new.consenters().iter().map(Consenter::pinned_key))
 }

@@ -8,7 +8,7 @@ use block_store::certificate::CertificateVerifier;
 use block_store::group::{OrderingGroup, contact_of};
 use block_store::ledger::Tip;
 use block_store::verified_chain::good_signatures;
-use channel_life::notes::{Genesis, Parting};
+use channel_life::recovery::{Fence, may_be_alive};
 use fabric_channel::recovery::{Memory, Proposal, Proposed};
 use fabric_channel::{BlockVerifier, ChannelConfig, Consenter};
 use fabric_proto::common::{Block, Metadata, MetadataSignature};
@@ -107,18 +107,12 @@ impl StoppedNode {
         let certified = tip_of(&chain.end_before(chain.ledger.certified_height())?);
         let mut held = self.tail(chain)?.held;
         held.insert(0, (certified.number, certified.header_hash));
-        let groups = chain.groups(proposal)?;
-        let [.., old, _] = &groups[..] else { bail!("no proposal") };
-        let (left, is_fenced) = (self.store.left(chain.id())?, self.store.fenced()?.contains(&old.plain_id()));
-        // A fence writes the second note too.
-        let genesis = genesis_of(chain)?;
-        let has_seen_move =
-            left.has(genesis, old.id(), Parting::Moved) || !is_fenced && left.has(genesis, old.id(), Parting::Ended);
+        let fence = fence_of(chain, &chain.groups(proposal)?)?;
+        let has_seen_move = fence.has_seen_move(&self.store.left(chain.id())?, &self.store.fenced()?);
         let consent = proposal.consent(&Memory { held, signed: self.store.signed()?, has_seen_move });
         consent.context("this node does not sign (docs/disaster-recovery.md#a-node-does-not-sign)")
     }
 
-    /// A group that could order with this node needs no recovery. `f` liars cannot make it look so.
     async fn check_stopped(&self, group: &OrderingGroup, config: &ChannelConfig) -> anyhow::Result<()> {
         let me = self.keys.membership(group).map(|membership| membership.me);
         let runs = async |consenter: &Consenter| {
@@ -134,11 +128,11 @@ impl StoppedNode {
                 "this consenter runs at {address}: stop it, and give this command the configuration that it runs with"
             );
         }
-        let there = group.view().replicas().zip(&answers).filter(|(at, answer)| answer.is_some() || me == Some(*at));
+        let there = group.view().replicas().zip(&answers).filter(|(_, answer)| answer.is_some());
         let there: Voters = there.map(|(replica, _)| replica).collect();
         let running: Vec<String> = answers.into_iter().flatten().collect();
         ensure!(
-            running.is_empty() || !group.view().is_quorum(there),
+            !may_be_alive(group.view(), there, me),
             "its group may be alive: the consenters at {} run, and are a quorum with this node. If they cannot order, \
              stop them first",
             running.join(", ")
@@ -148,20 +142,18 @@ impl StoppedNode {
 
     /// Durably gives up all of these groups but the last.
     fn fence(&self, chain: &Chain, groups: &[OrderingGroup]) -> anyhow::Result<()> {
-        let old = groups.split_last().map_or(groups, |(_, old)| old);
+        let fence = fence_of(chain, groups)?;
         chain.ledger.sync()?;
-        self.store.note_fenced(old.iter().map(OrderingGroup::plain_id)).context("cannot fence this node")?;
-        // An earlier release knows only this note.
+        self.store.note_fenced(fence.members()).context("cannot fence this node")?;
         let mut left = self.store.left(chain.id())?;
-        for group in old {
-            left.add(genesis_of(chain)?, group.id(), Parting::Ended);
-        }
+        fence.add_to(&mut left);
         self.store.note_left(chain.id(), &left).context("cannot fence this node")
     }
 }
 
-fn genesis_of(chain: &Chain) -> anyhow::Result<Genesis> {
-    Ok(chain.ledger.read(0)?.context("the ledger has no first block")?.header.hash())
+fn fence_of(chain: &Chain, groups: &[OrderingGroup]) -> anyhow::Result<Fence> {
+    let genesis = chain.ledger.read(0)?.context("the ledger has no first block")?.header.hash();
+    Ok(Fence::new(genesis, groups.iter().map(|group| (group.id(), group.plain_id()))))
 }
 
 /// The number of the block, the block as it is stored, and its certificate.

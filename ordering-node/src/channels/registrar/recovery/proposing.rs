@@ -8,6 +8,7 @@ use block_store::ledger::Tip;
 use bytes::Bytes;
 use channel_life::guard::weak_policy;
 use channel_life::incarnation;
+use channel_life::recovery::founders;
 use fabric_channel::authoring::edit::{ConsenterSelector, remove_consenter, set_incarnation};
 use fabric_channel::authoring::{Outcome, SignedUpdate, UpdateDraft};
 use fabric_channel::recovery::{ChainEnd, Memory, Proposal, merge_tails};
@@ -16,7 +17,6 @@ use fabric_proto::common::{Block, SignatureHeader};
 use fabric_proto::{Envelope, canonical};
 
 use super::StoppedNode;
-use super::attendance::founders;
 use super::chain::{Chain, tip_of};
 use super::copying::check_anchor;
 use crate::channels::registrar::join_block::group_of;
