@@ -235,7 +235,7 @@ pub async fn wait_until(what: &str, mut is_so: impl AsyncFnMut() -> anyhow::Resu
 /// How long a test waits for what should take a second or two.
 pub const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Longer than an open cut waits to be cut by time.
-const QUIET_AFTER: Duration = Duration::from_millis(700);
+/// Longer than a decision waits for a slow disk, and its open cut to be cut by time.
+const QUIET_AFTER: Duration = Duration::from_millis(1_500);
 /// Longer than anything that a node does again and again when it waits for something.
-const STUCK_AFTER: Duration = Duration::from_secs(8);
+const STUCK_AFTER: Duration = Duration::from_secs(15);

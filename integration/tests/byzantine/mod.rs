@@ -79,9 +79,10 @@ async fn a_silent_node_is_not_waited_for_and_is_named() {
     let load = begin(&network).await;
     for id in HONEST {
         wait_for_line(&network, id, &format!("no session with {}: the node is silent", named(&network))).await;
+        let has_failed = async || Ok(mesh_peer(&network, id).await["dials_failed"].as_u64() > Some(0));
+        wait_until("a dial has failed", has_failed).await.unwrap();
         let peer = mesh_peer(&network, id).await;
         assert_eq!(peer["connected"], Value::Bool(false), "{peer}");
-        assert!(peer["dials_failed"].as_u64().unwrap() > 0, "{peer}");
         assert!(!liar_as_seen_by(&network, id).await.connected);
     }
     all_is_well(&network, load).await;

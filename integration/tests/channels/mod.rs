@@ -69,6 +69,7 @@ async fn a_channel_that_is_removed_is_gone_there_goes_on_elsewhere_and_can_be_jo
         nodes.at(id).join(genesis.clone()).await.unwrap();
     }
     nodes.order(2, "first", 20).await;
+    nodes.chain_of("first", &[1, 2, 3, 4], 20).await;
     let (first, unknown) = (nodes.id("first"), nodes.id("unknown"));
     assert!(matches!(nodes.at(2).remove(&unknown).await, Err(RemoveError::NotFound)));
     nodes.at(2).remove(&first).await.unwrap();

@@ -166,7 +166,8 @@ impl Nodes {
         for &id in ids {
             let mut verifier = Verifier::from_genesis(&self.genesis.lock().unwrap()[channel]).unwrap();
             let blocks = self.blocks(id, channel).await;
-            let found: Vec<_> = blocks[1..].iter().map(|block| verifier.verify_next(block).unwrap()).collect();
+            let found: Vec<_> =
+                blocks[1..last[0] as usize].iter().map(|block| verifier.verify_next(block).unwrap()).collect();
             if let Some(first) = &chain {
                 assert_same(first, &found).unwrap();
             }

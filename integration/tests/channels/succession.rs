@@ -35,9 +35,9 @@ async fn a_consenter_is_removed_and_comes_back_under_load_and_nothing_is_lost_or
     let send = |id| nodes.keep_sending(id, "first", &enough);
     let (last, one, two, three) = tokio::join!(moving, send(1), send(2), send(3));
 
-    let chain = nodes.one_chain("first", &[1, 2, 3, 4]).await;
-    let found = occurrences(&chain);
     let sent: Vec<&Bytes> = last.iter().chain(&one).chain(&two).chain(&three).collect();
+    // With the 20 envelopes before each of the two updates.
+    let found = occurrences(&nodes.chain_of("first", &[1, 2, 3, 4], sent.len() + 2 * (20 + 1)).await);
     assert!([&one, &two, &three].iter().all(|taken| !taken.is_empty()), "somebody sent nothing");
     assert!(sent.iter().all(|envelope| found.get(&key_of(envelope)) == Some(&1)));
     // The same consenters as at first, and another group.

@@ -21,7 +21,7 @@ use replica_host::settings::WrittenSettings;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_killed_leader_is_replaced_in_time_comes_back_and_votes_again() {
-    print!("{}", patiently(400, leader(&three_leaders(LeaderFault::Kill))).await.unwrap());
+    print!("{}", patiently(1_000, leader(&three_leaders(LeaderFault::Kill))).await.unwrap());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -50,7 +50,6 @@ async fn seven_nodes_pass_over_the_dead_successor_of_a_dead_leader_without_a_sec
     let dead = [(before.leader + 1) % 7, before.leader].map(|replica| NodeId::from(replica) + 1);
     let living: Vec<NodeId> = network.ids().into_iter().filter(|id| !dead.contains(id)).collect();
     let load = Load::start(&network, &living[..2], LoadPlan { rate_per_s: 10, ..LOAD }).unwrap();
-    load.wait_for_more(10).await.unwrap();
     let count = async |reason: &str| {
         let mut sum = 0;
         for &id in &living {

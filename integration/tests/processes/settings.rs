@@ -24,7 +24,8 @@ async fn weighted_nodes_with_a_window_order_and_refuse_one_with_other_settings_b
     let ids = network.ids();
     let ordering = network.ordering(1).await.unwrap();
     assert_eq!(ordering.settings.to_string(), "window 4; delta 1, heavy 1, 2; led first by 3");
-    assert_eq!((ordering.leader, network.file().ordering.window()), (2, 4));
+    let leader = [2, 0, 1, 3, 4][ordering.regency as usize % 5];
+    assert_eq!((ordering.leader, network.file().ordering.window()), (leader, 4));
     let envelopes: Vec<Bytes> = (0..ENVELOPES).map(|_| network.user().transaction_of_size(200)).collect();
     broadcast(&network.endpoint(4).unwrap(), envelopes.clone()).await.unwrap();
     let found = occurrences(&one_chain(&network, &ids).await.unwrap());

@@ -117,8 +117,8 @@ async fn the_administrator_gets_the_remedy_for_a_move_whose_trial_runs_out_of_ti
     orderers.check_chain(&sent).await;
     let genesis = orderers.another_genesis();
     make_again(&mut orderers, genesis).await;
-    orderers.kill(4);
     let sent = orderers.order(1, 1).await;
+    orderers.kill(4);
     let (_, why) = answer(&orderers.endpoint(1), orderers.update(&orderers.genesis, &["incarnation"])).await.unwrap();
     assert!(why.contains("has not shown that it can decide") && why.contains("incarnation --to "), "{why}");
     assert_eq!(orderers.check_chain_at(&[1, 2, 3], &sent).await, 2);

@@ -127,6 +127,9 @@ async fn a_node_that_was_away_or_lost_everything_finds_where_its_channel_has_gon
     orderers.check_chain(&sent).await;
     orderers.start_again(5).await;
     assert_eq!(join(orderers.admin(5), &genesis).await.status, 201);
+    for id in 1..=4 {
+        orderers.wait_until_ready(id).await;
+    }
     orderers.kill(3);
     sent.extend(orderers.order(1, 10).await);
     let add = [vec!["consenter".to_owned(), "add".to_owned()], orderers.described(5, 5)].concat();

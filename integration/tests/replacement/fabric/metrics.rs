@@ -56,6 +56,9 @@ async fn the_metrics_of_smartbft_follow_blocks_and_a_change_of_leader() {
         assert!(seen.sum(name) > 0.0, "{name}");
     }
 
+    for id in 1..=4 {
+        orderers.wait_until_ready(id).await;
+    }
     let leader = seen.sum("consensus_smartbft_view_leader_id") as u16;
     orderers.stop(leader, Signal::SIGTERM).await;
     let other = leader % ORDERERS + 1;

@@ -46,6 +46,9 @@ async fn four_nodes_lose_three_disks_and_order_again_and_nobody_forks_them_after
     }
     let mut sent = orderers.order(1, 5).await;
     orderers.check_chain(&sent).await;
+    for id in 1..=4 {
+        orderers.wait_until_ready(id).await;
+    }
 
     let enough = CancellationToken::new();
     let client = keep_sending(&orderers, enough.clone());

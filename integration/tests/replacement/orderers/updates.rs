@@ -30,7 +30,7 @@ impl Orderers {
 
     /// Has a node take the first update of the channel, and waits until all nodes serve the block that brings it.
     pub async fn put_in_force(&self, at: u16, update: Bytes) {
-        broadcast(&self.endpoint(at), [update]).await.unwrap();
+        self.send_update(at, update).await;
         let since = Instant::now();
         for id in 1..=ORDERERS {
             while !self.blocks(id).await.unwrap_or_default().iter().skip(1).any(|block| is_config(block)) {
@@ -56,12 +56,22 @@ impl Orderers {
     pub async fn change(&self, at: u16, wish: &[&str]) -> Vec<u8> {
         let since = Instant::now();
         let before = self.config_block(at).await.unwrap();
-        broadcast(&self.endpoint(at), [self.update(&before, wish)]).await.unwrap();
+        self.send_update(at, self.update(&before, wish)).await;
         loop {
             if let Some(now) = self.config_block(at).await.filter(|now| *now != before) {
                 return now;
             }
             assert!(since.elapsed() < PATIENCE, "orderer {at}: {}", tail(&self.said(at), 20));
+            tokio::time::sleep(POLL).await;
+        }
+    }
+
+    /// Waits while the node does not serve the channel yet. It submits nothing then.
+    async fn send_update(&self, at: u16, update: Bytes) {
+        let since = Instant::now();
+        while let Err(error) = broadcast(&self.endpoint(at), [update.clone()]).await {
+            let why = format!("{error:#}");
+            assert!(why.contains("cannot serve channel") && since.elapsed() < PATIENCE, "{why}");
             tokio::time::sleep(POLL).await;
         }
     }

@@ -19,6 +19,9 @@ async fn a_node_without_a_quorum_ends_strict_streams_and_refuses_envelopes_until
     let mut strict = orderers.read(2, &orderers.user, height).await;
     let mut lenient = orderers.read(2, &orderers.user.clone().best_effort(), height).await;
 
+    for id in 1..=4 {
+        orderers.wait_until_ready(id).await;
+    }
     // One node is gone and the channel is idle.
     orderers.kill(1);
     let mut read = 0;

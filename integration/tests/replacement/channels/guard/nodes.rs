@@ -119,7 +119,7 @@ async fn superseded_certificates_are_revoked_only_after_the_channel_names_their_
     orderers.check_chain(&sent).await;
     let warning = format!("the signatures of consenter 4 at {} do not count", orderers.address(4));
     assert!(get(orderers.operations(1), "/status.json").await.text().contains(&warning));
-    assert!(orderers.said(1).contains(&warning));
+    wait_until(&warning, async || Ok(orderers.said(1).contains(&warning))).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
