@@ -192,7 +192,10 @@ impl Life {
             self.orderers.wait_until_ready(id).await;
         }
         for (id, group) in &self.deleted {
-            assert!(!self.orderers.data(*id).join("groups").join(group).exists(), "{group:?} is born again at {id}");
+            // While a quorum has the group, the node may return to it, and takes no part in a founding.
+            let is_back = self.orderers.data(*id).join("groups").join(group).exists();
+            let rejoins = format!("of which it has no journal group={}", &group.to_string_lossy()[..8]);
+            assert!(!is_back || self.orderers.said(*id).contains(&rejoins), "{group:?} is born again at {id}");
         }
     }
 
