@@ -122,7 +122,6 @@ impl Plan {
             // What it leaves over is still in a journal when the new group has forgotten it.
             steps.push((Step::Move, order[0]));
         }
-        // None of these is named by a mutant, whose life must keep its steps.
         if matches!(number % 19, 1 | 5 | 6 | 10) {
             // The first change needs a level, and the second does not.
             for at in [number as usize / 3 % 3, STEPS_TAKEN - 1] {
@@ -132,7 +131,6 @@ impl Plan {
         let has_bystander = number % 5 == 2 && !has_frontend;
         let has_short_log = !is_long && number % 3 != 2;
         let (is_raised, has_short_rest) = (number % 13 > 5, number % 11 > 5);
-        // The lives that mutants name are all in the last two cases.
         let (level, rises_before) = match (is_raised, number % 17) {
             (true, 2 | 10 | 14 | 16) => (Some(Level::FORGETTING), None),
             (true, 0 | 7 | 12) => (Some(Level::FORGETTING), Some(STEPS_TAKEN / 2)),
