@@ -102,6 +102,13 @@ pub struct Search {
 }
 
 impl Search {
+    /// Whether the former group still takes envelopes of the channel. A later one would enter the chain beyond the blocks that
+    /// are searched, and so come again after every start. Or those blocks are pruned, and a start would drop it.
+    #[must_use]
+    pub const fn covers_new_envelopes(self) -> bool {
+        self.height.saturating_sub(self.last + 1).saturating_mul(self.per_block) <= self.memory as u64
+    }
+
     /// Drops what was ordered soon after the move, or shortly before it if the new group may have forgotten that. `read`
     /// gives the envelopes of a block, unless it is pruned.
     ///
@@ -140,6 +147,12 @@ const MEMORIES_AFTER_A_MOVE: usize = 4;
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_former_group_takes_envelopes_only_while_the_new_one_cannot_have_forgotten_the_move() {
+        let takes = |height| Search { last: 3, height, per_block: 2, memory: 6 }.covers_new_envelopes();
+        assert_eq!([0, 4, 7, 8].map(takes), [true, true, true, false]);
+    }
 
     #[test]
     fn what_was_left_over_and_ordered_since_is_not_passed_on_again() {

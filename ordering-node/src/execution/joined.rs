@@ -9,6 +9,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use arc_swap::{ArcSwap, ArcSwapOption};
 use block_store::ledger::{Ledger, Tip};
 use blockcutter::Command;
+use blockcutter::limits::ORDERED_DIGESTS_MAX;
+use channel_life::resubmission::Search;
 use channel_life::serving::{Reason, Verdict};
 use fabric_proto::ChannelId;
 use frontend_shim::channels::{Channel, ChannelState};
@@ -67,6 +69,12 @@ impl JoinedChannel {
             tip = moved.wait_for(Option::is_some) => *tip.ok()?,
             () = self.removed() => None,
         }
+    }
+
+    /// Where to look for what was left over when the channel moved with block `last`.
+    pub(crate) fn search_after(&self, last: u64) -> Search {
+        let per_block = u64::from(self.served.config().batch_size().max_message_count);
+        Search { last, height: self.ledger.height(), per_block, memory: ORDERED_DIGESTS_MAX }
     }
 
     /// Waits until the channel is stuck for lack of blocks that nobody gives.

@@ -39,7 +39,11 @@ impl SessionHost {
             let _entered = Stage::Decode.enter();
             let (request, commands) = check(bytes, sender, group, &keyring, &validator)?;
             let rules = validator.rules();
-            if !commands.iter().all(|command| rules.can_carry(command, |id| channels.get(id).is_some())) {
+            let passes_on = |id: &ChannelId| {
+                let moved = channels.get(id).zip(rules.stretch(id));
+                moved.is_some_and(|(channel, stretch)| channel.search_after(stretch.tip.number).covers_new_envelopes())
+            };
+            if !commands.iter().all(|command| rules.can_carry(command, passes_on)) {
                 return Ok(None);
             }
             observer.on_request(&request, commands, sender.is_ours);

@@ -82,7 +82,11 @@ impl World {
             return;
         };
         let is_deserted = !hosted.channels.is_empty() && hosted.channels.values().all(|channel| channel.has_moved);
-        if is_deserted || !state.rules.can_carry(&submission.command, |id| hosted.channels.contains_key(id)) {
+        let passes_on = |id: &ChannelId| {
+            let last = state.tip(id).filter(|_| hosted.channels.contains_key(id));
+            last.is_some_and(|last| self.ledger(seat.0, id).search_after(last.number).covers_new_envelopes())
+        };
+        if is_deserted || !state.rules.can_carry(&submission.command, passes_on) {
             self.count("requests that a node could not carry");
         } else if state.rules.has_reached(channel, *sequence) {
             let (request, channel) = (submission.request.clone(), channel.clone());

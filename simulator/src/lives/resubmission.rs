@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use channel_life::resubmission::{Onward, Search, time_in_memory};
 
-use super::chain::MEMORY;
+use super::chain::{Ledger, MEMORY};
 use super::memory::LeftOver;
 use super::{Seat, World};
 
@@ -58,7 +58,7 @@ impl World {
         if left.is_replay && ledger.first > next.founded_at.number + 1 {
             return Some(());
         }
-        let search = Search { last: next.founded_at.number, height: ledger.height(), per_block: 1, memory: MEMORY };
+        let search = ledger.search_after(next.founded_at.number);
         let read = |number| {
             Ok::<_, Infallible>(ledger.at(number).filter(|_| number >= ledger.first).map(|block| block.data.clone()))
         };
@@ -66,6 +66,12 @@ impl World {
         let Some(envelope) = due.pop() else { return Some(()) };
         left.submission = Some(self.submit(&route, route.envelopes(left.sequence, envelope)));
         None
+    }
+}
+
+impl Ledger {
+    pub(super) fn search_after(&self, last: u64) -> Search {
+        Search { last, height: self.height(), per_block: 1, memory: MEMORY }
     }
 }
 

@@ -7,9 +7,8 @@ use std::time::{Duration, Instant};
 use block_store::body::read_body;
 use block_store::consenter_history::consenter_spans;
 use block_store::ledger::Ledger;
-use blockcutter::limits::ORDERED_DIGESTS_MAX;
 use bytes::Bytes;
-use channel_life::resubmission::{self, Onward, Search};
+use channel_life::resubmission::{self, Onward};
 use fabric_proto::ChannelId;
 use frontend_shim::admission::order::Submit;
 use frontend_shim::links::router::Router;
@@ -107,15 +106,13 @@ impl Destinations for ChannelDestinations {
         while joined.ledger.missing().is_some() {
             tokio::time::sleep(FETCHED_AFTER).await;
         }
-        let per_block = u64::from(joined.served.config().batch_size().max_message_count);
         let (ledger, settings) = (Arc::clone(&joined.ledger), self.settings.clone());
         let (given, groups) = (envelopes.clone(), self.groups.clone());
         let looking = tokio::task::spawn_blocking(move || {
             // Without such a block they belong to another chain of this name.
             let last = last_block_of(&ledger, group, &groups, &settings)?;
             let Some(last) = last else { return Ok(Vec::new()) };
-            let search = Search { last, height: ledger.height(), per_block, memory: ORDERED_DIGESTS_MAX };
-            search.not_ordered(envelopes, |number| envelopes_of(&ledger, number))
+            joined.search_after(last).not_ordered(envelopes, |number| envelopes_of(&ledger, number))
         });
         // A duplicate is better than a lost envelope.
         match looking.await {
