@@ -199,8 +199,8 @@ pub fn check_outcomes(
 /// What to tell an administrator whose new channel would begin in a group that is gone.
 fn advice_for_genesis(config: &ChannelConfig, now: SystemTime) -> String {
     format!(
-        "For a new channel, add the orderer capability {} in configtx.yaml, in the place of any earlier incarnation; \
-         join an existing one with its newest config block",
+        "For a new channel, add {} to Orderer.Capabilities in configtx.yaml, in the place of any earlier incarnation, and \
+         give all nodes the one block that you make of that. Join an existing channel with its newest config block",
         OrdererCapabilities::incarnation_mark(advised(config, now))
     )
 }
@@ -216,7 +216,7 @@ fn advised(config: &ChannelConfig, now: SystemTime) -> NonZeroU32 {
 fn move_elsewhere(next: &ChannelConfig, now: SystemTime) -> String {
     let incarnation = advised(next, now);
     format!(
-        "Move the channel to another group with `channel update incarnation --to {incarnation}`, and then make this change"
+        "Move the channel to another group with `channel update incarnation --to {incarnation}`, and then draft this change again"
     )
 }
 

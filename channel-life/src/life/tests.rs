@@ -58,6 +58,7 @@ fn told(steps: &[Step]) -> String {
         Note::Base(_, _, base) => format!("note base {base}"),
         Note::Removed(_) => "note the removal".to_owned(),
         Note::TakenUp(_) => "forget the removal".to_owned(),
+        Note::Level(_, level) => format!("note level {level}"),
     };
     let word = |step: &dyn std::fmt::Debug| format!("{step:?}").split(['(', ' ']).next().unwrap().to_owned();
     let line = |step: &Step| match step {
@@ -223,6 +224,14 @@ fn a_recovery() {
     let mut recovered = fenced(moved_chain(true));
     (recovered.spans[0].has_begun, recovered.spans[0].is_given_up) = (false, true);
     node.finds(recovered, "note that first has begun; NoteLeft; order in second (Vote, Here)");
+}
+
+#[test]
+fn a_node_that_took_no_part_in_a_recovery_gives_the_recovered_chain_to_the_new_group_only() {
+    let mut recovered = moved_chain(true);
+    recovered.spans[0] = Span { has_folder: true, has_begun: false, is_given_up: true, ..recovered.spans[0] };
+    let (_, steps) = Node::started(recovered);
+    assert_eq!(steps, "Gather; note that first has begun; NoteLeft; order in second (Vote, Here); StartGathered");
 }
 
 #[test]

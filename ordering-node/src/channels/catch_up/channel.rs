@@ -100,14 +100,20 @@ impl ChannelCatchUp {
         loop {
             let first = ledger.first();
             let Some(missing) = ledger.missing() else { break };
-            let fetched = tokio::select! {
-                fetched = self.fetch_missing(missing) => fetched,
-                _ = heights.wait_for(|_| ledger.first() != first) => Ok(()),
+            let overtaken = async {
+                drop(heights.wait_for(|heights| heights.height > missing.tip.number || ledger.first() != first).await);
+                if ledger.first() == first {
+                    tokio::time::sleep(LAST_STEPS_MAX).await;
+                }
             };
-            if ledger.first() == first {
+            let fetched = tokio::select! {
+                fetched = self.fetch_missing(missing) => Some(fetched),
+                () = overtaken => None,
+            };
+            if let Some(fetched) = fetched.filter(|_| ledger.first() == first) {
                 fetched?;
             } else {
-                // The ledger begins at a later block now, so other blocks may be missing.
+                // The ledger begins at a later block now, or another group of the channel has brought these.
                 self.hang_up();
                 self.on_progress();
             }
@@ -308,6 +314,9 @@ impl ChannelCatchUp {
         }
     }
 }
+
+/// A fetch that has stored the last missing block itself ends sooner.
+const LAST_STEPS_MAX: Duration = Duration::from_secs(5);
 
 fn out_of_place() -> Failure {
     Failure::Misbehaved((Misbehaviour::Garbage, "an answer to something else".to_owned()))

@@ -33,6 +33,19 @@ fn encoded(ledger: &Ledger, number: u64) -> Bytes {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_fetch_without_sources_ends_when_another_group_has_brought_its_blocks() {
+    let world = World::new();
+    let (truth, ledger) = (world.ledger(), world.ledger());
+    world.grow(&truth, 4, 4);
+    let former = world.node(Arc::clone(&ledger), vec![world.source(1, &world.ledger(), Manners::Honest)]);
+    assert!(former.start(truth.tip().unwrap()));
+    until("its source has failed", || former.catch_up.report().retries > 0).await;
+    let present = world.node(ledger, vec![world.source(1, &truth, Manners::Honest)]);
+    assert!(present.start(truth.tip().unwrap()));
+    former.has_all(4).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_ledger_ten_thousand_blocks_behind_catches_up_from_two_honest_sources_and_a_liar_in_bounded_memory() {
     let world = World::new();
     let (truth, ledger) = (world.ledger(), world.ledger());

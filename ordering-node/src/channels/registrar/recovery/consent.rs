@@ -8,6 +8,8 @@ use block_store::certificate::CertificateVerifier;
 use block_store::group::{OrderingGroup, contact_of};
 use block_store::ledger::Tip;
 use block_store::verified_chain::good_signatures;
+use blockcutter::Level;
+use channel_life::notes::Note;
 use channel_life::recovery::{Fence, may_be_alive};
 use fabric_channel::recovery::{Memory, Proposal, Proposed};
 use fabric_channel::{BlockVerifier, ChannelConfig, Consenter};
@@ -90,6 +92,7 @@ impl StoppedNode {
             }
         }
         self.fence(chain, &groups)?;
+        groups.last().map_or(Ok(()), |new| self.carry_level(chain, new))?;
         for (number, block, slot0) in certified {
             chain.ledger.append(number, block)?;
             chain.ledger.certify(number, slot0)?;
@@ -100,6 +103,18 @@ impl StoppedNode {
         let tip = tip_of(proposal.end());
         chain.say(format!("stored recovery block {} ({}): start the node", tip.number, hex::encode(tip.header_hash)));
         Ok(tip)
+    }
+
+    /// Members announce the level of a channel that moves. Here too few of them may remember it.
+    fn carry_level(&self, chain: &Chain, new: &OrderingGroup) -> anyhow::Result<()> {
+        let Some(level) = chain.exchange.level()?.map(|level| level.min(Level::HIGHEST.0)) else {
+            chain.say(
+                "WARNING: no journal has told the channel's level. It goes on at level 1, unless all nodes set \
+                       BFT.Ordering.Level (docs/levels.md)",
+            );
+            return Ok(());
+        };
+        self.store.note([Note::Level(new.id(), level)]).context("cannot note the channel's level")
     }
 
     fn check_memory(&self, chain: &Chain, proposal: &Proposal) -> anyhow::Result<()> {

@@ -70,6 +70,15 @@ impl Exchange {
         Ok(self.0.replace(&attendance_name(key), NEW, identity)?)
     }
 
+    /// The highest level that a survivor says the channel had.
+    pub(super) fn level(&self) -> anyhow::Result<Option<u16>> {
+        Ok(self.names(LEVEL)?.iter().filter_map(|name| name[LEVEL.len()..].parse().ok()).max())
+    }
+
+    pub(super) fn write_level(&self, level: u16) -> anyhow::Result<()> {
+        Ok(self.0.replace(&format!("{LEVEL}{level}"), NEW, &[])?)
+    }
+
     pub(super) fn update_path(&self) -> PathBuf {
         self.0.root().join(UPDATE)
     }
@@ -171,6 +180,7 @@ const IDENTITY_BYTES_MAX: usize = 64 << 10;
 
 const LEDGER: &str = "ledger";
 const TAIL: &str = "tail-";
+const LEVEL: &str = "level-";
 const UPDATE: &str = "update.pb";
 const PROPOSAL: &str = "proposal";
 const NEW: &str = "NEW";

@@ -34,6 +34,8 @@ pub(super) struct Tail {
     pub(super) blocks: Vec<Block>,
     /// The numbers and hashes of these blocks, and of one that only a checkpoint names.
     pub(super) held: Vec<(u64, Hash)>,
+    /// That of the group, if this node has its journal.
+    pub(super) level: Option<u16>,
     bytes: u64,
 }
 
@@ -111,7 +113,9 @@ impl StoppedNode {
         }
         // Its first event makes a replica deliver again what it had delivered tentatively.
         recovered.finish(&mut actions).handle(Time(0), Event::Wake, &mut actions);
-        actions.into_iter().try_for_each(|action| execution.perform(action))
+        actions.into_iter().try_for_each(|action| execution.perform(action))?;
+        execution.tail.level = execution.tail.level.max(Some(execution.ordering.rules().level().0));
+        Ok(())
     }
 }
 

@@ -131,8 +131,9 @@ impl StoppedNode {
         let differ = |number| anyhow!("two tails differ at block {number} (docs/disaster-recovery.md#tails-differ)");
         let group = group_of(&end.config).map_err(anyhow::Error::msg)?;
         if let Some(consenter) = self.keys.membership(&group).and_then(|membership| group.consenter(membership.me)) {
-            let own = merge_tails(end.next, self.tail(chain)?.blocks).map_err(differ)?;
-            chain.exchange.write_tail(consenter.id, &own)?;
+            let own = self.tail(chain)?;
+            own.level.map_or(Ok(()), |level| chain.exchange.write_level(level))?;
+            chain.exchange.write_tail(consenter.id, &merge_tails(end.next, own.blocks).map_err(differ)?)?;
         }
         let tail = merge_tails(end.next, chain.exchange.tails()?).map_err(differ)?;
         for block in &tail {
