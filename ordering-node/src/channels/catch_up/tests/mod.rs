@@ -40,7 +40,7 @@ async fn a_fetch_without_sources_ends_when_another_group_has_brought_its_blocks(
     let former = world.node(Arc::clone(&ledger), vec![world.source(1, &world.ledger(), Manners::Honest)]);
     assert!(former.start(truth.tip().unwrap()));
     until("its source has failed", || former.catch_up.report().retries > 0).await;
-    let present = world.node(ledger, vec![world.source(1, &truth, Manners::Honest)]);
+    let present = world.node(ledger, vec![world.source(2, &truth, Manners::Honest)]);
     assert!(present.start(truth.tip().unwrap()));
     former.has_all(4).await;
 }
