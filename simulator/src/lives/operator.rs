@@ -10,6 +10,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use blockcutter::Level;
+use channel_life::incarnation;
 use channel_life::life::{Input, Refusal};
 use channel_life::notes::Notes;
 use channel_life::serving::Verdict;
@@ -33,6 +34,7 @@ struct Drawer {
     removed: Vec<Rc<Block>>,
     /// How many of those he had removed when he last restored a node.
     removed_at_restore: usize,
+    has_recovered: bool,
     /// What standalone frontends knew when they were cut off, and how many chains he had removed under the name by then.
     routes: Vec<(Route, usize)>,
 }
@@ -125,6 +127,13 @@ impl World {
         let same = earlier.filter(|(at, last)| last.era.group.moves() == 0 && *at >= drawer.removed_at_restore);
         let same = same.filter(|_| self.random.bool()).and_then(|(_, last)| last.at(0));
         let mut block = same.cloned().map_or_else(|| self.genesis(id, None), Ok)?;
+        // After a recovery the manual has him mark new channels. He forgets that, but not where no chain tells the nodes of the
+        // group any more: a quorum that has lost all memory of it cannot refuse (docs/internals/disaster-recovery.md#what-remains).
+        let tells = |peer: &Peer| peer.newest.at(0).is_some_and(|it| it.era.group.id() == block.era.group.id());
+        if drawer.has_recovered && !self.peers.values().any(tells) {
+            self.count("channels marked without a refusal");
+            block = self.genesis(id, incarnation::unused(&block.era.config, self.date()))?;
+        }
         for _ in 0..ATTEMPTS {
             self.keep_within_tolerance(&block.era);
             self.peers.insert(id.clone(), Peer::new(&block));

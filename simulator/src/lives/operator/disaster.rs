@@ -51,6 +51,7 @@ impl World {
             });
         }
         self.forgive();
+        drawer.has_recovered = true;
         signers.iter().for_each(|place| drawer.backups[*place] = self.nodes[*place].disk.backup());
         for place in self.in_some_order() {
             self.start(place);
