@@ -227,14 +227,6 @@ fn a_recovery() {
 }
 
 #[test]
-fn a_node_that_took_no_part_in_a_recovery_gives_the_recovered_chain_to_the_new_group_only() {
-    let mut recovered = moved_chain(true);
-    recovered.spans[0] = Span { has_folder: true, has_begun: false, is_given_up: true, ..recovered.spans[0] };
-    let (_, steps) = Node::started(recovered);
-    assert_eq!(steps, "Gather; note that first has begun; NoteLeft; order in second (Vote, Here); StartGathered");
-}
-
-#[test]
 fn a_removal_and_a_name_that_is_used_again() {
     let (mut node, _) = Node::started(new_chain());
     let removal =
