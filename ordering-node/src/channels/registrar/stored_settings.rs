@@ -34,7 +34,7 @@ pub(super) fn keep(groups: &Path, group: &OrderingGroup) -> anyhow::Result<()> {
     if folder.join(FILE).exists() {
         return Ok(());
     }
-    if !folder.exists() {
+    if !has_decided(groups, group.id()) {
         DirDisk::open(&folder)?.replace(UNDECIDED, NEW, &[])?;
     }
     let founded = Founded { consenters: hex::encode(group.plain_id().0), ordering: group.settings().clone() };
@@ -51,7 +51,10 @@ pub(super) fn note_decided(groups: &Path, group: GroupId) -> anyhow::Result<()> 
 
 /// Does the folder of a group hold a decision? Those of earlier releases count as holding one.
 pub(super) fn has_decided(groups: &Path, group: GroupId) -> bool {
-    is_known(groups, group) && !groups.join(hex::encode(group.0)).join(UNDECIDED).exists()
+    let entries = std::fs::read_dir(groups.join(hex::encode(group.0))).into_iter().flatten().flatten();
+    // A new folder is there before its first file.
+    let names: Vec<_> = entries.map(|entry| entry.file_name()).filter(|name| name != NEW && name != "lock").collect();
+    !names.is_empty() && names.iter().all(|name| name != UNDECIDED)
 }
 
 /// Refuses a group whose consenters have worked here under other settings.
@@ -170,7 +173,8 @@ mod tests {
     #[test]
     fn a_group_from_before_there_were_settings_has_plain_ones() {
         let groups = tempfile::tempdir().unwrap();
-        std::fs::create_dir(groups.path().join(hex::encode(group(0, "").plain_id().0))).unwrap();
+        std::fs::create_dir_all(groups.path().join(hex::encode(group(0, "").plain_id().0)).join("checkpoints"))
+            .unwrap();
         assert!(keep(groups.path(), &group(0, "window = 4")).unwrap_err().to_string().contains("4 here and 1 there"));
         keep(groups.path(), &group(0, "window = 1")).unwrap();
         assert!(keep(groups.path(), &group(0, "window = 4")).is_err(), "noted or not");
@@ -197,5 +201,17 @@ mod tests {
         keep(groups.path(), &group(0, "window = 4")).unwrap();
         keep(groups.path(), &group(1, "window = 1")).unwrap();
         assert!(is_known(groups.path(), group(1, "window = 1").id()));
+    }
+
+    #[test]
+    fn a_folder_that_is_being_made_holds_no_decision() {
+        let (groups, group) = (tempfile::tempdir().unwrap(), GroupId([1; 32]));
+        let folder = groups.path().join(hex::encode(group.0));
+        drop(DirDisk::open(&folder).unwrap());
+        assert!(!has_decided(groups.path(), group));
+        std::fs::write(folder.join(NEW), []).unwrap();
+        assert!(!has_decided(groups.path(), group));
+        std::fs::create_dir(folder.join("checkpoints")).unwrap();
+        assert!(has_decided(groups.path(), group), "an earlier release has made it");
     }
 }
