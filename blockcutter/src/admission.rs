@@ -94,15 +94,20 @@ impl Rules {
 
     /// Can the group order the envelopes of a command, or this node pass them on? Otherwise their frontend has missed that
     /// the chain has left, and must get no acknowledgement. A group keeps a channel that has moved for as long as the node
-    /// orders it in a later one.
+    /// orders it in a later one. `has_left` is what the node knows besides this state, which never tells of a recovery.
     #[doc(hidden)]
     #[must_use]
-    pub fn can_carry(&self, command: &Command, keeps: impl Fn(&ChannelId) -> bool) -> bool {
+    pub fn can_carry(
+        &self,
+        command: &Command,
+        has_left: impl Fn(&ChannelId) -> bool,
+        keeps: impl Fn(&ChannelId) -> bool,
+    ) -> bool {
         let (Command::Envelopes { channel, sequence, .. } | Command::Config { channel, sequence, .. }) = command else {
             return true;
         };
         *sequence >= self.closings.base(channel)
-            && self.stretch(channel).is_none_or(|it| !it.is_moved || keeps(channel))
+            && self.stretch(channel).is_none_or(|it| if it.is_moved { keeps(channel) } else { !has_left(channel) })
     }
 
     /// Whether the configuration that a request names so is in force or has been.

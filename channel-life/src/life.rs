@@ -5,6 +5,7 @@
 //! next start finds the channel's role from the disk alone.
 
 mod channel;
+mod departures;
 mod groups;
 mod input;
 mod step;
@@ -18,6 +19,7 @@ use std::time::Duration;
 use fabric_proto::ChannelId;
 
 use self::channel::{Channel, Phase, Turn, finish_removal};
+pub use self::departures::Departures;
 use self::groups::Groups;
 pub use self::input::{Event, Failure, Found, GroupState, Input, NameState};
 pub use self::step::{Arrival, ChannelStep, GroupStep, Occasion, Opening, Refusal, Step, Stint, Why};

@@ -29,7 +29,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use arc_swap::ArcSwap;
 use block_store::group::OrderingGroup;
+use channel_life::life::Departures;
 use frontend_shim::links::frame::{ToFrontend, ToNode, VERSION, Welcome};
 use mod_smart::{Event, GroupId, ReplicaId, View};
 use replica_host::net::directory::Directory;
@@ -76,6 +78,8 @@ pub struct SessionHost {
     pub(crate) faults: Faults,
     /// The channels joined here.
     pub(crate) channels: JoinedChannels,
+    /// Which of the node's channels have left which groups.
+    pub(crate) departures: Arc<ArcSwap<Departures>>,
     /// Signs blocks that others have made.
     pub(crate) signer: BlockSigner,
     /// The pool that signs them.

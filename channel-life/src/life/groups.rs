@@ -14,7 +14,7 @@ use mod_smart::{GroupId, InstanceId};
 
 use super::input::GroupState;
 use super::step::{GroupStep, Step};
-use super::{Life, Phase};
+use super::{Life, Phase, Survey};
 
 /// What a node remembers of its groups from one tick to the next.
 #[derive(Debug, Default)]
@@ -79,9 +79,13 @@ impl Life {
         steps.extend(self.groups.missed.contains_key(&group).then_some(Step::Group(group, GroupStep::Rejoin)));
     }
 
-    /// Has a channel that is joined here left this group? In doubt it has.
+    /// Has a chain that is joined here left this group? In doubt it has. One that was removed is owed nothing.
     fn is_former(&self, group: GroupId) -> bool {
-        self.channels.values().any(|channel| channel.survey.as_ref().is_none_or(|survey| survey.left.has_group(group)))
+        let has_left = |survey: &Survey| match survey.spans.is_empty() {
+            true => survey.left.has_group(group),
+            false => survey.left.groups_of(survey.genesis).any(|left| left == group),
+        };
+        self.channels.values().any(|channel| channel.survey.as_ref().is_none_or(has_left))
     }
 
     /// Does this node hold the chain that the group has under this name?

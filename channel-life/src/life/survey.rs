@@ -106,8 +106,9 @@ impl Survey {
         &self.spans[..self.present().unwrap_or(0)]
     }
 
-    /// Does the group of this span start here, for late members and for what it has left over?
+    /// Does the group of this span start here, for late members and for what it has left over? After a recovery its journal may
+    /// have blocks that the chain has not, also at a node that took no part.
     pub(super) fn assists(&self, span: &Span) -> bool {
-        span.is_member && span.has_folder && !self.fenced.contains(&span.members)
+        span.is_member && span.has_folder && !span.is_given_up && !self.fenced.contains(&span.members)
     }
 }

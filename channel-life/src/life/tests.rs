@@ -227,6 +227,25 @@ fn a_recovery() {
 }
 
 #[test]
+fn a_node_that_took_no_part_in_a_recovery_gives_the_recovered_chain_to_the_new_group_only() {
+    let mut recovered = moved_chain(true);
+    recovered.spans[0] = Span { has_folder: true, has_begun: false, is_given_up: true, ..recovered.spans[0] };
+    let (node, steps) = Node::started(recovered);
+    assert_eq!(steps, "Gather; note that first has begun; NoteLeft; order in second (Vote, Here); StartGathered");
+    assert_eq!([FIRST, SECOND].map(|group| node.0.departures().has(&ch(), group)), [true, false]);
+}
+
+#[test]
+fn a_group_that_only_a_removed_chain_has_left_sleeps_with_its_requests() {
+    let mut anew = new_chain();
+    anew.left.add([9; 32], SECOND, Parting::Moved);
+    let (mut node, _) = Node::started(anew);
+    let holding = [GroupState { holds_requests: true, ..idle(SECOND) }];
+    node.at(0, &holding, "");
+    node.at(300, &holding, "Sleep second");
+}
+
+#[test]
 fn a_removal_and_a_name_that_is_used_again() {
     let (mut node, _) = Node::started(new_chain());
     let removal =

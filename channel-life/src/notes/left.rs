@@ -53,10 +53,15 @@ impl Left {
         self.groups.contains(&(genesis, group, parting))
     }
 
+    /// The groups that this chain has left, in either way.
+    pub fn groups_of(&self, genesis: Genesis) -> impl Iterator<Item = GroupId> {
+        self.groups.iter().filter(move |(of, ..)| *of == genesis).map(|(_, group, _)| *group)
+    }
+
     /// Has this chain left any group?
     #[must_use]
     pub fn has_chain(&self, genesis: Genesis) -> bool {
-        self.groups.iter().any(|(of, ..)| *of == genesis)
+        self.groups_of(genesis).next().is_some()
     }
 
     /// Has any chain of the name left this group?

@@ -4,9 +4,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use anyhow::Context as _;
+use arc_swap::ArcSwap;
 use block_store::group::OrderingGroup;
 use blockcutter::{Level, Ordering, Verification};
 use bytes::Bytes;
+use channel_life::life::Departures;
 use frontend_shim::identity::signing::SigningIdentity;
 use mod_smart::replica::Founding;
 use mod_smart::{Limits, ReplicaId};
@@ -100,7 +102,7 @@ pub struct GroupHandle {
 /// # Errors
 /// See [`ReplicaBuilder::start`].
 pub async fn start(setup: GroupSetup) -> anyhow::Result<GroupHandle> {
-    Ok(start_in_node(setup, Observer::default(), Founding::Unknown).await?.0)
+    Ok(start_in_node(setup, Observer::default(), Founding::Unknown, Arc::default()).await?.0)
 }
 
 /// The same for a group that reports its requests and decisions, and takes requests of the registrar.
@@ -108,6 +110,7 @@ pub(crate) async fn start_in_node(
     setup: GroupSetup,
     observer: Observer,
     founding: Founding,
+    departures: Arc<ArcSwap<Departures>>,
 ) -> anyhow::Result<(GroupHandle, OwnRequests)> {
     let (own_requests, witness, bodies) = own_requests();
     let GroupSetup { me, group, channels, keyring, verify, sign, faults, .. } = setup;
@@ -193,6 +196,7 @@ pub(crate) async fn start_in_node(
         credentials,
         faults,
         channels,
+        departures,
         signer,
         sign,
         verify,

@@ -34,7 +34,8 @@ impl SessionHost {
         }
         let (keyring, group, validator) = (Arc::clone(&self.keyring), self.view.group(), self.validator.clone());
         let is_cheap = sender.is_ours && bytes.len() <= CHECKED_AT_ONCE_BYTES_MAX;
-        let (observer, channels) = (self.observer.clone(), self.channels.clone());
+        let (observer, channels, departures) =
+            (self.observer.clone(), self.channels.clone(), self.departures.load_full());
         let check = move || {
             let _entered = Stage::Decode.enter();
             let (request, commands) = check(bytes, sender, group, &keyring, &validator)?;
@@ -43,7 +44,7 @@ impl SessionHost {
                 let moved = channels.get(id).zip(rules.stretch(id));
                 moved.is_some_and(|(channel, stretch)| channel.search_after(stretch.tip.number).covers_new_envelopes())
             };
-            if !commands.iter().all(|command| rules.can_carry(command, passes_on)) {
+            if !commands.iter().all(|command| rules.can_carry(command, |id| departures.has(id, group), passes_on)) {
                 return Ok(None);
             }
             observer.on_request(&request, commands, sender.is_ours);

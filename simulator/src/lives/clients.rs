@@ -86,7 +86,8 @@ impl World {
             let last = state.tip(id).filter(|_| hosted.channels.contains_key(id));
             last.is_some_and(|last| self.ledger(seat.0, id).search_after(last.number).covers_new_envelopes())
         };
-        if is_deserted || !state.rules.can_carry(&submission.command, passes_on) {
+        let has_left = |id: &ChannelId| self.process(seat.0).is_some_and(|it| it.life.departures().has(id, seat.1));
+        if is_deserted || !state.rules.can_carry(&submission.command, has_left, passes_on) {
             self.count("requests that a node could not carry");
         } else if state.rules.has_reached(channel, *sequence) {
             let (request, channel) = (submission.request.clone(), channel.clone());

@@ -12,10 +12,11 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use anyhow::Context as _;
+use arc_swap::ArcSwap;
 use block_store::consenter_history::ConsenterSpan;
 use block_store::group::OrderingGroup;
 use blockcutter::{Level, Verification};
-use channel_life::life::Arrival;
+use channel_life::life::{Arrival, Departures};
 use fabric_channel::{ChannelConfig, NamedSettings};
 use fabric_proto::ChannelId;
 use frontend_shim::channels::settings::FileSettings;
@@ -96,6 +97,7 @@ pub struct Hosting {
     is_level_set: bool,
     store: Arc<JoinStore>,
     pub(super) own_node: OnceLock<OwnNode>,
+    pub(super) departures: Arc<ArcSwap<Departures>>,
     groups: Mutex<BTreeMap<GroupId, Running>>,
     ended: Mutex<BTreeMap<GroupId, Option<OnCall>>>,
     destinations: ChannelDestinations,
@@ -166,6 +168,7 @@ impl Hosting {
             is_level_set,
             store,
             own_node,
+            departures: Arc::default(),
             groups: Mutex::default(),
             ended: Mutex::default(),
             destinations,
@@ -421,7 +424,8 @@ impl Hosting {
         let observer = frontend.as_ref().map(embedded::Prepared::observer).unwrap_or_default();
         let notes = self.store.notes();
         let (founding, may_be_new) = (notes.founding(&view, founders), !notes.has_begun(id));
-        let (group, own_requests) = group::start_in_node(group, observer, founding).await?;
+        let (group, own_requests) =
+            group::start_in_node(group, observer, founding, Arc::clone(&self.departures)).await?;
         traces.new_folders.clear();
         resubmissions.follow(group.replica.status.clone());
         let folder = setup.dir.with_file_name(evidence::FOLDER);

@@ -89,7 +89,7 @@ impl<'a> Performer<'a> {
     /// The node cannot start.
     async fn run(&mut self, input: Input) -> anyhow::Result<()> {
         let is_start = matches!(input, Input::Start(_) | Input::ResumeRemoval(_));
-        let mut steps = VecDeque::from(self.life.on(input));
+        let mut steps = VecDeque::from(self.decide(input));
         while let Some(step) = steps.pop_front() {
             let mut answer = None;
             match step {
@@ -110,9 +110,15 @@ impl<'a> Performer<'a> {
                 }
                 Step::Refuse(refusal) => drop(self.refusal.get_or_insert(refusal)),
             }
-            answer.into_iter().flat_map(|input| self.life.on(input)).rev().for_each(|step| steps.push_front(step));
+            answer.into_iter().flat_map(|input| self.decide(input)).rev().for_each(|step| steps.push_front(step));
         }
         Ok(())
+    }
+
+    fn decide(&mut self, input: Input) -> Vec<Step> {
+        let steps = self.life.on(input);
+        self.inner.hosting.departures.store(Arc::new(self.life.departures()));
+        steps
     }
 
     /// Returns the step's answer, if it has one.

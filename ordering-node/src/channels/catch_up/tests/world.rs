@@ -273,6 +273,7 @@ impl World {
             status: tokio::sync::watch::Sender::default().subscribe(),
             table: Arc::new(SessionTable::default()),
             observer: Default::default(),
+            departures: Arc::default(),
         })
     }
 

@@ -39,7 +39,7 @@ impl Hosting {
     /// The level inherited before this start. If the file is lost, the others announce it again.
     pub(super) fn inherited(&self, group: GroupId) -> Level {
         let text = std::fs::read_to_string(self.inheritance_folder(group).join(FILE)).unwrap_or_default();
-        // That of a recovery rests on one operator's word, so a setting comes first.
+        // That of a recovery rests on one operator's word, so a node with a setting waits for `f + 1` announcements.
         let recovered = self.store.notes().level(group).filter(|_| !self.is_level_set);
         text.trim().parse().ok().max(recovered).map_or(Level::FIRST, Level).clamp(Level::FIRST, Level::HIGHEST)
     }

@@ -110,7 +110,7 @@ impl StoppedNode {
         let Some(level) = chain.exchange.level()?.map(|level| level.min(Level::HIGHEST.0)) else {
             chain.say(
                 "WARNING: no journal has told the channel's level. It goes on at level 1, unless all nodes set \
-                       BFT.Ordering.Level (docs/levels.md)",
+                 BFT.Ordering.Level (docs/levels.md)",
             );
             return Ok(());
         };
