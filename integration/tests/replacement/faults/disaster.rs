@@ -73,7 +73,7 @@ async fn four_nodes_lose_three_disks_and_order_again_and_nobody_forks_them_after
     orderers.order_from(&second, 3, (1, 10)).await;
     let second_after = blocks(&orderers.endpoint(1), &second, 5).await.unwrap();
     assert_eq!(headers(&second_after[..3]), headers(&second_before));
-    assert_eq!(orderers.said(1).matches("hosting an ordering group").count(), 2, "the old one, then one for both");
+    assert_eq!(groups_started(&orderers, 1).len(), 2, "the old one, then one for both");
     let audited = fs::read_to_string(format!("{audit}/administrators.log")).unwrap();
     assert!(["recover-sign", "recover-apply", "\"failed\""].iter().all(|it| audited.contains(it)), "{audited}");
 
@@ -186,8 +186,10 @@ async fn try_to_fork(orderers: &mut Orderers, mut sent: Vec<Bytes>) {
     rival.is_refused(orderers, ("sign", 4, ""), "has signed another block");
     fork.is_refused(orderers, ("apply", 4, ""), "valid signatures of 1 of 4");
 
-    let hosted = orderers.said(4).matches("hosting an ordering group").count();
-    let old_groups = fs::read_dir(orderers.data(4).join("groups")).unwrap().count() - 1;
+    let living = groups_started(orderers, 1).remove(1);
+    let starts = |orderers: &Orderers| groups_started(orderers, 4).iter().filter(|group| **group == living).count();
+    let starts_before = starts(orderers);
+    assert!(starts_before > 0);
     for id in first_stopped..=4 {
         orderers.start_again(id).await;
     }
@@ -196,7 +198,7 @@ async fn try_to_fork(orderers: &mut Orderers, mut sent: Vec<Bytes>) {
     let height = orderers.info(1).await["height"].clone();
     wait_until("the fenced node follows", async || Ok(orderers.info(4).await["height"] == height)).await.unwrap();
     assert_eq!(orderers.info(4).await["consensusRelation"], "follower");
-    assert_eq!(orderers.said(4).matches("hosting an ordering group").count(), hosted + old_groups);
+    assert_eq!(starts(orderers), starts_before);
 
     // A correct node that reaches nobody still remembers.
     (1..=4).for_each(|id| orderers.kill(id));
@@ -259,6 +261,13 @@ fn keep_sending(orderers: &Orderers, enough: CancellationToken) -> JoinHandle<Ve
         }
         acknowledged
     })
+}
+
+/// By its log, oldest first.
+fn groups_started(orderers: &Orderers, id: u16) -> Vec<String> {
+    let said = orderers.said(id);
+    let lines = said.lines().filter(|line| line.contains("hosting an ordering group"));
+    lines.map(|line| line.split(' ').find(|word| word.starts_with("group=")).expect(line).to_owned()).collect()
 }
 
 fn headers(blocks: &[Vec<u8>]) -> Vec<[u8; 32]> {
