@@ -201,6 +201,8 @@ BFT:
     LedgerMiBMax: 0
     # The pace at which all ledgers are read to find damage. 0 turns that off (docs/backup-and-recovery.md#damaged-files).
     ScrubMiBPerSecond: 2
+    # Also serve the clients of channels that this node only follows (docs/frontends.md#a-follower-as-a-frontend).
+    ServeFollowed: false
 
     # The next six settings must be equal on all nodes and standalone frontends of a group. A channel can name
     # its own, and only those can change once it is joined (docs/configuration.md#shared-settings).

@@ -23,6 +23,7 @@
 //! value, and compares the config block named there with the one that it knows. Consenters that share an identity count
 //! as one signer, so their blocks may have to be certified again after they are fetched.
 
+mod seats;
 #[cfg(test)]
 mod tally_tests;
 pub mod time;
@@ -31,7 +32,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use fabric_channel::{BlockVerifier, ChannelConfig, VerifiedSigner};
+use fabric_channel::{BlockVerifier, ChannelConfig, Identity, VerifiedSigner};
 use fabric_proto::common::{BlockHeader, Metadata, MetadataSignature};
 use fabric_proto::metadata::signatures_slot;
 use frontend_client::message::Push;
@@ -43,6 +44,9 @@ use replica_host::stages::Stage;
 use crate::consenter_history::{HistoryError, config_of, last_config};
 use crate::group::OrderingGroup;
 use crate::ledger::Ledger;
+
+#[doc(hidden)]
+pub use self::seats::Seats;
 
 /// Verifies the block signatures of single members under one configuration of a channel.
 #[derive(Debug)]
@@ -109,6 +113,15 @@ impl PushVerifier {
             FaultModel::Crash => view.is_delivery_quorum(heads),
         };
         is_one_correct && self.satisfy_policy(signers)
+    }
+
+    /// Those that an orderer organisation accepts, one for each key. Anybody can claim its name, and two may share an authority.
+    fn accepted_orderers<'a>(&self, signers: &'a [VerifiedSigner]) -> Vec<&'a Identity> {
+        let (identities, mut keys) = (signers.iter().map(VerifiedSigner::identity), BTreeSet::new());
+        identities
+            .filter(|identity| self.orderer_msps.contains(identity.msp_id()) && identity.validity().is_ok())
+            .filter(|identity| keys.insert(identity.certificate().spki_der()))
+            .collect()
     }
 
     fn satisfy_policy<'a>(&self, signers: impl IntoIterator<Item = &'a VerifiedSigner>) -> bool {
@@ -180,20 +193,42 @@ impl CertificateVerifier {
     #[must_use]
     pub fn is_of_quorum(&self, header: &BlockHeader, slot0: &Metadata) -> bool {
         let Self(verifier) = self;
-        let (view, der, mut signers) = (verifier.group.view(), header.der(), Vec::new());
-        for signature in &slot0.signatures {
-            let signer = verifier.blocks.verify_signature(&der, &slot0.value, signature).ok();
-            signers.extend(signer.filter(|signer| !signers.contains(signer)));
-        }
+        let (view, signers) = (verifier.group.view(), self.signers(header, slot0));
         let members = if verifier.names_signers {
             signers.iter().filter_map(|signer| verifier.member(signer)).collect()
         } else {
             let mut lightest: Vec<ReplicaId> = view.replicas().collect();
             lightest.sort_by_key(|replica| view.weight(*replica));
-            let orderers = signers.iter().filter(|signer| verifier.orderer_msps.contains(signer.identity().msp_id()));
-            lightest.into_iter().zip(orderers).map(|(head, _)| head).collect()
+            lightest.into_iter().zip(verifier.accepted_orderers(&signers)).map(|(head, _)| head).collect()
         };
         view.is_quorum(members) && self.verify(header, slot0) == Verdict::Certified
+    }
+
+    /// Do these signatures certify a block of which nothing else is known? Then an organisation counts for no more signers
+    /// than it runs consenters, so that it cannot pose as several.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn certifies_alone(&self, header: &BlockHeader, slot0: &Metadata, seats: &Seats) -> bool {
+        let Self(verifier) = self;
+        if self.verify(header, slot0) != Verdict::Certified {
+            return false;
+        }
+        if verifier.names_signers {
+            return true;
+        }
+        let (view, signers) = (verifier.group.view(), self.signers(header, slot0));
+        let orderers = verifier.accepted_orderers(&signers);
+        let heads = match verifier.orderer_msps.len() {
+            1 => orderers.len(),
+            _ => seats.taken_by(orderers.iter().map(|identity| identity.msp_id())),
+        };
+        view.is_believable(view.replicas().take(heads).collect())
+    }
+
+    /// Of the signatures that verify.
+    fn signers(&self, header: &BlockHeader, slot0: &Metadata) -> Vec<VerifiedSigner> {
+        let der = header.der();
+        slot0.signatures.iter().filter_map(|it| self.0.blocks.verify_signature(&der, &slot0.value, it).ok()).collect()
     }
 
     /// The verifier for the block after `last`, under the configuration in force there, which the ledger has.

@@ -57,7 +57,11 @@ pub fn consenter_spans(ledger: &Ledger) -> Result<Vec<ConsenterSpan>, HistoryErr
         if number == 0 {
             break;
         }
-        number = config_before(ledger, number)?;
+        let before = config_before(ledger, number)?;
+        if before >= number {
+            return Err(HistoryError::Metadata(number - 1, MetadataError::NoLastConfig));
+        }
+        number = before;
     }
     let mut consenter_spans: Vec<ConsenterSpan> = Vec::new();
     for number in config_blocks.into_iter().rev() {

@@ -25,11 +25,23 @@ pub use self::input::{Event, Failure, Found, GroupState, Input, NameState};
 pub use self::step::{Arrival, ChannelStep, GroupStep, Occasion, Opening, Refusal, Step, Stint, Why};
 pub use self::survey::{Role, Span, Survey};
 
+/// For which of its channels a process serves clients.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Scope {
+    /// Those that it orders.
+    Ordered,
+    /// Also those that it follows.
+    Followed,
+    /// All of them, and it never orders one: it is a standalone frontend.
+    Frontend,
+}
+
 /// The decisions of one node. It is one for all channels, because they share groups.
 #[derive(Debug)]
 pub struct Life {
     /// How long a group without channels must be quiet before it sleeps.
     rest_time: Duration,
+    scope: Scope,
     channels: BTreeMap<ChannelId, Channel>,
     groups: Groups,
     stints: u64,
@@ -38,8 +50,8 @@ pub struct Life {
 impl Life {
     /// A node before its start.
     #[must_use]
-    pub fn new(rest_time: Duration) -> Self {
-        Self { rest_time, channels: BTreeMap::new(), groups: Groups::default(), stints: 0 }
+    pub fn new(rest_time: Duration, scope: Scope) -> Self {
+        Self { rest_time, scope, channels: BTreeMap::new(), groups: Groups::default(), stints: 0 }
     }
 
     /// Checks that the name is free for a join. A join may cure a takeover that has failed.
@@ -127,7 +139,14 @@ impl Life {
 
     fn turn(&mut self, id: &ChannelId, steps: &mut Vec<Step>, take: impl FnOnce(&mut Turn<'_>)) {
         if let Some(channel) = self.channels.get_mut(id) {
-            take(&mut Turn { id, channel, groups: &mut self.groups, stints: &mut self.stints, steps });
+            take(&mut Turn {
+                id,
+                channel,
+                scope: self.scope,
+                groups: &mut self.groups,
+                stints: &mut self.stints,
+                steps,
+            });
         }
     }
 }

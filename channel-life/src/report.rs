@@ -39,6 +39,8 @@ pub struct FrontendReport {
     /// What requests must add to the config sequences of channels whose names have been used before, with the hash of
     /// the genesis block that it has.
     pub bases: BTreeMap<ChannelId, (Genesis, u64)>,
+    /// How many blocks it has of each channel, also of one that has left the group.
+    pub heights: BTreeMap<ChannelId, u64>,
 }
 
 impl MemberReport {
@@ -82,6 +84,11 @@ impl FrontendReport {
             writer.raw(genesis);
             writer.u64(*base);
         }
+        writer.count(self.heights.len().min(CHANNELS_MAX));
+        for (channel, height) in self.heights.iter().take(CHANNELS_MAX) {
+            writer.bytes(channel.as_str().as_bytes());
+            writer.u64(*height);
+        }
         writer.finish()
     }
 
@@ -95,7 +102,9 @@ impl FrontendReport {
         let bases =
             reader.list(CHANNELS_MAX, 4 + 32 + 8, |reader| Ok((reader.bytes()?, (reader.array()?, reader.u64()?))))?;
         let bases = bases.iter().filter_map(|(name, base)| Some((channel_named(name)?, *base))).collect();
-        Ok(Self { signer, client_key, unserved, bases })
+        let heights = reader.list(CHANNELS_MAX, 4 + 8, |reader| Ok((reader.bytes()?, reader.u64()?)))?;
+        let heights = heights.iter().filter_map(|(name, height)| Some((channel_named(name)?, *height))).collect();
+        Ok(Self { signer, client_key, unserved, bases, heights })
     }
 }
 

@@ -9,12 +9,15 @@
 //! The second rests on what members [report](crate::report). A false report of `f` members cannot take a working channel
 //! out of service, because the others suffice. If it keeps a stopped one in service, the third condition ends that.
 //!
+//! The module `relay` has the conditions for a process without a vote.
+//!
 //! Every signal that a node gives about a channel is a view of the [`Verdict`]. No vote depends on it.
 
 mod consenter;
 mod evidence;
 mod lag;
 mod reason;
+mod relay;
 #[cfg(test)]
 mod tests;
 mod verdict;
@@ -24,8 +27,11 @@ use std::time::Duration;
 use mod_smart::GroupId;
 
 use self::consenter::Progress;
-pub use self::evidence::{Consenter, Evidence, Follower, Group, Heights, Member, Presence, Role, Sources};
+pub use self::evidence::{
+    Claim, Consenter, Evidence, Follower, Group, Heights, Member, Presence, Relay, Role, Sources,
+};
 pub use self::reason::Reason;
+use self::relay::Pace;
 pub use self::verdict::{Obstacle, Verdict};
 
 /// How long anything may take before it is overdue. Several changes of leader fit into it. With the time between two
@@ -42,6 +48,7 @@ pub struct Judge {
     is_returning: bool,
     has_served: bool,
     progress: Option<Progress>,
+    pace: Pace,
     group: Option<GroupId>,
     /// When the move began that clients are waiting for.
     moving_since: Option<Duration>,
@@ -63,6 +70,7 @@ impl Judge {
             is_returning: false,
             has_served: false,
             progress: None,
+            pace: Pace::default(),
             group: None,
             moving_since: None,
             height: 0,
@@ -147,20 +155,28 @@ impl Judge {
         self.warns_frontends
     }
 
+    /// Should a process that relays the channel pull blocks, because the pushed ones do not come or are far behind?
+    #[must_use]
+    pub fn wants_blocks(&self, now: Duration) -> bool {
+        self.pace.wants_blocks(now)
+    }
+
     fn note_move(&mut self, now: Duration, role: &Role<'_>) {
         let (has_left, has_arrived) = match role {
             Role::Consenter(consenter) => {
                 let has_arrived = self.group.replace(consenter.group_id) != Some(consenter.group_id);
                 (consenter.has_moved, has_arrived)
             }
+            Role::Relay(relay) => (relay.has_moved, self.group.replace(relay.view.group()) != Some(relay.view.group())),
             Role::Changing => (true, false),
             Role::Follower(_) | Role::HeldBack(_) | Role::Failed(_) | Role::Removing => {
                 (self.group, self.progress, self.moving_since) = (None, None, None);
                 return;
             }
         };
-        if has_arrived && let Some(progress) = &mut self.progress {
-            progress.on_new_group();
+        if has_arrived {
+            self.pace.on_new_group();
+            self.progress.iter_mut().for_each(Progress::on_new_group);
         }
         if self.verdict == Verdict::Serving && has_left || self.verdict.takes_envelopes() && has_arrived {
             self.moving_since = Some(now);
@@ -176,6 +192,7 @@ impl Judge {
                 let was_well = self.verdict == Verdict::Following;
                 of_follower(follower, self.height, was_well, now.saturating_sub(self.advanced_at))
             }
+            Role::Relay(relay) => self.pace.obstacle(now, (self.height, now.saturating_sub(self.advanced_at)), relay),
             Role::Changing => Some(Reason::Moving.into()),
             Role::HeldBack(progress) => {
                 Some(Obstacle::new(Reason::NameInUse, format!("{} ({progress})", Reason::NameInUse.cause())))

@@ -95,7 +95,3 @@ moved! {
     trusted_clients => replica_host::tls::trusted_clients,
     work_threads => replica_host::work_pool::threads,
 }
-
-// Signing changes nothing in a key, so a panic cannot leave one half changed.
-impl std::panic::UnwindSafe for crate::identity::signing::SigningKey {}
-impl std::panic::RefUnwindSafe for crate::identity::signing::SigningKey {}

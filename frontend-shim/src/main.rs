@@ -3,16 +3,19 @@
 
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use clap::{Args, Parser, Subcommand};
-use frontend_shim::process::log::{FRONTEND_TARGETS, plain_log};
+use frontend_shim::process::log::{FRONTEND_TARGETS, TargetTable, adjustable_log};
 use frontend_shim::process::standalone::StandaloneBuilder;
 use frontend_shim::process::status;
 use mimalloc::MiMalloc;
+use ordering_node::operations::LogSpec;
 use replica_host::net::descriptors;
 use tokio::signal::unix::{SignalKind, signal};
-use tracing_subscriber::EnvFilter;
+use tracing::level_filters::LevelFilter;
 use tracing_subscriber::util::SubscriberInitExt as _;
+use tracing_subscriber::{EnvFilter, reload};
 
 /// Keeps the memory of a program flat that runs for months.
 #[global_allocator]
@@ -71,8 +74,10 @@ async fn print_status(socket: PathBuf) -> anyhow::Result<()> {
 
 async fn run(config: PathBuf) -> anyhow::Result<()> {
     let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new("info"));
-    plain_log(filter, &[FRONTEND_TARGETS], std::io::stderr).init();
-    let frontend = StandaloneBuilder::from_toml(&config)?;
+    let spec = Mutex::new(filter.to_string());
+    let (log, adjust) = adjustable_log(filter, TARGETS, std::io::stderr);
+    log.init();
+    let frontend = StandaloneBuilder::from_toml(&config)?.with_log(Arc::new(Levels { spec, adjust }));
     let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
     descriptors::raise_limit();
     let running = frontend.start().await?;
@@ -83,4 +88,33 @@ async fn run(config: PathBuf) -> anyhow::Result<()> {
     tracing::info!("stopping");
     running.stop().await;
     Ok(())
+}
+
+/// A filter that names `frontend_shim` covers all that this program says.
+const TARGETS: &[TargetTable] = &[FRONTEND_TARGETS, &[("ordering_node", "frontend_shim::node")]];
+
+/// The levels behind `/logspec`, in the syntax of `RUST_LOG`.
+struct Levels<F> {
+    spec: Mutex<String>,
+    adjust: F,
+}
+
+impl<F: Fn(EnvFilter) -> Result<(), reload::Error> + Send + Sync + 'static> LogSpec for Levels<F> {
+    fn spec(&self) -> String {
+        self.spec.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    fn set(&self, spec: &str) -> Result<(), String> {
+        // The filter would take a misspelt level for a target, and log nothing else.
+        let has_level =
+            |part: &str| part.rsplit('=').next().is_some_and(|it| !it.is_empty() && it.parse::<LevelFilter>().is_ok());
+        let filter = EnvFilter::try_new(spec)
+            .ok()
+            .filter(|_| spec.split(',').all(has_level) && !spec.replace("::", "").contains(':'));
+        let filter = filter.ok_or_else(|| format!("{spec:?} is not like \"warn,frontend_shim::deliver=debug\""))?;
+        let mut in_force = self.spec.lock().unwrap_or_else(PoisonError::into_inner);
+        (self.adjust)(filter).map_err(|error| error.to_string())?;
+        spec.clone_into(&mut in_force);
+        Ok(())
+    }
 }

@@ -72,10 +72,23 @@ impl StandaloneFrontend {
         self.restart_by(&frontend_shim()?)
     }
 
+    /// SIGKILL if it runs.
+    #[doc(hidden)]
+    pub fn kill(&mut self) -> anyhow::Result<()> {
+        self.process.take().map(Process::kill).transpose().map(drop)
+    }
+
+    /// SIGKILL if it runs, and a new start without the identity that lets it pull blocks.
+    #[doc(hidden)]
+    pub fn restart_without_msp(&mut self) -> anyhow::Result<()> {
+        self.kill()?;
+        let file = self.file("frontend.toml");
+        fs::write(&file, fs::read_to_string(&file)?.replace("[msp]\ndir", "#").replace("\nid =", "#"))?;
+        self.restart()
+    }
+
     pub(crate) fn restart_by(&mut self, program: &Path) -> anyhow::Result<()> {
-        if let Some(process) = self.process.take() {
-            process.kill()?;
-        }
+        self.kill()?;
         let (config, log) = (self.file("frontend.toml"), self.file("frontend.log"));
         self.process = Some(Process::start_frontend("frontend-shim", program, &self.variables, &config, &log)?);
         Ok(())
@@ -137,7 +150,7 @@ impl StandaloneFrontend {
     /// It does not answer, or says nothing of that node.
     pub async fn seen_of(&self, replica: u16) -> anyhow::Result<NodeCounters> {
         let report = self.status().await?;
-        let seen = report.sections.values().find_map(|section| {
+        let seen = report.sections.get("frontends").and_then(|section| {
             serde_json::from_value::<Vec<FrontendCounters>>(section.clone()).ok()?.into_iter().next()
         });
         let nodes = seen.context("no counters of a frontend")?.nodes;

@@ -13,16 +13,17 @@ mod listen_address;
 mod manual;
 mod needed_files;
 pub mod orderer_yaml;
+pub mod sections;
 mod services;
-mod toml_file;
+pub(crate) mod toml_file;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use blockcutter::Verification;
-use frontend_shim::identity::token::TokenSettings;
 use mod_smart::Limits;
+use ordering_frontend::identity::token::TokenSettings;
 use replica_host::journal::Durability;
 use replica_host::settings::GroupSettings;
 

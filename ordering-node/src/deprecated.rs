@@ -18,7 +18,7 @@ mod tests {
     #[test]
     fn the_released_names_origin_and_tip_still_give_variants_and_literals() {
         use frontend_client::in_flight::{Origin, RequestSender};
-        use frontend_shim::identity::token::{Origin::Kept, SecretSource};
+        use ordering_frontend::identity::token::{Origin::Kept, SecretSource};
         use replica_host::checkpoint::{Origin::Ours, StateSource};
 
         use crate::config::orderer_yaml::Origin::Variable;

@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use block_store::ledger::LedgerError;
 use fabric_proto::ChannelId;
-use frontend_shim::release::is_unknown_format;
 use mod_smart::InstanceId;
 use mod_smart::replica::RecoveryError;
+use ordering_frontend::release::is_unknown_format;
 use replica_host::HostFault;
 use replica_host::journal::JournalError;
 
@@ -43,7 +43,7 @@ pub enum Fault {
     Signing(String),
     /// The token with the signing key fails. Whoever needs the signature tries again, so this does not stop a node.
     #[error(transparent)]
-    Token(#[from] frontend_shim::identity::token::TokenError),
+    Token(#[from] ordering_frontend::identity::token::TokenError),
     /// Ours differs from what we stored before: a fork inside this node.
     #[error(
         "channel {channel}: block {number} was decided again with another header; the data folder does not belong to this history"

@@ -16,8 +16,8 @@ pub(crate) mod test_authority;
 #[cfg(test)]
 pub(crate) mod test_token;
 
-pub use frontend_shim::identity::local_msp::{KeyError, LocalMsp};
-pub use frontend_shim::identity::signing::{SigningIdentity, SigningKey, SigningKeyError};
+pub use ordering_frontend::identity::local_msp::{KeyError, LocalMsp};
+pub use ordering_frontend::identity::signing::{SigningIdentity, SigningKey, SigningKeyError};
 pub use replica_host::keys::{BindError, BindingReject, VoteBinding, VoteKey, VotePublicKey};
 
 pub use frontend_admission::AdmitError;

@@ -1,9 +1,10 @@
 //! One ordering node: the process that runs the ordering service on a replica for each of its groups.
 //!
 //! `replica-host` runs the replicas. This crate adds what is Fabric's: [`execution`] turns decisions into signed
-//! blocks, [`sessions`] serves frontends, and [`channels`] joins, moves and removes channels.
+//! blocks, [`sessions`] serves frontends, and [`channels`] joins, moves and removes channels. A [`standalone`]
+//! frontend is such a process without a vote.
 //!
-//! Programs use it through `orderer-node`, which exports the released modules.
+//! Programs use it through `orderer-node` and `frontend-shim`, which export the released modules.
 #![forbid(unsafe_code)]
 
 pub mod channels;
@@ -18,6 +19,7 @@ pub mod node;
 pub mod operations;
 pub mod recover;
 pub mod sessions;
+pub mod standalone;
 #[doc(hidden)]
 pub mod stop_signals;
 #[doc(hidden)]

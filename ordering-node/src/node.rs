@@ -4,7 +4,7 @@ mod builder;
 mod connections;
 mod deprecated;
 pub(crate) mod journal_folder;
-mod services;
+pub(crate) mod services;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -12,16 +12,16 @@ use std::sync::Arc;
 use anyhow::Context as _;
 use blockcutter::Verification;
 use bytes::Bytes;
-use frontend_shim::api::service::{Service, ServiceLimits};
-use frontend_shim::audit::{self, AuditLog};
-use frontend_shim::channels::room::Room;
-use frontend_shim::channels::{Channels, UnsyncedLedger};
-use frontend_shim::extras::{Extras, ExtrasGuard};
-use frontend_shim::identity::client_chains;
-use frontend_shim::identity::local_msp::LocalMsp;
-use frontend_shim::identity::signing::SigningKey;
-use frontend_shim::links::router::Router;
-use frontend_shim::process::status::Counters;
+use ordering_frontend::api::service::{Service, ServiceLimits};
+use ordering_frontend::audit::{self, AuditLog};
+use ordering_frontend::channels::room::Room;
+use ordering_frontend::channels::{Channels, UnsyncedLedger};
+use ordering_frontend::extras::{Extras, ExtrasGuard};
+use ordering_frontend::identity::client_chains;
+use ordering_frontend::identity::local_msp::LocalMsp;
+use ordering_frontend::identity::signing::SigningKey;
+use ordering_frontend::links::router::Router;
+use ordering_frontend::process::status::Counters;
 use replica_host::mesh::MeshAcceptor;
 use replica_host::net::descriptors;
 use replica_host::net::listener::{Acceptors, Listener, ListenerLimits, MESH_CONNECTIONS_MAX, Security, acceptor};
@@ -36,7 +36,6 @@ pub use self::builder::NodeBuilder;
 use self::connections::{bind_unix, frontend_acceptor, serve_clients, serve_frontends};
 #[allow(deprecated)]
 pub use self::deprecated::{run, start};
-use crate::channels::administration::Administration;
 use crate::channels::participation::JoinError;
 use crate::channels::registrar::{HostingSetup, Registrar, RegistrarSetup};
 use crate::config::{CertificateFiles, Resolved};
@@ -146,9 +145,6 @@ impl Node {
             let (socket, service, shutdown) = (bind_unix(path)?, service.clone(), shutdown.clone());
             tokio::spawn(async move { service.serve_unix(socket, shutdown).await });
         }
-        let administration =
-            Arc::new(Administration { registrar: registrar.clone(), service, channels: self.channels.clone() });
-        services::administer(config, Arc::clone(&administration), shutdown.clone()).await?;
         let watched = self.watched_certificates(config)?;
         let status = NodeStatus {
             channels: self.channels.clone(),
@@ -157,8 +153,7 @@ impl Node {
             mesh_door: mesh_acceptor,
             listeners,
         };
-        let observer = services::observer(config, status, administration, watched)?;
-        services::operate(config, Arc::clone(&observer), log, shutdown.clone()).await?;
+        let observer = services::Services::of(config).start((status, service), watched, log, &shutdown).await?;
         if let Some(path) = &config.sockets.status {
             let socket = bind_unix(path)?;
             let others = hand_over::routes(registrar.clone(), self.channels.clone());

@@ -1,8 +1,8 @@
 //! The command `recover` of both programs (docs/disaster-recovery.md).
 
-use frontend_shim::audit::{Answer, AuditLog, Entry, Standing, Text, Way};
-use frontend_shim::extras::Extras;
-use frontend_shim::release::Stamp;
+use ordering_frontend::audit::{Answer, AuditLog, Entry, Standing, Text, Way};
+use ordering_frontend::extras::Extras;
+use ordering_frontend::release::Stamp;
 
 use crate::channels::registrar::recovery::{Done, Request, StoppedNode};
 use crate::config::Resolved;

@@ -26,7 +26,7 @@ pub fn archive(programs: &Path, out: &Path) -> anyhow::Result<PathBuf> {
     Ok(file)
 }
 
-/// The same as a Debian package, with the unit, its user and the sample configuration.
+/// The same as a Debian package, with the units, their user and the sample configuration.
 ///
 /// # Errors
 /// A file cannot be copied, or `dpkg-deb` fails.
@@ -35,9 +35,11 @@ pub fn deb(programs: &Path, out: &Path) -> anyhow::Result<PathBuf> {
     let at = |path: &str| stage.path().join(path);
     stage_common(programs, &at("usr/bin"), &at("usr/share/doc").join(NAME))?;
     copy(&tree().join("configs/orderer.yaml"), &at("etc/hyperledger/fabric/orderer.yaml"))?;
-    let unit = at("lib/systemd/system/orderer.service");
-    copy(&tree().join("configs/orderer.service"), &unit)?;
-    replace(&unit, &[("/usr/local/bin/", "/usr/bin/")])?;
+    for name in ["orderer.service", "frontend-shim.service"] {
+        let unit = at("lib/systemd/system").join(name);
+        copy(&tree().join("configs").join(name), &unit)?;
+        replace(&unit, &[("/usr/local/bin/", "/usr/bin/")])?;
+    }
     copy(&tree().join("packaging/debian"), &at("DEBIAN"))?;
     let architecture = run(Command::new("dpkg").arg("--print-architecture"))?;
     let libc = run(Command::new("getconf").arg("GNU_LIBC_VERSION"))?.replace("glibc ", "");

@@ -136,9 +136,19 @@ pub async fn dial(
     address: &str,
     config: Arc<ClientConfig>,
 ) -> Result<tokio_rustls::client::TlsStream<TcpStream>, TlsError> {
+    dial_via(address, address, config).await
+}
+
+/// The same for the server of `address` that is reached at `dialled`.
+#[doc(hidden)]
+pub async fn dial_via(
+    address: &str,
+    dialled: &str,
+    config: Arc<ClientConfig>,
+) -> Result<tokio_rustls::client::TlsStream<TcpStream>, TlsError> {
     let name = server_name(address)?;
     let connecting = async {
-        let stream = TcpStream::connect(address).await?;
+        let stream = TcpStream::connect(dialled).await?;
         stream.set_nodelay(true)?;
         tokio_rustls::TlsConnector::from(config).connect(name, stream).await.map_err(told_apart)
     };

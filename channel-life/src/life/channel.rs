@@ -3,6 +3,7 @@
 //! ```text
 //!            .--> ordering --- moved, ended, refused ---.
 //! survey ----+--> following -- promoted, misled --------+--> survey
+//!            +--> relaying --- moved, promoted ---------+
 //!            +--> held back -- its name is free --------'
 //!            '--> failed ----- repaired ----------------'
 //! ```
@@ -10,6 +11,7 @@
 use fabric_proto::ChannelId;
 use mod_smart::GroupId;
 
+use super::Scope;
 use super::groups::Groups;
 use super::input::{Event, Failure, NameState};
 use super::step::{Arrival, ChannelStep as Do, GroupStep, Occasion, Opening, Refusal, Step, Stint, Why};
@@ -39,6 +41,8 @@ pub(super) enum Phase {
     Idle,
     Ordering(GroupId),
     Following,
+    /// It follows, and serves clients by way of this group.
+    Relaying(GroupId),
     /// Its group has, or may have, another chain of this name.
     HeldBack {
         group: GroupId,
@@ -55,6 +59,7 @@ pub(super) enum Phase {
 pub(super) struct Turn<'a> {
     pub(super) id: &'a ChannelId,
     pub(super) channel: &'a mut Channel,
+    pub(super) scope: Scope,
     pub(super) groups: &'a mut Groups,
     pub(super) stints: &'a mut u64,
     pub(super) steps: &'a mut Vec<Step>,
@@ -95,7 +100,7 @@ impl Turn<'_> {
     }
 
     pub(super) fn on_event(&mut self, event: Event) {
-        let group = self.channel.group();
+        let group = if let Phase::Relaying(group) = self.channel.phase { Some(group) } else { self.channel.group() };
         if !matches!(event, Event::TokenSigns) {
             self.channel.occasion = if matches!(event, Event::Moved) { Occasion::Move } else { Occasion::Return };
         }
@@ -112,7 +117,9 @@ impl Turn<'_> {
             (Event::Promoted | Event::Onboarded | Event::TokenSigns, _) => self.take([Do::Survey]),
             (Event::Misled, _) => {
                 self.channel.attempt += 1;
-                self.take([Do::DeleteLedger, Do::OpenLedger, Do::Survey]);
+                // The join block may be the wrong one, and what was here before may be the only copy.
+                let had_blocks = self.channel.survey.as_ref().is_some_and(|survey| survey.height > 0);
+                self.take([if had_blocks { Do::SetLedgerAside } else { Do::DeleteLedger }, Do::OpenLedger, Do::Survey]);
             }
             (Event::Lost(why), _) => self.fail(why),
             (Event::Moved | Event::Ended | Event::Refused, None) => {}
@@ -120,8 +127,16 @@ impl Turn<'_> {
     }
 
     pub(super) fn on_surveyed(&mut self, mut survey: Survey) {
-        self.note_former(&mut survey);
+        // A frontend has no vote to guard, and so follows a move on a full disk too.
+        if self.scope != Scope::Frontend {
+            self.note_former(&mut survey);
+        }
         let span = survey.present().unwrap_or(0);
+        let relays = self.scope != Scope::Ordered && survey.spans.get(span).is_some_and(|span| !span.is_member);
+        if !relays && matches!(self.channel.phase, Phase::Relaying(_)) {
+            self.channel.occasion = Occasion::Return;
+            self.take([Do::Leave]);
+        }
         match survey.role() {
             Role::Consenter(group) if survey.is_joined_anew(self.id) => {
                 self.enter(Phase::HeldBack { group, refusal: None, shown: None });
@@ -134,7 +149,7 @@ impl Turn<'_> {
                 self.enter(Phase::Failed);
                 self.take([Do::ShowShortfall]);
             }
-            Role::Follower(why) => self.follow(&survey, why),
+            Role::Follower(why) => self.follow(&survey, why, relays.then_some(span)),
         }
         self.channel.survey = Some(survey);
     }
@@ -179,11 +194,13 @@ impl Turn<'_> {
         }
     }
 
-    fn follow(&mut self, survey: &Survey, why: Why) {
+    /// With a span, clients are served by way of its group.
+    fn follow(&mut self, survey: &Survey, why: Why, relay: Option<usize>) {
         self.note(survey, Note::TakenUp(self.id.clone()));
         self.take(self.channel.group().map(|_| Do::Leave));
-        let (attempt, stint) = (self.channel.attempt, self.enter(Phase::Following));
-        self.take([Do::Follow { why, next: survey.next, attempt, stint }]);
+        let phase = relay.map_or(Phase::Following, |span| Phase::Relaying(survey.spans[span].configured));
+        let (attempt, stint) = (self.channel.attempt, self.enter(phase));
+        self.take([Do::Follow { why, next: survey.next, attempt, relay, stint }]);
         if self.channel.occasion == Occasion::Start {
             self.assist(survey, survey.present().map_or(0, |present| present + 1));
         }

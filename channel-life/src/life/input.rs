@@ -57,7 +57,7 @@ pub enum Found {
 /// What happens to a channel that is ordered or followed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
-    /// The block that moves it to another group is final here.
+    /// The block that moves it to another group is final here. A channel that is relayed may also report this in doubt.
     Moved,
     /// Another orderer has proven such a block, which the group does not give.
     Ended,

@@ -47,6 +47,8 @@ pub enum ChannelStep {
     CloseLedger,
     /// Delete it.
     DeleteLedger,
+    /// Move it to where only the operator deletes it.
+    SetLedgerAside,
     /// Read ledger and notes, and give [`Input::Surveyed`](super::Input::Surveyed).
     Survey,
     /// Order the channel in the group of this span, which starts if it does not run.
@@ -76,6 +78,8 @@ pub enum ChannelStep {
         next: u64,
         /// Where among the sources to begin.
         attempt: usize,
+        /// Serve clients too: relay their envelopes to the group of this span, and collect the blocks that it pushes.
+        relay: Option<usize>,
         /// For the events that follow.
         stint: Stint,
     },

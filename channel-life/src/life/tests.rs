@@ -66,6 +66,7 @@ fn told(steps: &[Step]) -> String {
         Step::Channel(_, ChannelStep::Order { group: id, opening, arrival, .. }) => {
             format!("order in {} ({opening:?}, {arrival:?})", group(id))
         }
+        Step::Channel(_, ChannelStep::Follow { relay: Some(span), .. }) => format!("relay to span {span}"),
         Step::Channel(_, ChannelStep::Follow { why, .. }) => format!("follow ({why:?})"),
         Step::Channel(_, step) => word(step),
         Step::Group(_, GroupStep::VoteOnClosing(_, closes)) => format!("vote {closes}"),
@@ -79,13 +80,13 @@ struct Node(Life);
 
 impl Node {
     fn started(found: Survey) -> (Self, String) {
-        let mut life = Life::new(REST);
+        let mut life = Life::new(REST, Scope::Ordered);
         let steps = life.on(Input::Start(vec![(ch(), Found::Joined(found))]));
         (Self(life), told(&steps))
     }
 
     fn joining() -> Self {
-        let mut node = Self(Life::new(REST));
+        let mut node = Self(Life::new(REST, Scope::Ordered));
         node.on(Input::Join { channel: ch(), had_ledger: false }, "KeepJoinBlock; OpenLedger; Survey");
         node
     }
@@ -212,6 +213,36 @@ fn a_restore_from_before_a_move_whose_group_is_gone() {
     ended.left.add(ended.genesis, FIRST, Parting::Ended);
     node.finds(ended, "follow (Left)");
     node.sees(Event::Promoted, "Survey");
+}
+
+/// The same chain at a process that is a consenter of none of its spans.
+fn from_outside(mut survey: Survey) -> Survey {
+    survey.spans.iter_mut().for_each(|span| span.is_member = false);
+    survey
+}
+
+#[test]
+fn a_frontend_joins_with_a_later_block_and_keeps_its_clients_through_a_move() {
+    let mut node = Node(Life::new(REST, Scope::Frontend));
+    node.on(Input::Join { channel: ch(), had_ledger: false }, "KeepJoinBlock; OpenLedger; Survey");
+    node.finds(Survey::default(), "follow (Onboarding)");
+    node.sees(Event::Onboarded, "Survey");
+    node.finds(from_outside(new_chain()), "relay to span 0");
+    node.sees(Event::Moved, "LetMove; Survey");
+    node.finds(from_outside(moved_chain(false)), "relay to span 1");
+}
+
+#[test]
+fn a_follower_that_serves_clients_stops_relaying_before_it_orders() {
+    let mut node = Node(Life::new(REST, Scope::Followed));
+    node.on(
+        Input::Start(vec![(ch(), Found::Joined(from_outside(new_chain())))]),
+        "Gather; relay to span 0; StartGathered",
+    );
+    node.sees(Event::Moved, "LetMove; Survey");
+    let mut added = moved_chain(false);
+    added.spans[0].is_member = false;
+    node.finds(added, "NoteLeft; Leave; order in second (Vote, Here)");
 }
 
 #[test]

@@ -24,6 +24,8 @@ pub enum Role<'a> {
     Consenter(Box<Consenter<'a>>),
     /// It pulls the channel's blocks.
     Follower(Follower),
+    /// It has no vote, and serves the channel's clients by way of the consenters.
+    Relay(Relay),
     /// It is between two roles or groups.
     Changing,
     /// It waits until its group has closed an earlier chain of the name, which is so far.
@@ -141,6 +143,40 @@ pub struct Follower {
     pub sources: Sources,
     /// What is wrong with its identity or keys, if that spoils its work.
     pub fault: Option<String>,
+}
+
+/// What a frontend knows about a channel, or a follower that serves clients.
+#[derive(Clone, Debug)]
+pub struct Relay {
+    /// The group that it relays to.
+    pub view: View,
+    /// The consenter id of each member with what that says, in the order of the view.
+    pub claims: Vec<(u32, Claim)>,
+    /// Does the configuration in force name another group?
+    pub has_moved: bool,
+    /// Do too few members say that they serve the channel ([`is_unserved`](crate::report::is_unserved))?
+    pub is_unserved: bool,
+    /// Have storing or collecting its blocks ended?
+    pub has_storage_failed: bool,
+    /// Why no envelopes are taken for lack of room.
+    pub room_fault: Option<String>,
+    /// Why the last attempt to pull blocks gave none.
+    pub pull_fault: Option<String>,
+}
+
+/// What a member tells a frontend about one channel.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Claim {
+    /// Nothing: there is no session, or it is silent.
+    Away,
+    /// The channel is not open there.
+    Lacks,
+    /// It began with another genesis block there.
+    OtherChain,
+    /// It has so many blocks.
+    Has(u64),
+    /// It had so many when the session began. Earlier releases say no more.
+    Had(u64),
 }
 
 /// What the orderers of a channel have answered when a follower asked for their newest block.

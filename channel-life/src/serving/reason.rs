@@ -53,6 +53,14 @@ pub enum Reason {
     Pulling,
     /// A follower does not know how far the channel is.
     NoSource,
+    /// A frontend has sessions with too few members to certify a block.
+    CutOff,
+    /// Too few members tell a frontend that they serve the channel.
+    Unserved,
+    /// A frontend lacks blocks that the members have.
+    CatchingUp,
+    /// The members have another chain of the name than a frontend.
+    OtherChain,
     /// The node has given up the channel's group in a recovery.
     Fenced,
     /// The node has given the channel up.
@@ -63,7 +71,7 @@ pub enum Reason {
 
 impl Reason {
     /// Every reason.
-    pub const ALL: [Self; 26] = [
+    pub const ALL: [Self; 30] = [
         Self::Starting,
         Self::NoQuorum,
         Self::TooFewVote,
@@ -87,6 +95,10 @@ impl Reason {
         Self::Onboarding,
         Self::Pulling,
         Self::NoSource,
+        Self::CutOff,
+        Self::Unserved,
+        Self::CatchingUp,
+        Self::OtherChain,
         Self::Fenced,
         Self::Failed,
         Self::Removing,
@@ -119,6 +131,10 @@ impl Reason {
             Self::Onboarding => "onboarding",
             Self::Pulling => "pulling",
             Self::NoSource => "no_source",
+            Self::CutOff => "cut_off",
+            Self::Unserved => "unserved",
+            Self::CatchingUp => "catching_up",
+            Self::OtherChain => "other_chain",
             Self::Fenced => "fenced",
             Self::Failed => "failed",
             Self::Removing => "removing",
@@ -135,9 +151,10 @@ impl Reason {
             | Self::BlocksUnavailable
             | Self::LedgerAhead
             | Self::Standstill
+            | Self::OtherChain
             | Self::NotCertified => Some(OVERDUE),
             Self::NotVoting => Some(READMISSION_MAX),
-            Self::Onboarding => Some(ONBOARDING_STALL_MAX),
+            Self::Onboarding | Self::CatchingUp => Some(ONBOARDING_STALL_MAX),
             _ => None,
         }
     }
@@ -166,6 +183,10 @@ impl Reason {
             Self::Onboarding => "the blocks that this node needs to take part are being fetched",
             Self::Pulling => "this follower has not caught up yet",
             Self::NoSource => "none of its orderers tells this follower how far the channel is",
+            Self::CutOff => "too few of its nodes are in reach",
+            Self::Unserved => "too few of its nodes serve it",
+            Self::CatchingUp => "its nodes have later blocks",
+            Self::OtherChain => "its nodes have another chain of this name, or have lost blocks that are here",
             Self::Fenced => "this node has given up its ordering group in a recovery",
             Self::Failed => "the last operation on it failed",
             Self::Removing => "it is being removed",
@@ -212,6 +233,18 @@ impl Reason {
             Self::Storage => "Keep the log, and restart the node",
             Self::Onboarding => "Wait. If the height does not grow, check that the channel's orderers are in reach",
             Self::NoSource => "Check that the channel's orderers are in reach, or remove a channel that has ended",
+            Self::CutOff => {
+                "Start the nodes or repair the network; the log says why each session fails. If they were replaced or have \
+                 new TLS keys, see docs/frontends.md#a-frontend-is-stuck"
+            }
+            Self::Unserved => {
+                "Their /readyz says why. If they order it no more, see docs/frontends.md#a-frontend-is-stuck"
+            }
+            Self::CatchingUp => "Wait. If the height does not grow, see docs/frontends.md#a-frontend-is-stuck",
+            Self::OtherChain => {
+                "If the channel was made anew, remove it here and join it again (docs/frontends.md#channels). Otherwise \
+                 keep these blocks for a recovery"
+            }
             Self::Fenced => "Finish the recovery (docs/disaster-recovery.md)",
             Self::Failed => "See docs/troubleshooting.md#a-channel-is-stuck",
         }
@@ -220,8 +253,9 @@ impl Reason {
     pub(super) const fn remedy_when_stuck(self) -> &'static str {
         match self {
             Self::BlocksUnavailable => {
-                "No other node gives them. Restore the ledger of one node from a backup; if the channel was removed \
-                 everywhere, see docs/channels.md#use-a-name-again"
+                "No other node gives them. If the others have pruned them, see docs/pruning.md#a-node-that-is-stuck. \
+                 Otherwise restore the ledger of one node from a backup; if the channel was removed everywhere, \
+                 see docs/channels.md#use-a-name-again"
             }
             Self::LedgerAhead => {
                 "The group has lost its journals. Do not remove the channel, but recover it (docs/disaster-recovery.md)"
@@ -230,6 +264,7 @@ impl Reason {
                 "No orderer gives them. Check that the channel's orderers are in reach, and that one of them serves the \
                  channel (docs/troubleshooting.md#a-channel-is-stuck)"
             }
+            Self::CatchingUp => "See docs/frontends.md#a-frontend-is-stuck",
             Self::NotVoting => "Keep all other nodes running, and restart this one",
             _ => self.remedy(),
         }

@@ -1,6 +1,7 @@
 //! Tests of what a node says when it cannot do its work for a channel.
 
 mod client_certificates;
+mod frontends;
 mod identity;
 mod quorum;
 mod serving;

@@ -19,7 +19,7 @@ const FILE_LINES_MAX: usize = 700;
 const FOLDER_FILES_MAX: usize = 20;
 
 /// The crates of the product. Each may depend on earlier ones only.
-const PRODUCT: [&str; 18] = [
+const PRODUCT: [&str; 19] = [
     "input-files",
     "mod-smart",
     "replica-host",
@@ -33,8 +33,9 @@ const PRODUCT: [&str; 18] = [
     "block-store",
     "blockcutter",
     "channel-report",
-    "frontend-shim",
+    "ordering-frontend",
     "ordering-node",
+    "frontend-shim",
     "devnet",
     "orderer-node",
     "channel-tool",

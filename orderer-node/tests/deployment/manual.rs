@@ -43,9 +43,10 @@ fn sources() -> String {
         "orderer-node/src",
         "ordering-node/src",
         "devnet/src",
-        "frontend-shim/src",
+        "ordering-frontend/src",
         "replica-host/src",
         "block-store/src",
+        "channel-life/src",
     ] {
         collect(&tree().join(folder), &mut text);
     }

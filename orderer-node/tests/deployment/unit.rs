@@ -51,3 +51,12 @@ fn settings_are_read_with_their_sections() {
     assert_eq!((unit.all("Unit", "After"), unit.of_service("After"), unit.of_service("Empty")), (vec!["a"], "b", ""));
     assert_eq!(unit.environment(), [("A".to_owned(), "b=c".to_owned())]);
 }
+
+#[test]
+fn a_frontend_is_confined_as_a_node_is() {
+    let Unit(frontend) = Unit::parse(&config("frontend-shim.service"));
+    let own = ["Description", "ExecStart", "Environment", "ReadWritePaths", "RuntimeDirectory"];
+    for setting in Unit::read().0.iter().filter(|(_, key, _)| !own.iter().any(|own| key.starts_with(own))) {
+        assert!(frontend.contains(setting), "{setting:?}");
+    }
+}

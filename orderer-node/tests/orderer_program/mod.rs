@@ -109,7 +109,8 @@ fn a_node_that_is_told_to_stop_while_it_starts_stops_in_order() {
     let mut lines = BufReader::new(node.stderr.take().unwrap()).lines().map(Result::unwrap);
     assert!(lines.any(|line| line.contains("verification: every envelope")), "it is about to open its first socket");
     tell(&node, Signal::SIGTERM);
-    let rest: Vec<_> = lines.collect();
+    // A start that was quicker than the signal has spawned the task that logs these.
+    let rest: Vec<_> = lines.filter(|line| !line.contains("certificate will expire on")).collect();
     assert!(node.wait().unwrap().success(), "{rest:#?}");
     assert!(rest.last().unwrap().contains("stopping signal=SIGTERM"), "{rest:#?}");
 }

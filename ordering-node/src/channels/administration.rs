@@ -6,9 +6,9 @@ use bytes::Bytes;
 use fabric_proto::ChannelId;
 use fabric_proto::common::{Block, Status};
 use fabric_proto::metadata::last_config_index;
-use frontend_shim::api::service::Service;
-use frontend_shim::channels::{Channel, Channels};
 use futures::future::BoxFuture;
+use ordering_frontend::api::service::Service;
+use ordering_frontend::channels::{Channel, Channels};
 use prost::Message as _;
 
 use crate::channels::participation::{
@@ -69,7 +69,7 @@ impl crate::channels::participation::Registrar for Administration {
             if let Some(why) = self.out_of_service(&id) {
                 return Err(UpdateError::Refused(why));
             }
-            if info.relation != ConsensusRelation::Consenter {
+            if info.relation != ConsensusRelation::Consenter && self.channels.find(id.as_str()).is_none() {
                 return Err(UpdateError::Follower);
             }
             let answer = self.service.broadcast(envelope).await;
@@ -86,7 +86,6 @@ impl crate::channels::participation::Registrar for Administration {
             if let Some(why) = self.out_of_service(&id) {
                 return Err(FetchError::Unreadable(why));
             }
-            // Only channels that this node orders are served.
             let channel = self.channels.find(id.as_str()).ok_or(match info.relation {
                 ConsensusRelation::Consenter => FetchError::NotFound,
                 _ => FetchError::Follower,

@@ -38,7 +38,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use block_store::group::OrderingGroup;
 use block_store::ledger::{Ledger, LedgerError, Tip};
 use fabric_proto::ChannelId;
-use frontend_shim::links::counters::NodeCounters;
+use ordering_frontend::links::counters::NodeCounters;
 use replica_host::work_pool::WorkPool;
 use serde::Serialize;
 use tokio::sync::Semaphore;

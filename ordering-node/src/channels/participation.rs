@@ -17,8 +17,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use fabric_channel::ChannelConfig;
 use fabric_proto::ChannelId;
-use frontend_shim::channels::Channels;
 use futures::future::BoxFuture;
+use ordering_frontend::channels::Channels;
 use tokio_util::sync::CancellationToken;
 
 pub use self::channel_info::{BlockChoice, ChannelInfo, ChannelStatus, ConsensusRelation};

@@ -15,8 +15,10 @@ mod move_detection;
 mod opening;
 mod performer;
 pub(crate) mod recovery;
+pub(crate) mod relays;
 mod serving;
 mod sources;
+mod start;
 mod store;
 pub(crate) mod stored_settings;
 mod takeover;
@@ -31,12 +33,14 @@ use std::time::Duration;
 use arc_swap::ArcSwapOption;
 use block_store::ledger::Ledger;
 use bytes::Bytes;
-use channel_life::life::{Input, Life, Refusal};
+use channel_life::life::{Input, Life, Refusal, Scope};
 use channel_life::serving::Verdict;
 use fabric_proto::ChannelId;
-use frontend_shim::channels::Channels;
-use frontend_shim::identity::signing::SigningKey;
 use mod_smart::GroupId;
+use ordering_frontend::channels::Channels;
+use ordering_frontend::identity::signing::SigningKey;
+use ordering_frontend::identity::token::TokenKey;
+use ordering_frontend::links::frontend::FrontendHandle;
 use replica_host::tls::identity::TlsIdentity;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -46,9 +50,11 @@ pub use self::hosting::{HostedGroup, Hosting, HostingSetup};
 use self::join_block::{JoinBlock, OurKeys};
 use self::ledgers::{FolderLocks, OpenLedgers};
 use self::performer::{Performer, Remembered};
+use self::relays::Relayed;
 use self::serving::Judges;
 pub(crate) use self::serving::Service;
 use self::sources::Puller;
+pub(crate) use self::start::FrontendSetup;
 use self::store::JoinStore;
 use crate::channels::participation::{ChannelInfo, ConsensusRelation, JoinError, RemoveError};
 use crate::config::GroupLife;
@@ -75,7 +81,9 @@ pub struct Registrar(Arc<Inner>);
 
 #[derive(Debug)]
 struct Inner {
+    scope: Scope,
     data_dir: PathBuf,
+    ledgers_dir: PathBuf,
     keys: OurKeys,
     tls_keys: TlsKeys,
     puller: Puller,
@@ -107,7 +115,7 @@ enum Entry {
     },
     Follower {
         following: Following,
-        _tasks: [AbortOnDropHandle<()>; 3],
+        _tasks: Vec<AbortOnDropHandle<()>>,
     },
     /// Its group has, or may have, another chain of this name.
     HeldBack {
@@ -140,6 +148,8 @@ struct Following {
     seat: Arc<ArcSwapOption<Seat>>,
     /// Does the newest configuration known name our key? Then this node follows only to catch up.
     is_member: Arc<AtomicBool>,
+    /// Set if its clients are served here.
+    relayed: Option<Relayed>,
 }
 
 impl Registrar {
@@ -155,47 +165,19 @@ impl Registrar {
         Self::resume(setup, life).await
     }
 
-    /// Resumes what was joined before: each group once, with all its channels, then the followed channels.
-    ///
-    /// # Errors
-    /// The data folder cannot be used. A single channel that cannot be taken up is reported and shown as failed.
-    pub(crate) async fn resume(setup: RegistrarSetup, life: GroupLife) -> anyhow::Result<Self> {
-        let RegistrarSetup { data_dir, tls_key, tls, channels, hosting } = setup;
-        let listener = tls.as_ref().and_then(|tls| tls.spki().ok()).map(|key| key.der().clone());
-        let cluster = tls_key.as_ref().map(|key| key.spki_der().to_vec().into());
-        let tls_keys = TlsKeys::new(hosting.mesh_identity.clone(), cluster.or(listener));
-        let keys = OurKeys { identity: Arc::clone(&hosting.identity), tls: tls_key };
-        let puller = Puller::new(Arc::clone(&hosting.identity), &hosting.mesh_identity, tls.as_ref());
-        let (store, joins) = JoinStore::open(&data_dir.join(JOINED))?;
-        let store = Arc::new(store);
-        let registrar = Self(Arc::new(Inner {
-            data_dir,
-            keys,
-            tls_keys,
-            puller,
-            channels,
-            hosting: Hosting::new(hosting, life, Arc::clone(&store)),
-            store,
-            remembered: Remembered::default(),
-            lanes: trial::Lanes::default(),
-            entries: Mutex::default(),
-            took_over_in: OnceLock::new(),
-            life: Arc::new(tokio::sync::Mutex::new(Life::new(life.rest_time))),
-            folders: FolderLocks::default(),
-            open_ledgers: OpenLedgers::default(),
-            judges: Judges::new(),
-        }));
-        let inner = Arc::downgrade(&registrar.0);
-        registrar.0.hosting.own_node.get_or_init(|| trial::own_node(inner.clone()));
-        registrar.0.channels.set_expected(move |name| {
-            inner.upgrade().is_some_and(|inner| inner.entries().get(name).is_some_and(Entry::is_expected))
-        });
-        Performer::new(&registrar.0, &mut *registrar.0.life.lock().await).start(joins).await?;
-        registrar.0.judges.resume(registrar.list());
-        tokio::spawn(serving::watch(Arc::downgrade(&registrar.0)));
-        tokio::spawn(performer::tick(Arc::downgrade(&registrar.0), life.rest_time));
-        tokio::spawn(ledgers::watch(Arc::downgrade(&registrar.0), life));
-        Ok(registrar)
+    /// The frontends towards the groups in which this process has no vote.
+    pub(crate) fn relays(&self) -> Vec<FrontendHandle> {
+        self.0.hosting.relays.list()
+    }
+
+    /// Is this a standalone frontend?
+    pub(crate) fn is_frontend(&self) -> bool {
+        self.0.scope == Scope::Frontend
+    }
+
+    /// The token that holds the signing key.
+    pub(crate) fn token(&self) -> Option<&TokenKey> {
+        self.0.keys.token()
     }
 
     /// The running groups.

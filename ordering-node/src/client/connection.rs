@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use frontend_shim::api::client::AtomicBroadcastClient;
 use hyper_util::rt::TokioIo;
+use ordering_frontend::api::client::AtomicBroadcastClient;
 use replica_host::tls::identity::{TlsIdentity, load_certificates};
 use replica_host::tls::{self, ALPN_GRPC, ServerTrust};
 use rustls::ClientConfig;
@@ -31,7 +31,7 @@ pub struct Endpoint {
 
 #[derive(Clone, Debug)]
 enum Way {
-    Tls { address: String, config: Arc<ClientConfig> },
+    Tls { address: String, dialled: String, config: Arc<ClientConfig> },
     Tcp { address: String },
     Unix { path: PathBuf },
 }
@@ -102,7 +102,10 @@ impl Endpoint {
     ) -> Result<Self, ClientError> {
         let config = tls::client_config(identity, ALPN_GRPC, ServerTrust::Authorities(authorities));
         let config = config.map_err(|error| ClientError::Material(error.to_string()))?;
-        Ok(Self { name: address.to_owned(), way: Way::Tls { address: address.to_owned(), config } })
+        Ok(Self {
+            name: address.to_owned(),
+            way: Way::Tls { address: address.to_owned(), dialled: address.to_owned(), config },
+        })
     }
 
     /// Plaintext TCP to `host:port`.
@@ -115,6 +118,14 @@ impl Endpoint {
     #[must_use]
     pub fn unix(path: &Path) -> Self {
         Self { name: path.display().to_string(), way: Way::Unix { path: path.to_owned() } }
+    }
+
+    /// The same server, reached at another `host:port`.
+    pub(crate) fn via(mut self, other: &str) -> Self {
+        if let Way::Tls { dialled, .. } | Way::Tcp { address: dialled } = &mut self.way {
+            other.clone_into(dialled);
+        }
+        self
     }
 
     /// The address or socket path, as errors show it.
@@ -205,7 +216,9 @@ struct Connector(Way);
 impl Way {
     async fn connect(self) -> io::Result<TokioIo<Box<dyn ByteStream>>> {
         let stream: Box<dyn ByteStream> = match self {
-            Self::Tls { address, config } => Box::new(tls::dial(&address, config).await.map_err(io::Error::other)?),
+            Self::Tls { address, dialled, config } => {
+                Box::new(tls::dial_via(&address, &dialled, config).await.map_err(io::Error::other)?)
+            }
             Self::Tcp { address } => {
                 let stream = TcpStream::connect(&address).await?;
                 stream.set_nodelay(true)?;

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use fabric_channel::bounds;
 use fabric_proto::common::{Block, Status};
 use fabric_proto::orderer::deliver_response::Type as Response;
-use frontend_shim::api::client::deliver_response;
+use ordering_frontend::api::client::deliver_response;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;

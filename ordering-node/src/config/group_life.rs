@@ -19,6 +19,8 @@ pub struct GroupLife {
     pub ledger_bytes_max: Option<u64>,
     /// The pace at which all ledgers are read to find damage; 0 for not at all.
     pub(crate) scrub_bytes_per_second: u64,
+    /// Does the node also serve the clients of channels that it only follows?
+    pub(crate) serves_followed: bool,
 }
 
 impl Default for GroupLife {
@@ -29,6 +31,7 @@ impl Default for GroupLife {
             rest_time: Duration::from_secs(300),
             ledger_bytes_max: None,
             scrub_bytes_per_second: SCRUB_BYTES_PER_SECOND,
+            serves_followed: false,
         }
     }
 }

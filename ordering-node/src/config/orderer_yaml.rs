@@ -27,9 +27,9 @@ mod tests;
 
 use std::path::{Path, PathBuf};
 
-use frontend_shim::extras::Extras;
-use frontend_shim::traces::TraceSettings;
 use input_files::yaml::{self, NotYaml};
+use ordering_frontend::extras::Extras;
+use ordering_frontend::traces::TraceSettings;
 
 use self::collect::Collection;
 pub use self::environment::Environment;

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 /// How requests of clients are authenticated.
-pub use frontend_shim::admission::authentication::Authentication;
+pub use ordering_frontend::admission::authentication::Authentication;
 
 use super::{ListenAddress, TlsFiles};
 

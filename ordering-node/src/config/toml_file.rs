@@ -10,17 +10,17 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use blockcutter::Verification;
-use frontend_shim::extras::Extras;
-use frontend_shim::process::config::sections::{WrittenAudit, WrittenMsp, WrittenNode, connections_max};
-use frontend_shim::traces::TraceSettings;
 use input_files::toml::TomlError;
 use input_files::unknown_key;
+use ordering_frontend::extras::Extras;
+use ordering_frontend::traces::TraceSettings;
 use replica_host::journal::Durability;
 use serde::Deserialize;
 
-use self::http::WrittenHttp;
+pub(crate) use self::http::WrittenHttp;
 use self::ordering::WrittenOrdering;
 use super::needed_files::needed_files;
+use super::sections::{WrittenAudit, WrittenMsp, WrittenNode, connections_max};
 use super::{
     Authentication, CERTIFICATE_EXPIRY_WARNING, CertificateFiles, ClusterListen, Contradiction, GrpcLimits,
     ListenAddress, LocalMspFiles, MetricsProvider, NO_AUDIT_LOG, NotAnAddress, Participation, Resolved, Sockets,
@@ -179,7 +179,7 @@ struct Written {
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "lowercase")]
-enum WrittenMetrics {
+pub(crate) enum WrittenMetrics {
     #[default]
     Disabled,
     Prometheus,
@@ -282,10 +282,7 @@ impl Written {
             connections_max: connections_max(self.connections_max),
             admin: self.admin.map(|admin| admin.resolve(&place, "admin")).transpose()?,
             operations: self.operations.map(|operations| operations.resolve(&place, "operations")).transpose()?,
-            metrics: match self.metrics {
-                WrittenMetrics::Disabled => MetricsProvider::Disabled,
-                WrittenMetrics::Prometheus => MetricsProvider::Prometheus,
-            },
+            metrics: self.metrics.resolve(),
             participation: Participation::default(),
             authentication: Authentication::default(),
             grpc: GrpcLimits::default(),
@@ -334,8 +331,17 @@ impl WrittenCluster {
 }
 
 /// The file's path, for relative paths and for errors.
-struct Place<'a> {
-    path: &'a Path,
+pub(crate) struct Place<'a> {
+    pub(crate) path: &'a Path,
+}
+
+impl WrittenMetrics {
+    pub(crate) const fn resolve(&self) -> MetricsProvider {
+        match self {
+            Self::Disabled => MetricsProvider::Disabled,
+            Self::Prometheus => MetricsProvider::Prometheus,
+        }
+    }
 }
 
 impl Place<'_> {
@@ -363,7 +369,7 @@ impl Place<'_> {
         })
     }
 
-    fn wrong(&self, key: &'static str, why: impl Into<String>) -> ConfigError {
+    pub(crate) fn wrong(&self, key: &'static str, why: impl Into<String>) -> ConfigError {
         ConfigError::Value { path: self.path.to_owned(), key, why: why.into() }
     }
 }

@@ -9,14 +9,14 @@ use std::sync::Arc;
 use block_store::group::OrderingGroup;
 use fabric_proto::ChannelId;
 use frontend_client::message::Bodies;
-use frontend_shim::admission::order::Submit;
-use frontend_shim::channels::Channel;
-use frontend_shim::links::counters::FrontendCounters;
-use frontend_shim::links::frontend::{
+use mod_smart::{Limits, ReplicaId, Voters};
+use ordering_frontend::admission::order::Submit;
+use ordering_frontend::channels::Channel;
+use ordering_frontend::links::counters::FrontendCounters;
+use ordering_frontend::links::frontend::{
     FrontendError, FrontendHandle, FrontendSetup, MemberFrontend, NodeAddress, NodeEndpoint,
 };
-use frontend_shim::links::trial::OwnNode;
-use mod_smart::{Limits, ReplicaId, Voters};
+use ordering_frontend::links::trial::OwnNode;
 use replica_host::mesh::{MeshHandle, PeerCounters};
 use replica_host::net::directory::Directory;
 use replica_host::stages::Stage;

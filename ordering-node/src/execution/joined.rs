@@ -13,7 +13,7 @@ use blockcutter::limits::ORDERED_DIGESTS_MAX;
 use channel_life::resubmission::Search;
 use channel_life::serving::{Reason, Verdict};
 use fabric_proto::ChannelId;
-use frontend_shim::channels::{Channel, ChannelState};
+use ordering_frontend::channels::{Channel, ChannelState};
 use tokio::sync::watch;
 
 pub use self::newest_config::NewestConfig;

@@ -8,8 +8,8 @@ use blockcutter::config_block::cut_timeout;
 use blockcutter::{Chain, Command, Ordering, Output};
 use fabric_proto::ChannelId;
 use frontend_client::dispatch::{Amount, OpenBlock};
-use frontend_shim::links::dispatch::Dispatch;
 use mod_smart::{Decision, Request, Sealed};
+use ordering_frontend::links::dispatch::Dispatch;
 
 /// Who follows the requests and decisions of a group at this node: its frontend, or by default nobody. A group is given
 /// one when it starts.

@@ -220,8 +220,8 @@ fn verifier_of_bindings(key: PublicKey) -> PinnedKey {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
-    use frontend_shim::release::RELEASE_NOTICE;
     use mod_smart::{Client, Keyring as _, Signer as _};
+    use ordering_frontend::release::RELEASE_NOTICE;
     use replica_host::keys::frontend::FrontendKey;
     use replica_host::net::framing::FIRST_NOTICE;
     use replica_host::tls::identity::TlsIdentity;

@@ -8,11 +8,11 @@ use blockcutter::limits::CONSENT_BYTES_MAX;
 use blockcutter::{Command, Level};
 use bytes::Bytes;
 use fabric_channel::PublicKey;
-use frontend_shim::identity::signing::SigningKey;
-use frontend_shim::identity::token::TokenError;
-use frontend_shim::release::{Notice, RELEASE_NOTICE};
 use mod_smart::codec::{CodecError, Reader, Writer};
 use mod_smart::{GroupId, ReplicaId};
+use ordering_frontend::identity::signing::SigningKey;
+use ordering_frontend::identity::token::TokenError;
+use ordering_frontend::release::{Notice, RELEASE_NOTICE};
 use replica_host::net::framing::{FIRST_NOTICE, Frame, encode_frame};
 
 /// One member's announcement: which levels it can execute, and to which its operator consents.

@@ -7,9 +7,9 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, anyhow, bail};
 use blockcutter::Level;
-use frontend_shim::identity::signing::SigningKey;
-use frontend_shim::identity::token::{Cause, Secret, SecretSource, TokenError};
 use mod_smart::ReplicaId;
+use ordering_frontend::identity::signing::SigningKey;
+use ordering_frontend::identity::token::{Cause, Secret, SecretSource, TokenError};
 use replica_host::keys::{VoteBinding, VoteKey, VotePublicKey, stored_vote_keys};
 
 use super::keyring::NodeKeyring;

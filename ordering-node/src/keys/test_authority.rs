@@ -5,7 +5,7 @@
 use bytes::Bytes;
 use fabric_channel::{Certificate, Msp, MspVersion, PublicKey};
 use fabric_proto::msp::{FabricMspConfig, MspConfig};
-use frontend_shim::identity::signing::SigningKey;
+use ordering_frontend::identity::signing::SigningKey;
 use prost::Message as _;
 use replica_host::tls::identity::TlsIdentity;
 

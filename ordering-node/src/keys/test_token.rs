@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use frontend_shim::identity::token::{Cause, Device, Secret, TokenKey};
+use ordering_frontend::identity::token::{Cause, Device, Secret, TokenKey};
 
 use super::{LocalMsp, SigningIdentity, SigningKey};
 

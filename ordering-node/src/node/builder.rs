@@ -7,9 +7,9 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use frontend_shim::extras::Extras;
-use frontend_shim::release::Stamp;
 use futures::future::BoxFuture;
+use ordering_frontend::extras::Extras;
+use ordering_frontend::release::Stamp;
 use replica_host::net::descriptors;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;

@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use anyhow::Context as _;
 use channel_life::trial::Inquiry;
-use frontend_shim::api::service::Service;
-use frontend_shim::api::tls_clients::{CertificateBinding, caller_showing, client_showing};
+use ordering_frontend::api::service::Service;
+use ordering_frontend::api::tls_clients::{CertificateBinding, caller_showing, client_showing};
 use replica_host::log::pace::LogPace;
 use replica_host::net::listener::{Accepted, Acceptor, FRONTEND_PLACES, Priority, classifying_acceptor};
 use replica_host::stages::Stage;

@@ -1,12 +1,12 @@
-//! Starts the HTTP services of a node.
+//! Starts the HTTP services of a node or a standalone frontend.
 
 use std::num::NonZeroU32;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use frontend_shim::api::service::{Service, Throttling, TransportLimits};
-use frontend_shim::limits::{CONNECTIONS_MAX, MESSAGE_BYTES_MAX};
+use ordering_frontend::api::service::{Service, Throttling, TransportLimits};
+use ordering_frontend::limits::{CONNECTIONS_MAX, MESSAGE_BYTES_MAX};
 use replica_host::net::descriptors;
 use replica_host::tls::identity::load_certificates;
 use rustls_pki_types::CertificateDer;
@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::channels::administration::Administration;
 use crate::channels::participation::{self, ParticipationSettings};
-use crate::config::{CertificateFiles, GrpcLimits, HttpListener, MetricsProvider, Resolved};
+use crate::config::{CertificateFiles, GrpcLimits, HttpListener, MetricsProvider, Participation, Resolved};
 use crate::operations::certificate_expiry;
 use crate::operations::http_server::HttpTls;
 use crate::operations::status::NodeStatus;
@@ -66,9 +66,52 @@ pub(super) fn bounded(service: Service, config: &Resolved) -> Service {
     }
 }
 
+/// The settings of what a process offers its operator.
+pub(crate) struct Services {
+    pub admin: Option<HttpListener>,
+    pub participation: Participation,
+    pub operations: Option<HttpListener>,
+    pub metrics: MetricsProvider,
+    pub certificate_expiry_warning: Duration,
+    pub data_dir: PathBuf,
+    pub journal_dir: Option<PathBuf>,
+}
+
+impl Services {
+    pub(super) fn of(config: &Resolved) -> Self {
+        let Resolved {
+            admin,
+            participation,
+            operations,
+            metrics,
+            certificate_expiry_warning,
+            data_dir,
+            journal_dir,
+            ..
+        } = config.clone();
+        Self { admin, participation, operations, metrics, certificate_expiry_warning, data_dir, journal_dir }
+    }
+
+    /// Starts those that are configured. Returns the source of their reports.
+    pub(crate) async fn start(
+        &self,
+        (status, service): (NodeStatus, Service),
+        certificates: Vec<WatchedCertificate>,
+        log: Arc<dyn LogSpec>,
+        shutdown: &CancellationToken,
+    ) -> anyhow::Result<Arc<NodeObserver>> {
+        let (registrar, channels) = (status.registrar.clone(), status.channels.clone());
+        let administration = Arc::new(Administration { registrar, service, channels });
+        administer(self, Arc::clone(&administration), shutdown.clone()).await?;
+        let observer = observer(self, status, administration, certificates)?;
+        operate(self, Arc::clone(&observer), log, shutdown.clone()).await?;
+        Ok(observer)
+    }
+}
+
 /// Serves the channel participation API, if it is configured.
-pub(super) async fn administer(
-    config: &Resolved,
+async fn administer(
+    config: &Services,
     administration: Arc<Administration>,
     shutdown: CancellationToken,
 ) -> anyhow::Result<()> {
@@ -84,8 +127,8 @@ pub(super) async fn administer(
 }
 
 /// The source of this node's status snapshots.
-pub(super) fn observer(
-    config: &Resolved,
+fn observer(
+    config: &Services,
     status: NodeStatus,
     administration: Arc<Administration>,
     mut certificates: Vec<WatchedCertificate>,
@@ -120,8 +163,8 @@ fn warn_of_ends(certificates: &[WatchedCertificate], threshold: Duration) {
 }
 
 /// Watches the certificates. Serves the operations endpoint, and sends metrics, if that is configured.
-pub(super) async fn operate(
-    config: &Resolved,
+async fn operate(
+    config: &Services,
     observed: Arc<NodeObserver>,
     log_spec: Arc<dyn LogSpec>,
     shutdown: CancellationToken,

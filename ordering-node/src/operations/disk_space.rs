@@ -16,7 +16,7 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use frontend_shim::channels::room::{Lack, Room};
+use ordering_frontend::channels::room::{Lack, Room};
 use replica_host::HostFault;
 
 use crate::config::Resolved;
@@ -25,7 +25,7 @@ use crate::operations::DiskSpace;
 
 /// The folders whose disks a node writes to.
 #[derive(Clone, Debug)]
-pub struct Disks(Vec<PathBuf>);
+pub struct Disks(pub(crate) Vec<PathBuf>);
 
 impl Disks {
     /// Those of this configuration.
@@ -117,8 +117,14 @@ fn execute(program: &Path, variables: &[(OsString, OsString)]) -> io::Result<Inf
 /// Did something fail because the disk is full?
 #[must_use]
 pub fn is_lack_of_room(error: &anyhow::Error) -> bool {
-    let is_full = |error: &io::Error| error.kind() == io::ErrorKind::StorageFull;
-    error.chain().any(|cause| cause.downcast_ref::<io::Error>().is_some_and(is_full))
+    is_full(error.as_ref())
+}
+
+/// The same of a typed error.
+pub(crate) fn is_full(error: &(dyn std::error::Error + 'static)) -> bool {
+    let mut causes = std::iter::successors(Some(error), |error| error.source());
+    causes
+        .any(|cause| cause.downcast_ref::<io::Error>().is_some_and(|error| error.kind() == io::ErrorKind::StorageFull))
 }
 
 /// The folder itself may be made later.

@@ -10,8 +10,8 @@ use axum::Router;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::routing::post;
-use frontend_shim::channels::Channels;
 use mod_smart::{Regency, ReplicaId};
+use ordering_frontend::channels::Channels;
 use tokio::sync::oneshot;
 
 use crate::channels::registrar::{HostedGroup, Registrar};

@@ -1,8 +1,8 @@
 //! The figures that only the metrics show, beside those of the status report.
 
 use fabric_channel::ConsensusType;
-use frontend_shim::channels::Channel;
-use frontend_shim::channels::traffic::{CallSnapshot, ProductionSnapshot};
+use ordering_frontend::channels::Channel;
+use ordering_frontend::channels::traffic::{CallSnapshot, ProductionSnapshot};
 use replica_host::histogram::Distribution;
 use replica_host::replica::disk_thread::DiskFigures;
 use replica_host::replica::observation::ProtocolFigures;

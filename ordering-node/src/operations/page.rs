@@ -1,6 +1,6 @@
 //! The content of the status page.
 
-use frontend_shim::process::status::StatusReport;
+use ordering_frontend::process::status::StatusReport;
 use serde::Serialize;
 
 use super::report::{CertificateEnd, Participation, certificate_ends, participation, rfc3339};

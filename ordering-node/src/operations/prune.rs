@@ -12,7 +12,7 @@ use axum::middleware::{Next, from_fn};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::post;
 use fabric_proto::ChannelId;
-use frontend_shim::process::status::PeerUser;
+use ordering_frontend::process::status::PeerUser;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
 
@@ -69,8 +69,8 @@ mod tests {
 
     use axum::Extension;
     use axum::extract::ConnectInfo;
-    use frontend_shim::audit::Caller;
-    use frontend_shim::process::status::{order, serve_with};
+    use ordering_frontend::audit::Caller;
+    use ordering_frontend::process::status::{order, serve_with};
     use tokio::net::UnixListener;
 
     use super::*;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use axum::Router;
-use frontend_shim::process::status::{self, StatusReport};
+use ordering_frontend::process::status::{self, StatusReport};
 use serde::{Deserialize, Serialize};
 use tokio::net::UnixListener;
 

@@ -15,9 +15,9 @@ use axum::routing::get;
 use axum::{Extension, Router};
 use clap::Args;
 use fabric_proto::ChannelId;
-use frontend_shim::channels::Channels;
-use frontend_shim::channels::settings::ChannelSettings;
-use frontend_shim::process::status::{PeerUser, fetch, query};
+use ordering_frontend::channels::Channels;
+use ordering_frontend::channels::settings::ChannelSettings;
+use ordering_frontend::process::status::{PeerUser, fetch, query};
 
 use self::proposal::{Changes, InForce};
 

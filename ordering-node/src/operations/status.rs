@@ -3,7 +3,7 @@
 //! The Unix socket serves it as JSON, the `status` command prints it, and the operations endpoint makes metrics and a
 //! page of it.
 //!
-//! The client side of the report is `frontend_shim`'s, the sections about ordering, mesh, journal and listeners are
+//! The client side of the report is `ordering_frontend`'s, the sections about ordering, mesh, journal and listeners are
 //! added here.
 
 mod damage;
@@ -18,8 +18,8 @@ mod text;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use frontend_shim::channels::Channels;
-use frontend_shim::process::status::{Counters, StatusReport};
+use ordering_frontend::channels::Channels;
+use ordering_frontend::process::status::{Counters, StatusReport};
 use replica_host::mesh::MeshAcceptor;
 use replica_host::net::listener::ListenerHandle;
 use replica_host::stages::StageReport;
@@ -60,11 +60,22 @@ impl NodeStatus {
         let ended: Vec<_> = self.registrar.hosting().list_ended().iter().map(ToString::to_string).collect();
         let levels: Vec<_> = working.iter().map(|group| LevelReport::of(group)).collect();
         let mut client_side = StatusReport::of(&self.channels, &self.counters);
-        if let Some(key) = self.registrar.hosting().identity().key().token() {
-            frontend_shim::process::status::TokenReport::add_to(&mut client_side, key);
+        if let Some(key) = self.registrar.token() {
+            ordering_frontend::process::status::TokenReport::add_to(&mut client_side, key);
         }
         let services: Vec<_> = self.registrar.services().iter().map(ServiceReport::of).collect();
         section(&mut client_side.sections, ServiceReport::SECTION, &services);
+        if self.registrar.is_frontend() {
+            // Probes of its status socket have only the complaints to go by.
+            let unserved = services.iter().filter(|it| !it.takes_envelopes());
+            let unserved =
+                unserved.filter_map(|it| Some(format!("channel {} is not served: {}", it.channel, it.explanation()?)));
+            let damage = client_side
+                .channels
+                .iter()
+                .filter_map(|it| Some(format!("channel {}: {}", it.id, it.damage.as_ref()?)));
+            client_side.complaints.extend(unserved.chain(damage));
+        }
         let omissions: BTreeMap<_, _> =
             self.registrar.omissions().into_iter().map(|(id, it)| (id.to_string(), it)).collect();
         let mut warnings = self.registrar.warnings();
@@ -99,6 +110,7 @@ impl NodeStatus {
                 .iter()
                 .filter_map(|group| group.frontend.as_ref())
                 .map(EmbeddedFrontend::report)
+                .chain(self.registrar.relays().iter().map(|frontend| frontend.counters()))
                 .collect(),
             listeners: self.listeners.iter().map(ListenerHandle::counters).collect(),
             stages: StageReport::now(),

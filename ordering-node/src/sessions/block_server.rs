@@ -13,7 +13,7 @@ use block_store::fetch::{ANSWER_BYTES_MAX, Ask, BLOCKS_MAX, GivenBlock, LINKS_MA
 use block_store::ledger::{Ledger, LedgerError};
 use fabric_proto::ChannelId;
 use fabric_proto::common::BlockMetadata;
-use frontend_shim::links::frame::{Read, VERSION};
+use ordering_frontend::links::frame::{Read, VERSION};
 use prost::Message as _;
 use replica_host::net::framing::{FrameReader, FrameWriter};
 use tokio::io::{AsyncRead, AsyncWrite};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use fabric_proto::ChannelId;
-use frontend_shim::links::frame::{CHANNELS_MAX, Hello, Opened, VERSION};
+use ordering_frontend::links::frame::{CHANNELS_MAX, Hello, Opened, VERSION};
 use replica_host::keys::frontend::Credential;
 use replica_host::tls::Spki;
 

@@ -2,17 +2,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use blockcutter::Objection;
 use bytes::Bytes;
 use channel_life::report::FrontendReport;
 use fabric_proto::ChannelId;
 use frontend_client::message::Bodies;
-use frontend_shim::links::frame::{HEARTBEAT, HEARTBEAT_INTERVAL, HEARTBEATS_WANTED, ToFrontend, ToNode};
-use frontend_shim::links::hint::{COOPERATES, Hint};
-use frontend_shim::release::{Notice, RELEASE_NOTICE};
 use mod_smart::FrontendId;
 use mod_smart::id::Sponsor;
+use ordering_frontend::links::frame::{HEARTBEAT, HEARTBEAT_INTERVAL, HEARTBEATS_WANTED, ToFrontend, ToNode};
+use ordering_frontend::links::hint::{COOPERATES, Hint};
+use ordering_frontend::release::{Notice, RELEASE_NOTICE};
 use replica_host::net::framing::{FIRST_NOTICE, Frame, FrameReader, encode_frame};
 use replica_host::replica::waiting_room::WaitingRoom;
 use replica_host::stages::Stage;
@@ -226,7 +227,7 @@ async fn send_reports(host: Arc<SessionHost>, caller: Arc<Reader>, answers: mpsc
     let (mut reports, mut changes) = (host.keyring.reports().watch_for_frontends(), host.channels.watch());
     let mut configurations = host.validator.configurations();
     // The frontend takes a channel that it was told of for open, also after it has been removed here.
-    let mut told = BTreeSet::new();
+    let (mut told, mut sent) = (BTreeSet::new(), None);
     loop {
         while answers.capacity() < ANSWERS_MAX - REPORT_WAITS_BEHIND_MAX {
             tokio::time::sleep(HEARTBEAT_INTERVAL).await;
@@ -235,7 +236,9 @@ async fn send_reports(host: Arc<SessionHost>, caller: Arc<Reader>, answers: mpsc
         changes.mark_unchanged();
         configurations.mark_unchanged();
         let joined = host.channels.list();
-        told.extend(joined.iter().filter(|(_, channel)| caller.right(channel).is_ok()).map(|(id, _)| id.clone()));
+        let readable = joined.iter().filter(|(_, channel)| caller.right(channel).is_ok());
+        report.heights = readable.map(|(id, channel)| (id.clone(), channel.served.heights().stored)).collect();
+        told.extend(report.heights.keys().cloned());
         report.unserved.retain(|id| told.contains(id));
         report.unserved.extend(told.iter().filter(|id| !joined.contains_key(*id)).cloned());
         let rules = host.validator.rules();
@@ -245,13 +248,16 @@ async fn send_reports(host: Arc<SessionHost>, caller: Arc<Reader>, answers: mpsc
         };
         report.bases = rules.closings().bases().filter_map(of_chain).collect();
         drop((joined, rules));
-        if answers.send(encode_frame(FrontendReport::KIND, &[&report.encode()])).await.is_err() {
+        let is_news = sent.as_ref() != Some(&report);
+        if is_news && answers.send(encode_frame(FrontendReport::KIND, &[&report.encode()])).await.is_err() {
             return;
         }
+        sent = Some(report);
         // The host keeps the first two senders alive.
         tokio::select! {
             Ok(()) = configurations.changed() => {}
             _ = reports.changed() => {}
+            () = tokio::time::sleep(HEIGHTS_INTERVAL) => {}
             _ = changes.changed() => {}
         }
     }
@@ -287,3 +293,6 @@ const NOTICES_MAX: usize = 256;
 
 /// Bounds the reports that wait for a frontend that does not read.
 const REPORT_WAITS_BEHIND_MAX: usize = 8;
+
+/// How often a frontend is told how far the channels are.
+const HEIGHTS_INTERVAL: Duration = Duration::from_secs(1);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use frontend_client::message::Bodies;
-use frontend_shim::links::frame::{Hello, ToFrontend, ToNode, VERSION};
+use ordering_frontend::links::frame::{Hello, ToFrontend, ToNode, VERSION};
 use replica_host::keys::frontend::{Credential, FrontendKey};
 use replica_host::net::framing::FrameReader;
 use replica_host::tls::identity::TlsIdentity;

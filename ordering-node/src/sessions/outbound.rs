@@ -1,7 +1,7 @@
 //! The writing half of a frontend session.
 
 use bytes::Bytes;
-use frontend_shim::links::frame::ToFrontend;
+use ordering_frontend::links::frame::ToFrontend;
 use replica_host::net::framing::FrameWriter;
 use tokio::io::AsyncWrite;
 use tokio::sync::{mpsc, watch};

@@ -11,8 +11,8 @@ use fabric_proto::common::{BlockMetadata, Metadata, MetadataSignature};
 use fabric_proto::metadata::parse_signatures_slot;
 use frontend_client::finality::Finality;
 use frontend_client::message::{Bodies, Push, body_source};
-use frontend_shim::links::frame::ToFrontend;
 use mod_smart::{FrontendId, Regency};
+use ordering_frontend::links::frame::ToFrontend;
 use prost::Message as _;
 use replica_host::stages::Stage;
 use tokio::sync::{mpsc, watch};
@@ -72,7 +72,7 @@ impl Pusher {
         if number < first && self.bodies == Bodies::Pushed {
             tracing::warn!(channel = %self.channel, number, first,
                 "a frontend asks for blocks that are pruned here; it needs a quorum of nodes that have them, or \
-                 a copy of a ledger (docs/pruning.md#standalone-frontends)");
+                 begins at a later block (docs/frontends.md#where-its-blocks-come-from)");
         }
         number.max(first)
     }

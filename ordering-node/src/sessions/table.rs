@@ -12,8 +12,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use frontend_client::message::RequestAnswer;
-use frontend_shim::links::frame::ToFrontend;
 use mod_smart::{Answer, Client, Digest, FrontendId, RequestId};
+use ordering_frontend::links::frame::ToFrontend;
 use replica_host::Clients;
 use replica_host::tls::Spki;
 use tokio::sync::mpsc;

@@ -9,7 +9,7 @@ use block_store::ledger::Ledger;
 use bytes::Bytes;
 use fabric_proto::ChannelId;
 use frontend_client::message::{Bodies, Push};
-use frontend_shim::links::frame::{HEARTBEAT, HEARTBEATS_WANTED, Hello, Read, ToFrontend, ToNode, VERSION};
+use ordering_frontend::links::frame::{HEARTBEAT, HEARTBEATS_WANTED, Hello, Read, ToFrontend, ToNode, VERSION};
 use replica_host::keys::frontend::{Credential, FrontendKey};
 use replica_host::net::framing::{FRAME_BYTES_MAX, Frame, FrameReader, FrameWriter};
 use replica_host::net::listener::{Acceptors, Listener, ListenerHandle, ListenerLimits, Security, acceptor};

@@ -124,8 +124,7 @@ impl World {
     pub(super) fn settle(&mut self) -> Result<(), Violation> {
         self.end_faults()?;
         let ids: Vec<ChannelId> = self.peers.keys().cloned().collect();
-        let is_ready = |world: &mut Self| ids.iter().all(|id| (0..NODES).all(|place| world.is_ready(place, id)));
-        self.wait_for("liveness", "every node is ready", is_ready)?;
+        self.wait_until_ready()?;
         for id in &ids {
             let mut sent = None;
             self.wait_for("liveness", "an envelope is acknowledged", |world| {
@@ -140,7 +139,13 @@ impl World {
             })?;
         }
         self.wait_until_nothing_is_owed()?;
-        self.wait_for("liveness", "every node has every block", is_ready)
+        self.wait_until_ready()
+    }
+
+    pub(super) fn wait_until_ready(&mut self) -> Result<(), Violation> {
+        self.wait_for("liveness", "every node is ready, with every block", |world| {
+            world.peers.keys().all(|id| (0..NODES).all(|place| world.is_ready(place, id)))
+        })
     }
 
     pub(super) fn wait_until_nothing_is_owed(&mut self) -> Result<(), Violation> {
@@ -192,7 +197,7 @@ impl World {
     fn describe(&self) -> String {
         let mut text = String::from("the state:");
         self.peers.iter().for_each(|(id, peer)| _ = write!(text, "\n  {} envelopes of {id} are owed", peer.owed.len()));
-        for (place, process) in (0..NODES).filter_map(|place| Some((place, self.process(place)?))) {
+        for (place, process) in (0..self.nodes.len()).filter_map(|place| Some((place, self.process(place)?))) {
             for (id, role) in &process.roles {
                 let ledger = self.ledger(place, id);
                 _ = write!(text, "\n  {place} {id}: {role:?}, height {}, {} certified", ledger.height(), ledger.next);

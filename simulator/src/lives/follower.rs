@@ -1,5 +1,7 @@
 //! Follows a channel by the real rules, from sources that may be slow or false.
 
+mod relay;
+
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -34,7 +36,8 @@ impl Follower {
 impl World {
     pub(super) fn follow(&mut self, place: Place, id: &ChannelId) -> Option<()> {
         let mut follower = self.process(place)?.followers.get(id).filter(|it| self.now >= it.turn_at)?.clone();
-        if follower.turns.is_starved(NODES - 1) {
+        let sources = self.sources(place, id);
+        if follower.turns.is_starved(sources.len()) {
             self.look_for_late_start(place, &follower.join.era, true);
         }
         let first = self.ledger(place, id).first;
@@ -42,7 +45,6 @@ impl World {
             follower.next = first;
             follower.turns.on_late_start(first);
         }
-        let sources: Vec<Place> = (1..NODES).map(|step| (place + step) % NODES).collect();
         let source = *follower.turns.source(&sources)?;
         if let Some(end) = self.pull(place, source, &mut follower) {
             self.note(|| format!("{place} {id}: the turn of {source} ends before block {}: {end:?}", follower.next));
@@ -59,6 +61,10 @@ impl World {
         }
         self.process_mut(place)?.followers.insert(id.clone(), follower);
         Some(())
+    }
+
+    fn sources(&self, place: Place, id: &ChannelId) -> Vec<Place> {
+        if place < NODES { (1..NODES).map(|step| (place + step) % NODES).collect() } else { self.offers(place, id) }
     }
 
     /// Takes what the source has now. None if its turn goes on, or the follower has ended.
@@ -90,9 +96,13 @@ impl World {
             if follower.turns.is_other_join_block(block.tip) {
                 return Some(End::OtherJoinBlock);
             }
+            if self.nodes[place].is_full {
+                return Some(End::Failed);
+            }
             self.store(place, &block)?;
             (follower.next, follower.block_at) = (number + 1, now);
-            if follower.turns.is_over(Duration::from_nanos(now.0 - follower.turn_at.0)) {
+            let has_offered_no_more = place >= NODES && follower.next == theirs.next && !drips;
+            if has_offered_no_more || follower.turns.is_over(Duration::from_nanos(now.0 - follower.turn_at.0)) {
                 return Some(End::Over);
             }
         }

@@ -139,7 +139,7 @@ impl World {
     /// The report comes even if the stint has ended meanwhile.
     pub(super) fn report_after(&mut self, pause: Duration, place: Place, id: &ChannelId, event: Event) {
         let role = self.process_mut(place).and_then(|process| process.roles.get_mut(id));
-        if let Some(Role::Ordering { stint, .. } | Role::Following { stint, .. }) = role
+        if let Some(Role::Ordering { stint, .. } | Role::Following { stint } | Role::Relaying { stint, .. }) = role
             && let Some(stint) = stint.take()
         {
             self.note(|| format!("{place} {id}: reports {event:?}"));

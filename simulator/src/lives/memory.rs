@@ -25,6 +25,7 @@ use crate::queue::Place;
 pub(super) enum Role {
     Ordering { group: GroupId, stint: Option<Stint>, searches: Searches },
     Following { stint: Option<Stint> },
+    Relaying { span: usize, stint: Option<Stint> },
     Waiting,
     Failed,
 }

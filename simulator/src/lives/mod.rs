@@ -1,7 +1,7 @@
 //! Worlds in which an operator works on channels: he creates, moves and removes them, restores nodes, and makes mistakes.
 //!
 //! Four nodes run the real `Life`, `Replica`, block cutter and verdict on serving, from the first founding on. A node may
-//! crash between any two steps, and one may lie. Ledgers, journals, certificates and sessions are models
+//! crash between any two steps, and one may lie. Every fourth world has two standalone frontends too. Ledgers, journals, certificates and sessions are models
 //! (docs/internals/testing.md#worlds-of-channels).
 
 mod certificates;
@@ -25,6 +25,7 @@ mod trial;
 mod upkeep;
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::rc::Rc;
 use std::time::{Duration, Instant, SystemTime};
 
@@ -72,13 +73,16 @@ fn run(seed: u64, tells_story: bool) -> Outcome {
         counts: BTreeMap::new(),
         violation: None,
     };
-    let result = world.operate();
+    let result = world.operate(seed % 4 == 3);
     let violation = world.violation.or(result.err());
     let (counts, hash) = (world.counts, world.trace.hash());
     Outcome { counts, violation, hash, story: world.trace.into_lines().collect(), ..Outcome::default() }
 }
 
 const NODES: usize = 4;
+
+/// The places of the standalone frontends.
+const FRONTENDS: Range<Place> = NODES..NODES + 2;
 
 /// The date at which a world begins.
 const BEGAN_UNIX_S: u64 = 1_800_000_000;
@@ -95,7 +99,7 @@ struct World {
     rest_time: Duration,
     /// Frontends forward only in a group that is near.
     delay_max_us: u64,
-    nodes: [Node; NODES],
+    nodes: [Node; FRONTENDS.end],
     /// Every block that was ever made, by its hash.
     blocks: BTreeMap<[u8; 32], Rc<Block>>,
     histories: BTreeMap<GroupId, History>,

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use blockcutter::Level;
 use channel_life::Signers;
-use channel_life::life::{Found, Input, Life, Span, Survey};
+use channel_life::life::{Found, Input, Life, Scope, Span, Survey};
 use channel_life::notes::{Left, Mark, Notes};
 use channel_life::recovery::is_by_recovery;
 use channel_life::resubmission::Destinations;
@@ -19,7 +19,7 @@ use super::chain::{Block, Era, Ledger};
 use super::follower::Follower;
 use super::memory::{Hosted, LeftOver, Role};
 use super::pruning::Search;
-use super::{Happening, Seat, World};
+use super::{Happening, NODES, Seat, World};
 use crate::queue::Place;
 use crate::store::Store;
 
@@ -29,6 +29,10 @@ pub(super) struct Node {
     pub process: Option<Process>,
     /// It crashes after so many more steps.
     pub fuse: Option<u32>,
+    /// The nodes that a frontend cannot reach.
+    pub cut_off_from: Vec<Place>,
+    /// Is the disk of a frontend full?
+    pub is_full: bool,
 }
 
 #[derive(Clone, Default)]
@@ -106,7 +110,8 @@ impl World {
 
     /// The ledger from which the node serves readers.
     pub(super) fn served(&self, place: Place, id: &ChannelId) -> Option<Ledger> {
-        matches!(self.role(place, id)?, Role::Ordering { .. } | Role::Following { .. }).then(|| self.ledger(place, id))
+        matches!(self.role(place, id)?, Role::Ordering { .. } | Role::Following { .. } | Role::Relaying { .. })
+            .then(|| self.ledger(place, id))
     }
 
     pub(super) fn start(&mut self, place: Place) {
@@ -114,7 +119,10 @@ impl World {
             return;
         }
         self.note(|| format!("{place} starts"));
-        let (number, life) = (self.next_number(), Life::new(self.rest_time));
+        let (number, life) = (
+            self.next_number(),
+            Life::new(self.rest_time, if place < NODES { Scope::Ordered } else { Scope::Frontend }),
+        );
         let (roles, groups, remembered, judges, signers, followers, destinations, late_starts) = Default::default();
         self.nodes[place].process = Some(Process {
             number,

@@ -1,6 +1,7 @@
 //! The operator: he takes the manual's procedures in random order, makes mistakes, and does what refusals tell him.
 
 mod disaster;
+mod frontends;
 mod migration;
 mod outages;
 mod updates;
@@ -19,7 +20,7 @@ use fabric_proto::ChannelId;
 use super::chain::{Block, MEMORY, Route};
 use super::checks::Peer;
 use super::node::Disk;
-use super::{Happening, NODES, World};
+use super::{FRONTENDS, Happening, NODES, World};
 use crate::channel::genesis;
 use crate::checkers::Violation;
 use crate::queue::Place;
@@ -40,7 +41,7 @@ struct Drawer {
 }
 
 impl World {
-    pub(super) fn operate(&mut self) -> Done {
+    pub(super) fn operate(&mut self, has_frontends: bool) -> Done {
         (0..NODES).for_each(|place| self.start(place));
         let mut drawer = Drawer::default();
         if self.random.u8(..5) == 0 {
@@ -57,6 +58,9 @@ impl World {
                 if exists { matches!(procedure, 0..4 | 12..14 | 17 | 20..) } else { drawer.removals(&id) == 0 };
             if tolerates_a_fault && self.random.u8(..3) == 0 {
                 self.corrupt_a_node();
+            }
+            if has_frontends {
+                self.disturb_frontends(&id);
             }
             match (exists, procedure) {
                 (false, _) => self.create(&id, &drawer)?,
@@ -82,6 +86,9 @@ impl World {
             if self.peers.contains_key(&id) && self.random.u8(..procedures_per_update) == 0 {
                 self.check_update(&id)?;
             }
+            if has_frontends {
+                self.look_after_frontends()?;
+            }
             if self.faulty.take().is_some() {
                 self.settle()?;
             }
@@ -96,6 +103,7 @@ impl World {
                 drawer.backups[place] = self.nodes[place].disk.backup();
             }
         }
+        FRONTENDS.filter(|_| has_frontends).try_for_each(|place| self.mend_frontend(place))?;
         self.check_rest()?;
         self.end_badly()
     }
@@ -286,7 +294,7 @@ impl World {
         self.wait_for("liveness", "a node answers a join", |world| {
             let is_new = world.process(place).is_some_and(|process| process.life.may_join(id).is_ok());
             answer = match world.check_first_group(place, block) {
-                Err(why) if is_new => Some(Err(Refusal::Failed(why))),
+                Err(why) if is_new && place < NODES => Some(Err(Refusal::Failed(why))),
                 _ => {
                     let had_ledger = world.nodes[place].disk.ledgers.contains_key(id);
                     world.tell(place, Input::Join { channel: id.clone(), had_ledger }, Some(block))

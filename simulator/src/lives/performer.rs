@@ -88,7 +88,7 @@ impl World {
             ChannelStep::Note(note) | ChannelStep::TryNote(note) => disk.notes.add(note),
             ChannelStep::NoteLeft(left) => drop(disk.left.insert(id.clone(), left)),
             ChannelStep::OpenLedger => drop(disk.ledgers.entry(id.clone()).or_default()),
-            ChannelStep::DeleteLedger => {
+            ChannelStep::DeleteLedger | ChannelStep::SetLedgerAside => {
                 // A replay may have stored blocks of a closed chain with the same genesis block.
                 let is_live = |ledger: &Ledger| {
                     self.peers.get(id).is_some_and(|it| ledger.leads_to(&it.newest) || ledger.has(it.newest.tip))
@@ -125,9 +125,14 @@ impl World {
                     .into_iter()
                     .for_each(|it| drop(it.remembered.insert(era.group.id(), Rc::clone(&era))));
             }
-            ChannelStep::Follow { why, next, attempt, stint } => {
+            ChannelStep::Follow { why, next, attempt, relay, stint } => {
                 let follower = disk.joined.get(id).map(|join| Follower::new(Rc::clone(join), why, next, attempt, now));
-                self.set_role(place, id, Role::Following { stint: Some(stint) });
+                let stint = Some(stint);
+                self.set_role(
+                    place,
+                    id,
+                    relay.map_or(Role::Following { stint }, |span| Role::Relaying { span, stint }),
+                );
                 if let Some((process, follower)) = self.process_mut(place).zip(follower) {
                     process.followers.insert(id.clone(), follower);
                     if why == Why::NoMember {

@@ -79,6 +79,7 @@ impl World {
                 evidence.map(Box::new).map_or(serving::Role::Changing, serving::Role::Consenter)
             }
             Role::Following { .. } => serving::Role::Follower(self.follower_evidence(place, id)?),
+            Role::Relaying { span, .. } => serving::Role::Relay(self.relay_evidence(place, id, span)?),
             Role::Waiting => serving::Role::Changing,
             Role::Failed => serving::Role::Failed(String::new()),
         };

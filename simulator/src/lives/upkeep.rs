@@ -31,6 +31,7 @@ impl World {
             match role {
                 Role::Ordering { group, stint: Some(_), .. } => _ = self.tend_consenter((place, group), &id),
                 Role::Following { stint: Some(_) } => _ = self.follow(place, &id),
+                Role::Relaying { span, stint: Some(_) } => _ = self.relay(place, &id, span),
                 _ => {}
             }
             self.judge(place, &id);

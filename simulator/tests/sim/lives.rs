@@ -22,6 +22,8 @@ fn channels_go_on_whatever_their_operator_does_by_the_manual() {
         "former groups rejoined",
         "joins refused",
         "late starts",
+        "late starts of frontends",
+        "moves that frontends followed",
         "moves that others had to prove",
         "nodes started behind their fence",
         "nodes that hung",

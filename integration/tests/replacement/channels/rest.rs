@@ -50,7 +50,8 @@ async fn a_group_without_channels_ends_and_starts_again_for_a_late_member_a_new_
     first_group_ends(&orderers, &[1, 2, 3, 4]).await;
 
     let height = orderers.check_chain_at(&[1, 2, 3], &sent).await;
-    let frontend = StandaloneFrontend::for_channel(&orderers.genesis).unwrap();
+    let mut frontend = StandaloneFrontend::for_channel(&orderers.genesis).unwrap();
+    frontend.restart_without_msp().unwrap();
     wait_until("the frontend has the chain", async || Ok(frontend.height().await >= height)).await.unwrap();
     orderers.assert_all_run();
 }

@@ -58,8 +58,10 @@ async fn damage_costs_the_blocks_that_it_hits_and_they_are_fetched_while_the_nod
     orderers.stop(3, Signal::SIGTERM).await;
     verify(&orderers, 3).unwrap();
 
-    // A frontend gets its blocks back when it starts.
+    // A frontend without an MSP cannot pull, and gets its blocks back when it starts.
     wait_until("the frontend has the blocks", async || Ok(frontend.height().await > height)).await.unwrap();
+    frontend.restart_without_msp().unwrap();
+    wait_until("it is open", async || Ok(frontend.is_open(1).await)).await.unwrap();
     let file = frontend.file(&format!("data/channels/{CHANNEL}/blocks-000000.seg"));
     let complains = async |frontend: &StandaloneFrontend| frontend.status().await.map(|it| it.complaints.join(""));
     zero_in(&file, &sent[2]);
@@ -67,7 +69,7 @@ async fn damage_costs_the_blocks_that_it_hits_and_they_are_fetched_while_the_nod
     frontend.restart().unwrap();
     wait_until("it is back", async || Ok(frontend.is_open(1).await)).await.unwrap();
     client::blocks(&frontend.endpoints().unwrap()[0], &orderers.user, height).await.unwrap();
-    assert_eq!(complains(&frontend).await.unwrap(), "");
+    wait_until("it has no complaint", async || Ok(complains(&frontend).await?.is_empty())).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]

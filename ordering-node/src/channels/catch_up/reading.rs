@@ -2,9 +2,9 @@
 
 use block_store::fetch::{Ask, Told};
 use bytes::Bytes;
-use frontend_shim::links::frame::{Read, ToNode, VERSION};
 use mod_smart::GroupId;
 use mod_smart::codec::CodecError;
+use ordering_frontend::links::frame::{Read, ToNode, VERSION};
 use replica_host::net::framing::{FRAME_BYTES_MAX, FrameError, FrameReader, FrameWriter, HELLO_FRAME_BYTES_MAX};
 use tokio::io::{ReadHalf, WriteHalf};
 use tokio::time::timeout;

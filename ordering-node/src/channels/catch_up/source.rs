@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use block_store::group::OrderingGroup;
-use frontend_shim::links::counters::NodeRecord;
 use futures::future::BoxFuture;
 use mod_smart::ReplicaId;
+use ordering_frontend::links::counters::NodeRecord;
 use replica_host::net::directory::Directory;
 use replica_host::tls::ALPN_FRONTEND;
 use replica_host::tls::identity::TlsIdentity;

@@ -10,9 +10,9 @@ use axum::response::Response;
 use bytes::Bytes;
 use fabric_proto::Envelope;
 use fabric_proto::common::BlockHeader;
-use frontend_shim::audit::http::{self, AuditedRequest};
-use frontend_shim::audit::{Answer, AuditLog, Caller, Entry, Scrutiny, Standing, Text, Update, Way};
-use frontend_shim::channels::Channels;
+use ordering_frontend::audit::http::{self, AuditedRequest};
+use ordering_frontend::audit::{Answer, AuditLog, Caller, Entry, Scrutiny, Standing, Text, Update, Way};
+use ordering_frontend::channels::Channels;
 
 use super::answer::CHANNELS;
 use crate::operations::http_server::{ClientCertificate, HttpServer, Visitor};

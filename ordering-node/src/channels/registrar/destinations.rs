@@ -10,9 +10,9 @@ use block_store::ledger::Ledger;
 use bytes::Bytes;
 use channel_life::resubmission::{self, Onward};
 use fabric_proto::ChannelId;
-use frontend_shim::admission::order::Submit;
-use frontend_shim::links::router::Router;
 use mod_smart::GroupId;
+use ordering_frontend::admission::order::Submit;
+use ordering_frontend::links::router::Router;
 use replica_host::settings::GroupSettings;
 use tokio::sync::watch;
 

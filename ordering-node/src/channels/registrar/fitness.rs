@@ -8,12 +8,11 @@ use std::sync::{Arc, Weak};
 
 use fabric_channel::{ChannelConfig, Consenter};
 use fabric_proto::ChannelId;
-use frontend_shim::channels::Outage;
-use frontend_shim::identity::signing::SigningIdentity;
+use ordering_frontend::channels::Outage;
 
-use self::identity::{Duty, rejection};
+use self::identity::{Duty, Rejection, rejection};
 pub(super) use self::seat::{Seat, TlsKeys};
-use super::join_block::{JoinBlock, group_of};
+use super::join_block::{JoinBlock, OurKeys, group_of};
 use super::{Entry, Following, Inner};
 use crate::execution::joined::JoinedChannel;
 
@@ -33,11 +32,22 @@ impl Findings {
     }
 }
 
+impl OurKeys {
+    fn rejection(&self, config: &ChannelConfig, duty: Duty) -> Option<Rejection> {
+        rejection(self.identity.as_ref()?, config, duty)
+    }
+}
+
 impl Inner {
     /// Refuses a join with an identity that the channel does not accept.
     pub(super) fn check_join(&self, join: &JoinBlock) -> Result<(), String> {
+        if join.number > 0 && self.keys.identity.is_none() {
+            return Err(
+                "a frontend without [msp] cannot pull blocks: give it one, or join with the genesis block".to_owned()
+            );
+        }
         let duty = if self.is_member(&join.config) { Duty::Order } else { Duty::Follow };
-        match rejection(&self.keys.identity, &join.config, duty) {
+        match self.keys.rejection(&join.config, duty) {
             Some(rejection) if rejection.bars_join(duty) => {
                 Err(format!("{rejection}; if a later configuration accepts it, join with the newest config block"))
             }
@@ -65,13 +75,13 @@ impl Inner {
 
     fn consenter_warnings(&self, channel: &JoinedChannel) -> Vec<String> {
         let config = channel.newest_config();
-        let rejection = rejection(&self.keys.identity, &config, Duty::Order).filter(|it| !it.spoils_blocks);
+        let rejection = self.keys.rejection(&config, Duty::Order).filter(|it| !it.spoils_blocks);
         rejection.iter().map(ToString::to_string).collect()
     }
 
     /// Why the block signatures of this node do not count, where that has been found.
     pub(super) fn identity_fault(&self, config: &ChannelConfig) -> String {
-        let rejection = rejection(&self.keys.identity, config, Duty::Order);
+        let rejection = self.keys.rejection(config, Duty::Order);
         rejection
             .map_or_else(|| "the channel does not accept the identity of this node".to_owned(), |it| it.to_string())
     }
@@ -94,7 +104,7 @@ impl Inner {
         let (config, mut findings) = (Arc::clone(&following.progress.config.borrow()), Findings::default());
         let is_forbidden = following.progress.is_forbidden.load(Ordering::Relaxed);
         let never_worked = is_forbidden && following.ledger.height().saturating_sub(1) <= following.join_number;
-        match rejection(&self.keys.identity, &config, Duty::Follow) {
+        match self.keys.rejection(&config, Duty::Follow) {
             Some(rejection) if is_forbidden || !rejection.is_stranger() => findings.add(never_worked, rejection),
             // The configuration that took the right away is not sent to this node.
             None if is_forbidden => findings.add(
@@ -116,11 +126,11 @@ impl Inner {
 }
 
 /// Sends the clients of a channel elsewhere while the block signatures of this node do not count in it.
-pub(super) async fn watch_consenter(identity: Arc<SigningIdentity>, channel: Arc<JoinedChannel>) {
+pub(super) async fn watch_consenter(keys: OurKeys, channel: Arc<JoinedChannel>) {
     let (mut sequences, mut logged) = (channel.served.watch_sequence(), None);
     loop {
         sequences.mark_unchanged();
-        let rejection = rejection(&identity, &channel.newest_config(), Duty::Order);
+        let rejection = keys.rejection(&channel.newest_config(), Duty::Order);
         channel.served.set_outage(Outage::RejectedIdentity, rejection.as_ref().is_some_and(|it| it.spoils_blocks));
         match rejection.as_ref().filter(|_| rejection != logged) {
             Some(new) if new.spoils_blocks => tracing::error!(channel = %channel.served.id(), "{new}"),
@@ -144,7 +154,7 @@ pub(super) async fn watch_follower(registrar: Weak<Inner>, following: Following)
         following.is_member.store(is_member, Ordering::Relaxed);
         let others = if is_member { &[] } else { config.consenters() };
         let others: Vec<_> = others.iter().map(|other| (other, inner.hosting.dialled(other.address()))).collect();
-        if let Some(rejection) = rejection(&inner.keys.identity, &config, Duty::Follow).filter(|it| !it.is_stranger()) {
+        if let Some(rejection) = inner.keys.rejection(&config, Duty::Follow).filter(|it| !it.is_stranger()) {
             tracing::warn!(channel = %config.channel_id(), "{rejection}");
         }
         let keys = inner.tls_keys.clone();

@@ -4,25 +4,33 @@
 //! from one source at a time and verifies as a peer does: each block needs the next number and hash, and a signature
 //! set that satisfies BlockValidation under the configuration in force. [`Turns`] decides whom it asks, and when it gives up.
 
+mod on_demand;
+
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
+use arc_swap::ArcSwapOption;
+use block_store::consenter_history::HistoryError;
 use block_store::ledger::{Ledger, LedgerError, Tip};
 use block_store::verified_chain::{VerifiedBlock, VerifiedChain};
 use channel_life::following::{End, Next, PAUSE_MAX, PAUSE_MIN, Turns};
 use channel_life::life::{Role, Survey};
 use channel_life::serving::Sources;
 use fabric_channel::ChannelConfig;
+use fabric_proto::ChannelId;
 use fabric_proto::common::Block;
+use fabric_proto::metadata::last_config_index;
 use futures::future::join_all;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
+pub(super) use self::on_demand::Certificates;
 use super::Inner;
 use super::join_block::{JoinBlock, OurKeys, group_of};
 use super::sources::{OpenError, Puller, Source};
 use crate::client::{ClientError, Content, Position, Seek};
+use crate::operations::disk_space::is_full;
 
 /// One channel that is followed.
 #[derive(Debug)]
@@ -41,6 +49,8 @@ pub(super) struct Follower {
     pub(super) attempt: usize,
     /// Did the ledger lack the join block when it began?
     pub(super) is_onboarding: bool,
+    /// Set if the channel is served meanwhile, and so pulled [`on_demand`].
+    pub(super) certificates: Option<Certificates>,
 }
 
 /// What a follower has learnt, for reports about it.
@@ -54,14 +64,18 @@ pub(super) struct Progress {
     pub(super) is_starved: AtomicBool,
     /// Has this node given up the channel's group in a recovery?
     pub(super) is_fenced: bool,
+    /// Does the verdict on a channel that is served ask for blocks?
+    pub(super) is_wanted: watch::Sender<bool>,
+    /// Why the last attempt gave no block.
+    pub(super) fault: ArcSwapOption<String>,
     sources: watch::Sender<Sources>,
 }
 
 impl Progress {
     pub(super) fn new(join: &JoinBlock) -> Self {
         let config = watch::Sender::new(Arc::new(join.config.clone()));
-        let (is_forbidden, is_starved) = (AtomicBool::new(false), AtomicBool::new(false));
-        Self { config, is_forbidden, is_starved, is_fenced: false, sources: watch::Sender::default() }
+        let (is_forbidden, is_starved, is_wanted, fault, sources) = Default::default();
+        Self { config, is_forbidden, is_starved, is_fenced: false, is_wanted, fault, sources }
     }
 
     /// The same for a node that has given up the channel's group, or has not.
@@ -92,6 +106,7 @@ impl Progress {
     fn on_advanced(&self, position: &VerifiedChain, join: &JoinBlock) {
         self.is_forbidden.store(false, Ordering::Relaxed);
         self.is_starved.store(false, Ordering::Relaxed);
+        self.fault.store(None);
         // Before the join block has matched, a configuration may be a source's forgery.
         if position.next() <= join.number {
             return;
@@ -121,7 +136,7 @@ pub(super) enum Outcome {
 
 /// Why pulling from a source ended.
 #[derive(Debug, thiserror::Error)]
-enum PullEnd {
+pub(super) enum PullEnd {
     #[error(transparent)]
     Client(#[from] ClientError),
     #[error("{0}")]
@@ -190,13 +205,13 @@ impl Follower {
             if self.is_onboarded(&position) {
                 return Ok(Outcome::Onboarded);
             }
-            let sources = self.sources(&position);
-            let Some(source) = turns.source(&sources) else {
+            let sources = self.sources(&mut position).await?;
+            let Some((source, last)) = turns.source(&sources) else {
                 anyhow::bail!("the configuration of the channel names no orderer that blocks could be had from");
             };
-            let failure = match self.pull(source, &turns, &mut position).await {
+            let failure = match self.pull((source, *last), &turns, &mut position).await {
                 _ if position.next() < self.ledger.first() => continue,
-                Err(PullEnd::Ledger(error)) => return Err(error.into()),
+                Err(PullEnd::Ledger(error)) if !self.outlasts(&error) => return Err(error.into()),
                 pulled => pulled.err(),
             };
             let (source, next) = (source.name(), position.next());
@@ -208,13 +223,23 @@ impl Follower {
                 }
             };
             self.progress.is_starved.store(turns.is_starved(sources.len()), Ordering::Relaxed);
-            self.progress.is_forbidden.store(turns.is_forbidden(sources.iter().map(Source::name)), Ordering::Relaxed);
+            self.progress
+                .is_forbidden
+                .store(turns.is_forbidden(sources.iter().map(|(source, _)| source.name())), Ordering::Relaxed);
+            self.progress
+                .fault
+                .store(failure.as_ref().map(|it| Arc::new(format!("pulling from {source} ended: {it}"))));
             failures += u64::from(failure.is_some());
             if let Some(failure) = failure.filter(|_| failures.is_power_of_two()) {
                 tracing::info!(%channel, source, next, failures, "pulling blocks ended: {failure}");
             }
             tokio::time::sleep(pause).await;
         }
+    }
+
+    /// The clients of a channel that is served may use up the file descriptors for a while.
+    fn outlasts(&self, error: &LedgerError) -> bool {
+        is_full(error) || self.certificates.is_some() && matches!(error, LedgerError::Io { .. })
     }
 
     fn is_onboarded(&self, position: &VerifiedChain) -> bool {
@@ -245,17 +270,43 @@ impl Follower {
         group_of(&self.join.config).map_or(0, |group| group.view().f())
     }
 
-    /// The orderers of the newest configuration known.
-    fn sources(&self, position: &VerifiedChain) -> Vec<Source> {
+    /// The orderers of the newest configuration known, each with the last block to ask it for, if there is one.
+    async fn sources(&self, position: &mut VerifiedChain) -> anyhow::Result<Vec<(Source, Option<u64>)>> {
+        while self.certificates.is_some() {
+            let offers = self.offers().await;
+            match VerifiedChain::below(&self.ledger, self.ledger.certified_height()) {
+                Err(HistoryError::Ledger(error)) if self.outlasts(&error) => {
+                    self.progress.fault.store(Some(Arc::new(PullEnd::Ledger(error).to_string())));
+                    tokio::time::sleep(PAUSE_MAX).await;
+                }
+                chain => {
+                    *position = chain?;
+                    return Ok(offers);
+                }
+            }
+        }
         let config = position.config().filter(|_| position.next() > self.join.number).unwrap_or(&self.join.config);
-        self.puller.sources(config)
+        Ok(self.puller.sources(config).into_iter().map(|source| (source, None)).collect())
     }
 
     /// Pulls from one source, until its turn ends or this node turns out to be a consenter.
-    async fn pull(&self, source: &Source, turns: &Turns, position: &mut VerifiedChain) -> Result<(), PullEnd> {
+    async fn pull(
+        &self,
+        (source, last): (&Source, Option<u64>),
+        turns: &Turns,
+        position: &mut VerifiedChain,
+    ) -> Result<(), PullEnd> {
+        let is_done = |position: &VerifiedChain| {
+            self.is_consenter(position)
+                || self.is_onboarded(position)
+                || last.is_some_and(|last| position.next() > last)
+        };
+        if is_done(position) {
+            return Ok(());
+        }
         let mut blocks = source.open(Seek::from(position.next()), turns.timeout(position.next())).await?;
         let began = Instant::now();
-        while !self.is_consenter(position) && !self.is_onboarded(position) && !turns.is_over(began.elapsed()) {
+        while !is_done(position) && !turns.is_over(began.elapsed()) {
             let answer_timeout = turns.timeout(position.next());
             let block = timeout(answer_timeout, blocks.next()).await.map_err(|_| PullEnd::Silent(answer_timeout))??;
             self.take(block.ok_or(PullEnd::Ended)?, turns, position).await?;
@@ -265,11 +316,8 @@ impl Follower {
 
     /// Verifies the next block and stores it.
     async fn take(&self, block: Block, turns: &Turns, position: &mut VerifiedChain) -> Result<(), PullEnd> {
-        let (number, channel) = (position.next(), self.join.config.channel_id());
-        if position.is_contradicted_by(&block) {
-            return Err(PullEnd::Contradicted(number));
-        }
-        let verified = position.verify(channel, &block).map_err(|why| PullEnd::Refused { number, why })?;
+        let number = position.next();
+        let verified = verify(&block, self.join.config.channel_id(), position, self.certificates.as_ref())?;
         if turns.is_other_join_block(Tip { number, header_hash: verified.hash() }) {
             return Err(PullEnd::OtherChain);
         }
@@ -279,10 +327,37 @@ impl Follower {
     }
 }
 
-async fn newest_of(source: &Source) -> Option<u64> {
+fn verify(
+    block: &Block,
+    channel: &ChannelId,
+    position: &VerifiedChain,
+    certificates: Option<&Certificates>,
+) -> Result<VerifiedBlock, PullEnd> {
+    let number = position.next();
+    let refused = |why| PullEnd::Refused { number, why };
+    // First, or one orderer alone could prove another history.
+    if let Some((certificates, config)) = certificates.zip(position.config()) {
+        certificates.check(config, block).map_err(refused)?;
+    }
+    if position.is_contradicted_by(block) {
+        return Err(PullEnd::Contradicted(number));
+    }
+    let verified = position.verify(channel, block).map_err(refused)?;
+    // No hash covers it, so the join block does not vouch for it either.
+    let config_block = if verified.config().is_some() { number } else { position.config_block() };
+    if number > 0 && last_config_index(block) != Ok(config_block) {
+        return Err(refused(format!("it does not name config block {config_block}")));
+    }
+    Ok(verified)
+}
+
+pub(super) async fn newest_of(source: &Source) -> Result<u64, PullEnd> {
     let seek = Seek { from: Position::Newest, to: Position::Newest, content: Content::HeadersWithSignatures };
-    let asking = async { source.open(seek, NEWEST_WAIT_MAX).await.ok()?.next().await.ok()??.header };
-    timeout(NEWEST_WAIT_MAX, asking).await.ok()?.map(|header| header.number)
+    let asking = async {
+        let block = source.open(seek, NEWEST_WAIT_MAX).await?.next().await?;
+        Ok(block.and_then(|block| block.header).ok_or(PullEnd::Ended)?.number)
+    };
+    timeout(NEWEST_WAIT_MAX, asking).await.map_err(|_| PullEnd::Unreachable(format!("{} is silent", source.name())))?
 }
 
 /// A late start may have replaced the chain that the block was verified against. If a source invented that chain, the
@@ -307,7 +382,7 @@ const ASKED_AGAIN_AFTER: Duration = Duration::from_secs(30);
 #[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
-    use crate::channels::catch_up::tests::world::{World, channel};
+    use crate::channels::catch_up::tests::world::{World, channel, entry};
 
     #[test]
     fn a_pulled_configuration_counts_only_once_the_join_block_has_matched() {
@@ -321,6 +396,19 @@ mod tests {
             progress.on_advanced(&position, &join);
             assert_eq!(progress.config.borrow().sequence(), sequence);
         }
+    }
+
+    #[test]
+    fn a_pulled_block_must_name_the_config_block_in_force() {
+        let world = World::new();
+        let passes = |last_config| {
+            let theirs = world.ledger();
+            world.append(&theirs, last_config, vec![entry(1, 10)]);
+            world.certify(&theirs, 1, &[1, 2, 3]);
+            let block = prost::Message::decode(theirs.read(1).unwrap().unwrap().encoded()).unwrap();
+            verify(&block, &channel(), &VerifiedChain::below(&theirs, 1).unwrap(), None).is_ok()
+        };
+        assert_eq!([0, 1, 2].map(passes), [true, false, false]);
     }
 
     #[tokio::test]

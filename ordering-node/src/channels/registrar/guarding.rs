@@ -11,8 +11,8 @@ use channel_life::Signers;
 use channel_life::guard::{self, Known};
 use fabric_channel::ChannelConfig;
 use fabric_proto::ChannelId;
-use frontend_shim::channels::Channel;
 use mod_smart::settings::GroupSettings;
+use ordering_frontend::channels::Channel;
 
 use super::join_block::{JoinBlock, group_of};
 use super::{Entry, Inner};
@@ -20,12 +20,12 @@ use super::{Entry, Inner};
 impl Inner {
     /// Refuses to begin a channel that could not work, while its name is still free.
     pub(super) fn check_genesis(&self, join: &JoinBlock) -> Result<(), String> {
-        if join.number > 0 || self.ledger_dir(join.config.channel_id()).exists() {
+        if join.number > 0 || !self.keys.may_vote || self.ledger_dir(join.config.channel_id()).exists() {
             return Ok(());
         }
         let (group, mut signers) = (group_of(&join.config)?, Signers::default());
         if let Some(us) = self.keys.membership(&group).and_then(|membership| group.consenter(membership.me)) {
-            signers.learn(us, self.keys.identity.serialised().clone());
+            signers.learn(us, self.keys.serialised());
         }
         let known = Known { signers: &signers, settings: self.hosting.settings() };
         guard::check_genesis(&join.config, known).map_err(|flaw| {

@@ -5,6 +5,7 @@
 mod ending;
 mod hosted;
 mod inheritance;
+mod site;
 mod standing;
 
 use std::collections::BTreeMap;
@@ -19,13 +20,13 @@ use blockcutter::{Level, Verification};
 use channel_life::life::{Arrival, Departures};
 use fabric_channel::{ChannelConfig, NamedSettings};
 use fabric_proto::ChannelId;
-use frontend_shim::channels::settings::FileSettings;
-use frontend_shim::identity::signing::SigningIdentity;
-use frontend_shim::links::router::Router;
-use frontend_shim::links::trial::OwnNode;
-use frontend_shim::release::Notice;
 use mod_smart::quorum::Voters;
 use mod_smart::{GroupId, Limits};
+use ordering_frontend::channels::settings::FileSettings;
+use ordering_frontend::identity::signing::SigningIdentity;
+use ordering_frontend::links::router::Router;
+use ordering_frontend::links::trial::OwnNode;
+use ordering_frontend::release::Notice;
 use replica_host::disk::DirDisk;
 use replica_host::journal::Durability;
 use replica_host::mesh::{Mesh, MeshAcceptor, MeshLimits, MeshSetup};
@@ -38,8 +39,10 @@ pub(super) use self::ending::holds_requests;
 use self::ending::{GroupStart, OnCall, Traces};
 pub use self::hosted::HostedGroup;
 use self::hosted::Trials;
+pub(super) use self::site::Site;
 use super::destinations::{ChannelDestinations, Destination};
 use super::join_block::Membership;
+use super::relays::Relays;
 use super::store::JoinStore;
 use super::stored_settings;
 use crate::channels::catch_up::BlockSource;
@@ -90,7 +93,10 @@ pub struct HostingSetup {
 
 /// The running groups.
 pub struct Hosting {
-    setup: HostingSetup,
+    site: Site,
+    /// None at a standalone frontend, which starts no group.
+    setup: Option<HostingSetup>,
+    pub(super) relays: Relays,
     /// The highest level that this node consents to.
     pub(super) level: Level,
     /// Has its operator set that?
@@ -159,11 +165,19 @@ impl Joining {
 }
 
 impl Hosting {
-    pub(super) fn new(setup: HostingSetup, life: GroupLife, store: Arc<JoinStore>) -> Self {
-        let destinations = ChannelDestinations::new(setup.settings.clone(), setup.dir.clone());
+    pub(super) fn new(
+        site: Site,
+        setup: Option<HostingSetup>,
+        life: GroupLife,
+        store: Arc<JoinStore>,
+        relays: Relays,
+    ) -> Self {
+        let destinations = ChannelDestinations::new(site.settings.clone(), site.dir.clone());
         let (level, is_level_set, own_node) = (life.level, life.is_level_set(), OnceLock::new());
         Self {
+            site,
             setup,
+            relays,
             level,
             is_level_set,
             store,
@@ -229,7 +243,7 @@ impl Hosting {
             }
             let way = Some(frontend.as_submit());
             self.destinations.set(id.clone(), hosted.id(), Destination { way, channel });
-            let Some(router) = &self.setup.router else { continue };
+            let Some(router) = &self.site.router else { continue };
             match arrival {
                 Arrival::Here => router.add(id, frontend.as_submit()),
                 Arrival::Moving => {
@@ -246,19 +260,14 @@ impl Hosting {
         Ok(())
     }
 
-    /// What signs this node's blocks.
-    pub(crate) fn identity(&self) -> &SigningIdentity {
-        &self.setup.identity
-    }
-
     /// What it shows to other nodes when it dials.
     pub(super) const fn mesh_identity(&self) -> &TlsIdentity {
-        &self.setup.mesh_identity
+        &self.site.mesh_identity
     }
 
     /// Are certificates collected here?
     pub(super) const fn collects(&self) -> bool {
-        self.setup.router.is_some()
+        self.site.router.is_some()
     }
 
     /// The group, if it is running.
@@ -268,32 +277,32 @@ impl Hosting {
 
     /// What is dialled for an address of a channel's configuration.
     pub(super) fn dialled(&self, address: String) -> String {
-        self.setup.addresses.get(&address).cloned().unwrap_or(address)
+        self.site.addresses.get(&address).cloned().unwrap_or(address)
     }
 
     /// Where the folders of groups are.
     pub(super) fn dir(&self) -> &Path {
-        &self.setup.dir
+        &self.site.dir
     }
 
     /// Has this group ever worked here?
     pub(super) fn has_worked(&self, group: GroupId) -> bool {
-        stored_settings::is_known(&self.setup.dir, group)
+        stored_settings::is_known(&self.site.dir, group)
     }
 
     /// The shared settings for channels that name none.
     pub(super) const fn settings(&self) -> &GroupSettings {
-        &self.setup.settings
+        &self.site.settings
     }
 
     /// The same with the checkpoint interval.
     pub(super) const fn file_settings(&self) -> FileSettings<'_> {
-        FileSettings { settings: self.settings(), checkpoint_interval: Some(self.setup.limits.checkpoint_interval) }
+        FileSettings { settings: self.settings(), checkpoint_interval: Some(self.site.limits.checkpoint_interval) }
     }
 
     /// The group of a span that its channel has left. Reads files.
     pub(super) fn former_group(&self, span: &ConsenterSpan) -> anyhow::Result<OrderingGroup> {
-        stored_settings::former_group(&self.setup.dir, span, self.settings())
+        stored_settings::former_group(&self.site.dir, span, self.settings())
     }
 
     /// A channel has gone to a group without this node.
@@ -304,7 +313,8 @@ impl Hosting {
     /// The envelopes of a channel that moves to another group wait from now on, and no more of its blocks are collected
     /// in its old one. Other members may still read them there.
     pub(super) fn let_move(&self, group: GroupId, channel: &ChannelId) {
-        if let Some(router) = &self.setup.router {
+        self.relays.detach(channel);
+        if let Some(router) = &self.site.router {
             router.hold(channel.clone());
         }
         let hosted = self.find(group);
@@ -315,7 +325,8 @@ impl Hosting {
 
     /// Lets go of a channel: afterwards no group touches its ledger.
     pub(super) async fn detach(&self, channel: &ChannelId) {
-        if let Some(router) = &self.setup.router {
+        self.relays.detach(channel);
+        if let Some(router) = &self.site.router {
             router.remove(channel);
         }
         self.destinations.remove(channel);
@@ -331,7 +342,7 @@ impl Hosting {
     fn directory(&self, group: &OrderingGroup, joined: JoinedChannels, trials: Trials) -> Arc<Directory> {
         let in_force =
             move || joined.list().values().map(|channel| channel.served.config()).chain(trials.configs()).collect();
-        Arc::new(Directory::following(group, self.setup.addresses.clone(), in_force))
+        Arc::new(Directory::following(group, self.site.addresses.clone(), in_force))
     }
 
     /// Starts a group. A failure leaves no task, no lock, and no new folder unless the replica may have voted.
@@ -362,7 +373,8 @@ impl Hosting {
             trials,
             settled,
         } = origin.clone();
-        let (setup, id, view) = (&self.setup, ordering.id(), ordering.view().clone());
+        let setup = self.setup.as_ref().context("a standalone frontend hosts no group")?;
+        let (id, view) = (ordering.id(), ordering.view().clone());
         // A frontend of the new group resubmits what a channel's old group still orders.
         let frontend = (self.collects() || ordering.moves() > 0)
             .then(|| embedded::Prepared::new(me, ordering.clone(), &setup.mesh_identity, &directory));
@@ -445,7 +457,7 @@ impl Hosting {
 
     /// The folder of a group, and that of its journal.
     fn folders(&self, group: GroupId) -> (PathBuf, PathBuf) {
-        folders_in(&self.setup.dir, self.setup.journal_dir.as_deref(), group)
+        folders_in(&self.site.dir, self.site.journal_dir.as_deref(), group)
     }
 
     fn ended(&self) -> MutexGuard<'_, BTreeMap<GroupId, Option<OnCall>>> {

@@ -6,8 +6,9 @@ use block_store::group::{OrderingGroup, ordering_group};
 use bytes::Bytes;
 use fabric_channel::ChannelConfig;
 use fabric_proto::common::Block;
-use frontend_shim::identity::signing::{SigningIdentity, SigningKey};
 use mod_smart::ReplicaId;
+use ordering_frontend::identity::signing::{SigningIdentity, SigningKey};
+use ordering_frontend::identity::token::TokenKey;
 use prost::Message as _;
 
 use crate::execution::signer::SignatureStyle;
@@ -48,17 +49,30 @@ pub struct Membership {
 /// etcdraft).
 #[derive(Clone, Debug)]
 pub(super) struct OurKeys {
-    pub(super) identity: Arc<SigningIdentity>,
+    /// None only at a standalone frontend without an MSP.
+    pub(super) identity: Option<Arc<SigningIdentity>>,
+    /// A standalone frontend is no member, even with the keys of one.
+    pub(super) may_vote: bool,
     /// None only if a program that embeds the registrar gives none.
     pub(super) tls: Option<Arc<SigningKey>>,
 }
 
 impl OurKeys {
+    /// The serialised identity; empty if there is none.
+    pub(super) fn serialised(&self) -> Bytes {
+        self.identity.as_ref().map(|identity| identity.serialised().clone()).unwrap_or_default()
+    }
+
+    /// The token that holds its key.
+    pub(super) fn token(&self) -> Option<&TokenKey> {
+        self.identity.as_ref()?.key().token()
+    }
+
     /// Finds this node among the consenters. Keys are compared, not certificates, so a renewed certificate changes
     /// nothing.
     pub(super) fn membership(&self, group: &OrderingGroup) -> Option<Membership> {
-        let keys = std::iter::once(self.identity.key()).chain(self.tls.as_ref());
-        for key in keys {
+        let keys = self.identity.iter().map(|identity| identity.key()).chain(self.tls.as_ref());
+        for key in keys.filter(|_| self.may_vote) {
             let ours = |pinned: &Bytes| pinned.as_ref() == key.spki_der();
             if let Some(at) = group.consenters().iter().position(|consenter| ours(consenter.pinned_key())) {
                 return Some(Membership { me: ReplicaId(u16::try_from(at).ok()?), pinned: Arc::clone(key) });

@@ -49,7 +49,7 @@ impl Entry {
 
 impl Inner {
     pub(super) fn ledger_dir(&self, id: &ChannelId) -> PathBuf {
-        self.data_dir.join("ledger").join(id.as_str())
+        self.ledgers_dir.join(id.as_str())
     }
 
     /// The ledgers of the channels that are ordered or followed.
@@ -144,11 +144,24 @@ impl Inner {
         if !self.ledger_dir(id).exists() {
             return Ok(());
         }
-        let (from, removed) = (self.ledger_dir(id), self.data_dir.join(REMOVED));
-        std::fs::create_dir_all(&removed).with_context(|| format!("cannot create {}", removed.display()))?;
-        let to = unused_name(&removed, id);
-        std::fs::rename(&from, &to).with_context(|| format!("cannot move {} aside", from.display()))?;
+        let to = self.move_ledger(id, REMOVED)?;
         std::fs::remove_dir_all(&to).with_context(|| format!("cannot delete {}", to.display()))
+    }
+
+    /// Frees the place of a channel's blocks, and keeps them for the operator.
+    pub(super) fn set_ledger_aside(&self, id: &ChannelId) -> anyhow::Result<()> {
+        self.close_ledger(id);
+        let to = self.move_ledger(id, SET_ASIDE)?;
+        tracing::warn!(channel = %id, "the blocks that were here do not lead to the join block, and are now in {}", to.display());
+        Ok(())
+    }
+
+    fn move_ledger(&self, id: &ChannelId, folder: &str) -> anyhow::Result<PathBuf> {
+        let (from, folder) = (self.ledger_dir(id), self.data_dir.join(folder));
+        std::fs::create_dir_all(&folder).with_context(|| format!("cannot create {}", folder.display()))?;
+        let to = unused_name(&folder, id);
+        std::fs::rename(&from, &to).with_context(|| format!("cannot move {} aside", from.display()))?;
+        Ok(to)
     }
 }
 
@@ -160,3 +173,6 @@ fn unused_name(dir: &Path, id: &ChannelId) -> PathBuf {
 
 /// Where ledgers are moved before they are deleted.
 const REMOVED: &str = "removed";
+
+/// Where they stay.
+const SET_ASIDE: &str = "set-aside";

@@ -16,8 +16,8 @@ use anyhow::Context as _;
 use block_store::consenter_history::ConsenterSpan;
 use channel_life::life::{ChannelStep, Event, Failure, Input, Life, Occasion, Refusal, Step, Stint};
 use fabric_proto::ChannelId;
-use frontend_shim::identity::token::TokenError;
 use mod_smart::GroupId;
+use ordering_frontend::identity::token::TokenError;
 
 pub(super) use self::groups::{Remembered, tick};
 pub(super) use self::names::awaited;
@@ -148,10 +148,13 @@ impl<'a> Performer<'a> {
             ChannelStep::SpendTakeover => inner.spend_mark(id)?,
             ChannelStep::OpenLedger => drop(inner.open_ledger(id)?),
             ChannelStep::CloseLedger => inner.close_ledger(id),
-            ChannelStep::DeleteLedger => {
+            ChannelStep::DeleteLedger | ChannelStep::SetLedgerAside => {
                 self.materials.remove(id);
                 let _folder = inner.folders.of(id).write_owned().await;
-                inner.throw_away_ledger(id)?;
+                match step {
+                    ChannelStep::SetLedgerAside => inner.set_ledger_aside(id)?,
+                    _ => inner.throw_away_ledger(id)?,
+                }
             }
             ChannelStep::Survey => return Ok(Some(Input::Surveyed(id.clone(), self.survey(id).await?))),
             ChannelStep::Order { span, group, opening, arrival, stint } => {
@@ -164,8 +167,14 @@ impl<'a> Performer<'a> {
             }
             ChannelStep::StartGroup(span) => self.start_group(id, span).await?,
             ChannelStep::Remember(span) => self.remember(id, span)?,
-            ChannelStep::Follow { why, next, attempt, stint } => {
-                self.follow(self.reporter(id, stint), why, next, attempt)?
+            ChannelStep::Follow { why, next, attempt, relay, stint } => {
+                match relay.map(|span| self.relay(id, span)).transpose() {
+                    // A block that was being pulled during the survey may have moved the channel on.
+                    Err(_) if self.material(id)?.ledger.certified_height() > next => {
+                        return Ok(Some(Input::Event(id.clone(), stint, Event::Moved)));
+                    }
+                    relayed => self.follow(self.reporter(id, stint), why, (next, attempt), relayed?)?,
+                }
             }
             ChannelStep::LetMove(group) => self.let_move(id, group),
             ChannelStep::Leave => self.leave(id).await,
@@ -239,8 +248,8 @@ impl<'a> Performer<'a> {
     fn report_failure(&self, id: &ChannelId, occasion: Occasion, cause: &str) {
         let known = self.inner.entries().get(id).map(|entry| entry.info(id, false).relation);
         let (relation, what) = match (occasion, known) {
-            (Occasion::Move, _) => {
-                (ConsensusRelation::Consenter, "the channel cannot be taken to its new ordering group")
+            (Occasion::Move, known) => {
+                (known.unwrap_or(ConsensusRelation::Consenter), "the channel cannot be taken to its new ordering group")
             }
             (Occasion::Return, Some(ConsensusRelation::Follower)) => {
                 (ConsensusRelation::Follower, "the channel cannot be followed")

@@ -14,11 +14,11 @@ use std::time::{Duration, Instant};
 
 use channel_life::serving::{Group, Judge, Verdict};
 use fabric_proto::ChannelId;
-use frontend_shim::channels::{Channel, Outage};
 use mod_smart::GroupId;
+use ordering_frontend::channels::{Channel, Outage};
 
 use self::evidence::Standing;
-use super::{Inner, Registrar};
+use super::{Following, Inner, Registrar};
 use crate::channels::participation::ChannelInfo;
 
 /// The judges of all channels. The lock is held from the first look at the evidence until the verdict is in force, so
@@ -125,9 +125,14 @@ impl<'a> Round<'a> {
         let (before, verdict) = (judge.verdict().clone(), judge.judge(now, &evidence).clone());
         log(id, &before, &verdict);
         match &standing {
-            Standing::Consenter { channel, .. } => enforce(&channel.served, judge, now),
+            Standing::Consenter { channel, .. } => enforce(&channel.served, judge, now, None),
             Standing::HeldBack(_) => {
-                inner.channels.find(id.as_str()).iter().for_each(|served| enforce(served, judge, now))
+                inner.channels.find(id.as_str()).iter().for_each(|served| enforce(served, judge, now, None))
+            }
+            Standing::Follower(Following { relayed: Some(relayed), progress, .. }) => {
+                enforce(&relayed.channel, judge, now, Some(RELAYED_READERS_WAIT_MAX));
+                let is_wanted = judge.wants_blocks(now);
+                progress.is_wanted.send_if_modified(|known| std::mem::replace(known, is_wanted) != is_wanted);
             }
             Standing::Follower(_) | Standing::Other(_) => {}
         }
@@ -136,10 +141,12 @@ impl<'a> Round<'a> {
     }
 }
 
-fn enforce(channel: &Channel, judge: &Judge, now: Duration) {
+/// Readers wait for so long, or else for the channel's election timeout if it has one.
+fn enforce(channel: &Channel, judge: &Judge, now: Duration, wait_max: Option<Duration>) {
     channel.set_verdict(judge.verdict());
     let stalled_for = judge.keeps_readers_waiting_for(now);
-    let is_stalled = stalled_for.is_some_and(|time| channel.election_timeout().is_some_and(|most| time >= most));
+    let is_stalled = stalled_for
+        .is_some_and(|time| wait_max.or_else(|| channel.election_timeout()).is_some_and(|most| time >= most));
     channel.set_outage(Outage::Stalled, is_stalled);
 }
 
@@ -159,6 +166,9 @@ fn log(id: &ChannelId, before: &Verdict, now: &Verdict) {
         Verdict::Moving | Verdict::Following => {}
     }
 }
+
+/// On channels of every type: a peer that compares orderers by itself takes half a minute for that.
+const RELAYED_READERS_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// The time between two looks at all channels.
 const PAUSE: Duration = Duration::from_millis(250);

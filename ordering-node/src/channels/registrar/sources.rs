@@ -1,11 +1,12 @@
 //! The orderers that a channel's configuration names, as Deliver sources of blocks.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use fabric_channel::ChannelConfig;
-use frontend_shim::identity::signing::SigningIdentity;
+use fabric_channel::{ChannelConfig, Consenter};
+use ordering_frontend::identity::signing::SigningIdentity;
 use replica_host::tls::identity::TlsIdentity;
 use rustls_pki_types::CertificateDer;
 use tokio::time::timeout;
@@ -15,7 +16,10 @@ use crate::client::{ClientError, DeliverClient, Endpoint, EnvelopeFactory, Seek,
 /// Who this node is towards the orderers that it pulls blocks from.
 #[derive(Clone, Debug)]
 pub(super) struct Puller {
-    identity: Arc<SigningIdentity>,
+    /// Without one it has no sources.
+    identity: Option<Arc<SigningIdentity>>,
+    /// Set if it also asks the consenters: what to dial in the place of their addresses.
+    detours: Option<Arc<BTreeMap<String, String>>>,
     /// The TLS identities to try, in this order. None stands for a connection in the clear.
     transports: Vec<Option<TlsIdentity>>,
     has_fallen_back: Arc<AtomicBool>,
@@ -47,12 +51,21 @@ impl Puller {
     /// Connects as Fabric's orderer does: over TLS, with the cluster's client certificate. Where that fails, it
     /// connects as its own listener is set up, with the `server` certificate or in the clear: networks of the first
     /// release may accept nothing else. Blocks are verified however they come.
-    pub(super) fn new(identity: Arc<SigningIdentity>, client: &TlsIdentity, server: Option<&TlsIdentity>) -> Self {
+    pub(super) fn new(
+        identity: Option<Arc<SigningIdentity>>,
+        client: &TlsIdentity,
+        server: Option<&TlsIdentity>,
+    ) -> Self {
         let mut transports = vec![Some(client.clone())];
         if server.is_none_or(|server| server.certificate() != client.certificate()) {
             transports.push(server.cloned());
         }
-        Self { identity, transports, has_fallen_back: Arc::default() }
+        Self { identity, detours: None, transports, has_fallen_back: Arc::default() }
+    }
+
+    /// Also asks the consenters at their own addresses, because the endpoints of a channel may all be frontends.
+    pub(super) fn asking_consenters(self, detours: BTreeMap<String, String>) -> Self {
+        Self { detours: Some(Arc::new(detours)), ..self }
     }
 
     /// Every address that a configuration names, with the TLS authorities of the organisation behind it.
@@ -64,21 +77,28 @@ impl Puller {
         }
         let is_any = |msp_id: &str| config.is_orderer_msp(msp_id);
         sources.extend(config.orderer_addresses().iter().map(|address| self.source(address, config, is_any)));
-        sources
+        for address in config.consenters().iter().filter(|_| self.detours.is_some()).map(Consenter::address) {
+            if sources.iter().all(|source| source.address != address) {
+                sources.push(self.source(&address, config, is_any));
+            }
+        }
+        if self.identity.is_some() { sources } else { Vec::new() }
     }
 
     /// One address, whose TLS certificate is of an organisation with a trusted MSP ID.
     pub(super) fn source(&self, address: &str, config: &ChannelConfig, is_trusted: impl Fn(&str) -> bool) -> Source {
-        // The source may lack a quorum until this node has its blocks.
-        let asker = EnvelopeFactory::new(config.channel_id().clone(), self.identity.as_ref().clone()).best_effort();
+        let dialled = self.detours.as_ref().and_then(|detours| detours.get(address)).map_or(address, String::as_str);
         let way = |transport: &Option<TlsIdentity>| {
-            let Some(identity) = transport else { return Some((Endpoint::tcp(address), asker.clone())) };
+            // The source may lack a quorum until this node has its blocks.
+            let asker =
+                EnvelopeFactory::new(config.channel_id().clone(), self.identity.as_deref()?.clone()).best_effort();
+            let Some(identity) = transport else { return Some((Endpoint::tcp(address).via(dialled), asker)) };
             let msps = config.msps().iter().filter(|msp| is_trusted(msp.id()));
             let authorities = msps.flat_map(|msp| msp.tls_roots().iter().chain(msp.tls_intermediates()));
             let authorities = authorities.map(|it| CertificateDer::from(it.der().to_vec())).collect();
             let endpoint = Endpoint::trusting(address, authorities, Some(identity))
                 .inspect_err(|error| tracing::warn!(address, %error, "an orderer that cannot be asked for blocks"));
-            Some((endpoint.ok()?, asker.clone().bound_to(identity.certificate())))
+            Some((endpoint.ok()?.via(dialled), asker.bound_to(identity.certificate())))
         };
         Source {
             address: address.to_owned(),
@@ -135,7 +155,7 @@ impl Source {
     }
 }
 
-const FALLBACK: &str = "as General.TLS is set up (in the clear if it is off)";
+const FALLBACK: &str = "as General.TLS is set up (in the clear if it is off, and at a frontend)";
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]

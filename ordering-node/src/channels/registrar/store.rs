@@ -27,6 +27,8 @@ pub(super) struct JoinStore {
     /// Channels are prepared in parallel, and all files share one temporary name.
     writing: Mutex<()>,
     notes: ArcSwap<Notes>,
+    /// The join blocks that a frontend's configuration names. They are not stored, so each counts until it is taken out there.
+    configured: BTreeMap<ChannelId, Bytes>,
 }
 
 /// What the folder held when the node started.
@@ -56,7 +58,20 @@ impl JoinStore {
                 None => tracing::warn!(name, "a file that is no join block lies in the folder of joined channels"),
             }
         }
-        Ok((Self { disk, writing: Mutex::default(), notes: ArcSwap::from_pointee(notes) }, joins))
+        Ok((
+            Self { disk, writing: Mutex::default(), notes: ArcSwap::from_pointee(notes), configured: BTreeMap::new() },
+            joins,
+        ))
+    }
+
+    /// Has an administrator joined this channel in the store at `dir`, or begun to remove it?
+    pub(super) fn has(dir: &Path, channel: &ChannelId) -> bool {
+        [State::Joined, State::Removing].iter().any(|state| dir.join(file_name(channel, *state)).exists())
+    }
+
+    /// Takes these channels as joined too.
+    pub(super) fn with_configured(self, configured: BTreeMap<ChannelId, Bytes>) -> Self {
+        Self { configured, ..self }
     }
 
     /// The notes that are durable.
@@ -160,13 +175,19 @@ impl JoinStore {
 
     /// The join block of a channel.
     pub(super) fn read(&self, channel: &ChannelId) -> Result<Bytes, DiskError> {
-        read(&*self.disk, &file_name(channel, State::Joined))
+        match (read(&*self.disk, &file_name(channel, State::Joined)), self.configured.get(channel)) {
+            (Err(error), Some(block)) if error.source.kind() == ErrorKind::NotFound => Ok(block.clone()),
+            (stored, _) => stored,
+        }
     }
 
     /// Notes that a channel is being removed: after a crash nothing goes on with it but the removal.
     pub(super) fn begin_removal(&self, channel: &ChannelId) -> Result<(), DiskError> {
-        self.disk.rename(&file_name(channel, State::Joined), &file_name(channel, State::Removing))?;
-        self.disk.sync_names()
+        let removing = file_name(channel, State::Removing);
+        match self.disk.rename(&file_name(channel, State::Joined), &removing) {
+            Err(error) if error.source.kind() == ErrorKind::NotFound => self.write(&removing, &[]),
+            renamed => renamed.and_then(|()| self.disk.sync_names()),
+        }
     }
 
     /// Forgets that a channel was joined, and nothing else.

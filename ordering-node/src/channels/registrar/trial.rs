@@ -13,9 +13,9 @@ use channel_life::notes::Note;
 use channel_life::trial::{self, Census, FirstGroup, Inquiry, Outcome, Proposal, Reply, Standing, TRIAL_TIME};
 use fabric_channel::{ChannelConfig, bounds, config_transaction, consenter_set};
 use fabric_proto::{ChannelId, Envelope};
-use frontend_shim::links::trial::{OwnNode, Way, inquire};
 use futures::future::join_all;
 use mod_smart::GroupId;
+use ordering_frontend::links::trial::{OwnNode, Way, inquire};
 use replica_host::net::framing::{HELLO_FRAME_BYTES_MAX, encode_frame};
 use replica_host::tls::Spki;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -113,7 +113,10 @@ impl Inner {
             (join.config.channel_id(), self.standing(group.id(), group.plain_id()), SystemTime::now());
         let is_fenced = self.store.fenced()?.contains(&group.plain_id());
         let first = FirstGroup { ours, is_fenced, has_left: self.store.left(id)?.has_chain(join.header_hash) };
-        if join.number > 0 || !first.needs_census(&join.config, now).map_err(anyhow::Error::msg)? {
+        if join.number > 0
+            || !self.keys.may_vote
+            || !first.needs_census(&join.config, now).map_err(anyhow::Error::msg)?
+        {
             return Ok(());
         }
         let census = Census { view: group.view(), replies: &self.census(&group, id).await };

@@ -1,6 +1,6 @@
 //! Resolves `General.BCCSP`, which says where the signing key is.
 
-use frontend_shim::identity::token::{KeyId, Pin, TokenSettings};
+use ordering_frontend::identity::token::{KeyId, Pin, TokenSettings};
 
 use super::error::OrdererYamlError;
 use super::notice::Notice;

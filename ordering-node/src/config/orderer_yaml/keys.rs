@@ -260,6 +260,7 @@ const KEYS: &[(&str, Use)] = &[
     ("BFT.Ordering.RestTime", Read),
     ("BFT.Ordering.LedgerMiBMax", Read),
     ("BFT.Ordering.ScrubMiBPerSecond", Read),
+    ("BFT.Ordering.ServeFollowed", Read),
     ("BFT.Ordering.FaultModel", Read),
     ("BFT.Ordering.Delta", Read),
     ("BFT.Ordering.Heavy", Read),

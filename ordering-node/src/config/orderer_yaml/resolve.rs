@@ -5,10 +5,9 @@ use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};
 
 use blockcutter::Verification;
-use frontend_shim::audit::AuditSettings;
-use frontend_shim::process::config::sections::connections_max;
 use input_files::value;
 use mod_smart::Limits;
+use ordering_frontend::audit::AuditSettings;
 use replica_host::journal::Durability;
 use replica_host::settings::{FaultModel, GroupSettings, SettingKey, WrittenSettings};
 
@@ -20,6 +19,7 @@ use super::journals::SAMPLE_WAL;
 use super::keys::{KEY_STORE, KEY_STORE_PATH, LITERAL_KEYS, WAL_DIR};
 use super::notice::Notice;
 use super::settings::Settings;
+use crate::config::sections::connections_max;
 use crate::config::{
     Authentication, CERTIFICATE_EXPIRY_WARNING, GroupLife, GrpcLimits, HttpListener, Keepalive, ListenAddress,
     LocalMspFiles, MetricsProvider, Participation, Resolved, Sockets, Statsd, StatsdNetwork, Throttling, check_limits,
@@ -164,6 +164,7 @@ fn group_life(settings: &Settings) -> Resolving<GroupLife> {
         ledger_bytes_max: GroupLife::ledger_bytes_max(settings.number(bound)?)
             .map_err(|why| settings.wrong(bound, why))?,
         scrub_bytes_per_second: GroupLife::scrub_bytes_per_second(settings.number("BFT.Ordering.ScrubMiBPerSecond")?),
+        serves_followed: settings.flag("BFT.Ordering.ServeFollowed", false)?,
     })
 }
 

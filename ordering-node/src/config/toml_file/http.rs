@@ -11,7 +11,7 @@ use crate::config::{CertificateFiles, ConfigError, HttpListener, TlsFiles};
 /// What was written. TLS is there if its certificate is.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct WrittenHttp {
+pub(crate) struct WrittenHttp {
     listen_address: String,
     certificate: Option<PathBuf>,
     key: Option<PathBuf>,
@@ -22,7 +22,7 @@ pub(super) struct WrittenHttp {
 impl WrittenHttp {
     /// With TLS the admin listener insists on client certificates, as in Fabric; the operations listener lets each path
     /// decide.
-    pub(super) fn resolve(self, place: &Place<'_>, section: &'static str) -> Result<HttpListener, ConfigError> {
+    pub(crate) fn resolve(self, place: &Place<'_>, section: &'static str) -> Result<HttpListener, ConfigError> {
         let address = place.address(section, &self.listen_address)?;
         let server = match (self.certificate, self.key) {
             (None, None) => return Ok(HttpListener { address, tls: None }),

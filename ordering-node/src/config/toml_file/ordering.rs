@@ -22,6 +22,8 @@ pub(super) struct WrittenOrdering {
     rest_time_ms: Option<u64>,
     ledger_mib_max: Option<u32>,
     scrub_mib_per_second: Option<u32>,
+    #[serde(default)]
+    serve_followed: bool,
     fault_model: Option<FaultModel>,
     delta: Option<usize>,
     heavy: Option<Vec<u32>>,
@@ -58,6 +60,7 @@ impl WrittenOrdering {
             ledger_bytes_max: GroupLife::ledger_bytes_max(self.ledger_mib_max)
                 .map_err(|why| place.wrong("ordering.ledger_mib_max", why))?,
             scrub_bytes_per_second: GroupLife::scrub_bytes_per_second(self.scrub_mib_per_second),
+            serves_followed: self.serve_followed,
         })
     }
 

@@ -3,10 +3,9 @@
 
 use std::collections::BTreeSet;
 
-use frontend_shim::process::config::Settings;
-
 use super::Written;
 use crate::config::manual::{assert_same_keys, documented_keys};
+use crate::standalone::config::Settings;
 
 #[test]
 fn the_manual_lists_every_key_of_a_node() {

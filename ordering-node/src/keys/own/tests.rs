@@ -4,9 +4,9 @@
 use std::sync::Mutex;
 
 use fabric_channel::Certificate;
-use frontend_shim::identity::token::{Device, TokenKey};
 use mod_smart::GroupId;
 use mod_smart::codec::Writer;
+use ordering_frontend::identity::token::{Device, TokenKey};
 
 use super::*;
 

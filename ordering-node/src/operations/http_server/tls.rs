@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use frontend_shim::identity::client_chains;
+use ordering_frontend::identity::client_chains;
 use replica_host::tls::identity::{TlsIdentity, load_certificates};
 use replica_host::tls::{ClientAuth, TlsError, TrustedClients, server_config};
 use rustls_pki_types::CertificateDer;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use frontend_shim::process::log::released_target;
+use ordering_frontend::process::log::released_target;
 use replica_host::log::printable::in_one_line;
 use serde_json::{Map, Value};
 use tracing::{Event, Level, Subscriber};

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use frontend_shim::process::log::{FRONTEND_TARGETS, TargetTable, released_target};
+use ordering_frontend::process::log::{FRONTEND_TARGETS, TargetTable, released_target};
 
 /// The logger of a tracing target (a module path). A module below an entry of the table keeps its own name there:
 /// `orderer_node::mesh::dialer` is `orderer.common.cluster.dialer`.

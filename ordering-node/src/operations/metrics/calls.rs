@@ -1,6 +1,6 @@
 //! The gRPC calls of clients, under Fabric's names.
 
-use frontend_shim::channels::traffic::CallSnapshot;
+use ordering_frontend::channels::traffic::CallSnapshot;
 
 use super::families::{DEFAULT_BUCKETS, Families, Sample};
 

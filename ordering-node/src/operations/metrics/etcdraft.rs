@@ -1,7 +1,7 @@
 //! The metrics of Fabric's Raft, for channels of type `etcdraft`.
 
 use fabric_proto::common::{HeaderType, Status};
-use frontend_shim::channels::traffic::BroadcastSnapshot;
+use ordering_frontend::channels::traffic::BroadcastSnapshot;
 
 use super::families::{DEFAULT_BUCKETS, Families};
 use super::ordered::{Ordered, distributions, samples};

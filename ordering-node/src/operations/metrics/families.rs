@@ -2,7 +2,7 @@
 
 use std::fmt::{Display, Write as _};
 
-use frontend_shim::channels::traffic::{BOUNDS_MICROS, HistogramSnapshot};
+use ordering_frontend::channels::traffic::{BOUNDS_MICROS, HistogramSnapshot};
 use replica_host::histogram::Distribution;
 
 /// Families, in the order in which they were added. Each is there once, with all its samples.

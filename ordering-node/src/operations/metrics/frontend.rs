@@ -1,8 +1,8 @@
 //! The metrics of this node's frontends.
 //! They cover Broadcast, Deliver, connections, and what the frontends have seen of each node.
 
-use frontend_shim::channels::traffic::{BroadcastSnapshot, TrafficSnapshot};
-use frontend_shim::links::counters::{FrontendCounters, NodeCounters};
+use ordering_frontend::channels::traffic::{BroadcastSnapshot, TrafficSnapshot};
+use ordering_frontend::links::counters::{FrontendCounters, NodeCounters};
 
 use super::families::{Families, Sample};
 use crate::operations::status::NodeReport;

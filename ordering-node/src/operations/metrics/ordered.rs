@@ -3,7 +3,7 @@
 //! Fabric runs one consensus for each channel and labels its metrics so. Here a group orders several channels, and each
 //! of them shows the figures of that group.
 
-use frontend_shim::channels::traffic::BroadcastSnapshot;
+use ordering_frontend::channels::traffic::BroadcastSnapshot;
 use replica_host::histogram::Distribution;
 
 use super::families::Sample;

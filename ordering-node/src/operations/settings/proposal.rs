@@ -10,8 +10,8 @@ use clap::builder::BoolishValueParser;
 use fabric_channel::authoring::edit::set_settings;
 use fabric_channel::config_tree::ConfigTree;
 use fabric_channel::{Bundle, ChannelConfig, NamedSettings};
-use frontend_shim::channels::Channel;
-use frontend_shim::channels::settings::ChannelSettings;
+use ordering_frontend::channels::Channel;
+use ordering_frontend::channels::settings::ChannelSettings;
 use replica_host::settings::{FaultModel, WrittenSettings};
 use serde::{Deserialize, Serialize};
 

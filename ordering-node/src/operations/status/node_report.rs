@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use fabric_proto::ChannelId;
-use frontend_shim::channels::traffic::TrafficSnapshot;
-use frontend_shim::links::counters::FrontendCounters;
-use frontend_shim::process::status::StatusReport;
+use ordering_frontend::channels::traffic::TrafficSnapshot;
+use ordering_frontend::links::counters::FrontendCounters;
+use ordering_frontend::process::status::StatusReport;
 use replica_host::mesh::{MeshAcceptorCounters, PeerCounters};
 use replica_host::net::listener::ListenerCounters;
 use replica_host::stages::{self, StageReport};

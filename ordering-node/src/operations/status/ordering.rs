@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-use frontend_shim::channels::Channels;
 use mod_smart::ReplicaId;
+use ordering_frontend::channels::Channels;
 use replica_host::mesh::PeerCounters;
 use replica_host::replica::task::RegencyChange;
 use replica_host::settings::GroupSettings;

@@ -1,7 +1,7 @@
 //! The section of the status report that says what the node does for each channel.
 
 use channel_life::serving::{Reason, Verdict};
-use frontend_shim::process::status::StatusReport;
+use ordering_frontend::process::status::StatusReport;
 use serde::{Deserialize, Serialize};
 
 use crate::channels::registrar::Service;

@@ -2,9 +2,9 @@
 
 use std::fmt::Write as _;
 
-use frontend_shim::channels::settings::ChannelSettings;
-use frontend_shim::links::counters::FrontendCounters;
-use frontend_shim::process::status::StatusReport;
+use ordering_frontend::channels::settings::ChannelSettings;
+use ordering_frontend::links::counters::FrontendCounters;
+use ordering_frontend::process::status::StatusReport;
 use replica_host::log::printable::printable;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -273,7 +273,7 @@ fn line(out: &mut String, text: std::fmt::Arguments<'_>) {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
-    use frontend_shim::links::counters::NodeCounters;
+    use ordering_frontend::links::counters::NodeCounters;
     use serde_json::json;
 
     use super::*;

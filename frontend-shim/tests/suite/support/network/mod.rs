@@ -139,6 +139,15 @@ impl Network {
         self
     }
 
+    /// The same network, in which this node signs with a certificate of its own making. An MSP reads such a one unless
+    /// it is signed with ECDSA.
+    pub fn with_impostor(mut self, replica: usize) -> Self {
+        let issuer = Issuer::new(CertificateParams::default(), KeyPair::generate_for(&rcgen::PKCS_ED25519).unwrap());
+        let certificate = leaf(&self.identities[replica], &issuer, "orderer");
+        self.creators[replica] = fabric_channel::serialise("OrdererMSP", certificate.as_bytes());
+        self
+    }
+
     pub fn group(&self) -> OrderingGroup {
         ordering_group_after(&self.config, 0, &self.settings).unwrap()
     }

@@ -184,7 +184,10 @@ async fn what_came_before_a_connection_broke_is_stored() {
 }
 
 /// Each malicious source is asked first; all others are honest.
-async fn with_liar(manners: Manners, held_against_it: impl Fn(&frontend_shim::links::counters::NodeCounters) -> u64) {
+async fn with_liar(
+    manners: Manners,
+    held_against_it: impl Fn(&ordering_frontend::links::counters::NodeCounters) -> u64,
+) {
     let world = World::new();
     let (truth, ledger) = (world.ledger(), world.ledger());
     world.grow(&truth, 300, 300);

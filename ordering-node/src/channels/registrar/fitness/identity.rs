@@ -4,7 +4,7 @@ use std::fmt;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use fabric_channel::{ChannelConfig, Identity, IdentityError, InvalidIdentity};
-use frontend_shim::identity::signing::SigningIdentity;
+use ordering_frontend::identity::signing::SigningIdentity;
 
 /// What the identity is needed for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -90,7 +90,7 @@ impl Hosting {
         let on_call = is_on_call.then(|| OnCall { origin, mesh: hosted.mesh.clone(), since: Instant::now() });
         self.ended().insert(group, on_call);
         if !is_on_call {
-            self.setup.mesh_door.close(group);
+            self.site.mesh_door.close(group);
         }
         if let Some(frontend) = &hosted.frontend {
             frontend.stop().await;
@@ -133,8 +133,8 @@ impl Hosting {
         if let Some(mesh) = mesh {
             mesh.close();
             match self.ended().get(&group) {
-                Some(Some(on_call)) => self.setup.mesh_door.open(&on_call.mesh),
-                _ => self.setup.mesh_door.close(group),
+                Some(Some(on_call)) => self.site.mesh_door.open(&on_call.mesh),
+                _ => self.site.mesh_door.close(group),
             }
             drop(mesh);
             // The lock may also be another process's, which is why the start failed.

@@ -14,10 +14,11 @@ use prost::Message as _;
 use crate::operations::DiskSpace;
 
 /// Refuses a folder that the node may delete, or whose files it would take for its own.
-pub(super) fn check_place(dir: &Path, data_dir: &Path) -> anyhow::Result<()> {
+pub(super) fn check_place(dir: &Path, ledgers: &Path) -> anyhow::Result<()> {
     ensure!(dir.is_absolute(), "the path of the archive must be absolute");
-    let (dir, data_dir) = (resolve(dir)?, resolve(&std::path::absolute(data_dir)?)?);
-    let is_beside = !dir.starts_with(&data_dir) && !dir.starts_with(resolve(&data_dir.join("ledger"))?);
+    let ledgers = std::path::absolute(ledgers)?;
+    let (dir, data_dir) = (resolve(dir)?, resolve(ledgers.parent().unwrap_or(&ledgers))?);
+    let is_beside = !dir.starts_with(&data_dir) && !dir.starts_with(resolve(&ledgers)?);
     let own = data_dir.join("archive");
     ensure!(
         is_beside || dir.starts_with(&own),
@@ -163,10 +164,10 @@ mod tests {
         ["data/joined", "other", "disk"].map(at).iter().for_each(|dir| fs::create_dir_all(dir).unwrap());
         std::os::unix::fs::symlink(at("disk"), at("data/ledger")).unwrap();
         for name in ["data/archive/one", "other/new/one", "data/../other"] {
-            check_place(&at(name), &at("data")).unwrap();
+            check_place(&at(name), &at("data/ledger")).unwrap();
         }
         for name in ["data", "data/joined", "data/removed/one", "other/../data/ledger/one", "disk", "new/../data"] {
-            assert!(check_place(&at(name), &at("data")).is_err(), "{name}");
+            assert!(check_place(&at(name), &at("data/ledger")).is_err(), "{name}");
         }
     }
 

@@ -12,6 +12,7 @@ use anyhow::{Context as _, ensure};
 use block_store::consenter_history::last_config;
 use block_store::group::OrderingGroup;
 use block_store::ledger::{Ledger, Tip};
+use channel_life::life::Scope;
 use channel_life::pruning::Lack;
 use fabric_channel::ChannelConfig;
 use fabric_proto::ChannelId;
@@ -22,6 +23,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::kept_blocks::{KeptBlocks, Start};
 use super::{Change, archive, statement};
+use crate::channels::registrar::follower::newest_of;
 use crate::channels::registrar::join_block::{JoinBlock, group_of};
 use crate::channels::registrar::move_detection::the_one;
 use crate::channels::registrar::sources::Source;
@@ -100,7 +102,12 @@ impl Inner {
         late: &mut LateStart,
         keeps_own: bool,
     ) -> anyhow::Result<()> {
-        let sources = self.other_orderers(&want.config);
+        let mut sources = self.other_orderers(&want.config);
+        if self.scope != Scope::Ordered {
+            // This process may be among them, and must not wait for itself.
+            let mut answers = join_all(sources.iter().map(newest_of)).await.into_iter();
+            sources.retain(|_| !matches!(answers.next(), Some(Ok(newest)) if newest < want.next));
+        }
         let witnesses = witnesses(&want.config)?;
         let firsts = join_all(sources.iter().map(first_of)).await;
         let claims: Vec<_> = sources.iter().map(Source::name).zip(firsts.into_iter().map(Result::ok)).collect();
@@ -175,7 +182,7 @@ impl Inner {
                     tracing::warn!(%channel, "blocks that leave the ledger are archived in {}", dir.display());
                 }
             }
-            statement::sign(&inner.keys.identity, &channel, last)
+            statement::sign(inner.keys.identity.as_deref(), &channel, last)
         });
         let statement = preparing.await??;
         // A source may have come back meanwhile.
@@ -198,6 +205,7 @@ pub(super) fn witnesses(config: &ChannelConfig) -> anyhow::Result<Witnesses> {
         addresses.extend(organization.endpoints.iter().map(|it| (it.clone(), Some(organization.msp_id.clone()))));
     }
     addresses.extend(config.orderer_addresses().iter().map(|it| (it.clone(), None)));
+    addresses.extend(group.consenters().iter().map(|it| (it.address(), it.msp_id.clone())));
     Ok(Witnesses::new(group.view().clone(), consenters, addresses))
 }
 

@@ -195,9 +195,10 @@ impl Inner {
             let _turn = ONE_AT_A_TIME.acquire().await?;
             match timeout(FETCH_TIMEOUT, attempt).await.context("it takes too long").flatten() {
                 Ok(start) => {
-                    let (identity, channel) = (Arc::clone(&self.keys.identity), id.clone());
+                    let (identity, channel) = (self.keys.identity.clone(), id.clone());
                     let replace = move |ledger: &Ledger| {
-                        Ok(ledger.begin_after(&start.blocks, &statement::sign(&identity, &channel, start.last)?)?)
+                        Ok(ledger
+                            .begin_after(&start.blocks, &statement::sign(identity.as_deref(), &channel, start.last)?)?)
                     };
                     return self.change_ledger((id, ledger), Change::OldBlocks, replace).await;
                 }

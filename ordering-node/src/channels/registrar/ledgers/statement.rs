@@ -5,14 +5,14 @@ use std::time::SystemTime;
 use block_store::ledger::Tip;
 use fabric_proto::ChannelId;
 use fabric_proto::msp::SerializedIdentity;
-use frontend_shim::identity::signing::SigningIdentity;
+use ordering_frontend::identity::signing::SigningIdentity;
 use prost::Message as _;
 
 /// States, as JSON, that this node has dropped the blocks up to `last`. A token blocks the thread.
 ///
 /// The signed text is printable, so it is neither an envelope's payload nor what a block signature covers.
 pub(in crate::channels::registrar) fn sign(
-    identity: &SigningIdentity,
+    identity: Option<&SigningIdentity>,
     channel: &ChannelId,
     last: Tip,
 ) -> anyhow::Result<Vec<u8>> {
@@ -21,8 +21,9 @@ pub(in crate::channels::registrar) fn sign(
         last.number + 1,
         hex::encode(last.header_hash),
         prost_types::Timestamp::from(SystemTime::now()),
-        identity.msp_id(),
+        identity.map_or("", SigningIdentity::msp_id),
     );
+    let Some(identity) = identity else { return Ok(serde_json::to_vec(&serde_json::json!({ "text": text }))?) };
     let signature = hex::encode(identity.key().try_sign(text.as_bytes())?);
     let certificate = SerializedIdentity::decode(identity.serialised().clone())?.id_bytes;
     let certificate = String::from_utf8_lossy(&certificate);

@@ -1,18 +1,39 @@
-//! Runs a channel's follower until it is promoted to a consenter, is misled or fails.
+//! Runs a channel's follower until it is promoted to a consenter, is misled or fails, and serves its clients meanwhile.
 
 use std::sync::Arc;
 
+use block_store::consenter_history::settings_named_in;
 use channel_life::life::{Event, Why};
+use fabric_proto::ChannelId;
+use ordering_frontend::channels::settings::FileSettings;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{Performer, Reporter};
 use crate::channels::participation::ConsensusRelation;
-use crate::channels::registrar::follower::{Follower, Outcome, Progress};
+use crate::channels::registrar::follower::{Certificates, Follower, Outcome, Progress};
 use crate::channels::registrar::join_block::group_of;
+use crate::channels::registrar::relays::Relayed;
 use crate::channels::registrar::{Entry, Following, fitness};
 
 impl Performer<'_> {
-    pub(super) fn follow(&self, reporter: Reporter, why: Why, next: u64, attempt: usize) -> anyhow::Result<()> {
+    /// Serves the channel by way of the group of this span. Also returns the config sequence that names that group.
+    pub(super) fn relay(&self, id: &ChannelId, at: usize) -> anyhow::Result<(Relayed, u64)> {
+        let (hosting, material, span) = (&self.inner.hosting, self.material(id)?, self.span(id, at)?);
+        let (group, served) = (span.group(hosting.settings())?, self.inner.serve(&span.config, &material.ledger)?);
+        let file = FileSettings { settings: hosting.settings(), checkpoint_interval: None };
+        served.note_settings(&group, settings_named_in(material.spans.iter().take(at + 1)), file);
+        served.install_config(span.config.clone());
+        tracing::info!("channel {id}: {} nodes order it now, in group {}", group.view().n(), group.id());
+        Ok((hosting.relays.attach(served, group)?, span.config.sequence()))
+    }
+
+    pub(super) fn follow(
+        &self,
+        reporter: Reporter,
+        why: Why,
+        (next, attempt): (u64, usize),
+        relay: Option<(Relayed, u64)>,
+    ) -> anyhow::Result<()> {
         let (inner, id) = (self.inner, reporter.id.clone());
         let material = self.material(&id)?;
         let (join, ledger, height) = (material.join.clone(), Arc::clone(&material.ledger), material.ledger.height());
@@ -35,18 +56,57 @@ impl Performer<'_> {
             progress: Arc::clone(&progress),
             seat: Arc::default(),
             is_member: Arc::new(is_member.into()),
+            relayed: relay.as_ref().map(|(relayed, _)| relayed.clone()),
         };
         tracing::info!(channel = %id, relation = ?following.relation, join_block = join.number, height, "following the channel");
-        let watching = tokio::spawn(fitness::watch_follower(reporter.inner.clone(), following.clone()));
-        let (asked, puller) = (Arc::clone(&progress), inner.puller.clone());
-        let asking = tokio::spawn(async move { asked.ask_how_far(&puller).await });
+        let certificates = relay.is_some().then(|| Certificates::new(inner.hosting.settings().clone()));
+        let mut tasks = Vec::new();
+        if inner.keys.may_vote {
+            tasks.push(tokio::spawn(fitness::watch_follower(reporter.inner.clone(), following.clone())));
+        }
+        if let Some((relayed, sequence)) = relay {
+            tasks.push(tokio::spawn(inner.hosting.relays.clone().route(relayed.clone())));
+            tasks.push(tokio::spawn(wait_for_move(reporter.clone(), relayed, sequence, Arc::clone(&progress))));
+        } else {
+            let (asked, puller) = (Arc::clone(&progress), inner.puller.clone());
+            tasks.push(tokio::spawn(async move { asked.ask_how_far(&puller).await }));
+        }
         let (keys, puller) = (inner.keys.clone(), inner.puller.clone());
         let (registrar, role) = (reporter.inner.clone(), Default::default());
         let is_onboarding = why == Why::Onboarding;
-        let follower = Follower { join, ledger, next, registrar, role, keys, puller, progress, attempt, is_onboarding };
-        let tasks = [tokio::spawn(follow_to_the_end(reporter, follower)), watching, asking].map(AbortOnDropHandle::new);
+        let follower = Follower {
+            join,
+            ledger,
+            next,
+            registrar,
+            role,
+            keys,
+            puller,
+            progress,
+            attempt,
+            is_onboarding,
+            certificates,
+        };
+        tasks.push(tokio::spawn(follow_to_the_end(reporter, follower)));
+        let tasks = tasks.into_iter().map(AbortOnDropHandle::new).collect();
         inner.entries().insert(id, Entry::Follower { following, _tasks: tasks });
         Ok(())
+    }
+}
+
+/// Two configurations that pass unseen may lead to another group of the same consenters, so that counts as a move too.
+async fn wait_for_move(reporter: Reporter, relayed: Relayed, mut sequence: u64, progress: Arc<Progress>) {
+    let mut sequences = relayed.channel.watch_sequence();
+    loop {
+        sequences.mark_unchanged();
+        let config = relayed.channel.config();
+        progress.config.send_replace(Arc::clone(&config));
+        if !relayed.group.is_of(&config) || config.sequence().saturating_sub(sequence) > 1 {
+            return reporter.report(Event::Moved);
+        }
+        sequence = config.sequence();
+        // The channel owns the sender, so the wait cannot fail.
+        let _ = sequences.changed().await;
     }
 }
 

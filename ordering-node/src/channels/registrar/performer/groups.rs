@@ -70,6 +70,7 @@ pub(in crate::channels::registrar) async fn tick(registrar: Weak<Inner>, rest_ti
         let states: Vec<_> = running.into_iter().map(|hosted| inner.state_of(&hosted)).collect();
         states.iter().for_each(|state| inner.remembered.follow(state));
         inner.hosting.inherit_levels().await;
+        inner.hosting.relays.stop_idle().await;
         drop(Performer::new(&inner, &mut life).run(Input::Tick(epoch.elapsed(), states)).await);
         inner.hosting.start_wanted((rest_time / 4).clamp(RESTART_DELAY_MIN, RESTART_DELAY_MAX)).await;
     }

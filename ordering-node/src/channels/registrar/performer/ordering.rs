@@ -12,8 +12,8 @@ use channel_life::life::{Arrival, Event, Opening};
 use channel_life::serving::Verdict;
 use fabric_channel::ChannelConfig;
 use fabric_proto::ChannelId;
-use frontend_shim::channels::Channel;
 use mod_smart::GroupId;
+use ordering_frontend::channels::Channel;
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -42,7 +42,7 @@ impl Performer<'_> {
         let named_in = settings_named_in(material.spans.iter().take(at + 1));
         served.note_settings(&joining.group, named_in, inner.hosting.file_settings());
         if let Some(us) = joining.group.consenter(joining.membership.me) {
-            served.note_signer(us, inner.keys.identity.serialised());
+            served.note_signer(us, &inner.keys.serialised());
         }
         let channel = Arc::new(JoinedChannel {
             is_taken_over: matches!(opening, Opening::Takeover | Opening::TakenOver),
@@ -88,11 +88,11 @@ impl Performer<'_> {
     }
 
     pub(super) fn await_token(&self, reporter: Reporter) {
-        let key = Arc::clone(self.inner.keys.identity.key());
+        let keys = self.inner.keys.clone();
         tracing::warn!(channel = %reporter.id, "the channel's ordering group starts when the token signs again");
         tokio::spawn(async move {
             tokio::time::sleep(RETRY_AFTER).await;
-            while reporter.inner.strong_count() > 0 && key.token().is_some_and(|token| token.failure().is_some()) {
+            while reporter.inner.strong_count() > 0 && keys.token().is_some_and(|token| token.failure().is_some()) {
                 tokio::time::sleep(RETRY_AFTER).await;
             }
             reporter.report(Event::TokenSigns);
@@ -134,7 +134,7 @@ impl Inner {
         let mut tasks = vec![
             tokio::spawn(wait_for_end(reporter.clone(), self.hosting.collects(), joined())),
             tokio::spawn(move_detection::watch_for_move(reporter.clone(), group.id(), joined())),
-            tokio::spawn(fitness::watch_consenter(Arc::clone(&self.keys.identity), joined())),
+            tokio::spawn(fitness::watch_consenter(self.keys.clone(), joined())),
             tokio::spawn(guarding::log_findings(served(), self.hosting.settings().clone())),
         ];
         if awaits_takeover {

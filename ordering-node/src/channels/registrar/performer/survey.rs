@@ -69,13 +69,14 @@ impl Inner {
         join: &JoinBlock,
         ledger: &Ledger,
     ) -> anyhow::Result<(Survey, Vec<ConsenterSpan>)> {
-        let (id, height) = (join.config.channel_id(), ledger.height());
+        // The ledger may grow meanwhile, and the spans must reach as far as `next`.
+        let (id, next, height) = (join.config.channel_id(), self.next_final(ledger), ledger.height());
         let spans = if height > join.number { consenter_spans(ledger)? } else { Vec::new() };
         let ends = spans.iter().skip(1).map(|next| next.founded_at.number).chain([height.saturating_sub(1)]);
         let survey = Survey {
             genesis: spans.first().map(|span| span.founded_at.header_hash).unwrap_or_default(),
             height,
-            next: self.next_final(ledger),
+            next,
             spans: spans
                 .iter()
                 .zip(ends)
@@ -113,10 +114,15 @@ impl Inner {
     }
 }
 
-/// Gives a ledger its genesis block, if that was joined.
+/// Gives a ledger its genesis block, if that was joined. Refuses one that has another block in the join block's place.
 fn begin_with(join: &JoinBlock, ledger: &Ledger) -> anyhow::Result<()> {
     match ledger.read(0)? {
-        _ if join.number > 0 => {}
+        _ if join.number > 0 => anyhow::ensure!(
+            ledger.read_if_intact(join.number)?.is_none_or(|stored| stored.header.hash() == join.header_hash),
+            "the ledger of channel {} has another block {} than the one joined: join with the right one, or move the ledger away",
+            join.config.channel_id(),
+            join.number
+        ),
         None => ledger.append(0, join.encoded.clone())?,
         Some(stored) => anyhow::ensure!(
             stored.encoded() == join.encoded,

@@ -58,7 +58,7 @@ impl StoppedNode {
         let groups = chain.groups(&proposal)?;
         self.fence(chain, &groups)?;
         self.store.note_signed(proposal.links()).context("cannot note what this node signs")?;
-        let (signer, mut signatures, mut id) = (BlockSigner::new(Arc::clone(&self.keys.identity)), Vec::new(), 0);
+        let (signer, mut signatures, mut id) = (BlockSigner::new(Arc::clone(&self.identity)), Vec::new(), 0);
         for (Proposed { header, block, config }, group) in proposal.blocks().iter().zip(&groups) {
             let Some(me) = self.keys.membership(group).map(|membership| membership.me) else {
                 signatures.push(MetadataSignature::default());
@@ -98,7 +98,7 @@ impl StoppedNode {
             chain.ledger.certify(number, slot0)?;
         }
         chain.ledger.sync()?;
-        // Standalone frontends get the recovered chain from there.
+        // Standalone frontends that cannot pull get the recovered chain from there.
         self.share(chain).await?;
         let tip = tip_of(proposal.end());
         chain.say(format!("stored recovery block {} ({}): start the node", tip.number, hex::encode(tip.header_hash)));

@@ -158,7 +158,7 @@ impl StoppedNode {
             kept.push(origin.block(number, number).await?)?;
         }
         let start = kept.verify(chain.id(), Tip { number: chain.join.number, header_hash: chain.join.header_hash })?;
-        Ok(to.begin_after(&start.blocks, &statement::sign(self.identity(), chain.id(), start.last)?)?)
+        Ok(to.begin_after(&start.blocks, &statement::sign(Some(self.identity()), chain.id(), start.last)?)?)
     }
 }
 

@@ -21,8 +21,8 @@ use std::time::SystemTime;
 
 use anyhow::{Context as _, ensure};
 use fabric_proto::ChannelId;
-use frontend_shim::identity::local_msp::LocalMsp;
-use frontend_shim::identity::signing::{SigningIdentity, SigningKey};
+use ordering_frontend::identity::local_msp::LocalMsp;
+use ordering_frontend::identity::signing::{SigningIdentity, SigningKey};
 use replica_host::tls::identity::TlsIdentity;
 
 use self::chain::{Chain, say};
@@ -96,6 +96,7 @@ pub(crate) struct StoppedNode {
     request: Request,
     store: JoinStore,
     joined: BTreeSet<ChannelId>,
+    identity: Arc<SigningIdentity>,
     keys: OurKeys,
     /// What it shows to other nodes.
     client_tls: TlsIdentity,
@@ -139,9 +140,10 @@ impl StoppedNode {
             None => Arc::clone(&identity),
         };
         Ok(Self {
-            puller: Puller::new(Arc::clone(&identity), &client_tls, server_tls.as_ref()),
-            reader: Puller::new(reader, reader_tls.as_ref().unwrap_or(&client_tls), None),
-            keys: OurKeys { identity, tls: Some(Arc::new(tls_key)) },
+            puller: Puller::new(Some(Arc::clone(&identity)), &client_tls, server_tls.as_ref()),
+            reader: Puller::new(Some(reader), reader_tls.as_ref().unwrap_or(&client_tls), None),
+            identity: Arc::clone(&identity),
+            keys: OurKeys { identity: Some(identity), may_vote: true, tls: Some(Arc::new(tls_key)) },
             joined: joins.joined.into_iter().map(|(channel, _)| channel).collect(),
             config,
             request,
@@ -152,7 +154,7 @@ impl StoppedNode {
 
     /// What this node signs with.
     pub(crate) fn identity(&self) -> &SigningIdentity {
-        &self.keys.identity
+        &self.identity
     }
 
     /// Takes the step for each channel, prints what it finds, and adds each channel that it finishes to `done`.

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use channel_life::serving::{Consenter, Evidence, Follower, Group, Member, Presence, Role};
+use channel_life::serving::{Consenter, Evidence, Follower, Group, Member, Presence, Relay, Role};
 use fabric_proto::ChannelId;
-use frontend_shim::channels::{Channel, ChannelState, Outage};
 use mod_smart::GroupId;
+use ordering_frontend::channels::{Channel, ChannelState, Outage};
 
 use crate::channels::registrar::performer::awaited;
 use crate::channels::registrar::{Entry, Following, HostedGroup, Inner};
@@ -59,6 +59,15 @@ impl Inner {
                 let evidence = self.consenter_evidence((*id, hosted.as_deref(), group), channel, *awaits_takeover);
                 Role::Consenter(Box::new(evidence))
             }
+            Standing::Follower(Following { relayed: Some(relayed), progress, .. }) => Role::Relay(Relay {
+                view: relayed.group.view().clone(),
+                claims: relayed.frontend.claims(channel),
+                has_moved: !relayed.group.is_of(&relayed.channel.config()),
+                is_unserved: relayed.channel.has_outage(Outage::Unserved),
+                has_storage_failed: relayed.channel.state() == ChannelState::Errored,
+                room_fault: relayed.channel.room().lack().map(|lack| lack.reason.clone()),
+                pull_fault: progress.fault.load().as_deref().cloned(),
+            }),
             Standing::Follower(following) => Role::Follower(self.follower_evidence(following, height)),
             Standing::HeldBack(group) => {
                 Role::HeldBack(self.hosting.find(*group).map(|hosted| awaited(&hosted, channel)).unwrap_or_default())
@@ -122,7 +131,7 @@ impl Inner {
     }
 
     pub(super) fn token_fault(&self) -> Option<String> {
-        let token = self.keys.identity.key().token()?;
+        let token = self.keys.token()?;
         token.failure().map(|failure| format!("the token does not sign: {failure}"))
     }
 }

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use block_store::ledger::Ledger;
 use channel_life::serving::{Evidence, Judge, Reason, Role, Verdict};
 use fabric_proto::ChannelId;
-use frontend_shim::channels::ChannelState;
+use ordering_frontend::channels::ChannelState;
 
 use super::evidence::Standing;
 use crate::channels::participation::{ChannelInfo, ChannelStatus, ConsensusRelation};

@@ -2,7 +2,7 @@
 
 use channel_life::report::{FrontendReport, MemberReport};
 use channel_life::serving::Judge;
-use frontend_shim::channels::{ChannelState, Outage};
+use ordering_frontend::channels::{ChannelState, Outage};
 
 use super::Round;
 use crate::channels::registrar::{HostedGroup, Inner};
@@ -18,7 +18,7 @@ impl Inner {
         host.keyring.reports().set_own(MemberReport {
             votes: !status.is_silent,
             delivered: status.delivered,
-            signer: self.keys.identity.serialised().clone(),
+            signer: self.keys.serialised(),
             client_key: self.tls_keys.client_key(),
             channels: channels.map(|(id, _)| id.clone()).collect(),
         });
@@ -38,7 +38,7 @@ impl Round<'_> {
             is_here && self.judges.get(*id).is_some_and(Judge::warns_frontends)
         });
         host.keyring.reports().set_for_frontends(FrontendReport {
-            signer: self.inner.keys.identity.serialised().clone(),
+            signer: self.inner.keys.serialised(),
             client_key: self.inner.tls_keys.client_key(),
             unserved: unserved.map(|(id, _)| id.clone()).collect(),
             ..FrontendReport::default()

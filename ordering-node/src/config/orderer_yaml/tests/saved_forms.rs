@@ -1,6 +1,6 @@
 //! Settings as editors, templates and compose files write them.
 
-use frontend_shim::identity::token::{KeyId, Pin, TokenSettings};
+use ordering_frontend::identity::token::{KeyId, Pin, TokenSettings};
 
 use super::*;
 

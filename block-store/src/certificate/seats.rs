@@ -1,0 +1,48 @@
+//! How many consenters each orderer organisation runs, where the configuration names only their TLS certificates.
+
+use std::collections::BTreeMap;
+
+use fabric_channel::ChannelConfig;
+
+/// The most signers that each orderer organisation counts for.
+#[derive(Debug)]
+pub struct Seats(BTreeMap<String, usize>);
+
+impl Seats {
+    /// A consenter is of the organisation that has issued its TLS certificate.
+    #[must_use]
+    pub fn of(config: &ChannelConfig) -> Self {
+        let organisations = || config.msps().iter().filter(|msp| config.is_orderer_msp(msp.id()));
+        Self::by_issuers(config.consenters().iter().map(|consenter| {
+            organisations().filter(|msp| msp.has_issued_tls(&consenter.server_tls_cert)).map(|msp| msp.id()).collect()
+        }))
+    }
+
+    /// An organisation can list another's authority as its own. So all consenters with several issuers earn it one seat at most.
+    fn by_issuers<'a>(consenters: impl Iterator<Item = Vec<&'a str>>) -> Self {
+        let mut seats = BTreeMap::new();
+        for issuers in consenters {
+            for issuer in &issuers {
+                *seats.entry((*issuer).to_owned()).or_insert(0) += usize::from(issuers.len() == 1);
+            }
+        }
+        Self(seats.into_iter().map(|(msp, alone)| (msp, alone.max(1))).collect())
+    }
+
+    /// How many consenters the distinct signers of these MSPs stand for.
+    pub(super) fn taken_by<'a>(&self, signers: impl Iterator<Item = &'a str> + Clone) -> usize {
+        self.0.iter().map(|(msp, seats)| signers.clone().filter(|it| it == msp).take(*seats).count()).sum()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_organisation_gains_no_seat_by_more_certificates_or_by_claiming_the_nodes_of_others() {
+        let seats = Seats::by_issuers([vec!["a"], vec!["a"], vec!["b", "liar"], vec!["liar"]].into_iter());
+        let signers = [["a"; 3], ["liar"; 3], ["a", "b", "liar"], ["none"; 3]];
+        assert_eq!(signers.map(|signers| seats.taken_by(signers.into_iter())), [2, 1, 3, 0]);
+    }
+}

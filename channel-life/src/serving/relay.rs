@@ -1,0 +1,136 @@
+//! Finds what keeps a process without a vote from serving a channel, and says when it pulls blocks.
+//!
+//! It serves while enough members for a certificate have its chain, and it keeps up with the height that they claim. `f` of them
+//! can neither raise that height nor hide one that the others have.
+
+#[cfg(test)]
+mod tests;
+
+use std::time::Duration;
+
+use mod_smart::Voters;
+
+use super::OVERDUE;
+use super::evidence::{Claim, Relay};
+use super::lag::Lag;
+use super::reason::Reason;
+use super::verdict::Obstacle;
+
+/// What is remembered of a relayed channel from one judgement to the next.
+#[derive(Debug, Default)]
+pub(super) struct Pace {
+    lag: Lag,
+    /// When enough members of the present group last had the chain.
+    linked_at: Option<Duration>,
+    /// Since when there is an obstacle that blocks may end.
+    hindered_since: Option<Duration>,
+    /// A height that the members have passed, and since when.
+    passed: Option<(u64, Duration)>,
+}
+
+impl Pace {
+    pub(super) const fn on_new_group(&mut self) {
+        self.linked_at = None;
+    }
+
+    /// Pushed blocks cost less, so they get a head start.
+    pub(super) fn wants_blocks(&self, now: Duration) -> bool {
+        let mut since = self.hindered_since.into_iter().chain(self.passed.map(|(_, since)| since));
+        since.any(|since| now.saturating_sub(since) >= PULLED_AFTER)
+    }
+
+    /// The ledger has had this height for so long.
+    pub(super) fn obstacle(
+        &mut self,
+        now: Duration,
+        (height, quiet_for): (u64, Duration),
+        relay: &Relay,
+    ) -> Option<Obstacle> {
+        let claimed = relay.claimed_height();
+        self.passed = (claimed > height).then(|| self.passed.filter(|(at, _)| *at == height).unwrap_or((height, now)));
+        if relay.are_enough(relay.who(|claim| claim.height().is_some())) {
+            self.linked_at = Some(now);
+        }
+        // A claim outlasts its session, unless a quorum shows that no later block can be certified.
+        if claimed <= height
+            && relay.view.is_quorum(relay.who(|it| matches!(it, Claim::Has(theirs) if theirs <= height)))
+        {
+            self.lag = Lag::default();
+        }
+        let obstacle = match self.of_group(now, (height, quiet_for), relay) {
+            Some(obstacle) => {
+                // It must prove anew that it is linked, and near the tip.
+                (self.linked_at, self.lag) = Default::default();
+                Some(obstacle)
+            }
+            None => self.lag.is_behind(now, claimed, height).then(|| relay.behind(height, claimed.max(height + 1))),
+        };
+        let is_hindered = obstacle.as_ref().is_some_and(|it| it.reason != Reason::Storage);
+        self.hindered_since = is_hindered.then(|| self.hindered_since.unwrap_or(now));
+        obstacle.or_else(|| relay.room_fault.as_ref().map(|fault| Obstacle::new(Reason::NoRoom, fault)))
+    }
+
+    fn of_group(&self, now: Duration, (height, quiet_for): (u64, Duration), relay: &Relay) -> Option<Obstacle> {
+        let shorter = relay.who(|claim| matches!(claim, Claim::Has(theirs) if theirs < height));
+        let is_ahead = quiet_for > OVERDUE && relay.view.is_quorum(shorter);
+        let is_linked = self.linked_at.is_some_and(|at| now.saturating_sub(at) <= RECONNECTED_WITHIN);
+        let is_other = relay.view.is_any_correct(relay.who(|claim| claim == Claim::OtherChain));
+        let reason = match () {
+            () if relay.has_storage_failed => Reason::Storage,
+            () if relay.has_moved => Reason::Moving,
+            () if is_other || is_ahead => Reason::OtherChain,
+            () if relay.is_unserved => Reason::Unserved,
+            () if is_linked => return None,
+            () if relay.are_enough(relay.who(|claim| claim != Claim::Away)) => Reason::Unserved,
+            () => return Some(relay.cut_off()),
+        };
+        Some(reason.into())
+    }
+}
+
+impl Relay {
+    fn who(&self, counts: impl Fn(Claim) -> bool) -> Voters {
+        self.view.replicas().zip(&self.claims).filter(|(_, (_, claim))| counts(*claim)).map(|(it, _)| it).collect()
+    }
+
+    /// To acknowledge an envelope, and to certify its block.
+    fn are_enough(&self, members: Voters) -> bool {
+        self.view.is_any_correct(members) && self.view.is_delivery_quorum(members)
+    }
+
+    fn claimed_height(&self) -> u64 {
+        let claims = self.view.replicas().zip(&self.claims);
+        self.view.highest_believable(claims.filter_map(|(it, (_, claim))| Some((it, claim.height()?)))).unwrap_or(0)
+    }
+
+    fn cut_off(&self) -> Obstacle {
+        let away = self.claims.iter().filter(|(_, claim)| *claim == Claim::Away);
+        let away: Vec<_> = away.map(|(id, _)| format!("node {id}")).collect();
+        self.explained(Reason::CutOff, format!("{}: no session with {}", Reason::CutOff.cause(), away.join(", ")))
+    }
+
+    fn behind(&self, height: u64, claimed: u64) -> Obstacle {
+        self.explained(Reason::CatchingUp, format!("{height} blocks are here, and its nodes have {claimed}"))
+    }
+
+    fn explained(&self, reason: Reason, cause: String) -> Obstacle {
+        match self.room_fault.as_ref().or(self.pull_fault.as_ref()) {
+            Some(fault) => Obstacle::new(reason, format!("{cause}; {fault}")),
+            None => Obstacle::new(reason, cause),
+        }
+    }
+}
+
+impl Claim {
+    const fn height(self) -> Option<u64> {
+        match self {
+            Self::Has(height) | Self::Had(height) => Some(height),
+            Self::Away | Self::Lacks | Self::OtherChain => None,
+        }
+    }
+}
+
+const PULLED_AFTER: Duration = Duration::from_secs(1);
+
+/// An operator may stop a node as soon as the last one is ready, which is before every frontend has dialled that again.
+const RECONNECTED_WITHIN: Duration = Duration::from_secs(4);

@@ -1,0 +1,111 @@
+//! The verdicts of a frontend before four nodes.
+#![allow(clippy::unwrap_used)]
+
+use mod_smart::{GroupId, View};
+
+use super::Claim::{Away, Had, Has, Lacks, OtherChain};
+use super::*;
+use crate::serving::{Evidence, Judge, Role};
+
+struct Frontend {
+    judge: Judge,
+    now: Duration,
+    group: u8,
+}
+
+impl Frontend {
+    fn new() -> Self {
+        Self { judge: Judge::joined(Duration::ZERO), now: Duration::ZERO, group: 1 }
+    }
+
+    fn serving() -> Self {
+        let mut frontend = Self::new();
+        assert_eq!(frontend.after(1, 5, [Has(5); 4]), "serving");
+        frontend
+    }
+
+    /// What it does after so many seconds with this height and these claims.
+    fn after(&mut self, seconds: u32, height: u64, claims: [Claim; 4]) -> String {
+        let role = Role::Relay(Relay {
+            view: View::flat(GroupId([self.group; 32]), 4).unwrap(),
+            claims: (1..).zip(claims).collect(),
+            has_moved: false,
+            is_unserved: false,
+            has_storage_failed: false,
+            room_fault: None,
+            pull_fault: None,
+        });
+        for _ in 0..4 * seconds {
+            self.now += Duration::from_millis(250);
+            self.judge.judge(self.now, &Evidence { height, role: role.clone() });
+        }
+        let state = self.judge.verdict().reason().map_or("serving", Reason::label);
+        format!("{state}{}", if self.judge.wants_blocks(self.now) { ", pulls" } else { "" })
+    }
+}
+
+#[test]
+fn it_opens_only_near_the_tip() {
+    let mut frontend = Frontend::new();
+    assert_eq!(frontend.after(2, 1, [Away; 4]), "cut_off, pulls");
+    assert_eq!(frontend.after(1, 1, [Had(9), Has(9), Has(9), Away]), "catching_up, pulls");
+    assert_eq!(frontend.after(1, 9, [Had(9), Has(9), Has(9), Away]), "serving");
+}
+
+#[test]
+fn no_claim_of_one_node_stops_it_or_makes_it_pull() {
+    for lie in [Away, Lacks, OtherChain, Has(0), Has(u64::MAX)] {
+        assert_eq!(Frontend::serving().after(60, 5, [lie, Has(5), Has(5), Has(5)]), "serving");
+    }
+}
+
+#[test]
+fn with_half_of_its_sessions_it_sends_readers_away_but_not_during_a_rolling_restart() {
+    let (mut frontend, half) = (Frontend::serving(), [Has(5), Has(5), Away, Away]);
+    assert_eq!(frontend.after(3, 5, half), "serving");
+    assert_eq!(frontend.after(3, 5, half), "cut_off, pulls");
+    assert!(frontend.judge.keeps_readers_waiting_for(frontend.now).is_some());
+}
+
+#[test]
+fn with_every_session_and_no_progress_it_pulls_and_then_gives_up() {
+    let (mut frontend, ahead) = (Frontend::serving(), [Has(6), Has(6), Has(5), Has(5)]);
+    assert_eq!(frontend.after(2, 5, ahead), "serving, pulls");
+    assert_eq!(frontend.after(13, 5, ahead), "catching_up, pulls");
+}
+
+#[test]
+fn sessions_that_come_and_go_do_not_postpone_the_deadline() {
+    let mut frontend = Frontend::serving();
+    frontend.after(10, 5, [Has(6); 4]);
+    frontend.after(2, 5, [Away; 4]);
+    assert_eq!(frontend.after(5, 5, [Has(6); 4]), "catching_up, pulls");
+    assert_eq!(frontend.after(1, 5, [Has(5); 4]), "serving");
+}
+
+#[test]
+fn the_loss_of_its_sessions_does_not_end_an_obstacle() {
+    let mut frontend = Frontend::serving();
+    frontend.after(1, 5, [OtherChain; 4]);
+    assert_eq!(frontend.after(1, 5, [Away; 4]), "cut_off, pulls");
+}
+
+#[test]
+fn under_a_steady_load_it_pulls_nothing() {
+    let mut frontend = Frontend::serving();
+    (6..60).for_each(|height| assert_eq!(frontend.after(1, height, [Has(height + 1); 4]), "serving"));
+}
+
+#[test]
+fn it_notices_that_the_name_has_another_chain_whatever_its_genesis_block() {
+    assert_eq!(Frontend::serving().after(1, 5, [OtherChain; 4]), "other_chain");
+    assert_eq!(Frontend::serving().after(20, 5, [Has(1); 4]), "other_chain, pulls");
+    assert_eq!(Frontend::serving().after(20, 5, [Had(1); 4]), "serving");
+}
+
+#[test]
+fn envelopes_wait_for_a_new_group_but_not_for_ever() {
+    let mut frontend = Frontend { group: 2, ..Frontend::serving() };
+    assert_eq!(frontend.after(1, 6, [Lacks; 4]), "moving");
+    assert_eq!(frontend.after(14, 6, [Lacks; 4]), "unserved, pulls");
+}

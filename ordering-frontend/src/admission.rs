@@ -1,0 +1,289 @@
+//! Decides whether envelopes may be ordered (docs/fabric-contract.md#broadcast, docs/fabric-contract.md#filters).
+//!
+//! The order of the checks and the texts are those of Fabric v3, since tools match on them:
+//!
+//! ```text
+//! readable, channel known        400; 503 if it should be served here
+//! CONFIG, ORDERER_TRANSACTION    400
+//! CONFIG_UPDATE                  crate::admission::config_update
+//! everything else                maintenance 503, then the filters: size 400, expiry 400, Writers 403
+//! ```
+//!
+//! An admitted envelope carries the config sequence under which it was validated, so the nodes know what the verdict
+//! rests on. An empty envelope is one without a header, as in Fabric.
+
+pub mod authentication;
+pub(crate) mod batch_queue;
+pub mod config_update;
+pub(crate) mod idemix;
+pub mod order;
+pub(crate) mod pool;
+pub(crate) mod submission;
+pub(crate) mod update_tracker;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use bytes::Bytes;
+use fabric_channel::config_transaction::EnvelopeSigner;
+use fabric_channel::filters::{self, FilterReject, Unverified};
+use fabric_channel::{ChannelConfig, first_release};
+use fabric_proto::common::{HeaderType, Status};
+use fabric_proto::{Envelope, EnvelopeError, canonical};
+use replica_host::stages::Stage;
+
+use crate::admission::authentication::Moment;
+use crate::admission::config_update::{WrappedUpdate, wrap_update_at};
+use crate::admission::order::{Order, SubmitError};
+use crate::channels::{Channel, ChannelState, Channels, Outage};
+
+/// An identity that signs for this process, shared by its tasks.
+pub type Signer = Arc<dyn EnvelopeSigner + Send + Sync>;
+
+/// An envelope that may be ordered.
+#[derive(Clone, Debug)]
+pub struct Admitted {
+    /// The channel that orders it.
+    pub channel: Arc<Channel>,
+    /// The order for the cluster.
+    pub what: Admissible,
+}
+
+/// The kinds of admitted envelopes.
+#[derive(Clone, Debug)]
+pub enum Admissible {
+    /// An ordinary envelope, in its canonical form: the received bytes, unless those were encoded differently.
+    Ordinary(Order),
+    /// A configuration update, wrapped.
+    Update(Box<WrappedUpdate>),
+}
+
+/// The answer to an envelope that is not admitted.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Refusal {
+    /// Never SUCCESS.
+    pub status: Status,
+    /// The text for `info`.
+    pub info: String,
+}
+
+impl Refusal {
+    /// A refusal with this text.
+    pub fn new(status: Status, info: impl Into<String>) -> Self {
+        Self { status, info: info.into() }
+    }
+
+    fn unavailable(info: String) -> Self {
+        Self::new(Status::ServiceUnavailable, info)
+    }
+
+    /// The refusal for a filter's rejection, with `prefix` before its text.
+    pub(crate) fn filtered(prefix: &str, reject: &FilterReject) -> Self {
+        if let FilterReject::NotAWriter(unsatisfied) = reject {
+            idemix::warn_of(unsatisfied);
+        }
+        let status = if reject.is_forbidden() { Status::Forbidden } else { Status::BadRequest };
+        Self::new(status, format!("{prefix}{reject}"))
+    }
+}
+
+impl From<SubmitError> for Refusal {
+    fn from(error: SubmitError) -> Self {
+        Self::new(error.status(), error.to_string())
+    }
+}
+
+/// The context in which envelopes are validated.
+#[derive(Clone, Copy)]
+pub struct Rules<'a> {
+    /// Signs the results of configuration updates. Without it, updates are refused.
+    pub signer: Option<&'a dyn EnvelopeSigner>,
+    /// The time for checks of expiry.
+    pub moment: Moment,
+}
+
+/// The result of validating an envelope.
+#[derive(Debug)]
+pub struct Judged {
+    /// The channel that it names, if that is one of this process.
+    pub channel: Option<Arc<Channel>>,
+    /// The number of its type; `None` if it does not parse.
+    pub header_type: Option<i32>,
+    /// Whether it may be ordered.
+    pub verdict: Result<Admitted, Refusal>,
+}
+
+/// Validates these envelopes in order, and verifies their signatures as one batch. It blocks for that long, and for
+/// milliseconds on a configuration update.
+#[must_use]
+pub fn judge_all(channels: &Channels, envelopes: Vec<Bytes>, rules: Rules<'_>) -> Vec<Judged> {
+    let mut validations: Vec<Validation> =
+        envelopes.into_iter().map(|bytes| Validation::open(channels, bytes, rules)).collect();
+    Stage::VerifyClient.within(|| Unverified::verify_all(validations.iter_mut().filter_map(Validation::unverified)));
+    let judged = validations.into_iter().map(Validation::close).collect();
+    report_disagreement();
+    judged
+}
+
+/// Logs one error if the precomputed tables for frequent keys and the library have disagreed about a signature.
+pub fn report_disagreement() {
+    static REPORTED: AtomicBool = AtomicBool::new(false);
+    if fabric_channel::table_disagreements() > 0 && !REPORTED.swap(true, Ordering::Relaxed) {
+        tracing::error!(
+            "a signature was judged wrongly by the tables for frequent keys: the library's verdict counted, and no P-256 tables are used any \
+             more. Signatures take several times as long. Report this, and test the memory of this machine"
+        );
+    }
+}
+
+/// Whether members of every release at the channel's level can verify this envelope's creator. Nodes do not check that,
+/// so a frontend must, also for envelopes that another one has admitted.
+#[must_use]
+pub fn is_of_level(channel: &Channel, config: &ChannelConfig, envelope: Bytes) -> bool {
+    let unsupported = || {
+        let envelope = Envelope::decode(envelope).ok()?;
+        first_release::of_identity(&config.msps().deserialise(&envelope.signature_header().ok()?.creator).ok()?)
+    };
+    channel.level().admit(config, unsupported).is_ok()
+}
+
+/// An envelope that is being validated.
+struct Validation {
+    channel: Option<Arc<Channel>>,
+    header_type: Option<i32>,
+    /// With its channel, unless it is refused already.
+    contents: Result<(Arc<Channel>, Contents), Refusal>,
+}
+
+enum Contents {
+    Ordinary(Box<Ordinary>),
+    Update(Box<WrappedUpdate>),
+}
+
+/// An ordinary envelope that has passed all checks but its signature and the Writers policy.
+struct Ordinary {
+    /// One configuration for all checks, whatever comes into force meanwhile.
+    config: Arc<ChannelConfig>,
+    envelope: Bytes,
+    unverified: Unverified,
+}
+
+impl Validation {
+    fn open(channels: &Channels, bytes: Bytes, rules: Rules<'_>) -> Self {
+        let envelope = match Envelope::decode(bytes) {
+            Ok(envelope) => envelope,
+            Err(error) => return Self { channel: None, header_type: None, contents: Err(reject_unreadable(error)) },
+        };
+        let header_type = Some(envelope.header_type());
+        let (channel, lack) = (channels.find(envelope.channel_id()), channels.room().lack());
+        let contents = match &channel {
+            // Anybody may get this answer, so it leaves the details to the operator's status report.
+            None if channels.is_expected(envelope.channel_id()) => {
+                Err(reject_here(envelope.channel_id(), "the channel is out of service at this node"))
+            }
+            None => Err(Refusal::new(Status::BadRequest, "channel does not exist")),
+            Some(channel) => match lack.filter(|_| header_type != CONFIG_UPDATE) {
+                Some(lack) => Err(Refusal::new(Status::ServiceUnavailable, &*lack.reason)),
+                None => examine(channel, &envelope, rules).map(|contents| (Arc::clone(channel), contents)),
+            },
+        };
+        Self { channel, header_type, contents }
+    }
+
+    fn unverified(&mut self) -> Option<&mut Unverified> {
+        match &mut self.contents {
+            Ok((_, Contents::Ordinary(ordinary))) => Some(&mut ordinary.unverified),
+            _ => None,
+        }
+    }
+
+    fn close(self) -> Judged {
+        let admit = |(channel, contents): (Arc<Channel>, Contents)| {
+            let what = match contents {
+                Contents::Ordinary(ordinary) => Admissible::Ordinary(ordinary.admit(&channel)?),
+                Contents::Update(update) => Admissible::Update(update),
+            };
+            check_ready(&channel, matches!(what, Admissible::Update(_)))?;
+            Ok(Admitted { channel, what })
+        };
+        Judged { channel: self.channel, header_type: self.header_type, verdict: self.contents.and_then(admit) }
+    }
+}
+
+fn examine(channel: &Channel, envelope: &Envelope, rules: Rules<'_>) -> Result<Contents, Refusal> {
+    match HeaderType::try_from(envelope.header_type()) {
+        Ok(HeaderType::Config) => Err(reject_type("message is of type that cannot be processed directly")),
+        Ok(HeaderType::OrdererTransaction) => Err(reject_type("message is of type that is no longer supported")),
+        Ok(HeaderType::ConfigUpdate) => {
+            let signer = rules.signer.ok_or_else(reject_without_signer)?;
+            Ok(Contents::Update(Box::new(wrap_update_at(channel, &channel.config(), envelope, signer, rules.moment)?)))
+        }
+        // Every other number is a normal message.
+        _ => Ok(Contents::Ordinary(Box::new(Ordinary::examine(channel.config(), envelope, rules.moment)?))),
+    }
+}
+
+impl Ordinary {
+    fn examine(config: Arc<ChannelConfig>, envelope: &Envelope, moment: Moment) -> Result<Self, Refusal> {
+        if filters::is_in_maintenance(&config) {
+            let info = "normal transactions are rejected: maintenance mode";
+            return Err(Refusal::new(Status::ServiceUnavailable, info));
+        }
+        let unverified = Stage::VerifyClient
+            .within(|| filters::begin(&config, envelope, moment.expiry_unix_s()))
+            .map_err(|reject| Refusal::filtered("", &reject))?;
+        Ok(Self { config, envelope: envelope.bytes().clone(), unverified })
+    }
+
+    fn admit(self, channel: &Channel) -> Result<Order, Refusal> {
+        let unsupported = self.unverified.creator().and_then(first_release::of_identity);
+        Stage::VerifyClient
+            .within(|| self.unverified.finish(&self.config))
+            .map_err(|reject| Refusal::filtered("", &reject))?;
+        channel.level().admit(&self.config, || unsupported).map_err(Refusal::unavailable)?;
+        let envelope = canonical::canonicalize(self.envelope)
+            .map_err(|error| Refusal::new(Status::BadRequest, error.to_string()))?;
+        Ok(Order::Envelope { sequence: self.config.sequence(), envelope })
+    }
+}
+
+/// Accepted even when the disk is nearly full: an update may be what frees space.
+const CONFIG_UPDATE: Option<i32> = Some(HeaderType::ConfigUpdate as i32);
+
+fn reject_unreadable(error: EnvelopeError) -> Refusal {
+    Refusal::new(Status::BadRequest, format!("could not determine channel ID: {error}"))
+}
+
+fn reject_type(info: &str) -> Refusal {
+    Refusal::new(Status::BadRequest, info)
+}
+
+fn reject_without_signer() -> Refusal {
+    let info = "this orderer takes no config updates: it has no MSP identity to sign their results with";
+    Refusal::new(Status::ServiceUnavailable, info)
+}
+
+fn reject_here(channel: &str, why: &str) -> Refusal {
+    Refusal::unavailable(format!("this orderer cannot serve channel {channel} now, try another one: {why}"))
+}
+
+/// The verdict decides. A program that makes a frontend of these parts has only outages and the channel's state.
+fn check_ready(channel: &Channel, is_update: bool) -> Result<(), Refusal> {
+    if let Some(why) = channel.refusal(is_update) {
+        return Err(reject_here(channel.id().as_str(), &why));
+    }
+    if channel.has_outage(Outage::Unserved) {
+        return Err(reject_here(channel.id().as_str(), "too few of its nodes serve it; their /readyz says why"));
+    }
+    if channel.has_outage(Outage::RejectedIdentity) {
+        return Err(reject_here(channel.id().as_str(), "the channel does not accept the identity of this node"));
+    }
+    if channel.has_outage(Outage::NoQuorum) {
+        return Err(reject_here(channel.id().as_str(), "no quorum of the consenters is in reach"));
+    }
+    if channel.state() == ChannelState::Open {
+        return Ok(());
+    }
+    let info = format!("channel {} does not take envelopes now: not connected to enough nodes", channel.id());
+    Err(Refusal::new(Status::ServiceUnavailable, info))
+}

@@ -1,0 +1,321 @@
+//! Serves Fabric's gRPC services over any byte stream.
+//!
+//! They are `orderer.AtomicBroadcast` and `grpc.health.v1.Health` (docs/fabric-contract.md#services,
+//! docs/fabric-contract.md#transport).
+//!
+//! Requests are taken apart into the bytes of their messages and no further, so an envelope keeps the bytes its
+//! client signed; the memory for all of them is bounded.
+//! Answers are framed here and not by a codec: a codec copies every message into a buffer of its
+//! stream, while a block must leave as the one buffer that all streams share. Connections are served by hyper with
+//! limits of our own: very many streams, windows for large envelopes, no penalty for cancelled streams or frequent
+//! pings.
+
+mod connection;
+mod connections;
+mod health;
+mod message_room;
+mod messages;
+mod transport;
+
+use std::convert::Infallible;
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::task::Poll;
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use fabric_proto::common::Status;
+use fabric_proto::orderer::BroadcastResponse;
+use futures::stream::{Stream, StreamExt, TryStreamExt as _};
+use http_body_util::StreamBody;
+use hyper::StatusCode;
+use hyper::body::{Frame, Incoming};
+use hyper::header::{CONTENT_TYPE, HeaderValue};
+use prost::Message as _;
+use replica_host::net::descriptors;
+use replica_host::stages::Stage;
+use tokio::time::timeout;
+use tonic::body::Body;
+
+pub(crate) use self::connection::Accept;
+use self::connections::{Connection, Connections, OpenStream};
+use self::message_room::MessageRoom;
+use self::messages::{Bounds, Messages, Useful};
+pub use self::transport::TransportLimits;
+use crate::admission::Signer;
+use crate::admission::authentication::{Authentication, Clock};
+use crate::admission::order::Submit;
+use crate::api::broadcast::BroadcastHandler;
+use crate::api::deliver::{ClientConnection, DeliverHandler, Portions};
+use crate::api::grpc_frame::put_frame;
+use crate::api::throttle::Throttle;
+pub use crate::api::throttle::{ThrottledAs, Throttling};
+use crate::audit::Caller;
+use crate::channels::Channels;
+use crate::channels::traffic::{CountedCall, Counters, Method};
+use crate::extras::Recorders;
+use crate::limits::{
+    CONNECTIONS_MAX, DELIVER_REQUEST_BYTES_MAX, HEALTH_REQUEST_BYTES_MAX, MESSAGE_BYTES_MAX, STREAMS_MAX,
+};
+
+/// The gRPC services of a process; clones share everything.
+#[derive(Clone)]
+pub struct Service {
+    channels: Channels,
+    recorders: Recorders,
+    broadcast: Arc<BroadcastHandler>,
+    deliver: DeliverHandler,
+    counters: Arc<Counters>,
+    connections: Arc<Connections>,
+    /// The memory for messages under way.
+    messages: Arc<MessageRoom>,
+    transport: TransportLimits,
+    throttle: Option<Arc<Throttle>>,
+    /// The other end of the connection that this clone serves, if the process has an audit log.
+    caller: Option<Arc<Caller>>,
+}
+
+/// How much a process serves at a time. Clients of one host have half of it.
+#[derive(Clone, Copy, Debug)]
+pub struct ServiceLimits {
+    /// Connections of clients.
+    pub connections_max: usize,
+    /// Streams and calls on all of them.
+    pub streams_max: usize,
+}
+
+impl Default for ServiceLimits {
+    fn default() -> Self {
+        Self::for_connections(CONNECTIONS_MAX)
+    }
+}
+
+impl ServiceLimits {
+    /// The limits of a process that has at most so many connections of clients open, or half as many as it may have
+    /// files.
+    #[must_use]
+    pub fn for_connections(connections_max: usize) -> Self {
+        let open_max = descriptors::connections(connections_max);
+        // The rest is for connections that wait until an idle one has ended.
+        Self { connections_max: open_max - open_max / 16, streams_max: STREAMS_MAX }
+    }
+}
+
+impl Service {
+    /// Services over these channels, whose envelopes go out by `submit`. Configuration updates are not taken; see
+    /// [`Service::signing_with`].
+    #[must_use]
+    pub fn new(channels: Channels, submit: Arc<dyn Submit>, counters: Arc<Counters>) -> Self {
+        Self::with_limits(channels, submit, counters, ServiceLimits::default())
+    }
+
+    /// As [`Service::new`], with bounds other than the usual ones.
+    #[must_use]
+    pub fn with_limits(
+        channels: Channels,
+        submit: Arc<dyn Submit>,
+        counters: Arc<Counters>,
+        limits: ServiceLimits,
+    ) -> Self {
+        let broadcast = BroadcastHandler::new(channels.clone(), submit, Arc::clone(&counters));
+        Self {
+            deliver: DeliverHandler::new(channels.clone(), Arc::clone(&counters), broadcast.pool().clone()),
+            recorders: channels.recorders().clone(),
+            channels,
+            broadcast: Arc::new(broadcast),
+            counters,
+            connections: Connections::new(limits),
+            messages: Arc::default(),
+            transport: TransportLimits::default(),
+            throttle: None,
+            caller: None,
+        }
+    }
+
+    /// Takes configuration updates too, whose results this MSP identity signs. It has to be one that may write to the
+    /// channels.
+    #[must_use]
+    pub fn signing_with(mut self, signer: Signer) -> Self {
+        self.broadcast = Arc::new(Arc::unwrap_or_clone(self.broadcast).signing_with(signer));
+        self
+    }
+
+    /// Validates clients by these rules, Fabric's `General.Authentication`.
+    #[must_use]
+    pub fn authenticating(mut self, authentication: Authentication) -> Self {
+        self.broadcast = Arc::new(Arc::unwrap_or_clone(self.broadcast).authenticating(authentication));
+        self.deliver = self.deliver.authenticating(authentication);
+        self
+    }
+
+    /// Applies these limits to messages and connections.
+    #[must_use]
+    pub const fn with_transport(mut self, transport: TransportLimits) -> Self {
+        self.transport = transport;
+        self
+    }
+
+    /// Limits the rate of clients that show a certificate. Their connections identify them, see
+    /// [`ClientConnection::throttled_as`].
+    #[must_use]
+    pub fn throttling(mut self, throttling: Throttling) -> Self {
+        self.throttle = Some(Arc::new(Throttle::new(throttling)));
+        self
+    }
+
+    /// Reads the time from this clock instead of the system's.
+    #[must_use]
+    pub fn with_clock(mut self, clock: Clock) -> Self {
+        self.broadcast = Arc::new(Arc::unwrap_or_clone(self.broadcast).with_clock(clock.clone()));
+        self.deliver = self.deliver.with_clock(clock);
+        self
+    }
+
+    /// The services for one connection. The audit log names this caller for its updates, instead of only its address.
+    #[must_use]
+    pub fn called_by(mut self, caller: impl FnOnce() -> Caller) -> Self {
+        self.caller = self.recorders.audit.as_ref().map(|_| Arc::new(caller()));
+        self
+    }
+
+    /// Answers one envelope as if it had come on a Broadcast stream of its own. It gets no entry in the audit log.
+    pub async fn broadcast(&self, envelope: Bytes) -> BroadcastResponse {
+        let envelopes = futures::stream::iter([Ok::<_, Infallible>(envelope)]);
+        let answer = self.broadcast.answer(envelopes).next().await;
+        let response = answer.and_then(Result::ok).and_then(|encoded| BroadcastResponse::decode(encoded).ok());
+        // The handler answers every envelope unless the runtime has stopped.
+        response.unwrap_or_else(|| BroadcastResponse {
+            status: Status::ServiceUnavailable.into(),
+            info: "this node is stopping".to_owned(),
+        })
+    }
+
+    async fn answer(
+        self: Arc<Self>,
+        request: hyper::Request<Incoming>,
+        client: Arc<ClientConnection>,
+        connection: Arc<Connection>,
+    ) -> Result<Response, Infallible> {
+        if !is_grpc(&request) {
+            let mut response = Response::new(Body::empty());
+            *response.status_mut() = StatusCode::UNSUPPORTED_MEDIA_TYPE;
+            return Ok(response);
+        }
+        let Some(method) = Method::ALL.into_iter().find(|method| method.path() == request.uri().path()) else {
+            return Ok(tonic::Status::unimplemented("unknown service or method").into_http());
+        };
+        let counts = self.counters.calls_of(method);
+        let mut call = CountedCall::begin(Arc::clone(&counts));
+        let Some(stream) = self.connections.open_stream(Arc::clone(&connection)).await else {
+            call.end(tonic::Code::Unavailable);
+            return Ok(tonic::Status::unavailable("too many streams are open").into_http());
+        };
+        let useful = match method {
+            Method::Broadcast => Useful::Envelope(self.channels.clone()),
+            Method::Deliver => Useful::UpTo(DELIVER_REQUEST_BYTES_MAX),
+            Method::HealthCheck | Method::HealthList | Method::HealthWatch => Useful::UpTo(HEALTH_REQUEST_BYTES_MAX),
+        };
+        let bounds = Bounds { bytes_max: self.transport.receive_bytes_max.min(MESSAGE_BYTES_MAX), useful };
+        let (received, sent) = (Arc::clone(&counts), Arc::clone(&counts));
+        let tracer = self.recorders.tracer.as_ref().map(|tracer| tracer.of_call(request.headers()));
+        let messages =
+            Messages::new(request.into_body(), bounds, connection.sender.clone(), Arc::clone(&self.messages));
+        let messages = messages.inspect_ok(move |_| received.on_received());
+        let count_sent = move |_: &Bytes| sent.on_sent();
+        let authorisation = connection.sender.authorisation.clone();
+        Ok(match method {
+            Method::Broadcast => {
+                let messages = match self.throttle.clone().zip(client.throttled_as) {
+                    Some((throttle, sender)) => Box::pin(throttle.slow(messages, sender)).left_stream(),
+                    None => messages.right_stream(),
+                };
+                let answers = Arc::clone(&self.broadcast).answer_received(messages, authorisation);
+                let mut answers = Box::new(answers.called_by(self.caller.clone()).traced_by(tracer));
+                // The headers leave with the first answer, as from Fabric, if an envelope has come and is answered soon.
+                let first = poll_fn(|cx| match answers.poll_next_unpin(cx) {
+                    Poll::Pending if !answers.owes_answer() => Poll::Ready(None),
+                    first => first,
+                });
+                let first = timeout(HEADERS_WAIT_MAX, Stage::Admission.follow(first)).await.unwrap_or_default();
+                let answers = futures::stream::iter(first).chain(answers).inspect_ok(count_sent);
+                stream_response(Stage::Admission.follow_stream(coalesce(answers)), stream, call)
+            }
+            Method::Deliver => {
+                let client = ClientConnection::clone(&client);
+                let blocks =
+                    self.deliver.answer_received(messages, client, authorisation, Portions::PiecesUnderPressure);
+                stream_response(Stage::Deliver.follow_stream(self.transport.bound_sent(blocks, counts)), stream, call)
+            }
+            Method::HealthCheck => stream_response(health::check(messages).inspect_ok(count_sent), stream, call),
+            Method::HealthList => stream_response(health::list(messages).inspect_ok(count_sent), stream, call),
+            Method::HealthWatch => {
+                let statuses = health::watch(messages, Arc::clone(&connection.watchers));
+                stream_response(statuses.inspect_ok(count_sent), stream, call)
+            }
+        })
+    }
+}
+
+/// Frames small messages, and joins those that are there at the same time into one piece for the connection.
+fn coalesce<E>(messages: impl Stream<Item = Result<Bytes, E>> + Unpin) -> impl Stream<Item = Result<Bytes, E>> {
+    let (mut messages, mut error) = (messages.fuse(), None);
+    futures::stream::poll_fn(move |cx| {
+        let mut joined = BytesMut::new();
+        while error.is_none() && joined.len() < COALESCED_BYTES_MAX {
+            match messages.poll_next_unpin(cx) {
+                Poll::Ready(Some(Ok(message))) => put_frame(&mut joined, &message),
+                Poll::Ready(Some(Err(last))) => error = Some(last),
+                Poll::Pending if joined.is_empty() => return Poll::Pending,
+                Poll::Ready(None) | Poll::Pending => break,
+            }
+        }
+        Poll::Ready(if joined.is_empty() { error.take().map(Err) } else { Some(Ok(joined.freeze())) })
+    })
+}
+
+/// A response whose body is framed messages, and whose trailers say how the stream ended. The stream counts as open
+/// until the body is dropped.
+fn stream_response(
+    messages: impl Stream<Item = Result<Bytes, tonic::Status>> + Send + 'static,
+    stream: OpenStream,
+    mut call: CountedCall,
+) -> Response {
+    let ending = futures::stream::once(async { Err(tonic::Status::ok("")) });
+    // The first status ends the stream: an error from inside, or the final OK.
+    let frames = messages.chain(ending).scan(false, move |is_over, item| {
+        let _open = &stream;
+        if *is_over {
+            return std::future::ready(None);
+        }
+        let frame = item.map(Frame::data).or_else(|status| {
+            *is_over = true;
+            call.end(status.code());
+            let mut trailers = hyper::HeaderMap::new();
+            status.add_header(&mut trailers).map(|()| Frame::trailers(trailers))
+        });
+        std::future::ready(Some(frame))
+    });
+    let mut response = Response::new(Body::new(StreamBody::new(frames)));
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(GRPC));
+    response
+}
+
+fn is_grpc(request: &hyper::Request<Incoming>) -> bool {
+    let content_type = request.headers().get(CONTENT_TYPE);
+    request.method() == hyper::Method::POST
+        && content_type.is_some_and(|value| value.as_bytes().starts_with(GRPC.as_bytes()))
+}
+
+type Response = hyper::Response<Body>;
+
+/// Path of Broadcast.
+pub const BROADCAST_PATH: &str = Method::Broadcast.path();
+/// Path of Deliver.
+pub const DELIVER_PATH: &str = Method::Deliver.path();
+/// Path of the health check.
+pub const HEALTH_CHECK_PATH: &str = Method::HealthCheck.path();
+/// Some clients read nothing before they have the headers.
+const HEADERS_WAIT_MAX: Duration = Duration::from_millis(250);
+const GRPC: &str = "application/grpc";
+/// A piece of this size takes no further answer.
+const COALESCED_BYTES_MAX: usize = 2048;

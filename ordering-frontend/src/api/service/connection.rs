@@ -1,0 +1,216 @@
+//! Serves client connections with HTTP/2 (docs/fabric-contract.md#transport).
+
+use std::future::{Future, poll_fn};
+use std::io;
+use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::task::Poll;
+use std::time::Duration;
+
+use hyper::rt::Executor;
+use hyper::server::conn::http2;
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use replica_host::net::descriptors;
+use replica_host::stages::Stage;
+use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncWrite, BufReader};
+use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
+use tracing::{debug, warn};
+
+use super::connections::Connection;
+use super::{Service, TransportLimits};
+use crate::api::allowance::Host;
+use crate::api::deliver::ClientConnection;
+use crate::audit::Caller;
+use crate::limits::{
+    CANCELLED_STREAMS_WAITING_MAX, CONNECTION_WINDOW_BYTES, STREAM_WINDOW_BYTES, STREAMS_PER_CONNECTION_MAX,
+};
+
+impl Service {
+    /// Serves plain TCP (h2c) until `shutdown`. A client that cannot be accepted is logged and changes nothing.
+    pub async fn serve_tcp(&self, listener: TcpListener, shutdown: CancellationToken) {
+        self.serve(listener, shutdown).await;
+    }
+
+    /// Serves a Unix socket until `shutdown`.
+    pub async fn serve_unix(&self, listener: UnixListener, shutdown: CancellationToken) {
+        self.serve(listener, shutdown).await;
+    }
+
+    async fn serve<L: Accept>(&self, listener: L, shutdown: CancellationToken) {
+        loop {
+            let accepted = tokio::select! {
+                () = shutdown.cancelled() => return,
+                accepted = listener.accept_client() => accepted,
+            };
+            match accepted {
+                Ok((io, address)) => {
+                    let client = ClientConnection::unbound(address);
+                    let service = self.clone().called_by(|| L::caller(&io, &client.address));
+                    let shutdown = shutdown.clone();
+                    tokio::spawn(async move { service.serve_connection(io, client, shutdown).await });
+                }
+                Err(error) => {
+                    warn!(%error, "a client could not be accepted");
+                    // Most likely there are no file descriptors left: the next try would fail as fast.
+                    tokio::time::sleep(ACCEPT_PAUSE).await;
+                }
+            }
+        }
+    }
+
+    /// Serves one connection to its end, or until `shutdown`. `io` is the byte stream behind any TLS handshake.
+    /// Returns soon if too many connections are in use.
+    pub async fn serve_connection<IO>(&self, io: IO, client: ClientConnection, shutdown: CancellationToken)
+    where
+        IO: AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    {
+        let Some(place) = self.connections.enter(Host::of(&client.address), &shutdown).await else {
+            let refused = self.connections.count_refused();
+            if refused.is_power_of_two() {
+                warn!(client = %client.address, refused, "refused a connection: too many are open");
+            }
+            return;
+        };
+        let ending = &place.connection.ending;
+        let mut io = BufReader::with_capacity(FIRST_READ_BYTES, io);
+        match ending.run_until_cancelled(timeout(self.transport.preface_timeout, io.fill_buf())).await {
+            Some(Ok(Ok(first))) if !first.is_empty() => {}
+            // A client that connects and sends nothing is a probe, or not worth a slot.
+            _ => return,
+        }
+        self.counters.on_connection_opened();
+        let served = Stage::ClientSocket.follow(self.drive(io, client.clone(), Arc::clone(&place.connection)));
+        if let Err(error) = served.await {
+            debug!(client = %client.address, %error, "a client's connection broke");
+        }
+        self.counters.on_connection_closed();
+    }
+
+    fn drive<IO>(
+        &self,
+        io: IO,
+        client: ClientConnection,
+        served: Arc<Connection>,
+    ) -> impl Future<Output = hyper::Result<()>> + use<IO>
+    where
+        IO: AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    {
+        let service = match self.caller {
+            Some(_) => self.clone(),
+            None => self.clone().called_by(|| Caller::at(&client.address)),
+        };
+        let (service, client, transport) = (Arc::new(service), Arc::new(client), http2_with(self.transport));
+        let (ending, shared) = (served.ending.clone(), Arc::clone(&served));
+        // Boxed, because hyper and the runtime move the future several times.
+        let answer = service_fn(move |request| {
+            Box::pin(Arc::clone(&service).answer(request, Arc::clone(&client), Arc::clone(&served)))
+        });
+        async move {
+            let mut connection = pin!(transport.serve_connection(TokioIo::new(io), answer));
+            tokio::select! {
+                ended = after_other_tasks(connection.as_mut(), || shared.has_many_streams()) => return ended,
+                () = ending.cancelled() => connection.as_mut().graceful_shutdown(),
+            }
+            // Streams that wait for the next block never end by themselves.
+            timeout(SHUTDOWN_GRACE, connection).await.unwrap_or(Ok(()))
+        }
+    }
+}
+
+/// Polls a connection only after the other tasks that are ready, while `is_worth_it`.
+///
+/// The runtime runs a task right after the one that woke it. Each stream's answer would then be a system call of its
+/// own, although one decision answers a hundred streams.
+async fn after_other_tasks<F: Future>(mut connection: Pin<&mut F>, is_worth_it: impl Fn() -> bool) -> F::Output {
+    loop {
+        let mut is_woken = false;
+        let polled = poll_fn(|cx| match std::mem::replace(&mut is_woken, true) {
+            false => connection.as_mut().poll(cx).map(Some),
+            true => Poll::Ready(None),
+        });
+        if let Some(ended) = polled.await {
+            return ended;
+        }
+        if is_worth_it() {
+            tokio::task::yield_now().await;
+        }
+    }
+}
+
+/// A listener that also names its clients for log lines.
+pub(crate) trait Accept: Sync {
+    type Io: AsyncRead + AsyncWrite + Unpin + Send + 'static;
+
+    fn accept_client(&self) -> impl Future<Output = io::Result<(Self::Io, String)>> + Send;
+
+    fn caller(_io: &Self::Io, address: &str) -> Caller {
+        Caller::at(address)
+    }
+}
+
+impl Accept for TcpListener {
+    type Io = TcpStream;
+
+    async fn accept_client(&self) -> io::Result<(TcpStream, String)> {
+        let (stream, address) = descriptors::admit(self.accept().await)?;
+        // Small answers must not wait for the client's acknowledgement of earlier ones.
+        stream.set_nodelay(true)?;
+        Ok((stream, address.to_string()))
+    }
+}
+
+impl Accept for UnixListener {
+    type Io = UnixStream;
+
+    async fn accept_client(&self) -> io::Result<(UnixStream, String)> {
+        Ok((descriptors::admit(self.accept().await)?.0, "unix socket".to_owned()))
+    }
+
+    fn caller(io: &UnixStream, _: &str) -> Caller {
+        Caller::of_unix(io)
+    }
+}
+
+fn http2_with(limits: TransportLimits) -> http2::Builder<StreamExecutor> {
+    let mut builder = http2::Builder::new(StreamExecutor);
+    builder
+        .timer(TokioTimer::new())
+        .auto_date_header(false)
+        .max_concurrent_streams(STREAMS_PER_CONNECTION_MAX)
+        .initial_stream_window_size(STREAM_WINDOW_BYTES)
+        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+        .max_frame_size(FRAME_BYTES)
+        .max_send_buf_size(SEND_BUFFER_BYTES)
+        .max_pending_accept_reset_streams(CANCELLED_STREAMS_WAITING_MAX)
+        .max_local_error_reset_streams(CANCELLED_STREAMS_WAITING_MAX)
+        .keep_alive_interval(limits.keepalive_interval)
+        .keep_alive_timeout(limits.keepalive_timeout);
+    builder
+}
+
+/// Runs the streams of a connection as tasks of their own.
+#[derive(Clone, Copy)]
+struct StreamExecutor;
+
+impl<F> Executor<F> for StreamExecutor
+where
+    F: Future<Output: Send> + Send + 'static,
+{
+    fn execute(&self, stream: F) {
+        tokio::spawn(Stage::ClientSocket.follow(stream));
+    }
+}
+
+/// Room for the first bytes, which are looked at before HTTP/2 begins; longer reads bypass it.
+const FIRST_READ_BYTES: usize = 1024;
+/// Largest frame a client may send: large envelopes need fewer of them.
+const FRAME_BYTES: u32 = 64 * 1024;
+/// Bytes of a stream that HTTP/2 takes before they can leave.
+const SEND_BUFFER_BYTES: usize = 64 * 1024;
+/// Pause after a client could not be accepted.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+/// How long streams may go on after a shutdown has begun.
+const SHUTDOWN_GRACE: Duration = Duration::from_millis(500);

@@ -1,0 +1,120 @@
+//! The TLS listener of a standalone frontend.
+//!
+//! With mutual TLS a Deliver request must name the certificate it came with (docs/fabric-contract.md#deliver), so the
+//! certificate's hash goes along with the connection.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use replica_host::tls::accept;
+use rustls::{CommonState, ServerConfig};
+use rustls_pki_types::CertificateDer;
+use tokio::net::{TcpListener, UnixListener};
+use tokio_util::sync::CancellationToken;
+
+use crate::api::deliver::ClientConnection;
+use crate::api::handshakes::Handshakes;
+use crate::api::service::{Accept, Service, ThrottledAs};
+use crate::audit::Caller;
+
+/// Must the requests of a connection name the client's certificate?
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CertificateBinding {
+    /// The listener requires client certificates, so requests must name theirs.
+    Required,
+    /// The listener requires no client certificates.
+    NotRequired,
+}
+
+/// Serves Fabric clients over TLS until `shutdown`. A client that cannot be accepted changes nothing for the others.
+pub async fn serve_tls(
+    service: &Service,
+    listener: TcpListener,
+    config: Arc<ServerConfig>,
+    binding: CertificateBinding,
+    shutdown: CancellationToken,
+) {
+    serve(service, listener, config, binding, shutdown).await;
+}
+
+/// The same on a Unix socket, for a peer that demands TLS of every orderer.
+#[doc(hidden)]
+pub async fn serve_unix_tls(
+    service: &Service,
+    listener: UnixListener,
+    config: Arc<ServerConfig>,
+    binding: CertificateBinding,
+    shutdown: CancellationToken,
+) {
+    serve(service, listener, config, binding, shutdown).await;
+}
+
+async fn serve(
+    service: &Service,
+    listener: impl Accept,
+    config: Arc<ServerConfig>,
+    binding: CertificateBinding,
+    shutdown: CancellationToken,
+) {
+    let mut handshakes = Handshakes::default();
+    loop {
+        let accepted = shutdown.run_until_cancelled(async {
+            handshakes.wait_for_room().await;
+            listener.accept_client().await
+        });
+        let Some(accepted) = accepted.await else { return };
+        let (stream, address) = match accepted {
+            Ok(accepted) => accepted,
+            Err(error) => {
+                tracing::warn!("a client could not be accepted: {error}");
+                // Most likely there are no file descriptors left: the next try would fail as fast.
+                tokio::time::sleep(ACCEPT_PAUSE).await;
+                continue;
+            }
+        };
+        let (service, config, shutdown) = (service.clone(), config.clone(), shutdown.clone());
+        handshakes.begin(async move {
+            match accept(stream, config).await {
+                Ok(stream) => {
+                    let client = client_connection(address, stream.get_ref().1, binding);
+                    let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
+                    let service = service.called_by(|| caller_showing(&client.address, chain, binding));
+                    tokio::spawn(async move { service.serve_connection(stream, client, shutdown).await });
+                }
+                Err(error) => tracing::debug!("no TLS with {address}: {error}"),
+            }
+        });
+    }
+}
+
+/// What is known of the client of a TLS connection.
+#[must_use]
+pub fn client_connection(address: String, connection: &CommonState, binding: CertificateBinding) -> ClientConnection {
+    client_showing(address, connection.peer_certificates().unwrap_or_default(), binding)
+}
+
+/// What is known of a client that has shown this chain, its own certificate first. A certificate that is not required
+/// binds no request, but its holder is throttled.
+#[must_use]
+pub fn client_showing(address: String, chain: &[CertificateDer<'_>], binding: CertificateBinding) -> ClientConnection {
+    match (binding, chain.first()) {
+        (CertificateBinding::Required, Some(certificate)) => ClientConnection::over_tls(address, certificate),
+        (_, shown) => {
+            let throttled_as = shown.map(|certificate| ThrottledAs::holder_of(certificate));
+            ClientConnection { throttled_as, ..ClientConnection::unbound(address) }
+        }
+    }
+}
+
+/// The same client for the audit log. Only a listener that requires certificates verifies them.
+#[must_use]
+pub fn caller_showing(address: &str, chain: &[CertificateDer<'_>], binding: CertificateBinding) -> Caller {
+    Caller::over_tls(
+        address,
+        chain.first().map(|certificate| &certificate[..]),
+        binding == CertificateBinding::Required,
+    )
+}
+
+/// Pause after a client could not be accepted.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(50);

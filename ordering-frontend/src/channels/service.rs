@@ -1,0 +1,121 @@
+//! The verdict on whether this process serves a channel, and the part of its evidence that has no other home.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
+
+use arc_swap::ArcSwapOption;
+use bytes::Bytes;
+use channel_life::serving::{Heights, Verdict};
+use fabric_channel::{ConsensusType, Consenter, go_duration};
+
+use super::{Channel, ChannelState};
+
+/// Every envelope reads the verdict, so nothing here takes a lock.
+#[derive(Debug, Default)]
+pub(super) struct Service {
+    /// None in a program that has no registrar.
+    verdict: ArcSwapOption<Verdict>,
+    is_said_to_be_open: AtomicBool,
+    taken_up: AtomicU64,
+    cut: AtomicU64,
+}
+
+#[doc(hidden)]
+impl Channel {
+    /// The verdict of this process.
+    #[must_use]
+    pub fn verdict(&self) -> Option<Arc<Verdict>> {
+        self.service.verdict.load_full()
+    }
+
+    /// Puts a verdict in force. From the first one on, only a verdict opens the channel. Wakes the subscribers of
+    /// [`Channel::watch_state`] if it is a change.
+    pub fn set_verdict(&self, verdict: &Verdict) {
+        if self.service.verdict.load().as_deref() != Some(verdict) {
+            self.service.verdict.store(Some(Arc::new(verdict.clone())));
+            self.state.send_modify(|_| {});
+        }
+        if verdict.takes_updates() {
+            self.open();
+        }
+    }
+
+    /// Have enough nodes told its frontend that it is open?
+    #[must_use]
+    pub fn is_said_to_be_open(&self) -> bool {
+        self.service.is_said_to_be_open.load(Ordering::Relaxed)
+    }
+
+    /// Notes that the group's state goes on from this height. The ledger gets the blocks below it from other nodes.
+    pub fn note_taken_up(&self, height: u64) {
+        self.service.taken_up.fetch_max(height, Ordering::Relaxed);
+        self.note_cut(height);
+    }
+
+    /// Notes that the group's state has so many blocks.
+    pub fn note_cut(&self, height: u64) {
+        self.service.cut.fetch_max(height, Ordering::Relaxed);
+    }
+
+    /// How far its blocks have come. It does not wait for the ledger, whose disk may hang.
+    #[must_use]
+    pub fn heights(&self) -> Heights {
+        let heights = *self.ledger.watch().borrow();
+        let (taken_up, cut) = (self.service.taken_up.load(Ordering::Relaxed), self.service.cut.load(Ordering::Relaxed));
+        Heights { taken_up, cut, stored: heights.height, certified: heights.certified }
+    }
+
+    /// Notes the identity that a member reports. On type BFT it may be a renewal of the configured one.
+    pub fn note_reported_signer(&self, consenter: &Consenter, identity: &Bytes) {
+        if !identity.is_empty() {
+            self.note_signer(consenter, identity);
+        }
+    }
+
+    /// How long an orderer of Fabric goes without word of a leader, at the least, before it stands for election. None
+    /// on type BFT.
+    #[must_use]
+    pub fn election_timeout(&self) -> Option<Duration> {
+        let config = self.config.load();
+        let ConsensusType::EtcdRaft { metadata } = config.consensus() else { return None };
+        let configured = metadata.options.as_ref().and_then(|options| {
+            go_duration::parse_positive(&options.tick_interval).ok()?.checked_mul(options.election_tick)
+        });
+        let timeout = configured.filter(|timeout| !timeout.is_zero()).unwrap_or(ELECTION_TIMEOUT_DEFAULT);
+        Some(timeout.max(ELECTION_TIMEOUT_MIN))
+    }
+
+    /// Why an envelope is refused, with the remedy, if the verdict refuses it.
+    pub(crate) fn refusal(&self, is_update: bool) -> Option<String> {
+        let verdict = self.service.verdict.load();
+        let takes = |verdict: &Verdict| if is_update { verdict.takes_updates() } else { verdict.takes_envelopes() };
+        verdict.as_deref().filter(|verdict| !takes(verdict)).map(Verdict::to_string)
+    }
+
+    pub(crate) fn on_said_to_be_open(&self) {
+        self.service.is_said_to_be_open.store(true, Ordering::Relaxed);
+        if self.service.verdict.load().is_none() {
+            self.open();
+        }
+    }
+
+    fn open(&self) {
+        let is_news = self.state.send_if_modified(|state| {
+            let is_opening = *state == ChannelState::Opening;
+            if is_opening {
+                *state = ChannelState::Open;
+            }
+            is_opening
+        });
+        if is_news {
+            tracing::info!("channel {} is open", self.id);
+        }
+    }
+}
+
+/// That of `configtxgen`: ten ticks of 500 ms.
+const ELECTION_TIMEOUT_DEFAULT: Duration = Duration::from_secs(5);
+
+/// Long enough for TCP to send a lost heartbeat again, several times.
+const ELECTION_TIMEOUT_MIN: Duration = Duration::from_secs(2);

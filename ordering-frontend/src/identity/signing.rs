@@ -1,0 +1,303 @@
+//! Private keys that sign as Fabric signs (docs/fabric-contract.md#signing).
+//!
+//! ECDSA signs the SHA-256 digest on every curve, whatever Fabric's security level is, in DER and with the smaller of
+//! the two `s` values. Ed25519 signs the message. RSA is no key of an identity: it is the TLS key by which a channel of
+//! type etcdraft names a consenter, and signs only that member's own statements.
+//!
+//! A node signs its blocks with this, and admission signs the CONFIG envelopes of configuration updates.
+
+mod file_key;
+
+use std::fmt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use aws_lc_rs::signature::EcdsaKeyPair;
+use bytes::Bytes;
+use fabric_channel::Certificate;
+use fabric_channel::config_transaction::{EnvelopeSigner, SignError};
+use input_files::credentials::{self, CredentialError};
+use replica_host::keys::MemberKey;
+
+use self::file_key::FileKey;
+use crate::identity::token::{Secret, SecretSource, TokenError, TokenKey};
+
+/// A private key, read from a file or held by a token.
+pub struct SigningKey {
+    private: Private,
+    spki_der: Vec<u8>,
+}
+
+enum Private {
+    File(FileKey),
+    /// With the same key from a file, if that is still there.
+    Token(TokenKey, Option<FileKey>),
+}
+
+/// Why something is not a [`SigningKey`].
+#[derive(Debug, thiserror::Error)]
+pub enum SigningKeyError {
+    /// The file cannot be read.
+    #[error("cannot read {}: {source}", path.display())]
+    Unreadable {
+        /// The path of the key file.
+        path: PathBuf,
+        /// The operating system's error.
+        source: std::io::Error,
+    },
+    /// No private key.
+    #[error("no private key in PEM or DER")]
+    NotPem,
+    /// A private key of another kind.
+    #[error("the private key is not ECDSA on P-256, P-384 or P-521, nor Ed25519, nor RSA of 2048 to 8192 bits")]
+    Kind,
+    /// A private key that is damaged or needs a password.
+    #[error(transparent)]
+    Unusable(CredentialError),
+}
+
+impl SigningKey {
+    /// Reads the first private key of a file.
+    ///
+    /// # Errors
+    /// The file cannot be read, or holds no such key.
+    pub fn load(path: &Path) -> Result<Self, SigningKeyError> {
+        Self::from_pem(&read(path)?)
+    }
+
+    /// Reads the private key with this `SubjectPublicKeyInfo` from a file that may hold several.
+    ///
+    /// # Errors
+    /// The file cannot be read, or does not hold that key.
+    pub fn load_matching(path: &Path, spki_der: &[u8]) -> Result<Self, SigningKeyError> {
+        let mut keys = Self::all_in(&read(path)?)?.into_iter();
+        keys.find(|key| key.spki_der == spki_der).ok_or(SigningKeyError::Kind)
+    }
+
+    /// Reads the first private key in the bytes of a file: PKCS#8, SEC 1 or PKCS#1, in PEM or DER.
+    ///
+    /// # Errors
+    /// There is none, or it is of a kind that cannot sign here.
+    pub fn from_pem(pem: &[u8]) -> Result<Self, SigningKeyError> {
+        Ok(Self::all_in(pem)?.swap_remove(0))
+    }
+
+    /// The usable keys in the bytes of a file, at least one.
+    pub(super) fn all_in(bytes: &[u8]) -> Result<Vec<Self>, SigningKeyError> {
+        let found = credentials::private_keys(bytes).map_err(|error| match error {
+            CredentialError::Missing { .. } => SigningKeyError::NotPem,
+            error => SigningKeyError::Unusable(error),
+        })?;
+        let usable = found.iter().filter_map(|key| FileKey::parse(key.secret_der()));
+        let keys: Vec<Self> = usable.map(|(key, spki_der)| Self { private: Private::File(key), spki_der }).collect();
+        if keys.is_empty() { Err(SigningKeyError::Kind) } else { Ok(keys) }
+    }
+
+    /// The key with this `SubjectPublicKeyInfo` in a token. If the same key is given as `file` too, the token takes
+    /// over its secrets, so that a member keeps its vote key when its key moves into the token.
+    #[must_use]
+    pub fn in_token(key: TokenKey, spki_der: &[u8], file: Option<Self>) -> Self {
+        let file = file.and_then(|file| match file.private {
+            Private::File(key) if file.spki_der == spki_der => Some(key),
+            _ => None,
+        });
+        Self { private: Private::Token(key, file), spki_der: spki_der.to_vec() }
+    }
+
+    /// Signs a message. A key from a file cannot fail. A token can, and then the signature is empty: use
+    /// [`Self::try_sign`] where the key may be in one.
+    ///
+    /// # Panics
+    /// The system has no randomness or no memory left.
+    #[must_use]
+    pub fn sign(&self, message: &[u8]) -> Vec<u8> {
+        self.try_sign(message).unwrap_or_default()
+    }
+
+    /// Signs a message. A token blocks the thread for up to some seconds.
+    ///
+    /// # Errors
+    /// The token fails.
+    ///
+    /// # Panics
+    /// The system has no randomness or no memory left.
+    pub fn try_sign(&self, message: &[u8]) -> Result<Vec<u8>, TokenError> {
+        match &self.private {
+            Private::File(key) => Ok(key.sign(message)),
+            Private::Token(key, _) => key.sign(message),
+        }
+    }
+
+    /// The secret that belongs to this key under a label. It is the same at every start once [`Self::keep_secret`] has
+    /// succeeded. A token blocks the thread.
+    ///
+    /// # Errors
+    /// The token fails.
+    pub fn secret(&self, label: &[u8]) -> Result<Secret, TokenError> {
+        match &self.private {
+            Private::File(key) => Ok(Secret { value: key.secret(label), origin: SecretSource::Kept }),
+            Private::Token(key, file) => Ok(match (key.secret(label)?, file) {
+                (Secret { origin: SecretSource::Derived | SecretSource::New, .. }, Some(file)) => {
+                    Secret { value: file.secret(label), origin: SecretSource::New }
+                }
+                (secret, _) => secret,
+            }),
+        }
+    }
+
+    /// The secret that this key has as a file, if there is one. A token may keep another.
+    #[must_use]
+    pub fn secret_of_file(&self, label: &[u8]) -> Option<[u8; 32]> {
+        match &self.private {
+            Private::File(key) | Private::Token(_, Some(key)) => Some(key.secret(label)),
+            Private::Token(_, None) => None,
+        }
+    }
+
+    /// Makes sure that [`Self::secret`] gives this secret from now on. A token blocks the thread.
+    ///
+    /// # Errors
+    /// The token can neither derive nor store it.
+    pub fn keep_secret(&self, label: &[u8], secret: &Secret) -> Result<(), TokenError> {
+        self.token().map_or(Ok(()), |key| key.keep_secret(label, secret))
+    }
+
+    /// The token that holds it, if any.
+    #[must_use]
+    pub const fn token(&self) -> Option<&TokenKey> {
+        match &self.private {
+            Private::File(_) => None,
+            Private::Token(key, _) => Some(key),
+        }
+    }
+
+    /// The public key as `SubjectPublicKeyInfo` in DER.
+    #[must_use]
+    pub fn spki_der(&self) -> &[u8] {
+        &self.spki_der
+    }
+
+    /// Is this the private key of that certificate?
+    #[must_use]
+    pub fn is_key_of(&self, certificate: &Certificate) -> bool {
+        certificate.spki_der() == &self.spki_der[..]
+    }
+
+    /// The key pair itself.
+    ///
+    /// # Panics
+    /// The key is not an ECDSA key from a file.
+    #[must_use]
+    pub const fn pair(&self) -> &EcdsaKeyPair {
+        match &self.private {
+            Private::File(FileKey::Ecdsa(pair, _)) => pair,
+            _ => panic!("only an ECDSA key from a file has such a pair"),
+        }
+    }
+}
+
+impl MemberKey for SigningKey {
+    fn sign(&self, message: &[u8]) -> Vec<u8> {
+        self.sign(message)
+    }
+
+    /// Panics if a token fails, because any other secret would make the member count as faulty. A node uses
+    /// [`SigningKey::secret`] instead.
+    fn derive_secret(&self, label: &[u8]) -> [u8; 32] {
+        let kept = self.secret(label).and_then(|secret| self.keep_secret(label, &secret).map(|()| secret.value));
+        kept.expect("a key from a file has every secret")
+    }
+}
+
+impl fmt::Debug for SigningKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.private {
+            Private::File(key) => write!(f, "SigningKey({})", key.kind()),
+            Private::Token(key, _) => write!(f, "SigningKey(in token {:?})", key.label()),
+        }
+    }
+}
+
+fn read(path: &Path) -> Result<Vec<u8>, SigningKeyError> {
+    input_files::read(path)
+        .map_err(|error| SigningKeyError::Unreadable { path: error.path, source: error.cause.into() })
+}
+
+/// An identity of an MSP with its private key. Cloning is cheap.
+#[derive(Clone, Debug)]
+pub struct SigningIdentity {
+    msp_id: String,
+    certificate: Certificate,
+    serialised: Bytes,
+    key: Arc<SigningKey>,
+}
+
+// Signing changes nothing in a key, so a panic cannot leave one half changed.
+impl std::panic::UnwindSafe for SigningKey {}
+impl std::panic::RefUnwindSafe for SigningKey {}
+
+impl SigningIdentity {
+    /// The identity of the owner of a certificate, in its sanitised form, that belongs to this MSP.
+    #[must_use]
+    pub fn new(msp_id: &str, certificate: Certificate, key: Arc<SigningKey>) -> Self {
+        let serialised = fabric_channel::serialise(msp_id, certificate.to_pem().as_bytes());
+        Self { msp_id: msp_id.to_owned(), certificate, serialised, key }
+    }
+
+    /// Signs a message; see [`SigningKey::sign`].
+    #[must_use]
+    pub fn sign(&self, message: &[u8]) -> Vec<u8> {
+        self.key.sign(message)
+    }
+
+    /// Signs a block, and spares a frontend in this process its verification. That frontend still verifies what a
+    /// token has signed, or a key that is not the certificate's.
+    ///
+    /// # Errors
+    /// The token fails.
+    pub fn sign_block(&self, preimage: &[u8]) -> Result<Vec<u8>, TokenError> {
+        let signature = self.key.try_sign(preimage)?;
+        if self.key.token().is_none() && self.key.is_key_of(&self.certificate) {
+            self.certificate.public_key().note_own_signature(preimage, &signature);
+        }
+        Ok(signature)
+    }
+
+    /// The identity as a `SerializedIdentity` message: MSP ID and certificate in PEM. It is the creator in signature
+    /// headers.
+    #[must_use]
+    pub const fn serialised(&self) -> &Bytes {
+        &self.serialised
+    }
+
+    /// The MSP it belongs to.
+    #[must_use]
+    pub fn msp_id(&self) -> &str {
+        &self.msp_id
+    }
+
+    /// Its certificate, sanitised.
+    #[must_use]
+    pub const fn certificate(&self) -> &Certificate {
+        &self.certificate
+    }
+
+    /// Its private key.
+    #[must_use]
+    pub const fn key(&self) -> &Arc<SigningKey> {
+        &self.key
+    }
+}
+
+impl EnvelopeSigner for SigningIdentity {
+    fn creator(&self) -> Bytes {
+        self.serialised.clone()
+    }
+
+    fn sign(&self, payload: &[u8]) -> Result<Bytes, SignError> {
+        self.key.try_sign(payload).map(Bytes::from).map_err(|error| SignError(error.to_string()))
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,20 @@
+//! The frontend: Fabric's AtomicBroadcast in front of an ordering cluster.
+//!
+//! Towards clients it is an orderer ([`api`]): envelopes come in by Broadcast and are validated by [`admission`], and
+//! certified blocks leave by Deliver. Towards the cluster it is a client of Mod-SMaRt ([`links`]): it relays envelopes
+//! to the nodes and collects the blocks that they sign. `ordering-node` runs it, inside a node or as a process of its own.
+//!
+//! Programs use it through `frontend-shim`, which exports the released modules.
+#![forbid(unsafe_code)]
+
+pub mod admission;
+pub mod api;
+pub mod audit;
+pub mod channels;
+pub mod extras;
+pub mod identity;
+pub mod limits;
+pub mod links;
+pub mod process;
+pub mod release;
+pub mod traces;

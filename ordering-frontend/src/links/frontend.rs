@@ -1,0 +1,516 @@
+//! Runs the tasks that make up the frontend of one ordering group.
+//! These are its relay, its links to the nodes, and a collector for each of its channels.
+//!
+//! A node embeds one for its own clients, with a link to itself inside the process and the ledger in common; a
+//! standalone process has one for each group whose channels it serves. It tolerates `f` nodes that are down, silent or
+//! malicious, and trusts no single node.
+
+use std::collections::BTreeMap;
+use std::hash::{BuildHasher as _, RandomState};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::time::Duration;
+
+use block_store::group::OrderingGroup;
+use channel_life::serving::Claim;
+use fabric_channel::ChannelConfig;
+use fabric_proto::ChannelId;
+use frontend_client::dispatch::Source;
+use frontend_client::in_flight::RequestSender;
+use frontend_client::message::Bodies;
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
+use mod_smart::{FrontendId, ReplicaId, Voters};
+use replica_host::keys::frontend::{Credential, FrontendKey, KeyError};
+use replica_host::net::directory::Directory;
+use replica_host::session_number::session_of_now;
+use replica_host::stages::Stage;
+use replica_host::tls::identity::TlsIdentity;
+use tokio::io::DuplexStream;
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use crate::admission::order::{Order, Submit, SubmitError};
+use crate::admission::submission::{Submission, impl_submit};
+use crate::channels::Channel;
+use crate::links::collector::{Collector, CollectorError, CollectorSetup, CollectorStats};
+use crate::links::counters::{ChannelCounters, FrontendCounters};
+use crate::links::dispatch::{Dispatch, LeaderOf};
+use crate::links::frame::{Hello, ToNode, VERSION};
+use crate::links::inbox::Inbox;
+use crate::links::node_handle::NodeHandle;
+use crate::links::node_link::{NodeLink, Transport};
+use crate::links::quorum_watch::{Linked, QuorumWatch};
+use crate::links::reach::Lookout;
+use crate::links::relay::{Relay, relay};
+use crate::links::subscriptions::Subscriptions;
+use crate::links::trial::OwnNode;
+
+/// Everything a frontend begins with.
+#[derive(Debug)]
+pub struct FrontendSetup {
+    /// The nodes' group.
+    pub group: OrderingGroup,
+    /// How each node is reached; one that is missing counts as down.
+    pub nodes: Vec<NodeEndpoint>,
+    /// Our certificate: shown to the nodes, and vouches for the frontend's key.
+    pub identity: TlsIdentity,
+    /// How the bodies of blocks come.
+    pub bodies: Bodies,
+    /// Width of a session's window: `session_window` of the group's `mod_smart::Limits`.
+    pub session_window: u64,
+}
+
+/// One node, and how it is reached.
+#[derive(Debug)]
+pub struct NodeEndpoint {
+    /// Its place in the view.
+    pub replica: ReplicaId,
+    /// How the frontend connects to it.
+    pub address: NodeAddress,
+}
+
+/// Where a node is.
+#[derive(Debug)]
+pub enum NodeAddress {
+    /// At the directory's address, over TLS.
+    Dial(Arc<Directory>),
+    /// In this process: the frontend's end of a stream whose other end serves the node's session.
+    InProcess(DuplexStream),
+}
+
+impl NodeAddress {
+    fn directory(&self) -> Option<Weak<Directory>> {
+        match self {
+            Self::Dial(directory) => Some(Arc::downgrade(directory)),
+            Self::InProcess(_) => None,
+        }
+    }
+}
+
+/// Why a frontend or one of its channels cannot start.
+#[derive(Debug, thiserror::Error)]
+pub enum FrontendError {
+    /// Its key or credential cannot be made.
+    #[error(transparent)]
+    Key(#[from] KeyError),
+    /// A node that is no member of the group, or named twice.
+    #[error("replica {0} is not in the group or is named twice")]
+    Node(ReplicaId),
+    /// The channel is served already.
+    #[error("channel {0} is served already")]
+    Exists(ChannelId),
+    /// The ledger of a channel does not fit the channel.
+    #[error("channel {channel}: {reason}")]
+    Channel {
+        /// The channel that was to be added.
+        channel: ChannelId,
+        /// What is wrong.
+        reason: String,
+    },
+}
+
+/// A frontend before it runs. See [`Frontend::start`].
+#[derive(Debug)]
+pub struct Frontend;
+
+/// A running frontend. Clones share it.
+#[derive(Clone)]
+pub struct FrontendHandle(Arc<Running>);
+
+struct Running {
+    id: FrontendId,
+    group: Arc<OrderingGroup>,
+    identity: TlsIdentity,
+    /// Weak, because the directory may hold the ledgers, which must close when the links have ended.
+    directory: Weak<Directory>,
+    bodies: Bodies,
+    relay: Relay,
+    dispatch: OnceLock<Arc<Dispatch>>,
+    own_node: OnceLock<OwnNode>,
+    /// Names the sources of envelopes so that no client can take the name of another.
+    sources: RandomState,
+    nodes: Vec<Arc<NodeHandle>>,
+    subscriptions: Arc<Subscriptions>,
+    linked: Arc<OnceLock<Linked>>,
+    is_resting: Arc<AtomicBool>,
+    collectors: Mutex<BTreeMap<ChannelId, RunningCollector>>,
+    tasks: TaskTracker,
+    stop: CancellationToken,
+}
+
+struct RunningCollector {
+    stats: Arc<CollectorStats>,
+    stop: CancellationToken,
+}
+
+impl Frontend {
+    /// Starts a frontend without channels: links begin to connect at once. Needs a tokio runtime around it.
+    ///
+    /// # Errors
+    /// [`FrontendError`], before anything runs.
+    pub fn start(setup: FrontendSetup) -> Result<FrontendHandle, FrontendError> {
+        Prepared::new(setup).map(Prepared::start)
+    }
+}
+
+/// The frontend inside a member before it runs, so that the node can be given [`Self::dispatch`] when it starts.
+#[doc(hidden)]
+pub struct MemberFrontend {
+    prepared: Prepared,
+    dispatch: Arc<Dispatch>,
+}
+
+impl MemberFrontend {
+    /// Makes its key. Nothing runs yet.
+    pub fn prepare(setup: FrontendSetup, me: ReplicaId) -> Result<Self, FrontendError> {
+        let prepared = Prepared::new(setup)?;
+        Ok(Self { dispatch: prepared.handle.0.new_dispatch(me), prepared })
+    }
+
+    /// Where the node must report its requests and decisions.
+    #[must_use]
+    pub fn dispatch(&self) -> Arc<Dispatch> {
+        Arc::clone(&self.dispatch)
+    }
+
+    /// Starts it. It shares requests with the frontends of the other members.
+    #[must_use]
+    pub fn start(self, leader: LeaderOf) -> FrontendHandle {
+        let running = &self.prepared.handle.0;
+        running.dispatch.get_or_init(|| running.run_dispatch(self.dispatch, leader));
+        self.prepared.start()
+    }
+
+    /// Starts it in a node that reports nothing.
+    #[must_use]
+    pub fn start_alone(self) -> FrontendHandle {
+        self.prepared.start()
+    }
+}
+
+/// A frontend whose tasks are not spawned yet.
+struct Prepared {
+    handle: FrontendHandle,
+    work: Vec<BoxFuture<'static, ()>>,
+}
+
+impl Prepared {
+    fn start(self) -> FrontendHandle {
+        self.work.into_iter().for_each(|task| drop(self.handle.0.tasks.spawn(task)));
+        self.handle
+    }
+
+    fn new(setup: FrontendSetup) -> Result<Self, FrontendError> {
+        let key = Arc::new(FrontendKey::generate()?);
+        let view = setup.group.view().clone();
+        let group = Arc::new(setup.group);
+        let nodes: Vec<_> =
+            view.replicas().map(|replica| Arc::new(NodeHandle::new(replica, group.name(replica)))).collect();
+        let directory = setup.nodes.iter().find_map(|node| node.address.directory()).unwrap_or_default();
+        let transports = transports(setup.nodes, &setup.identity, nodes.len())?;
+        let credential = Credential::issue(group.id(), key.id(), &setup.identity)?;
+        let (bodies, terms) = (setup.bodies, Box::new(group.handshake_parameters()));
+        let hello = Hello { version: VERSION, group: group.id(), credential, bodies, terms };
+        let hello = ToNode::Hello(hello).encode();
+
+        let (id, session_window) = (key.id(), setup.session_window);
+        let origin = RequestSender { view: view.clone(), frontend: id, key, session: session_of_now(), session_window };
+        let (relay, link_events, relay_task) = relay(origin, nodes.clone());
+        let chains = (bodies != Bodies::SharedLedger).then(|| Arc::clone(relay.queue().chains()));
+        let subscriptions = Arc::new(Subscriptions::new(Arc::clone(&group), chains));
+        let (tasks, stop) = (TaskTracker::new(), CancellationToken::new());
+        let mut work = vec![Stage::Relay.follow(relay_task.run(stop.clone())).boxed()];
+        let (linked, is_resting) = (Arc::<OnceLock<Linked>>::default(), Arc::<AtomicBool>::default());
+        let watch =
+            QuorumWatch { view, nodes: nodes.clone(), subscriptions: subscriptions.clone(), linked: linked.clone() };
+        work.push(stop.clone().run_until_cancelled_owned(watch.run()).map(drop).boxed());
+        for (replica, transport) in transports {
+            let link = NodeLink {
+                node: nodes[replica.index()].clone(),
+                hello: hello.clone(),
+                relay: link_events.clone(),
+                subscriptions: subscriptions.clone(),
+                is_standalone: bodies != Bodies::SharedLedger,
+                is_resting: is_resting.clone(),
+                stop: stop.clone(),
+            };
+            work.push(Stage::SessionSocket.follow(link.run(transport)).boxed());
+        }
+        let collectors = Mutex::default();
+        let bodies = setup.bodies;
+        let handle = FrontendHandle(Arc::new(Running {
+            id,
+            group,
+            identity: setup.identity,
+            directory,
+            bodies,
+            relay,
+            dispatch: OnceLock::new(),
+            own_node: OnceLock::new(),
+            sources: RandomState::new(),
+            nodes,
+            subscriptions,
+            linked,
+            is_resting,
+            collectors,
+            tasks,
+            stop,
+        }));
+        Ok(Self { handle, work })
+    }
+}
+
+impl FrontendHandle {
+    /// The name of this frontend: the key that its requests are sealed with.
+    #[must_use]
+    pub fn id(&self) -> FrontendId {
+        self.0.id
+    }
+
+    /// Collects the blocks of a channel of the group, from the first that is not certified on, and opens the channel
+    /// for envelopes once enough nodes report it as open. Its ledger holds the genesis block at least.
+    ///
+    /// # Errors
+    /// The channel is served already, or its ledger is not one of this group.
+    pub fn add_channel(&self, channel: Arc<Channel>) -> Result<(), FrontendError> {
+        let running = &self.0;
+        let id = channel.id().clone();
+        let mut collectors = running.collectors();
+        if collectors.contains_key(&id) {
+            return Err(FrontendError::Exists(id));
+        }
+        let stats = Arc::<CollectorStats>::default();
+        let (inbox, collector) = self.collector(channel, stats.clone())?;
+        let stop = running.stop.child_token();
+        running.subscriptions.add(inbox);
+        running.tasks.spawn(Stage::Collect.follow(collector.run(stop.clone())));
+        collectors.insert(id, RunningCollector { stats, stop });
+        Ok(())
+    }
+
+    /// Stops collecting the blocks of a channel.
+    pub fn remove_channel(&self, id: &ChannelId) {
+        self.0.subscriptions.remove(id);
+        if let Some(collector) = self.0.collectors().remove(id) {
+            collector.stop.cancel();
+        }
+    }
+
+    /// Signals that a node is up, which a node in this process may know first. A link that waits to redial it dials at
+    /// once.
+    pub fn on_node_up(&self, replica: ReplicaId) {
+        if let Some(node) = self.0.nodes.get(replica.index()) {
+            node.show_up();
+        }
+    }
+
+    /// Tells a frontend that shares the ledger of a node which members that node is linked with, itself included. Only
+    /// these count towards a quorum then. Only the first call counts.
+    pub fn follow_links(&self, linked: impl Fn() -> Voters + Send + Sync + 'static) {
+        drop(self.0.linked.set(Box::new(linked)));
+    }
+
+    /// Lets a frontend inside member `me` share requests with those of the other members. The node must report its
+    /// requests and decisions to the result. Only the first call counts.
+    #[must_use]
+    pub fn dispatch_as(&self, me: ReplicaId, leader: LeaderOf) -> Arc<Dispatch> {
+        let running = &self.0;
+        Arc::clone(running.dispatch.get_or_init(|| running.run_dispatch(running.new_dispatch(me), leader)))
+    }
+
+    /// Records whether all channels have left the group. Its nodes may be gone then, which is not worth a warning.
+    pub fn set_resting(&self, is_resting: bool) {
+        self.0.is_resting.store(is_resting, Ordering::Relaxed);
+    }
+
+    /// Waits until a channel of this frontend takes envelopes: enough nodes are reachable and report it as open.
+    pub async fn is_taking(&self, id: &ChannelId) {
+        while !(self.0.relay.is_in_reach() && self.0.subscriptions.is_open(id)) {
+            tokio::time::sleep(LOOK_AGAIN_AFTER).await;
+        }
+    }
+
+    /// What each node says of a channel, with its consenter id.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn claims(&self, id: &ChannelId) -> Vec<(u32, Claim)> {
+        let nodes = self.0.group.consenters().iter().zip(&self.0.nodes);
+        nodes.map(|(consenter, node)| (consenter.id, self.0.subscriptions.claim(node, id))).collect()
+    }
+
+    /// Notes the TLS client key that a member has reported to the node in this process.
+    #[doc(hidden)]
+    pub fn note_client_key(&self, member: ReplicaId, key: &bytes::Bytes) {
+        self.0.nodes.iter().filter(|node| node.replica == member).for_each(|node| node.note_client_key(key));
+    }
+
+    /// Tells a frontend inside a node how to reach that node for a trial. Only the first call counts.
+    #[doc(hidden)]
+    pub fn reach_own_node(&self, connect: OwnNode) {
+        drop(self.0.own_node.set(connect));
+    }
+
+    /// Does it serve any channel?
+    #[must_use]
+    pub fn is_idle(&self) -> bool {
+        self.0.collectors().is_empty()
+    }
+
+    /// A snapshot of the frontend's counters.
+    #[must_use]
+    pub fn counters(&self) -> FrontendCounters {
+        let relay = self.0.relay.queue().counters();
+        let load = |counter: &std::sync::atomic::AtomicU64| counter.load(Ordering::Relaxed);
+        let channels = self
+            .0
+            .collectors()
+            .iter()
+            .map(|(id, collector)| ChannelCounters {
+                channel: id.to_string(),
+                certified: load(&collector.stats.certified),
+                bodies_fetched: load(&collector.stats.bodies_fetched),
+                stopped: collector.stats.stopped.get().cloned(),
+            })
+            .collect();
+        FrontendCounters {
+            requests_in_flight: load(&relay.requests.in_flight),
+            submitted_bytes: self.0.relay.submitted_bytes() as u64,
+            envelopes_held: load(&relay.held),
+            envelopes_overloaded: load(&relay.overloaded),
+            envelopes_timed_out: load(&relay.timed_out),
+            envelopes_shared: load(&relay.shared),
+            envelopes_forwarded: load(&relay.forwarded),
+            envelopes_overdue: load(&relay.overdue),
+            envelopes_restored: load(&relay.restored),
+            requests_sent: load(&relay.requests.sent),
+            requests_resent: load(&relay.requests.resent),
+            nodes: self.0.nodes.iter().map(|node| node.record.snapshot()).collect(),
+            channels,
+        }
+    }
+
+    /// Ends all tasks, waits for them, and releases the channels. Clients that still wait learn that the frontend has
+    /// closed.
+    pub async fn stop(&self) {
+        self.0.stop.cancel();
+        self.0.tasks.close();
+        self.0.tasks.wait().await;
+        self.0.subscriptions.clear();
+    }
+
+    fn collector(
+        &self,
+        channel: Arc<Channel>,
+        stats: Arc<CollectorStats>,
+    ) -> Result<(Arc<Inbox>, Collector), FrontendError> {
+        let running = &self.0;
+        let id = channel.id().clone();
+        let refuse = |error: CollectorError| FrontendError::Channel { channel: id.clone(), reason: error.to_string() };
+        let genesis = channel.ledger().read(0).map_err(|error| refuse(error.into()))?;
+        let genesis = genesis.ok_or_else(|| FrontendError::Channel {
+            channel: id.clone(),
+            reason: "the ledger holds no genesis block".to_owned(),
+        })?;
+        let hash = genesis.header.hash();
+        let inbox = Arc::new(Inbox::new(
+            channel,
+            hash,
+            running.id,
+            running.bodies,
+            (running.group.view().clone(), running.nodes.clone()),
+        ));
+        let setup = CollectorSetup {
+            inbox: inbox.clone(),
+            group: running.group.clone(),
+            frontend: running.id,
+            bodies: running.bodies,
+            stats,
+        };
+        Ok((inbox, Collector::new(setup).map_err(refuse)?))
+    }
+}
+
+impl_submit!(FrontendHandle);
+
+impl FrontendHandle {
+    /// Takes the envelopes of its channels.
+    fn take(&self, submission: Submission<'_>) -> BoxFuture<'static, Result<(), SubmitError>> {
+        let (Submission { channel, order, deadline, connection }, relay) = (submission, &self.0.relay);
+        let order = relay.queue().chains().name(channel, order);
+        match (&order, self.0.dispatch.get(), connection) {
+            (Order::Envelope { .. }, Some(dispatch), Some(connection)) => {
+                let source = Source(self.0.sources.hash_one((connection, channel)));
+                return relay.submit_by((channel, order), deadline, |waiting| dispatch.on_client(waiting, source));
+            }
+            // Envelopes that were admitted before a configuration are ordered before it.
+            (Order::Config { .. }, Some(dispatch), _) => dispatch.flush(),
+            _ => {}
+        }
+        relay.submit_by((channel, order), deadline, |waiting| relay.queue().push(vec![waiting]))
+    }
+
+    fn check_reach(
+        &self,
+        channel: &ChannelId,
+        next: Arc<ChannelConfig>,
+        update: Option<Order>,
+    ) -> BoxFuture<'static, Result<(), SubmitError>> {
+        let (frontend, channel) = (self.clone(), channel.clone());
+        Box::pin(async move {
+            let running = &frontend.0;
+            let directory = running.directory.upgrade();
+            let directory = directory.unwrap_or_else(|| Arc::new(Directory::of_group(&running.group)));
+            let (group, nodes, identity) = (&running.group, &running.nodes, &running.identity);
+            let (own_node, level) = (running.own_node.get(), running.subscriptions.level_in_force());
+            let lookout = Lookout { group, nodes, directory: &directory, identity, own_node, level };
+            let checked = match update.zip(running.subscriptions.config(&channel)).filter(|_| !group.is_of(&next)) {
+                Some((update, current)) => lookout.try_move(&current, &next, &update).await,
+                None => lookout.check(&next).await,
+            };
+            checked.map_err(|why| {
+                let why = format!("error applying config update to existing channel '{channel}': {why}");
+                SubmitError::Refused(why)
+            })
+        })
+    }
+}
+
+impl Running {
+    fn new_dispatch(&self, me: ReplicaId) -> Arc<Dispatch> {
+        Arc::new(Dispatch::new(me, self.nodes.clone(), self.relay.queue().clone()))
+    }
+
+    fn run_dispatch(&self, dispatch: Arc<Dispatch>, leader: LeaderOf) -> Arc<Dispatch> {
+        dispatch.begin(leader);
+        self.tasks.spawn(Stage::Relay.follow(Arc::clone(&dispatch).run(self.stop.clone())));
+        dispatch
+    }
+
+    fn collectors(&self) -> MutexGuard<'_, BTreeMap<ChannelId, RunningCollector>> {
+        self.collectors.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// How soon a frontend that waits for its nodes looks again.
+const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(20);
+
+/// What each link needs to connect. Every node at most once, every one of them a member.
+fn transports(
+    endpoints: Vec<NodeEndpoint>,
+    identity: &TlsIdentity,
+    replicas: usize,
+) -> Result<BTreeMap<ReplicaId, Transport>, FrontendError> {
+    let mut transports = BTreeMap::new();
+    for NodeEndpoint { replica, address } in endpoints {
+        let transport = match address {
+            NodeAddress::InProcess(stream) => Transport::InProcess(stream),
+            NodeAddress::Dial(directory) => Transport::Dial { directory, identity: identity.clone() },
+        };
+        if replica.index() >= replicas || transports.insert(replica, transport).is_some() {
+            return Err(FrontendError::Node(replica));
+        }
+    }
+    Ok(transports)
+}

@@ -1,0 +1,171 @@
+//! The handle through which the frontend sends to one node.
+//!
+//! Frames are accepted only during a session. So frames for an old session never leak into the next, which begins with
+//! what its node lacks.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use arc_swap::ArcSwapOption;
+use bytes::Bytes;
+use frontend_client::limits::{OUTBOX_BYTES_MAX, OUTBOX_FRAMES_MAX};
+use frontend_client::link::{Link, Observation};
+use frontend_client::misbehaviour::Misbehaviour;
+use mod_smart::ReplicaId;
+use replica_host::net::outbox::Outbox;
+use tokio::sync::Notify;
+
+use crate::links::counters::NodeRecord;
+use crate::links::frame::{HEARTBEATS_WANTED, ToNode};
+
+#[derive(Debug)]
+pub(crate) struct NodeHandle {
+    pub(crate) replica: ReplicaId,
+    pub(crate) record: NodeRecord,
+    outbox: ArcSwapOption<Outbox>,
+    shown_up: Notify,
+    is_heard: AtomicBool,
+    /// Has this session been asked for heartbeats, and has one come?
+    is_asked: AtomicBool,
+    has_heartbeat: AtomicBool,
+    /// Have its heartbeats failed to come for some seconds?
+    pub(crate) is_mute: AtomicBool,
+    /// Does the node take hints in this session?
+    cooperates: AtomicBool,
+    is_in_process: AtomicBool,
+    /// The TLS key with which the node says that it dials.
+    client_key: ArcSwapOption<Bytes>,
+}
+
+/// The frame was not taken: there is no session, or too much waits already.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error("the node takes no more now")]
+pub(crate) struct NotSent;
+
+impl NodeHandle {
+    /// A node without a session.
+    #[must_use]
+    pub(crate) fn new(replica: ReplicaId, name: String) -> Self {
+        Self {
+            replica,
+            record: NodeRecord::new(replica, name),
+            outbox: ArcSwapOption::empty(),
+            shown_up: Notify::new(),
+            is_heard: AtomicBool::new(false),
+            is_asked: AtomicBool::new(false),
+            has_heartbeat: AtomicBool::new(false),
+            is_mute: AtomicBool::new(false),
+            cooperates: AtomicBool::new(false),
+            is_in_process: AtomicBool::new(false),
+            client_key: ArcSwapOption::empty(),
+        }
+    }
+
+    #[must_use]
+    pub(crate) fn is_connected(&self) -> bool {
+        self.record.connected.load(Ordering::Relaxed)
+    }
+
+    /// Puts a frame into the session's outbox.
+    ///
+    /// # Errors
+    /// There is no session, or the outbox is full.
+    pub(crate) fn send(&self, frame: Bytes) -> Result<(), NotSent> {
+        let outbox = self.outbox.load();
+        outbox.as_ref().ok_or(NotSent)?.push(frame).map_err(|_| NotSent)
+    }
+
+    /// Notes that bytes of a session have come.
+    pub(crate) fn on_heard(&self) {
+        self.is_heard.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn on_cooperates(&self) {
+        self.cooperates.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn cooperates(&self) -> bool {
+        self.cooperates.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn note_in_process(&self) {
+        self.is_in_process.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_in_process(&self) -> bool {
+        self.is_in_process.load(Ordering::Relaxed)
+    }
+
+    /// An empty key is that of a node which does not say.
+    pub(crate) fn note_client_key(&self, key: &Bytes) {
+        self.client_key.store((!key.is_empty()).then(|| Arc::new(key.clone())));
+    }
+
+    pub(crate) fn client_key(&self) -> Option<Bytes> {
+        self.client_key.load().as_deref().cloned()
+    }
+
+    pub(crate) fn on_heartbeat(&self) {
+        self.has_heartbeat.store(true, Ordering::Relaxed);
+    }
+
+    /// Asks for heartbeats, once in each session.
+    pub(crate) fn ask_for_heartbeats(&self) {
+        if !self.is_asked.swap(true, Ordering::Relaxed) && self.send(ToNode::Ping(HEARTBEATS_WANTED).encode()).is_err()
+        {
+            self.is_asked.store(false, Ordering::Relaxed);
+        }
+    }
+
+    /// Has a node that sends heartbeats been silent since the last call? The silence of any other may be due to load.
+    pub(crate) fn take_silence(&self) -> bool {
+        !self.is_heard.swap(false, Ordering::Relaxed) && self.has_heartbeat.load(Ordering::Relaxed)
+    }
+
+    /// Signals that the node is up. One signal is kept until it is needed, so a stale one can cause one early attempt.
+    pub(crate) fn show_up(&self) {
+        self.shown_up.notify_one();
+    }
+
+    /// Waits for a sign that the node is up.
+    pub(crate) async fn shown_up(&self) {
+        self.shown_up.notified().await;
+    }
+
+    /// Starts a session, and returns the outbox that its writer drains.
+    pub(crate) fn open(&self) -> Arc<Outbox> {
+        let outbox = Arc::new(Outbox::new(OUTBOX_BYTES_MAX, OUTBOX_FRAMES_MAX));
+        self.outbox.store(Some(outbox.clone()));
+        self.is_asked.store(false, Ordering::Relaxed);
+        self.record.connected.store(true, Ordering::Relaxed);
+        self.record.sessions.fetch_add(1, Ordering::Relaxed);
+        outbox
+    }
+
+    pub(crate) fn close(&self) {
+        self.outbox.store(None);
+        self.client_key.store(None);
+        self.has_heartbeat.store(false, Ordering::Relaxed);
+        self.cooperates.store(false, Ordering::Relaxed);
+        self.record.connected.store(false, Ordering::Relaxed);
+    }
+}
+
+impl Link for NodeHandle {
+    fn frame(request: &Bytes) -> Bytes {
+        ToNode::Submit(request.clone()).encode()
+    }
+
+    fn send(&self, frame: Bytes) -> bool {
+        self.send(frame).is_ok()
+    }
+
+    fn observe(&self, what: Observation) {
+        match what {
+            Observation::Held => _ = self.record.held.fetch_add(1, Ordering::Relaxed),
+            Observation::Overloaded => _ = self.record.overloaded.fetch_add(1, Ordering::Relaxed),
+            Observation::Lagging(is_lagging) => self.record.lagging.store(is_lagging, Ordering::Relaxed),
+            Observation::Garbage(what) => self.record.complain(Misbehaviour::Garbage, &what),
+        }
+    }
+}

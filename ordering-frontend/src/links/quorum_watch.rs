@@ -1,0 +1,102 @@
+//! Takes channels of type etcdraft out of service while no quorum of their nodes answers.
+//!
+//! Peers of such channels read from one orderer and notice no stall. They rely on it to end their streams when it has
+//! had no leader for the channel's election timeout (docs/fabric-contract.md#deliver). Here that is when the nodes that
+//! were in reach within this time are too few. `f` nodes cannot cause an outage: the others are a quorum.
+//!
+//! A node is in reach while its connections stand, unless it has begun to send heartbeats and not a byte comes. Those
+//! wait neither for requests nor for a disk, so load, idleness and changes of leader do not matter. A node that sends
+//! none is missed later, when its connections time out.
+//!
+//! Peers of BFT channels compare several orderers themselves, and Fabric's orderers keep their streams open.
+
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use fabric_channel::go_duration;
+use mod_smart::{View, Voters};
+use tokio::time::MissedTickBehavior;
+
+use crate::channels::{Channel, Outage};
+use crate::links::node_handle::NodeHandle;
+use crate::links::subscriptions::Subscriptions;
+
+/// Gives the members that the node in this process is linked with, itself included.
+pub(crate) type Linked = Box<dyn Fn() -> Voters + Send + Sync>;
+
+/// The watch of one frontend.
+pub(crate) struct QuorumWatch {
+    pub(crate) view: View,
+    pub(crate) nodes: Vec<Arc<NodeHandle>>,
+    pub(crate) subscriptions: Arc<Subscriptions>,
+    /// Set in a node, whose ledger grows by the votes on these links. A frontend of its own has only its sessions.
+    pub(crate) linked: Arc<OnceLock<Linked>>,
+}
+
+impl QuorumWatch {
+    /// Never ends. Time is counted in ticks, so a pause of this process is not taken for silence of the nodes.
+    pub(crate) async fn run(self) {
+        let mut ticks = tokio::time::interval(TICK);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut silences = vec![Duration::ZERO; self.nodes.len()];
+        loop {
+            ticks.tick().await;
+            let channels = self.subscriptions.channels();
+            let timeouts: Vec<_> = channels.iter().map(|channel| channel.election_timeout()).collect();
+            // Without a vote, the verdict on a channel of any type rests on the sessions.
+            let is_judged = self.linked.get().is_none() && channels.iter().any(|channel| channel.verdict().is_some());
+            if is_judged || timeouts.iter().any(Option::is_some) {
+                self.listen(&mut silences);
+            } else {
+                silences.fill(Duration::ZERO);
+            }
+            for (channel, timeout) in channels.iter().zip(timeouts) {
+                self.report(channel, &silences, timeout.unwrap_or(Duration::MAX));
+            }
+        }
+    }
+
+    /// Advances by a tick the silence of each node that is out of reach.
+    fn listen(&self, silences: &mut [Duration]) {
+        let linked = self.linked.get().map(|linked| linked());
+        for (node, silence) in self.nodes.iter().zip(silences) {
+            node.ask_for_heartbeats();
+            let is_connected = linked.map_or_else(|| node.is_connected(), |linked| linked.contains(node.replica));
+            let is_in_reach = !node.take_silence() && is_connected;
+            *silence = if is_in_reach { Duration::ZERO } else { silence.saturating_add(TICK) };
+            node.is_mute.store(is_connected && *silence >= MUTE_AFTER, Ordering::Relaxed);
+        }
+    }
+
+    /// A frontend of its own can take envelopes with `f + 1` nodes. Its verdict tells whether it gets blocks.
+    fn is_enough(&self, in_reach: Voters) -> bool {
+        if self.linked.get().is_some() { self.view.is_quorum(in_reach) } else { self.view.is_any_correct(in_reach) }
+    }
+
+    fn report(&self, channel: &Channel, silences: &[Duration], timeout: Duration) {
+        let heard = || self.view.replicas().filter(|replica| silences[replica.index()] < timeout);
+        let (count, n) = (heard().count(), self.view.n());
+        let is_lost = !self.is_enough(heard().collect());
+        // Of two consenters neither goes on without the other, and Fabric's orderer keeps its readers.
+        channel.set_outage(Outage::CutOff, is_lost && (n > 2 || count == 0));
+        if !channel.set_outage(Outage::NoQuorum, is_lost) {
+            return;
+        }
+        let id = channel.id();
+        if is_lost {
+            let timeout = go_duration::format(timeout);
+            tracing::warn!(
+                "channel {id}: no quorum: {count} of {n} nodes have answered within {timeout}; clients are sent to \
+                 other orderers"
+            );
+        } else {
+            tracing::info!("channel {id}: a quorum answers again; clients are served");
+        }
+    }
+}
+
+const TICK: Duration = Duration::from_millis(250);
+
+/// Long enough for TCP to send a lost heartbeat again, several times.
+const MUTE_AFTER: Duration = Duration::from_secs(5);

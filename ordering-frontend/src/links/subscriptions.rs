@@ -1,0 +1,272 @@
+//! Dispatches the nodes' messages to a frontend's channels.
+//!
+//! A frontend serves the channels that its own operator gave it. A channel takes envelopes once `f + 1` nodes report it
+//! as open with the same genesis block as here: one of them is correct. A standalone frontend takes none while nodes
+//! lack the channel or report that they do not serve it, unless a correct one is among the others.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use block_store::group::OrderingGroup;
+use blockcutter::Level;
+use channel_life::report::{FrontendReport, is_unserved};
+use channel_life::serving::Claim;
+use fabric_channel::ChannelConfig;
+use fabric_proto::ChannelId;
+use frontend_client::message::Push;
+use frontend_client::misbehaviour::Misbehaviour;
+use mod_smart::{ReplicaId, Voters};
+
+use crate::channels::{Channel, Outage};
+use crate::links::chains::Chains;
+use crate::links::frame::{CHANNELS_MAX, Opened};
+use crate::links::inbox::Inbox;
+use crate::links::node_handle::NodeHandle;
+
+/// The channels of a frontend.
+#[derive(Debug)]
+pub(crate) struct Subscriptions {
+    group: Arc<OrderingGroup>,
+    /// None in a node, whose own replica tells of them.
+    chains: Option<Arc<Chains>>,
+    state: Mutex<State>,
+}
+
+#[derive(Debug)]
+struct State {
+    inboxes: BTreeMap<ChannelId, Arc<Inbox>>,
+    /// For each replica, the channels that it reports as open. Also channels that we do not
+    /// have yet: a node reports each once.
+    opened: Vec<BTreeMap<ChannelId, Opened>>,
+    /// Our channels that have been open in this group.
+    were_open: BTreeSet<ChannelId>,
+    /// For each replica, the highest level that it has reported as in force.
+    levels: Vec<Level>,
+    /// For each replica, the latest report of its session. It is empty if the node sends none, and none until that is
+    /// known.
+    reports: Vec<Option<FrontendReport>>,
+    /// The heights of those reports. They are kept apart, because they change all the time.
+    heights: Vec<BTreeMap<ChannelId, u64>>,
+}
+
+impl State {
+    fn has_opened(&self, node: ReplicaId, inbox: &Inbox) -> bool {
+        self.opened[node.index()].get(inbox.channel().id()).is_some_and(|opened| opened.genesis == inbox.genesis())
+    }
+}
+
+impl Subscriptions {
+    pub(crate) fn new(group: Arc<OrderingGroup>, chains: Option<Arc<Chains>>) -> Self {
+        let n = group.view().n();
+        let (opened, levels, reports) = (vec![BTreeMap::new(); n], vec![Level::FIRST; n], vec![None; n]);
+        let state = State {
+            inboxes: BTreeMap::new(),
+            opened,
+            were_open: BTreeSet::new(),
+            levels,
+            reports,
+            heights: vec![BTreeMap::new(); n],
+        };
+        Self { group, chains, state: Mutex::new(state) }
+    }
+
+    /// Subscribes to a channel at every node that there is a session with; the others follow when theirs begins. False
+    /// if it is subscribed to already.
+    pub(crate) fn add(&self, inbox: Arc<Inbox>) -> bool {
+        let id = inbox.channel().id().clone();
+        let mut state = self.lock();
+        if state.inboxes.contains_key(&id) {
+            return false;
+        }
+        inbox.channel().level().on_reported(self.level(&state));
+        state.inboxes.insert(id.clone(), inbox.clone());
+        self.follow_nodes(&mut state, &inbox);
+        drop(state);
+        inbox.extend_credit();
+        true
+    }
+
+    /// Unsubscribes from a channel at all nodes.
+    pub(crate) fn remove(&self, id: &ChannelId) {
+        let mut state = self.lock();
+        state.were_open.remove(id);
+        let removed = state.inboxes.remove(id);
+        drop(state);
+        if let Some(inbox) = removed {
+            inbox.channel().set_outage(Outage::Unserved, false);
+            inbox.unsubscribe();
+        }
+    }
+
+    /// Do enough nodes say that a channel is open at them?
+    pub(crate) fn is_open(&self, id: &ChannelId) -> bool {
+        let state = self.lock();
+        let Some(inbox) = state.inboxes.get(id) else { return false };
+        self.is_said_to_be_open(&state, inbox)
+    }
+
+    /// The channels that are subscribed to.
+    pub(crate) fn channels(&self) -> Vec<Arc<Channel>> {
+        self.lock().inboxes.values().map(|inbox| Arc::clone(inbox.channel())).collect()
+    }
+
+    /// Removes all channels.
+    pub(crate) fn clear(&self) {
+        self.lock().inboxes.clear();
+    }
+
+    /// Asks a node whose session has just begun for the blocks of all channels.
+    pub(crate) fn subscribe_all(&self, node: &NodeHandle) {
+        let inboxes: Vec<_> = self.lock().inboxes.values().cloned().collect();
+        for inbox in inboxes {
+            inbox.on_connected(node);
+        }
+    }
+
+    /// A node's session begins with all that is open at it.
+    pub(crate) fn on_welcome(&self, node: &NodeHandle, channels: Vec<Opened>) {
+        self.lock().opened[node.replica.index()].clear();
+        for opened in channels {
+            self.note_opened(node, opened);
+        }
+    }
+
+    /// Handles a channel that has opened at a node. The node may have joined it only now and ignored the earlier
+    /// subscription, so that is repeated.
+    pub(crate) fn on_opened(&self, node: &NodeHandle, opened: Opened) {
+        if let Some(inbox) = self.note_opened(node, opened) {
+            inbox.on_connected(node);
+        }
+    }
+
+    /// Gives the channel's inbox, if it is one of ours that began with the same block.
+    fn note_opened(&self, node: &NodeHandle, opened: Opened) -> Option<Arc<Inbox>> {
+        let mut state = self.lock();
+        let of_node = &mut state.opened[node.replica.index()];
+        if of_node.len() >= CHANNELS_MAX && !of_node.contains_key(&opened.channel) {
+            node.record.complain(Misbehaviour::Garbage, &"more open channels than a group can have");
+            return None;
+        }
+        of_node.insert(opened.channel.clone(), opened.clone());
+        let inbox = state.inboxes.get(&opened.channel).cloned();
+        if inbox.as_ref().is_some_and(|inbox| inbox.genesis() != opened.genesis) {
+            let detail = format!("channel {} began with another block there than here", opened.channel);
+            node.record.complain(Misbehaviour::WrongHeader, &detail);
+        }
+        inbox.iter().for_each(|inbox| self.follow_nodes(&mut state, inbox));
+        inbox.filter(|inbox| inbox.genesis() == opened.genesis)
+    }
+
+    /// Records a node's report, or that its session has ended.
+    pub(crate) fn on_report(&self, node: &NodeHandle, mut report: Option<FrontendReport>) {
+        let mut state = self.lock();
+        state.heights[node.replica.index()] =
+            report.as_mut().map(|it| std::mem::take(&mut it.heights)).unwrap_or_default();
+        if state.reports[node.replica.index()] == report {
+            return;
+        }
+        state.reports[node.replica.index()] = report;
+        for inbox in state.inboxes.clone().values() {
+            self.follow_nodes(&mut state, inbox);
+        }
+    }
+
+    /// A node that sends no report counts as serving all that is open at it.
+    pub(crate) fn expect_no_report(&self, node: &NodeHandle) {
+        if self.lock().reports[node.replica.index()].is_none() {
+            self.on_report(node, Some(FrontendReport::default()));
+        }
+    }
+
+    /// Tells a channel what the nodes say of it.
+    fn follow_nodes(&self, state: &mut State, inbox: &Inbox) {
+        let (channel, id, view) = (inbox.channel(), inbox.channel().id(), self.group.view());
+        let reports =
+            || view.replicas().zip(&state.reports).filter_map(|(node, report)| Some((node, report.as_ref()?)));
+        for (node, report) in reports() {
+            if let Some(consenter) = self.group.consenter(node) {
+                channel.note_reported_signer(consenter, &report.signer);
+            }
+        }
+        if let Some(chains) = &self.chains {
+            let has_it = |node: ReplicaId| state.has_opened(node, inbox);
+            let bases = reports().filter_map(|(node, report)| Some((node, *report.bases.get(id)?)));
+            let bases =
+                bases.filter(|(_, (genesis, _))| *genesis == inbox.genesis()).map(|(node, (_, base))| (node, base));
+            chains.raise_base(id, view.highest_believable(bases).unwrap_or(0));
+            // Until the channel opens, a node that lacks it neither serves nor refuses it.
+            let counted = reports().filter(|(node, _)| has_it(*node) || state.were_open.contains(id));
+            let serves = counted.map(|(node, report)| (node, has_it(node) && !report.unserved.contains(id)));
+            let is_unserved = is_unserved(view, serves);
+            if channel.set_outage(Outage::Unserved, is_unserved) && is_unserved {
+                tracing::warn!("channel {id}: too few of its nodes serve it; envelopes are refused");
+                chains.doubt();
+            }
+        }
+        if self.is_said_to_be_open(state, inbox) {
+            state.were_open.insert(id.clone());
+            channel.on_said_to_be_open();
+        }
+    }
+
+    /// What a node says of one of the channels.
+    pub(crate) fn claim(&self, node: &NodeHandle, id: &ChannelId) -> Claim {
+        let (state, at) = (self.lock(), node.replica.index());
+        let report = state.reports[at].as_ref().filter(|_| !node.is_mute.load(Ordering::Relaxed));
+        let Some(report) = report else { return Claim::Away };
+        let Some((opened, inbox)) = state.opened[at].get(id).zip(state.inboxes.get(id)) else { return Claim::Lacks };
+        match state.heights[at].get(id) {
+            None if report.unserved.contains(id) => Claim::Lacks,
+            _ if opened.genesis != inbox.genesis() => Claim::OtherChain,
+            Some(height) => Claim::Has(*height),
+            None => Claim::Had(opened.height),
+        }
+    }
+
+    /// The level that enough nodes report as in force.
+    pub(crate) fn level_in_force(&self) -> Level {
+        self.level(&self.lock())
+    }
+
+    /// The configuration in force of one of its channels.
+    pub(crate) fn config(&self, id: &ChannelId) -> Option<Arc<ChannelConfig>> {
+        Some(self.lock().inboxes.get(id)?.channel().config())
+    }
+
+    /// Records the level that a node reports as in force.
+    pub(crate) fn on_level(&self, node: &NodeHandle, level: Level) {
+        let (mut state, level) = (self.lock(), level.min(Level::HIGHEST));
+        if level > state.levels[node.replica.index()] {
+            state.levels[node.replica.index()] = level;
+            let vouched = self.level(&state);
+            state.inboxes.values().for_each(|inbox| inbox.channel().level().on_reported(vouched));
+        }
+    }
+
+    fn level(&self, state: &State) -> Level {
+        Level::vouched(self.group.view(), |replica| state.levels[replica.index()])
+    }
+
+    /// A node has pushed a block.
+    pub(crate) fn on_push(&self, node: &NodeHandle, push: Push) {
+        node.record.pushes.fetch_add(1, Ordering::Relaxed);
+        let inbox = self.lock().inboxes.get(&push.channel).cloned();
+        match inbox {
+            Some(inbox) => inbox.put(node, push),
+            // Normal for a moment after a channel was removed here; otherwise a block that was not requested.
+            None => node.record.complain(Misbehaviour::BeyondCredit, &format!("channel {}", push.channel)),
+        }
+    }
+
+    fn is_said_to_be_open(&self, state: &State, inbox: &Inbox) -> bool {
+        let says_so = |replica: &ReplicaId| state.has_opened(*replica, inbox);
+        let has_reported = |replica: &ReplicaId| state.reports[replica.index()].is_some();
+        let voters: Voters = self.group.view().replicas().filter(says_so).filter(has_reported).collect();
+        self.group.view().is_any_correct(voters)
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

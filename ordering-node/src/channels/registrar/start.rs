@@ -1,0 +1,175 @@
+//! Starts the registrar of a node or of a standalone frontend, and stops the latter.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, OnceLock};
+use std::time::Duration;
+
+use bytes::Bytes;
+use channel_life::life::{Life, Scope};
+use fabric_proto::ChannelId;
+use mod_smart::Limits;
+use ordering_frontend::channels::Channels;
+use ordering_frontend::identity::signing::SigningIdentity;
+use ordering_frontend::links::router::Router;
+use replica_host::mesh::MeshAcceptor;
+use replica_host::settings::GroupSettings;
+use replica_host::tls::identity::TlsIdentity;
+
+use super::fitness::TlsKeys;
+use super::hosting::{Hosting, HostingSetup, Site};
+use super::join_block::OurKeys;
+use super::ledgers::{self, FolderLocks, OpenLedgers};
+use super::performer::{self, Performer, Remembered};
+use super::relays::Relays;
+use super::serving::{self, Judges};
+use super::sources::Puller;
+use super::store::JoinStore;
+use super::{Entry, Inner, JOINED, Registrar, RegistrarSetup, trial};
+use crate::config::GroupLife;
+
+/// What the registrar of a standalone frontend begins with.
+pub(crate) struct FrontendSetup {
+    /// For all but the ledgers.
+    pub dir: PathBuf,
+    pub ledgers_dir: PathBuf,
+    pub identity: Option<Arc<SigningIdentity>>,
+    /// Shown to the nodes.
+    pub tls: TlsIdentity,
+    pub addresses: BTreeMap<String, String>,
+    pub settings: GroupSettings,
+    pub channels: Channels,
+    pub router: Arc<Router>,
+    /// The join blocks that its configuration names.
+    pub configured: BTreeMap<ChannelId, Bytes>,
+}
+
+/// What any registrar begins with.
+struct Parts {
+    scope: Scope,
+    data_dir: PathBuf,
+    ledgers_dir: PathBuf,
+    keys: OurKeys,
+    /// What the listener for clients shows.
+    tls: Option<TlsIdentity>,
+    channels: Channels,
+    site: Site,
+    hosting: Option<HostingSetup>,
+    configured: BTreeMap<ChannelId, Bytes>,
+}
+
+impl Registrar {
+    /// Resumes what was joined before: each group once, with all its channels, then the followed channels.
+    ///
+    /// # Errors
+    /// The data folder cannot be used. A single channel that cannot be taken up is reported and shown as failed.
+    pub(crate) async fn resume(setup: RegistrarSetup, life: GroupLife) -> anyhow::Result<Self> {
+        let RegistrarSetup { data_dir, tls_key, tls, channels, hosting } = setup;
+        let parts = Parts {
+            scope: if life.serves_followed && hosting.router.is_some() { Scope::Followed } else { Scope::Ordered },
+            ledgers_dir: data_dir.join("ledger"),
+            data_dir,
+            keys: OurKeys { identity: Some(Arc::clone(&hosting.identity)), may_vote: true, tls: tls_key },
+            tls,
+            channels,
+            site: Site::of(&hosting),
+            hosting: Some(hosting),
+            configured: BTreeMap::new(),
+        };
+        parts.start(life).await
+    }
+
+    /// The same for a standalone frontend.
+    pub(crate) async fn resume_frontend(setup: FrontendSetup, life: GroupLife) -> anyhow::Result<Self> {
+        let parts = Parts {
+            scope: Scope::Frontend,
+            site: Site {
+                mesh_identity: setup.tls,
+                addresses: setup.addresses,
+                dir: setup.dir.join("groups"),
+                journal_dir: None,
+                limits: Limits::default(),
+                settings: setup.settings,
+                mesh_door: MeshAcceptor::new(),
+                router: Some(setup.router),
+            },
+            data_dir: setup.dir,
+            ledgers_dir: setup.ledgers_dir,
+            keys: OurKeys { identity: setup.identity, may_vote: false, tls: None },
+            tls: None,
+            channels: setup.channels,
+            hosting: None,
+            configured: setup.configured,
+        };
+        parts.start(life).await
+    }
+
+    /// Has an administrator joined this channel at the registrar with this folder, or begun to remove it?
+    pub(crate) fn has_stored(dir: &Path, id: &ChannelId) -> bool {
+        JoinStore::has(&dir.join(JOINED), id)
+    }
+
+    /// Ends all work of a standalone frontend, and waits a moment for its folder to be free.
+    pub(crate) async fn stop_frontend(self) {
+        let Self(inner) = self;
+        // Events that are still on their way find no channel.
+        *inner.life.lock().await = Life::new(Duration::MAX, inner.scope);
+        inner.entries().clear();
+        inner.hosting.relays.stop().await;
+        let store = Arc::downgrade(&inner.store);
+        drop(inner);
+        let released = async {
+            while store.strong_count() > 0 {
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
+        };
+        _ = tokio::time::timeout(RELEASED_WITHIN, released).await;
+    }
+}
+
+impl Parts {
+    async fn start(self, life: GroupLife) -> anyhow::Result<Registrar> {
+        let Self { scope, data_dir, ledgers_dir, keys, tls, channels, site, hosting, configured } = self;
+        let listener = tls.as_ref().and_then(|tls| tls.spki().ok()).map(|key| key.der().clone());
+        let cluster = keys.tls.as_ref().map(|key| key.spki_der().to_vec().into());
+        let puller = Puller::new(keys.identity.clone(), &site.mesh_identity, tls.as_ref());
+        let (store, mut joins) = JoinStore::open(&data_dir.join(JOINED))?;
+        joins.joined.extend(configured.clone());
+        let (store, router) = (Arc::new(store.with_configured(configured)), site.router.clone().unwrap_or_default());
+        let relays = Relays::new(channels.clone(), site.mesh_identity.clone(), site.addresses.clone(), router);
+        let inner = Arc::new(Inner {
+            scope,
+            data_dir,
+            ledgers_dir,
+            keys,
+            tls_keys: TlsKeys::new(site.mesh_identity.clone(), cluster.or(listener)),
+            puller: if scope == Scope::Ordered { puller } else { puller.asking_consenters(site.addresses.clone()) },
+            channels,
+            hosting: Hosting::new(site, hosting, life, Arc::clone(&store), relays),
+            store,
+            remembered: Remembered::default(),
+            lanes: trial::Lanes::default(),
+            entries: Mutex::default(),
+            took_over_in: OnceLock::new(),
+            life: Arc::new(tokio::sync::Mutex::new(Life::new(life.rest_time, scope))),
+            folders: FolderLocks::default(),
+            open_ledgers: OpenLedgers::default(),
+            judges: Judges::new(),
+        });
+        let weak = || Arc::downgrade(&inner);
+        inner.hosting.own_node.get_or_init(|| trial::own_node(weak()));
+        let (asked, is_expected) = (weak(), move |entry: &Entry| scope != Scope::Ordered || entry.is_expected());
+        inner.channels.set_expected(move |name| {
+            asked.upgrade().is_some_and(|inner| inner.entries().get(name).is_some_and(is_expected))
+        });
+        Performer::new(&inner, &mut *inner.life.lock().await).start(joins).await?;
+        inner.judges.resume(inner.joined());
+        tokio::spawn(serving::watch(weak()));
+        tokio::spawn(performer::tick(weak(), life.rest_time));
+        tokio::spawn(ledgers::watch(weak(), life));
+        Ok(Registrar(inner))
+    }
+}
+
+/// A repair, or a connection to the status socket, may hold the registrar for longer.
+const RELEASED_WITHIN: Duration = Duration::from_secs(2);

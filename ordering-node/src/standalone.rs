@@ -1,0 +1,267 @@
+//! Starts a standalone frontend: a node that follows its channels, serves their clients, and never votes.
+
+pub mod config;
+mod configured;
+mod error;
+mod listeners;
+mod repair;
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+use ordering_frontend::api::service::{Service, ServiceLimits};
+use ordering_frontend::audit;
+use ordering_frontend::channels::Channels;
+use ordering_frontend::extras::{Extras, ExtrasGuard};
+use ordering_frontend::identity::signing::SigningKey;
+use ordering_frontend::identity::token::TokenKey;
+use ordering_frontend::links::frontend::FrontendHandle;
+use ordering_frontend::links::router::Router;
+use ordering_frontend::process::status::Counters;
+use ordering_frontend::release::{Stamp, is_unknown_format};
+use replica_host::mesh::MeshAcceptor;
+use replica_host::stages;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use self::config::{ListenerSettings, Options, Settings, SettingsError};
+pub use self::error::StandaloneError;
+use self::error::other;
+use self::listeners::{Listener, Socket, bind_unix};
+use crate::channels::registrar::{FrontendSetup, Registrar};
+use crate::config::{CERTIFICATE_EXPIRY_WARNING, GroupLife, Participation};
+use crate::fault::is_of_later_release;
+use crate::node::services::Services;
+use crate::operations::disk_space::Disks;
+use crate::operations::status::NodeStatus;
+use crate::operations::{FixedLogSpec, LogSpec, WatchedCertificate, prune};
+
+/// A running standalone frontend.
+pub struct Standalone {
+    registrar: Registrar,
+    /// Signs the results of config updates.
+    key: Option<Arc<SigningKey>>,
+    addresses: Vec<SocketAddr>,
+    sockets: Vec<PathBuf>,
+    tasks: TaskTracker,
+    stop: CancellationToken,
+    extras: ExtrasGuard,
+}
+
+/// A standalone frontend before it starts.
+#[must_use]
+pub struct StandaloneBuilder {
+    settings: Settings,
+    extras: Extras,
+    options: Options,
+    log: Arc<dyn LogSpec>,
+}
+
+impl StandaloneBuilder {
+    /// A frontend with these settings, without an audit log or traces.
+    pub fn new(settings: Settings) -> Self {
+        Self {
+            settings,
+            extras: Extras::default(),
+            options: Options::default(),
+            log: Arc::new(FixedLogSpec(String::new())),
+        }
+    }
+
+    /// The frontend that a TOML file describes. The settings of traces come from the environment.
+    ///
+    /// # Errors
+    /// [`SettingsError`]: what is wrong, and in which file.
+    pub fn from_toml(path: &Path) -> Result<Self, SettingsError> {
+        Settings::load_to_start(path).map(|(settings, extras, options)| Self { extras, options, ..Self::new(settings) })
+    }
+
+    /// Keeps this audit log and exports these traces, whatever a file has said. Signature tables that are off stay off.
+    pub fn with_extras(self, extras: Extras) -> Self {
+        Self { extras: extras.replacing(&self.extras), ..self }
+    }
+
+    /// Serves this as `/logspec`. Without it, the frontend refuses to change its log levels.
+    pub fn with_log(self, log: Arc<dyn LogSpec>) -> Self {
+        Self { log, ..self }
+    }
+
+    /// Opens the ledgers, begins to connect to the nodes, and listens.
+    ///
+    /// # Errors
+    /// [`StandaloneError`]; nothing runs then.
+    #[inline(never)]
+    pub fn start(self) -> BoxFuture<'static, Result<Standalone, StandaloneError>> {
+        // Boxed, or each program would compile much of the node a second time.
+        Box::pin(Standalone::open(self))
+    }
+}
+
+impl Standalone {
+    #[doc(hidden)]
+    #[deprecated(since = "0.2.0", note = "use `StandaloneBuilder::start`")]
+    pub async fn start(settings: Settings) -> Result<Self, StandaloneError> {
+        StandaloneBuilder::new(settings).start().await
+    }
+
+    #[doc(hidden)]
+    #[deprecated(since = "0.2.0", note = "use `StandaloneBuilder::start`")]
+    pub async fn start_with_extras(settings: Settings, extras: Extras) -> Result<Self, StandaloneError> {
+        StandaloneBuilder::new(settings).with_extras(extras).start().await
+    }
+
+    async fn open(builder: StandaloneBuilder) -> Result<Self, StandaloneError> {
+        let StandaloneBuilder { settings, extras, options, log } = builder;
+        if !settings.stage_times {
+            stages::switch_off();
+        }
+        if settings.stage_times_exact {
+            stages::time_every_visit();
+        }
+        let ((channels, extras), router) = (Channels::with_extras(&extras)?, Arc::new(Router::new()));
+        let mut running = Self {
+            registrar: registrar(&settings, options.life, channels.clone(), Arc::clone(&router)).await?,
+            key: settings.msp.as_ref().map(|msp| Arc::clone(msp.identity().key())),
+            addresses: Vec::new(),
+            sockets: Vec::new(),
+            tasks: TaskTracker::new(),
+            stop: CancellationToken::new(),
+            extras,
+        };
+        if let Err(error) = running.serve((settings, options), (channels, router), log).await {
+            running.stop().await;
+            return Err(error);
+        }
+        Ok(running)
+    }
+
+    /// The TCP addresses that are listened on, in the order of the configuration.
+    #[must_use]
+    pub fn addresses(&self) -> &[SocketAddr] {
+        &self.addresses
+    }
+
+    /// The frontends, one for each ordering group.
+    #[must_use]
+    pub fn frontends(&self) -> Vec<FrontendHandle> {
+        self.registrar.relays()
+    }
+
+    /// Ends everything and waits for it.
+    pub async fn stop(self) {
+        self.stop.cancel();
+        self.registrar.stop_frontend().await;
+        self.tasks.close();
+        self.tasks.wait().await;
+        drop(tokio::task::spawn_blocking(move || drop(self.extras)).await);
+        if let Some(key) = self.key {
+            drop(tokio::task::spawn_blocking(move || key.token().map(TokenKey::close)).await);
+        }
+        for socket in &self.sockets {
+            // A socket that is gone already is as good.
+            let _ = std::fs::remove_file(socket);
+        }
+    }
+
+    /// Serves clients and the operator.
+    async fn serve(
+        &mut self,
+        (settings, mut options): (Settings, Options),
+        (channels, router): (Channels, Arc<Router>),
+        log: Arc<dyn LogSpec>,
+    ) -> Result<(), StandaloneError> {
+        let (counters, certificates) = (Arc::new(Counters::default()), watched_certificates(&settings));
+        let limits = ServiceLimits::for_connections(settings.connections_max);
+        let mut service = Service::with_limits(channels.clone(), router, counters.clone(), limits)
+            .authenticating(settings.authentication);
+        match settings.msp {
+            Some(msp) => service = service.signing_with(Arc::new(msp.identity().clone())),
+            None => tracing::warn!(
+                "config updates are refused: the configuration has no [msp] to sign their results with. Nor can blocks \
+                 be pulled, which a frontend needs after it has missed a change of the nodes"
+            ),
+        }
+        for listener in settings.listeners {
+            let listener = Listener::bind(listener, &mut options.sockets, &channels).await?;
+            match &listener.socket {
+                Socket::Unix(path, _) => self.sockets.push(path.clone()),
+                Socket::Tcp(address, _) => self.addresses.push(*address),
+            }
+            self.tasks.spawn(listener.serve(service.clone(), self.stop.clone()));
+        }
+        self.spawn(Disks(vec![settings.data_dir.clone()]).watch(channels.room().clone()));
+        let services = Services {
+            admin: options.admin,
+            participation: Participation::default(),
+            operations: options.operations,
+            metrics: options.metrics,
+            certificate_expiry_warning: CERTIFICATE_EXPIRY_WARNING,
+            data_dir: settings.data_dir,
+            journal_dir: None,
+        };
+        let commands = audit::http::commands(prune::routes(self.registrar.clone()), channels.audit().cloned());
+        let (registrar, mesh_door) = (self.registrar.clone(), MeshAcceptor::new());
+        let status = NodeStatus { channels, counters, registrar, mesh_door, listeners: Vec::new() };
+        let observer = services.start((status, service), certificates, log, &self.stop).await.map_err(other)?;
+        if let Some(path) = settings.status_socket {
+            self.spawn(Arc::clone(&observer).serve_status(bind_unix(&path, None)?, commands));
+            self.sockets.push(path);
+        }
+        // A frontend whose handle is dropped goes on.
+        self.spawn(async move {
+            let _observer = observer;
+            std::future::pending().await
+        });
+        Ok(())
+    }
+
+    fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
+        self.tasks.spawn(self.stop.clone().run_until_cancelled_owned(work));
+    }
+}
+
+/// Takes up what an administrator has joined, and what the configuration names besides.
+async fn registrar(
+    settings: &Settings,
+    life: GroupLife,
+    channels: Channels,
+    router: Arc<Router>,
+) -> Result<Registrar, StandaloneError> {
+    let (stamp, dir) = (Stamp::read(&settings.data_dir)?, configured::own_dir(settings));
+    let mut configured = BTreeMap::new();
+    for (id, channel) in settings.channels.iter().filter(|(id, _)| !Registrar::has_stored(&dir, id)) {
+        match configured::prepare(settings, id, &channel.genesis).await {
+            Err(error) if is_unknown_format(&error) => {
+                return Err(other(anyhow::anyhow!("{}: {error}", stamp.advice())));
+            }
+            block => configured.insert(id.clone(), block?),
+        };
+    }
+    let setup = FrontendSetup {
+        dir,
+        ledgers_dir: configured::ledgers_dir(settings),
+        identity: settings.msp.as_ref().map(|msp| Arc::new(msp.identity().clone())),
+        tls: settings.identity.clone(),
+        addresses: settings.addresses.clone(),
+        settings: settings.ordering.clone(),
+        channels,
+        router,
+        configured,
+    };
+    let advise = |error: anyhow::Error| if is_of_later_release(&error) { error.context(stamp.advice()) } else { error };
+    Registrar::resume_frontend(setup, life).await.inspect(|_| stamp.renew()).map_err(advise).map_err(other)
+}
+
+/// One that TLS takes and Fabric's rules do not is left out.
+fn watched_certificates(settings: &Settings) -> Vec<WatchedCertificate> {
+    let signing = settings.msp.iter().map(|msp| WatchedCertificate::new("signing", msp.identity().certificate().der()));
+    let shown = settings.listeners.iter().filter_map(|listener| match listener {
+        ListenerSettings::Tls { identity, .. } => WatchedCertificate::new("tls", identity.certificate()).ok(),
+        ListenerSettings::Unix(_) | ListenerSettings::Plain(_) => None,
+    });
+    let own = signing.chain([WatchedCertificate::new("cluster", settings.identity.certificate())]).flatten();
+    own.chain(shown.min_by_key(|certificate| certificate.not_after_unix_s)).collect()
+}

@@ -1,0 +1,93 @@
+//! Prepares the ledger of a channel that the configuration file names.
+//!
+//! The file may name another block at each start, so that is compared with the ledger every time.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::ensure;
+use block_store::ledger::{Ledger, LedgerError};
+use bytes::Bytes;
+use fabric_proto::ChannelId;
+use fabric_proto::common::Block;
+use prost::Message as _;
+use replica_host::disk::{DirDisk, Disk as _};
+
+use super::config::Settings;
+use super::error::{StandaloneError, other};
+use super::repair::repair;
+
+/// Where the ledgers are.
+pub(super) fn ledgers_dir(settings: &Settings) -> PathBuf {
+    settings.data_dir.join("channels")
+}
+
+/// Where all else is. No name in the data folder is one that a node uses.
+pub(super) fn own_dir(settings: &Settings) -> PathBuf {
+    settings.data_dir.join("frontend")
+}
+
+/// Returns the block to join with.
+pub(super) async fn prepare(settings: &Settings, id: &ChannelId, block: &Bytes) -> Result<Bytes, StandaloneError> {
+    let dir = ledgers_dir(settings).join(id.as_str());
+    let failed = |source| {
+        if matches!(source, LedgerError::Fork { .. }) {
+            tracing::error!(
+                "channel {id}: the block in [[channel]] is not of the chain in {}. Name the right block; if the channel \
+                 was made anew, delete that folder",
+                dir.display()
+            );
+        }
+        StandaloneError::Ledger { channel: id.clone(), source }
+    };
+    let number = Block::decode(block.clone()).map_err(other)?.header.unwrap_or_default().number;
+    let ledger = Ledger::open_mending(&dir).map_err(failed)?;
+    let noted = note_onboarding(&own_dir(settings).join("onboarding"), id, number, ledger.height());
+    noted.map_err(|error| other(error.context(format!("channel {id}: {}", dir.display()))))?;
+    if number == 0 || number < ledger.height() {
+        // Accepted again if it is the same block; a fork otherwise.
+        ledger.append(number, block.clone()).map_err(failed)?;
+    }
+    if number == 0 && ledger.lost().first().is_some_and(|run| run.start == 0) {
+        ledger.mend(std::slice::from_ref(block)).map_err(failed)?;
+    }
+    repair(id, &ledger, settings).await;
+    // Copies of one block may differ in their metadata.
+    Ok(ledger.read(number).ok().flatten().map_or_else(|| block.clone(), |stored| stored.encoded()))
+}
+
+/// Only the join block vouches for what is pulled below it. So a note keeps an earlier block from taking its place before
+/// the ledger has reached it. The note holds the height at which the pulling began, and the number of the join block.
+fn note_onboarding(dir: &Path, id: &ChannelId, number: u64, height: u64) -> anyhow::Result<()> {
+    let text = std::fs::read_to_string(dir.join(id.as_str())).unwrap_or_default();
+    let noted = text.trim().split_once(' ').and_then(|(from, to)| from.parse::<u64>().ok().zip(to.parse::<u64>().ok()));
+    let unproven = noted.filter(|(from, to)| height != *from && (1..=*to).contains(&height));
+    if let Some((_, to)) = unproven {
+        ensure!(
+            number >= height,
+            "only block {to} vouches for its newest blocks: name that one or a later one, or delete this folder"
+        );
+    }
+    if number > 0 && number >= height {
+        let from = unproven.map_or(height, |(from, _)| from);
+        DirDisk::open(dir)?.replace(id.as_str(), "NEW", format!("{from} {number}\n").as_bytes())?;
+    } else if noted.is_some() {
+        std::fs::remove_file(dir.join(id.as_str()))?;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_earlier_block_replaces_the_join_block_only_while_nothing_rests_on_that() {
+        let goes_back_at = |height| {
+            let (dir, id) = (tempfile::tempdir().unwrap(), ChannelId::new("ch").unwrap());
+            note_onboarding(dir.path(), &id, 9, 3).unwrap();
+            note_onboarding(dir.path(), &id, 0, height).is_ok()
+        };
+        assert_eq!([0, 2, 3, 4, 9, 10].map(goes_back_at), [true, false, true, false, false, true]);
+    }
+}

@@ -1,0 +1,109 @@
+//! The sockets on which a standalone frontend serves clients.
+
+use std::collections::BTreeMap;
+use std::fs::Permissions;
+use std::io;
+use std::net::SocketAddr;
+use std::os::unix::fs::{FileTypeExt as _, PermissionsExt as _};
+use std::os::unix::net::UnixStream as BlockingUnixStream;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use ordering_frontend::api::service::Service;
+use ordering_frontend::api::tls_clients::{CertificateBinding, serve_tls, serve_unix_tls};
+use ordering_frontend::channels::Channels;
+use ordering_frontend::identity::client_chains;
+use replica_host::tls::{ALPN_GRPC, ClientAuth, TlsError, TrustedClients, server_config};
+use tokio::net::{TcpListener, UnixListener, UnixSocket};
+use tokio_util::sync::CancellationToken;
+
+use super::config::{ListenerSettings, ServerTls, SocketOptions};
+use super::error::StandaloneError;
+
+/// A bound listener.
+pub(super) struct Listener {
+    pub(super) socket: Socket,
+    tls: Option<(Arc<rustls::ServerConfig>, CertificateBinding)>,
+}
+
+pub(super) enum Socket {
+    Unix(PathBuf, UnixListener),
+    Tcp(SocketAddr, TcpListener),
+}
+
+impl Listener {
+    pub(super) async fn bind(
+        settings: ListenerSettings,
+        options: &mut BTreeMap<PathBuf, SocketOptions>,
+        channels: &Channels,
+    ) -> Result<Self, StandaloneError> {
+        let (socket, tls) = match settings {
+            ListenerSettings::Unix(path) => {
+                let SocketOptions { mode, tls } = options.remove(&path).unwrap_or_default();
+                (Socket::Unix(path.clone(), bind_unix(&path, mode)?), tls)
+            }
+            ListenerSettings::Plain(address) => (bind_tcp(address).await?, None),
+            ListenerSettings::Tls { address, identity, client_authorities } => {
+                (bind_tcp(address).await?, Some(ServerTls { identity, client_authorities }))
+            }
+        };
+        Ok(Self { socket, tls: tls.map(|tls| security(tls, channels)).transpose()? })
+    }
+
+    pub(super) async fn serve(self, service: Service, stop: CancellationToken) {
+        match (self.socket, self.tls) {
+            (Socket::Unix(path, listener), None) => {
+                tracing::info!("clients are served on {}", path.display());
+                service.serve_unix(listener, stop).await;
+            }
+            (Socket::Unix(path, listener), Some((config, binding))) => {
+                tracing::info!("clients are served on {}, with TLS", path.display());
+                serve_unix_tls(&service, listener, config, binding, stop).await;
+            }
+            (Socket::Tcp(address, listener), None) => {
+                tracing::info!("clients are served on {address}, without TLS");
+                service.serve_tcp(listener, stop).await;
+            }
+            (Socket::Tcp(address, listener), Some((config, binding))) => {
+                tracing::info!("clients are served on {address}, with TLS");
+                serve_tls(&service, listener, config, binding, stop).await;
+            }
+        }
+    }
+}
+
+/// Required certificates may be of any organization of the channels (docs/fabric-contract.md#transport).
+fn security(tls: ServerTls, channels: &Channels) -> Result<(Arc<rustls::ServerConfig>, CertificateBinding), TlsError> {
+    let (client_auth, binding) = match tls.client_authorities {
+        None => (ClientAuth::Requested, CertificateBinding::NotRequired),
+        Some(more) => {
+            let trusted = TrustedClients::following(channels.clone(), more)?.verifying_with(client_chains::as_fabric);
+            (ClientAuth::Required(Arc::new(trusted)), CertificateBinding::Required)
+        }
+    };
+    Ok((server_config(&tls.identity, &[ALPN_GRPC], client_auth)?, binding))
+}
+
+async fn bind_tcp(address: SocketAddr) -> Result<Socket, StandaloneError> {
+    let bound = TcpListener::bind(address).await.and_then(|listener| Ok(Socket::Tcp(listener.local_addr()?, listener)));
+    bound.map_err(|source| StandaloneError::Listen { address: address.to_string(), source })
+}
+
+/// Binds a Unix socket. A stale socket that refuses connections is removed first; a live one, or any other file, is
+/// left alone.
+pub(super) fn bind_unix(path: &Path, mode: Option<u32>) -> Result<UnixListener, StandaloneError> {
+    let failed = |source| StandaloneError::Listen { address: path.display().to_string(), source };
+    let is_socket = std::fs::symlink_metadata(path).is_ok_and(|file| file.file_type().is_socket());
+    let is_dead = || BlockingUnixStream::connect(path).is_err_and(|e| e.kind() == io::ErrorKind::ConnectionRefused);
+    if is_socket && is_dead() {
+        std::fs::remove_file(path).map_err(failed)?;
+    }
+    let Some(mode) = mode else { return UnixListener::bind(path).map_err(failed) };
+    // Nobody can connect before it listens, so nobody gets in under the earlier mode.
+    let socket = UnixSocket::new_stream().map_err(failed)?;
+    socket.bind(path).and_then(|()| std::fs::set_permissions(path, Permissions::from_mode(mode))).map_err(failed)?;
+    socket.listen(BACKLOG).map_err(failed)
+}
+
+/// The most that Linux allows by default.
+const BACKLOG: u32 = 4096;

@@ -1,0 +1,94 @@
+//! The operator stops, wipes, starves and adds standalone frontends across his other procedures.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use channel_life::serving::Verdict;
+use fabric_proto::ChannelId;
+
+use super::Done;
+use crate::checkers::Violation;
+use crate::lives::node::Disk;
+use crate::lives::{FRONTENDS, World};
+use crate::queue::Place;
+
+impl World {
+    /// What happens to a frontend here lasts until he mends it, perhaps several procedures later.
+    pub(super) fn disturb_frontends(&mut self, id: &ChannelId) {
+        for place in FRONTENDS {
+            let (trouble, nodes) = (self.random.u8(..12), self.in_some_order());
+            match trouble {
+                0 | 1 => self.stop(place),
+                2 => {
+                    self.count("frontends wiped");
+                    self.stop(place);
+                    self.nodes[place].disk = Disk::default();
+                }
+                3 | 4 => self.nodes[place].cut_off_from = nodes[..self.random.usize(1..=3)].to_vec(),
+                5 => self.nodes[place].is_full = true,
+                6 => self.nodes[place].fuse = Some(self.random.u32(..6)),
+                7 => _ = self.prune(place, id),
+                _ => {}
+            }
+            let node = &self.nodes[place];
+            let state = (node.cut_off_from.clone(), node.is_full);
+            self.note(|| format!("frontend {place} is cut off from {:?}; full: {}", state.0, state.1));
+        }
+    }
+
+    /// Checks that each frontend has the newest blocks in the promised time, or says that it does not serve. Then he mends some.
+    pub(super) fn look_after_frontends(&mut self) -> Done {
+        let tips: Vec<_> = self.peers.iter().map(|(id, peer)| (id.clone(), peer.newest.tip)).collect();
+        for place in FRONTENDS {
+            // Heights cannot tell an earlier chain with the same genesis block from one that is just as long.
+            let is_truthful = |world: &mut Self| {
+                tips.iter().all(|(id, tip)| {
+                    let ledger = world.ledger(place, id);
+                    let is_level = ledger.next == tip.number + 1 || ledger.next > tip.number && ledger.has(*tip);
+                    is_level || !world.verdict(place, id).is_some_and(Verdict::takes_envelopes)
+                })
+            };
+            if !self.run_until(PROMISED, is_truthful) {
+                return Err(Violation {
+                    property: "serving",
+                    what: format!("frontend {place} serves without the newest blocks"),
+                });
+            }
+            if self.random.bool() {
+                self.mend_frontend(place)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// He copies no ledger. Afterwards it must serve every channel, and show the block of an envelope that it has taken.
+    pub(super) fn mend_frontend(&mut self, place: Place) -> Done {
+        self.note(|| format!("== frontend {place} is mended"));
+        (self.nodes[place].cut_off_from, self.nodes[place].is_full) = Default::default();
+        self.start(place);
+        for (id, join) in self.nodes[place].disk.joined.clone() {
+            let newest = self.peers.get(&id).map(|peer| Rc::clone(&peer.newest));
+            if !newest.is_some_and(|newest| newest.follows(join.tip) && self.ledger(place, &id).leads_to(&newest)) {
+                self.remove(place, &id)?;
+            }
+        }
+        let ids: Vec<_> = self.peers.keys().cloned().collect();
+        ids.iter().try_for_each(|id| self.join_existing(place, id))?;
+        let serves = |world: &mut Self| {
+            world.peers.iter().all(|(id, peer)| {
+                let has_all = world.ledger(place, id).certified().is_some_and(|block| block.tip == peer.newest.tip);
+                has_all && world.verdict(place, id) == Some(&Verdict::Serving)
+            })
+        };
+        self.wait_for("liveness", "a frontend serves its channels", serves)?;
+        if let Some(route) = self.random.choice(&ids).and_then(|id| self.relayed_route(place, id)) {
+            let sent = self.send_envelope(&route, true);
+            self.wait_for("serving", "a frontend acknowledges", |world| world.is_acknowledged(sent) == Some(true))?;
+        }
+        self.wait_until_nothing_is_owed()?;
+        self.wait_for("liveness", "a frontend has the block of its envelope", serves)?;
+        self.wait_until_ready()
+    }
+}
+
+const PROMISED: Duration = Duration::from_secs(16);
