@@ -11,6 +11,7 @@ use frontend_shim::process::standalone::StandaloneBuilder;
 use frontend_shim::process::status;
 use mimalloc::MiMalloc;
 use ordering_node::operations::LogSpec;
+use ordering_node::stop_signals::ignore_other_signals;
 use replica_host::net::descriptors;
 use tokio::signal::unix::{SignalKind, signal};
 use tracing::level_filters::LevelFilter;
@@ -79,6 +80,7 @@ async fn run(config: PathBuf) -> anyhow::Result<()> {
     log.init();
     let frontend = StandaloneBuilder::from_toml(&config)?.with_log(Arc::new(Levels { spec, adjust }));
     let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
+    ignore_other_signals()?;
     descriptors::raise_limit();
     let running = frontend.start().await?;
     tokio::select! {

@@ -8,6 +8,7 @@ pub mod deliver;
 mod grpc_frame;
 mod handshakes;
 pub mod received;
+mod refusals;
 pub mod service;
 mod throttle;
 pub mod tls_clients;

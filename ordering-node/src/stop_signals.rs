@@ -49,3 +49,16 @@ impl StopSignals {
         }
     }
 }
+
+/// Keeps signals that a Go program ignores from ending this process, for good. A write beyond the file size limit then fails as
+/// on a full disk. Must be called inside a tokio runtime.
+///
+/// # Errors
+/// The system does not let this process listen.
+pub fn ignore_other_signals() -> anyhow::Result<()> {
+    use nix::sys::signal::Signal::{SIGALRM, SIGIO, SIGUSR1, SIGUSR2, SIGVTALRM, SIGXCPU, SIGXFSZ};
+    for ignored in [SIGUSR1, SIGUSR2, SIGALRM, SIGVTALRM, SIGIO, SIGXCPU, SIGXFSZ] {
+        drop(signal(SignalKind::from_raw(ignored as i32)).context("cannot listen for signals")?);
+    }
+    Ok(())
+}

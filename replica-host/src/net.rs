@@ -5,3 +5,5 @@ pub mod directory;
 pub mod framing;
 pub mod listener;
 pub mod outbox;
+#[doc(hidden)]
+pub mod tcp;

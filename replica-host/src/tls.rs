@@ -148,8 +148,7 @@ pub async fn dial_via(
 ) -> Result<tokio_rustls::client::TlsStream<TcpStream>, TlsError> {
     let name = server_name(address)?;
     let connecting = async {
-        let stream = TcpStream::connect(dialled).await?;
-        stream.set_nodelay(true)?;
+        let stream = crate::net::tcp::connect(dialled).await?;
         tokio_rustls::TlsConnector::from(config).connect(name, stream).await.map_err(told_apart)
     };
     tokio::time::timeout(HANDSHAKE_TIMEOUT, connecting).await.map_err(|_| TlsError::TimedOut)?
@@ -203,7 +202,9 @@ fn server_name(address: &str) -> Result<ServerName<'static>, TlsError> {
     let (host, port) = address.rsplit_once(':').ok_or_else(wrong)?;
     port.parse::<u16>().map_err(|_| wrong())?;
     let host = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
-    ServerName::try_from(host.to_owned()).map_err(|_| wrong())
+    // Go dials a name whose last label is a number, which rustls cannot send. A pinned key needs no name.
+    let unnamed = |_| ServerName::try_from(format!("{host}.x")).map(|_| std::net::Ipv4Addr::UNSPECIFIED.into());
+    ServerName::try_from(host.to_owned()).or_else(unnamed).map_err(|_| wrong())
 }
 
 /// tokio-rustls wraps rustls errors in I/O errors. The log should show which kind it is.

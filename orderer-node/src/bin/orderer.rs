@@ -41,7 +41,11 @@ enum Command {
 }
 
 fn main() -> ExitCode {
-    let ended = match Arguments::parse().command.unwrap_or(Command::Start) {
+    let command = Arguments::parse().command.unwrap_or(Command::Start);
+    // A collector that reads the log in this format would drop any other line.
+    let format =
+        std::env::var("FABRIC_LOGGING_FORMAT").ok().filter(|it| matches!(command, Command::Start) && !it.is_empty());
+    let ended = match command {
         Command::Version => {
             println!("{}", version::describe());
             Ok(())
@@ -57,7 +61,10 @@ fn main() -> ExitCode {
     match ended {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            eprintln!("orderer: {}", error_text::describe(&error));
+            let line = format!("orderer: {}", error_text::describe(&error));
+            if format.is_none_or(|format| logging::in_format(&format, || tracing::error!("{line}")).is_err()) {
+                eprintln!("{line}");
+            }
             ExitCode::FAILURE
         }
     }

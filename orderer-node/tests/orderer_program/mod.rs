@@ -52,6 +52,11 @@ fn what_keeps_it_from_starting_is_the_last_line() {
     let expected = format!("orderer: {file}: General.LocalMSPDir is not set, and its default is {msp:?}, which cannot");
     assert_eq!((code, last.starts_with(&expected), last.matches("No such file").count()), (Some(1), true, 1), "{text}");
 
+    let as_json = [("FABRIC_LOGGING_FORMAT", "json"), ("FABRIC_LOGGING_SPEC", "fatal")];
+    let (_, text) = told(&orderer(dir.path(), &[], &as_json).output().unwrap());
+    let line: serde_json::Value = serde_json::from_str(text.lines().last().unwrap()).unwrap();
+    assert_eq!((&line["level"], &line["msg"]), (&"error".into(), &last.into()));
+
     assert_eq!(told(&orderer(dir.path(), &["stop"], &[]).output().unwrap()).0, Some(2));
 }
 
@@ -93,7 +98,7 @@ fn it_serves_from_file_and_environment_until_it_is_told_to_stop() {
         "{seen:#?}"
     );
 
-    tell(&node, Signal::SIGUSR1);
+    [Signal::SIGUSR2, Signal::SIGALRM, Signal::SIGUSR1].into_iter().for_each(|signal| tell(&node, signal));
     // Another task logs when the certificates expire, before or after the line above.
     let answer = lines.find(|line| !line.contains("certificate will expire on")).unwrap();
     assert!(answer.contains("Received signal: 10 (SIGUSR1)"), "{answer}");

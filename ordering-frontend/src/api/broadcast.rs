@@ -36,7 +36,7 @@ use tokio::time::{Instant, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
 
 use self::in_order::InOrder;
-use self::validator::{Job, Validation, Validator};
+use self::validator::{Job, Validation, Validator, refused};
 use crate::admission::authentication::{Authentication, Clock, Timing};
 use crate::admission::batch_queue::BatchQueue;
 pub use crate::admission::order::{Order, Submit, SubmitError};
@@ -44,6 +44,7 @@ use crate::admission::pool::ValidationPool;
 use crate::admission::update_tracker::UpdateTracker;
 use crate::admission::{Admissible, Admitted, Judged, Refusal, Signer};
 use crate::api::received::{Authorisation, Received, UnderWay};
+use crate::api::refusals::RefusalLog;
 use crate::audit::{Answer, AuditLog, Call, Caller, Entry};
 use crate::channels::Channels;
 use crate::channels::traffic::{BroadcastTimes, CountedWith, Counters};
@@ -64,6 +65,9 @@ pub struct BroadcastHandler {
     long: Lane,
     updates: UpdateTracker,
     timing: Timing,
+    refusals: Arc<RefusalLog>,
+    /// The address of the connection that this clone serves.
+    client: Arc<str>,
 }
 
 /// A pool with the queue of one handler, whose envelopes are all validated by the same rules.
@@ -86,7 +90,12 @@ impl BroadcastHandler {
         let updates = UpdateTracker::new(submit.clone());
         let (ordinary, long) = (ValidationPool::start().into(), ValidationPool::start_for_long().into());
         let audit = channels.recorders().audit.clone();
-        Self { channels, audit, submit, counters, signer: None, ordinary, long, updates, timing: Timing::default() }
+        let (timing, refusals, client) = (Timing::default(), Arc::default(), "this process".into());
+        Self { channels, audit, submit, counters, signer: None, ordinary, long, updates, timing, refusals, client }
+    }
+
+    pub(crate) fn for_client(&self, address: &str) -> Self {
+        Self { client: address.into(), ..self.clone() }
     }
 
     /// Takes configuration updates too, whose results this identity signs.
@@ -157,6 +166,7 @@ impl BroadcastHandler {
     }
 
     fn refuse_unread(&self, refusal: Refusal, trace: Traced) -> BoxFuture<'static, Validated> {
+        self.refusals.note(&self.channels, refused(&self.client, &refusal, Bytes::new()));
         let with = CountedWith::Unknown(self.counters.clone());
         let handling = Handling { with, header_type: None, times: BroadcastTimes::default(), trace };
         Box::pin(std::future::ready(Validated { verdict: Err(refusal), handling, entry: None }))
@@ -189,10 +199,12 @@ impl BroadcastHandler {
             is_audited: self.audit.is_some(),
             timing: self.timing.clone(),
             signer: self.signer.clone(),
+            refusals: Arc::clone(&self.refusals),
         };
         let began = Instant::now();
         let (lane, subject) = (self.lane(bytes.len()), trace.as_deref_mut().and_then(OpenTrace::on_ready));
-        let validating = lane.validating.run(room, Job { bytes, subject }, move |batch| validator.validate(batch));
+        let job = Job { bytes, subject, client: Arc::clone(&self.client) };
+        let validating = lane.validating.run(room, job, move |batch| validator.validate(batch));
         let counters = self.counters.clone();
         Box::pin(async move {
             let finishing = async {

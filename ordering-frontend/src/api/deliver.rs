@@ -26,7 +26,7 @@ use fabric_proto::common::Status;
 use fabric_proto::orderer::{DeliverResponse, deliver_response};
 use futures::stream::{self, Stream, StreamExt};
 use prost::Message;
-use tracing::{debug, error};
+use tracing::error;
 
 use self::access::Access;
 use self::in_flight::InFlight;
@@ -37,6 +37,7 @@ use crate::admission::authentication::{Authentication, Clock, Timing};
 use crate::admission::pool::ValidationPool;
 use crate::api::grpc_frame::frame;
 use crate::api::received::{Authorisation, Received};
+use crate::api::refusals::{RefusalLog, Refused};
 use crate::channels::Channels;
 use crate::channels::traffic::{CountedRequest, CountedWith, Counters};
 
@@ -47,12 +48,13 @@ pub struct DeliverHandler {
     counters: Arc<Counters>,
     pool: ValidationPool,
     timing: Timing,
+    refusals: Arc<RefusalLog>,
 }
 
 impl DeliverHandler {
     /// A handler for these channels' blocks. `pool` evaluates the Readers policy.
     pub(crate) fn new(channels: Channels, counters: Arc<Counters>, pool: ValidationPool) -> Self {
-        Self { channels, counters, pool, timing: Timing::default() }
+        Self { channels, counters, pool, timing: Timing::default(), refusals: Arc::default() }
     }
 
     /// Validates requests and their creators by these rules.
@@ -110,8 +112,18 @@ impl DeliverHandler {
         stream::unfold(session, async |mut session| session.next().await.map(|item| (item, session)))
     }
 
+    async fn begin(&self, request: Received, client: &ClientConnection) -> Result<BlockRange, Status> {
+        let bytes = if let Received::Whole(bytes, _) = &request { bytes.clone() } else { Bytes::new() };
+        self.check(request, client).await.map_err(|reject| {
+            let (what, status) = ("a deliver request", reject.status());
+            self.refusals
+                .note(&self.channels, Refused { what, client: &client.address, status, why: &reject, request: bytes });
+            status
+        })
+    }
+
     /// Everything that is checked before the first block is looked for.
-    async fn begin(&self, request: Received, client: &ClientConnection) -> Result<BlockRange, RequestReject> {
+    async fn check(&self, request: Received, client: &ClientConnection) -> Result<BlockRange, RequestReject> {
         let unknown = || CountedRequest::new(CountedWith::Unknown(Arc::clone(&self.counters)));
         let (request, _under_way) = match request {
             Received::Whole(request, under_way) => (request, under_way),
@@ -192,10 +204,7 @@ impl<R> Session<R> {
                         self.authorisation.on_accepted();
                         self.range = Some(range);
                     }
-                    Err(reject) => {
-                        debug!(client = %self.client.address, %reject, "refused a deliver request");
-                        return Some(Ok(self.send_status(reject.status())));
-                    }
+                    Err(status) => return Some(Ok(self.send_status(status))),
                 },
                 Some(Err(error)) => {
                     self.requests = None;

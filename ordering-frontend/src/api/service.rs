@@ -12,6 +12,7 @@
 
 mod connection;
 mod connections;
+mod deadline;
 mod health;
 mod message_room;
 mod messages;
@@ -39,6 +40,7 @@ use tonic::body::Body;
 
 pub(crate) use self::connection::Accept;
 use self::connections::{Connection, Connections, OpenStream};
+use self::deadline::Deadline;
 use self::message_room::MessageRoom;
 use self::messages::{Bounds, Messages, Useful};
 pub use self::transport::TransportLimits;
@@ -206,6 +208,11 @@ impl Service {
         };
         let counts = self.counters.calls_of(method);
         let mut call = CountedCall::begin(Arc::clone(&counts));
+        let deadline = Deadline::of(request.headers());
+        if deadline.has_passed() {
+            call.end(tonic::Code::DeadlineExceeded);
+            return Ok(deadline::exceeded().into_http());
+        }
         let Some(stream) = self.connections.open_stream(Arc::clone(&connection)).await else {
             call.end(tonic::Code::Unavailable);
             return Ok(tonic::Status::unavailable("too many streams are open").into_http());
@@ -238,19 +245,28 @@ impl Service {
                 });
                 let first = timeout(HEADERS_WAIT_MAX, Stage::Admission.follow(first)).await.unwrap_or_default();
                 let answers = futures::stream::iter(first).chain(answers).inspect_ok(count_sent);
-                stream_response(Stage::Admission.follow_stream(coalesce(answers)), stream, call)
+                stream_response(Stage::Admission.follow_stream(coalesce(answers)), stream, call, deadline)
             }
             Method::Deliver => {
                 let client = ClientConnection::clone(&client);
                 let blocks =
                     self.deliver.answer_received(messages, client, authorisation, Portions::PiecesUnderPressure);
-                stream_response(Stage::Deliver.follow_stream(self.transport.bound_sent(blocks, counts)), stream, call)
+                stream_response(
+                    Stage::Deliver.follow_stream(self.transport.bound_sent(blocks, counts)),
+                    stream,
+                    call,
+                    deadline,
+                )
             }
-            Method::HealthCheck => stream_response(health::check(messages).inspect_ok(count_sent), stream, call),
-            Method::HealthList => stream_response(health::list(messages).inspect_ok(count_sent), stream, call),
+            Method::HealthCheck => {
+                stream_response(health::check(messages).inspect_ok(count_sent), stream, call, deadline)
+            }
+            Method::HealthList => {
+                stream_response(health::list(messages).inspect_ok(count_sent), stream, call, deadline)
+            }
             Method::HealthWatch => {
                 let statuses = health::watch(messages, Arc::clone(&connection.watchers));
-                stream_response(statuses.inspect_ok(count_sent), stream, call)
+                stream_response(statuses.inspect_ok(count_sent), stream, call, deadline)
             }
         })
     }
@@ -279,10 +295,10 @@ fn stream_response(
     messages: impl Stream<Item = Result<Bytes, tonic::Status>> + Send + 'static,
     stream: OpenStream,
     mut call: CountedCall,
+    deadline: Deadline,
 ) -> Response {
-    let ending = futures::stream::once(async { Err(tonic::Status::ok("")) });
-    // The first status ends the stream: an error from inside, or the final OK.
-    let frames = messages.chain(ending).scan(false, move |is_over, item| {
+    // The first status ends the stream: an error from inside, or the final one.
+    let frames = deadline.end(messages).scan(false, move |is_over, item| {
         let _open = &stream;
         if *is_over {
             return std::future::ready(None);
@@ -302,8 +318,8 @@ fn stream_response(
 
 fn is_grpc(request: &hyper::Request<Incoming>) -> bool {
     let content_type = request.headers().get(CONTENT_TYPE);
-    request.method() == hyper::Method::POST
-        && content_type.is_some_and(|value| value.as_bytes().starts_with(GRPC.as_bytes()))
+    let subtype = content_type.and_then(|value| value.as_bytes().strip_prefix(GRPC.as_bytes()));
+    request.method() == hyper::Method::POST && matches!(subtype, Some([] | [b'+' | b';', ..]))
 }
 
 type Response = hyper::Response<Body>;

@@ -11,10 +11,10 @@ use hyper::header::{CONTENT_TYPE, HOST, HeaderValue, TE};
 use hyper::rt::Executor;
 use hyper::{HeaderMap, Request, Uri};
 use hyper_util::rt::TokioIo;
+use replica_host::net::tcp;
 use replica_host::tls;
 use rustls::ClientConfig;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
@@ -83,8 +83,7 @@ impl Collector {
         if let Some(config) = &self.tls {
             return self.shake_hands(tls::dial(&self.address, Arc::clone(config)).await?).await;
         }
-        let stream = TcpStream::connect(&self.address).await?;
-        stream.set_nodelay(true)?;
+        let stream = tcp::connect(&self.address).await?;
         self.shake_hands(stream).await
     }
 

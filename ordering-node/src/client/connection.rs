@@ -10,12 +10,13 @@ use std::time::Duration;
 
 use hyper_util::rt::TokioIo;
 use ordering_frontend::api::client::AtomicBroadcastClient;
+use replica_host::net::tcp;
 use replica_host::tls::identity::{TlsIdentity, load_certificates};
 use replica_host::tls::{self, ALPN_GRPC, ServerTrust};
 use rustls::ClientConfig;
 use rustls_pki_types::CertificateDer;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::{TcpStream, UnixStream};
+use tokio::net::UnixStream;
 use tonic::codegen::Service;
 use tonic::codegen::http::Uri;
 
@@ -219,11 +220,7 @@ impl Way {
             Self::Tls { address, dialled, config } => {
                 Box::new(tls::dial_via(&address, &dialled, config).await.map_err(io::Error::other)?)
             }
-            Self::Tcp { address } => {
-                let stream = TcpStream::connect(&address).await?;
-                stream.set_nodelay(true)?;
-                Box::new(stream)
-            }
+            Self::Tcp { address } => Box::new(tcp::connect(&address).await?),
             Self::Unix { path } => Box::new(UnixStream::connect(path).await?),
         };
         Ok(TokioIo::new(stream))

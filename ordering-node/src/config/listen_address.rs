@@ -29,7 +29,7 @@ pub struct ResolveError {
 
 impl ListenAddress {
     /// A host, as a number without brackets or as a name, and a port; port 0 lets the system choose. No host at all
-    /// means all IPv4 interfaces.
+    /// means all interfaces.
     ///
     /// # Errors
     /// The host can be neither a number nor a name.

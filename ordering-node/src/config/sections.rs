@@ -10,6 +10,12 @@ use ordering_frontend::limits::CONNECTIONS_MAX;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
 
+/// A template with an unset variable leaves an empty one.
+pub(crate) fn data_dir<'de, D: Deserializer<'de>>(written: D) -> Result<PathBuf, D::Error> {
+    let dir = Some(PathBuf::deserialize(written)?).filter(|dir| !dir.as_os_str().is_empty());
+    dir.ok_or_else(|| D::Error::custom("data_dir is empty: name a folder, or \".\" for that of this file"))
+}
+
 /// `[msp]` as it was written.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]

@@ -143,6 +143,7 @@ fn resolve(text: &str, path: &Path) -> Result<(Resolved, Extras), ConfigError> {
 #[serde(deny_unknown_fields)]
 struct Written {
     listen_address: String,
+    #[serde(deserialize_with = "crate::config::sections::data_dir")]
     data_dir: PathBuf,
     #[serde(default)]
     durability: WrittenDurability,

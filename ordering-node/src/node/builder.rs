@@ -11,7 +11,6 @@ use futures::future::BoxFuture;
 use ordering_frontend::extras::Extras;
 use ordering_frontend::release::Stamp;
 use replica_host::net::descriptors;
-use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
 use super::Node;
@@ -21,7 +20,7 @@ use crate::config::{Config, ConfigError, Resolved};
 use crate::fault::{Faults, is_of_later_release};
 use crate::operations::disk_space::Disks;
 use crate::operations::{FixedLogSpec, LogSpec};
-use crate::stop_signals::{StopSignals, Terminal};
+use crate::stop_signals::{StopSignals, Terminal, ignore_other_signals};
 
 /// A node before it starts: `NodeBuilder::from_toml(path)?.run().await` is the whole of a program.
 #[must_use]
@@ -120,7 +119,7 @@ impl NodeBuilder {
     async fn serve(mut self) -> anyhow::Result<()> {
         // Before the wait for disk space, which may be long.
         self.notices.drain(..).for_each(|notice| notice.log());
-        handle_file_size_signal()?;
+        ignore_other_signals()?;
         descriptors::raise_limit();
         let (faults, mut fault) = Faults::channel();
         let shutdown = CancellationToken::new();
@@ -162,11 +161,4 @@ impl fmt::Debug for NodeBuilder {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("NodeBuilder").field("file", &self.file).finish_non_exhaustive()
     }
-}
-
-/// Makes a write beyond the file size limit fail as on a full disk, instead of killing the process silently. Holds
-/// until the process ends.
-fn handle_file_size_signal() -> anyhow::Result<()> {
-    drop(signal(SignalKind::from_raw(nix::sys::signal::Signal::SIGXFSZ as i32))?);
-    Ok(())
 }

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
-use replica_host::net::descriptors;
+use replica_host::net::tcp;
 use replica_host::tls::TlsError;
 use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
@@ -95,15 +95,12 @@ impl HttpServer {
     /// [`HttpServerError`].
     pub async fn bind(address: &str, tls: Option<&HttpTls>) -> Result<Self, HttpServerError> {
         let explain = |source| HttpServerError::Listen { address: address.to_owned(), source };
-        let tcp = match address.strip_prefix(':') {
-            // Not every machine has IPv6, and where it has, that socket serves IPv4 as well.
-            Some(port) => match TcpListener::bind(format!("[::]:{port}")).await {
-                Ok(tcp) => tcp,
-                Err(_) => TcpListener::bind(format!("0.0.0.0:{port}")).await.map_err(explain)?,
-            },
-            None => TcpListener::bind(address).await.map_err(explain)?,
+        let with_host = if address.starts_with(':') { format!("0.0.0.0{address}") } else { address.to_owned() };
+        let bound = match with_host.parse() {
+            Ok(number) => tcp::listen(number).await,
+            Err(_) => TcpListener::bind(address).await.and_then(|tcp| tcp.local_addr().map(|address| (tcp, address))),
         };
-        let address = tcp.local_addr().map_err(explain)?;
+        let (tcp, address) = bound.map_err(explain)?;
         let tls = tls.map(HttpTls::server_config).transpose()?.map(|config| Handshake { config, on_refused: None });
         Ok(Self { tcp, address, tls })
     }
@@ -164,7 +161,7 @@ type Accepted = (tokio::sync::OwnedSemaphorePermit, tokio::net::TcpStream, Socke
 async fn accept(tcp: &TcpListener, slots: &Arc<Semaphore>) -> Option<Accepted> {
     let slot = Arc::clone(slots).acquire_owned().await.ok()?;
     loop {
-        match descriptors::admit(tcp.accept().await) {
+        match tcp::accept(tcp).await {
             Ok((stream, peer)) => return Some((slot, stream, peer)),
             // The connection was aborted in the backlog, which is harmless.
             Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => {}

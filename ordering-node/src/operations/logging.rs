@@ -76,6 +76,14 @@ pub fn start(spec: &str, format: &str) -> Result<LogControl, LoggingError> {
     Ok(control)
 }
 
+/// Runs `write` with a log of errors in this format, whatever the levels are, and even if no log has been started.
+#[doc(hidden)]
+pub fn in_format(format: &str, write: impl FnOnce()) -> Result<(), LoggingError> {
+    let (_control, subscriber) = subscriber("error", format, false, std::io::stderr)?;
+    tracing::subscriber::with_default(subscriber, write);
+    Ok(())
+}
+
 /// The log as a subscriber that writes wherever it is told to.
 fn subscriber<W>(
     spec: &str,

@@ -26,7 +26,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
 use serde::Serialize;
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpListener;
 use tokio_util::task::AbortOnDropHandle;
 
 pub use self::acceptor::{
@@ -39,7 +39,7 @@ pub use self::socket::Socket;
 #[allow(deprecated)]
 pub use crate::deprecated::Judge;
 use crate::log::pace::LogPace;
-use crate::net::descriptors;
+use crate::net::tcp;
 use crate::tls;
 
 /// A bound socket that accepts nothing yet.
@@ -124,9 +124,7 @@ impl Listener {
     /// # Errors
     /// The address is in use or is not one of this machine.
     pub async fn bind(address: SocketAddr) -> Result<Self, ListenError> {
-        let explain = |source| ListenError { address, source };
-        let tcp = TcpListener::bind(address).await.map_err(explain)?;
-        let address = tcp.local_addr().map_err(explain)?;
+        let (tcp, address) = tcp::listen(address).await.map_err(|source| ListenError { address, source })?;
         Ok(Self { tcp, address })
     }
 
@@ -212,7 +210,7 @@ async fn accept_all(tcp: TcpListener, shared: Arc<Shared>) {
     let pace = LogPace::default();
     loop {
         handshakes.wait_for_room().await;
-        match descriptors::admit(tcp.accept().await) {
+        match tcp::accept(&tcp).await {
             Ok((stream, peer)) => handshakes.enter(stream, peer),
             Err(error) => on_accept_error(&error, &pace).await,
         }
@@ -228,13 +226,6 @@ async fn on_accept_error(error: &io::Error, pace: &LogPace) {
         tracing::warn!(%error, held_back, "cannot accept connections");
     }
     tokio::time::sleep(ACCEPT_PAUSE).await;
-}
-
-/// The byte stream of one connection, without Nagle's delay: the protocols above do their own coalescing.
-fn prepare(stream: &TcpStream) {
-    if let Err(error) = stream.set_nodelay(true) {
-        tracing::debug!(%error, "cannot switch off Nagle's algorithm");
-    }
 }
 
 fn count(counter: &AtomicU64) {

@@ -156,9 +156,18 @@ async fn a_client_whose_certificate_has_ended_is_served_if_the_time_is_shifted_f
     assert!(is_served(enough, &good).await, "what is good now stays so");
 }
 
+#[tokio::test]
+async fn members_agree_on_a_post_quantum_key_exchange() {
+    let server = made().identity;
+    let dialling = client_config(None, ALPN_MESH, ServerTrust::Pinned(server.spki().unwrap())).unwrap();
+    let (accepted, _) = handshake(server_config(&server, &ALL, ClientAuth::Requested).unwrap(), dialling).await;
+    let agreed = accepted.unwrap().get_ref().1.negotiated_key_exchange_group().unwrap();
+    assert_eq!(agreed.name(), rustls::NamedGroup::X25519MLKEM768);
+}
+
 #[test]
 fn addresses_have_a_host_and_a_port() {
-    for good in ["localhost:1", "127.0.0.1:7050", "[::1]:7050", "orderer.example.com:443"] {
+    for good in ["localhost:1", "127.0.0.1:7050", "[::1]:7050", "orderer.example.com:443", "orderer.1:7050"] {
         server_name(good).unwrap();
     }
     for bad in ["", "localhost", "localhost:", "localhost:70000", ":7050", "a b:1"] {

@@ -11,7 +11,7 @@ use hyper::rt::Executor;
 use hyper::server::conn::http2;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
-use replica_host::net::descriptors;
+use replica_host::net::{descriptors, tcp};
 use replica_host::stages::Stage;
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncWrite, BufReader};
 use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
@@ -98,10 +98,11 @@ impl Service {
     where
         IO: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
-        let service = match self.caller {
+        let mut service = match self.caller {
             Some(_) => self.clone(),
             None => self.clone().called_by(|| Caller::at(&client.address)),
         };
+        service.broadcast = Arc::new(self.broadcast.for_client(&client.address));
         let (service, client, transport) = (Arc::new(service), Arc::new(client), http2_with(self.transport));
         let (ending, shared) = (served.ending.clone(), Arc::clone(&served));
         // Boxed, because hyper and the runtime move the future several times.
@@ -155,10 +156,7 @@ impl Accept for TcpListener {
     type Io = TcpStream;
 
     async fn accept_client(&self) -> io::Result<(TcpStream, String)> {
-        let (stream, address) = descriptors::admit(self.accept().await)?;
-        // Small answers must not wait for the client's acknowledgement of earlier ones.
-        stream.set_nodelay(true)?;
-        Ok((stream, address.to_string()))
+        tcp::accept(self).await.map(|(stream, address)| (stream, address.to_string()))
     }
 }
 

@@ -45,9 +45,6 @@ pub(super) async fn serve(
     limits: HttpLimits,
     stop: CancellationToken,
 ) {
-    if let Err(error) = stream.set_nodelay(true) {
-        tracing::debug!(%error, "cannot switch off Nagle's algorithm");
-    }
     let Some(tls) = tls else {
         let visitor = Visitor { peer, is_tls: false, has_certificate: false };
         return answer(stream, (visitor, None), router, limits, stop).await;

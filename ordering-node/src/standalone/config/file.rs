@@ -27,6 +27,7 @@ use crate::config::{ConfigError, GroupLife};
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Written {
+    #[serde(deserialize_with = "crate::config::sections::data_dir")]
     data_dir: PathBuf,
     status_socket: Option<PathBuf>,
     #[serde(default = "yes")]

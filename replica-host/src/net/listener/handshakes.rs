@@ -13,7 +13,7 @@ use tokio_rustls::server::TlsStream;
 
 use super::acceptor::{Accepted, Acceptor};
 use super::places::{Entrance, Owner, Place, Priority};
-use super::{Shared, Socket, count, prepare};
+use super::{Shared, Socket, count};
 use crate::tls::{self, Protocol, TlsError};
 
 pub(super) struct Handshakes {
@@ -54,7 +54,6 @@ impl Handshakes {
 
     /// Begins the handshake of a new connection.
     pub(super) fn enter(&mut self, stream: TcpStream, peer: SocketAddr) {
-        prepare(&stream);
         let task = self.tasks.spawn(receive(stream, peer, Arc::clone(&self.shared)));
         self.running.push_back(Running { since: Instant::now(), owner: Owner::of_address(peer.ip()), task });
     }
