@@ -1,4 +1,4 @@
-//! Reads the block files of a Fabric orderer that a node replaces.
+//! Reads the block files of a Fabric orderer that a node replaces, and writes them for the way back.
 //!
 //! Facts (Fabric v2.5 and v3.1, `common/ledger/blkstorage`): below `FileLedger.Location`, `chains/<channel>/` holds
 //! `blockfile_000000` and those after it. A file is a sequence of blocks, each the varint of its length followed by its
@@ -7,8 +7,10 @@
 //! ```text
 //! number, data hash, previous hash | count, envelopes | count, metadata slots     (varints; bytes with their length before)
 //! ```
-//! The last file may end in the middle of a block, when the orderer lost power: that block was never used. Files are
-//! only read. Every length is checked against what is left before memory is allocated.
+//! The last file may end in the middle of a block, when the orderer lost power: that block was never used.
+//! Every length is checked against what is left before memory is allocated.
+
+mod writing;
 
 use std::fs::{self, File};
 use std::io::{self, BufReader, Read as _};
@@ -18,6 +20,8 @@ use bytes::{Buf as _, Bytes};
 use fabric_proto::ChannelId;
 use fabric_proto::common::{Block, BlockData, BlockHeader, BlockMetadata};
 
+#[doc(hidden)]
+pub use self::writing::FabricChainWriter;
 use crate::limits::LEDGER_RECORD_BYTES_MAX;
 
 /// Why block files cannot be read.
@@ -59,14 +63,33 @@ pub fn chains(location: &Path) -> Result<Vec<(ChannelId, PathBuf)>, FabricLedger
         let path = entry.map_err(failed)?.path();
         let Some(name) = path.file_name().and_then(|name| name.to_str()) else { continue };
         let Ok(channel) = ChannelId::new(name) else { continue };
-        let is_being_removed = location.join(PENDING_REMOVALS).join(format!("{name}.remove")).exists();
         let has_blocks = fs::metadata(block_file(&path, 0)).is_ok_and(|file| file.len() > 0);
-        if has_blocks && !is_being_removed {
+        if has_blocks && !is_being_removed(location, &channel) {
             chains.push((channel, path));
         }
     }
     chains.sort_by(|one, other| one.0.cmp(&other.0));
     Ok(chains)
+}
+
+/// The join blocks of the channels that an orderer of Fabric had accepted and not caught up with, as files.
+#[doc(hidden)]
+pub fn pending_joins(location: &Path) -> Result<Vec<(ChannelId, PathBuf)>, FabricLedgerError> {
+    let dir = location.join(PENDING_JOINS);
+    if !dir.is_dir() {
+        return Ok(Vec::new());
+    }
+    let entries = fs::read_dir(&dir).and_then(Iterator::collect::<io::Result<Vec<_>>>);
+    let entries = entries.map_err(|source| FabricLedgerError::Io { path: dir, source })?;
+    let join = |entry: &fs::DirEntry| {
+        let channel = ChannelId::new(entry.file_name().to_str()?.strip_suffix(".join")?).ok()?;
+        (!is_being_removed(location, &channel)).then(|| (channel, entry.path()))
+    };
+    Ok(entries.iter().filter_map(join).collect())
+}
+
+fn is_being_removed(location: &Path, channel: &ChannelId) -> bool {
+    location.join(PENDING_REMOVALS).join(format!("{channel}.remove")).exists()
 }
 
 /// The blocks of one chain, in order.
@@ -96,8 +119,26 @@ impl FabricBlocks {
         Self { dir: dir.to_owned(), number: 0, file: None }
     }
 
+    /// Those from this number on. Reads the first block of a few files, and the lengths in one.
+    #[doc(hidden)]
+    pub fn open_at(dir: &Path, first: u64) -> Result<Self, FabricLedgerError> {
+        let begins_with = |number| Some(BlockFile::open(dir, number).ok()??.next_block().ok()??.header?.number);
+        let later_files: Vec<u32> = (1..count_files(dir)).collect();
+        let number = later_files.partition_point(|file| begins_with(*file).is_some_and(|it| it <= first)) as u32;
+        let mut blocks = Self { dir: dir.to_owned(), number, file: None };
+        for _ in begins_with(number).unwrap_or(0)..first {
+            if blocks.advance(BlockFile::skip_block)?.is_none() {
+                break;
+            }
+        }
+        Ok(blocks)
+    }
+
     /// Stops at the first error: the borders of later blocks are unknown.
-    fn next_block(&mut self) -> Result<Option<Block>, FabricLedgerError> {
+    fn advance<T>(
+        &mut self,
+        take: fn(&mut BlockFile) -> Result<Option<T>, FabricLedgerError>,
+    ) -> Result<Option<T>, FabricLedgerError> {
         loop {
             let file = match &mut self.file {
                 Some(file) => file,
@@ -106,8 +147,13 @@ impl FabricBlocks {
                     None => return Ok(None),
                 },
             };
-            if let Some(block) = file.next_block()? {
+            if let Some(block) = take(file)? {
                 return Ok(Some(block));
+            }
+            // An orderer that runs may have finished this file and begun the next one since.
+            if file.is_last {
+                file.offset = file.len;
+                return Ok(None);
             }
             self.number += 1;
             self.file = None;
@@ -119,7 +165,7 @@ impl Iterator for FabricBlocks {
     type Item = Result<Block, FabricLedgerError>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        self.next_block().transpose()
+        self.advance(BlockFile::next_block).transpose()
     }
 }
 
@@ -131,12 +177,13 @@ impl BlockFile {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             Err(source) => return Err(FabricLedgerError::Io { path, source }),
         };
-        let len = file.metadata().map_err(|source| FabricLedgerError::Io { path: path.clone(), source })?.len();
         let is_last = !block_file(dir, number + 1).exists();
+        let len = file.metadata().map_err(|source| FabricLedgerError::Io { path: path.clone(), source })?.len();
         Ok(Some(Self { path, reader: BufReader::new(file), offset: 0, len, is_last }))
     }
 
-    fn next_block(&mut self) -> Result<Option<Block>, FabricLedgerError> {
+    /// The length of the next whole block, and that of the varint which says so.
+    fn next_length(&mut self) -> Result<Option<(u64, u64)>, FabricLedgerError> {
         let left = self.len - self.offset;
         if left == 0 {
             return Ok(None);
@@ -148,6 +195,18 @@ impl BlockFile {
         if length > left - prefix {
             return self.torn(left);
         }
+        Ok(Some((length, prefix)))
+    }
+
+    fn skip_block(&mut self) -> Result<Option<()>, FabricLedgerError> {
+        let Some((length, prefix)) = self.next_length()? else { return Ok(None) };
+        self.offset += prefix + length;
+        let skipped = self.reader.seek_relative(length as i64);
+        skipped.map(Some).map_err(|source| FabricLedgerError::Io { path: self.path.clone(), source })
+    }
+
+    fn next_block(&mut self) -> Result<Option<Block>, FabricLedgerError> {
+        let Some((length, prefix)) = self.next_length()? else { return Ok(None) };
         let mut bytes = vec![0; length as usize];
         self.reader
             .read_exact(&mut bytes)
@@ -177,7 +236,7 @@ impl BlockFile {
         Ok(None)
     }
 
-    fn torn(&self, bytes: u64) -> Result<Option<Block>, FabricLedgerError> {
+    fn torn<T>(&self, bytes: u64) -> Result<Option<T>, FabricLedgerError> {
         if !self.is_last {
             return Err(self.malformed("it is cut short, and another file follows"));
         }
@@ -238,15 +297,23 @@ fn varint(bytes: &mut Bytes) -> Option<u64> {
     None
 }
 
+fn count_files(dir: &Path) -> u32 {
+    (0..u32::MAX).find(|number| !block_file(dir, *number).exists()).unwrap_or(u32::MAX)
+}
+
 fn block_file(dir: &Path, number: u32) -> PathBuf {
     dir.join(format!("blockfile_{number:06}"))
 }
 
 /// Where an orderer keeps its chains.
-const CHAINS: &str = "chains";
+#[doc(hidden)]
+pub const CHAINS: &str = "chains";
 
 /// Where an orderer notes the channels whose removal has begun.
 const PENDING_REMOVALS: &str = "pendingops/remove";
+
+/// Where it keeps a join block until its chain has reached that.
+const PENDING_JOINS: &str = "pendingops/join";
 
 /// Bytes of a block's length that Fabric looks at.
 const LENGTH_BYTES_MAX: u64 = 8;

@@ -32,8 +32,8 @@ impl Level {
     pub const COMPACT: Self = Self(3);
     /// From this level on an update may bring a channel its first group mark.
     pub const GROUP_MARKS: Self = Self(4);
-    /// From this level on an update is skipped if its configuration shows that it would stop the channel, and the name of
-    /// a channel can be used again.
+    /// From this level on an update is skipped if its configuration shows that it would stop the channel, the name of
+    /// a channel can be used again, and its marks can be made portable.
     #[doc(hidden)]
     pub const GUARDED: Self = Self(5);
     /// The highest level that this release can execute.
@@ -43,7 +43,8 @@ impl Level {
     /// every group mark, so none of them orders a channel that has one already.
     #[must_use]
     pub fn allows(self, current: &ChannelConfig, next: &ChannelConfig) -> bool {
-        self >= Self::GROUP_MARKS || !group_marks::is_first(current, next)
+        (self >= Self::GROUP_MARKS || !group_marks::is_first(current, next))
+            && (self >= Self::GUARDED || !group_marks::is_first_portable(current, next))
     }
 
     /// The highest known level that `f + 1` members report or exceed, so that one of them is correct.

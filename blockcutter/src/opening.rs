@@ -52,7 +52,12 @@ pub(crate) enum Marks {
 
 impl Marks {
     pub(crate) fn admit(self, config: &ChannelConfig) -> Result<(), ConfigBlockReject> {
-        if self == Self::None && config.has_group_marks() { Err(ConfigBlockReject::GroupMarks) } else { Ok(()) }
+        // Such a release accepts portable marks, as Fabric does.
+        if self == Self::None && config.orderer_capabilities().bars_fabric() {
+            Err(ConfigBlockReject::GroupMarks)
+        } else {
+            Ok(())
+        }
     }
 }
 

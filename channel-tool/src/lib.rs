@@ -29,10 +29,10 @@ use std::path::Path;
 
 use arguments::{Arguments, Command};
 use channel_report::{display, time};
-use clap::{ArgMatches, Args as _, CommandFactory as _, FromArgMatches as _};
+use clap::{ArgMatches, CommandFactory as _, FromArgMatches as _, Subcommand as _};
 use fabric_channel::Bundle;
 use fabric_channel::config_tree::ConfigTree;
-use update::incarnation::{self, IncarnationArgs};
+use update::marks::{self, MarkCommand};
 
 /// Runs one command and appends its output to `report`.
 ///
@@ -71,8 +71,7 @@ pub fn write_update(
 #[doc(hidden)]
 #[must_use]
 pub fn command_line() -> clap::Command {
-    let incarnation = IncarnationArgs::augment_args(clap::Command::new(incarnation::NAME)).about(incarnation::ABOUT);
-    Arguments::command().mut_subcommand("update", |update| update.subcommand(incarnation))
+    Arguments::command().mut_subcommand("update", MarkCommand::augment_subcommands)
 }
 
 /// Runs what [`command_line`] has matched.
@@ -81,8 +80,11 @@ pub fn command_line() -> clap::Command {
 /// As [`run`].
 #[doc(hidden)]
 pub fn run_matched(matches: &ArgMatches, report: &mut dyn std::fmt::Write) -> anyhow::Result<()> {
-    match matches.subcommand_matches("update").and_then(|update| update.subcommand_matches(incarnation::NAME)) {
-        Some(matches) => incarnation::run(&IncarnationArgs::from_arg_matches(matches)?, report),
+    match matches
+        .subcommand_matches("update")
+        .filter(|it| it.subcommand_name().is_some_and(MarkCommand::has_subcommand))
+    {
+        Some(matches) => marks::run(&MarkCommand::from_arg_matches(matches)?, report),
         None => run_streaming(Arguments::from_arg_matches(matches)?, report),
     }
 }

@@ -3,7 +3,7 @@
 mod address;
 mod consenter;
 mod draft;
-pub(crate) mod incarnation;
+pub(crate) mod marks;
 mod organization;
 mod signing;
 

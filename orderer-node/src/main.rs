@@ -12,6 +12,7 @@ use orderer_node::node::NodeBuilder;
 use orderer_node::operations::logging::names::TARGETS;
 use orderer_node::operations::{prune, settings, status, version};
 use orderer_node::{dev, error_text, programs, recover, verify};
+use ordering_node::migration;
 use replica_host::net::descriptors;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::util::SubscriberInitExt as _;
@@ -54,6 +55,14 @@ enum Command {
         #[command(flatten)]
         arguments: verify::VerifyArgs,
     },
+    /// Write the channels of a stopped node as a data folder for Fabric's orderer.
+    Export {
+        /// The node's configuration file.
+        #[arg(long)]
+        config: PathBuf,
+        #[command(flatten)]
+        arguments: migration::ExportArgs,
+    },
     /// Show the status of a running node or frontend.
     Status {
         /// The Unix socket on which it serves its status.
@@ -82,7 +91,7 @@ enum Command {
         /// The first block to keep.
         #[arg(long, value_name = "NUMBER")]
         below: u64,
-        /// Let the node write the blocks to this folder first, for `channel verify`.
+        /// Let the node write the blocks to this folder first, for `channel verify`. A return to Fabric's orderer needs them.
         #[arg(long, value_name = "DIR")]
         archive: Option<PathBuf>,
         /// The Unix socket on which the node serves its status.
@@ -103,6 +112,7 @@ fn main() -> ExitCode {
             let config = NodeBuilder::from_toml(&config.unwrap_or_default())?.config().clone();
             Ok((config.data_dir, config.journal_dir))
         }),
+        Command::Export { config, arguments } => run_export(&config, &arguments),
         Command::Status { socket, json } => run(show_status(socket, json)),
         Command::Settings(arguments) => run(settings(*arguments)),
         Command::HandOver { to, socket } => run(hand_over(to, socket)),
@@ -127,6 +137,11 @@ fn run_node(config: &std::path::Path) -> anyhow::Result<()> {
 fn run_recover(config: &std::path::Path, arguments: recover::RecoverArgs) -> anyhow::Result<()> {
     let node = NodeBuilder::from_toml(config)?;
     recover::run(node.config().clone(), node.extras(), arguments)
+}
+
+fn run_export(config: &std::path::Path, arguments: &migration::ExportArgs) -> anyhow::Result<()> {
+    let node = NodeBuilder::from_toml(config)?;
+    migration::export(node.config(), node.extras(), arguments)
 }
 
 fn run(work: impl Future<Output = anyhow::Result<()>>) -> anyhow::Result<()> {

@@ -24,3 +24,10 @@ pub mod standalone;
 pub mod stop_signals;
 #[doc(hidden)]
 pub mod verify;
+
+/// The commands `rehearse` and `export`.
+#[doc(hidden)]
+pub mod migration {
+    pub use crate::channels::registrar::migration::export::{ExportArgs, export};
+    pub use crate::channels::registrar::migration::rehearsal::rehearse;
+}

@@ -112,3 +112,34 @@ proptest! {
         let _ = read(&chain(&[bytes]));
     }
 }
+
+#[test]
+fn writing_resumes_after_any_last_file_and_reading_begins_at_any_block() {
+    let dir = tempfile::tempdir().unwrap();
+    let write_below = |height| {
+        let (mut writer, newest) = FabricChainWriter::resume(dir.path()).unwrap();
+        writer.file_bytes_max = 3 * stored(&block(0)).len();
+        let next = newest.map_or(0, |block| block.header.unwrap().number + 1);
+        (next..height).for_each(|number| writer.append(&block(number)).unwrap());
+        writer.finish().unwrap();
+        next
+    };
+    assert_eq!([2, 8].map(write_below), [0, 0]);
+    fs::write(block_file(dir.path(), 2), [0; 50]).unwrap();
+    assert_eq!(write_below(13), 6);
+    assert_eq!(fs::read(block_file(dir.path(), 4)).unwrap(), stored(&block(12)));
+    for first in 0..16 {
+        let read = FabricBlocks::open_at(dir.path(), first).unwrap().map(Result::unwrap);
+        assert!(read.eq((first..13).map(block)), "from block {first}");
+    }
+}
+
+#[test]
+fn a_reader_beside_a_running_orderer_skips_no_block() {
+    let dir = chain(&[stored(&block(0))]);
+    let mut blocks = FabricBlocks::open(dir.path()).map(Result::unwrap);
+    assert_eq!(blocks.next(), Some(block(0)));
+    fs::write(block_file(dir.path(), 0), [stored(&block(0)), stored(&block(1))].concat()).unwrap();
+    fs::write(block_file(dir.path(), 1), stored(&block(2))).unwrap();
+    assert_eq!(blocks.next(), None);
+}

@@ -12,11 +12,18 @@ use crate::display::{Report, line};
 pub fn check_marks(current: &Bundle, next: &ChannelConfig, report: &mut Report) -> anyhow::Result<()> {
     let Ok(current) = ChannelConfig::from_bundle(current.clone()) else { return Ok(()) };
     group_marks::check(&current, next)?;
-    if group_marks::is_first(&current, next) {
+    if group_marks::is_first_portable(&current, next) {
         line!(
             report,
-            "note: this is the channel's first group mark. It needs level 4 and cannot be removed: afterwards Fabric's \
-             orderers, and nodes and frontends of releases without level 4, cannot serve the channel"
+            "note: Fabric's orderers accept portable marks. Here they need level 5, and nodes and frontends of releases \
+             without it cannot serve the channel afterwards"
+        );
+    } else if group_marks::is_first(&current, next) {
+        line!(
+            report,
+            "note: this is the channel's first group mark. It needs level 4 and cannot be removed: afterwards nodes \
+             and frontends of releases without level 4 cannot serve the channel, and Fabric's orderers only after \
+             `channel update portable-marks`"
         );
     }
     if next.named_settings().is_none() {

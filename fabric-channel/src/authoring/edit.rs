@@ -20,6 +20,8 @@ pub use batch::BatchEdit;
 pub use consenters::{
     ConsenterEdit, ConsenterSelector, NewConsenter, add_consenter, remove_consenter, replace_consenter,
 };
+#[doc(hidden)]
+pub use marks::make_marks_portable;
 pub use marks::{set_group_mark, set_incarnation, set_settings};
 pub use organization::{
     OrganizationSide, add_organization, application_organization, endpoints, orderer_organization, remove_organization,

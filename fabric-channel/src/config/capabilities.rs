@@ -6,6 +6,7 @@
 //!
 //! Peers ignore the capabilities of the orderer group, and every Fabric tool preserves them. So the *group marks* of
 //! this service stand there: names that, beside the consenters, say which ordering group has the channel.
+//! Fabric's orderers refuse them there, so a mark also has a *portable* form: the name of a policy of that group.
 
 use std::collections::BTreeSet;
 use std::num::NonZeroU32;
@@ -15,7 +16,8 @@ use fabric_proto::common::Capabilities as CapabilitiesMessage;
 use crate::config::named_settings::{NamedSettings, SettingsMarkError};
 use crate::msp::version::MspVersion;
 
-const MARK_PREFIX: &str = "MOD_SMART_";
+pub(crate) const MARK_PREFIX: &str = "MOD_SMART_";
+pub(crate) const PORTABLE_PREFIX: &str = "MOD-SMART-";
 pub(crate) const INCARNATION_PREFIX: &str = "MOD_SMART_INCARNATION_";
 
 /// Capabilities of the channel group.
@@ -24,7 +26,11 @@ pub struct ChannelCapabilities(BTreeSet<String>);
 
 /// Capabilities of the orderer group.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct OrdererCapabilities(BTreeSet<String>);
+pub struct OrdererCapabilities {
+    names: BTreeSet<String>,
+    /// The marks that stand as policies, spelt as capabilities.
+    portable: BTreeSet<String>,
+}
 
 /// Capabilities of the application group. The orderer need not understand them.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -82,13 +88,41 @@ impl ChannelCapabilities {
 }
 
 impl OrdererCapabilities {
-    pub(crate) fn new(message: CapabilitiesMessage) -> Self {
-        Self(message.capabilities.into_keys().collect())
+    /// Earlier releases accept any policy, and members must agree on which configurations are valid. So a policy is no mark
+    /// if it is malformed, or if a capability or an earlier policy is a mark of its kind.
+    pub(crate) fn new<'a>(message: CapabilitiesMessage, policies: impl Iterator<Item = &'a String>) -> Self {
+        let mut all = Self { names: message.capabilities.into_keys().collect(), portable: BTreeSet::new() };
+        let lacks = |kind: &&str| !all.names().any(|name| name.starts_with(kind));
+        let mut lacking: Vec<_> = [INCARNATION_PREFIX, NamedSettings::PREFIX].into_iter().filter(lacks).collect();
+        for mark in policies.filter(|name| name.starts_with(PORTABLE_PREFIX)).map(|name| name.replace('-', "_")) {
+            let number = mark.strip_prefix(INCARNATION_PREFIX).and_then(|number| number.parse().ok());
+            let is_valid =
+                number.is_some_and(|it| Self::incarnation_mark(it) == mark) || NamedSettings::from_mark(&mark).is_ok();
+            if let Some(kind) = lacking.iter().position(|kind| is_valid && mark.starts_with(kind)) {
+                lacking.remove(kind);
+                all.portable.insert(mark);
+            }
+        }
+        all
     }
 
     /// The capability names in sorted order.
     pub fn names(&self) -> impl Iterator<Item = &str> {
-        self.0.iter().map(String::as_str)
+        self.names.iter().map(String::as_str)
+    }
+
+    /// Does a group mark stand as a policy?
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_portable_marks(&self) -> bool {
+        !self.portable.is_empty()
+    }
+
+    /// Does one stand as a capability, for which Fabric's orderers refuse the channel?
+    #[doc(hidden)]
+    #[must_use]
+    pub fn bars_fabric(&self) -> bool {
+        self.names().any(|name| name.starts_with(MARK_PREFIX))
     }
 
     /// The first capability that this service does not support. Marks of settings are left to [`Self::settings`].
@@ -104,7 +138,7 @@ impl OrdererCapabilities {
     /// # Errors
     /// Their mark is malformed, or there are several.
     pub fn settings(&self) -> Result<Option<NamedSettings>, SettingsMarkError> {
-        let mut marks = self.names().filter(|name| name.starts_with(NamedSettings::PREFIX));
+        let mut marks = self.group_marks().filter(|name| name.starts_with(NamedSettings::PREFIX));
         match (marks.next(), marks.next()) {
             (first, None) => first.map(NamedSettings::from_mark).transpose(),
             (_, Some(_)) => Err(SettingsMarkError::Several),
@@ -113,13 +147,13 @@ impl OrdererCapabilities {
 
     /// The group marks in sorted order. A configuration with other marks moves the channel to another group.
     pub fn group_marks(&self) -> impl Iterator<Item = &str> {
-        self.names().filter(|name| name.starts_with(MARK_PREFIX))
+        self.names.union(&self.portable).map(String::as_str).filter(|name| name.starts_with(MARK_PREFIX))
     }
 
     /// The incarnation that the marks name. Any second one, or another spelling of the number, is unknown.
     #[must_use]
     pub fn incarnation(&self) -> Option<NonZeroU32> {
-        self.names().find_map(|name| name.strip_prefix(INCARNATION_PREFIX)?.parse().ok())
+        self.group_marks().find_map(|name| name.strip_prefix(INCARNATION_PREFIX)?.parse().ok())
     }
 
     /// The mark that names this incarnation.
@@ -130,13 +164,13 @@ impl OrdererCapabilities {
 
     /// From V1_1: envelopes with an expired creator certificate are refused.
     pub(crate) fn has_expiry_check(&self) -> bool {
-        has_any(&self.0, &["V1_1", "V1_4_2", "V2_0"])
+        has_any(&self.names, &["V1_1", "V1_4_2", "V2_0"])
     }
 
     /// From V1_4_2: the channel may be put into maintenance.
     #[must_use]
     pub fn has_maintenance(&self) -> bool {
-        has_any(&self.0, &["V1_4_2", "V2_0"])
+        has_any(&self.names, &["V1_4_2", "V2_0"])
     }
 }
 
@@ -163,4 +197,23 @@ fn has_any(names: &BTreeSet<String>, wanted: &[&str]) -> bool {
 
 fn first_unknown<'a>(names: &'a BTreeSet<String>, known: &[&str]) -> Option<&'a str> {
     names.iter().map(String::as_str).find(|name| !known.contains(name))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_policy_makes_a_configuration_invalid_or_overrules_a_capability() {
+        let policies =
+            ["INCARNATION-01", "INCARNATION-2", "INCARNATION-3", "SETTINGS-x", "x"].map(|it| format!("MOD-SMART-{it}"));
+        for (capability, mark) in
+            [("V2_0", "MOD_SMART_INCARNATION_2"), ("MOD_SMART_INCARNATION_7", "MOD_SMART_INCARNATION_7")]
+        {
+            let message = CapabilitiesMessage { capabilities: [(capability.to_owned(), Default::default())].into() };
+            let read = OrdererCapabilities::new(message, policies.iter());
+            assert_eq!((read.unknown(), read.settings(), read.group_marks().collect()), (None, Ok(None), vec![mark]));
+            assert_eq!((read.bars_fabric(), read.has_portable_marks()), (capability == mark, capability != mark));
+        }
+    }
 }

@@ -72,7 +72,10 @@ impl OrdererGroup {
             batch_size: read_batch_size(&values)?,
             batch_timeout: read_batch_timeout(&values)?,
             consensus_type: values.message("ConsensusType")?,
-            capabilities: OrdererCapabilities::new(values.message::<Capabilities>("Capabilities")?),
+            capabilities: OrdererCapabilities::new(
+                values.message::<Capabilities>("Capabilities")?,
+                group.policies.keys(),
+            ),
             consenter_mapping: values.has("Orderers").then_some(consenters),
             organizations,
         })

@@ -66,6 +66,13 @@ pub fn is_first(current: &ChannelConfig, next: &ChannelConfig) -> bool {
     next.has_group_marks() && !current.has_group_marks()
 }
 
+/// Whether `next` is the first configuration of its channel with a mark that releases below level 5 do not see.
+#[doc(hidden)]
+#[must_use]
+pub fn is_first_portable(current: &ChannelConfig, next: &ChannelConfig) -> bool {
+    next.orderer_capabilities().has_portable_marks() && !current.orderer_capabilities().has_portable_marks()
+}
+
 fn check_fit(named: &NamedSettings, config: &ChannelConfig) -> Result<(), MarkError> {
     let ids: Vec<u32> = config.consenters().iter().map(|consenter| consenter.id).collect();
     let settings = named.group();

@@ -13,7 +13,8 @@ use crate::material::ORDERERS;
 /// # Errors
 /// What the program says.
 pub fn cryptogen(programs: &Path, folder: &Path) -> anyhow::Result<CryptoFolder> {
-    let names: String = (1..=ORDERERS).map(|id| host(&format!("o{id}"))).collect();
+    // The last keys are spare.
+    let names: String = (1..=ORDERERS + 1).map(|id| host(&format!("o{id}"))).collect();
     let peer = host("peer0");
     let text = format!(
         "OrdererOrgs:

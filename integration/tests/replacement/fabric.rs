@@ -3,11 +3,13 @@
 mod block_validation;
 mod consenters;
 mod metrics;
+mod migration;
 mod osnadmin;
 mod real_peer;
 mod real_settings;
 mod real_succession;
 pub mod release;
+mod round_trip;
 pub mod stage;
 pub mod takeover;
 mod transactions;

@@ -140,6 +140,17 @@ impl Orderers {
         }
     }
 
+    /// The same for every group that runs.
+    pub async fn reach_level_in_all_groups(&self, level: u16) {
+        for id in 1..=4 {
+            let have_risen = async || {
+                let groups = self.section(id, "levels").await;
+                Ok(groups.as_array().is_some_and(|all| !all.is_empty() && all.iter().all(|it| it["level"] == level)))
+            };
+            integration::site::wait_until(&format!("node {id} is at level {level}"), have_risen).await.unwrap();
+        }
+    }
+
     /// Waits until the participation API of a node says this of the channel.
     pub async fn wait_for_relation(&self, id: u16, relation: &str, status: &str) {
         let since = Instant::now();
@@ -175,7 +186,7 @@ impl Orderers {
     }
 
     /// Where a node listens for clients and other nodes.
-    fn port_of(&self, id: u16) -> u16 {
+    pub fn port_of(&self, id: u16) -> u16 {
         if self.moved.contains(&id) { self.new_port(id) } else { self.place.port + id - 1 }
     }
 

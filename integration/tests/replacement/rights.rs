@@ -19,7 +19,21 @@ use tokio::time::timeout;
 
 use crate::admin::join;
 use crate::caller::{Call, Caller, new_name};
-use crate::orderers::{CHANNEL, Orderers};
+use crate::orderers::{CHANNEL, Orderers, user_of};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_log_says_why_a_writer_or_reader_is_refused() {
+    let mut orderers = Orderers::prepare_with_spare_keys(1).await;
+    orderers.start_and_join(&[1, 2, 3, 4]).await;
+    orderers.order(1, 1).await;
+    let stranger = user_of(&(orderers.keys.user().0, "MisspeltMSP"));
+    assert!(broadcast(&orderers.endpoint(1), [stranger.transaction_of_size(10)]).await.is_err());
+    assert!(blocks(&orderers.endpoint(1), &stranger, 1).await.is_err());
+    for what in ["refused an envelope", "refused a deliver request"] {
+        let tells = |line: &str| [what, "WARN", "127.0.0.1:", "MisspeltMSP"].iter().all(|word| line.contains(word));
+        wait_until(what, async || Ok(orderers.said(1).lines().any(tells))).await.unwrap();
+    }
+}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_removed_organisation_reads_no_more_over_a_session_that_stood_before() {

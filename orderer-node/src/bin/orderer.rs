@@ -14,6 +14,7 @@ use orderer_node::config::orderer_yaml::Environment;
 use orderer_node::node::NodeBuilder;
 use orderer_node::operations::{logging, version};
 use orderer_node::{error_text, recover, verify};
+use ordering_node::migration;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 /// Keeps memory use flat in a process that runs for months.
@@ -38,6 +39,10 @@ enum Command {
     Recover(Box<recover::RecoverArgs>),
     /// Read the ledgers, journals and checkpoints of the stopped node, and report damage. Changes nothing.
     Verify(verify::VerifyArgs),
+    /// Say whether the channels of Fabric's orderer can be taken over, and copy them ahead. It may run meanwhile.
+    Rehearse,
+    /// Write the channels of the stopped node as a data folder for Fabric's orderer.
+    Export(migration::ExportArgs),
 }
 
 fn main() -> ExitCode {
@@ -51,6 +56,10 @@ fn main() -> ExitCode {
             Ok(())
         }
         Command::Start => start(),
+        Command::Rehearse => load().and_then(|node| migration::rehearse(node.config(), node.extras())),
+        Command::Export(arguments) => {
+            load().and_then(|node| migration::export(node.config(), node.extras(), &arguments))
+        }
         Command::Verify(arguments) => verify::run(arguments, || {
             load().map(|node| (node.config().data_dir.clone(), node.config().journal_dir.clone()))
         }),

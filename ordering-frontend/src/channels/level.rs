@@ -76,12 +76,14 @@ impl ChannelLevel {
 
     /// Refuses an update that the nodes would skip at this level.
     pub(crate) fn admit_marks(&self, current: &ChannelConfig, next: &ChannelConfig) -> Result<(), String> {
-        let (level, needed) = (self.in_force(), Level::GROUP_MARKS);
+        let level = self.in_force();
         if level.allows(current, next) {
             return Ok(());
         }
+        let is_portable = fabric_channel::group_marks::is_first_portable(current, next);
+        let (kind, needed) = if is_portable { ("portable", Level::GUARDED) } else { ("group", Level::GROUP_MARKS) };
         Err(format!(
-            "the first group mark of a channel needs level {needed}, and channel {} is at level {level}: set \
+            "the first {kind} mark of a channel needs level {needed}, and channel {} is at level {level}: set \
              BFT.Ordering.Level to {needed} on all its orderers",
             current.channel_id()
         ))

@@ -1,13 +1,14 @@
-//! Edits of the group marks among the capabilities of the orderer group.
+//! Edits of the group marks of the orderer group.
 
 use std::num::NonZeroU32;
 
+use fabric_proto::common::policy::PolicyType;
 use fabric_proto::wire::push_content;
 
 use super::{EditError, edit_value, group_mut};
 use crate::authoring::message::Fields;
-use crate::config::capabilities::{INCARNATION_PREFIX, OrdererCapabilities};
-use crate::config::config_tree::ConfigTree;
+use crate::config::capabilities::{INCARNATION_PREFIX, MARK_PREFIX, OrdererCapabilities, PORTABLE_PREFIX};
+use crate::config::config_tree::{ConfigTree, Group, PolicyBody, PolicyEntry};
 use crate::config::named_settings::NamedSettings;
 
 /// Lets the configuration name these shared settings, in place of any that it names.
@@ -26,17 +27,52 @@ pub fn set_incarnation(tree: &mut ConfigTree, incarnation: NonZeroU32) -> Result
     set_group_mark(tree, INCARNATION_PREFIX, Some(&OrdererCapabilities::incarnation_mark(incarnation)))
 }
 
-/// Replaces the orderer capabilities that begin with `prefix` by `mark`. It does not check the mark.
+/// Replaces the marks that begin with `prefix` by `mark`, which is portable if any mark was. It does not check the mark.
 ///
 /// # Errors
 /// [`EditError`] if there is no orderer group, or its capabilities do not parse.
 pub fn set_group_mark(tree: &mut ConfigTree, prefix: &str, mark: Option<&str>) -> Result<(), EditError> {
-    edit_value(group_mut(tree, &["Orderer"])?, "/Channel/Orderer", "Capabilities", |fields| {
+    let orderer = group_mut(tree, &["Orderer"])?;
+    let is_portable = orderer.policies.keys().any(|name| name.starts_with(PORTABLE_PREFIX));
+    let kept = mark.filter(|_| is_portable).map(|mark| add_portable(orderer, mark));
+    let replaced = prefix.replace('_', "-");
+    let is_replaced = |name: &String| name.starts_with(PORTABLE_PREFIX) && name.starts_with(&replaced);
+    orderer.policies.retain(|name, _| !is_replaced(name) || Some(name) == kept.as_ref());
+    replace_capabilities(orderer, prefix, mark.filter(|_| !is_portable)).map(drop)
+}
+
+/// Gives all marks the form that Fabric's orderers accept. The channel stays in its group.
+#[doc(hidden)]
+pub fn make_marks_portable(tree: &mut ConfigTree) -> Result<(), EditError> {
+    let orderer = group_mut(tree, &["Orderer"])?;
+    for mark in replace_capabilities(orderer, MARK_PREFIX, None)? {
+        add_portable(orderer, &mark);
+    }
+    Ok(())
+}
+
+/// Returns the name of the policy. Nothing refers to it, so its rule, ANY Admins, grants nothing.
+fn add_portable(orderer: &mut Group, mark: &str) -> String {
+    let (name, mut rule) = (mark.replace('_', "-"), Vec::new());
+    push_content(&mut rule, 1, b"Admins");
+    let policy =
+        Some(PolicyBody { kind: PolicyType::ImplicitMeta.into(), value: rule.into(), ..PolicyBody::default() });
+    let entry = PolicyEntry { policy, mod_policy: "Admins".to_owned(), ..PolicyEntry::default() };
+    orderer.policies.entry(name.clone()).or_insert(entry);
+    name
+}
+
+/// Returns the names that it has taken out.
+fn replace_capabilities(orderer: &mut Group, prefix: &str, mark: Option<&str>) -> Result<Vec<String>, EditError> {
+    let mut replaced = Vec::new();
+    edit_value(orderer, "/Channel/Orderer", "Capabilities", |fields| {
         let malformed = |_| EditError::Malformed("/Channel/Orderer/Capabilities".to_owned());
         let mut entries = Vec::new();
         for entry in fields.contents(1) {
             let name = Fields::read(&entry).map_err(malformed)?.contents(1).pop().unwrap_or_default();
-            if !name.starts_with(prefix.as_bytes()) {
+            if name.starts_with(prefix.as_bytes()) {
+                replaced.push(String::from_utf8_lossy(&name).into_owned());
+            } else {
                 entries.push((name, entry));
             }
         }
@@ -45,7 +81,8 @@ pub fn set_group_mark(tree: &mut ConfigTree, prefix: &str, mark: Option<&str>) -
         entries.sort();
         fields.set_contents(1, entries.into_iter().map(|(_, entry)| entry));
         Ok(())
-    })
+    })?;
+    Ok(replaced)
 }
 
 /// A map entry whose value is an empty message.

@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
+use std::time::Duration;
 
 use block_store::fabric_ledger::FabricBlocks;
 use bytes::Bytes;
@@ -195,7 +196,7 @@ async fn replace_stock(fabric: &Fabric, keys: Keys) {
     let height = one_chain(&orderers, &[1, 2, 3], &sent).await;
     peer.commits(0..=height - 1).await.unwrap();
     tokens.iter().for_each(|token| move_into(token, &mut orderers));
-    follow_the_manual(fabric, &mut orderers).await;
+    follow_the_manual(MIGRATION, fabric, &mut orderers).await;
     let chain: Vec<Block> = FabricBlocks::open(&stock_chain(&orderers, 1)).collect::<Result<_, _>>().unwrap();
     assert_eq!(chain.len() as u64, height);
     sent.extend(orderers.order(4, 20).await);
@@ -233,33 +234,49 @@ fn fixture() -> PathBuf {
 }
 
 /// Every command of the manual on every node, before the next one.
-async fn follow_the_manual(fabric: &Fabric, orderers: &mut Orderers) {
-    let manual = fs::read_to_string(binary::workspace().join("docs/migrate-from-fabric.md")).unwrap();
+pub async fn follow_the_manual(page: &str, fabric: &Fabric, orderers: &mut Orderers) {
+    let manual = fs::read_to_string(binary::workspace().join(page)).unwrap();
     let (_, block) = manual.split_once("<!-- the commands below are executed by a test -->\n```sh\n").unwrap();
     let lines = block.split_once("```").unwrap().0.lines();
     let commands: Vec<&str> = lines.map(|line| line.split(" # ").next().unwrap_or_default().trim()).collect();
-    assert_eq!(commands.len(), 5, "{commands:?}");
     let ids = 1..=ORDERERS;
+    let new: Vec<_> =
+        ids.clone().map(|id| orderers.environment(id)["ORDERER_FILELEDGER_LOCATION"].clone() + "-next").collect();
+    let at = |id: u16, word: &str| word.replace('"', "").replace("$new", &new[usize::from(id - 1)]);
     for command in commands {
-        match command.split(' ').next() {
-            Some("kill") => {
+        match command.split(' ').collect::<Vec<_>>()[..] {
+            ["export", setting] => {
+                let (name, value) = setting.split_once('=').unwrap();
+                ids.clone().for_each(|id| orderers.set(id..=id, name, &at(id, value)));
+            }
+            ["sleep", seconds] => tokio::time::sleep(Duration::from_secs(seconds.parse().unwrap())).await,
+            ["kill", ..] => {
                 for id in ids.clone().filter(|id| orderers.runs(*id)).collect::<Vec<_>>() {
                     orderers.stop(id, Signal::SIGTERM).await;
                 }
             }
-            Some("orderer") => {
-                orderers.replace();
+            ["orderer", "start"] => {
+                if page == MIGRATION {
+                    orderers.replace()
+                } else {
+                    orderers.return_to(&fabric.programs)
+                }
                 for id in ids.clone() {
                     orderers.start_again(id).await;
                 }
             }
-            Some("osnadmin") => {
+            ["orderer", ..] => {
+                for id in ids.clone() {
+                    orderers.command(id, &at(id, command).split(' ').skip(1).collect::<Vec<_>>()).unwrap();
+                }
+            }
+            ["osnadmin", ..] => {
                 for id in ids.clone().filter(|id| orderers.runs(*id)) {
                     let said = shell(fabric, orderers, id, command);
                     assert!(said.contains("\"status\": \"active\""), "{said}");
                 }
             }
-            _ => ids.clone().for_each(|id| drop(shell(fabric, orderers, id, command))),
+            _ => panic!("the operator does not know {command}"),
         }
     }
 }
@@ -274,7 +291,7 @@ fn shell(fabric: &Fabric, orderers: &Orderers, id: u16, command: &str) -> String
     let mut shell = Command::new("sh");
     shell.args(["-c", &command.replace("mychannel", CHANNEL)]).env("PATH", path);
     shell.env("admin", format!("-o {address} --ca-file {ca} --client-cert {certificate} --client-key {key}"));
-    let output = shell.env("ORDERER_FILELEDGER_LOCATION", orderers.data(id)).output().unwrap();
+    let output = shell.output().unwrap();
     let said = String::from_utf8_lossy(&output.stdout).into_owned();
     assert!(output.status.success(), "{command}: {said}{}", String::from_utf8_lossy(&output.stderr));
     said
@@ -326,12 +343,14 @@ async fn assert_begins_with(orderers: &Orderers, id: u16, chain: &[Block]) {
 }
 
 /// Where an orderer of Fabric keeps the chain.
-fn stock_chain(orderers: &Orderers, id: u16) -> PathBuf {
+pub fn stock_chain(orderers: &Orderers, id: u16) -> PathBuf {
     orderers.data(id).join("chains").join(CHANNEL)
 }
 
 /// What a node says that comes late with a block that nobody else had.
 pub const IS_OTHERWISE: &str = "the other consenters went on with this channel before a block that is here";
+
+pub const MIGRATION: &str = "docs/migrate-from-fabric.md";
 
 const OTHER_KEYS: &str = "taking over a network with keys from OpenSSL and in tokens";
 

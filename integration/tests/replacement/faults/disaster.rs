@@ -105,10 +105,12 @@ async fn a_channel_is_not_recovered_into_the_group_that_another_has_lost() {
         }
     }
     orderers.reach_level(5).await;
+    // Without it, the next group does not rise.
+    orderers.kill(4);
     orderers.change(1, &["incarnation"]).await;
     let mut sent = orderers.order(1, 5).await;
-    orderers.check_chain(&sent).await;
-    (1..=4).for_each(|id| orderers.kill(id));
+    orderers.check_chain_at(&[1, 2, 3], &sent).await;
+    (1..=3).for_each(|id| orderers.kill(id));
     [1, 3, 4].into_iter().for_each(|id| orderers.wipe(id));
 
     let joins = joining(orderers.file("genesis.block")) + &joining(orderers.file("second.block"));
@@ -119,7 +121,7 @@ async fn a_channel_is_not_recovered_into_the_group_that_another_has_lost() {
     sent.extend(orderers.order(1, 5).await);
     orderers.check_chain(&sent).await;
     // One survivor is enough for the channels to keep their level.
-    orderers.reach_level(5).await;
+    orderers.reach_level_in_all_groups(5).await;
     let (msp, msp_id) = orderers.keys.user();
     let second = EnvelopeFactory::load(ChannelId::new(SECOND).unwrap(), &msp, msp_id).unwrap();
     orderers.order_from(&second, 3, (1, 10)).await;

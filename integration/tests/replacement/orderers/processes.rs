@@ -23,6 +23,19 @@ impl Orderers {
         self.stock = None;
     }
 
+    /// Every node that is started from now on is Fabric's.
+    pub fn return_to(&mut self, programs: &std::path::Path) {
+        self.stock = Some(programs.to_owned());
+    }
+
+    /// Runs a command of our `orderer` with the settings of a node. Gives what it has printed.
+    pub fn command(&self, id: u16, arguments: &[&str]) -> Result<String, String> {
+        let mut command = Command::new(binary::orderer().unwrap());
+        let output = command.args(arguments).env_clear().envs(self.environment(id)).output().unwrap();
+        let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        if output.status.success() { Ok(said) } else { Err(said) }
+    }
+
     /// Starts all nodes again, with these variables besides.
     pub async fn restart_with(&mut self, variables: &[(&str, &str)]) {
         variables.iter().for_each(|(name, value)| self.set(1..=PLACES, name, value));

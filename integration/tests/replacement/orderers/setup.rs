@@ -75,6 +75,13 @@ impl Orderers {
         prepared
     }
 
+    /// With a first block of type etcdraft, whatever the release.
+    pub fn on_raft(mut self, fabric: &Fabric) -> Self {
+        self.genesis = self.place.raft_genesis(fabric, &self.keys, BlockSigners::One);
+        std::fs::write(self.file("genesis.block"), &self.genesis).unwrap();
+        self
+    }
+
     /// Starts no node. Nodes are at and behind the port that this channel names, and have the keys of the test data.
     pub async fn prepare(port: u16, genesis: Bytes) -> Self {
         let keys = (CryptoFolder::at(&material::crypto()), None);

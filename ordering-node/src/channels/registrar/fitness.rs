@@ -33,6 +33,15 @@ impl Findings {
 }
 
 impl OurKeys {
+    /// What would keep this node from its work for a channel, and what its operator should correct all the same.
+    pub(super) fn findings(&self, config: &ChannelConfig, is_member: bool) -> (Vec<String>, Vec<String>) {
+        let (duty, mut findings) = (if is_member { Duty::Order } else { Duty::Follow }, Findings::default());
+        if let Some(rejection) = self.rejection(config, duty) {
+            findings.add(is_member && rejection.bars_join(duty), rejection);
+        }
+        (findings.failures, findings.warnings)
+    }
+
     fn rejection(&self, config: &ChannelConfig, duty: Duty) -> Option<Rejection> {
         rejection(self.identity.as_ref()?, config, duty)
     }

@@ -14,21 +14,19 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
-use block_store::fabric_ledger::{FabricBlocks, chains};
-use block_store::ledger::{Ledger, Tip};
-use block_store::verified_chain::VerifiedChain;
+use block_store::ledger::Tip;
 use bytes::Bytes;
 use channel_life::notes::Mark;
 use channel_life::takeover::{self, Wait};
+use fabric_channel::consenter_set;
 use fabric_channel::join_block::JoinBlockError;
-use fabric_channel::{consenter_set, join_block};
 use fabric_proto::ChannelId;
-use fabric_proto::common::Block;
 use mod_smart::GroupId;
-use prost::Message as _;
 use tokio::time::timeout;
 
 use super::Inner;
+use super::migration::export;
+use super::migration::stock::{self, Found};
 use super::opening::take_up_at;
 use super::store::StoredJoins;
 use crate::channels::catch_up::TipAnswers;
@@ -39,12 +37,21 @@ impl Inner {
     /// thread.
     pub(super) fn take_over(&self, joins: &mut StoredJoins) -> anyhow::Result<Vec<(ChannelId, String)>> {
         let (began, mut failed) = (Instant::now(), Vec::new());
-        for (id, dir) in chains(&self.data_dir)? {
-            let is_joined = joins.joined.iter().any(|(joined, _)| *joined == id);
-            if !takeover::imports(self.store.marked(&id)?, is_joined) || joins.removing.contains(&id) {
+        export::check_not_exported(&self.data_dir)?;
+        for (id, found) in stock::channels(&self.data_dir)? {
+            let (is_joined, mark) = (joins.joined.iter().any(|(joined, _)| *joined == id), self.store.marked(&id)?);
+            if let (Some(Mark::Open(last)), Found::Chain(dir)) = (mark, &found) {
+                stock::check_ends_with(dir, last).with_context(|| format!("channel {id}"))?;
+            }
+            if !takeover::imports(mark, is_joined) || joins.removing.contains(&id) {
                 continue;
             }
-            match self.import(&id, &dir) {
+            let (dir, taken) = match &found {
+                Found::Chain(dir) => (dir, self.import(&id, dir)),
+                Found::Join(_) if is_joined => continue,
+                Found::Join(file) => (file, self.finish_join(&id, file)),
+            };
+            match taken {
                 Ok(_) if is_joined => {}
                 Ok(genesis) => joins.joined.push((id, genesis)),
                 Err(error) => {
@@ -63,36 +70,28 @@ impl Inner {
         Ok(failed)
     }
 
+    /// Gives the join block.
+    fn finish_join(&self, id: &ChannelId, file: &Path) -> anyhow::Result<Bytes> {
+        let join = stock::read_join(id, file)?;
+        // The other consenters may need its vote for their newest block.
+        self.store.mark(id, Mark::Asking(join.number))?;
+        self.store.keep(id, &join.encoded)?;
+        tracing::info!(channel = %id, block = join.number, "going on with a join that the orderer here before had begun");
+        Ok(join.encoded)
+    }
+
     /// Brings the chain in this folder into our ledger, and gives its first block.
     fn import(&self, id: &ChannelId, dir: &Path) -> anyhow::Result<Bytes> {
+        let (began, genesis) = (Instant::now(), stock::genesis(dir)?);
+        if let Err(error) = stock::adopt_copy(&stock::copy_dir(&self.data_dir, id), dir, &self.ledger_dir(id)) {
+            tracing::warn!(channel = %id, error = format!("{error:#}"), "the copy of the rehearsal is not used");
+        }
         let ledger = self.open_ledger(id)?;
         self.close_ledger(id);
-        let mut chain = VerifiedChain::below(&ledger, ledger.certified_height())?;
-        tracing::info!(channel = %id, from = %dir.display(), height = chain.next(),
+        tracing::info!(channel = %id, from = %dir.display(), height = ledger.certified_height(),
             "taking over the chain of the orderer that was here before: its blocks are verified and copied");
-        let (began, mut said, mut genesis) = (Instant::now(), Instant::now(), None);
-        for (number, block) in (0..).zip(FabricBlocks::open(dir)) {
-            let block = block?;
-            if number == 0 {
-                join_block::read(&block)?;
-                genesis = Some(Bytes::from(block.encode_to_vec()));
-            }
-            if number < chain.next() {
-                check_copied(&ledger, number, &block)?;
-                continue;
-            }
-            let block = chain.verify(id, &block).map_err(anyhow::Error::msg);
-            let block = block.with_context(|| format!("block {number} in {}", dir.display()))?;
-            block.store(&ledger)?;
-            chain.advance(block);
-            if said.elapsed() > PROGRESS_INTERVAL {
-                ledger.sync()?;
-                said = Instant::now();
-                tracing::info!(channel = %id, height = chain.next(), "taking over the chain");
-            }
-        }
-        let genesis = genesis.context("there is no block")?;
-        ledger.sync()?;
+        let chain =
+            stock::copy(id, dir, &ledger, |height| tracing::info!(channel = %id, height, "taking over the chain"))?;
         self.store.mark(id, Mark::Asking(chain.next() - 1))?;
         self.store.keep(id, &genesis)?;
         tracing::info!(channel = %id, height = chain.next(), seconds = began.elapsed().as_secs(),
@@ -110,7 +109,7 @@ impl Inner {
 
     /// Notes that the Fabric orderer's files of this channel must not be used again.
     pub(super) fn spend_mark(&self, id: &ChannelId) -> anyhow::Result<()> {
-        if self.store.marked(id)?.is_some() || chains(&self.data_dir)?.iter().any(|(left, _)| left == id) {
+        if self.store.marked(id)?.is_some() || stock::channels(&self.data_dir)?.contains_key(id) {
             self.store.mark(id, Mark::Spent)?;
         }
         Ok(())
@@ -210,33 +209,8 @@ impl Asking {
     }
 }
 
-/// A block that was copied before must be the same, unless it has been pruned since.
-fn check_copied(ledger: &Ledger, number: u64, block: &Block) -> anyhow::Result<()> {
-    let stored = ledger.read(number)?.map(|stored| stored.header.clone());
-    anyhow::ensure!(stored == block.header || ledger.is_pruned(number), "the ledger holds another block {number}");
-    Ok(())
-}
-
 /// How often the other members are asked.
 const TURN_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The least time between log lines about progress.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
-
-#[cfg(test)]
-#[allow(clippy::unwrap_used)]
-mod tests {
-    use super::*;
-    use crate::channels::catch_up::tests::world::World;
-
-    #[test]
-    fn a_chain_can_be_taken_over_again_after_it_was_pruned() {
-        let world = World::new();
-        let ledger = world.ledger();
-        world.grow(&ledger, 5, 5);
-        let block = Block::decode(ledger.read(1).unwrap().unwrap().encoded()).unwrap();
-        ledger.prune(4, b"").unwrap();
-        check_copied(&ledger, 1, &block).unwrap();
-        assert!(check_copied(&ledger, 3, &block).is_err());
-    }
-}

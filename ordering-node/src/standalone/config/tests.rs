@@ -105,6 +105,7 @@ fn times_are_taken_as_strictly_as_is_written() {
 
 #[test]
 fn mistakes_are_named() {
+    assert!(error("\ndata_dir = ", "\ndata_dir = \"\" #").contains("data_dir is empty"));
     let unknown = error("status_socket", "status_sock");
     assert!(unknown.contains("unknown key `status_sock`; did you mean `status_socket`?"), "{unknown}");
     assert!(error("tls/client.key", "none").contains("frontend.toml: identity.private_key: cannot read "));

@@ -43,7 +43,7 @@ impl TlsKeys {
     }
 
     /// Which TLS key of this node is not the one that the configuration gives it, if any.
-    pub(super) fn mismatch(&self, us: &Consenter) -> Option<String> {
+    pub(in crate::channels::registrar) fn mismatch(&self, us: &Consenter) -> Option<String> {
         let differs = |key: &Option<Spki>, named: &Certificate| key.is_some() && !is_key_of(key, named);
         let (what, setting) = if differs(&self.server_key, &us.server_tls_cert) {
             ("server", SERVER_CERTIFICATE)

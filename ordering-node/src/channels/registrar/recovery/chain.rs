@@ -1,7 +1,6 @@
 //! One channel of a stopped node: its ledger, and its part of the operators' folder.
 
 use std::fmt::Display;
-use std::io::Write as _;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -13,12 +12,12 @@ use fabric_channel::recovery::{ChainEnd, Proposal};
 use fabric_proto::ChannelId;
 use fabric_proto::common::Block;
 use prost::Message as _;
-use replica_host::log::printable::escaped;
 use replica_host::settings::GroupSettings;
 
 use super::exchange::Exchange;
 use super::{Step, StoppedNode};
 use crate::channels::registrar::join_block::JoinBlock;
+use crate::channels::registrar::stopped::say;
 
 pub(super) struct Chain {
     pub(super) join: JoinBlock,
@@ -122,11 +121,4 @@ impl Chain {
 /// The newest block of a chain that ends so.
 pub(super) const fn tip_of(end: &ChainEnd) -> Tip {
     Tip { number: end.next.saturating_sub(1), header_hash: end.previous_hash }
-}
-
-/// Prints a line for the operator. A closed output stops no step.
-pub(super) fn say(channel: &ChannelId, line: impl Display) {
-    // Sources choose some of the words.
-    let line = escaped(line.to_string().into(), |out, _| out.push('?'));
-    let _ = writeln!(std::io::stdout(), "{channel}: {line}");
 }

@@ -9,7 +9,6 @@ mod chain;
 mod consent;
 mod copying;
 mod exchange;
-mod journals;
 mod mending;
 mod origins;
 mod proposing;
@@ -22,16 +21,17 @@ use std::time::SystemTime;
 use anyhow::{Context as _, ensure};
 use fabric_proto::ChannelId;
 use ordering_frontend::identity::local_msp::LocalMsp;
-use ordering_frontend::identity::signing::{SigningIdentity, SigningKey};
+use ordering_frontend::identity::signing::SigningIdentity;
 use replica_host::tls::identity::TlsIdentity;
 
-use self::chain::{Chain, say};
+use self::chain::Chain;
 use self::exchange::Exchange;
-use super::JOINED;
 use super::join_block::{JoinBlock, OurKeys};
 use super::sources::Puller;
+use super::stopped::journals::{Journals, Tail};
+use super::stopped::{LoadedKeys, lock, say};
 use super::store::JoinStore;
-use crate::config::{CertificateFiles, Resolved};
+use crate::config::Resolved;
 
 /// A step of the procedure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -118,21 +118,11 @@ pub(crate) struct Done {
 impl StoppedNode {
     /// Locks the data folder and loads the keys.
     pub(crate) fn open(config: Resolved, request: Request) -> anyhow::Result<Self> {
-        let (store, joins) = JoinStore::open(&config.data_dir.join(JOINED)).map_err(|error| {
-            let is_busy = error.source.kind() == std::io::ErrorKind::ResourceBusy;
-            anyhow::Error::new(error).context(if is_busy { "stop the node first" } else { "the data folder" })
-        })?;
+        let (store, joins) = lock(&config.data_dir)?;
         if let Some(channel) = joins.removing.first() {
             anyhow::bail!("channel {channel} is being removed: start the node once, so that it finishes that");
         }
-        let msp =
-            LocalMsp::load_with_token(&config.msp.dir, &config.msp.keystore, config.token.as_ref(), &config.msp.id)?;
-        let identity = Arc::new(msp.identity().clone());
-        let load = |files: &CertificateFiles| TlsIdentity::load(&files.certificate, &files.key);
-        let files = config.mesh_identity.as_ref().context("the node has no certificate for other nodes")?;
-        let tls_key = SigningKey::load_matching(&files.key, load(files)?.spki()?.der())?;
-        let client_tls = load(config.mesh_client_identity.as_ref().unwrap_or(files))?;
-        let server_tls = config.tls.as_ref().map(|tls| load(&tls.server)).transpose()?;
+        let LoadedKeys { identity, keys, client_tls, server_tls } = LoadedKeys::load(&config)?;
         let reader_tls = request.reader_tls_cert.as_ref().zip(request.reader_tls_key.as_ref());
         let reader_tls = reader_tls.map(|(certificate, key)| TlsIdentity::load(certificate, key)).transpose()?;
         let reader = match request.reader_msp_dir.as_ref().zip(request.reader_msp_id.as_ref()) {
@@ -142,8 +132,8 @@ impl StoppedNode {
         Ok(Self {
             puller: Puller::new(Some(Arc::clone(&identity)), &client_tls, server_tls.as_ref()),
             reader: Puller::new(Some(reader), reader_tls.as_ref().unwrap_or(&client_tls), None),
-            identity: Arc::clone(&identity),
-            keys: OurKeys { identity: Some(identity), may_vote: true, tls: Some(Arc::new(tls_key)) },
+            identity,
+            keys,
             joined: joins.joined.into_iter().map(|(channel, _)| channel).collect(),
             config,
             request,
@@ -192,6 +182,16 @@ impl StoppedNode {
             done.push(Done { channel: chain.id().clone(), block: tip.number, hash: tip.header_hash });
         }
         Ok(())
+    }
+
+    fn tail(&self, chain: &Chain) -> anyhow::Result<Tail> {
+        let (config, store, keys) = (&self.config, &self.store, &self.keys);
+        let tail = Journals { config, store, keys, id: chain.id(), ledger: &chain.ledger }
+            .tail(exchange::FILE_BYTES_MAX / 2)?;
+        if let Some(journal) = &tail.lost_journal {
+            chain.say(format!("{} is empty or damaged: this node counts as one that lost its disk", journal.display()));
+        }
+        Ok(tail)
     }
 
     /// The channels to work on. Joins those whose join blocks are given.

@@ -1,0 +1,151 @@
+//! `orderer rehearse` and `orderer export`, on Fabric's files and without its programs.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+use block_store::fabric_ledger::FabricBlocks;
+use integration::binary;
+use integration::client::broadcast;
+use integration::material::{self, Cutting};
+use nix::sys::signal::Signal;
+use prost::Message as _;
+
+use super::takeover::{prepare, stock_chain};
+use crate::admin::{delete, get};
+use crate::orderers::{CHANNEL, Orderers};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rehearsal_names_what_is_wrong_and_the_takeover_copies_only_the_rest() {
+    let mut orderers = prepare(|id, length| if id == 1 { length / 2 } else { length }).await;
+    let [first, second, third] = [1, 2, 3].map(|id| stock_chain(&orderers, id).join("blockfile_000000"));
+    let [half, height] = [1, 2].map(|id| FabricBlocks::open(&stock_chain(&orderers, id)).count());
+    let mut whole = fs::read(&second).unwrap();
+    says(&orderers.command(1, &["rehearse"]).unwrap(), "ready for the takeover, as consenter 1 of 4");
+    fs::write(first, &whole).unwrap();
+    orderers.start_again(1).await;
+    says(&orderers.said(1), &format!("{CHANNEL} height={half}"));
+    assert_eq!(orderers.info(1).await["height"], height);
+    says(&orderers.command(1, &["rehearse"]).unwrap_err(), "has been taken over already");
+
+    // As if the channel had opened at the half, and the operators had rolled back.
+    orderers.kill(1);
+    fs::write(orderers.data(1).join(format!("joined/{CHANNEL}.taken-over")), format!("open {}", half - 1)).unwrap();
+    does_not_start(&mut orderers, 1, "Fabric's orderer has gone on").await;
+
+    // The chain is restored from a backup after the rehearsal.
+    orderers.command(2, &["rehearse"]).unwrap();
+    fs::write(second, &whole[..whole.len() / 2]).unwrap();
+    orderers.start_again(2).await;
+    assert_eq!(orderers.info(2).await["height"], half);
+
+    let envelope = FabricBlocks::open(&stock_chain(&orderers, 3)).nth(1).unwrap().unwrap().entries()[0].clone();
+    let at = whole.windows(envelope.len()).position(|bytes| bytes == envelope).unwrap();
+    whole[at + envelope.len() - 1] ^= 1;
+    fs::write(third, whole).unwrap();
+    says(&orderers.command(3, &["rehearse"]).unwrap_err(), "TO DO: it cannot be taken over: block 1 in");
+
+    for name in ["ORDERER_GENERAL_CLUSTER_CLIENTCERTIFICATE", "ORDERER_GENERAL_CLUSTER_CLIENTPRIVATEKEY"] {
+        let of_another = orderers.environment(3)[name].clone();
+        orderers.set(4..=4, name, &of_another);
+    }
+    says(&orderers.command(4, &["rehearse"]).unwrap_err(), "TO DO: the TLS client key of this node");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_join_that_fabrics_orderer_has_begun_is_finished_once() {
+    let mut orderers = prepare(|id, length| if id == 1 { 0 } else { length }).await;
+    let pending = orderers.data(1).join("pendingops/join");
+    fs::create_dir_all(&pending).unwrap();
+    fs::write(pending.join(format!("{CHANNEL}.join")), &orderers.genesis).unwrap();
+    for id in 1..=4 {
+        orderers.start_again(id).await;
+    }
+    orderers.check_chain(&orderers.order(1, 1).await).await;
+    assert_eq!(delete(orderers.admin(1), CHANNEL).await.status, 204);
+    orderers.crash(1).await;
+    assert_eq!(get(orderers.admin(1), &format!("/participation/v1/channels/{CHANNEL}")).await.status, 404);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_export_is_whole_or_says_what_it_lacks_and_its_node_stays_down() {
+    let mut orderers = Orderers::prepare_with_spare_keys(1).await;
+    orderers.start_and_join(&[1, 2, 3, 4]).await;
+    let (mut sent, to) = (orderers.order(1, 3).await, orderers.file("export"));
+    let export = |orderers: &Orderers, more: &[&str]| orderers.command(4, &[&["export", "--to", &to], more].concat());
+    says(&export(&orderers, &[]).unwrap_err(), "stop the node first");
+    for update in ["incarnation", "portable-marks"] {
+        orderers.reach_level_in_all_groups(5).await;
+        orderers.change(1, &[update]).await;
+        sent.extend(orderers.order(1, 1).await);
+        orderers.check_chain(&sent).await;
+        orderers.wait_until_ready(4).await;
+        orderers.stop(4, Signal::SIGTERM).await;
+        match update {
+            "incarnation" => says(&export(&orderers, &["--ahead"]).unwrap_err(), "`channel update portable-marks`"),
+            _ => says(&export(&orderers, &["--ahead"]).unwrap(), "height "),
+        }
+        orderers.start_again(4).await;
+        orderers.wait_until_ready(4).await;
+    }
+    let (blocks, chain) = (orderers.blocks(4).await.unwrap(), Path::new(&to).join("chains").join(CHANNEL));
+    orderers.stop(4, Signal::SIGTERM).await;
+    let ledger = block_store::ledger::Ledger::open(&orderers.data(4).join("ledger").join(CHANNEL)).unwrap();
+    ledger.prune(3, b"{}").unwrap();
+    drop(ledger);
+    says(&export(&orderers, &[]).unwrap_err(), "block 1 is pruned");
+    let archive = orderers.data(4).join("archive").join(CHANNEL);
+    fs::create_dir_all(&archive).unwrap();
+    fs::write(archive.join("1.block"), &blocks[2]).unwrap();
+    says(&export(&orderers, &[]).unwrap_err(), "block 1 is not valid");
+    assert!(!chain.exists());
+    fs::write(archive.join("1.block"), &blocks[1]).unwrap();
+    for _ in 0..2 {
+        export(&orderers, &["--abandon-waiting"]).unwrap();
+        assert!(FabricBlocks::open(&chain).map(|block| block.unwrap().encode_to_vec()).eq(blocks.clone()));
+    }
+    does_not_start(&mut orderers, 4, "this data folder would fork them").await;
+    orderers.set(4..=4, "ORDERER_FILELEDGER_LOCATION", &to);
+    says(&orderers.command(4, &["rehearse"]).unwrap_err(), "it needs a new group");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_export_leaves_no_acknowledged_envelope_behind_unasked() {
+    let mut orderers = Orderers::prepare_with_spare_keys(100).await;
+    let (port, timeout) = (orderers.port_of(1), Duration::from_secs(3600));
+    let cutting = Cutting { timeout, ..Cutting::default() };
+    let mut profile = material::profile_with(orderers.keys.path(), CHANNEL, port, &cutting, &[1, 2, 3, 4]).unwrap();
+    let options = &mut profile.options;
+    (options.request_batch_max_interval, options.request_forward_timeout) = (timeout, timeout);
+    (options.request_complain_timeout, options.request_auto_remove_timeout) = (timeout, timeout);
+    orderers.genesis = material::genesis_block(&profile).unwrap();
+    orderers.start_and_join(&[1, 2, 3, 4]).await;
+    orderers.order(1, 1).await;
+    (1..=4).for_each(|id| orderers.kill(id));
+    let refusal = |id| orderers.command(id, &["export", "--to", &orderers.file(&format!("export{id}"))]).err();
+    assert!((1..=4).filter_map(refusal).filter(|said| said.contains("in no certified block yet")).count() >= 2);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn marks_become_portable_only_at_level_5() {
+    let mut orderers = Orderers::prepare_with_spare_keys(1).await;
+    orderers.set(1..=4, "ORDERER_BFT_ORDERING_LEVEL", "4");
+    orderers.start_and_join(&[1, 2, 3, 4]).await;
+    orderers.reach_level(4).await;
+    let marked = orderers.change(1, &["incarnation"]).await;
+    orderers.check_chain(&orderers.order(1, 1).await).await;
+    let refused = broadcast(&orderers.endpoint(1), [orderers.update(&marked, &["portable-marks"])]).await.unwrap_err();
+    says(&format!("{refused:#}"), "the first portable mark of a channel needs level 5");
+}
+
+async fn does_not_start(orderers: &mut Orderers, id: u16, why: &str) {
+    orderers.launch(id, Command::new(binary::orderer().unwrap()));
+    assert_eq!(orderers.wait_for_end(id).await.code(), Some(1));
+    says(&orderers.said(id), why);
+}
+
+#[track_caller]
+fn says(said: &str, what: &str) {
+    assert!(said.contains(what), "{said}");
+}

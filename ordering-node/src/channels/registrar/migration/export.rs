@@ -1,0 +1,258 @@
+//! `orderer export`: writes the channels of a stopped node as the data folder of a Fabric orderer.
+//!
+//! Whoever orders on a chain that is too short forks it. So Fabric's orderer sees the chains only once all are whole, and from
+//! then on this node does not start.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, ensure};
+use block_store::consenter_history::{config_of, last_config};
+use block_store::fabric_ledger::{CHAINS, FabricChainWriter};
+use block_store::ledger::{Ledger, Tip};
+use block_store::verified_chain::VerifiedChain;
+use bytes::Bytes;
+use fabric_proto::ChannelId;
+use fabric_proto::common::Block;
+use fabric_proto::metadata::last_config_index;
+use ordering_frontend::extras::Extras;
+use ordering_frontend::release::Stamp;
+use prost::Message as _;
+
+use super::stock::block_at;
+use super::{Obstacles, Progress, bytes_in, check_room, is_ours, sync_dir, with_keys};
+use crate::channels::registrar::JOINED;
+use crate::channels::registrar::join_block::JoinBlock;
+use crate::channels::registrar::stopped::journals::Journals;
+use crate::channels::registrar::stopped::{lock, say};
+use crate::config::Resolved;
+
+/// What an operator asks for.
+#[derive(Clone, Debug, clap::Args)]
+pub struct ExportArgs {
+    /// A new folder, which becomes FileLedger.Location of Fabric's orderer. An export into it is resumed.
+    #[arg(long, value_name = "DIR")]
+    to: PathBuf,
+    /// Only say what is to do, and copy ahead. The node can start again afterwards.
+    #[arg(long)]
+    ahead: bool,
+    /// The folder with the archive of each pruned channel, under its name. By default `archive` in the data folder.
+    #[arg(long, value_name = "DIR")]
+    archives: Option<PathBuf>,
+    /// Give up envelopes that are in no certified block, because the group cannot order any more.
+    #[arg(long, conflicts_with = "ahead")]
+    abandon_waiting: bool,
+}
+
+/// Prints what is to do first, or else the end of each chain.
+///
+/// # Errors
+/// The folder is not ready for Fabric's orderer.
+pub fn export(config: &Resolved, extras: &Extras, arguments: &ExportArgs) -> anyhow::Result<()> {
+    extras.choose_arithmetic();
+    let data_dir = &config.data_dir;
+    Stamp::read(data_dir)?;
+    let has_none = || format!("{} holds no channel: run this with the settings of the node", data_dir.display());
+    ensure!(data_dir.join(JOINED).exists(), has_none());
+    let (store, joins) = lock(data_dir)?;
+    ensure!(!joins.joined.is_empty(), has_none());
+    let archives = arguments.archives.clone().unwrap_or_else(|| data_dir.join("archive"));
+    let (mut obstacles, mut chains) = (Obstacles::default(), Vec::new());
+    with_keys(config, |loaded| {
+        for (id, join) in &joins.joined {
+            let mut examine = || {
+                let chain = Chain::open(id, join, data_dir, &archives)?;
+                chain.obstacles()?.iter().for_each(|obstacle| obstacles.add(id, obstacle));
+                if !arguments.ahead && !arguments.abandon_waiting {
+                    check_drained(&Journals { config, store: &store, keys: &loaded.keys, id, ledger: &chain.ledger })?;
+                }
+                anyhow::Ok(chain)
+            };
+            examine().map_or_else(|error| obstacles.add(id, error), |chain| chains.push(chain));
+        }
+        // The updates that are to do only add blocks.
+        if arguments.ahead { Ok(()) } else { obstacles.check() }
+    })?;
+    let unfinished = open_target(&arguments.to, &joins.joined, &chains)?;
+    for chain in &chains {
+        let written = chain.write(&unfinished.join(chain.id.as_str()));
+        written.unwrap_or_else(|error| obstacles.add(chain.id, error));
+    }
+    obstacles.check()?;
+    if arguments.ahead { Ok(()) } else { hand_over(data_dir, &arguments.to) }
+}
+
+/// Refuses a data folder whose chains may have gone on elsewhere.
+pub(in crate::channels::registrar) fn check_not_exported(data_dir: &Path) -> anyhow::Result<()> {
+    let note = data_dir.join(EXPORTED);
+    ensure!(
+        !note.exists(),
+        "the channels were exported to {} for Fabric's orderer, so this data folder would fork them. To migrate again, use \
+         that folder (docs/return-to-fabric.md#migrate-again). If no orderer has run on any export, delete it and {}",
+        fs::read_to_string(&note).unwrap_or_default().trim(),
+        note.display()
+    );
+    Ok(())
+}
+
+/// Returns the folder to write the chains to.
+fn open_target(to: &Path, joined: &[(ChannelId, Bytes)], ours: &[Chain<'_>]) -> anyhow::Result<PathBuf> {
+    let (unfinished, chains) = (to.join(UNFINISHED), to.join(CHAINS));
+    let is_used =
+        [INDEX, JOINED].iter().any(|name| to.join(name).exists()) || chains.exists() && !to.join(OURS).exists();
+    ensure!(!is_used, "an orderer has used {}: name a new folder", to.display());
+    for Chain { id, ledger, .. } in ours {
+        let is_longer = |dir: &PathBuf| block_at(&dir.join(id.as_str()), ledger.certified_height()).is_some();
+        ensure!(
+            !is_longer(&chains) && !is_longer(&unfinished),
+            "{} has more blocks of channel {id} than this node, and is left as it is",
+            to.display()
+        );
+    }
+    let open = || {
+        if chains.exists() { fs::rename(&chains, &unfinished) } else { fs::create_dir_all(&unfinished) }?;
+        fs::write(to.join(OURS), "")?;
+        for entry in fs::read_dir(&unfinished)? {
+            let entry = entry?;
+            if joined.iter().all(|(id, _)| entry.file_name() != id.as_str()) {
+                fs::remove_dir_all(entry.path())?;
+            }
+        }
+        sync_dir(to)
+    };
+    open().with_context(|| format!("cannot write to {}", to.display()))?;
+    Ok(unfinished)
+}
+
+fn hand_over(data_dir: &Path, to: &Path) -> anyhow::Result<()> {
+    let (note, to) = (data_dir.join(EXPORTED), std::path::absolute(to)?);
+    fs::write(&note, format!("{}\n", to.display())).with_context(|| format!("cannot write {}", note.display()))?;
+    // Fabric's orderer may be started on the wrong folder, where it would go on from the takeover.
+    for stale in [CHAINS, INDEX].map(|name| data_dir.join(name)).into_iter().filter(|dir| dir.exists()) {
+        fs::rename(&stale, stale.with_extension("stale"))
+            .with_context(|| format!("cannot rename {}: delete it", stale.display()))?;
+    }
+    [data_dir, &to.join(UNFINISHED)].into_iter().try_for_each(sync_dir)?;
+    fs::rename(to.join(UNFINISHED), to.join(CHAINS))?;
+    sync_dir(&to)
+}
+
+fn check_drained(journals: &Journals<'_>) -> anyhow::Result<()> {
+    let advice = "pause the applications, let all nodes run until the height stays the same, and stop them again \
+                  (docs/return-to-fabric.md#what-the-export-refuses)";
+    let tail =
+        journals.tail(TAIL_BYTES_MAX).with_context(|| format!("cannot tell whether envelopes wait: {advice}"))?;
+    if let Some(journal) = &tail.lost_journal {
+        anyhow::bail!(
+            "cannot tell whether envelopes wait: {} is empty or damaged. Check Consensus.WALDir",
+            journal.display()
+        );
+    }
+    ensure!(tail.held.is_empty() && !tail.has_waiting, "some envelopes are in no certified block yet: {advice}");
+    Ok(())
+}
+
+/// The certified blocks of one channel.
+struct Chain<'a> {
+    id: &'a ChannelId,
+    ledger: Ledger,
+    archive: PathBuf,
+}
+
+impl<'a> Chain<'a> {
+    fn open(id: &'a ChannelId, join: &Bytes, data_dir: &Path, archives: &Path) -> anyhow::Result<Self> {
+        let ledger = Ledger::open_mending(&data_dir.join("ledger").join(id.as_str()))?;
+        let join = JoinBlock::decode(join.clone()).map_err(anyhow::Error::msg)?;
+        ensure!(ledger.certified_height() > join.number, "it has not reached its join block: let the node catch up");
+        let chain = Self { id, ledger, archive: archives.join(id.as_str()) };
+        let is_lacking = |number: &u64| chain.ledger.is_pruned(*number) && !chain.archived(*number).exists();
+        if let Some(number) = (0..chain.ledger.first()).find(is_lacking) {
+            anyhow::bail!(
+                "Fabric's orderer needs every block, and block {number} is pruned and not in {}: name the archives with \
+                 --archives, or copy the export of another node",
+                chain.archive.display()
+            );
+        }
+        Ok(chain)
+    }
+
+    /// Why Fabric's orderers could not go on after the newest block.
+    fn obstacles(&self) -> anyhow::Result<Vec<&'static str>> {
+        let newest = self.ledger.certified_height() - 1;
+        let (config, mut found) = (config_of(&self.ledger, last_config(&self.ledger, newest)?)?, Vec::new());
+        if config.orderer_capabilities().bars_fabric() {
+            found.push("Fabric's orderers refuse its group marks: send the update of `channel update portable-marks`");
+        }
+        if config.consenters().iter().all(|consenter| consenter.identity.is_none()) {
+            if config.block_policy().policy().fewest_signers() > Some(1) {
+                found
+                    .push("Raft signs a block once, so peers would refuse it: set BlockValidation back to ANY Writers");
+            }
+            if newest > 0 && !is_ours(&self.block(newest)?) {
+                found.push(
+                    "Raft elects no leader after a block of its own without its log: have this service order one block",
+                );
+            }
+        }
+        Ok(found)
+    }
+
+    /// Verifies each block as a peer does.
+    fn write(&self, dir: &Path) -> anyhow::Result<()> {
+        let (mut writer, newest) = FabricChainWriter::resume(dir)?;
+        let resumed = newest.map(|newest| self.after(&newest)).transpose();
+        let mut chain = resumed.with_context(|| format!("delete {}", dir.display()))?.unwrap_or_default();
+        let (height, mut progress) = (self.ledger.certified_height(), Progress::new());
+        // A packed ledger needs more than this, so the disk is watched too.
+        check_room(dir, self.ledger.bytes().saturating_sub(bytes_in(dir)))?;
+        for number in chain.next()..height {
+            let block = self.block(number).with_context(|| format!("block {number} cannot be read"))?;
+            let verified = chain.verify(self.id, &block).map_err(anyhow::Error::msg);
+            chain.advance(verified.with_context(|| format!("block {number} is not valid"))?);
+            writer.append(&block)?;
+            check_room(dir, 0)?;
+            if progress.is_due() {
+                say(self.id, format!("copying, at height {number} of {height}"));
+            }
+        }
+        writer.finish()?;
+        say(self.id, format!("height {height}, hash {}", hex::encode(chain.previous_hash().unwrap_or_default())));
+        Ok(())
+    }
+
+    /// The chain up to a block that was exported before.
+    fn after(&self, exported: &Block) -> anyhow::Result<VerifiedChain> {
+        let header = exported.header.clone().unwrap_or_default();
+        let is_ours =
+            header.number < self.ledger.certified_height() && self.block(header.number)?.header == exported.header;
+        ensure!(is_ours, "it holds another chain, or a longer one");
+        let (tip, config_block) =
+            (Tip { number: header.number, header_hash: header.hash() }, last_config_index(exported)?);
+        Ok(VerifiedChain::after(tip, config_block, config_of(&self.ledger, config_block)?))
+    }
+
+    fn block(&self, number: u64) -> anyhow::Result<Block> {
+        let encoded = match self.ledger.read(number)? {
+            Some(stored) => stored.encoded(),
+            None => fs::read(self.archived(number))?.into(),
+        };
+        Ok(Block::decode(encoded)?)
+    }
+
+    fn archived(&self, number: u64) -> PathBuf {
+        self.archive.join(format!("{number}.block"))
+    }
+}
+
+/// In the node's data folder: where its channels went.
+const EXPORTED: &str = "exported";
+
+/// In the export: the chains until they are whole, and a file which says that they may be rewritten.
+const UNFINISHED: &str = "chains.unfinished";
+const OURS: &str = "made-by-export";
+
+/// Fabric's orderer makes it at its first start.
+const INDEX: &str = "index";
+
+/// Bounds the blocks in memory that have no certificate.
+const TAIL_BYTES_MAX: u64 = 256 << 20;

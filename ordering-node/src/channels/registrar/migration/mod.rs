@@ -1,0 +1,89 @@
+//! The commands for the way from Fabric's orderer and back (docs/migrate-from-fabric.md, docs/return-to-fabric.md).
+
+pub(crate) mod export;
+pub(crate) mod rehearsal;
+pub(super) mod stock;
+
+use std::fmt::Display;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, ensure};
+use channel_life::recovery::is_by_recovery;
+use fabric_proto::ChannelId;
+use fabric_proto::common::Block;
+use fabric_proto::metadata::is_ordered_by_group;
+
+use super::stopped::{LoadedKeys, say};
+use crate::config::Resolved;
+use crate::operations::DiskSpace;
+
+/// Prints and counts what the operator must do first.
+#[derive(Default)]
+struct Obstacles(usize);
+
+impl Obstacles {
+    fn add(&mut self, id: &ChannelId, what: impl Display) {
+        self.0 += 1;
+        say(id, format!("TO DO: {what:#}"));
+    }
+
+    fn check(&self) -> anyhow::Result<()> {
+        ensure!(self.0 == 0, "do what the lines with TO DO say, and run this command again");
+        Ok(())
+    }
+}
+
+/// Paces the lines about a long copy.
+struct Progress(Instant);
+
+impl Progress {
+    fn new() -> Self {
+        Self(Instant::now())
+    }
+
+    fn is_due(&mut self) -> bool {
+        (self.0.elapsed() > Duration::from_secs(10)).then(|| *self = Self::new()).is_some()
+    }
+}
+
+/// A token is closed in order, whatever the work gives.
+fn with_keys(config: &Resolved, work: impl FnOnce(&LoadedKeys) -> anyhow::Result<()>) -> anyhow::Result<()> {
+    let loaded = LoadedKeys::load(config)?;
+    let done = work(&loaded);
+    if let Some(token) = loaded.keys.token() {
+        token.close();
+    }
+    done
+}
+
+/// Has this service made it, and not Fabric's orderers?
+fn is_ours(block: &Block) -> bool {
+    is_ordered_by_group(block) || is_by_recovery(block)
+}
+
+/// An orderer that runs on the same disk must not find it full.
+fn check_room(dir: &Path, bytes: u64) -> anyhow::Result<()> {
+    let Some(space) = DiskSpace::of(dir) else { return Ok(()) };
+    let lacking = (bytes + RESERVE_BYTES_MAX.min(space.total_bytes / 10)).saturating_sub(space.free_bytes);
+    ensure!(
+        lacking == 0,
+        "the copy needs more room: free {} MiB on the disk of {}",
+        lacking.div_ceil(1 << 20),
+        dir.display()
+    );
+    Ok(())
+}
+
+/// Of the files in a folder; 0 if there is none.
+fn bytes_in(dir: &Path) -> u64 {
+    let entries = std::fs::read_dir(dir).into_iter().flatten().flatten();
+    entries.filter_map(|entry| entry.metadata().ok()).map(|file| file.len()).sum()
+}
+
+fn sync_dir(dir: &Path) -> anyhow::Result<()> {
+    std::fs::File::open(dir).and_then(|it| it.sync_all()).with_context(|| format!("cannot sync {}", dir.display()))
+}
+
+/// A node with less is not ready.
+const RESERVE_BYTES_MAX: u64 = 1 << 30;

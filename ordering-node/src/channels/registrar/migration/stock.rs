@@ -1,0 +1,137 @@
+//! Reads the data folder of a Fabric orderer, which may still run, and copies its chains.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, ensure};
+use block_store::fabric_ledger::{FabricBlocks, chains, pending_joins};
+use block_store::ledger::Ledger;
+use block_store::verified_chain::VerifiedChain;
+use bytes::Bytes;
+use fabric_channel::join_block;
+use fabric_proto::ChannelId;
+use fabric_proto::common::Block;
+use prost::Message as _;
+
+use super::{Progress, is_ours, sync_dir};
+use crate::channels::registrar::join_block::JoinBlock;
+
+/// What the orderer has of a channel.
+pub enum Found {
+    /// The folder of its blocks.
+    Chain(PathBuf),
+    /// The file of a join block. Nothing vouches for blocks that have not reached it.
+    Join(PathBuf),
+}
+
+pub fn channels(location: &Path) -> anyhow::Result<BTreeMap<ChannelId, Found>> {
+    let mut all: BTreeMap<_, _> = chains(location)?.into_iter().map(|(id, dir)| (id, Found::Chain(dir))).collect();
+    for (id, file) in pending_joins(location)? {
+        let number = read_join(&id, &file).map_or(0, |join| join.number);
+        if !matches!(all.get(&id), Some(Found::Chain(dir)) if block_at(dir, number).is_some()) {
+            all.insert(id, Found::Join(file));
+        }
+    }
+    Ok(all)
+}
+
+pub(in crate::channels::registrar) fn read_join(id: &ChannelId, file: &Path) -> anyhow::Result<JoinBlock> {
+    let join = JoinBlock::decode(fs::read(file)?.into()).map_err(anyhow::Error::msg)?;
+    join_block::read(&Block::decode(join.encoded.clone())?)?;
+    ensure!(join.config.channel_id() == id, "its join block is of channel {}", join.config.channel_id());
+    Ok(join)
+}
+
+pub fn genesis(dir: &Path) -> anyhow::Result<Bytes> {
+    let block = FabricBlocks::open(dir).next().context("there is no block")??;
+    join_block::read(&block)?;
+    Ok(block.encode_to_vec().into())
+}
+
+/// Verifies and stores the blocks that the ledger lacks, and tells the height now and then.
+pub fn copy(id: &ChannelId, dir: &Path, ledger: &Ledger, tell: impl Fn(u64)) -> anyhow::Result<VerifiedChain> {
+    let (mut chain, mut progress) = (VerifiedChain::below(ledger, ledger.certified_height())?, Progress::new());
+    let first = if is_copy_of(ledger, dir) { chain.next() } else { 0 };
+    for (number, block) in (first..).zip(FabricBlocks::open_at(dir, first)?) {
+        let block = block?;
+        if number < chain.next() {
+            check_copied(ledger, number, &block)?;
+            continue;
+        }
+        let block = chain.verify(id, &block).map_err(anyhow::Error::msg);
+        let block = block.with_context(|| format!("block {number} in {}", dir.display()))?;
+        block.store(ledger)?;
+        chain.advance(block);
+        if progress.is_due() {
+            ledger.sync()?;
+            tell(chain.next());
+        }
+    }
+    ledger.sync()?;
+    Ok(chain)
+}
+
+/// Where a rehearsal copies a chain to. The channel may be removed or made anew before the takeover, so that is no ledger yet.
+pub fn copy_dir(location: &Path, id: &ChannelId) -> PathBuf {
+    location.join(REHEARSAL).join("ledger").join(id.as_str())
+}
+
+/// Makes the rehearsal's copy the ledger, if there is a copy and no ledger.
+pub fn adopt_copy(copy: &Path, dir: &Path, ledger_dir: &Path) -> anyhow::Result<()> {
+    let Some(ledgers) = ledger_dir.parent().filter(|_| copy.exists() && !ledger_dir.exists()) else { return Ok(()) };
+    let locked = Ledger::open(copy)?;
+    ensure!(is_copy_of(&locked, dir), "the chain does not have its newest block");
+    fs::create_dir_all(ledgers)?;
+    fs::rename(copy, ledger_dir)?;
+    ledgers.ancestors().take(2).try_for_each(sync_dir)
+}
+
+/// The hash of the newest block covers all before it.
+pub fn is_copy_of(ledger: &Ledger, dir: &Path) -> bool {
+    let hash_at = |number| Some(block_at(dir, number)?.header?.hash());
+    ledger.tip().is_none_or(|tip| hash_at(tip.number) == Some(tip.header_hash))
+}
+
+/// A group that has gone on after block `last` would order others in the place of later ones.
+pub fn check_ends_with(dir: &Path, last: u64) -> anyhow::Result<()> {
+    ensure!(
+        block_at(dir, last.saturating_add(1)).is_none_or(|block| is_ours(&block)),
+        "Fabric's orderer has gone on after block {last} since the takeover, so this node would fork the chain. If you have \
+         rolled back, do step 2 of docs/migrate-from-fabric.md#roll-back. If no peer has those blocks, delete {}",
+        dir.display()
+    );
+    Ok(())
+}
+
+pub fn block_at(dir: &Path, number: u64) -> Option<Block> {
+    FabricBlocks::open_at(dir, number).ok()?.next()?.ok()
+}
+
+/// A block that was copied before must be the same, unless it has been pruned since.
+fn check_copied(ledger: &Ledger, number: u64, block: &Block) -> anyhow::Result<()> {
+    let stored = ledger.read(number)?.map(|stored| stored.header.clone());
+    ensure!(stored == block.header || ledger.is_pruned(number), "the ledger holds another block {number}");
+    Ok(())
+}
+
+/// The folder for all that a rehearsal writes.
+pub const REHEARSAL: &str = "rehearsal";
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+    use crate::channels::catch_up::tests::world::World;
+
+    #[test]
+    fn a_chain_can_be_taken_over_again_after_it_was_pruned() {
+        let world = World::new();
+        let ledger = world.ledger();
+        world.grow(&ledger, 5, 5);
+        let block = Block::decode(ledger.read(1).unwrap().unwrap().encoded()).unwrap();
+        ledger.prune(4, b"").unwrap();
+        check_copied(&ledger, 1, &block).unwrap();
+        assert!(check_copied(&ledger, 3, &block).is_err());
+    }
+}
