@@ -128,6 +128,23 @@ async fn a_node_restored_from_before_a_move_acknowledges_nothing_in_a_group_with
     orderers.check_chain_at(&[1, 2, 3], &sent).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restored_node_does_not_wait_for_a_former_group_that_cannot_readmit_it() {
+    let mut orderers = Orderers::prepare_with_spare_keys(1).await;
+    orderers.genesis = orderers.bft_genesis(&[1, 2, 3, 4, 5]);
+    orderers.start_and_join(&[1, 2, 3, 4, 5]).await;
+    orderers.back_up(1).await;
+    orderers.change(2, &["consenter", "remove", "--id", "5"]).await;
+    orderers.check_chain(&orderers.order(2, 1).await).await;
+    for id in 1..=4 {
+        orderers.wait_until_ready(id).await;
+    }
+    orderers.kill(5);
+    orderers.restore(1).await;
+    // By itself it gives up only after as long as this waits.
+    orderers.wait_until_ready(1).await;
+}
+
 /// The proofs in all journals hold votes of the node that is gone, and only it had ever told its vote key.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_group_that_restarts_without_its_leader_finds_another() {

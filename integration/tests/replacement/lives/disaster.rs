@@ -29,6 +29,8 @@ impl Life {
         let anchor = if self.random.bool() { self.orderers.genesis.to_vec() } else { self.newest_config(at).await };
         fs::write(self.orderers.file("anchor.block"), anchor).unwrap();
         let sources = self.lose_disks(at, survivor).await;
+        // A proxy would go on answering with the keys of its stopped node.
+        self.orderers.end_lies();
         if let Some(&hasty) = consenters.iter().find(|id| **id != survivor) {
             self.orderers.start_again(hasty).await;
             self.join(hasty, &fs::read(self.orderers.file("anchor.block")).unwrap()).await;

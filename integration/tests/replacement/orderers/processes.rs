@@ -59,6 +59,11 @@ impl Orderers {
         }
     }
 
+    /// From their next start on, all nodes behave.
+    pub fn end_lies(&mut self) {
+        self.proxies.clear();
+    }
+
     /// How often a faulty node has misbehaved.
     pub fn lies(&self, id: u16) -> u64 {
         self.proxies[&id].lies()

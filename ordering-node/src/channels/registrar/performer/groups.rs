@@ -25,6 +25,8 @@ struct Missed {
     /// Until when its members are expected to readmit this node. None once they are found unable to.
     expected_until: Option<Instant>,
     delivered: InstanceId,
+    /// When to ask them again, if the group runs here and decides nothing.
+    doubted_from: Instant,
 }
 
 impl Remembered {
@@ -45,11 +47,19 @@ impl Remembered {
         }
     }
 
-    /// A readmission takes a checkpoint's worth of decisions, however slowly they come.
-    fn follow(&self, group: &GroupState) {
-        if let Some(missed) = self.lock().get_mut(&group.id).filter(|missed| missed.delivered < group.delivered) {
-            (missed.delivered, missed.expected_until) = (group.delivered, Some(Instant::now() + READMITTED_WITHIN));
+    /// A readmission takes a checkpoint's worth of decisions, however slowly they come. Returns whether to ask the members.
+    fn follow(&self, group: &GroupState) -> bool {
+        let (mut all, now) = (self.lock(), Instant::now());
+        let Some(missed) = all.get_mut(&group.id) else { return false };
+        if missed.delivered < group.delivered {
+            missed.delivered = group.delivered;
+            (missed.expected_until, missed.doubted_from) = (Some(now + READMITTED_WITHIN), now + DOUBTED_AFTER);
         }
+        let is_doubted = missed.doubted_from <= now && missed.expected_until > Some(now);
+        if is_doubted {
+            missed.doubted_from = now + DOUBTED_AFTER;
+        }
+        is_doubted
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<GroupId, Missed>> {
@@ -68,7 +78,11 @@ pub(in crate::channels::registrar) async fn tick(registrar: Weak<Inner>, rest_ti
         running.iter().for_each(|hosted| hosted.update_resting());
         // A group that falls asleep waits until nobody holds it.
         let states: Vec<_> = running.into_iter().map(|hosted| inner.state_of(&hosted)).collect();
-        states.iter().for_each(|state| inner.remembered.follow(state));
+        for state in &states {
+            if inner.remembered.follow(state) && !inner.hosting.standing(state.id).votes {
+                tokio::spawn(Arc::clone(&inner).can_readmit(state.id));
+            }
+        }
         inner.hosting.inherit_levels().await;
         inner.hosting.relays.stop_idle().await;
         drop(Performer::new(&inner, &mut life).run(Input::Tick(epoch.elapsed(), states)).await);
@@ -83,6 +97,7 @@ impl Performer<'_> {
             span: span.clone(),
             expected_until: Some(Instant::now() + READMITTED_WITHIN),
             delivered: InstanceId(0),
+            doubted_from: Instant::now() + DOUBTED_AFTER,
         };
         self.inner.remembered.lock().insert(self.inner.hosting.former_group(span)?.id(), missed);
         Ok(())
@@ -93,7 +108,7 @@ impl Performer<'_> {
         match step {
             GroupStep::NoteBegun => hosting.note_begun(group).await,
             GroupStep::Sleep { settled, is_on_call } => hosting.end(group, settled, is_on_call).await,
-            GroupStep::Inquire => inner.inquire(group),
+            GroupStep::Inquire => Arc::clone(inner).inquire(group),
             GroupStep::Rejoin => {
                 tracing::info!(%group, "this node rejoins a former group of which it has no journal");
                 let Some(span) = inner.remembered.span(group) else { return };
@@ -125,23 +140,33 @@ impl Inner {
         }
     }
 
-    fn inquire(self: &Arc<Self>, id: GroupId) {
-        let (inner, span) = (Arc::clone(self), self.remembered.span(id));
+    fn inquire(self: Arc<Self>, id: GroupId) {
         tokio::spawn(async move {
-            let span = span?;
-            let group = inner.hosting.former_group(&span).ok()?;
-            let replies = inner.census(&group, span.config.channel_id()).await;
-            let can_readmit = Census { view: group.view(), replies: &replies }.can_readmit();
-            inner.remembered.expect(id, can_readmit);
-            can_readmit.then_some(())?;
-            inner.tell(Input::CanReadmit(id)).await;
-            Some(())
+            if Arc::clone(&self).can_readmit(id).await {
+                self.remembered.expect(id, true);
+                self.tell(Input::CanReadmit(id)).await;
+            }
         });
+    }
+
+    /// Asks the members of a former group, and waits for it no longer if they cannot.
+    async fn can_readmit(self: Arc<Self>, id: GroupId) -> bool {
+        let Some(span) = self.remembered.span(id) else { return false };
+        let Ok(group) = self.hosting.former_group(&span) else { return false };
+        let replies = self.census(&group, span.config.channel_id()).await;
+        let can_readmit = Census { view: group.view(), replies: &replies }.can_readmit();
+        if !can_readmit {
+            self.remembered.expect(id, false);
+        }
+        can_readmit
     }
 }
 
 /// After so long without a decision, a node stops telling its operator to wait for a former group.
 const READMITTED_WITHIN: Duration = Duration::from_secs(60);
+
+/// A node that is restored from before a move starts the former group without asking whether that can readmit it.
+const DOUBTED_AFTER: Duration = Duration::from_secs(10);
 
 const TICK_INTERVAL: Duration = Duration::from_millis(250);
 
