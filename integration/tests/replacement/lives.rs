@@ -63,6 +63,8 @@ struct Life {
     random: Rng,
     frontend: Option<StandaloneFrontend>,
     orderers: Orderers,
+    /// A first block with which nobody began, made while all nodes have their first keys.
+    another_genesis: Bytes,
     /// Who orders the channel now.
     consenters: BTreeSet<u16>,
     /// Who has not been started yet.

@@ -24,11 +24,13 @@ impl Life {
         let plan = Plan::of(number, &mut random);
         println!("life {number}: {plan:?}");
         let is_one_late = matches!(plan.beginning, Beginning::TakenOver { last_comes_before: Some(_), .. });
+        let orderers = set_up(number, &plan).await;
         let mut life = Self {
             number,
             random,
             frontend: None,
-            orderers: set_up(number, &plan).await,
+            another_genesis: orderers.another_genesis(),
+            orderers,
             consenters: BTreeSet::from(plan.order),
             late: is_one_late.then_some(plan.order[3]),
             // A key is replaced in all channels of a node or in none.
@@ -64,7 +66,7 @@ impl Life {
                 Beginning::TakenOver { .. } => {
                     tokio::time::sleep(Duration::from_millis(self.random.u64(..1_500))).await;
                 }
-                Beginning::WronglyJoined if id == order[3] => self.join(id, &self.orderers.another_genesis()).await,
+                Beginning::WronglyJoined if id == order[3] => self.join(id, &self.another_genesis).await,
                 _ => self.join(id, &self.orderers.genesis).await,
             }
         }

@@ -127,7 +127,7 @@ impl Life {
         let header = block.header.as_mut().unwrap();
         header.previous_hash = Bytes::from_static(&[7; 32]);
         let is_first = header.number == 0 || with == With::Genesis;
-        let wrong = if is_first { self.orderers.another_genesis() } else { block.encode_to_vec().into() };
+        let wrong = if is_first { self.another_genesis.clone() } else { block.encode_to_vec().into() };
         // Another genesis block is another channel, which the first consenters may well begin.
         self.deleted.retain(|(at, _)| *at != id || !is_first);
         self.follow("leave", id).await;
