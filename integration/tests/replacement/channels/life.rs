@@ -133,7 +133,11 @@ async fn a_restored_node_does_not_wait_for_a_former_group_that_cannot_readmit_it
     let mut orderers = Orderers::prepare_with_spare_keys(1).await;
     orderers.genesis = orderers.bft_genesis(&[1, 2, 3, 4, 5]);
     orderers.start_and_join(&[1, 2, 3, 4, 5]).await;
+    for id in 1..=5 {
+        orderers.wait_until_ready(id).await;
+    }
     orderers.back_up(1).await;
+    orderers.wait_until_ready(1).await;
     orderers.change(2, &["consenter", "remove", "--id", "5"]).await;
     orderers.check_chain(&orderers.order(2, 1).await).await;
     for id in 1..=4 {

@@ -105,6 +105,9 @@ async fn a_channel_is_not_recovered_into_the_group_that_another_has_lost() {
         }
     }
     orderers.reach_level(5).await;
+    for id in 1..=4 {
+        orderers.wait_until_ready(id).await;
+    }
     // Without it, the next group does not rise.
     orderers.kill(4);
     orderers.change(1, &["incarnation"]).await;

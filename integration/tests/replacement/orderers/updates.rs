@@ -71,7 +71,12 @@ impl Orderers {
         let since = Instant::now();
         while let Err(error) = broadcast(&self.endpoint(at), [update.clone()]).await {
             let why = format!("{error:#}");
-            assert!(why.contains("cannot serve channel") && since.elapsed() < PATIENCE, "{why}");
+            // It may still be ordered, and the callers wait for its block.
+            if why.contains("did not confirm") {
+                return;
+            }
+            let is_early = why.contains("cannot serve channel") || why.contains("not connected to enough nodes");
+            assert!(is_early && since.elapsed() < PATIENCE, "{why}");
             tokio::time::sleep(POLL).await;
         }
     }
