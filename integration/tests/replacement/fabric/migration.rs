@@ -2,10 +2,10 @@
 
 use std::fs;
 use std::path::Path;
-use std::process::Command;
 use std::time::Duration;
 
 use block_store::fabric_ledger::FabricBlocks;
+use blockcutter::command::{Command, encode};
 use integration::binary;
 use integration::client::broadcast;
 use integration::material::{self, Cutting};
@@ -75,6 +75,11 @@ async fn an_export_is_whole_or_says_what_it_lacks_and_its_node_stays_down() {
     let (mut sent, to) = (orderers.order(1, 3).await, orderers.file("export"));
     let export = |orderers: &Orderers, more: &[&str]| orderers.command(4, &[&["export", "--to", &to], more].concat());
     says(&export(&orderers, &[]).unwrap_err(), "stop the node first");
+    let first_group = fs::read_dir(orderers.data(4).join("groups"))
+        .unwrap()
+        .map(|it| it.unwrap().path())
+        .find(|it| it.is_dir())
+        .unwrap();
     for update in ["incarnation", "portable-marks"] {
         orderers.reach_level_in_all_groups(5).await;
         orderers.change(1, &[update]).await;
@@ -91,6 +96,16 @@ async fn an_export_is_whole_or_says_what_it_lacks_and_its_node_stays_down() {
     }
     let (blocks, chain) = (orderers.blocks(4).await.unwrap(), Path::new(&to).join("chains").join(CHANNEL));
     orderers.stop(4, Signal::SIGTERM).await;
+    let broken = orderers.data(4).join("chains/broken");
+    fs::create_dir_all(&broken).unwrap();
+    fs::write(broken.join("blockfile_000000"), [3, 0, 0, 9]).unwrap();
+    let left_over = encode(&[Command::Envelopes { channel: CHANNEL.parse().unwrap(), sequence: 0, envelopes: sent }]);
+    let spooled = first_group.join(format!("left-over/{:020}.left-over", 0));
+    fs::write(&spooled, [&crc32c::crc32c(&left_over).to_be_bytes()[..], &left_over].concat()).unwrap();
+    let said = export(&orderers, &[]).unwrap_err();
+    ["broken: TO DO: it was never taken over", "in no certified block yet"].iter().for_each(|what| says(&said, what));
+    fs::remove_dir_all(broken).and_then(|()| fs::remove_file(spooled)).unwrap();
+
     let ledger = block_store::ledger::Ledger::open(&orderers.data(4).join("ledger").join(CHANNEL)).unwrap();
     ledger.prune(3, b"{}").unwrap();
     drop(ledger);
@@ -140,7 +155,7 @@ async fn marks_become_portable_only_at_level_5() {
 }
 
 async fn does_not_start(orderers: &mut Orderers, id: u16, why: &str) {
-    orderers.launch(id, Command::new(binary::orderer().unwrap()));
+    orderers.launch(id, std::process::Command::new(binary::orderer().unwrap()));
     assert_eq!(orderers.wait_for_end(id).await.code(), Some(1));
     says(&orderers.said(id), why);
 }

@@ -491,7 +491,7 @@ pub(super) fn limits_of(limits: &Limits, group: &OrderingGroup) -> Limits {
 }
 
 /// The folder of the resubmission spool, within that of a group.
-const SPOOL_FOLDER: &str = "left-over";
+pub(super) const SPOOL_FOLDER: &str = "left-over";
 
 fn keyring(config: &ChannelConfig, ordering: &OrderingGroup) -> NodeKeyring {
     let key = |consenter: &fabric_channel::Consenter| consenter.pinned_certificate().public_key().clone();

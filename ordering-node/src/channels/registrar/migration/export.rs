@@ -8,10 +8,11 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, ensure};
 use block_store::consenter_history::{config_of, last_config};
-use block_store::fabric_ledger::{CHAINS, FabricChainWriter};
+use block_store::fabric_ledger::{self, CHAINS, FabricChainWriter};
 use block_store::ledger::{Ledger, Tip};
 use block_store::verified_chain::VerifiedChain;
 use bytes::Bytes;
+use channel_life::takeover;
 use fabric_proto::ChannelId;
 use fabric_proto::common::Block;
 use fabric_proto::metadata::last_config_index;
@@ -58,6 +59,12 @@ pub fn export(config: &Resolved, extras: &Extras, arguments: &ExportArgs) -> any
     ensure!(!joins.joined.is_empty(), has_none());
     let archives = arguments.archives.clone().unwrap_or_else(|| data_dir.join("archive"));
     let (mut obstacles, mut chains) = (Obstacles::default(), Vec::new());
+    for (id, dir) in fabric_ledger::chains(data_dir)? {
+        if takeover::imports(store.marked(&id)?, false) && joins.joined.iter().all(|(joined, _)| *joined != id) {
+            obstacles
+                .add(&id, format!("it was never taken over, so the export would lack it: move {} away", dir.display()));
+        }
+    }
     with_keys(config, |loaded| {
         for (id, join) in &joins.joined {
             let mut examine = || {

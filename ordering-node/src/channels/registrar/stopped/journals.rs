@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use block_store::consenter_history::{ConsenterSpan, consenter_spans, span_of};
@@ -23,9 +24,10 @@ use replica_host::journal::JournalOptions;
 use replica_host::replica::{CHECKPOINTS, past};
 
 use super::{JoinStore, OurKeys, Resolved};
-use crate::channels::registrar::hosting::{folders_in, limits_of};
+use crate::channels::registrar::hosting::{SPOOL_FOLDER, folders_in, limits_of};
 use crate::channels::registrar::stored_settings;
 use crate::execution::group::empty_state;
+use crate::execution::resubmission::Spool;
 
 /// The journals of the groups that order one channel.
 pub(in crate::channels::registrar) struct Journals<'a> {
@@ -45,7 +47,7 @@ pub(in crate::channels::registrar) struct Tail {
     pub held: Vec<(u64, Hash)>,
     /// That of the group, if this node has its journal.
     pub level: Option<u16>,
-    /// Does its group hold an envelope of the channel that is in no block yet?
+    /// Does one of its groups hold an envelope of the channel that is in no block yet?
     pub has_waiting: bool,
     /// The folder of a journal that is empty or damaged.
     pub lost_journal: Option<PathBuf>,
@@ -82,10 +84,17 @@ impl Journals<'_> {
         let moves = span_of(&spans, next).map_or(0, |span| span.moves);
         let (former, present) = spans.split_at(spans.partition_point(|span| span.moves < moves));
         present.iter().try_for_each(|span| self.read(span, &mut tail))?;
-        // A new group stays at the first level until all its members are linked. Of a former one, only the level counts.
+        let fenced = self.store.fenced().unwrap_or_default();
         for span in former.iter().rev() {
+            // Its blocks do not count, and its damage stops nothing.
             let mut other = Tail { bytes_max, ..Tail::default() };
-            if tail.level <= Some(Level::FIRST.0) && self.read(span, &mut other).is_ok() {
+            drop(self.read(span, &mut other));
+            // A recovery has abandoned what its old group held.
+            let is_fenced =
+                span.group(&self.config.group_settings).is_ok_and(|group| fenced.contains(&group.plain_id()));
+            tail.has_waiting |= other.has_waiting && !is_fenced;
+            // A new group stays at the first level until all its members are linked.
+            if tail.level <= Some(Level::FIRST.0) {
                 tail.level = tail.level.max(other.level);
             }
         }
@@ -100,6 +109,8 @@ impl Journals<'_> {
         if !dir.exists() {
             return Ok(());
         }
+        let spool = DirDisk::open(dir.join(SPOOL_FOLDER)).and_then(|disk| Spool::open(Arc::new(disk), Duration::ZERO));
+        tail.has_waiting |= spool.is_ok_and(|spool| spool.waiting().contains_key(self.id));
         let replayed = self.replay((&group, membership.me), (&dir, &journal), tail);
         replayed.with_context(|| format!("the journal in {}", journal.display()))
     }
