@@ -83,7 +83,7 @@ impl Census<'_> {
     /// Could these members readmit one that has lost its journal?
     #[must_use]
     pub fn can_readmit(&self) -> bool {
-        self.view.is_quorum(self.those(|standing| standing.has_begun && standing.votes))
+        self.view.is_quorum(self.those(|standing| standing.has_begun && standing.votes && standing.is_on_call))
     }
 
     /// Checks the join of a genesis block with this configuration, at a node that knows its group to have begun.
@@ -232,10 +232,11 @@ mod tests {
     const NEW: Reply = standing(false, false);
     const KEEPS: Reply = standing(true, true);
     const LOST: Reply = standing(true, false);
-    const NOT_JOINED: Reply = Reply::Standing(Standing { has_begun: false, votes: false, holds_channel: false });
+    const NOT_JOINED: Reply =
+        Reply::Standing(Standing { has_begun: false, votes: false, holds_channel: false, is_on_call: false });
 
     const fn standing(has_begun: bool, votes: bool) -> Reply {
-        Reply::Standing(Standing { has_begun, votes, holds_channel: true })
+        Reply::Standing(Standing { has_begun, votes, holds_channel: true, is_on_call: true })
     }
 
     fn view(n: usize) -> View {
@@ -299,6 +300,17 @@ mod tests {
         assert_eq!(judged([NEW, NEW, NEW, NOT_JOINED]), Ok(()));
         assert!(judged([NEW, NEW, Reply::None, NOT_JOINED]).unwrap_err().contains("consenter 4 at"));
         assert_eq!(judged([NEW, NEW, Reply::Older, Reply::Older]), Ok(()));
+    }
+
+    #[test]
+    fn a_member_that_only_keeps_its_journal_readmits_nobody() {
+        let view = View::flat(mod_smart::GroupId([1; 32]), 4).unwrap();
+        let member =
+            |is_on_call| Reply::Standing(Standing { has_begun: true, votes: true, holds_channel: false, is_on_call });
+        let can_readmit = |last| {
+            Census { view: &view, replies: &[NOT_JOINED, member(true), member(true), member(last)] }.can_readmit()
+        };
+        assert_eq!([true, false].map(can_readmit), [true, false]);
     }
 
     #[test]

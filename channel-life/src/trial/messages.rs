@@ -26,6 +26,8 @@ pub struct Standing {
     pub votes: bool,
     /// Does it order or follow the channel? Only the channel's orderers are told so, and only they may go on.
     pub holds_channel: bool,
+    /// Does its replica run, or start when a member dials? Not once it has removed all the group's channels.
+    pub is_on_call: bool,
 }
 
 /// The update that would move the channel to the group.
@@ -69,13 +71,15 @@ impl Inquiry {
 
 impl Standing {
     /// At a node that has given the group up in a recovery, whatever its folder holds.
-    pub const FENCED: Self = Self { has_begun: true, votes: false, holds_channel: false };
+    pub const FENCED: Self = Self { has_begun: true, votes: false, holds_channel: false, is_on_call: false };
 
     /// The payload of its frame.
     #[must_use]
     pub fn encode(&self) -> Bytes {
         let mut writer = Writer::default();
-        [self.has_begun, self.votes, self.holds_channel].into_iter().for_each(|flag| writer.bool(flag));
+        [self.has_begun, self.votes, self.holds_channel, self.is_on_call]
+            .into_iter()
+            .for_each(|flag| writer.bool(flag));
         writer.finish()
     }
 
@@ -83,7 +87,12 @@ impl Standing {
     /// The payload is malformed.
     pub fn decode(payload: Bytes) -> Result<Self, CodecError> {
         let mut reader = Reader::new(payload);
-        Ok(Self { has_begun: reader.bool()?, votes: reader.bool()?, holds_channel: reader.bool()? })
+        Ok(Self {
+            has_begun: reader.bool()?,
+            votes: reader.bool()?,
+            holds_channel: reader.bool()?,
+            is_on_call: reader.bool()?,
+        })
     }
 }
 
@@ -142,10 +151,10 @@ mod tests {
             Inquiry { group: GroupId([1; 32]), members: GroupId([2; 32]), channel: ChannelId::new("c").unwrap() };
         assert_eq!(inquiry.encode(), [&[1; 32][..], &[2; 32], b"\0\0\0\x01c"].concat());
         assert_eq!(Inquiry::decode(longer(&inquiry.encode())), Some(inquiry));
-        let standing = Standing { has_begun: true, votes: false, holds_channel: true };
+        let standing = Standing { has_begun: true, votes: false, holds_channel: true, is_on_call: false };
         assert_eq!(
-            (&standing.encode()[..], Standing::decode(longer(b"\x01\0\x01"))),
-            (&b"\x01\0\x01"[..], Ok(standing))
+            (&standing.encode()[..], Standing::decode(longer(b"\x01\0\x01\0"))),
+            (&b"\x01\0\x01\0"[..], Ok(standing))
         );
         let proposal = Proposal { may_be_new: true, sequence: 7, envelope: Bytes::from_static(b"e") };
         assert_eq!(proposal.encode(), b"\x01\0\0\0\0\0\0\0\x07\0\0\0\x01e"[..]);

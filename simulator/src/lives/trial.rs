@@ -32,13 +32,16 @@ impl World {
             has_begun: disk.notes.has_begun(group) || replica.is_some_and(|replica| replica.delivered().0 > 0),
             votes: replica.map_or(disk.groups.get(&group).is_some_and(|it| it.has_decided), |it| !it.is_silent()),
             holds_channel: false,
+            is_on_call: self.hosted(seat).is_some(),
         }
     }
 
     pub(super) fn census(&self, group: &OrderingGroup, id: &ChannelId) -> Vec<Reply> {
         let reply = |place: Place| {
             let standing = match self.false_claim(place, group) {
-                Some(is_well) => Standing { has_begun: true, votes: is_well, holds_channel: is_well },
+                Some(is_well) => {
+                    Standing { has_begun: true, votes: is_well, holds_channel: is_well, is_on_call: is_well }
+                }
                 None => {
                     Standing { holds_channel: self.served(place, id).is_some(), ..self.standing((place, group.id())) }
                 }

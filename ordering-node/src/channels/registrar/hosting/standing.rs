@@ -12,7 +12,12 @@ impl Hosting {
         let status = self.find(group).map(|hosted| *hosted.group.replica.status.borrow());
         let has_begun = self.store.notes().has_begun(group) || status.is_some_and(|status| status.delivered.0 > 0);
         let votes = status.map_or_else(|| stored_settings::has_decided(self.dir(), group), |status| !status.is_silent);
-        Standing { has_begun, votes, holds_channel: false }
+        Standing {
+            has_begun,
+            votes,
+            holds_channel: false,
+            is_on_call: status.is_some() || self.on_call(group).is_some(),
+        }
     }
 
     /// Has it been noted since this group started that it has decided, and that this node votes there?
