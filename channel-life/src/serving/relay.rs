@@ -48,7 +48,9 @@ impl Pace {
     ) -> Option<Obstacle> {
         let claimed = relay.claimed_height();
         self.passed = (claimed > height).then(|| self.passed.filter(|(at, _)| *at == height).unwrap_or((height, now)));
-        if relay.are_enough(relay.who(|claim| claim.height().is_some())) {
+        // A member that stays behind signs no next block, and may have another chain with the same genesis block.
+        let stays_behind = |claim| quiet_for > OVERDUE && matches!(claim, Claim::Has(theirs) if theirs < height);
+        if relay.are_enough(relay.who(|claim| claim.height().is_some() && !stays_behind(claim))) {
             self.linked_at = Some(now);
         }
         // A claim outlasts its session, unless a quorum shows that no later block can be certified.

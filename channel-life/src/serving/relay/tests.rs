@@ -100,6 +100,7 @@ fn under_a_steady_load_it_pulls_nothing() {
 fn it_notices_that_the_name_has_another_chain_whatever_its_genesis_block() {
     assert_eq!(Frontend::serving().after(1, 5, [OtherChain; 4]), "other_chain");
     assert_eq!(Frontend::serving().after(20, 5, [Has(1); 4]), "other_chain, pulls");
+    assert_eq!(Frontend::serving().after(25, 5, [Away, Has(1), Has(1), Has(u64::MAX)]), "unserved, pulls");
     assert_eq!(Frontend::serving().after(20, 5, [Had(1); 4]), "serving");
 }
 

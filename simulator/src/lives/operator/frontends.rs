@@ -44,7 +44,9 @@ impl World {
             let is_truthful = |world: &mut Self| {
                 tips.iter().all(|(id, tip)| {
                     let ledger = world.ledger(place, id);
-                    let is_level = ledger.next == tip.number + 1 || ledger.next > tip.number && ledger.has(*tip);
+                    let is_as_long = world.peers.get(id).is_some_and(|it| ledger.next == it.newest.tip.number + 1);
+                    let is_level =
+                        is_as_long || ledger.next == tip.number + 1 || ledger.next > tip.number && ledger.has(*tip);
                     is_level || !world.verdict(place, id).is_some_and(Verdict::takes_envelopes)
                 })
             };
