@@ -88,7 +88,7 @@ impl Life {
             Step::Settings => self.late.is_none().then_some(planned),
             Step::Crash | Step::BackUp => Some(planned),
             Step::Absence | Step::ForeignBlock | Step::JoinAgain(_) | Step::JoinWrongly(_) => spared,
-            Step::Wipe(_) | Step::Restore => spared.filter(|id| !self.wiped.contains(id)),
+            Step::Wipe(_) | Step::Restore => spared.filter(|id| !self.wiped.contains(id) && !self.came_late(*id)),
             Step::Replace => (is_whole && self.has_spare_key).then(|| withholder.unwrap_or(planned)),
         };
         whom.filter(|id| self.late != Some(*id))
@@ -211,6 +211,17 @@ impl Life {
         if self.backed_up.insert(id) {
             self.follow("back up", id).await;
         }
+    }
+
+    /// Has a group that was at work changed its leader to admit this node? It does so once in ten minutes.
+    fn came_late(&self, id: u16) -> bool {
+        let said = self.orderers.said(id);
+        let mut admissions =
+            said.lines().filter(|line| line.contains("this replica speaks") && !line.contains("delivered=0"));
+        admissions.any(|admission| {
+            let regency = format!("{} ", admission.rsplit(' ').next().unwrap());
+            said.lines().any(|line| line.contains(&regency) && line.contains("a non-voting replica is admitted"))
+        })
     }
 
     fn lose_disk(&mut self, id: u16) {
