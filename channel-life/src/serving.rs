@@ -179,7 +179,10 @@ impl Judge {
             self.progress.iter_mut().for_each(Progress::on_new_group);
         }
         if self.verdict == Verdict::Serving && has_left || self.verdict.takes_envelopes() && has_arrived {
-            self.moving_since = Some(now);
+            // A relay may learn of a move long after it was made. Its readers have waited since it fell behind.
+            let earlier =
+                self.moving_since.or_else(|| self.pace.behind_since()).filter(|_| matches!(role, Role::Relay(_)));
+            self.moving_since = earlier.or(Some(now));
         }
     }
 

@@ -17,6 +17,11 @@ pub(super) struct Lag {
 }
 
 impl Lag {
+    /// When the oldest goal that is not reached was set.
+    pub(super) fn since(&self) -> Option<Duration> {
+        self.goals.front().map(|(since, _)| *since)
+    }
+
     /// Like [`Self::is_behind`], for a goal that falls when a replay has passed through a longer chain of the same name.
     pub(super) fn is_below(&mut self, now: Duration, height: u64, reached: u64) -> bool {
         self.goals.iter_mut().for_each(|(_, goal)| *goal = height.min(*goal));

@@ -33,6 +33,11 @@ impl Pace {
         self.linked_at = None;
     }
 
+    /// Since when the members claim a block that is not here.
+    pub(super) fn behind_since(&self) -> Option<Duration> {
+        self.lag.since()
+    }
+
     /// Pushed blocks cost less, so they get a head start.
     pub(super) fn wants_blocks(&self, now: Duration) -> bool {
         let mut since = self.hindered_since.into_iter().chain(self.passed.map(|(_, since)| since));

@@ -110,3 +110,13 @@ fn envelopes_wait_for_a_new_group_but_not_for_ever() {
     assert_eq!(frontend.after(1, 6, [Lacks; 4]), "moving");
     assert_eq!(frontend.after(14, 6, [Lacks; 4]), "unserved, pulls");
 }
+
+#[test]
+fn moves_that_it_learns_of_late_do_not_postpone_the_deadline() {
+    let mut frontend = Frontend::serving();
+    frontend.after(10, 5, [Has(9); 4]);
+    frontend.group = 2;
+    assert_eq!(frontend.after(2, 6, [Away; 4]), "moving, pulls");
+    frontend.group = 3;
+    assert_eq!(frontend.after(3, 7, [Away; 4]), "cut_off, pulls");
+}
