@@ -141,7 +141,9 @@ fn asked(variables: &[(&str, &str)]) -> String {
     let check = recipe["shell"].one("HEALTHCHECK").split_once("CMD ").unwrap().1.to_owned();
     let dir = tempfile::tempdir().unwrap();
     let curl = dir.path().join("curl");
-    std::fs::write(&curl, "#!/bin/sh\necho \"$*\"\n").unwrap();
+    // A file that is open for writing cannot be run, and a child of another test would inherit it from this process.
+    let write = ["-c", r#"printf %s "$0" > "$1""#, "#!/bin/sh\necho \"$*\"\n"];
+    assert!(Command::new("/bin/sh").args(write).arg(&curl).status().unwrap().success());
     std::fs::set_permissions(&curl, std::fs::Permissions::from_mode(0o755)).unwrap();
     let mut shell = Command::new("/bin/sh");
     shell.args(["-c", &check]).env_clear().env("PATH", dir.path()).envs(variables.iter().copied());

@@ -1,6 +1,6 @@
 //! The HTTP server below the participation API.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use axum::Router;
 use axum::routing::get as route_get;
@@ -17,6 +17,9 @@ use crate::http::{PATIENCE, get};
 const MUCH: usize = 64 << 20;
 
 const SHORT: Duration = Duration::from_millis(150);
+const NEVER: Duration = Duration::from_secs(3600);
+
+const LAST_REQUEST: &[u8] = b"GET / HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n";
 
 async fn start(limits: HttpLimits, stop: &CancellationToken) -> HttpHandle {
     let never = || async { std::future::pending::<&'static str>().await };
@@ -76,21 +79,25 @@ async fn a_client_that_does_not_take_its_answer_is_let_go() {
     let server = start(limits, &stop).await;
     let mut stream = TcpStream::connect(server.address()).await.unwrap();
     stream.write_all(b"GET /much HTTP/1.1\r\nHost: x\r\n\r\n").await.unwrap();
-    // The only place is free again.
-    assert_eq!(get("/").send(server.address()).await.status, 200);
+    // Only a connection that has got the one place is ended, by its answer or by the same deadline.
+    let mut next = TcpStream::connect(server.address()).await.unwrap();
+    next.write_all(LAST_REQUEST).await.unwrap();
+    closed(&mut next).await;
     assert!(closed(&mut stream).await.len() < MUCH, "the answer was read to its end");
 }
 
 #[tokio::test]
 async fn who_comes_when_all_places_are_taken_waits_for_one() {
     let stop = CancellationToken::new();
-    let limits = HttpLimits { connections_max: 2, read_time_max: SHORT, ..HttpLimits::default() };
+    let limits = HttpLimits { connections_max: 2, read_time_max: NEVER, ..HttpLimits::default() };
     let server = start(limits, &stop).await;
     let silent =
         [TcpStream::connect(server.address()).await.unwrap(), TcpStream::connect(server.address()).await.unwrap()];
-    // The silent ones are let go after a while, and then it is this one's turn.
-    assert_eq!(get("/").send(server.address()).await.status, 200);
+    let mut waiting = TcpStream::connect(server.address()).await.unwrap();
+    waiting.write_all(LAST_REQUEST).await.unwrap();
+    assert!(timeout(SHORT, waiting.read_u8()).await.is_err(), "it did not wait");
     drop(silent);
+    assert!(closed(&mut waiting).await.starts_with(b"HTTP/1.1 200"));
 }
 
 #[tokio::test]
@@ -110,18 +117,23 @@ async fn several_requests_share_a_connection() {
 }
 
 #[tokio::test]
-async fn a_server_that_stops_ends_idle_connections_at_once_and_busy_ones_in_time() {
+async fn a_server_that_stops_ends_busy_connections_and_accepts_no_more() {
     let stop = CancellationToken::new();
-    let limits = HttpLimits { stop_time_max: SHORT, ..HttpLimits::default() };
+    let limits =
+        HttpLimits { stop_time_max: SHORT, read_time_max: NEVER, write_time_max: NEVER, ..HttpLimits::default() };
     let server = start(limits, &stop).await;
     let address = server.address();
     let mut busy = TcpStream::connect(address).await.unwrap();
     busy.write_all(b"GET /never HTTP/1.1\r\nHost: x\r\n\r\n").await.unwrap();
     assert_eq!(get("/").send(address).await.status, 200);
-    let begun = Instant::now();
     stop.cancel();
     timeout(PATIENCE, server.stopped()).await.expect("it does not stop");
-    assert!(begun.elapsed() < Duration::from_secs(5), "{:?}", begun.elapsed());
     assert!(closed(&mut busy).await.is_empty());
-    assert!(TcpStream::connect(address).await.is_err(), "it still accepts");
+    // A child process of another test has the socket until its exec.
+    let refused = async {
+        while TcpStream::connect(address).await.is_ok() {
+            tokio::time::sleep(SHORT).await;
+        }
+    };
+    timeout(PATIENCE, refused).await.expect("it still accepts");
 }

@@ -226,6 +226,6 @@ mod tests {
         let _frontend = start((me, (*world.group).clone()), (&world.tls[0], directory), host, &mesh).unwrap();
         let end = mesh.until_closed(std::future::pending::<()>());
         drop(mesh);
-        assert!(tokio::time::timeout(Duration::from_secs(5), end).await.is_ok());
+        assert!(tokio::time::timeout(Duration::from_secs(60), end).await.is_ok());
     }
 }

@@ -82,8 +82,8 @@ mod tests {
         Command::OpenChannel { channel: ChannelId::new(channel).unwrap(), genesis: bytes::Bytes::new() }
     }
 
-    #[test]
-    fn many_channels_are_voted_for_once_each_and_a_few_at_a_time() {
+    #[tokio::test(start_paused = true)]
+    async fn many_channels_are_voted_for_once_each_and_a_few_at_a_time() {
         let all: Vec<Command> = (0..100).map(|number| open(&format!("c{number}"))).collect();
         let (mut votes, mut cast) = (OpeningVotes::new(), Vec::new());
         // Channels are joined while the first ones open.
@@ -96,8 +96,8 @@ mod tests {
         assert_eq!(cast, all);
     }
 
-    #[test]
-    fn what_is_new_is_asked_for_at_once_and_repeats_become_rare() {
+    #[tokio::test(start_paused = true)]
+    async fn what_is_new_is_asked_for_at_once_and_repeats_become_rare() {
         let mut asks = OpeningVotes::new();
         let mut look = |wanted: &[Command], repeats: bool| {
             asks.check_now();

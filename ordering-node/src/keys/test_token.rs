@@ -4,7 +4,6 @@
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
 use ordering_frontend::identity::token::{Cause, Device, Secret, TokenKey};
 
@@ -16,21 +15,21 @@ pub(crate) fn in_file() -> SigningIdentity {
     LocalMsp::load(&folder, "OrdererMSP").unwrap().identity().clone()
 }
 
-/// The same in a token whose first signature fails after this delay.
-pub(crate) fn failing_once(delay: Duration) -> SigningIdentity {
+/// The same in a token whose first signature fails once `delay` has returned.
+pub(crate) fn failing_once(delay: impl Fn() + Send + Sync + 'static) -> SigningIdentity {
     let file = in_file();
     let device = FailingOnce { key: Arc::clone(file.key()), delay, has_failed: AtomicBool::new(false) };
     let key = SigningKey::in_token(TokenKey::over("vault", device).unwrap(), file.key().spki_der(), None);
     SigningIdentity::new(file.msp_id(), file.certificate().clone(), Arc::new(key))
 }
 
-struct FailingOnce {
+struct FailingOnce<F> {
     key: Arc<SigningKey>,
-    delay: Duration,
+    delay: F,
     has_failed: AtomicBool,
 }
 
-impl Device for FailingOnce {
+impl<F: Fn() + Send + Sync + 'static> Device for FailingOnce<F> {
     fn sessions(&self) -> usize {
         1
     }
@@ -39,7 +38,7 @@ impl Device for FailingOnce {
         if self.has_failed.swap(true, Ordering::SeqCst) {
             return Ok(self.key.sign(message));
         }
-        std::thread::sleep(self.delay);
+        (self.delay)();
         Err(Cause::Failed("unplugged".to_owned()))
     }
 

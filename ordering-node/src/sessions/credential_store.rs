@@ -277,7 +277,7 @@ mod tests {
         assert!(matches!(other, Err(CredentialError::Damaged("it belongs to another ordering group"))));
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn frontends_that_come_together_are_written_in_one_go_and_one_that_comes_again_not_at_all() {
         let (authority, disk) = (TestAuthority::new(), MemDisk::default());
         let keyring = keyring(&authority);

@@ -75,12 +75,13 @@ impl Session {
     /// taken.
     async fn flood(&mut self, request_bytes: usize) -> usize {
         let request = ToNode::Submit(vec![0; request_bytes].into()).encode();
-        let mut taken = 0;
-        while taken < 120 << 20 {
+        let (mut taken, mut idle_turns) = (0, 0);
+        // The node runs on this thread, so a stall of any length costs it one turn only.
+        while taken < 120 << 20 && idle_turns < 20 {
             let rest = request.slice(taken % request.len()..);
-            match timeout(Duration::from_secs(1), self.writer.write(&rest)).await {
-                Ok(written) => taken += written.unwrap(),
-                Err(_) => break,
+            match timeout(Duration::from_millis(50), self.writer.write(&rest)).await {
+                Ok(written) => (taken, idle_turns) = (taken + written.unwrap(), 0),
+                Err(_) => idle_turns += 1,
             }
         }
         taken

@@ -314,7 +314,7 @@ mod tests {
         let ledger = world.ledger();
         world.grow(&ledger, 2, 2);
         let mut host = world.host(2, &ledger);
-        Arc::get_mut(&mut host).unwrap().signer = BlockSigner::new(Arc::new(failing_once(Duration::ZERO)));
+        Arc::get_mut(&mut host).unwrap().signer = BlockSigner::new(Arc::new(failing_once(|| ())));
         assert!(!pushed_by(host, 1).await.0.is_empty());
     }
 }

@@ -166,6 +166,8 @@ mod tests {
     use crate::channels::catch_up::tests::world::channel;
     use crate::keys::test_token::{failing_once, in_file};
 
+    const PATIENCE: Duration = Duration::from_secs(60);
+
     /// Takes connections and says nothing.
     async fn silent() -> (TcpListener, Endpoint) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -173,18 +175,19 @@ mod tests {
         (listener, endpoint)
     }
 
-    async fn error_of(endpoints: Vec<Endpoint>, identity: SigningIdentity) -> OpenError {
+    async fn error_of(endpoints: Vec<Endpoint>, identity: SigningIdentity, answer_timeout: Duration) -> OpenError {
         let asker = EnvelopeFactory::new(channel(), identity);
         let ways = endpoints.into_iter().map(|endpoint| (endpoint, asker.clone())).collect();
         let source =
             Source { address: "source".to_owned(), server: Server::Orderer, ways, has_fallen_back: Arc::default() };
-        source.open(Seek::from(1), Duration::from_secs(2)).await.unwrap_err()
+        source.open(Seek::from(1), answer_timeout).await.unwrap_err()
     }
 
     #[tokio::test]
     async fn a_source_that_is_connected_and_has_no_block_yet_is_not_asked_in_another_way() {
         let ((_first, first_way), (second, second_way)) = (silent().await, silent().await);
-        assert!(matches!(error_of(vec![first_way, second_way], in_file()).await, OpenError::Silent(_)));
+        let error = error_of(vec![first_way, second_way], in_file(), Duration::from_secs(2)).await;
+        assert!(matches!(error, OpenError::Silent(_)));
         assert!(timeout(Duration::from_millis(10), second.accept()).await.is_err());
     }
 
@@ -192,7 +195,7 @@ mod tests {
     async fn the_error_of_each_way_is_reported() {
         let folder = tempfile::tempdir().unwrap();
         let ways = ["first.sock", "second.sock"].map(|name| Endpoint::unix(&folder.path().join(name)));
-        let error = error_of(ways.to_vec(), in_file()).await.to_string();
+        let error = error_of(ways.to_vec(), in_file(), PATIENCE).await.to_string();
         assert!(error.contains("first.sock") && error.contains("second.sock"), "{error}");
     }
 
@@ -200,9 +203,16 @@ mod tests {
     #[tokio::test]
     async fn a_slow_token_holds_up_no_other_task_and_its_failure_is_reported() {
         let (_listener, way) = silent().await;
-        let opening = tokio::spawn(error_of(vec![way], failing_once(Duration::from_secs(1))));
-        tokio::time::sleep(Duration::from_millis(200)).await;
+        let (calls, mut called) = tokio::sync::mpsc::unbounded_channel();
+        let token = failing_once(move || {
+            let (hold, held) = std::sync::mpsc::channel::<()>();
+            calls.send(hold).unwrap();
+            let _ = held.recv_timeout(PATIENCE);
+        });
+        let opening = tokio::spawn(error_of(vec![way], token, PATIENCE));
+        let hold = timeout(PATIENCE, called.recv()).await.unwrap().expect("the token is asked");
         assert!(!opening.is_finished());
+        drop(hold);
         let error = opening.await.unwrap().to_string();
         assert!(error.contains("cannot be signed") && error.contains("unplugged"), "{error}");
     }

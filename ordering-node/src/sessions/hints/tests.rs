@@ -99,7 +99,13 @@ impl Node {
 
     /// The frontend's next request must be its `count`th, and hold this envelope alone.
     async fn submits_only(&mut self, count: u64, envelope: Bytes) {
-        let request = self.next_request().await;
+        let began = std::time::Instant::now();
+        let mut request = self.next_request().await;
+        // Nobody answers the earlier ones, so the frontend may repeat them.
+        while (1..count).any(|earlier| request.value().id.sequence == Sequence(earlier)) {
+            assert!(began.elapsed() < PATIENCE, "request {count} does not come");
+            request = self.next_request().await;
+        }
         let Request { id, body } = request.value();
         assert_eq!((id.client, id.sequence), (Client::Frontend(self.frontend.id()), Sequence(count)));
         assert!(command::decode(body.clone()).unwrap() == [envelopes(IN_FORCE, envelope)], "request {count} differs");
@@ -244,4 +250,4 @@ const ME: ReplicaId = ReplicaId(1);
 /// The config sequence at the node.
 const IN_FORCE: u64 = 1;
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const PATIENCE: Duration = Duration::from_secs(60);

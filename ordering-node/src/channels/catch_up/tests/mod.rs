@@ -19,7 +19,7 @@ use prost::Message as _;
 use rustls_pki_types::CertificateDer;
 
 use self::sources::{InFlight, Manners};
-use self::world::{ENTRY_BYTES, World, channel, entry, style, until};
+use self::world::{ENTRY_BYTES, NEVER, PATIENCE, World, channel, entry, impatient, patient, style, until};
 use super::limits::{ASKS_AHEAD_MAX, CatchUpLimits};
 use crate::fault::Fault;
 use crate::sessions::Caller;
@@ -81,7 +81,7 @@ async fn a_source_far_away_is_asked_ahead_and_not_without_bound() {
     world.grow(&truth, 1200, 1200);
     let asks = Arc::new(AtomicU64::new(0));
     let far = world.source(1, &truth, Manners::Far(Arc::clone(&asks)));
-    let node = world.node_with(Arc::clone(&ledger), vec![far], CatchUpLimits::default());
+    let node = world.node(Arc::clone(&ledger), vec![far]);
     let started = Instant::now();
     assert!(node.start(truth.tip().unwrap()));
     node.has_all(1200).await;
@@ -103,7 +103,7 @@ async fn blocks_that_become_large_are_asked_for_again_when_an_answer_is_cut_shor
     world.grow(&truth, 300, 0);
     let count = InFlight::new(&ledger);
     let source = world.source(1, &truth, Manners::Counted(Arc::clone(&count)));
-    let node = world.node_with(Arc::clone(&ledger), vec![source], CatchUpLimits::default());
+    let node = world.node(Arc::clone(&ledger), vec![source]);
     assert!(node.start(truth.tip().unwrap()));
     node.has_all(300).await;
     world.check(&ledger, &truth, 300);
@@ -128,12 +128,7 @@ async fn pruned_sources_starve_a_ledger_only_if_no_other_has_the_blocks() {
 
     let node = world.node(world.ledger(), vec![source(3, &pruned)]);
     assert!(node.start(whole.tip().unwrap()));
-    let starved = async {
-        while !node.catch_up.is_starved(&channel()) {
-            tokio::time::sleep(Duration::from_millis(1)).await;
-        }
-    };
-    tokio::time::timeout(Duration::from_secs(20), starved).await.expect("the only source lacks block 18");
+    until("the only source lacks block 18", || node.catch_up.is_starved(&channel())).await;
     node.ledger.begin_after(&[0, 19].map(|number| encoded(&pruned, number)), b"").unwrap();
     node.has_all(30).await;
     assert_eq!((node.ledger.certified_height(), node.ledger.tip()), (30, whole.tip()));
@@ -163,12 +158,7 @@ async fn connections_are_closed_in_good_order() {
     let node = world.node(Arc::clone(&ledger), vec![counted(1), counted(2)]);
     assert!(node.start(truth.tip().unwrap()));
     node.has_all(300).await;
-    let closed = async {
-        while count.connections().0 != count.connections().1 {
-            tokio::time::sleep(Duration::from_millis(1)).await;
-        }
-    };
-    tokio::time::timeout(Duration::from_secs(10), closed).await.expect("all of them");
+    until("all are closed", || count.connections().0 == count.connections().1).await;
     assert!(count.connections().0 >= 2, "both were asked");
 }
 
@@ -193,7 +183,8 @@ async fn with_liar(
     world.grow(&truth, 300, 300);
     world.grow(&ledger, 1, 1);
     let sources = vec![world.source(1, &truth, manners.clone()), world.source(2, &truth, Manners::Honest)];
-    let node = world.node(Arc::clone(&ledger), sources);
+    let limits = if matches!(manners, Manners::Silent) { impatient() } else { patient() };
+    let node = world.node_with(Arc::clone(&ledger), sources, limits);
     assert!(node.start(truth.tip().unwrap()));
     node.has_all(300).await;
     world.check(&ledger, &truth, 300);
@@ -270,19 +261,19 @@ async fn slow_sources_and_broken_connections_cost_time_and_nothing_else() {
         let world = World::new();
         let (truth, ledger) = (world.ledger(), world.ledger());
         world.grow(&truth, 200, 200);
-        let sources = vec![world.source(1, &truth, manners), world.source(2, &truth, Manners::Honest)];
-        let node = world.node(Arc::clone(&ledger), sources);
-        let started = Instant::now();
+        let count = InFlight::new(&ledger);
+        let honest = world.source(2, &truth, Manners::Counted(Arc::clone(&count)));
+        let node = world.node_with(Arc::clone(&ledger), vec![world.source(1, &truth, manners), honest], impatient());
         assert!(node.start(truth.tip().unwrap()));
+        until("the honest one has given most blocks", || count.read() > 100 * ENTRY_BYTES as u64).await;
         node.has_all(200).await;
-        assert!(started.elapsed() < Duration::from_secs(5), "the honest one was asked");
         assert!(node.catch_up.report().retries > 0);
         assert_eq!(node.catch_up.report().sources[0].wrong_bodies, 0, "that is no lie");
     }
 }
 
 /// If new blocks had to be fetched too, a catch-up that is slower than the group would never end.
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn what_is_cut_meanwhile_waits_and_follows_when_nothing_is_missing() {
     let world = World::new();
     let (truth, ledger) = (world.ledger(), world.ledger());
@@ -297,7 +288,8 @@ async fn what_is_cut_meanwhile_waits_and_follows_when_nothing_is_missing() {
     assert_eq!(ledger.height(), 1);
     assert!(matches!(ledger.append(130, encoded(&truth, 119)), Err(LedgerError::WrongNumber { .. })));
     assert!(node.start(tip));
-    assert!(node.start(tip), "again, while it is under way or done");
+    // The runtime has one thread, so the fetch cannot have ended.
+    assert!(node.start(tip), "again, while it is under way");
     node.has_all(120).await;
     world.check(&ledger, &truth, 120);
     assert_eq!(ledger.missing(), None);
@@ -402,7 +394,8 @@ async fn blocks_judged_before_a_config_block_was_stored_are_judged_again() {
     assert_eq!(node.catch_up.report().sources[0].wrong_signatures, 0);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+/// The runtime has one thread, so the fetch cannot run to its end while the test is held up.
+#[tokio::test]
 async fn a_crash_in_the_middle_resumes_where_it_was() {
     let world = World::new();
     let truth = world.ledger();
@@ -438,7 +431,7 @@ async fn a_source_that_lags_is_asked_again_when_it_has_caught_up() {
     world.grow(&truth, 40, 40);
     let node = world.node(Arc::clone(&ledger), vec![world.source(1, &lagging, Manners::Honest)]);
     assert!(node.start(truth.tip().unwrap()));
-    tokio::time::sleep(Duration::from_millis(100)).await;
+    until("it was asked in vain", || node.catch_up.report().retries > 0).await;
     assert_eq!(ledger.height(), 1);
     for number in 1..40 {
         lagging.append(number, encoded(&truth, number)).unwrap();
@@ -456,7 +449,7 @@ async fn a_ledger_of_another_history_is_a_fault_of_this_node() {
     world.append(&ledger, 0, vec![entry(77, 10)]);
     let mut node = world.node(Arc::clone(&ledger), vec![world.source(1, &truth, Manners::Honest)]);
     assert!(node.start(truth.tip().unwrap()));
-    let fault = tokio::time::timeout(Duration::from_secs(10), node.fault.recv()).await.unwrap().unwrap();
+    let fault = tokio::time::timeout(PATIENCE, node.fault.recv()).await.unwrap().unwrap();
     assert!(matches!(fault, Fault::Diverged { number: 1, .. }), "{fault}");
     let first = Tip { number: 1, header_hash: truth.read(1).unwrap().unwrap().header.hash() };
     let refused = node.catch_up.start(&channel(), &ledger, style(0), (0, first));
@@ -478,11 +471,10 @@ async fn a_channel_of_another_history_can_be_given_up_alone() {
     };
     let span = (0, truth.tip().unwrap());
     assert!(node.catch_up.start_or_refuse(&channel(), &ledger, style(0), span, refuse).unwrap());
-    let fault = tokio::time::timeout(Duration::from_secs(10), refusal.recv()).await.unwrap().unwrap();
+    let fault = tokio::time::timeout(PATIENCE, refusal.recv()).await.unwrap().unwrap();
     assert!(matches!(fault, Fault::Diverged { number: 1, .. }), "{fault}");
-    tokio::time::sleep(Duration::from_millis(50)).await;
+    until("the fetch ends", || node.catch_up.report().channels.is_empty()).await;
     assert!(node.fault.try_recv().is_err(), "the node goes on");
-    assert!(node.catch_up.report().channels.is_empty());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -493,13 +485,15 @@ async fn only_consenters_may_read() {
     let stranger = rcgen::generate_simple_self_signed(vec!["stranger".to_owned()]).unwrap();
     let caller = Caller::Tls(CertificateDer::from(stranger.cert.der().to_vec()));
     let refusing = sources::source(1, world.host(1, &truth), caller, Manners::Honest);
-    let node = world.node(Arc::clone(&ledger), vec![refusing, world.source(2, &truth, Manners::Honest)]);
+    let limits = CatchUpLimits { silent_avoided: NEVER, ..patient() };
+    let node = world.node_with(Arc::clone(&ledger), vec![refusing, world.source(2, &truth, Manners::Honest)], limits);
     assert!(node.start(truth.tip().unwrap()));
     node.has_all(20).await;
     assert_eq!(node.catch_up.report().sources[0].refused, 1);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+/// The clock is paused, so only the silent source is late.
+#[tokio::test(start_paused = true)]
 async fn later_blocks_are_taken_from_whoever_has_them_if_a_peer_would_take_them_and_no_others() {
     let world = World::new();
     let (truth, ledger) = (world.ledger(), world.ledger());
@@ -511,7 +505,7 @@ async fn later_blocks_are_taken_from_whoever_has_them_if_a_peer_would_take_them_
         world.source(2, &truth, Manners::Silent),
         world.source(3, &truth, Manners::Honest),
     ];
-    let node = world.node(Arc::clone(&ledger), sources);
+    let node = world.node_with(Arc::clone(&ledger), sources, impatient());
     let heard = node.catch_up.level(&channel(), &ledger).await;
     assert_eq!(heights(&ledger), Heights { height: 150, certified: 150 });
     world.check(&ledger, &truth, 150);

@@ -214,15 +214,9 @@ impl World {
         ledger.certify(number, signatures_slot(value.clone(), replicas.iter().map(sign).collect())).unwrap();
     }
 
-    /// Our node over this ledger, with these replicas to read from, and short timeouts.
+    /// Our node over this ledger, with these replicas to read from. None of them times out.
     pub(super) fn node(&self, ledger: Arc<Ledger>, sources: Vec<BlockSource>) -> Node {
-        let limits = CatchUpLimits {
-            patience_min: Duration::from_millis(300),
-            silent_avoided: Duration::from_secs(1),
-            lacking_avoided: Duration::from_millis(20),
-            ..CatchUpLimits::default()
-        };
-        self.node_with(ledger, sources, limits)
+        self.node_with(ledger, sources, patient())
     }
 
     pub(super) fn node_with(&self, ledger: Arc<Ledger>, sources: Vec<BlockSource>, limits: CatchUpLimits) -> Node {
@@ -312,11 +306,18 @@ impl Node {
         self.catch_up.start(&channel(), &self.ledger, style(0), (0, tip)).unwrap()
     }
 
+    /// Waits for as long as the ledger grows.
     pub(super) async fn reaches(&self, height: u64) {
         let mut heights = self.ledger.watch();
-        let reaching = heights.wait_for(|heights| heights.height >= height);
-        let reached = tokio::time::timeout(PATIENCE, reaching).await;
-        assert!(reached.is_ok(), "only {} of {height} blocks, {:?}", self.ledger.height(), self.catch_up.report());
+        while heights.borrow_and_update().height < height {
+            let grown = tokio::time::timeout(PATIENCE, heights.changed()).await;
+            assert!(
+                matches!(grown, Ok(Ok(()))),
+                "only {} of {height} blocks, {:?}",
+                self.ledger.height(),
+                self.catch_up.report()
+            );
+        }
     }
 
     /// Nothing is missing, and everything has been counted.
@@ -324,6 +325,23 @@ impl Node {
         self.reaches(height).await;
         until("the catch-up ends", || self.catch_up.running.lock().unwrap().is_empty()).await;
     }
+}
+
+/// No answer is late and no liar is forgiven, so a slow machine adds no retry.
+pub(super) fn patient() -> CatchUpLimits {
+    CatchUpLimits {
+        patience_min: NEVER,
+        patience_max: NEVER,
+        liar_avoided: NEVER,
+        silent_avoided: Duration::from_secs(1),
+        lacking_avoided: Duration::from_millis(20),
+        ..CatchUpLimits::default()
+    }
+}
+
+/// For sources that must time out. On the real clock, honest ones may do so too.
+pub(super) fn impatient() -> CatchUpLimits {
+    CatchUpLimits { patience_min: Duration::from_millis(300), patience_max: Duration::from_secs(10), ..patient() }
 }
 
 pub(super) async fn until(what: &str, holds: impl Fn() -> bool) {
@@ -421,6 +439,7 @@ fn leaf(key: &KeyPair, issuer: &Issuer<'_, KeyPair>, unit: impl Into<rcgen::DnVa
 const MSP_ID: &str = "OrdererMSP";
 pub(super) const ENTRY_BYTES: usize = 4000;
 pub(super) const PATIENCE: Duration = Duration::from_secs(60);
+pub(super) const NEVER: Duration = Duration::from_secs(3600);
 
 /// Takes what it is sent, and does nothing. Sessions end when their replica does.
 fn idle_replica() -> mpsc::Sender<mod_smart::Event> {
