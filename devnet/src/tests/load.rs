@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use fabric_proto::common::{Block, HeaderType, Status};
@@ -18,6 +18,16 @@ use crate::client::{
     BroadcastClient, Content, DeliverClient, Endpoint, EnvelopeFactory, LatencyRecorder, LoadPlan, OpenLoop, Position,
     Seek, Unaccounted,
 };
+
+const PATIENCE: Duration = Duration::from_secs(60);
+
+async fn wait_until(what: &str, is_so: impl Fn() -> bool) {
+    let since = Instant::now();
+    while !is_so() {
+        assert!(since.elapsed() < PATIENCE, "waited in vain until {what}");
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+}
 
 #[test]
 fn envelopes_are_what_a_client_of_fabric_signs() {
@@ -66,7 +76,7 @@ async fn answers_belong_to_their_envelopes() {
     if let Ok(behind) = behind {
         behind.answer().await.unwrap_err();
     }
-    let error = timeout(Duration::from_secs(5), async {
+    let error = timeout(PATIENCE, async {
         loop {
             if let Err(error) = client.submit(Bytes::new()).await {
                 return error.to_string();
@@ -114,17 +124,13 @@ async fn a_load_is_delivered_once_each_and_measured() {
     let endpoints = vec![served.endpoint(), Endpoint::unix(std::path::Path::new("/nonexistent/socket"))];
     let follower = Follower::start(endpoints.clone(), served.factory.clone(), 1, Arc::clone(&recorder));
     let plan = LoadPlan { endpoints, streams_per_endpoint: 1, rate_per_s: 300 };
+    let since = Instant::now();
     let load = OpenLoop::start(plan, served.factory.sign_ahead(200), Arc::clone(&recorder));
-    tokio::time::sleep(Duration::from_secs(1)).await;
-    let counts = load.stop(Duration::from_secs(20)).await;
-    timeout(Duration::from_secs(20), async {
-        while recorder.outstanding() > 0 {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    })
-    .await
-    .unwrap();
-    assert!((200..=320).contains(&counts.due), "{counts:?}");
+    wait_until("300 envelopes are due", || load.counts().due >= 300).await;
+    let (due, took) = (load.counts().due, since.elapsed());
+    assert!(u128::from(due) <= took.as_millis() * 300 / 1000 + 2, "{due} envelopes in {took:?} exceed the rate");
+    let counts = load.stop(PATIENCE).await;
+    wait_until("all are delivered", || recorder.outstanding() == 0).await;
     assert_eq!((counts.acknowledged, counts.refused, counts.left_out), (counts.due, 0, 0), "{counts:?}");
     assert!(counts.resent >= 3 && counts.trouble.is_some(), "{counts:?}");
     assert_eq!(recorder.unaccounted(), Unaccounted::default());

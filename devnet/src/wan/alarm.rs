@@ -132,17 +132,22 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn it_rings_at_the_moment_and_in_order_whatever_the_order_of_asking() {
+    async fn it_rings_never_early_and_in_order_whatever_the_order_of_asking() {
         let (alarm, now) = (Alarm::start().unwrap(), Instant::now());
-        let order = Mutex::new(Vec::new());
-        let wait = async |ms: u64| {
-            let at = now + Duration::from_micros(ms * 1_000 + 300);
-            alarm.wait(at).await;
-            assert!(Instant::now() >= at);
-            order.lock().unwrap().push(ms);
-        };
-        tokio::join!(wait(30), wait(10), wait(20));
-        assert_eq!(*order.lock().unwrap(), [10, 20, 30]);
+        let at = |ms: u64| now + Duration::from_micros(ms * 1_000 + 300);
+        let [mut distant, mut second, mut first, third] = [3_600_000, 20, 10, 30].map(|ms| {
+            let (waker, rings) = oneshot::channel();
+            alarm.set(at(ms), waker);
+            rings
+        });
+        let patience = Duration::from_secs(60);
+        tokio::time::timeout(patience, third).await.unwrap().unwrap();
+        assert!(Instant::now() >= at(30));
+        assert_eq!((first.try_recv(), second.try_recv()), (Ok(()), Ok(())));
+        // The thread now sleeps until the distant moment, and must be woken for a nearer one.
+        tokio::time::timeout(patience, alarm.wait(at(35))).await.unwrap();
+        assert!(Instant::now() >= at(35));
+        assert_eq!(distant.try_recv(), Err(oneshot::error::TryRecvError::Empty));
         alarm.wait(now).await;
     }
 

@@ -150,11 +150,14 @@ mod tests {
         let carrying = tokio::spawn(async move { carry(near, far, (&line, &line), &alarm, Instant::now()).await });
         let mut taken = 0;
         let chunk = vec![1; 1 << 16];
+        while taken < 4 << 20 {
+            timeout(Duration::from_secs(60), client.write_all(&chunk)).await.expect("the line has room").unwrap();
+            taken += chunk.len();
+        }
         while timeout(Duration::from_millis(200), client.write_all(&chunk)).await.is_ok() {
             taken += chunk.len();
             assert!(taken < 16 << 20, "more than the room of the line is held");
         }
-        assert!(taken >= 4 << 20, "{taken}");
         drop(server);
         assert_eq!(carrying.await.unwrap(), Err(Broken));
     }

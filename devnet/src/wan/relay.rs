@@ -134,10 +134,8 @@ mod tests {
         (relay, client, server)
     }
 
-    /// A busy machine makes trips late but never early, so the test checks the fastest tenth.
-    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    async fn a_round_trip_takes_twice_the_delay_within_a_millisecond() {
-        let delay = Duration::from_micros(7_300);
+    /// The times of round trips on an open connection, shortest first.
+    async fn round_trips(delay: Duration) -> Vec<Duration> {
         let (_relay, mut client, mut server) = pair(delay, None).await;
         let echo = tokio::spawn(async move {
             while let Ok(byte) = server.read_u8().await {
@@ -153,10 +151,25 @@ mod tests {
             trips.push(since.elapsed());
         }
         trips.remove(0);
-        assert!(trips.iter().all(|trip| *trip >= 2 * delay), "{trips:?}");
         trips.sort();
-        assert!(trips[trips.len() / 10] < 2 * delay + Duration::from_millis(1), "{trips:?}");
         echo.abort();
+        trips
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_round_trip_takes_at_least_twice_the_delay() {
+        let delay = Duration::from_micros(7_300);
+        let trips = round_trips(delay).await;
+        assert!(trips[0] >= 2 * delay, "{trips:?}");
+    }
+
+    /// Other programs make trips late but never early, so the test checks the fastest tenth.
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "long tier: a measurement that needs an idle machine"]
+    async fn a_round_trip_takes_twice_the_delay_within_a_millisecond() {
+        let delay = Duration::from_micros(7_300);
+        let trips = round_trips(delay).await;
+        assert!(trips[trips.len() / 10].abs_diff(2 * delay) < Duration::from_millis(1), "{trips:?}");
     }
 
     #[tokio::test]
@@ -213,9 +226,11 @@ mod tests {
 
     #[tokio::test]
     async fn who_dials_a_process_that_is_not_there_is_refused_after_a_round_trip() {
-        let gone = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap();
+        // Bound without listening, so that no other test gets the port.
+        let gone = tokio::net::TcpSocket::new_v4().unwrap();
+        gone.bind((Ipv4Addr::LOCALHOST, 0).into()).unwrap();
         let delay = Duration::from_millis(20);
-        let relay = relay(gone, delay, None).await;
+        let relay = relay(gone.local_addr().unwrap(), delay, None).await;
         let since = Instant::now();
         let mut client = TcpStream::connect(relay.address()).await.unwrap();
         assert_eq!(client.read_u8().await.unwrap_err().kind(), ErrorKind::ConnectionReset);

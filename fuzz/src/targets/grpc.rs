@@ -34,6 +34,7 @@ use tokio_util::sync::CancellationToken;
 use super::ledger::scratch;
 use crate::fixtures::{CHAIN, CONFIG, ENVELOPE, ORDERING, block, channel, frontend};
 use crate::outcome::Outcome;
+use crate::runner::RUN_TIME_MAX;
 use crate::target::{Heap, Seed, Target};
 
 pub const ADMISSION: Target = Target {
@@ -103,7 +104,8 @@ fn check_order(channel: &ChannelId, order: &Order) {
 }
 
 fn broadcast(input: &[u8]) -> Outcome {
-    let (status, answers) = call(BROADCAST_PATH, input);
+    // The request ends, so the response must end too.
+    let (status, answers) = call(BROADCAST_PATH, input, |_| true);
     let submitted = std::mem::take(&mut *SITE.desk.submitted.lock().unwrap_or_else(PoisonError::into_inner));
     submitted.iter().for_each(|(channel, order)| check_order(channel, order));
     let taken = answers.iter().filter(|answer| {
@@ -116,7 +118,9 @@ fn broadcast(input: &[u8]) -> Outcome {
 }
 
 fn deliver(input: &[u8]) -> Outcome {
-    let (status, answers) = call(DELIVER_PATH, &grpc_frame(&request(input)));
+    let is_there = starts_at_certified_block(input);
+    let is_more_owed = |received: &[u8]| is_there && messages(received).is_empty();
+    let (status, answers) = call(DELIVER_PATH, &grpc_frame(&request(input)), is_more_owed);
     let mut blocks = 0;
     let mut said = String::new();
     for answer in &answers {
@@ -136,14 +140,24 @@ fn deliver(input: &[u8]) -> Outcome {
     if blocks == 0 { Outcome::refused(outcome) } else { Outcome::accepted(outcome) }
 }
 
+/// Such a request gets its first answer without waiting for the chain to grow.
+fn starts_at_certified_block(seek_info: &[u8]) -> bool {
+    match SeekInfo::decode(seek_info).ok().and_then(|seek| seek.start?.r#type) {
+        Some(Position::Oldest(_) | Position::Newest(_)) => true,
+        Some(Position::Specified(SeekSpecified { number })) => number < CERTIFIED as u64,
+        _ => false,
+    }
+}
+
 fn code_name(code: i32) -> String {
     fabric_proto::common::Status::try_from(code)
         .map_or_else(|_| "an unknown status".into(), |status| format!("{status:?}"))
 }
 
 /// Calls a method over HTTP/2 with these bytes as the body. Gives the gRPC status and the messages that came back; a
-/// stream that waits for more blocks is ended after a moment.
-fn call(path: &str, body: &[u8]) -> (String, Vec<Bytes>) {
+/// stream that waits for more blocks is ended after a moment, unless more is owed than the bytes received so far.
+fn call(path: &str, body: &[u8], is_more_owed: impl Fn(&[u8]) -> bool) -> (String, Vec<Bytes>) {
+    let patience = |received: &[u8]| if is_more_owed(received) { RUN_TIME_MAX } else { PATIENCE };
     let body = Bytes::copy_from_slice(body);
     SITE.runtime.block_on(async {
         let (near, far) = tokio::io::duplex(256 << 10);
@@ -166,8 +180,8 @@ fn call(path: &str, body: &[u8]) -> (String, Vec<Bytes>) {
         if let Ok(response) = sender.send_request(request).await {
             let named = response.headers().get("grpc-status").cloned();
             let mut body = response.into_body();
-            let mut received = Vec::new();
-            while let Ok(Some(Ok(frame))) = tokio::time::timeout(PATIENCE, body.frame()).await {
+            let mut received: Vec<u8> = Vec::new();
+            while let Ok(Some(Ok(frame))) = tokio::time::timeout(patience(&received), body.frame()).await {
                 match frame.into_data() {
                     Ok(data) => received.extend_from_slice(&data),
                     Err(frame) => status = grpc_status(frame.trailers_ref().and_then(|all| all.get("grpc-status"))),

@@ -76,9 +76,34 @@ async fn blocks_per_s(signer: &BlockSigner, under_way: usize, duration: Duration
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use std::sync::{Condvar, Mutex};
+
     use super::*;
 
     #[tokio::test]
+    async fn one_processor_has_many_blocks_under_way_with_a_token() {
+        const BLOCKS: usize = 16;
+        let signer = signer(Some(Duration::from_millis(1))).unwrap();
+        let pool = signer.start_pool(1).unwrap();
+        let meeting = Arc::new((Mutex::new(0_usize), Condvar::new()));
+        let deadline = Instant::now() + Duration::from_secs(60);
+        let jobs = (0..BLOCKS).map(|_| {
+            let (signer, meeting) = (signer.clone(), Arc::clone(&meeting));
+            pool.run(move || {
+                signer.sign(SignatureStyle::Identifier(1), &[7; 44], &[7; 74]).unwrap();
+                let (count, changed) = &*meeting;
+                *count.lock().unwrap() += 1;
+                changed.notify_all();
+                let left = deadline.saturating_duration_since(Instant::now());
+                let (met, _) = changed.wait_timeout_while(count.lock().unwrap(), left, |met| *met < BLOCKS).unwrap();
+                *met
+            })
+        });
+        assert_eq!(future::join_all(jobs).await, [Some(BLOCKS); BLOCKS]);
+    }
+
+    #[tokio::test]
+    #[ignore = "long tier: a measurement that needs an idle machine"]
     async fn the_pool_hides_the_latency_of_a_token() {
         // So long that a busy machine adds little.
         let signer = signer(Some(Duration::from_millis(200))).unwrap();

@@ -10,10 +10,15 @@ mod input;
 mod rows;
 mod table;
 
+use std::sync::{Mutex, PoisonError};
+
 use allocation_counter::AllocationInfo;
 use fabric_channel::Arithmetic;
 
 use table::{Figures, Row, TABLE};
+
+/// What is remembered about signatures belongs to the process, so measurements must not overlap.
+static ALONE: Mutex<()> = Mutex::new(());
 
 /// What `work` allocates in this thread, for each `items` hundreds of envelopes, rounded up.
 fn measure(items: u64, work: impl FnOnce()) -> Figures {
@@ -23,6 +28,7 @@ fn measure(items: u64, work: impl FnOnce()) -> Figures {
 
 #[test]
 fn no_path_of_an_envelope_allocates_much_more_than_it_did() {
+    let _alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
     let mut complaints = Vec::new();
     for (row, measure) in TABLE.iter().zip(rows::ALL) {
         let measured = measure();
@@ -38,6 +44,7 @@ fn no_path_of_an_envelope_allocates_much_more_than_it_did() {
 /// shares its inversions; the lanes keep them on the stack.
 #[test]
 fn verifying_signatures_allocates_not_much_more_than_it_did() {
+    let _alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
     let mut complaints = Vec::new();
     for (arithmetic, name, allocations, bytes) in [
         (Arithmetic::Portable, "judged, new signatures, portable", 565, 743_504),
@@ -63,6 +70,7 @@ fn a_line_that_is_printed_fits_into_the_table() {
 
 #[test]
 fn the_figures_are_the_same_on_every_run() {
+    let _alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
     for (row, measure) in TABLE.iter().zip(rows::ALL) {
         assert_eq!(measure(), measure(), "{}", row.name);
     }

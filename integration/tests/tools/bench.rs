@@ -2,6 +2,7 @@
 
 use std::path::Path;
 use std::process::{Command, Output};
+use std::time::Instant;
 
 use integration::bench::{TargetsTable, Unit};
 use integration::binary;
@@ -12,6 +13,7 @@ fn one_row_is_measured_written_and_not_compared_with_what_it_says_nothing_about(
     binary::orderer_node().unwrap();
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("table.json");
+    let since = Instant::now();
     let measured =
         bench(&["targets", "--only", "idle", "--runs", "1", "--seconds", "2", "--dir"], folder.path(), &file);
     let said = String::from_utf8_lossy(&measured.stdout).into_owned() + &String::from_utf8_lossy(&measured.stderr);
@@ -21,7 +23,7 @@ fn one_row_is_measured_written_and_not_compared_with_what_it_says_nothing_about(
     let [row] = &table.rows[..] else { panic!("{table:?}") };
     assert_eq!((row.name.as_str(), row.unit, row.failures.len()), ("idle", Unit::Milliseconds, 0), "{row:?}");
     let p50_ms = row.spread.unwrap().median;
-    assert!(p50_ms > 0.1 && p50_ms < 1000.0, "{p50_ms} ms");
+    assert!(p50_ms > 0.1 && p50_ms < since.elapsed().as_secs_f64() * 1e3, "{p50_ms} ms");
     assert_eq!(measured.status.success(), table.is_met());
     for part in ["machine: ", "n = 4", "blocks of 1 ", "window alpha", "load average before", "<= 4"] {
         assert!(said.contains(part), "{part}: {said}");

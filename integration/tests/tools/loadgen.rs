@@ -18,7 +18,7 @@ async fn a_mix_is_answered_as_it_should_be_and_nothing_is_ordered_twice() {
     let folder = tempfile::tempdir().unwrap();
     let csv = folder.path().join("time.csv");
     let mixed = format!(
-        "--rate 300 --ramp 1 --warmup 0 --for 2 --tick-ms 500 --event 1.5=half --mix signed=80,unsigned=5,duplicate=15 --csv {}",
+        "--rate 300 --ramp 1 --warmup 0 -n 600 --tick-ms 100 --event 1.5=half --mix signed=80,unsigned=5,duplicate=15 --csv {}",
         csv.display()
     );
     let report = load(&network, &mixed).await;
@@ -47,12 +47,14 @@ async fn opaque_envelopes_go_straight_to_nodes_that_leave_signatures_to_frontend
     network.start_all().unwrap();
     network.wait_until_open().await.unwrap();
     let file = network_file(&network);
-    let args =
-        format!("--network {} --opaque 40 --for 2 --frontends 2 --receivers 1 --outstanding 500", file.display());
+    let args = format!(
+        "--network {} --opaque 40 -n 4000 --tick-ms 100 --frontends 2 --receivers 1 --outstanding 500",
+        file.display()
+    );
     let report = run(&args).await;
     assert_eq!(report.failures, Vec::<String>::new(), "{report}");
     let counts = report.counts;
-    assert!(counts.delivered > 1000 && counts.foreign == 0 && counts.refused == 0, "{report}");
+    assert!(counts.delivered >= 4000 && counts.foreign == 0 && counts.refused == 0, "{report}");
     assert!((report.conditions.envelope_bytes - 40.0).abs() < 1e-9 && report.conditions.frontends_inside == 2);
     assert_eq!(report.nodes.len(), 4);
     assert_time_line(&report);
@@ -64,7 +66,7 @@ async fn opaque_envelopes_go_straight_to_nodes_that_leave_signatures_to_frontend
     assert!(envelopes.iter().all(|envelope| envelope.len() == 40) && (envelopes.len() as u64) < counts.delivered);
     assert!(occurrences(&chain).values().all(|times| *times == 1));
 
-    let signed = run(&format!("--network {} --rate 200 --for 2 --warmup 0", file.display())).await;
+    let signed = run(&format!("--network {} --rate 200 -n 400 --warmup 0", file.display())).await;
     assert_eq!(signed.failures, Vec::<String>::new(), "{signed}");
     assert_both_channels(&signed);
     let one = run(&format!("--network {} --channel {SECOND} --warmup 0 -n 50", file.display())).await;

@@ -33,7 +33,9 @@ async fn a_network_orders_over_emulated_distances() {
     assert_eq!(reached.len(), 3, "the node at its own site is dialled at once");
     let relay = reached.iter().find(|node| node["name"].as_str() == Some(&file.nodes[0].address)).unwrap();
     let relay = relay["address"].as_str().unwrap();
-    let (slow, fast) = (question(&network, relay).await, question(&network, &file.nodes[0].address).await);
+    let slow = question(&network, relay, |answers, _| answers == 10).await;
+    // A busy machine makes answers late but never early, so a single quick one shows that nothing delays this way.
+    let fast = question(&network, &file.nodes[0].address, |_, quickest| quickest < FAR).await;
     assert!(slow >= FAR && fast < FAR, "{slow:?} from afar, {fast:?} beside it");
 
     // An envelope goes there, the nodes vote twice, and the block comes back.
@@ -53,19 +55,21 @@ async fn a_network_orders_over_emulated_distances() {
     assert!(said.contains("o1 near, o2 middle, o3 far, o4 middle, f1 far; no jitter"), "{said}");
 }
 
-/// The quickest of some answers to a question on one connection.
-async fn question(network: &DevNetwork, address: &str) -> Duration {
+/// The quickest answer to a question on one connection. Asks for a minute, or until the number of answers and the
+/// quickest of them are enough.
+async fn question(network: &DevNetwork, address: &str, is_enough: fn(u32, Duration) -> bool) -> Duration {
     let authority = &network.file().nodes[0].tls_ca;
     let connection = Endpoint::tls(address, authority, None).unwrap().connect().await.unwrap();
     let mut blocks = DeliverClient::open(&connection, network.user(), Seek::range(0, 0)).await.unwrap();
     blocks.next().await.unwrap();
-    let mut quickest = Duration::MAX;
-    for _ in 0..10 {
+    let (began, mut answers, mut quickest) = (Instant::now(), 0, Duration::MAX);
+    while !is_enough(answers, quickest) && began.elapsed() < Duration::from_secs(60) {
         let since = Instant::now();
         while blocks.next().await.unwrap().is_some() {}
         blocks.seek(Seek::range(0, 0)).await.unwrap();
         assert!(blocks.next().await.unwrap().is_some());
         quickest = quickest.min(since.elapsed());
+        answers += 1;
     }
     quickest
 }

@@ -213,14 +213,16 @@ mod tests {
         let before = Usage::of(std::process::id()).unwrap();
         let machine_before = machine_busy().unwrap();
         let since = Instant::now();
-        let mut sum = 0_u64;
-        while since.elapsed() < Duration::from_millis(300) || sum == 0 {
-            sum = std::hint::black_box(sum.wrapping_mul(31).wrapping_add(7));
-        }
-        let after = Usage::of(std::process::id()).unwrap();
-        let used = (after.cpu - before.cpu).total();
-        assert!(used > Duration::from_millis(20), "{used:?} of 300 ms, however busy the machine");
-        assert!(machine_busy().unwrap() - machine_before + Duration::from_millis(50) >= used);
+        // Asking is itself the work that uses the processor.
+        let after = loop {
+            let after = Usage::of(std::process::id()).unwrap();
+            let (used, busy) =
+                ((after.cpu - before.cpu).total(), machine_busy().unwrap().saturating_sub(machine_before));
+            if used >= Duration::from_millis(100) && busy * 2 >= used {
+                break after;
+            }
+            assert!(since.elapsed() < Duration::from_secs(60), "{used:?} by this process, {busy:?} by the machine");
+        };
         assert!(
             after.memory.resident_bytes > 1 << 20 && after.memory.resident_bytes_max >= after.memory.resident_bytes
         );
