@@ -7,6 +7,7 @@ pub(crate) mod world;
 use std::time::Duration;
 
 use mod_smart::{Keyring as _, Signer as _};
+use tokio::time::advance;
 
 use self::world::{GROUP, World, pause, until};
 use super::frame::{MeshFrame, consensus};
@@ -15,6 +16,7 @@ use crate::keys::VoteKey;
 use crate::keys::frontend::Credential;
 use crate::keys::frontend::FrontendKey;
 use crate::net::framing::{FIRST_NOTICE, encode_frame};
+use crate::test_clock::HeldClock;
 use crate::test_keys::certificate;
 
 fn numbered(number: u32, bytes: usize) -> Bytes {
@@ -29,7 +31,7 @@ fn numbers(messages: &[Bytes]) -> Vec<u32> {
 
 #[tokio::test]
 async fn messages_of_any_size_arrive_in_order_and_only_where_they_should() {
-    let mut nodes = World::new(3).await.all().await;
+    let mut nodes = World::new(3).all().await;
     for number in 0..300 {
         let bytes = if number % 50 == 0 { 700_000 } else { 200 };
         nodes[0].mesh.send_others(&numbered(number, bytes));
@@ -52,7 +54,7 @@ async fn messages_of_any_size_arrive_in_order_and_only_where_they_should() {
 
 #[tokio::test]
 async fn both_sides_of_a_link_know_each_others_vote_key() {
-    let world = World::new(3).await;
+    let world = World::new(3);
     let nodes = world.all().await;
     for node in &nodes {
         for (number, member) in world.members.iter().enumerate() {
@@ -64,7 +66,8 @@ async fn both_sides_of_a_link_know_each_others_vote_key() {
 
 #[tokio::test]
 async fn a_node_that_comes_back_is_connected_again() {
-    let world = World::new(2).await;
+    let mut world = World::new(2);
+    world.limits.outdated_after = Duration::MAX;
     let mut nodes = world.all().await;
     drop(nodes.pop());
     assert!(matches!(nodes[0].event().await, MeshEvent::Disconnected(ReplicaId(1))));
@@ -83,7 +86,7 @@ async fn a_node_that_comes_back_is_connected_again() {
 
 #[tokio::test]
 async fn a_peer_that_comes_to_us_is_dialled_at_once_however_long_the_wait_was_to_be() {
-    let mut world = World::new(2).await;
+    let mut world = World::new(2);
     let long = Duration::from_secs(3600);
     world.limits = MeshLimits { redial_min: long, redial_max: long, redial_heard_max: long, ..world.limits.clone() };
     let mut node = world.start(0).await;
@@ -105,7 +108,7 @@ async fn a_peer_that_comes_to_us_is_dialled_at_once_however_long_the_wait_was_to
 
 #[tokio::test]
 async fn while_a_peer_is_heard_and_cannot_be_reached_yet_the_waits_stay_short() {
-    let mut world = World::new(2).await;
+    let mut world = World::new(2);
     world.limits.redial_max = Duration::from_secs(3600);
     world.limits.redial_heard_max = Duration::from_millis(20);
     let node = world.start(0).await;
@@ -117,7 +120,7 @@ async fn while_a_peer_is_heard_and_cannot_be_reached_yet_the_waits_stay_short() 
 
 #[tokio::test]
 async fn what_waited_for_too_long_is_not_sent() {
-    let mut world = World::new(2).await;
+    let mut world = World::new(2);
     world.limits.outdated_after = Duration::from_millis(50);
     let mut node = world.start(0).await;
     node.mesh.send(ReplicaId(1), b"outdated");
@@ -131,7 +134,7 @@ async fn what_waited_for_too_long_is_not_sent() {
 
 #[tokio::test]
 async fn a_certificate_that_nobody_pinned_is_refused_unheard() {
-    let world = World::new(2).await;
+    let world = World::new(2);
     let nodes = world.all().await;
     let stranger = certificate("stranger");
     let mut fake = world.dial_as(&stranger, 0).await;
@@ -145,7 +148,7 @@ async fn a_certificate_that_nobody_pinned_is_refused_unheard() {
 
 #[tokio::test]
 async fn a_server_with_another_key_is_not_spoken_to() {
-    let world = World::new(2).await;
+    let world = World::new(2);
     world.tell(1, certificate("expected").spki().unwrap(), world.address(1));
     let mut node = world.start(0).await;
     let _real = world.start(1).await;
@@ -156,10 +159,10 @@ async fn a_server_with_another_key_is_not_spoken_to() {
 
 #[tokio::test]
 async fn another_certificate_and_address_hold_once_they_are_in_force_for_links_that_are_made_afterwards() {
-    let mut world = World::new(2).await;
+    let mut world = World::new(2);
     let mut nodes = world.all().await;
     let old = world.members[1].identity.clone();
-    world.renew(1).await;
+    world.renew(1);
     // In force while the old link is up, which is left alone.
     world.tell(1, world.members[1].identity.spki().unwrap(), world.address(1));
     nodes[1].mesh.send(ReplicaId(0), b"over the old link");
@@ -181,7 +184,7 @@ async fn another_certificate_and_address_hold_once_they_are_in_force_for_links_t
 
 #[tokio::test]
 async fn a_hello_is_judged_by_version_group_replica_and_binding() {
-    let world = World::new(3).await;
+    let world = World::new(3);
     let node = world.start(0).await;
     let one = &world.members[1].identity;
     let with = |group, replica, binding| {
@@ -243,7 +246,7 @@ async fn a_hello_is_judged_by_version_group_replica_and_binding() {
 
 #[tokio::test]
 async fn silent_connections_of_one_key_take_nobody_elses_place() {
-    let world = World::new(3).await;
+    let world = World::new(3);
     let node = world.start(0).await;
     let mut silent = Vec::new();
     for _ in 0..limits::GREETINGS_PER_KEY_MAX + 3 {
@@ -256,7 +259,7 @@ async fn silent_connections_of_one_key_take_nobody_elses_place() {
 
 #[tokio::test]
 async fn garbage_closes_its_own_link_only_and_keeps_its_sender_out_for_a_while() {
-    let world = World::new(3).await;
+    let world = World::new(3);
     let (mut node, mut friend) = (world.start(0).await, world.start(2).await);
     node.connected([2]).await;
     friend.connected([0]).await;
@@ -268,6 +271,7 @@ async fn garbage_closes_its_own_link_only_and_keeps_its_sender_out_for_a_while()
         ("group", consensus(GroupId([8; 32]), b"message")),
         ("unexpected", MeshFrame::Pong.encode()),
     ];
+    let _clock = HeldClock::hold();
     for (reason, garbage) in cases {
         let before = node.counters(1).rejects.get(reason).copied().unwrap_or(0);
         let mut fake = world.join_as(1, 0).await;
@@ -279,7 +283,7 @@ async fn garbage_closes_its_own_link_only_and_keeps_its_sender_out_for_a_while()
         assert_eq!(node.counters(1).rejects[reason], before + 1);
         let mut soon = world.join_as(1, 0).await;
         assert!(soon.receive_refusal().await.contains("too soon"));
-        tokio::time::sleep(world.limits.penalty).await;
+        advance(world.limits.penalty).await;
     }
     assert!(!node.counters(1).heard);
     friend.mesh.send(ReplicaId(0), b"still here");
@@ -289,7 +293,7 @@ async fn garbage_closes_its_own_link_only_and_keeps_its_sender_out_for_a_while()
 
 #[tokio::test]
 async fn a_notice_of_a_later_release_is_passed_over() {
-    let world = World::new(2).await;
+    let world = World::new(2);
     let mut node = world.start(0).await;
     let mut later = world.join_as(1, 0).await;
     later.say_bytes(encode_frame(200, &[b"news"])).await;
@@ -300,21 +304,29 @@ async fn a_notice_of_a_later_release_is_passed_over() {
 
 #[tokio::test]
 async fn what_the_core_rejects_closes_the_link() {
-    let mut nodes = World::new(2).await.all().await;
+    let mut world = World::new(2);
+    world.limits.penalty = Duration::from_secs(3600);
+    let mut nodes = world.all().await;
     nodes[0].mesh.reject(ReplicaId(1), "malformed: truncated");
     assert!(matches!(nodes[1].event().await, MeshEvent::Disconnected(ReplicaId(0))));
     assert_eq!(nodes[0].counters(1).rejects["message"], 1);
+    until(|| nodes[0].mesh_acceptor.counters().banned > 0 && nodes[1].counters(0).dials_failed > 0).await;
+    assert!(nodes[1].events.try_recv().is_err(), "no link during the penalty");
+    let clock = HeldClock::hold();
+    advance(world.limits.penalty).await;
+    drop(clock);
     assert!(matches!(nodes[1].event().await, MeshEvent::Connected(ReplicaId(0))), "after the penalty");
-    assert!(nodes[1].counters(0).dials_failed > 0, "and not before");
 }
 
 #[tokio::test]
 async fn a_peer_that_does_not_read_costs_a_bounded_queue_and_the_oldest_messages() {
-    let mut world = World::new(3).await;
+    let mut world = World::new(3);
     world.limits.queue_bytes_max = 200_000;
     let sleeper = world.listen_as(2).await;
-    let (mut node, mut friend) = (world.start(0).await, world.start(1).await);
+    let mut node = world.start(0).await;
     let mut asleep = sleeper.accept().await;
+    // Only now, because it dials the sleeper too.
+    let mut friend = world.start(1).await;
     node.connected([1, 2]).await;
     let mut last = 0;
     // More than any socket buffers hold.
@@ -345,7 +357,7 @@ async fn a_peer_that_does_not_read_costs_a_bounded_queue_and_the_oldest_messages
 
 #[tokio::test]
 async fn what_is_not_consumed_stops_the_reading_from_its_sender_only() {
-    let mut world = World::new(3).await;
+    let mut world = World::new(3);
     world.limits.inflight_frames_max = 4;
     let mut nodes = world.all().await;
     for number in 0..200 {
@@ -371,7 +383,7 @@ async fn what_is_not_consumed_stops_the_reading_from_its_sender_only() {
 
 #[tokio::test]
 async fn frontends_are_introduced_to_everybody_and_to_who_comes_later() {
-    let world = World::new(3).await;
+    let world = World::new(3);
     let (first, second) = (world.start(0).await, world.start(1).await);
     let (early, later) = (FrontendKey::generate().unwrap(), FrontendKey::generate().unwrap());
     let certificate = certificate("frontend");
@@ -390,7 +402,7 @@ async fn frontends_are_introduced_to_everybody_and_to_who_comes_later() {
 
 #[tokio::test]
 async fn an_introduction_that_is_not_believed_is_counted_and_the_link_stays() {
-    let world = World::new(2).await;
+    let world = World::new(2);
     let mut node = world.start(0).await;
     let mut fake = world.join_as(1, 0).await;
     assert!(matches!(fake.receive().await, Some(MeshFrame::Hello(_))));
@@ -408,7 +420,7 @@ async fn an_introduction_that_is_not_believed_is_counted_and_the_link_stays() {
 
 #[tokio::test]
 async fn vote_keys_are_passed_on_for_those_who_are_away() {
-    let world = World::new(3).await;
+    let world = World::new(3);
     let (first, second) = (world.start(0).await, world.start(1).await);
     first.keyring.bind(&world.binding(2)).unwrap();
     until(|| second.keyring.binding(ReplicaId(2)).is_some()).await;
@@ -417,19 +429,22 @@ async fn vote_keys_are_passed_on_for_those_who_are_away() {
 
 #[tokio::test]
 async fn a_link_without_sign_of_life_ends_in_either_direction() {
-    let mut world = World::new(2).await;
+    let mut world = World::new(2);
     world.limits.ping_interval = Duration::from_millis(20);
     world.limits.silence_max = Duration::from_millis(200);
+    let clock = HeldClock::hold();
     let mute = world.listen_as(1).await;
     let mut node = world.start(0).await;
     // Dialled by the node: we read its frames but do not answer its pings.
     let mut link = mute.accept().await;
     node.connected([1]).await;
-    let mut pings = 0;
-    while let Some(frame) = link.receive().await {
-        pings += usize::from(frame == MeshFrame::Ping);
+    for _ in 0..3 {
+        // More than the interval, because timers are rounded up.
+        advance(world.limits.ping_interval * 2).await;
+        while link.receive().await.expect("the link stands") != MeshFrame::Ping {}
     }
-    assert!(pings >= 3, "{pings}");
+    advance(world.limits.silence_max).await;
+    while link.receive().await.is_some() {}
     assert!(matches!(node.event().await, MeshEvent::Disconnected(ReplicaId(1))));
     // Dialled by us: our pings are answered, and once they stop the link is dropped.
     let mut fake = world.join_as(1, 0).await;
@@ -437,9 +452,10 @@ async fn a_link_without_sign_of_life_ends_in_either_direction() {
     for _ in 0..10 {
         fake.say(MeshFrame::Ping).await;
         assert_eq!(fake.receive().await, Some(MeshFrame::Pong));
-        tokio::time::sleep(Duration::from_millis(50)).await;
+        advance(world.limits.silence_max / 4).await;
     }
     assert!(node.counters(1).heard);
+    drop(clock);
     assert_eq!(fake.receive().await, None);
     until(|| !node.counters(1).heard).await;
     assert!(node.counters(1).rejects.is_empty(), "silence is no offence");
@@ -447,7 +463,7 @@ async fn a_link_without_sign_of_life_ends_in_either_direction() {
 
 #[tokio::test]
 async fn a_second_link_of_a_peer_replaces_the_first() {
-    let world = World::new(2).await;
+    let world = World::new(2);
     let mut node = world.start(0).await;
     let mut older = world.join_as(1, 0).await;
     assert!(matches!(older.receive().await, Some(MeshFrame::Hello(_))));
@@ -462,7 +478,7 @@ async fn a_second_link_of_a_peer_replaces_the_first() {
 #[tokio::test]
 async fn one_door_serves_the_meshes_of_several_groups() {
     const OTHER: GroupId = GroupId([8; 32]);
-    let world = World::new(2).await;
+    let world = World::new(2);
     let mut nodes = world.all().await;
     let mut others = Vec::new();
     for (me, node) in nodes.iter().enumerate() {
@@ -491,7 +507,7 @@ async fn one_door_serves_the_meshes_of_several_groups() {
 
 #[tokio::test]
 async fn a_mesh_ends_with_its_last_handle() {
-    let world = World::new(2).await;
+    let world = World::new(2);
     let mut nodes = world.all().await;
     let copy = nodes[1].mesh.clone();
     let world::Node { mesh, .. } = nodes.pop().unwrap();
@@ -505,7 +521,7 @@ async fn a_mesh_ends_with_its_last_handle() {
 
 #[tokio::test]
 async fn a_mesh_that_makes_no_sense_does_not_start() {
-    let world = World::new(3).await;
+    let world = World::new(3);
     let mut setup = world.setup(0);
     setup.binding = world.binding(1);
     setup.binding.replica = ReplicaId(0);

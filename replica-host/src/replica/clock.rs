@@ -115,6 +115,8 @@ const PAUSED_POLL_INTERVAL: Duration = Duration::from_millis(20);
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use futures::FutureExt as _;
+
     use super::*;
 
     /// An overloaded replica sees proposals late, and would blame a correct leader for that.
@@ -122,26 +124,21 @@ mod tests {
     fn the_clock_is_slow_while_checks_are_late_and_never_goes_back_nor_stands_still() {
         let pools = WorkPool::start("test", 1, 8).unwrap();
         let clock = Clock::slowed_by(vec![pools.clone()]);
-        let (started, before) = (Instant::now(), clock.now());
-        let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
-        let mut last = before;
-        runtime.block_on(async {
-            let job = || std::thread::sleep(Duration::from_millis(100));
-            let all = futures::future::join_all((0..4).map(|_| pools.run(job)));
-            let looking = async {
-                for _ in 0..100 {
-                    tokio::task::yield_now().await;
-                    std::thread::sleep(Duration::from_millis(5));
-                    assert!(clock.now() >= last);
-                    last = clock.now();
-                }
-            };
-            futures::join!(all, looking);
-        });
-        let (passed, elapsed) = (started.elapsed(), Duration::from_nanos(clock.now().0 - before.0));
-        assert!(elapsed < passed * 3 / 4 && elapsed > passed / SLOWER, "{elapsed:?} of {passed:?}");
-        let due = clock.now().after(Duration::from_secs(1));
-        assert!(clock.instant(due) > tokio::time::Instant::now(), "nobody spins until then");
+        // The first job holds the thread, so the second is late for as long as the test runs.
+        let (_gate, shut) = std::sync::mpsc::channel::<()>();
+        assert!(pools.run(move || shut.recv()).now_or_never().is_none());
+        assert!(pools.run(|| ()).now_or_never().is_none());
+        let step = Duration::from_millis(20);
+        std::thread::sleep(step);
+        for _ in 0..5 {
+            let (started, before) = (Instant::now(), clock.now());
+            std::thread::sleep(step);
+            let (after, passed) = (clock.now(), started.elapsed());
+            assert!(after >= before.after(step / SLOWER), "it goes on");
+            assert!(after.after(step / 2) <= before.after(passed), "from {before:?} to {after:?} in {passed:?}");
+        }
+        let asked = tokio::time::Instant::now();
+        assert!(clock.instant(clock.now().after(step)) >= asked + step, "nobody spins until then");
     }
 
     /// Otherwise a slow sync of the replica's own disk counts against its leader.
@@ -153,11 +150,11 @@ mod tests {
         let stuck = clock.now();
         std::thread::sleep(COMMIT_USUAL * 4);
         assert!(clock.now() <= stuck.after(COMMIT_USUAL / 2), "it stands still");
-        let poll = clock.instant(stuck) - tokio::time::Instant::now();
-        assert!(poll > Duration::ZERO, "nobody spins until then");
+        let asked = tokio::time::Instant::now();
+        assert!(clock.instant(stuck) >= asked + PAUSED_POLL_INTERVAL, "nobody spins until then");
         clock.commit_ends();
         let after = clock.now();
-        assert!(after >= stuck && after <= stuck.after(COMMIT_USUAL), "and goes on from there");
+        assert!(after >= stuck && after <= stuck.after(asked.elapsed()), "and goes on from there");
         std::thread::sleep(COMMIT_USUAL);
         assert!(clock.now() >= after.after(COMMIT_USUAL / 2));
     }

@@ -355,6 +355,10 @@ mod tests {
         Record::Body(request.seal(GroupId([1; 32]), &NoKey))
     }
 
+    fn body(number: u64) -> Batch<u64> {
+        Batch { records: vec![body_record()], then: number }
+    }
+
     fn batch(number: u64) -> Batch<u64> {
         Batch { records: vec![vote(number + 1), vote(number + 1)], then: number }
     }
@@ -397,22 +401,33 @@ mod tests {
         );
     }
 
+    #[test]
+    fn a_commit_of_bodies_is_delayed_until_a_vote_or_a_timeout() {
+        let timer = Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
+        let _entered = timer.enter();
+        let (batches, input) = mpsc::channel(16);
+        let (journal, output) = (journal(MemDisk::default(), Durability::Full), mpsc::channel(1).0);
+        let mut worker = Worker { journal, input, output, metrics: Arc::default(), clock: Clock::start() };
+        let mut gather = |first| {
+            let (began, mut commit) = (Instant::now(), Vec::new());
+            worker.gather(body(first), &mut commit, &timer).unwrap();
+            (commit, began.elapsed() >= BODIES_WAIT_MAX)
+        };
+        assert_eq!(gather(0), (vec![0], true));
+        // This task runs only while the worker waits.
+        let later = batches.clone();
+        timer.spawn(async move {
+            later.send(body(2)).await.unwrap();
+            later.send(batch(3)).await.unwrap();
+        });
+        assert_eq!(gather(1), (vec![1, 2, 3], false));
+        drop(batches);
+        assert_eq!(gather(4), (vec![4], false), "nothing can come any more");
+    }
+
     #[tokio::test]
-    async fn a_commit_of_bodies_is_delayed_until_a_vote_or_a_timeout() {
+    async fn a_body_is_made_durable_though_no_vote_follows() {
         let (thread, batches, mut durable) = start(journal(MemDisk::default(), Durability::Full), 16);
-        let metrics = thread.metrics();
-        let body = |number| Batch { records: vec![body_record()], then: number };
-        for number in 0..3 {
-            batches.send(body(number)).await.unwrap();
-            tokio::time::sleep(BODIES_WAIT_MAX / 10).await;
-        }
-        let voted = std::time::Instant::now();
-        batches.send(batch(3)).await.unwrap();
-        for number in 0..=3 {
-            assert_eq!(durable.recv().await, Some(number));
-        }
-        // On a busy machine some bodies may have timed out before the vote.
-        assert!(metrics.read().syncs < 4 || voted.elapsed() > BODIES_WAIT_MAX, "{:?}", metrics.read());
         batches.send(body(4)).await.unwrap();
         assert_eq!(durable.recv().await, Some(4), "alone it is made durable too");
         batches.send(body(5)).await.unwrap();
@@ -463,7 +478,11 @@ mod tests {
     async fn a_full_output_holds_the_input_back_and_a_dropped_one_ends_the_thread() {
         let (thread, batches, mut durable) = start(journal(MemDisk::default(), Durability::None), 4);
         let metrics = thread.metrics();
-        let mut sent = 0;
+        // So many always fit, and leave the thread something to pass on when its output is dropped.
+        let mut sent = 4 + 4;
+        for number in 0..sent {
+            batches.send(batch(number)).await.unwrap();
+        }
         while tokio::time::timeout(Duration::from_millis(50), batches.send(batch(sent))).await.is_ok() {
             sent += 1;
         }

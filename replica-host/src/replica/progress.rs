@@ -74,7 +74,8 @@ mod tests {
         assert!(!look(true, 0), "the group begins");
         assert!(!look(false, 7));
         assert_eq!([look(true, 7), look(true, 7), look(true, 8)], [true, false, true]);
-        progress.due = Instant::now() + POLL_INTERVAL;
+        sender.send_modify(|status| status.delivered = InstanceId(9));
+        progress.due = Instant::now() + Duration::from_secs(3600);
         assert!(!progress.is_wanted(), "not due");
     }
 }

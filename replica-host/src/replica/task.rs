@@ -335,6 +335,13 @@ mod tests {
         }
     }
 
+    /// It stops within a commit's usual time, so a stall of the machine fires no timeout.
+    fn stuck_clock() -> Clock {
+        let clock = Clock::start();
+        clock.commit_begins();
+        clock
+    }
+
     /// The test stands in for a disk that completes the first commit and no other.
     #[tokio::test]
     async fn only_the_first_proposal_waits_for_the_disk() {
@@ -358,7 +365,7 @@ mod tests {
         };
         let status = watch::channel(ReplicaStatus::default()).0;
         events.send(request(Sequence(1))).await.unwrap();
-        let task = tokio::spawn(run(replica, Clock::start(), Inbox { outside, own }, outbox, status, Arc::default()));
+        let task = tokio::spawn(run(replica, stuck_clock(), Inbox { outside, own }, outbox, status, Arc::default()));
 
         let first = disk.recv().await.unwrap();
         assert!(first.records.contains(&Record::Stopped(Regency(1))) && sent.is_empty());
@@ -393,7 +400,7 @@ mod tests {
             orphans: mpsc::channel(1).0,
             vote_guard,
         };
-        run(replica, Clock::start(), Inbox { outside, own }, outbox, status, Arc::default()).await;
+        run(replica, stuck_clock(), Inbox { outside, own }, outbox, status, Arc::default()).await;
         let mut actions = Vec::new();
         while let Some(batch) = done.recv().await {
             actions.extend(batch.then);

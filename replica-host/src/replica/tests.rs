@@ -97,10 +97,12 @@ impl Member {
         Self { replica, sum, held, node }
     }
 
-    /// The application is dropped when the last task that writes has ended.
-    async fn stop(self) {
+    /// The application is dropped when the last task that writes has ended. Other threads may hold the folders longer.
+    async fn stop(self, dir: &TempDir) {
         self.node.mesh.close();
         until(|| Arc::strong_count(&self.sum) == 1).await;
+        drop(self);
+        until(|| ["journal", CHECKPOINTS].iter().all(|folder| DirDisk::open(dir.path().join(folder)).is_ok())).await;
     }
 
     fn sum(&self) -> u64 {
@@ -134,15 +136,15 @@ async fn group(world: &World) -> (Vec<Member>, Vec<TempDir>) {
 
 #[tokio::test]
 async fn a_counter_recovers_from_its_own_disk_and_from_the_state_of_others() {
-    let (world, key) = (World::new(4).await, FrontendKey::generate().unwrap());
+    let (world, key) = (World::new(4), FrontendKey::generate().unwrap());
     let (mut members, dirs) = group(&world).await;
     count(&members, &key, 1..=10).await;
     assert!(members.iter().all(|member| !member.held.0.lock().unwrap().is_empty()));
 
-    members.pop().unwrap().stop().await;
+    members.pop().unwrap().stop(&dirs[3]).await;
     let restarted = Member::start(&world, 3, &dirs[3]).await;
     assert_eq!(restarted.sum(), 10, "from checkpoint and journal, before any link stands");
-    restarted.stop().await;
+    restarted.stop(&dirs[3]).await;
 
     // The others truncate their journals meanwhile, so only a snapshot helps the member with the empty disk.
     count(&members, &key, 11..=30).await;
@@ -155,7 +157,7 @@ async fn a_counter_recovers_from_its_own_disk_and_from_the_state_of_others() {
 
 #[tokio::test]
 async fn a_member_that_passes_on_an_invalid_request_is_reported() {
-    let (world, key) = (World::new(4).await, FrontendKey::generate().unwrap());
+    let (world, key) = (World::new(4), FrontendKey::generate().unwrap());
     let (members, _dirs) = group(&world).await;
     let invalid = mod_smart::Message::Bodies(vec![request(&key, 1, &[100, 100])]);
     members[1].node.mesh.send(ReplicaId(0), &invalid.encode());
@@ -167,7 +169,7 @@ async fn a_member_that_passes_on_an_invalid_request_is_reported() {
 
 /// Why the builder does not start member 0 on what `prepare` leaves, and why the released function does not start member 1.
 async fn refusals<T>(prepare: impl Fn(PathBuf) -> T) -> (StartError<HostFault>, anyhow::Error) {
-    let (world, dirs) = (World::new(4).await, [TempDir::new().unwrap(), TempDir::new().unwrap()]);
+    let (world, dirs) = (World::new(4), [TempDir::new().unwrap(), TempDir::new().unwrap()]);
     let _prepared = dirs.each_ref().map(|dir| prepare(dir.path().join("journal")));
     let make = |_: Option<Bytes>| Err::<Counter, _>(HostFault::Ended("making"));
     let typed = ReplicaBuilder::new(setup(&world, 0, &dirs[0]).await.0).start(make).await;

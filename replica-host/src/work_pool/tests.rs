@@ -4,6 +4,7 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use futures::FutureExt as _;
 use tokio::io::AsyncWriteExt as _;
 use tokio::time::timeout;
 
@@ -25,23 +26,21 @@ async fn a_job_that_panics_ends_itself_alone() {
 async fn the_work_of_others_and_of_this_node_does_not_wait_for_that_of_a_busy_client() {
     let pool = WorkPool::start("test", 1, 4).unwrap();
     let done = Arc::new(AtomicUsize::new(0));
+    let job = || {
+        let done = Arc::clone(&done);
+        move || done.fetch_add(1, Ordering::SeqCst)
+    };
+    // The thread is held until all jobs wait. The first poll queues a job, and it stays without its caller.
+    let (gate, shut) = std::sync::mpsc::channel::<()>();
+    assert!(pool.run(move || shut.recv()).now_or_never().is_none());
     let busy = pool.client(key(1));
     for _ in 0..300 {
-        let (room, done) = (busy.room(100).await.unwrap(), Arc::clone(&done));
-        tokio::spawn(async move {
-            let job = move || {
-                std::thread::sleep(Duration::from_millis(5));
-                done.fetch_add(1, Ordering::SeqCst);
-            };
-            room.run(job).await
-        });
+        let room = busy.room(100).await.unwrap();
+        assert!(room.run(job()).now_or_never().is_none());
     }
-    tokio::time::sleep(Duration::from_millis(20)).await;
-    let before = done.load(Ordering::SeqCst);
     let room = pool.client(key(2)).room(100).await.unwrap();
-    assert_eq!(room.run(|| 7).await, Some(7));
-    assert_eq!(pool.run(|| 8).await, Some(8));
-    let waited_for = done.load(Ordering::SeqCst) - before;
+    let (other, own, ()) = futures::join!(room.run(job()), pool.run(job()), async move { drop(gate) });
+    let waited_for = other.unwrap().max(own.unwrap());
     assert!(waited_for <= 4, "{waited_for} of 300 jobs of another client");
 }
 

@@ -21,6 +21,7 @@ async fn operations_under_way_together_are_executed_once_and_in_order_and_surviv
     let large = join_all((0..5).map(|_| client.invoke("large"))).await;
     assert!(large.into_iter().all(|result| result.unwrap().len() == 600 << 10), "more than one reply holds");
 
+    world.until_all_serve().await;
     world.stop(4).await;
     for expected in 5001..=5030 {
         assert_eq!(number(&client.invoke("x").await.unwrap()), expected);
@@ -74,6 +75,7 @@ async fn two_of_three_members_that_only_crash_go_on_and_a_client_names_those_tha
     let mut world = World::of(3, |membership| membership.ordering(settings.try_into().unwrap())).await;
     let client = world.client().await;
     assert_eq!(client.invoke("x").await.unwrap(), "1");
+    world.until_all_serve().await;
     world.stop(1).await;
     assert_eq!(client.invoke("x").await.unwrap(), "2");
     assert_eq!(client.query("").await.unwrap(), "2");

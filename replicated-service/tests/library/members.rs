@@ -27,6 +27,7 @@ async fn members_are_replaced_added_and_removed_under_load_and_each_operation_is
         }
     });
 
+    world.until_all_serve().await;
     let first = administrator.membership();
     let second = world.start_new(5, first.next().without_member(1)).await.build().unwrap();
     world.stop(4).await;
@@ -59,6 +60,7 @@ async fn members_are_replaced_added_and_removed_under_load_and_each_operation_is
 async fn a_change_to_members_that_do_not_run_is_refused_and_a_lost_disk_is_filled_after_a_change() {
     let mut world = World::of(4, |membership| membership.checkpoint_interval(4)).await;
     let client = world.client().await;
+    world.until_all_serve().await;
     let (_, absent) = world.group.new_member(5, client.membership().next().without_member(1)).unwrap();
     let (_, absent) = world.group.new_member(6, absent.without_member(2)).unwrap();
     let Err(Error::Unreachable(why)) = client.change_members(absent.build().unwrap()).await else { panic!("changed") };
@@ -72,8 +74,7 @@ async fn a_change_to_members_that_do_not_run_is_refused_and_a_lost_disk_is_fille
         assert_eq!(number(&client.invoke("x").await.unwrap()), expected);
     }
     world.start(3).await;
-    until("it serves again", || world.nodes[&3].is_serving()).await;
-    assert_eq!(world.nodes[&3].membership().number(), 1);
+    until("it serves again", || world.nodes[&3].membership().number() == 1 && world.nodes[&3].is_serving()).await;
 
     world.stop(3).await;
     let edited = world.group.membership().next().checkpoint_interval(5).build().unwrap();
@@ -87,7 +88,7 @@ async fn a_change_to_members_that_do_not_run_is_refused_and_a_lost_disk_is_fille
 async fn a_member_that_was_down_at_a_change_votes_at_once_although_another_never_answers_again() {
     let mut world = World::of(4, |membership| membership).await;
     let client = world.client().await;
-    until("all serve", || world.nodes.values().all(Node::is_serving)).await;
+    world.until_all_serve().await;
     // Member 2 serves again when a quorum has had its clocks ordered, so the state then names the folder of member 4.
     world.stop(1).await;
     world.stop(2).await;

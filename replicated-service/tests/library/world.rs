@@ -75,6 +75,11 @@ impl World {
         Client::connect(self.group.client().unwrap().timeout(PATIENCE)).await.unwrap()
     }
 
+    /// A client waits only for a quorum, which may need the very member that a test is about to stop.
+    pub(crate) async fn until_all_serve(&self) {
+        until("all serve", || self.nodes.values().all(Node::is_serving)).await;
+    }
+
     pub(crate) async fn end(mut self) {
         while let Some((_, node)) = self.nodes.pop_first() {
             node.stop().await;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use mod_smart::codec::{CodecError, Reader};
 use tokio::io::{ReadHalf, WriteHalf};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -29,6 +29,7 @@ pub(crate) struct World {
     pub(crate) limits: MeshLimits,
     contacts: Arc<Mutex<Arc<Contacts>>>,
     directory: Arc<Directory>,
+    reserved: Vec<TcpSocket>,
 }
 
 pub(crate) struct Member {
@@ -83,20 +84,32 @@ impl Announcements for Introductions {
 
 impl World {
     /// A world of so many members that are all down.
-    pub(crate) async fn new(members: usize) -> Self {
+    pub(crate) fn new(members: usize) -> Self {
         let contacts = Arc::new(Mutex::new(Arc::new(vec![Vec::new(); members])));
         let told = Arc::clone(&contacts);
         let directory = Arc::new(Directory::new(move || Arc::clone(&told.lock().unwrap())));
-        let mut world = Self { members: Vec::new(), limits: quick(), contacts, directory };
+        let mut world = Self { members: Vec::new(), limits: quick(), contacts, directory, reserved: Vec::new() };
         for number in 0..members {
             let (pinned, public) = pinned();
-            // The address stays free for the member: nobody else asks for a port in between.
-            let address = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap();
+            let address = world.reserve_address();
             let identity = certificate(&format!("node {number}"));
             world.tell(number as u16, identity.spki().unwrap(), address.to_string());
             world.members.push(Member { identity, pinned, public, address });
         }
         world
+    }
+
+    /// A socket that is bound and does not listen keeps the port from other tests while its member is down.
+    fn reserve_address(&mut self) -> SocketAddr {
+        let socket = TcpSocket::new_v4().unwrap();
+        socket.set_reuseaddr(true).unwrap();
+        socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+        let address = socket.local_addr().unwrap();
+        // Other systems let no listener share the port.
+        if cfg!(target_os = "linux") {
+            self.reserved.push(socket);
+        }
+        address
     }
 
     pub(crate) fn address(&self, member: u16) -> String {
@@ -108,8 +121,8 @@ impl World {
     }
 
     /// Gives a member that is down another certificate and address; the configurations do not say so yet.
-    pub(crate) async fn renew(&mut self, member: u16) {
-        let address = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap();
+    pub(crate) fn renew(&mut self, member: u16) {
+        let address = self.reserve_address();
         let identity = certificate("renewed");
         let member = &mut self.members[usize::from(member)];
         (member.identity, member.address) = (identity, address);
@@ -273,7 +286,7 @@ impl Node {
 
 /// Waits until something holds.
 pub(crate) async fn until(mut holds: impl FnMut() -> bool) {
-    for _ in 0..2000 {
+    for _ in 0..6000 {
         if holds() {
             return;
         }

@@ -331,9 +331,14 @@ mod tests {
 
     #[test]
     fn among_equals_the_place_that_was_idle_for_longest_goes_to_the_newcomer() {
-        let places = Places::new(limits(Duration::from_millis(40)));
-        let early: Vec<_> = (0..4).map(|number| enter(&places, Priority::Client, number).unwrap()).collect();
+        let filled = |idle_after| {
+            let places = Places::new(limits(idle_after));
+            let early: Vec<_> = (0..4).map(|number| enter(&places, Priority::Client, number).unwrap()).collect();
+            (places, early)
+        };
+        let (places, _recent) = filled(Duration::from_secs(3600));
         assert!(enter(&places, Priority::Client, 9).is_none(), "they have only just come");
+        let (places, early) = filled(Duration::from_millis(40));
         std::thread::sleep(Duration::from_millis(60));
         for place in [&early[0], &early[1], &early[3]] {
             place.presence.touch();

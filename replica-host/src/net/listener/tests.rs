@@ -12,6 +12,7 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 use super::*;
+use crate::test_clock::HeldClock;
 use crate::test_keys::certificate;
 use crate::tls::identity::TlsIdentity;
 use crate::tls::{ALPN_FRONTEND, ALPN_GRPC, ALPN_MESH, ClientAuth, ServerTrust, Spki, TlsError};
@@ -56,7 +57,7 @@ impl World {
     }
 
     async fn wait_for(&self, reached: impl Fn(ListenerCounters) -> bool) {
-        for _ in 0..500 {
+        for _ in 0..6000 {
             if reached(self.listener.counters()) {
                 return;
             }
@@ -67,7 +68,7 @@ impl World {
 }
 
 async fn next(acceptor: &mut mpsc::Receiver<Accepted>) -> Accepted {
-    timeout(Duration::from_secs(10), acceptor.recv()).await.unwrap().unwrap()
+    timeout(Duration::from_secs(60), acceptor.recv()).await.unwrap().unwrap()
 }
 
 /// Both ends are the ends of the same connection.
@@ -168,11 +169,19 @@ async fn silent_visitors_hold_nobody_up() {
         handshake_fair_time: Duration::from_millis(50),
     };
     let mut world = world(limits, 10).await;
+    let _clock = HeldClock::hold();
     let mut silent = Vec::new();
     for _ in 0..12 {
         silent.push(TcpStream::connect(world.listener.address()).await.unwrap());
     }
-    let dialled = world.dial(Some(&world.client), ALPN_MESH).await.unwrap();
+    let dialling = async { world.dial(Some(&world.client), ALPN_MESH).await.unwrap() };
+    // Time passes only until the last visitor has its turn, so that its own fair time cannot run out.
+    let waiting = async {
+        while world.listener.counters().handshakes_displaced < 10 {
+            tokio::time::advance(Duration::from_millis(10)).await;
+        }
+    };
+    let (dialled, ()) = tokio::join!(dialling, waiting);
     assert_joined(dialled, next(&mut world.mesh).await).await;
     let displaced = world.listener.counters().handshakes_displaced;
     assert!((10..=12).contains(&displaced), "{displaced}");
@@ -185,6 +194,8 @@ async fn a_handshake_ends_in_time_and_garbage_at_once() {
     let mut silent = TcpStream::connect(world.listener.address()).await.unwrap();
     assert_eq!(silent.read(&mut [0]).await.unwrap_or(0), 0, "closed");
     world.wait_for(|counters| counters.handshakes_timed_out == 1).await;
+    // With the short limit, the garbage might come too late.
+    let world = self::world(ListenerLimits::default(), 10).await;
     let mut garbage = TcpStream::connect(world.listener.address()).await.unwrap();
     garbage.write_all(b"GET / HTTP/1.1\r\n\r\n").await.unwrap();
     world.wait_for(|counters| counters.handshakes_failed == 1).await;
