@@ -27,10 +27,12 @@ fn figures(report: &StageReport, stage: Stage) -> &StageFigures {
     report.stages.iter().find(|figures| figures.stage == stage.name()).unwrap()
 }
 
-/// So much, and some milliseconds for what a busy machine charges to whoever runs.
-fn assert_used(report: &StageReport, stage: Stage, expected: Duration) {
+/// At least `inside`, and nothing of what was used `outside` the stage. A busy machine charges any amount to whoever
+/// runs, so the upper bound follows from what the process was charged.
+fn assert_used(report: &StageReport, stage: Stage, inside: Duration, outside: Duration) {
     let used = Duration::from_nanos(figures(report, stage).processor_ns);
-    assert!(used >= expected && used < expected + ms(10), "{}: {used:?}, expected {expected:?}", stage.name());
+    assert!(used >= inside, "{}: {used:?}, expected {inside:?}", stage.name());
+    assert!(used + outside <= Duration::from_nanos(report.process_ns) + ms(1), "{}: {report:?}", stage.name());
 }
 
 #[test]
@@ -46,8 +48,8 @@ fn time_in_a_nested_stage_is_not_time_in_the_one_around_it() {
     });
     spin(ms(10));
     let used = StageReport::now().since(&before);
-    assert_used(&used, Stage::Order, ms(35));
-    assert_used(&used, Stage::SignVote, ms(30));
+    assert_used(&used, Stage::Order, ms(35), ms(40));
+    assert_used(&used, Stage::SignVote, ms(30), ms(45));
     assert_eq!((figures(&used, Stage::Order).entries, figures(&used, Stage::SignVote).entries), (2, 1));
     let claimed = used.stages.iter().map(|stage| stage.processor_ns).sum::<u64>();
     assert!(claimed <= used.process_ns, "{used:?}");
@@ -66,7 +68,7 @@ fn waiting_in_a_stage_costs_nothing_and_a_panic_leaves_it() {
     spin(ms(20));
     let used = StageReport::now().since(&before);
     assert_eq!(figures(&used, Stage::Journal).entries, 2);
-    assert!(figures(&used, Stage::Journal).processor_ns < 15_000_000, "{used:?}");
+    assert_used(&used, Stage::Journal, ms(0), ms(20));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 3)]
@@ -87,8 +89,8 @@ async fn a_task_is_followed_from_thread_to_thread_and_charged_for_its_polls_alon
         task.await.unwrap();
     }
     let used = StageReport::now().since(&before);
-    assert_used(&used, Stage::Relay, ms(40));
-    assert_used(&used, Stage::Seal, ms(40));
+    assert_used(&used, Stage::Relay, ms(40), ms(40));
+    assert_used(&used, Stage::Seal, ms(40), ms(40));
     assert!(figures(&used, Stage::Relay).entries >= 44, "one for each poll: {used:?}");
 }
 
@@ -103,7 +105,7 @@ async fn a_stream_is_followed_and_gives_what_it_gave_before() {
     let items: Vec<_> = Stage::Deliver.follow_stream(items).collect().await;
     let used = StageReport::now().since(&before);
     assert_eq!(items, [0, 1, 2]);
-    assert_used(&used, Stage::Deliver, ms(6));
+    assert_used(&used, Stage::Deliver, ms(6), ms(0));
 }
 
 #[test]

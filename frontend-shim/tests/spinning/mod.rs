@@ -13,6 +13,6 @@ pub fn spin(time: Duration) {
 }
 
 /// Processor time that this thread has used.
-fn used() -> Duration {
+pub fn used() -> Duration {
     Duration::from(clock_gettime(ClockId::CLOCK_THREAD_CPUTIME_ID).unwrap())
 }

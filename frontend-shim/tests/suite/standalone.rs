@@ -149,11 +149,9 @@ async fn an_envelope_goes_in_and_its_block_comes_out() {
         nodes.push((replica, world.accept(replica).await));
     }
     let status_socket = world.dir.path().join("status.sock");
-    for _ in 0..400 {
-        let report = status::fetch(&status_socket).await.unwrap();
-        if report.channels[0].state == "open" {
-            break;
-        }
+    let deadline = Instant::now() + PATIENCE;
+    while status::fetch(&status_socket).await.unwrap().channels[0].state != "open" {
+        assert!(Instant::now() < deadline, "the channel does not open");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
 

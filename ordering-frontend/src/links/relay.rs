@@ -446,8 +446,6 @@ const SWEEP_FOR: Duration = SUBMIT_TIMEOUT_MAX.saturating_add(SESSIONS_APART);
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
-    use std::time::Duration;
-
     use frontend_client::limits::SESSIONS_APART;
     use mod_smart::{Answer, GroupId, RequestId, SessionId};
 
@@ -467,25 +465,27 @@ mod tests {
         task.table.unheld().next().unwrap().value().id
     }
 
-    /// Lets the node end the session. Returns the session's number after the time `later`.
-    fn refuse(task: &mut RelayTask, later: Duration) -> u64 {
+    /// Lets the node end the session. Returns the session's number at the time `at`.
+    fn refuse(task: &mut RelayTask, at: Instant) -> u64 {
         let RequestId { session, sequence, .. } = asked(task);
         let digest = task.table.unheld().next().unwrap().digest();
         let answer = RequestAnswer { session, sequence, digest, answer: Answer::Stale };
         task.on_link_event(LinkEvent::Answer(ReplicaId(0), answer));
-        task.begin_session_if_due(Instant::now() + later);
+        task.begin_session_if_due(at);
         asked(task).session.0
     }
 
     #[test]
     fn a_session_that_has_ended_is_followed_at_once_and_the_next_ones_a_second_apart() {
         let mut task = task(1);
-        let second = refuse(&mut task, Duration::ZERO);
+        let now = Instant::now();
+        task.on_session_ended(now);
+        let second = refuse(&mut task, now);
         assert!(second > 1);
-        assert_eq!(refuse(&mut task, Duration::ZERO), second);
-        assert_eq!(refuse(&mut task, SESSIONS_APART / 2), second, "however often nodes say so");
+        assert_eq!(refuse(&mut task, now), second);
+        assert_eq!(refuse(&mut task, now + SESSIONS_APART / 2), second, "however often nodes say so");
         assert!(task.sessions.due().is_some(), "the task wakes for it");
-        assert!(refuse(&mut task, SESSIONS_APART) > second);
+        assert!(refuse(&mut task, now + SESSIONS_APART) > second);
         assert!(!task.is_shut_out);
     }
 
@@ -493,7 +493,7 @@ mod tests {
     fn no_session_follows_the_last_number() {
         let mut task = task(u64::MAX);
         for _ in 0..3 {
-            refuse(&mut task, SESSIONS_APART * 2);
+            refuse(&mut task, Instant::now() + SESSIONS_APART * 2);
             assert!(task.is_shut_out && task.sessions.due().is_none());
         }
     }

@@ -58,9 +58,13 @@ async fn the_seek_matrix_is_that_of_real_orderers() {
             let info = seek(start, stop);
             let info = if behavior == "fail" { fail_if_not_ready(info) } else { info };
             let mut reader = Reader::seek(&client, &info).await;
-            // Long enough to see that nothing comes, where nothing may come.
-            let patience = if last == "waiting" { Duration::from_secs(2) } else { PATIENCE };
-            let (numbers, said) = reader.rest(patience).await;
+            let (numbers, said) = if last == "waiting" {
+                let number = |text: &str| text.parse::<usize>().unwrap();
+                let count = blocks.split_once("..").map_or(0, |(from, to)| number(to) - number(from) + 1);
+                (reader.blocks_then_silence(count).await, reader.next(Duration::from_millis(1500)).await)
+            } else {
+                reader.rest(PATIENCE).await
+            };
             let range = match (numbers.first(), numbers.last()) {
                 (Some(first), Some(last)) => format!("{first}..{last}"),
                 _ => "-".to_owned(),
@@ -133,6 +137,7 @@ async fn an_endless_stream_sees_blocks_when_they_are_certified_and_not_before() 
     let client = server.tcp_client().await;
     let mut reader = Reader::seek(&client, &seek("3", FOREVER)).await;
     let mut newest = Reader::seek(&client, &seek("next_commit", FOREVER)).await;
+    server.wait_for_requests(2).await;
     assert_eq!(reader.next(SILENCE).await, Said::Nothing);
     server.ledger().append(3, bare(&real(3))).unwrap();
     server.ledger().append(4, bare(&real(4))).unwrap();
@@ -457,10 +462,13 @@ async fn streams_and_connections_beyond_the_bounds_are_refused() {
     // One host has half of it.
     let server = Server::with_limits(ServiceLimits { connections_max: 4, streams_max: 6 });
     let (first, second, third) = (server.tcp_client().await, server.tcp_client().await, server.tcp_client().await);
-    let waiting = seek("1", FOREVER);
+    let waiting = seek("0", FOREVER);
     let mut held = Vec::new();
     for client in [&first, &first, &second] {
-        held.push(Reader::seek(client, &waiting).await);
+        // A block shows that the connection is authorised. Until then it may have to give way to others.
+        let mut reader = Reader::seek(client, &waiting).await;
+        assert_eq!(reader.next(PATIENCE).await, Said::Block { number: 0, entries: 1 });
+        held.push(reader);
     }
     let refused = second.clone().deliver(futures::stream::pending()).await.unwrap_err();
     assert_eq!(refused.code(), tonic::Code::Unavailable);

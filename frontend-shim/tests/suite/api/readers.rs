@@ -168,6 +168,7 @@ async fn a_stream_that_waits_for_a_configuration_ends_with_its_channel() {
     let client = server.tcp_client().await;
     append(&server, 5, config_envelope(next_config(&server.channel, without_org1).bundle().tree()));
     let mut stream = seek_as(&client, &orderer(), &seek("5", "5")).await;
+    server.wait_for_requests(1).await;
     assert_eq!(stream.next(SILENCE).await, Said::Nothing);
     server.channels.remove(server.channel.id()).unwrap();
     assert_eq!(stream.next(PATIENCE).await, Said::Status(Status::ServiceUnavailable));

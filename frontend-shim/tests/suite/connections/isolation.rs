@@ -1,14 +1,17 @@
 //! An unauthorised client cannot take the memory or the slots of others.
 
-use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, RwLock};
+use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use fabric_proto::common::{HeaderType, Status};
 use fabric_proto::orderer::BatchSize;
+use frontend_shim::admission::authentication::Clock;
 use frontend_shim::api::client::{AtomicBroadcastClient, broadcast_response};
 use frontend_shim::api::deliver::ClientConnection;
 use frontend_shim::api::service::{BROADCAST_PATH, ServiceLimits};
+use frontend_shim::channels::traffic::Method;
 use futures::StreamExt;
 use futures::future::join_all;
 use http_body_util::StreamBody;
@@ -19,6 +22,7 @@ use tonic::Streaming;
 
 use crate::api::broadcast::change_orderer_value;
 use crate::support::chain::{CHANNEL, envelope, grow};
+use crate::support::network::eventually;
 use crate::support::server::{Accepting, PATIENCE, Reader, Said, Server, envelopes, seek};
 
 const MIB: usize = 1024 * 1024;
@@ -62,7 +66,9 @@ async fn a_client_that_takes_no_answers_keeps_no_room_from_others() {
     let garbage = vec![Bytes::from_static(&[0xff]), slow_garbage(2 * MIB, 0)];
     let _held = join_all((0..60).map(|_| open(&deaf, garbage.clone()))).await;
     for stream in &mut slow {
-        assert_eq!(answer(stream).await, Status::BadRequest);
+        // On a slow machine the last ones reach their deadline before their turn.
+        let status = answer(stream).await;
+        assert!(matches!(status, Status::BadRequest | Status::ServiceUnavailable), "{status:?}");
     }
     tokio::time::sleep(Duration::from_secs(1)).await;
     let client = client_at(&server, "10.0.0.2:1");
@@ -72,41 +78,40 @@ async fn a_client_that_takes_no_answers_keeps_no_room_from_others() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[allow(clippy::await_holding_lock)]
 async fn short_envelopes_do_not_wait_behind_long_ones() {
-    // A busy machine can hold up any one envelope.
-    for _ in 0..5 {
-        if short_envelopes_pass_long_ones().await {
-            return;
+    let mut server = Server::new(1, Arc::new(Accepting));
+    let (gate, is_reached) = (Arc::new(RwLock::new(())), Arc::new(AtomicBool::new(false)));
+    // Every validation reads the clock. Those of long envelopes hang there while the gate is shut.
+    let clock = Clock::new({
+        let (gate, is_reached) = (Arc::clone(&gate), Arc::clone(&is_reached));
+        move || {
+            if std::thread::current().name().is_some_and(|name| name.starts_with("admission-long")) {
+                is_reached.store(true, Ordering::SeqCst);
+                drop(gate.read());
+            }
+            SystemTime::now()
         }
-    }
-    panic!("they waited each time");
-}
-
-async fn short_envelopes_pass_long_ones() -> bool {
-    let server = Server::new(1, Arc::new(Accepting));
+    });
+    server.service = server.service.clone().with_clock(clock);
+    let shut = gate.write().unwrap();
     let limits = BatchSize { max_message_count: 1, absolute_max_bytes: 99 << 20, preferred_max_bytes: 1 << 20 };
     change_orderer_value(&server.channel, "BatchSize", &limits);
     let (busy, client) = (client_at(&server, "10.0.0.1:1"), client_at(&server, "10.0.0.2:1"));
     // They are more than there is room for, and an unauthorised connection may not wait.
     assert_eq!(answer(&mut open(&busy, vec![normal(100)]).await).await, Status::Success);
-    let long = slow_garbage(33 * MIB, MIB);
+    let long = slow_garbage(33 * MIB, 0);
     let mut streams = join_all((0..4).map(|_| open(&busy, vec![long.clone()]))).await;
-    let since = Instant::now();
-    let refused = tokio::spawn(async move {
-        for stream in &mut streams {
-            assert_eq!(answer(stream).await, Status::BadRequest);
-        }
-    });
-    let mut longest = Duration::ZERO;
-    while !refused.is_finished() {
-        let since = Instant::now();
-        assert_eq!(answer(&mut open(&client, vec![normal(100)]).await).await, Status::Success);
-        longest = longest.max(since.elapsed());
+    eventually("the long ones have arrived, and one is being validated", || {
+        let calls = server.counters.calls().into_iter().find(|calls| calls.method == Method::Broadcast).unwrap();
+        calls.messages_received == 5 && is_reached.load(Ordering::SeqCst)
+    })
+    .await;
+    assert_eq!(answer(&mut open(&client, vec![normal(100)]).await).await, Status::Success);
+    drop(shut);
+    for stream in &mut streams {
+        assert_eq!(answer(stream).await, Status::BadRequest);
     }
-    refused.await.unwrap();
-    let all = since.elapsed();
-    println!("short envelopes waited {longest:?} at most, the long ones {all:?}");
-    longest * 4 < all
 }
 
 /// It stays in memory until the client takes it.

@@ -2,7 +2,7 @@
 
 use std::num::NonZeroU32;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use fabric_proto::common::{HeaderType, Status};
@@ -13,7 +13,9 @@ use rcgen::{CertificateParams, DnType, KeyPair};
 use tonic::Code;
 
 use crate::support::chain::{CHANNEL, envelope, grow};
-use crate::support::server::{Accepting, PATIENCE, Reader, Said, Server, envelopes, seek};
+use crate::support::clock::{with_clock_held, within_real_time};
+use crate::support::network::eventually;
+use crate::support::server::{Accepting, PATIENCE, Reader, SILENCE, Said, Server, envelopes, seek};
 
 fn normal(bytes: usize) -> Bytes {
     envelope(CHANNEL, HeaderType::EndorserTransaction, &vec![7; bytes])
@@ -25,15 +27,13 @@ fn server_with(transport: TransportLimits) -> Server {
     server
 }
 
-/// How long it takes until so many envelopes of one stream are answered.
-async fn time_to_send(client: &AtomicBroadcastClient, count: usize) -> Duration {
-    let since = Instant::now();
+/// Sends so many envelopes on one stream, and waits until all are taken.
+async fn send(client: &AtomicBroadcastClient, count: usize) {
     let mut answers = client.clone().broadcast(envelopes(vec![normal(10); count])).await.unwrap();
     for _ in 0..count {
         let answer = tokio::time::timeout(PATIENCE, answers.message()).await.expect("an answer comes");
         assert_eq!(broadcast_response(answer.unwrap().unwrap()).unwrap().status(), Status::Success);
     }
-    since.elapsed()
 }
 
 #[tokio::test]
@@ -68,7 +68,14 @@ async fn who_connects_and_says_nothing_is_let_go_after_the_operators_patience() 
     assert_eq!(server.counters.report().connections_opened, 0);
 }
 
-#[tokio::test]
+/// A stream that has got the first block.
+async fn served(client: &AtomicBroadcastClient) -> Reader {
+    let mut reader = Reader::seek(client, &seek("0", "0")).await;
+    assert!(matches!(reader.next(PATIENCE).await, Said::Block { number: 0, .. }));
+    reader
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_client_that_does_not_answer_pings_is_let_go_and_one_that_does_stays() {
     let (interval, patience) = (Duration::from_millis(50), Duration::from_millis(200));
     let limits =
@@ -76,23 +83,16 @@ async fn a_client_that_does_not_answer_pings_is_let_go_and_one_that_does_stays()
     let server = server_with(limits);
     let memory = || server.memory_client(ClientConnection::unbound("idle"), Server::memory_endpoint());
     let ((living, _open), (dead, valve)) = (memory(), memory());
-    let mut reader = Reader::seek(&living, &seek("0", "0")).await;
-    assert!(matches!(reader.next(PATIENCE).await, Said::Block { number: 0, .. }));
-    let mut gone = Reader::seek(&dead, &seek("0", "0")).await;
-    assert!(matches!(gone.next(PATIENCE).await, Said::Block { number: 0, .. }));
+    let _reader = with_clock_held(served(&living)).await;
+    let _gone = with_clock_held(served(&dead)).await;
     valve.shut();
-    let since = Instant::now();
-    while server.counters.report().connections_closed == 0 {
-        assert!(since.elapsed() < PATIENCE, "nobody is let go");
-        tokio::time::sleep(interval).await;
-    }
+    eventually("one is let go", || server.counters.report().connections_closed > 0).await;
     // The one that answers has been asked as often.
-    let mut reader = Reader::seek(&living, &seek("0", "0")).await;
-    assert!(matches!(reader.next(PATIENCE).await, Said::Block { number: 0, .. }));
+    with_clock_held(served(&living)).await;
     assert_eq!(server.counters.report().connections_closed, 1);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_client_with_a_certificate_sends_no_faster_than_its_share_and_nobody_is_refused() {
     let rate = NonZeroU32::new(10).unwrap();
     let mut server = Server::new(1, Arc::new(Accepting));
@@ -110,14 +110,26 @@ async fn a_client_with_a_certificate_sends_no_faster_than_its_share_and_nobody_i
     let (one, other) =
         (client(ClientConnection::over_tls("a", &alice)), client(ClientConnection::over_tls("b", &alice)));
     let nobody = client(ClientConnection::unbound("nobody"));
-
-    // Two connections of one certificate have one share: 30 envelopes need three seconds' worth of it.
-    let (first, second) = tokio::join!(time_to_send(&one, 15), time_to_send(&other, 15));
-    assert!(first.max(second) > Duration::from_millis(1900), "{first:?} {second:?}");
-    // Without a certificate there is no bound, as with Fabric's orderer.
-    assert!(time_to_send(&nobody, 200).await < Duration::from_secs(1));
-    // Another one has a share of its own, now of half the rate.
     let bob = client(ClientConnection::over_tls("b", &bob));
-    let (first, second) = tokio::join!(time_to_send(&one, 12), time_to_send(&bob, 5));
-    assert!(first > Duration::from_millis(900) && second < Duration::from_millis(900), "{first:?} {second:?}");
+    let waits_for_the_next_second = async |client: &AtomicBroadcastClient| {
+        let mut sent = Box::pin(send(client, 1));
+        tokio::time::advance(Duration::from_millis(900)).await;
+        assert!(within_real_time(SILENCE, &mut sent).await.is_none(), "the share is used up");
+        tokio::time::advance(Duration::from_millis(110)).await;
+        sent.await;
+    };
+
+    with_clock_held(Box::pin(async {
+        // Two connections of one certificate have one share.
+        send(&one, 6).await;
+        send(&other, 4).await;
+        // Without a certificate there is no bound, as with Fabric's orderer.
+        send(&nobody, 200).await;
+        waits_for_the_next_second(&other).await;
+        // Another one has a share of its own, and each is now half the rate.
+        send(&bob, 5).await;
+        send(&one, 4).await;
+        waits_for_the_next_second(&one).await;
+    }))
+    .await;
 }

@@ -47,17 +47,26 @@ pub async fn until(what: &str, condition: impl Fn() -> bool) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn ten_thousand_broadcast_streams_of_one_connection_are_answered() {
     const STREAMS: usize = 10_000;
+    const WAVE: usize = 500;
     let cluster = Arc::new(Scripted::default());
     let server = Server::new(1, Arc::clone(&cluster) as _);
     let client = server.tcp_client().await;
     let envelope = normal(b"data");
-    let mut streams = join_all((0..STREAMS).map(|_| open(&client, envelope.clone()))).await;
+    // In waves, because an envelope that waits too long for its validation is refused.
+    let waves = (0..STREAMS).step_by(WAVE).map(|before| {
+        let (cluster, client, envelope) = (&cluster, &client, &envelope);
+        async move {
+            cluster.wait_for(before).await;
+            join_all((0..WAVE).map(|_| open(client, envelope.clone()))).await
+        }
+    });
+    let mut streams = join_all(waves).await;
     // All are open at the same time: none is answered before the last has arrived.
     cluster.wait_for(STREAMS).await;
     for (_, done) in cluster.submitted.lock().unwrap().drain(..) {
         done.send(Ok(())).unwrap();
     }
-    for stream in &mut streams {
+    for stream in streams.iter_mut().flatten() {
         assert_eq!(answer(stream).await, Status::Success);
     }
     let report = server.counters.report();
@@ -180,6 +189,15 @@ impl Submit for Faulty {
     fn submit(&self, channel: &ChannelId, order: Order) -> BoxFuture<'static, Result<(), SubmitError>> {
         assert_ne!(self.0.count.load(Ordering::SeqCst), 1, "a fault in a handler");
         self.0.submit(channel, order)
+    }
+
+    fn submit_until(
+        &self,
+        channel: &ChannelId,
+        order: Order,
+        _: tokio::time::Instant,
+    ) -> BoxFuture<'static, Result<(), SubmitError>> {
+        self.submit(channel, order)
     }
 }
 

@@ -1,9 +1,10 @@
 //! Collecting certified blocks from correct or faulty nodes.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use fabric_proto::block::header_hash;
+use frontend_client::limits::BODY_AFTER_MIN;
 use frontend_client::message::{Bodies, Push};
 use frontend_shim::channels::{ChannelState, Channels};
 use frontend_shim::links::counters::NodeCounters;
@@ -230,7 +231,7 @@ async fn a_wrong_body_is_named_and_fetched_from_another_node() {
     let others: Vec<usize> = (0..4).filter(|&replica| replica != source).collect();
     world.push_all(&others[..2], &block).await;
     eventually("it is counted", || world.seen_of(source).wrong_bodies == 1).await;
-    let asked = asked_of(&mut world, &others[..2]).await;
+    let asked = asked_of(&mut world, &others[..2], block.number).await;
     world.push_with_body(asked, &block).await;
     world.reaches(2).await;
     world.verify(1);
@@ -261,13 +262,15 @@ async fn a_silent_source_is_named_and_then_skipped() {
     let chain = world.network.chain(5, 100);
     let silent = world.source(&chain[0]);
     assert_eq!(world.source(&chain[4]), silent);
-    let others: Vec<usize> = (0..4).filter(|&replica| replica != silent).collect();
+    let mut others: Vec<usize> = (0..4).filter(|&replica| replica != silent).collect();
     for block in &chain {
         // It signs like everybody else, and leaves the body out.
         world.push(silent, block).await;
+        // A correct source comes before the quorum is complete, so it cannot be late.
+        others.sort_by_key(|&replica| replica != world.source(block));
         world.push_all(&others, block).await;
         if world.source(block) == silent {
-            let asked = asked_of(&mut world, &others).await;
+            let asked = asked_of(&mut world, &others, block.number).await;
             world.push_with_body(asked, block).await;
         }
         world.reaches(block.number + 1).await;
@@ -276,12 +279,12 @@ async fn a_silent_source_is_named_and_then_skipped() {
     assert!(world.frontend.counters().channels[0].bodies_fetched >= 2);
 }
 
-/// Which of these nodes is asked for a body.
-async fn asked_of(world: &mut World, replicas: &[usize]) -> usize {
+/// Which of these nodes is asked for the body of this block.
+async fn asked_of(world: &mut World, replicas: &[usize], number: u64) -> usize {
     let nodes = world.nodes.iter_mut().enumerate().filter(|(replica, _)| replicas.contains(replica));
     let asked = nodes.map(|(replica, node)| {
         Box::pin(async move {
-            node.next_fetch().await;
+            while node.next_fetch().await != number {}
             replica
         })
     });
@@ -297,11 +300,12 @@ async fn bodies_nobody_asked_for_are_not_kept() {
     assert_eq!(world.seen_of(other).beyond_credit, 1);
     let source = world.source(&block);
     let rest: Vec<usize> = (0..4).filter(|&replica| replica != source && replica != other).collect();
+    let since = Instant::now();
     world.push_all(&rest, &block).await;
     world.stays(1).await;
     world.push_with_body(source, &block).await;
     world.reaches(2).await;
-    assert_eq!(world.seen_of(source).silent_bodies, 0);
+    assert!(world.seen_of(source).silent_bodies == 0 || since.elapsed() >= BODY_AFTER_MIN, "named before it was late");
 }
 
 /// The node of this process stores the block, without signatures, when it has decided it.

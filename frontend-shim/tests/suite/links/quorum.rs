@@ -37,9 +37,10 @@ async fn a_channel_of_type_etcdraft_is_out_of_service_only_while_too_few_nodes_a
     let of_bft = Case::start(&Network::new(&PORTS), &[Gone; 4], Some(1)).await;
     let starts =
         networks.iter().zip(table).map(|(network, (manners, linked, _))| Case::start(network, manners, linked));
+    let since = Instant::now();
     let mut cases = futures::future::join_all(starts).await;
-    tokio::time::sleep(Duration::from_secs(3)).await;
-    assert!(cases.iter().all(|case| case.outages() == (false, false)), "before the election timeout");
+    eventually("an outage begins", || cases.iter().any(|case| case.outages() != (false, false))).await;
+    assert!(since.elapsed() > Duration::from_secs(3), "none before the election timeout");
     let all = || cases.iter().zip(table);
     eventually("the quorum is missed", || all().all(|(case, (.., expected))| case.outages().0 || !expected.0)).await;
     tokio::time::sleep(Duration::from_millis(600)).await;
@@ -55,9 +56,10 @@ async fn a_channel_of_type_etcdraft_is_out_of_service_only_while_too_few_nodes_a
 #[tokio::test]
 async fn an_envelope_that_no_node_acknowledges_is_refused_before_a_gateway_gives_up() {
     let case = Case::start(&Network::new(&PORTS), &[Manner::Busy; 4], None).await;
-    let (since, order) = (Instant::now(), Order::Envelope { sequence: 0, envelope: Bytes::from_static(b"envelope") });
-    assert_eq!(case.frontend.submit(&channel_id(), order).await, Err(SubmitError::TimedOut));
-    assert!(since.elapsed() < Duration::from_secs(10));
+    let order = Order::Envelope { sequence: 0, envelope: Bytes::from_static(b"envelope") };
+    // Of two timers of one runtime the earlier one wins, however late both are looked at.
+    let answer = tokio::time::timeout(Duration::from_secs(10), case.frontend.submit(&channel_id(), order)).await;
+    assert_eq!(answer, Ok(Err(SubmitError::TimedOut)));
 }
 
 #[tokio::test]
@@ -67,8 +69,9 @@ async fn the_relay_keeps_the_deadline_that_it_is_given() {
     router.add(channel_id(), Arc::new(case.frontend.clone()));
     let (since, order) = (Instant::now(), Order::Envelope { sequence: 0, envelope: Bytes::from_static(b"envelope") });
     let deadline = (since + Duration::from_millis(100)).into();
-    assert_eq!(router.submit_until(&channel_id(), order, deadline).await, Err(SubmitError::TimedOut));
-    assert!(since.elapsed() < Duration::from_secs(5));
+    let answer =
+        tokio::time::timeout(Duration::from_secs(5), router.submit_until(&channel_id(), order, deadline)).await;
+    assert_eq!(answer, Ok(Err(SubmitError::TimedOut)));
     assert_eq!(case.frontend.counters().envelopes_timed_out, 1);
 }
 

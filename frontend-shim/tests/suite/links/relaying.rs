@@ -1,7 +1,7 @@
 //! The frontend's way to the nodes: acknowledgements, overload, links that break.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use blockcutter::Command;
 use blockcutter::command::decode;
@@ -22,6 +22,7 @@ use tokio::io::{AsyncWriteExt as _, DuplexStream};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
 
+use crate::support::clock::{with_clock_held, within_real_time};
 use crate::support::network::{FakeNode, Network, channel_id, eventually};
 
 const FOUR: [u16; 4] = [7050, 7051, 7052, 7053];
@@ -376,7 +377,16 @@ async fn a_node_with_another_key_gets_no_session() {
     assert_eq!(frontend.counters().nodes[0].sessions, 0);
 }
 
-#[tokio::test]
+/// Moves the paused clock until a connection comes, which it closes. Returns how far.
+async fn time_to_next_dial(listener: &TcpListener) -> Duration {
+    let since = tokio::time::Instant::now();
+    while within_real_time(Duration::from_millis(10), listener.accept()).await.transpose().unwrap().is_none() {
+        tokio::time::advance(Duration::from_millis(20)).await;
+    }
+    since.elapsed()
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_node_that_is_known_to_be_up_is_dialled_at_once() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = listener.local_addr().unwrap().port();
@@ -391,21 +401,16 @@ async fn a_node_that_is_known_to_be_up_is_dialled_at_once() {
         session_window: 4096,
     };
     let frontend = Frontend::start(setup).unwrap();
-    // A node that closes every connection is dialled after ever longer waits.
-    let mut last = Instant::now();
-    loop {
-        drop(listener.accept().await.unwrap());
-        if last.elapsed() > Duration::from_millis(1500) {
-            break;
+    with_clock_held(async {
+        // A node that closes every connection is dialled after ever longer waits.
+        while time_to_next_dial(&listener).await <= Duration::from_millis(1500) {}
+        frontend.on_node_up(ReplicaId(9));
+        frontend.on_node_up(ReplicaId(0));
+        for when in ["at once", "and the waits begin anew"] {
+            assert!(time_to_next_dial(&listener).await < Duration::from_secs(1), "{when}");
         }
-        last = Instant::now();
-    }
-    frontend.on_node_up(ReplicaId(9));
-    frontend.on_node_up(ReplicaId(0));
-    for when in ["at once", "and the waits begin anew"] {
-        let dialled = tokio::time::timeout(Duration::from_secs(1), listener.accept()).await;
-        drop(dialled.expect(when).unwrap());
-    }
+    })
+    .await;
     frontend.stop().await;
 }
 

@@ -102,10 +102,11 @@ async fn a_frontend_in_a_node_has_the_body_of_a_final_block_from_that_node() {
         data: block.body.clone(),
     });
     for replica in 0..3 {
+        world.stays(1).await;
         assert_eq!(world.ledger().height(), 1, "nothing is stored that is not final");
         let push = Push { finality: FIRST, ..world.network.push(replica, &block) };
         world.nodes[replica].send(ToFrontend::Push(push)).await;
-        world.stays(if replica < 2 { 1 } else { 2 }).await;
     }
+    world.reaches(2).await;
     world.verify(1);
 }

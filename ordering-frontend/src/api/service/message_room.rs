@@ -211,7 +211,7 @@ mod tests {
 
     const LONG: usize = 1 << 20;
     const TIMEOUTS: StallTimeouts =
-        StallTimeouts { usual: Duration::from_secs(1), under_pressure: Duration::from_millis(400) };
+        StallTimeouts { usual: Duration::from_secs(120), under_pressure: Duration::from_secs(60) };
 
     fn room() -> MessageRoom {
         MessageRoom::new(1 << 20, 4 * LONG, TIMEOUTS)
@@ -223,6 +223,17 @@ mod tests {
 
     fn begin(room: &MessageRoom, number: u8) -> Option<Arc<Unfinished>> {
         Some(room.begin(LONG, room.take(host(number), LONG)?))
+    }
+
+    /// Moves all that has happened so far into the past.
+    fn let_pass(room: &MessageRoom, time: Duration) {
+        let mut unfinished = room.unfinished();
+        unfinished.searched -= time;
+        for message in unfinished.all.iter().filter_map(Weak::upgrade) {
+            if let Some(part) = message.part().as_mut() {
+                part.step.0 -= time;
+            }
+        }
     }
 
     #[test]
@@ -246,7 +257,7 @@ mod tests {
         let (still, going) = (begin(&room, 1).unwrap(), begin(&room, 2).unwrap());
         let third = begin(&room, 3).unwrap();
         assert!(begin(&room, 4).is_none(), "room for three with what hangs around them");
-        std::thread::sleep(TIMEOUTS.under_pressure * 3 / 2);
+        let_pass(&room, TIMEOUTS.under_pressure * 3 / 2);
         going.push(&mut Bytes::from(vec![0; MESSAGE_STEP_BYTES])).unwrap();
         third.push(&mut Bytes::from_static(b"a little")).unwrap();
         assert!(begin(&room, 4).is_some());
@@ -254,7 +265,7 @@ mod tests {
         assert_eq!(third.push(&mut Bytes::from_static(b"a little")).unwrap_err(), GivenUp, "too little");
         assert!(going.push(&mut Bytes::from_static(b"more")).is_ok());
         assert!(room.time_left(&going).is_some());
-        std::thread::sleep(TIMEOUTS.usual);
+        let_pass(&room, TIMEOUTS.usual);
         assert_eq!(room.time_left(&going), None, "also when nobody needs the room");
     }
 

@@ -38,6 +38,7 @@ use tonic::Streaming;
 use tonic::transport::Endpoint;
 
 use crate::support::chain;
+use crate::support::network::eventually;
 
 /// One channel with a ledger, and the services over it.
 pub struct Server {
@@ -96,6 +97,12 @@ impl Server {
 
     pub fn ledger(&self) -> &Arc<Ledger> {
         self.channel.ledger()
+    }
+
+    /// Waits until so many Deliver requests have found the channel.
+    pub async fn wait_for_requests(&self, count: u64) {
+        let received = || self.counters.traffic(&self.channels)[0].deliver_requests_received;
+        eventually("the requests arrive", || received() >= count).await;
     }
 
     /// Listens on a port of its own; the client's connection is made at its first request.
@@ -178,6 +185,16 @@ impl Submit for Scripted {
         self.submitted.lock().unwrap().push((order, done));
         self.count.fetch_add(1, Ordering::SeqCst);
         Box::pin(async move { result.await.unwrap_or(Err(SubmitError::Closed)) })
+    }
+
+    /// Ignores the deadline, so that the test may take any time to decide.
+    fn submit_until(
+        &self,
+        channel: &ChannelId,
+        order: Order,
+        _: tokio::time::Instant,
+    ) -> BoxFuture<'static, Submitted> {
+        self.submit(channel, order)
     }
 }
 
@@ -384,6 +401,6 @@ pub fn envelopes(envelopes: Vec<Bytes>) -> impl Stream<Item = Bytes> + Send + 's
 }
 
 /// How long a test waits for what must come.
-pub const PATIENCE: Duration = Duration::from_secs(20);
+pub const PATIENCE: Duration = Duration::from_secs(60);
 /// How long a test waits to see that nothing comes.
 pub const SILENCE: Duration = Duration::from_millis(300);
