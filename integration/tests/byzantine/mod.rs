@@ -9,7 +9,7 @@ mod lies;
 use std::time::Duration;
 
 use frontend_shim::links::counters::{FrontendCounters, NodeCounters};
-use integration::client::{Load, LoadPlan, Outcome, one_chain};
+use integration::client::{Load, LoadPlan, Outcome};
 use integration::material::Cutting;
 use integration::network::Network;
 use integration::site::{NodeId, section, wait_until};
@@ -19,6 +19,8 @@ use serde_json::Value;
 
 use false_node::{FalseNode, Manners};
 use lies::Lie;
+
+use crate::processes::chains::chain_after;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn wrong_block_signatures_are_not_counted_and_their_sender_is_named() {
@@ -150,7 +152,7 @@ async fn begin(network: &Network) -> Load {
 async fn all_is_well(network: &Network, load: Load) -> u64 {
     load.wait_for_more(100).await.unwrap();
     let outcome: Outcome = load.stop().await.unwrap();
-    let chain = one_chain(network, &HONEST).await.unwrap();
+    let chain = chain_after(network, &HONEST, &outcome).await;
     outcome.check(&chain).unwrap();
     assert!(chain.iter().all(|block| block.signers.iter().eq(&HONEST)), "a block that the liar signed");
     chain.len() as u64 + 1

@@ -82,7 +82,7 @@ async fn a_channel_that_is_removed_is_gone_there_goes_on_elsewhere_and_can_be_jo
     assert_eq!(info.relation, ConsensusRelation::Consenter);
     assert!(info.status == Status::Onboarding || info.height > 1, "it is active only with its blocks: {info:?}");
     nodes.order(2, "first", 20).await;
-    assert_eq!(nodes.at(2).info(&first).unwrap().status, Status::Active);
+    nodes.wait_for(2, "first", |info| info.status == Status::Active).await;
     let chain = nodes.chain_of("first", &[1, 2, 3, 4], 60).await;
     assert_eq!(chain.iter().map(|block| block.envelopes.len()).sum::<usize>(), 60);
 }

@@ -3,9 +3,11 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use fabric_proto::common::Block;
 use integration::client::{key_of, occurrences};
 use integration::material::{self, ORDERER_MSP_ID};
 use orderer_node::channels::participation::{ChannelStatus as Status, ConsensusRelation as Relation};
+use prost::Message as _;
 use tokio_util::sync::CancellationToken;
 
 use super::nodes::Nodes;
@@ -18,11 +20,16 @@ async fn a_consenter_is_removed_and_comes_back_under_load_and_nothing_is_lost_or
         nodes.at(id).join(genesis.clone()).await.unwrap();
     }
     nodes.order(4, "first", 20).await;
+    // The quorum that has opened the channel need not include node 1, which gets the first update.
+    nodes.order(1, "first", 1).await;
     let first_group = nodes.at(1).hosting().list()[0].id();
 
     let enough = CancellationToken::new();
     let moving = async {
-        nodes.update(1, "first", &["consenter", "remove", "--id", "4"]).await;
+        let removal = nodes.update(1, "first", &["consenter", "remove", "--id", "4"]).await;
+        // The next update is made from the newest config block of node 2.
+        let number = Block::decode(removal).unwrap().header.unwrap().number;
+        nodes.wait_for(2, "first", |info| info.height > number).await;
         nodes.wait_for(4, "first", |info| info.relation == Relation::Follower).await;
         nodes.order(2, "first", 20).await;
         let add = add(&nodes, 4);
@@ -36,8 +43,8 @@ async fn a_consenter_is_removed_and_comes_back_under_load_and_nothing_is_lost_or
     let (last, one, two, three) = tokio::join!(moving, send(1), send(2), send(3));
 
     let sent: Vec<&Bytes> = last.iter().chain(&one).chain(&two).chain(&three).collect();
-    // With the 20 envelopes before each of the two updates.
-    let found = occurrences(&nodes.chain_of("first", &[1, 2, 3, 4], sent.len() + 2 * (20 + 1)).await);
+    // With the single envelope, and the 20 before each of the two updates.
+    let found = occurrences(&nodes.chain_of("first", &[1, 2, 3, 4], sent.len() + 1 + 2 * (20 + 1)).await);
     assert!([&one, &two, &three].iter().all(|taken| !taken.is_empty()), "somebody sent nothing");
     assert!(sent.iter().all(|envelope| found.get(&key_of(envelope)) == Some(&1)));
     // The same consenters as at first, and another group.
@@ -57,7 +64,7 @@ async fn channels_that_make_the_same_moves_share_a_group_again() {
     }
     nodes.update(1, "first", &["consenter", "remove", "--id", "4"]).await;
     nodes.order(2, "first", 10).await;
-    nodes.order(2, "second", 10).await;
+    nodes.order(3, "second", 10).await;
     nodes.update(3, "second", &["consenter", "remove", "--id", "4"]).await;
     nodes.order(1, "second", 10).await;
     nodes.order(3, "first", 10).await;

@@ -10,7 +10,7 @@ use fabric_proto::common::{ConfigUpdateEnvelope, HeaderType, Status};
 use fabric_proto::{ChannelId, Envelope};
 use frontend_shim::process::status::order;
 use integration::administration::ready;
-use integration::client::{Load, LoadPlan, answer, one_chain};
+use integration::client::{Load, LoadPlan, answer};
 use integration::crypto_folder::Person;
 use integration::material::{self, Cutting, ORDERER_MSP_ID, PEER_MSP_ID};
 use integration::network::{CHANNEL, Network};
@@ -27,6 +27,8 @@ use replica_host::tls::{self, ServerTrust};
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+use super::chains::chain_after;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_way_of_administration_leaves_its_entry_while_clients_send() {
@@ -75,7 +77,7 @@ async fn every_way_of_administration_leaves_its_entry_while_clients_send() {
     wait_until("node 4 shows the failure", is_shown).await.unwrap();
     load.wait_for_more(20).await.unwrap();
     let outcome = load.stop().await.unwrap();
-    let mut chain = one_chain(&network, &network.ids()).await.unwrap();
+    let mut chain = chain_after(&network, &network.ids(), &outcome).await;
     chain.retain(|block| !Envelope::decode(block.envelopes[0].clone().into()).unwrap().is_config());
     outcome.check(&chain).unwrap();
     fs::remove_dir(&blocked).unwrap();

@@ -15,6 +15,8 @@ use integration::network::{CHANNEL, Network};
 use integration::site::{NodeId, PATIENCE, wait_until};
 use orderer_node::client::{ClientError, DeliverClient, EnvelopeFactory, Seek};
 
+use super::chains::chain_with;
+
 #[tokio::test(flavor = "multi_thread")]
 async fn updates_made_by_the_tool_take_effect_at_the_same_block_on_all_nodes() {
     let network = DevNetwork::start(&[]).await.unwrap();
@@ -23,11 +25,11 @@ async fn updates_made_by_the_tool_take_effect_at_the_same_block_on_all_nodes() {
     let peers = [office.peer_administrator()];
 
     // Ten envelopes were a block; three are one afterwards, on every node.
-    let cut = office.update(1, &["batch-size", "--max-messages", "3", "--timeout", "10s"], &orderers).await.unwrap();
+    let cut = office.update(1, &["batch-size", "--max-messages", "3", "--timeout", "60s"], &orderers).await.unwrap();
     assert_eq!(cut.config.batch_size().max_message_count, 3);
     let envelopes: Vec<Bytes> = (0..9).map(|_| network.user().transaction_of_size(100)).collect();
     broadcast(&network.endpoint(3).unwrap(), envelopes.clone()).await.unwrap();
-    let chain = one_chain(&network, &network.ids()).await.unwrap();
+    let chain = chain_with(&network, &network.ids(), 1 + envelopes.len()).await;
     let after: Vec<usize> =
         chain.iter().filter(|block| block.number > cut.number).map(|block| block.envelopes.len()).collect();
     assert_eq!(after, [3, 3, 3]);
@@ -59,7 +61,10 @@ async fn updates_made_by_the_tool_take_effect_at_the_same_block_on_all_nodes() {
     }
     let mut streams = Vec::new();
     for id in network.ids() {
-        streams.push(reading(&network, id, &stranger, added.number).await);
+        let mut stream = reading(&network, id, &stranger, added.number).await;
+        // Only a block shows that the node has judged the request before the removal.
+        assert_eq!(stream.next().await.unwrap().unwrap().header.unwrap().number, added.number, "node {id}");
+        streams.push(stream);
     }
     // Two administrators are asked from now on, and the majority of two is two.
     let both = [office.peer_administrator(), office.stranger_administrator()];
@@ -71,8 +76,8 @@ async fn updates_made_by_the_tool_take_effect_at_the_same_block_on_all_nodes() {
         assert_eq!(answer(&network, id, envelope(&stranger)).await.unwrap().0, Status::Forbidden, "node {id}");
         // What was there while it was a member, and not the block that removes it.
         let given = read_until_refused(stream).await;
-        let due: Vec<u64> = (added.number..removed.number).collect();
-        assert!(!given.is_empty() && due.starts_with(&given), "node {id}: {given:?} of {due:?}");
+        let due: Vec<u64> = (added.number + 1..removed.number).collect();
+        assert!(due.starts_with(&given), "node {id}: {given:?} of {due:?}");
         assert!(read_until_refused(reading(&network, id, &stranger, 0).await).await.is_empty(), "node {id}");
     }
 

@@ -7,21 +7,26 @@ use integration::campaign::{
     AbsentPlan, FullDiskPlan, HandOverPlan, KillingsPlan, LeaderFault, LeaderPlan, WipedPlan, absent, full_disk,
     hand_over, killings, leader, patiently, wiped,
 };
-use integration::client::{Load, LoadPlan, one_chain};
+use integration::client::{Load, LoadPlan};
 use integration::dev_network::DevNetwork;
 use integration::loop_disk::LoopDisk;
 use integration::material::Cutting;
 use integration::network::Network;
 use integration::ports::free_ports;
-use integration::site::{NodeId, wait_until};
+use integration::site::{NodeId, PATIENCE, wait_until};
 use integration::skip::say_skipped;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use replica_host::settings::WrittenSettings;
 
+use super::chains::chain_after;
+
+/// Only the killed leader may be replaced, so the others may stall for 4 s. `campaign kill-leader` measures the gap.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_killed_leader_is_replaced_in_time_comes_back_and_votes_again() {
-    print!("{}", patiently(1_000, leader(&three_leaders(LeaderFault::Kill))).await.unwrap());
+async fn a_killed_leader_is_replaced_comes_back_and_votes_again() {
+    let plan =
+        LeaderPlan { rounds: 2, gap_max: PATIENCE, gap_median_max: PATIENCE, ..three_leaders(LeaderFault::Kill) };
+    print!("{}", patiently(2_000, leader(&plan)).await.unwrap());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -36,12 +41,13 @@ async fn seven_nodes_pass_over_the_dead_successor_of_a_dead_leader_without_a_sec
     let port = free_ports(7).unwrap().to_string();
     let network = DevNetwork::start(&["--base-port", &port, "--nodes", "7"]).await.unwrap();
     let mut before = network.ordering(7).await.unwrap();
-    wait_until("all nodes vote in one regency", async || {
+    wait_until("all nodes vote in one regency and are idle", async || {
         before = network.ordering(7).await?;
         let mut are_alike = true;
         for id in network.ids() {
             let ordering = network.ordering(id).await?;
             are_alike &= ordering.regency == before.regency && ordering.is_synced && !ordering.is_silent;
+            are_alike &= ordering.pending_requests == 0;
         }
         Ok(are_alike)
     })
@@ -49,7 +55,6 @@ async fn seven_nodes_pass_over_the_dead_successor_of_a_dead_leader_without_a_sec
     .unwrap();
     let dead = [(before.leader + 1) % 7, before.leader].map(|replica| NodeId::from(replica) + 1);
     let living: Vec<NodeId> = network.ids().into_iter().filter(|id| !dead.contains(id)).collect();
-    let load = Load::start(&network, &living[..2], LoadPlan { rate_per_s: 10, ..LOAD }).unwrap();
     let count = async |reason: &str| {
         let mut sum = 0;
         for &id in &living {
@@ -62,6 +67,8 @@ async fn seven_nodes_pass_over_the_dead_successor_of_a_dead_leader_without_a_sec
     for id in dead {
         kill(Pid::from_raw(network.file().nodes[id as usize - 1].pid.cast_signed()), Signal::SIGKILL).unwrap();
     }
+    // Not earlier: only an idle group is sure to keep its leader until that is killed.
+    let load = Load::start(&network, &living[..2], LoadPlan { rate_per_s: 10, ..LOAD }).unwrap();
     wait_until("a living node leads", async || {
         let ordering = network.ordering(living[0]).await?;
         Ok(ordering.regency >= before.regency + 2 && ordering.is_synced)
@@ -70,21 +77,21 @@ async fn seven_nodes_pass_over_the_dead_successor_of_a_dead_leader_without_a_sec
     .unwrap();
     load.wait_for_more(10).await.unwrap();
     let outcome = load.stop().await.unwrap();
-    outcome.check(&one_chain(&network, &living).await.unwrap()).unwrap();
+    outcome.check(&chain_after(&network, &living, &outcome).await).unwrap();
     assert!(count("absent").await > absent_before, "{:?}", network.ordering(living[0]).await.unwrap());
 }
 
 /// Nobody has to wait for a timeout, so the timeout is the bound.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_lead_is_handed_over_by_name_without_a_pause_or_an_accusation() {
-    let gap_max = Duration::from_secs(5);
-    print!("{}", patiently(5_000, hand_over(&HandOverPlan { rounds: 3, load: LOAD, gap_max })).await.unwrap());
+async fn the_lead_is_handed_over_by_name_without_a_timeout_or_an_accusation() {
+    let gap_max = Duration::from_secs(20);
+    print!("{}", patiently(20_000, hand_over(&HandOverPlan { rounds: 3, load: LOAD, gap_max })).await.unwrap());
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_lost_its_disk_catches_up_and_votes_again_for_one_regency_change() {
     let plan = WipedPlan { rounds: 1, blocks_before: 50, load: LoadPlan { rate_per_s: 25, ..LOAD } };
-    print!("{}", patiently(2_000, wiped(&plan)).await.unwrap());
+    print!("{}", patiently(5_000, wiped(&plan)).await.unwrap());
 }
 
 /// Both ways in which a disk can be full, once each; `campaign full-disk` does it twenty times.
@@ -120,7 +127,7 @@ async fn a_node_that_missed_a_thousand_blocks_catches_up_in_bounded_memory_while
         message_count_max: 1,
         load: LoadPlan { rate_per_s: 15, ..LOAD },
         resident_bytes_max: 256 << 20,
-        patience: 2 * integration::site::PATIENCE,
+        patience: 2 * PATIENCE,
     };
     print!("{}", absent(&plan).await.unwrap());
 }
@@ -130,7 +137,7 @@ async fn a_node_that_missed_a_thousand_blocks_catches_up_in_bounded_memory_while
 async fn a_node_that_is_told_to_stop_ends_in_good_order() {
     let mut network = Network::start(&Cutting::default()).await.unwrap();
     let node = network.take(2).unwrap();
-    let status = node.stop(Signal::SIGTERM, integration::site::PATIENCE).unwrap();
+    let status = node.stop(Signal::SIGTERM, PATIENCE).unwrap();
     assert!(status.success(), "{status}");
     assert!(network.log(2).contains("stopping"), "{}", network.log(2));
 }

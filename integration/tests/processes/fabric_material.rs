@@ -1,11 +1,13 @@
 //! `dev` on material that Fabric's own tools made.
 //! That is the genesis block, the keys and the signed envelopes.
 
-use integration::client::{broadcast, key_of, occurrences, one_chain};
+use integration::client::{broadcast, key_of, occurrences};
 use integration::dev_network::DevNetwork;
 use integration::material;
 use integration::ports::is_free;
 use integration::skip::say_skipped;
+
+use super::chains::chain_with;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn dev_runs_on_material_of_fabrics_tools_and_every_block_verifies() {
@@ -31,7 +33,7 @@ async fn dev_runs_on_material_of_fabrics_tools_and_every_block_verifies() {
     let ours: Vec<_> = (0..50).map(|_| network.user().transaction_of_size(500)).collect();
     broadcast(&network.endpoint(2).unwrap(), ours.clone()).await.unwrap();
 
-    let chain = one_chain(&network, &network.ids()).await.unwrap();
+    let chain = chain_with(&network, &network.ids(), real.len() + ours.len()).await;
     let found = occurrences(&chain);
     assert_eq!(found.len(), real.len() + ours.len());
     for envelope in real.iter().chain(&ours) {

@@ -15,7 +15,7 @@ use frontend_client::message::Bodies;
 use frontend_shim::admission::order::{Order, Submit as _};
 use frontend_shim::links::frontend::{Frontend, FrontendHandle, FrontendSetup, NodeAddress, NodeEndpoint};
 use integration::administration::ready;
-use integration::client::{broadcast, key_of, occurrences, one_chain};
+use integration::client::{Outcome, broadcast, key_of, occurrences};
 use integration::material::{self, Cutting};
 use integration::network::{CHANNEL, Network};
 use integration::site::{NodeId, wait_until};
@@ -27,6 +27,7 @@ use replica_host::net::directory::Directory;
 use replica_host::settings::WrittenSettings;
 use replica_host::tls::identity::TlsIdentity;
 
+use super::chains::chain_after;
 use super::own_tls::{FOR_ALL, OwnTls};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -85,6 +86,7 @@ async fn a_certificate_with_more_frontends_than_nodes_remember_does_not_keep_the
     for frontend in &frontends {
         is_in_reach(frontend).await;
     }
+    let regency = network.ordering(1).await.unwrap().regency;
     let one_more = frontend(&network, &identity, &[3, 4]);
     let mut sent = vec![submit(&network, &one_more, 0).await];
     for id in network.ids() {
@@ -92,7 +94,7 @@ async fn a_certificate_with_more_frontends_than_nodes_remember_does_not_keep_the
     }
     all_are_ordered_once(&network, &network.ids(), &sent).await;
     // A slow machine may cost one.
-    assert!(network.ordering(1).await.unwrap().regency <= 1, "leaders were given up for it");
+    assert!(network.ordering(1).await.unwrap().regency <= regency + 1, "leaders were given up for it");
 
     network.kill_all().unwrap();
     network.start_all().unwrap();
@@ -158,7 +160,9 @@ async fn submit(network: &Network, frontend: &FrontendHandle, sequence: u64) -> 
 }
 
 async fn all_are_ordered_once(network: &Network, ids: &[NodeId], sent: &[Bytes]) {
-    let found = occurrences(&one_chain(network, ids).await.unwrap());
+    let keys = || sent.iter().map(|envelope| key_of(envelope)).collect();
+    let outcome = Outcome { sent: keys(), acknowledged: keys() };
+    let found = occurrences(&chain_after(network, ids, &outcome).await);
     let wrong = sent.iter().filter(|envelope| found.get(&key_of(envelope)) != Some(&1)).count();
     assert_eq!(wrong, 0, "of {} envelopes", sent.len());
 }

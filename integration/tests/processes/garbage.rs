@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use integration::client::{Load, LoadPlan, one_chain};
+use integration::client::{Load, LoadPlan};
 use integration::material::{self, Cutting};
 use integration::network::Network;
-use integration::site::section;
+use integration::site::{section, wait_until};
 use replica_host::net::framing::encode_frame;
 use replica_host::tls::identity::{TlsIdentity, load_certificates};
 use replica_host::tls::{self, ALPN_FRONTEND, ALPN_GRPC, ALPN_MESH, ServerTrust};
@@ -14,6 +14,8 @@ use rustls::ClientConfig;
 use serde_json::Value;
 use tokio::io::{AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::TcpStream;
+
+use super::chains::chain_after;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn garbage_changes_nothing_and_is_counted() {
@@ -46,25 +48,30 @@ async fn garbage_changes_nothing_and_is_counted() {
 
     load.wait_for_more(50).await.unwrap();
     let outcome = load.stop().await.unwrap();
-    let chain = one_chain(&network, &[1, 2, 3, 4]).await.unwrap();
+    let chain = chain_after(&network, &[1, 2, 3, 4], &outcome).await;
     outcome.check(&chain).unwrap();
 
-    let report = network.status(1).await.unwrap();
-    let listener = &section(&report, "listeners").unwrap()[0];
-    let door = section(&report, "mesh_door").unwrap();
     let visits = garbages().len() as u64;
     // Bytes that are no TLS; nobody at two private protocols; a user of another organisation, and a node, at the mesh.
-    assert!(count(listener, "handshakes_failed") >= visits, "{listener}");
-    assert!(count(listener, "without_certificate") >= 2 * visits, "{listener}");
-    assert!(count(door, "strangers") >= visits, "{door}");
-    assert!(count(door, "garbled") >= visits - 1, "{door}");
+    for (place, name, least) in [
+        ("listeners", "/0/handshakes_failed", visits),
+        ("listeners", "/0/without_certificate", 2 * visits),
+        ("mesh_door", "/strangers", visits),
+        ("mesh_door", "/garbled", visits - 1),
+    ] {
+        let is_counted = async || Ok(count(section(&network.status(1).await?, place)?, name) >= least);
+        wait_until(&format!("{place}{name} is at least {least}"), is_counted).await.unwrap();
+    }
     let log = network.log(1);
     for line in ["refused a link of a stranger", "refused a link"] {
         assert!(log.contains(line), "{log}");
     }
-    for peer in section(&report, "mesh").unwrap()[0].as_array().unwrap() {
-        assert_eq!(peer["connected"], Value::Bool(true), "{peer}");
-    }
+    let is_linked = async || {
+        let report = network.status(1).await?;
+        let peers = section(&report, "mesh")?[0].as_array().unwrap();
+        Ok(peers.iter().all(|peer| peer["connected"] == Value::Bool(true)))
+    };
+    wait_until("node 1 has a link to every other", is_linked).await.unwrap();
 }
 
 /// Connects, says it, and waits until the other side has had enough, or a moment.
@@ -103,5 +110,5 @@ fn garbages() -> Vec<Vec<u8>> {
 }
 
 fn count(counters: &Value, name: &str) -> u64 {
-    counters[name].as_u64().unwrap_or_else(|| panic!("no counter {name} in {counters}"))
+    counters.pointer(name).and_then(Value::as_u64).unwrap_or_else(|| panic!("no counter {name} in {counters}"))
 }

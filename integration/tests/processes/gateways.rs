@@ -3,11 +3,13 @@
 use std::collections::BTreeMap;
 
 use fabric_proto::common::Status;
-use integration::client::{Key, Load, LoadPlan, key_of, occurrences, one_chain};
+use integration::client::{Key, Load, LoadPlan, key_of, occurrences};
 use integration::material::Cutting;
 use integration::network::Network;
 use integration::site::{NodeId, Site, section, wait_until};
 use orderer_node::client::BroadcastClient;
+
+use super::chains::{chain_after, chain_with};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_is_sent_to_all_is_submitted_once_and_survives_the_death_of_the_leader() {
@@ -20,14 +22,15 @@ async fn what_is_sent_to_all_is_submitted_once_and_survives_the_death_of_the_lea
     network.kill(killed).unwrap();
     let left = network.running();
     is_submitted_once(&network, &load, &left).await;
-    assert_ne!(NodeId::from(network.ordering(left[0]).await.unwrap().leader) + 1, killed);
+    let is_replaced = async || Ok(NodeId::from(network.ordering(left[0]).await?.leader) + 1 != killed);
+    wait_until("a living node leads", is_replaced).await.unwrap();
     let outcome = load.stop().await.unwrap();
-    outcome.check(&one_chain(&network, &left).await.unwrap()).unwrap();
+    outcome.check(&chain_after(&network, &left, &outcome).await).unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn large_envelopes_that_are_sent_to_all_are_ordered_from_abridged_requests() {
-    let network = Network::start(&Cutting::default()).await.unwrap();
+    let network = with_lasting_leader().await;
     let mut gateway = Gateway::connect(&network).await;
     for data_bytes in [100 << 10, 1200 << 10] {
         let before = restored(&network).await;
@@ -45,7 +48,7 @@ async fn large_envelopes_that_are_sent_to_all_are_ordered_from_abridged_requests
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_that_sent_to_all_is_still_served_when_it_sends_to_one_follower() {
-    let network = Network::start(&Cutting::default()).await.unwrap();
+    let network = with_lasting_leader().await;
     let mut gateway = Gateway::connect(&network).await;
     let follower = leader(&network).await % 4 + 1;
     // Only the envelope of a learnt client waits without being forwarded.
@@ -68,6 +71,21 @@ async fn a_client_that_sent_to_all_is_still_served_when_it_sends_to_one_follower
     let overdue = network.frontend(follower).await.unwrap().envelopes_overdue - before;
     assert!(overdue <= 10, "the old habit is forgotten, yet {overdue} of 20 envelopes waited in vain");
     gateway.assert_ordered_once().await;
+}
+
+/// A network in which followers stay followers, also when the machine stalls.
+async fn with_lasting_leader() -> Network {
+    let mut network = Network::prepare(&Cutting::default()).await.unwrap();
+    for id in ALL {
+        network.set_ordering(id, "decision_time_ms", 10_000).unwrap();
+    }
+    network.start_all().unwrap();
+    network.wait_until_open().await.unwrap();
+    // The admission of a node that has started late changes the leader.
+    for id in ALL {
+        wait_until("the node votes", async || Ok(!network.ordering(id).await?.is_silent)).await.unwrap();
+    }
+    network
 }
 
 /// Waits for a stretch of the load in which the followers leave the envelopes to the leader. The first envelopes of a
@@ -136,7 +154,7 @@ impl<'a> Gateway<'a> {
     }
 
     async fn assert_ordered_once(&self) {
-        let found = occurrences(&one_chain(self.site, &ALL).await.unwrap());
+        let found = occurrences(&chain_with(self.site, &ALL, self.sent.len()).await);
         let expected: BTreeMap<_, _> = self.sent.iter().map(|key| (*key, 1)).collect();
         assert!(
             found == expected,

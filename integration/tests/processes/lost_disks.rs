@@ -18,6 +18,8 @@ use integration::site::{NodeId, PATIENCE, wait_until};
 use nix::sys::signal::Signal;
 use prost::Message as _;
 
+use super::chains::chain_after;
+
 /// How many blocks node 1 has made, without those that hold only envelopes of the checks of "serving".
 async fn own_blocks(network: &Network) -> u64 {
     let is_of_checks = |entries: &[Vec<u8>]| !entries.is_empty() && entries.iter().all(|entry| is_probe(entry));
@@ -35,9 +37,12 @@ async fn is_silent(network: &Network, id: NodeId) -> Option<bool> {
     Some(network.ordering(id).await.ok()?.is_silent)
 }
 
-/// Waits until a node tells that it lost its disk.
-async fn falls_silent(network: &Network, id: NodeId) {
-    let is_so = async || Ok(is_silent(network, id).await == Some(true));
+/// Starts a node, and waits until it tells that it lost its disk. If its silence ends between two polls, its log tells.
+async fn starts_silent(network: &mut Network, id: NodeId) {
+    let silences = |log: &str| log.matches("this replica speaks").count();
+    let before = silences(&network.log(id));
+    network.start_node(id).unwrap();
+    let is_so = async || Ok(is_silent(network, id).await == Some(true) || silences(&network.log(id)) > before);
     wait_until(&format!("node {id} is silent"), is_so).await.unwrap();
 }
 
@@ -76,11 +81,10 @@ async fn a_node_is_restored_from_an_older_copy_of_its_blocks_without_its_groups(
     network.kill(RESTORED).unwrap();
     network.wipe(RESTORED).unwrap();
     folder::copy(backup.path(), &data(&network, RESTORED)).unwrap();
-    network.start_node(RESTORED).unwrap();
-    falls_silent(&network, RESTORED).await;
+    starts_silent(&mut network, RESTORED).await;
     speaks_again(&network, RESTORED).await;
     let outcome = load.stop().await.unwrap();
-    outcome.check(&one_chain(&network, &ids).await.unwrap()).unwrap();
+    outcome.check(&chain_after(&network, &ids, &outcome).await).unwrap();
 }
 
 /// Two members are no quorum, as when a third has pruned the blocks and a fourth withholds its signatures.
@@ -118,6 +122,8 @@ async fn an_older_copy_of_a_data_folder_is_noticed_and_its_node_comes_back_like_
     let ids = network.ids();
     let load = Load::start(&network, &ids, LOAD).unwrap();
     network.wait_for_height(RESTORED, 10).await.unwrap();
+    // A copy of a node that does not vote yet would be silent without being told.
+    speaks_again(&network, RESTORED).await;
     network.kill(RESTORED).unwrap();
     let snapshot = tempfile::tempdir().unwrap();
     folder::copy(&data(&network, RESTORED), snapshot.path()).unwrap();
@@ -133,12 +139,11 @@ async fn an_older_copy_of_a_data_folder_is_noticed_and_its_node_comes_back_like_
     network.kill(RESTORED).unwrap();
     network.wipe(RESTORED).unwrap();
     folder::copy(snapshot.path(), &data(&network, RESTORED)).unwrap();
-    network.start_node(RESTORED).unwrap();
-    falls_silent(&network, RESTORED).await;
-    assert!(network.log(RESTORED).contains("does not know of it"), "{}", network.log(RESTORED));
+    starts_silent(&mut network, RESTORED).await;
+    wait_until("it says why", async || Ok(network.log(RESTORED).contains("does not know of it"))).await.unwrap();
     speaks_again(&network, RESTORED).await;
     let outcome = load.stop().await.unwrap();
-    outcome.check(&one_chain(&network, &ids).await.unwrap()).unwrap();
+    outcome.check(&chain_after(&network, &ids, &outcome).await).unwrap();
 }
 
 /// Two of four: nothing is acknowledged or ordered, and nothing is lost. With one of the two back as it was all goes on.
@@ -149,7 +154,11 @@ async fn more_than_f_lost_disks_stop_the_group_until_one_is_had_back() {
     let load = Load::start(&network, &ids, LOAD).unwrap();
     network.wait_for_height(1, 10).await.unwrap();
     let before = load.stop().await.unwrap();
-    network.wait_until_quiet(&ids).await.unwrap();
+    // A node that has started late may not vote yet, and would count as a third loss.
+    for &id in &ids {
+        speaks_again(&network, id).await;
+    }
+    chain_after(&network, &ids, &before).await;
     let ordered = own_blocks(&network).await;
 
     network.kill_all().unwrap();
@@ -180,7 +189,7 @@ async fn more_than_f_lost_disks_stop_the_group_until_one_is_had_back() {
     speaks_again(&network, GONE).await;
     load.wait_for_more(50).await.unwrap();
     let after = load.stop().await.unwrap();
-    let chain = one_chain(&network, &ids).await.unwrap();
+    let chain = chain_after(&network, &ids, &after).await;
     together([before, after]).check(&chain).unwrap();
 }
 
@@ -191,12 +200,11 @@ async fn a_node_that_lost_its_disk_speaks_again_in_an_idle_network() {
     let load = Load::start(&network, &network.ids(), LOAD).unwrap();
     network.wait_for_height(1, 5).await.unwrap();
     let outcome = load.stop().await.unwrap();
-    network.wait_until_quiet(&network.ids()).await.unwrap();
+    chain_after(&network, &network.ids(), &outcome).await;
     let ordered = own_blocks(&network).await;
     network.kill(GONE).unwrap();
     network.wipe(GONE).unwrap();
-    network.start_node(GONE).unwrap();
-    falls_silent(&network, GONE).await;
+    starts_silent(&mut network, GONE).await;
     speaks_again(&network, GONE).await;
     assert_eq!(own_blocks(&network).await, ordered, "what it asked for is in no block");
     outcome.check(&one_chain(&network, &network.ids()).await.unwrap()).unwrap();

@@ -1,6 +1,7 @@
 //! Tests of four real node processes that are killed, stopped or attacked while they order.
 
 mod audit;
+pub mod chains;
 mod config_updates;
 mod crashes;
 mod fabric_material;

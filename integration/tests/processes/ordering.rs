@@ -1,7 +1,7 @@
 //! Everything that is sent is ordered once, into the same blocks on all nodes.
 
 use std::path::Path;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use block_store::certificate::time::{BlockTime, Reading};
 use bytes::Bytes;
@@ -10,11 +10,14 @@ use fabric_proto::metadata::{SignerHeader, parse_signatures_slot, signature_prei
 use frontend_shim::identity::local_msp::LocalMsp;
 use futures::future::try_join_all;
 use integration::administration::channel;
-use integration::client::{blocks, broadcast, key_of, occurrences, one_chain};
+use integration::client::{blocks, broadcast, key_of, occurrences};
 use integration::material::{self, Cutting, ORDERER_MSP_ID};
 use integration::network::Network;
+use integration::site::PATIENCE;
 use orderer_node::client::{DeliverClient, Seek};
 use prost::Message as _;
+
+use super::chains::chain_with;
 
 /// Each envelope goes to two of the four frontends.
 #[tokio::test(flavor = "multi_thread")]
@@ -32,7 +35,7 @@ async fn what_is_sent_through_two_frontends_is_ordered_once_and_alike_on_all_nod
     });
     try_join_all(sending).await.unwrap();
 
-    let chain = one_chain(&network, &ids).await.unwrap();
+    let chain = chain_with(&network, &ids, ENVELOPES).await;
     let found = occurrences(&chain);
     assert_eq!(found.len(), ENVELOPES, "envelopes in {} blocks", chain.len());
     for envelope in &envelopes {
@@ -61,13 +64,22 @@ async fn a_block_has_a_time_between_sending_and_delivery_that_no_false_or_late_c
     let connection = endpoint.connect().await.unwrap();
     let mut stream = DeliverClient::open(&connection, network.user(), Seek::from(1)).await.unwrap();
     let mut last = None;
-    for number in 1..=TIMED_BLOCKS {
+    let (since, mut height, mut in_a_row) = (Instant::now(), 1_u64, 0);
+    while in_a_row < TIMED_BLOCKS {
         let sent = now();
         broadcast(&endpoint, [network.user().transaction_of_size(200)]).await.unwrap();
         let block = stream.next().await.unwrap().unwrap();
         let span = sent..=now();
-        let file = folder.path().join(format!("{number}.block"));
+        let file = folder.path().join(format!("{height}.block"));
         std::fs::write(&file, block.encode_to_vec()).unwrap();
+        height += 1;
+        // A node that was held up leaves its clock out for a while.
+        if BlockTime::unverified(&signatures(&block)).is_none() {
+            assert!(since.elapsed() < PATIENCE, "no {TIMED_BLOCKS} blocks in a row have a time");
+            in_a_row = 0;
+            continue;
+        }
+        in_a_row += 1;
         let inspected = channel(&["inspect", text(&file)]).unwrap();
         let (time, rest) = printed_time(&inspected, "  time ");
         assert!(span.contains(&time) && rest.ends_with("(not verified)"), "{span:?}\n{inspected}");
@@ -96,9 +108,9 @@ async fn a_block_has_a_time_between_sending_and_delivery_that_no_false_or_late_c
 
     // Node 4 is correct, and signs these blocks when it catches up.
     network.start_node(4).unwrap();
-    network.wait_for_height(4, TIMED_BLOCKS + 1).await.unwrap();
+    network.wait_for_height(4, height).await.unwrap();
     network.wait_until_open().await.unwrap();
-    for block in &blocks(&network.endpoint(4).unwrap(), network.user(), TIMED_BLOCKS + 1).await.unwrap()[1..] {
+    for block in &blocks(&network.endpoint(4).unwrap(), network.user(), height).await.unwrap()[1..] {
         let signatures = signatures(&Block::decode(&block[..]).unwrap());
         assert!(signatures.iter().filter_map(Reading::of).all(|clock| clock <= *span.end()), "a late clock");
     }

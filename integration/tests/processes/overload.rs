@@ -11,6 +11,8 @@ use integration::network::Network;
 use integration::site::{NodeId, section};
 use orderer_node::client::{DeliverClient, Seek};
 
+use super::chains::chain_with;
+
 /// Hundreds of Deliver streams, on one connection and on several, none of which is ever read.
 #[tokio::test(flavor = "multi_thread")]
 async fn deliver_clients_that_do_not_read_cost_a_bounded_amount_of_memory() {
@@ -24,7 +26,7 @@ async fn deliver_clients_that_do_not_read_cost_a_bounded_amount_of_memory() {
         }
     }
     send_a_lot(&network, &[1, 2, 3, 4]).await;
-    let chain = one_chain(&network, &[1, 2, 3, 4]).await.unwrap();
+    let chain = chain_with(&network, &[1, 2, 3, 4], ENVELOPES).await;
     assert_eq!(chain.iter().flat_map(|block| &block.envelopes).filter(|it| !is_probe(it)).count(), ENVELOPES);
     assert_memory(&network, &[1, 2, 3, 4]);
     assert_eq!(unread.len(), CONNECTIONS * STREAMS_PER_CONNECTION);
@@ -35,7 +37,7 @@ async fn a_stopped_node_costs_the_others_a_bounded_amount_of_memory_and_catches_
     let network = Network::start(&large_blocks()).await.unwrap();
     network.node(4).unwrap().pause().unwrap();
     send_a_lot(&network, &[1, 2, 3]).await;
-    let chain = one_chain(&network, &[1, 2, 3]).await.unwrap();
+    let chain = chain_with(&network, &[1, 2, 3], ENVELOPES).await;
     assert_eq!(chain.iter().flat_map(|block| &block.envelopes).filter(|it| !is_probe(it)).count(), ENVELOPES);
     assert_memory(&network, &[1, 2, 3]);
     for id in [1, 2, 3] {

@@ -52,7 +52,17 @@ async fn numbers_from_the_future_under_many_names_shut_out_neither_newcomers_nor
     }
     assert_eq!(one_chain(&network, &network.ids()).await.unwrap().len(), 3);
     assert!(network.log(2).contains("the nodes have ended our session"), "it had been forgotten");
-    assert!(network.log(2).contains("ended this node's own session"), "and so had the node");
+    // A node learns of it when it asks for a cut, and the others may have been quicker so far.
+    let has_learnt = async || {
+        if network.log(2).contains("ended this node's own session") {
+            return Ok(true);
+        }
+        let height = network.height(2).await?;
+        broadcast(&network.endpoint(2)?, envelope()).await?;
+        network.wait_for_height(2, height + 1).await?;
+        Ok(false)
+    };
+    wait_until("the node finds that it had been forgotten too", has_learnt).await.unwrap();
 }
 
 /// How a client that has an orderer's certificate comes to node 1, which leads.

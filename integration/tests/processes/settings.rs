@@ -3,18 +3,19 @@
 
 use std::path::Path;
 use std::process::Command;
-use std::time::Duration;
 
 use bytes::Bytes;
 use integration::binary::orderer_node;
-use integration::client::{broadcast, key_of, occurrences, one_chain};
+use integration::client::{broadcast, key_of, occurrences};
 use integration::dev_network::DevNetwork;
 use integration::ports::free_ports;
 use integration::process::Process;
-use integration::site::wait_until;
+use integration::site::{PATIENCE, wait_until};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use orderer_node::dev::NodeEntry;
+
+use super::chains::chain_with;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn weighted_nodes_with_a_window_order_and_refuse_one_with_other_settings_by_name() {
@@ -28,7 +29,7 @@ async fn weighted_nodes_with_a_window_order_and_refuse_one_with_other_settings_b
     assert_eq!((ordering.leader, network.file().ordering.window()), (leader, 4));
     let envelopes: Vec<Bytes> = (0..ENVELOPES).map(|_| network.user().transaction_of_size(200)).collect();
     broadcast(&network.endpoint(4).unwrap(), envelopes.clone()).await.unwrap();
-    let found = occurrences(&one_chain(&network, &ids).await.unwrap());
+    let found = occurrences(&chain_with(&network, &ids, ENVELOPES).await);
     assert!(envelopes.iter().all(|envelope| found.get(&key_of(envelope)) == Some(&1)), "each is in the chain once");
 
     // The same node with another window does not go on where it was.
@@ -39,7 +40,7 @@ async fn weighted_nodes_with_a_window_order_and_refuse_one_with_other_settings_b
     assert!(text.contains("window = 4"));
     std::fs::write(&other, text.replace("window = 4", "window = 1")).unwrap();
     let mut node = start(&other);
-    let status = node.wait(Duration::from_secs(20)).unwrap();
+    let status = node.wait(PATIENCE).unwrap();
     assert!(!status.success());
     let said = node.log();
     assert!(said.contains("`window` is 1 here and 4 there"), "{said}");
@@ -51,11 +52,11 @@ async fn weighted_nodes_with_a_window_order_and_refuse_one_with_other_settings_b
     wait_until("the new node says why", async || Ok(node.log().contains(why))).await.unwrap();
     let log_of_first = || std::fs::read_to_string(&network.file().nodes[0].log).unwrap();
     wait_until("an old node says why", async || Ok(log_of_first().contains(why))).await.unwrap();
-    node.stop(Signal::SIGTERM, Duration::from_secs(20)).unwrap();
+    node.stop(Signal::SIGTERM, PATIENCE).unwrap();
 
     // Four of the five go on: both heavy nodes and a light one are enough.
     broadcast(&network.endpoint(1).unwrap(), [network.user().transaction_of_size(200)]).await.unwrap();
-    one_chain(&network, &ids[..4]).await.unwrap();
+    chain_with(&network, &ids[..4], ENVELOPES + 1).await;
 }
 
 fn start(config: &Path) -> Process {

@@ -2,15 +2,40 @@
 
 use bytes::Bytes;
 use futures::future::try_join_all;
-use integration::client::{broadcast, one_chain};
+use integration::client::broadcast;
 use integration::material::Cutting;
 use integration::network::Network;
 use integration::site::NodeId;
 use replica_host::stages::StageReport;
 
-/// Each frontend takes envelopes, and each node is asked for its blocks.
+use super::chains::chain_with;
+
 #[tokio::test(flavor = "multi_thread")]
 async fn each_stage_has_its_share_of_what_a_node_under_load_uses_and_no_more_than_that_in_all() {
+    for (id, before, now) in around_a_load().await {
+        let claimed: u64 = now.stages.iter().map(|stage| stage.processor_ns).sum();
+        assert!(claimed <= now.process_ns, "node {id}: {now:?}");
+        let since = now.since(&before);
+        for stage in &since.stages {
+            assert!(stage.processor_ns > 0 && stage.entries > 0, "node {id} did nothing in stage {}", stage.stage);
+        }
+        let verifying = since.stages.iter().find(|stage| stage.stage == "verify_client").unwrap();
+        // It verifies each of its own for its clients, and those of all frontends for itself.
+        assert!(verifying.entries > ENVELOPES as u64, "node {id}: {since:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "a measurement: the share depends on the processor and on what else runs"]
+async fn the_stages_explain_more_than_a_third_of_what_a_node_under_load_uses() {
+    for (id, _, now) in around_a_load().await {
+        let claimed: u64 = now.stages.iter().map(|stage| stage.processor_ns).sum();
+        assert!(claimed > now.process_ns / 3, "node {id}: the stages explain little of {now:?}");
+    }
+}
+
+/// Each node's report before and after its frontend takes envelopes and it is asked for its blocks.
+async fn around_a_load() -> Vec<(NodeId, StageReport, StageReport)> {
     let mut network = Network::prepare(&Cutting::default()).await.unwrap();
     network.set("stage_times_exact", true).unwrap();
     network.start_all().unwrap();
@@ -23,21 +48,13 @@ async fn each_stage_has_its_share_of_what_a_node_under_load_uses_and_no_more_tha
         async move { broadcast(&endpoint, share).await }
     });
     try_join_all(sending).await.unwrap();
-    one_chain(&network, &ids).await.unwrap();
+    chain_with(&network, &ids, ids.len() * ENVELOPES).await;
 
-    for (&id, before) in ids.iter().zip(&before) {
-        let now = used(&network, id).await.unwrap();
-        let claimed: u64 = now.stages.iter().map(|stage| stage.processor_ns).sum();
-        assert!(claimed <= now.process_ns, "node {id}: {now:?}");
-        let since = now.since(before);
-        for stage in &since.stages {
-            assert!(stage.processor_ns > 0 && stage.entries > 0, "node {id} did nothing in stage {}", stage.stage);
-        }
-        let verifying = since.stages.iter().find(|stage| stage.stage == "verify_client").unwrap();
-        // It verifies each of its own for its clients, and those of all frontends for itself.
-        assert!(verifying.entries > ENVELOPES as u64, "node {id}: {since:?}");
-        assert!(claimed > now.process_ns / 3, "node {id}: the stages explain little of {now:?}");
+    let mut reports = Vec::new();
+    for (&id, before) in ids.iter().zip(before) {
+        reports.push((id, before, used(&network, id).await.unwrap()));
     }
+    reports
 }
 
 async fn used(network: &Network, id: NodeId) -> anyhow::Result<StageReport> {

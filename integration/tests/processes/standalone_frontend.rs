@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use integration::administration::ready;
-use integration::client::{assert_same, blocks, broadcast, key_of, occurrences, one_chain};
+use integration::client::{assert_same, blocks, broadcast, key_of, occurrences};
 use integration::material::{self, Cutting};
 use integration::network::Network;
 use integration::site::wait_until;
@@ -11,6 +11,8 @@ use integration::standalone::StandaloneFrontend;
 use integration::verifier::VerifiedBlock;
 use orderer_node::client::Endpoint;
 use tokio_util::sync::CancellationToken;
+
+use super::chains::chain_with;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn it_serves_every_kind_of_client_and_catches_up_after_it_was_killed() {
@@ -21,14 +23,14 @@ async fn it_serves_every_kind_of_client_and_catches_up_after_it_was_killed() {
         let envelopes: Vec<_> = (0..100).map(|_| network.user().transaction_of_size(300)).collect();
         broadcast(&endpoint, envelopes).await.unwrap();
     }
-    let chain = one_chain(&network, &network.ids()).await.unwrap();
+    let chain = chain_with(&network, &network.ids(), 300).await;
     assert_eq!(chain.iter().map(|block| block.envelopes.len()).sum::<usize>(), 300);
     serves(&frontend, &network, &chain).await;
 
     let missed: Vec<_> = (0..100).map(|_| network.user().transaction_of_size(300)).collect();
     broadcast(&network.endpoint(1).unwrap(), missed).await.unwrap();
     frontend.restart().unwrap();
-    let longer = one_chain(&network, &network.ids()).await.unwrap();
+    let longer = chain_with(&network, &network.ids(), 400).await;
     assert!(longer.len() > chain.len());
     serves(&frontend, &network, &longer).await;
 }
@@ -55,7 +57,7 @@ async fn updates_go_through_it_and_it_judges_by_them_also_after_it_was_killed() 
         frontend.restart().unwrap();
         wait_until("the frontend is back", async || Ok(frontend.is_open(1).await)).await.unwrap();
     }
-    let chain = one_chain(&network, &network.ids()).await.unwrap();
+    let chain = chain_with(&network, &network.ids(), 9).await;
     assert_eq!(chain.iter().map(|block| block.envelopes.len()).collect::<Vec<_>>(), [1, 2, 2, 2, 2]);
 }
 
@@ -76,12 +78,12 @@ async fn it_goes_with_a_channel_to_its_new_consenters_and_knows_them_after_it_wa
     broadcast(&endpoint, envelopes()).await.unwrap();
     wait_until("the channel has moved", async || Ok(frontend.is_open(1).await)).await.unwrap();
     broadcast(&endpoint, envelopes()).await.unwrap();
-    serves(&frontend, &network, &one_chain(&network, &[1, 2, 3]).await.unwrap()).await;
+    serves(&frontend, &network, &chain_with(&network, &[1, 2, 3], 91).await).await;
 
     frontend.restart().unwrap();
     wait_until("the frontend is back", async || Ok(frontend.is_open(1).await)).await.unwrap();
     broadcast(&endpoint, envelopes()).await.unwrap();
-    let chain = one_chain(&network, &[1, 2, 3]).await.unwrap();
+    let chain = chain_with(&network, &[1, 2, 3], 121).await;
     assert_eq!(chain.iter().map(|block| block.envelopes.len()).sum::<usize>(), 121);
     serves(&frontend, &network, &chain).await;
 }

@@ -29,10 +29,10 @@ use self::collector::{Collector, Span};
 async fn each_stage_of_an_envelope_is_a_span_of_its_clients_trace_and_no_collector_holds_up_ordering() {
     let (mut network, collector) = (Network::prepare(&Cutting::default()).await.unwrap(), Collector::start().await);
     let authority = material::tls_authority();
-    let http = [(ENDPOINT, collector.http.as_str()), HEADERS];
+    let http = [(ENDPOINT, collector.http.as_str()), HEADERS, PATIENT];
     let grpc = [(ENDPOINT, &*collector.grpc), (PROTOCOL, "grpc"), (CERTIFICATE, authority.to_str().unwrap()), HEADERS];
-    network.set_variables(1, &[&http[..], &[(NAME, "node 1"), ("OTEL_EXPORTER_OTLP_TIMEOUT", "4000")]].concat());
-    network.set_variables(2, &[&grpc[..], &[(NAME, "node 2"), ONLY_IF_ASKED]].concat());
+    network.set_variables(1, &[&http[..], &[(NAME, "node 1")]].concat());
+    network.set_variables(2, &[&grpc[..], &[(NAME, "node 2"), ONLY_IF_ASKED, PATIENT]].concat());
     network.set_variables(3, &[&http[..], &[(NAME, "node 3"), (PROTOCOL, "http/json")]].concat());
     network.set_variables(4, &[(NAME, "node 4")]);
     network.start_all().unwrap();
@@ -102,17 +102,24 @@ async fn each_stage_of_an_envelope_is_a_span_of_its_clients_trace_and_no_collect
 
     // Only node 1 begins traces of its own, for the load.
     let is_root = |span: &&Span| span.parent.is_empty();
+    let has_roots = async || Ok(collector.spans().iter().filter(is_root).count() > 1);
+    wait_until("the load is traced", has_roots).await.unwrap();
     let spans = collector.spans();
     assert!(spans.iter().filter(is_root).all(|span| span.attributes["service.name"] == "node 1"));
-    assert!(spans.iter().filter(is_root).count() > 1 && spans.iter().all(|span| span.trace != trace(99)));
+    assert!(spans.iter().all(|span| span.trace != trace(99)));
     assert!(network.status(4).await.unwrap().traces().is_none());
 
+    // From here on no single export matters, so the timeout may be short.
+    network.set_variables(1, &[(TIMEOUT, "2000")]);
+    network.kill(1).unwrap();
+    network.start_node(1).unwrap();
+    network.wait_until_open().await.unwrap();
     let is_shown = async |what: &str| {
         wait_until(what, async || Ok(text(&network.status(1).await?).contains(what))).await.unwrap();
     };
     collector.set_hanging(true);
     load.wait_for_more(10).await.unwrap();
-    is_shown("no answer within 4s").await;
+    is_shown("no answer within 2s").await;
     collector.set_hanging(false);
     wait_until("exports go on", async || Ok(network.status(1).await?.traces().unwrap().failure.is_none()))
         .await
@@ -178,5 +185,8 @@ const ENDPOINT: &str = "OTEL_EXPORTER_OTLP_ENDPOINT";
 const PROTOCOL: &str = "OTEL_EXPORTER_OTLP_PROTOCOL";
 const CERTIFICATE: &str = "OTEL_EXPORTER_OTLP_CERTIFICATE";
 const NAME: &str = "OTEL_SERVICE_NAME";
+const TIMEOUT: &str = "OTEL_EXPORTER_OTLP_TIMEOUT";
+/// An export that times out is not repeated.
+const PATIENT: (&str, &str) = (TIMEOUT, "60000");
 const HEADERS: (&str, &str) = ("OTEL_EXPORTER_OTLP_HEADERS", "authorization=Bearer%20token");
 const ONLY_IF_ASKED: (&str, &str) = ("OTEL_TRACES_SAMPLER", "parentbased_always_off");

@@ -3,11 +3,13 @@
 use std::process::{Command, Output};
 
 use integration::binary::orderer_node;
-use integration::client::{blocks, broadcast, occurrences, one_chain};
+use integration::client::{blocks, broadcast, occurrences};
 use integration::material::Cutting;
 use integration::network::{CHANNEL, Network};
 use integration::verifier::VerifiedBlock;
 use serde_json::Value;
+
+use super::chains::chain_with;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_program_on_the_same_machine_needs_no_tcp_and_no_tls() {
@@ -15,7 +17,7 @@ async fn a_program_on_the_same_machine_needs_no_tcp_and_no_tls() {
     let socket = network.unix_endpoint(3).unwrap();
     let envelopes: Vec<_> = (0..100).map(|_| network.user().transaction_of_size(100)).collect();
     broadcast(&socket, envelopes).await.unwrap();
-    let chain = one_chain(&network, &[1, 2, 3, 4]).await.unwrap();
+    let chain = chain_with(&network, &[1, 2, 3, 4], 100).await;
     assert_eq!(occurrences(&chain).len(), 100);
 
     let height = network.height(3).await.unwrap();
@@ -32,7 +34,7 @@ async fn the_status_command_shows_what_a_running_node_says_of_itself() {
     let network = Network::start(&Cutting::default()).await.unwrap();
     let envelopes: Vec<_> = (0..50).map(|_| network.user().transaction_of_size(100)).collect();
     broadcast(&network.endpoint(2).unwrap(), envelopes).await.unwrap();
-    one_chain(&network, &[1, 2, 3, 4]).await.unwrap();
+    chain_with(&network, &[1, 2, 3, 4], 50).await;
 
     let output = status(network.status_socket(2).unwrap());
     assert!(output.status.success(), "{output:?}");
