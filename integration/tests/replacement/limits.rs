@@ -89,6 +89,7 @@ async fn garbage_on_a_stream_that_takes_no_answers_holds_up_nobody() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: needs an idle machine"]
 async fn an_envelope_behind_a_hundred_mebibytes_of_garbage_does_not_wait_for_it() {
     let node = Node::alone().await;
     let (client, mut waits) = (node.client().await, Vec::new());
@@ -161,6 +162,17 @@ async fn a_consenter_comes_in_past_a_thousand_connections_under_a_certificate_of
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_thousand_clients_that_never_finish_their_handshake_keep_nobody_out_of_a_standalone_frontend() {
+    connect_behind_silent_clients(PATIENCE).await;
+}
+
+/// They are closed after five seconds, which no setting changes.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: needs an idle machine"]
+async fn a_client_of_a_standalone_frontend_does_not_wait_until_unfinished_handshakes_time_out() {
+    connect_behind_silent_clients(Duration::from_secs(3)).await;
+}
+
+async fn connect_behind_silent_clients(within: Duration) {
     descriptors::raise_limit();
     let genesis = material::genesis_of(CHANNEL, free_ports(1).unwrap(), &Cutting::default(), &[1]).unwrap();
     let frontend = StandaloneFrontend::for_channel(&genesis).unwrap();
@@ -171,8 +183,7 @@ async fn a_thousand_clients_that_never_finish_their_handshake_keep_nobody_out_of
         for _ in 0..100 {
             silent.push(TcpStream::connect(frontend.tls_address()).await.unwrap());
         }
-        // Sooner than the silent ones are closed for being late.
-        let newcomer = timeout(Duration::from_secs(3), with_tls.connect()).await.map(|connected| connected.map(drop));
+        let newcomer = timeout(within, with_tls.connect()).await.map(|connected| connected.map(drop));
         assert!(matches!(newcomer, Ok(Ok(()))), "behind {} silent ones: {newcomer:?}", silent.len());
     }
 }
@@ -213,13 +224,28 @@ async fn what_a_lying_node_says_is_no_line_of_the_log() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn ten_thousand_streams_of_one_gateway_are_served_at_a_time() {
+    open_ten_thousand_streams(500).await;
+}
+
+/// The node has to confirm all envelopes within the deadline of one.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: needs an idle machine"]
+async fn ten_thousand_streams_that_one_gateway_opens_in_a_burst_are_served() {
+    open_ten_thousand_streams(10_000).await;
+}
+
+async fn open_ten_thousand_streams(at_once: usize) {
     let node = Node::alone().await;
     let gateway = node.client().await;
-    // None is closed before the last is answered.
     let envelopes = Vec::from_iter((0..10_000).map(|_| node.0.user.transaction_of_size(3_000)));
-    let mut streams = join_all(envelopes.into_iter().map(|envelope| open(&gateway, envelope))).await;
-    for stream in &mut streams {
-        assert_eq!(answer(stream.as_mut().unwrap()).await, Ok(Status::Success));
+    // None is closed before the last is answered.
+    let mut streams: Vec<Result<Streaming<Bytes>, Code>> = Vec::new();
+    for burst in envelopes.chunks(at_once) {
+        let answered = streams.len();
+        streams.extend(join_all(burst.iter().map(|envelope| open(&gateway, envelope.clone()))).await);
+        for stream in &mut streams[answered..] {
+            assert_eq!(answer(stream.as_mut().unwrap()).await, Ok(Status::Success));
+        }
     }
     node.has_never_had(600);
 }

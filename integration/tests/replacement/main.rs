@@ -95,10 +95,13 @@ async fn probes_and_metrics_tell_how_a_running_node_is() {
     for id in 1..=4 {
         assert_eq!(join(orderers.admin(id), &genesis).await.status, 201);
     }
-    let sent = orderers.order(1, 12).await;
+    // One by one: after a refusal `order` sends all its envelopes again, and each success is counted.
+    let mut sent = Vec::new();
+    for _ in 0..12 {
+        sent.extend(orderers.order(1, 1).await);
+    }
     orderers.check_chain(&sent).await;
     assert_eq!(get(orderers.operations(1), "/readyz").await.status, 200);
-    let metrics = get(orderers.operations(1), "/metrics").await.text();
     for expected in [
         "broadcast_processed_count{channel=\"testchannel\",type=\"ENDORSER_TRANSACTION\",status=\"SUCCESS\"} 12\n",
         "participation_status{channel=\"testchannel\"} 1\n",
@@ -106,7 +109,7 @@ async fn probes_and_metrics_tell_how_a_running_node_is() {
         "ledger_blockchain_height{channel=\"testchannel\"}",
         "broadcast_validate_duration_bucket{channel=\"testchannel\"",
     ] {
-        assert!(metrics.contains(expected), "no {expected:?} in\n{metrics}");
+        orderers.wait_for_page(1, "/metrics", expected).await;
     }
     assert_eq!(get(orderers.operations(1), "/logspec").await.json(), json!({ "spec": "info" }));
 
@@ -115,8 +118,7 @@ async fn probes_and_metrics_tell_how_a_running_node_is() {
         orderers.stop(id, Signal::SIGTERM).await;
     }
     orderers.wait_until_not_ready(1).await;
-    let unready = get(orderers.operations(1), "/readyz").await;
-    assert!(unready.text().contains("quorum"), "{}", unready.text());
+    assert_eq!(orderers.wait_for_page(1, "/readyz", "quorum").await, 503);
     assert_eq!(get(orderers.operations(1), "/healthz").await.status, 200);
 }
 

@@ -107,6 +107,24 @@ impl Orderers {
         }
     }
 
+    /// Waits until a page of a node's operations endpoint has these words, and gives its status code.
+    pub async fn wait_for_page(&self, id: u16, path: &str, words: &str) -> u16 {
+        let since = Instant::now();
+        loop {
+            let page = get(self.operations(id), path).await;
+            if page.text().contains(words) {
+                return page.status;
+            }
+            assert!(since.elapsed() < PATIENCE, "orderer {id}: no {words:?} in\n{}", page.text());
+            tokio::time::sleep(POLL).await;
+        }
+    }
+
+    pub async fn wait_for_log(&self, id: u16, words: &str) {
+        let waited = integration::site::wait_until(words, async || Ok(self.said(id).contains(words))).await;
+        assert!(waited.is_ok(), "orderer {id}: no {words:?} in\n{}", tail(&self.said(id), 30));
+    }
+
     pub fn file(&self, name: &str) -> String {
         self.place.folder.path().join(name).display().to_string()
     }

@@ -24,7 +24,8 @@ async fn after_two_moves() -> (Orderers, OsString, Bytes) {
     }
     orderers.reach_level(5).await;
     orderers.change(1, &["incarnation"]).await;
-    orderers.order(1, 5).await;
+    // The old group may acknowledge them, but only the new one orders them.
+    orderers.check_chain_at(&[1], &orderers.order(1, 5).await).await;
     let is_its_group = |group: &&serde_json::Value| group["channels"][0] == CHANNEL;
     let groups = orderers.section(1, "ordering").await;
     let between = groups.as_array().unwrap().iter().find(is_its_group).unwrap()["group"].as_str().unwrap().into();
@@ -109,7 +110,8 @@ async fn two_of_three_consenters_order_until_the_third_has_restarted_with_its_ne
         assert_eq!(join(orderers.admin(id), &orderers.genesis).await.status, 201);
     }
     let mut sent = orderers.order(1, 5).await;
-    orderers.change(1, &["consenter", "remove", "--id", "4"]).await;
+    let removal = orderers.change(1, &["consenter", "remove", "--id", "4"]).await;
+    orderers.wait_for_config(2, &removal).await;
     sent.extend(orderers.order(2, 5).await);
     let replace = |orderers: &Orderers, id: u16, whose| {
         [["consenter", "replace", "--id", &id.to_string()].map(str::to_owned).to_vec(), orderers.described(id, whose)]

@@ -36,7 +36,7 @@ async fn a_group_whose_folder_was_deleted_does_not_begin_its_channels_anew() {
     for id in 1..=3 {
         assert_eq!(delete(orderers.admin(id), CHANNEL).await.status, 204);
         assert_eq!(join(orderers.admin(id), &genesis).await.status, 201);
-        assert!(orderers.said(id).contains("this node has ordered later blocks of the channel"));
+        orderers.wait_for_log(id, "this node has ordered later blocks of the channel").await;
         orderers.wait_for_relation(id, "consenter", "active").await;
         let since = Instant::now();
         while orderers.blocks(id).await.is_none_or(|blocks| blocks.len() < height) {
@@ -74,7 +74,7 @@ async fn a_node_restored_from_before_a_move_finds_its_channel_though_the_old_gro
     orderers.restore(4).await;
     sent.extend(orderers.order(4, 5).await);
     orderers.check_chain_at(&[1, 2, 4], &sent).await;
-    assert!(orderers.said(4).contains("its old group does not bring this node there"));
+    orderers.wait_for_log(4, "its old group does not bring this node there").await;
     orderers.wait_until_ready(4).await;
 }
 

@@ -16,7 +16,10 @@ async fn first_chain() -> Orderers {
     }
     orderers.reach_level(5).await;
     let sent = orderers.order(1, 20).await;
-    orderers.change(1, &["batch-size", "--max-messages", "4"]).await;
+    let config = orderers.change(1, &["batch-size", "--max-messages", "4"]).await;
+    for id in 2..=4 {
+        orderers.wait_for_config(id, &config).await;
+    }
     orderers.check_chain(&sent).await;
     orderers
 }

@@ -34,7 +34,7 @@ async fn a_group_without_channels_ends_and_starts_again_for_a_late_member_a_new_
 
     orderers.start_again(4).await;
     orderers.wait_for_relation(4, "follower", "active").await;
-    assert!(orderers.said(1).contains("it starts again"));
+    orderers.wait_for_log(1, "it starts again").await;
     first_group_ends(&orderers, &[1, 2, 3, 4]).await;
 
     for id in 1..=4 {

@@ -32,19 +32,21 @@ async fn a_fifth_consenter_comes_one_goes_and_one_gets_new_keys_under_load_and_n
     assert_eq!(join(orderers.admin(5), &genesis).await.status, 201);
     orderers.wait_for_relation(5, "follower", "active").await;
     let add = [vec!["consenter".to_owned(), "add".to_owned()], orderers.described(5, 5)].concat();
-    orderers.change(1, &words(&add)).await;
+    let addition = orderers.change(1, &words(&add)).await;
     orderers.wait_for_relation(5, "consenter", "active").await;
     sent.extend(orderers.order(5, 10).await);
     orderers.crash(5).await;
     sent.extend(orderers.order(5, 10).await);
 
-    orderers.change(3, &["consenter", "remove", "--id", "4"]).await;
+    orderers.wait_for_config(3, &addition).await;
+    let removal = orderers.change(3, &["consenter", "remove", "--id", "4"]).await;
     orderers.wait_for_relation(4, "follower", "active").await;
     orderers.stop(4, Signal::SIGTERM).await;
 
     // Node 2 hears of its own new keys as one who is no consenter any more, and is one again when it has them.
     let replace = ["consenter", "replace", "--id", "2"].map(str::to_owned).to_vec();
     let replace = [replace, orderers.described(2, 6)].concat();
+    orderers.wait_for_config(1, &removal).await;
     orderers.change(1, &words(&replace)).await;
     orderers.wait_for_relation(2, "follower", "active").await;
     orderers.stop(2, Signal::SIGTERM).await;

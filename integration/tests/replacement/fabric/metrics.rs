@@ -27,20 +27,22 @@ async fn the_metrics_of_smartbft_follow_blocks_and_a_change_of_leader() {
     }
     let sent = orderers.order(2, 12).await;
     let height = orderers.check_chain(&sent).await as f64;
-    let seen = Scrape::of(&orderers, 2).await;
     let bytes = sent.iter().map(bytes::Bytes::len).sum::<usize>() as f64;
     let exact = [
         ("consensus_smartbft_view_count_batch_all", height - 1.0),
-        ("consensus_smartbft_view_decisions", height - 1.0),
         ("consensus_smartbft_view_proposal_sequence", height),
         ("consensus_smartbft_view_count_txs_all", 12.0),
         ("consensus_smartbft_view_size_batch", bytes),
         ("blockcutter_block_fill_duration_count", height - 1.0),
         ("ledger_blockstorage_commit_time_count", height),
     ];
-    for (name, value) in exact {
-        assert_eq!(seen.sum(name), value, "{name}");
+    for id in 1..=4 {
+        orderers.wait_until_ready(id).await;
     }
+    let seen = Scrape::showing(&orderers, 2, &exact).await;
+    // It counts from the last change of leader, and a late or slow member causes one.
+    let (view, decisions) = (seen.sum(VIEW), seen.sum(DECISIONS));
+    assert!(decisions == height - 1.0 || (view > 0.0 && decisions < height), "{decisions} in view {view}");
     for name in [
         // The last block waited for its timeout.
         "blockcutter_block_fill_duration_sum",
@@ -56,20 +58,17 @@ async fn the_metrics_of_smartbft_follow_blocks_and_a_change_of_leader() {
         assert!(seen.sum(name) > 0.0, "{name}");
     }
 
-    for id in 1..=4 {
-        orderers.wait_until_ready(id).await;
-    }
     let leader = seen.sum("consensus_smartbft_view_leader_id") as u16;
     orderers.stop(leader, Signal::SIGTERM).await;
     let other = leader % ORDERERS + 1;
     orderers.change(other, &["batch-size", "--max-messages", "3"]).await;
-    let after = Scrape::of(&orderers, other).await;
-    assert!(after.sum("consensus_smartbft_view_number") > seen.sum("consensus_smartbft_view_number"));
+    let after =
+        Scrape::showing(&orderers, other, &[("consensus_smartbft_consensus_reconfig", 1.0), (STREAMS, 2.0)]).await;
+    let (changes, decisions) = (after.sum(VIEW) - view, after.sum(DECISIONS));
+    assert!(changes > 0.0);
     assert_ne!(after.sum("consensus_smartbft_view_leader_id"), f64::from(leader));
-    let names = ["consensus_smartbft_consensus_reconfig", "consensus_smartbft_view_decisions", STREAMS];
-    let [reconfigurations, decisions, streams] = names.map(|name| after.sum(name));
-    assert_eq!([reconfigurations, streams], [1.0, 2.0]);
-    assert!(decisions == 1.0 || (decisions > 1.0 && is_checked_at_every_step()), "{decisions}");
+    let is_explained = if decisions > 1.0 { is_checked_at_every_step() } else { changes > 1.0 };
+    assert!(decisions == 1.0 || is_explained, "{decisions} after {changes} changes of leader");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -164,6 +163,20 @@ impl Scrape {
         Self(answer.split_once("\r\n\r\n").unwrap().1.to_owned())
     }
 
+    /// Waits for these sums: a node counts what it has done a moment after its client has seen it.
+    async fn showing(orderers: &Orderers, id: u16, sums: &[(&str, f64)]) -> Self {
+        let mut seen = Self(String::new());
+        let are_shown = async || {
+            seen = Self::of(orderers, id).await;
+            Ok(sums.iter().all(|&(name, value)| seen.sum(name) == value))
+        };
+        drop(wait_until("all is counted", are_shown).await);
+        for &(name, value) in sums {
+            assert_eq!(seen.sum(name), value, "{name}");
+        }
+        seen
+    }
+
     /// The sum of all series of this name. There must be one.
     fn sum(&self, name: &str) -> f64 {
         let series = self.0.lines().filter(|line| line.split(['{', ' ']).next() == Some(name));
@@ -193,6 +206,8 @@ impl Scrape {
 
 const METRICS: &str = "the metrics of Fabric's orderer";
 const IS_LEADER: &str = "consensus_etcdraft_is_leader";
+const VIEW: &str = "consensus_smartbft_view_number";
+const DECISIONS: &str = "consensus_smartbft_view_decisions";
 const STREAMS: &str = "cluster_comm_egress_stream_count";
 
 /// What has no meaning here, by the beginning of its name. docs/monitoring.md gives the reasons.

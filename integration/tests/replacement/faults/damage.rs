@@ -37,7 +37,7 @@ async fn damage_costs_the_blocks_that_it_hits_and_they_are_fetched_while_the_nod
     wait_until("the block is back", async || Ok(of_channel(&orderers, 2, "ordering_ledger_repairs").await == 1.0))
         .await
         .unwrap();
-    assert_eq!(of_channel(&orderers, 2, "ordering_ledger_damaged").await, 0.0);
+    wait_for_damaged(&orderers, 2, 0.0).await;
 
     // The channel cannot be taken up without its newest configuration, and block 0 is hit too.
     orderers.stop(3, Signal::SIGTERM).await;
@@ -99,7 +99,8 @@ async fn a_ledger_that_is_gone_or_cut_short_fails_verify_and_raises_the_alert() 
     }
     orderers.check_chain(&sent).await;
     for (id, is_damaged) in [(1, false), (2, true), (3, true), (4, false)] {
-        assert_eq!(of_channel(&orderers, id, "ordering_ledger_repairs").await > 0.0, is_damaged, "node {id}");
+        let is_counted = async || Ok((of_channel(&orderers, id, "ordering_ledger_repairs").await > 0.0) == is_damaged);
+        wait_until(&format!("node {id} counts repairs: {is_damaged}"), is_counted).await.unwrap();
     }
 }
 
@@ -124,14 +125,15 @@ async fn the_only_node_with_the_old_blocks_keeps_and_serves_all_that_the_damage_
     flip_in(&file, &state);
     assert!(verify(&orderers, 3).unwrap_err().contains("FAILED: checkpoint"));
     orderers.start_again(3).await;
-    assert_eq!(journal_is_damaged(&orderers, 3).await, Some(true));
+    let is_found = async || Ok(journal_is_damaged(&orderers, 3).await == Some(true));
+    wait_until("node 3 reports its checkpoint", is_found).await.unwrap();
     for id in [4, 1, 2] {
         orderers.start_again(id).await;
     }
 
     order_blocks(&orderers, 1, 20).await;
     assert_eq!(unreadable(&orderers, 1, height).await, [6]);
-    assert_eq!(of_channel(&orderers, 1, "ordering_ledger_damaged").await, 1.0);
+    wait_for_damaged(&orderers, 1, 1.0).await;
     let says_why = async || {
         let damage = orderers.section(1, "damage").await.to_string();
         Ok(damage.contains("block 6 cannot be read") && damage.contains("no other orderer gives block 6"))
@@ -140,7 +142,7 @@ async fn the_only_node_with_the_old_blocks_keeps_and_serves_all_that_the_damage_
     let is_replaced = async || Ok(journal_is_damaged(&orderers, 3).await == Some(false));
     wait_until("node 3 has new checkpoints", is_replaced).await.unwrap();
     order_blocks(&orderers, 2, 1).await;
-    assert_eq!(of_channel(&orderers, 2, "ordering_ledger_damaged").await, 0.0);
+    wait_for_damaged(&orderers, 2, 0.0).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -168,7 +170,7 @@ async fn a_lone_node_orders_in_every_channel_whose_newest_blocks_it_has() {
     order_blocks(&orderers, 1, 10).await;
     orderers.order_from(&second, 1, (1, 10)).await;
     assert_eq!(unreadable(&orderers, 1, 31).await, [6]);
-    assert_eq!(of_channel(&orderers, 1, "ordering_ledger_damaged").await, 1.0);
+    wait_for_damaged(&orderers, 1, 1.0).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -289,6 +291,11 @@ async fn unreadable(orderers: &Orderers, id: u16, height: u64) -> Vec<u64> {
 
 async fn of_channel(orderers: &Orderers, id: u16, family: &str) -> f64 {
     metric(orderers, id, &format!("{family}{{channel=\"{CHANNEL}\"}}")).await
+}
+
+async fn wait_for_damaged(orderers: &Orderers, id: u16, value: f64) {
+    let is_shown = async || Ok(of_channel(orderers, id, "ordering_ledger_damaged").await == value);
+    wait_until(&format!("ordering_ledger_damaged is {value} at node {id}"), is_shown).await.unwrap();
 }
 
 async fn journal_is_damaged(orderers: &Orderers, id: u16) -> Option<bool> {

@@ -69,7 +69,7 @@ async fn a_node_whose_disk_is_full_warns_before_waits_and_goes_on_by_itself_when
         .unwrap();
     sent.extend(orderers.order(2, 20).await);
     for id in 1..=3 {
-        assert!(group_is_ready(&orderers, id).await, "orderer {id}");
+        wait_until(&format!("orderer {id} is ready"), async || Ok(group_is_ready(&orderers, id).await)).await.unwrap();
     }
     // Whoever waits can be told to stop, and waits again when it is started.
     orderers.stop(4, Signal::SIGTERM).await;

@@ -56,7 +56,7 @@ async fn a_member_with_a_token_votes_again_after_a_lost_disk_and_after_a_failure
     };
     orderers.wait_until_not_ready(4).await;
     wait_until("readiness names the token", is_named).await.unwrap();
-    assert!(orderers.said(4).contains("the PKCS#11 token does not sign"));
+    orderers.wait_for_log(4, "the PKCS#11 token does not sign").await;
     fs::rename(away, &tokens[1].folder).unwrap();
     one_chain(&orderers, &[4], &sent).await;
     orderers.wait_until_ready(4).await;

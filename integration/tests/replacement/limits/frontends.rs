@@ -30,7 +30,7 @@ async fn requests_that_come_faster_than_they_are_verified_wait_at_their_frontend
     let caller = node.caller();
     let mut session = caller.session_of(caller.credential(&key)).await;
     let since = Instant::now();
-    for _ in (0..120).take_while(|_| since.elapsed() < Duration::from_secs(2)) {
+    for _ in (0..120).take_while(|turn| *turn == 0 || since.elapsed() < Duration::from_secs(2)) {
         session.say(frame.clone()).await;
     }
     node.has_never_had(250);
@@ -53,9 +53,9 @@ async fn a_new_session_of_a_frontend_ends_the_one_before_and_frees_what_that_hel
         node.has_never_had(200);
     }
     let _newest = caller.session_of(credential).await;
-    for session in &mut earlier {
-        // Long before a frame that stands still ends its session.
-        assert_eq!(timeout(Duration::from_secs(5), session.hear()).await, Ok(None));
+    // The youngest first: its frame, which stands still, would end it only after 15 s.
+    for session in earlier.iter_mut().rev() {
+        assert_eq!(timeout(Duration::from_secs(12), session.hear()).await, Ok(None));
     }
 }
 

@@ -1,7 +1,7 @@
 //! The life cycle of the `orderer` processes.
 
 use std::process::{Command, ExitStatus};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use integration::binary;
 use integration::material::ORDERERS;
@@ -133,7 +133,7 @@ impl Orderers {
     pub async fn stop(&mut self, id: u16, signal: Signal) {
         self.before_step();
         let process = self.processes.remove(&id).unwrap();
-        let stopping = move || process.stop(signal, Duration::from_secs(10));
+        let stopping = move || process.stop(signal, PATIENCE);
         let status = tokio::task::spawn_blocking(stopping).await.unwrap().unwrap();
         // That of Fabric does not say how it ended.
         assert!(status.success() || self.stock.is_some(), "orderer {id}: {status}");

@@ -8,7 +8,7 @@ use integration::administration;
 use integration::client::broadcast;
 use integration::material::{ORDERER_MSP_ID, ORDERERS};
 use integration::process::tail;
-use integration::site::PATIENCE;
+use integration::site::{PATIENCE, wait_until};
 use prost::Message as _;
 
 use super::{Orderers, POLL};
@@ -64,6 +64,13 @@ impl Orderers {
             assert!(since.elapsed() < PATIENCE, "orderer {at}: {}", tail(&self.said(at), 20));
             tokio::time::sleep(POLL).await;
         }
+    }
+
+    /// Waits until a node serves the config block that another has given. Their signatures may differ.
+    pub async fn wait_for_config(&self, id: u16, block: &[u8]) {
+        let header = |block: &[u8]| Block::decode(block).unwrap().header;
+        let has_it = async || Ok(self.config_block(id).await.is_some_and(|newest| header(&newest) == header(block)));
+        wait_until(&format!("orderer {id} serves the config block"), has_it).await.unwrap();
     }
 
     /// Waits while the node does not serve the channel yet. It submits nothing then.

@@ -51,11 +51,16 @@ async fn below_level_5_a_channel_that_was_removed_everywhere_and_joined_again_ta
     let frontend = StandaloneFrontend::for_channel(&orderers.genesis).unwrap();
     for id in 1..=4 {
         orderers.all_signals_say(id, ("stuck", "blocks_unavailable"), "blocks 1 to 1 are missing").await;
-        assert_eq!(orderers.readyz(id, ["", "?channel=other", "?all"]).await, [200, 200, 503]);
+        let serves_other = async || Ok(orderers.readyz(id, ["", "?channel=other", "?all"]).await == [200, 200, 503]);
+        wait_until("it is ready for the other channel alone", serves_other).await.unwrap();
     }
-    let (status, info) =
-        answer(&frontend.endpoints().unwrap()[0], orderers.user.transaction_of_size(10)).await.unwrap();
-    assert!(status == Status::ServiceUnavailable && info.contains("too few of its nodes serve it"), "{info}");
+    let [socket, ..] = frontend.endpoints().unwrap();
+    let says_why = async || {
+        let Ok((status, info)) = answer(&socket, orderers.user.transaction_of_size(10)).await else { return Ok(false) };
+        assert_ne!(status, Status::Success);
+        Ok(status == Status::ServiceUnavailable && info.contains("too few of its nodes serve it"))
+    };
+    wait_until("the new frontend has heard from the nodes", says_why).await.unwrap();
 
     let before = orderers.section(1, "ordering").await[0]["delivered"].as_u64();
     let has_checkpoint = async || {
@@ -262,20 +267,32 @@ impl Orderers {
     /// Waits for this verdict on the test channel. Broadcast, `osnadmin`, `/readyz` and the gauge must then say the
     /// same, with these words.
     pub async fn all_signals_say(&self, id: u16, (state, reason): (&str, &str), words: &str) {
+        let ask = async || {
+            let all = self.section(id, "service").await;
+            all.as_array().unwrap().iter().find(|it| it["channel"] == CHANNEL).unwrap().clone()
+        };
         let mut verdict = Value::Null;
         let is_reached = async || {
-            let all = self.section(id, "service").await;
-            verdict = all.as_array().unwrap().iter().find(|it| it["channel"] == CHANNEL).unwrap().clone();
-            Ok(verdict["state"] == state && verdict["reason"] == reason && verdict.to_string().contains(words))
+            verdict = ask().await;
+            if verdict["state"] != state || verdict["reason"] != reason || !verdict.to_string().contains(words) {
+                return Ok(false);
+            }
+            let ((answered, why), info) = (self.answer(id).await, self.info(id).await);
+            let ready = get(self.operations(id), &format!("/readyz?channel={CHANNEL}")).await;
+            assert_eq!(answered, Status::ServiceUnavailable, "{why}");
+            // The cause names members, so it changes when a late one is heard.
+            if ask().await["cause"] != verdict["cause"] {
+                return Ok(false);
+            }
+            let text = format!("{}. {}", verdict["cause"].as_str().unwrap(), verdict["remedy"].as_str().unwrap());
+            assert!(why.contains("try another one") && why.contains(&text), "{why}");
+            let status = if state == "stuck" { "failed" } else { "onboarding" };
+            assert!(info["status"] == status && info["reason"] == text, "{info}");
+            assert!(ready.status == 503 && ready.json()["components"][1]["reasons"][0] == text, "{}", ready.text());
+            Ok(true)
         };
         let waited = wait_until(reason, is_reached).await;
         assert!(waited.is_ok(), "orderer {id}: {verdict}");
-        let text = format!("{}. {}", verdict["cause"].as_str().unwrap(), verdict["remedy"].as_str().unwrap());
-        self.assert_sends_away(id, &text).await;
-        let (info, status) = (self.info(id).await, if state == "stuck" { "failed" } else { "onboarding" });
-        assert!(info["status"] == status && info["reason"] == text, "{info}");
-        let ready = get(self.operations(id), &format!("/readyz?channel={CHANNEL}")).await;
-        assert!(ready.status == 503 && ready.json()["components"][1]["reasons"][0] == text, "{}", ready.text());
         let gauge =
             format!("ordering_channel_serving{{channel=\"{CHANNEL}\",state=\"{state}\",reason=\"{reason}\"}} 0\n");
         assert!(get(self.operations(id), "/metrics").await.text().contains(&gauge), "{gauge}");

@@ -64,8 +64,7 @@ async fn a_second_consenter_is_changed_only_when_the_first_runs_as_the_channel_n
     let right = client_key(3);
 
     put_in_force(&orderers, &mut model, |tree| replace(tree, 4, &client_keys[0])).await;
-    let ready = get(orderers.operations(4), "/readyz?all").await;
-    assert!(ready.status == 503 && ready.text().contains("the TLS client key of this node"), "{}", ready.text());
+    assert_eq!(orderers.wait_for_page(4, "/readyz?all", "the TLS client key of this node").await, 503);
     assert_eq!(get(orderers.operations(4), "/readyz").await.status, 200);
     let why = refusal(&orderers, &model, |tree| replace(tree, 3, &client_keys[1])).await;
     assert!(why.contains(&format!("{} (its node has another TLS client key)", orderers.address(4))), "{why}");
@@ -118,7 +117,7 @@ async fn superseded_certificates_are_revoked_only_after_the_channel_names_their_
     sent.extend(orderers.order(2, 5).await);
     orderers.check_chain(&sent).await;
     let warning = format!("the signatures of consenter 4 at {} do not count", orderers.address(4));
-    assert!(get(orderers.operations(1), "/status.json").await.text().contains(&warning));
+    orderers.wait_for_page(1, "/status.json", &warning).await;
     wait_until(&warning, async || Ok(orderers.said(1).contains(&warning))).await.unwrap();
 }
 
