@@ -15,6 +15,7 @@ mod reports;
 pub(crate) mod test_authority;
 #[cfg(test)]
 pub(crate) mod test_token;
+mod vote_secret;
 
 pub use ordering_frontend::identity::local_msp::{KeyError, LocalMsp};
 pub use ordering_frontend::identity::signing::{SigningIdentity, SigningKey, SigningKeyError};
@@ -25,3 +26,4 @@ pub use frontends::{FRONTENDS_MAX, FRONTENDS_PER_CERTIFICATE_MAX};
 pub use keyring::NodeKeyring;
 pub(crate) use levels::LevelNotice;
 pub(crate) use own::OwnMember;
+pub(crate) use vote_secret::{VOTE_KEY_RECORD, VoteSecret};

@@ -41,6 +41,7 @@ use crate::channels::registrar::{HostingSetup, Registrar, RegistrarSetup};
 use crate::config::{CertificateFiles, Resolved};
 use crate::execution::signer::BlockSigner;
 use crate::fault::{Fault, Faults};
+use crate::keys::VoteSecret;
 use crate::operations::disk_space::Disks;
 use crate::operations::status::NodeStatus;
 use crate::operations::{LogSpec, WatchedCertificate, hand_over, prune};
@@ -79,6 +80,7 @@ impl Node {
         std::fs::create_dir_all(&config.data_dir)
             .with_context(|| format!("cannot create data folder {}", config.data_dir.display()))?;
         journal_folder::pair(&config.data_dir, config.journal_dir.as_deref())?;
+        VoteSecret::of(msp.identity().key(), &config.data_dir).check_at_start();
         let (recorders, extras) = extras.start()?;
         let (audit, room) = (recorders.audit.clone(), Room::default());
         let channels = Channels::from_parts(recorders, room.clone())?;

@@ -142,7 +142,7 @@ impl LocalMsp {
             (Some(token), in_file) => {
                 let key = TokenKey::open(token, certificate.public_key())?;
                 tracing::info!(token = key.label(), sessions = key.sessions(), "the signing key is in a PKCS#11 token");
-                SigningKey::in_token(key, certificate.spki_der(), in_file.ok())
+                SigningKey::in_token(key, certificate.spki_der(), in_file.ok()).with_msp_dir(dir)
             }
         };
         let has_expired = certificate.not_after_unix_s() < now_unix_s();

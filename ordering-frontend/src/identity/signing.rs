@@ -26,6 +26,7 @@ use crate::identity::token::{Secret, SecretSource, TokenError, TokenKey};
 pub struct SigningKey {
     private: Private,
     spki_der: Vec<u8>,
+    msp_dir: Option<PathBuf>,
 }
 
 enum Private {
@@ -89,7 +90,8 @@ impl SigningKey {
             error => SigningKeyError::Unusable(error),
         })?;
         let usable = found.iter().filter_map(|key| FileKey::parse(key.secret_der()));
-        let keys: Vec<Self> = usable.map(|(key, spki_der)| Self { private: Private::File(key), spki_der }).collect();
+        let keys: Vec<Self> =
+            usable.map(|(key, spki_der)| Self { private: Private::File(key), spki_der, msp_dir: None }).collect();
         if keys.is_empty() { Err(SigningKeyError::Kind) } else { Ok(keys) }
     }
 
@@ -101,7 +103,22 @@ impl SigningKey {
             Private::File(key) if file.spki_der == spki_der => Some(key),
             _ => None,
         });
-        Self { private: Private::Token(key, file), spki_der: spki_der.to_vec() }
+        Self { private: Private::Token(key, file), spki_der: spki_der.to_vec(), msp_dir: None }
+    }
+
+    /// Names the folder of the local MSP, which keeps the secrets that the key's token cannot.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_msp_dir(mut self, dir: &Path) -> Self {
+        self.msp_dir = Some(dir.to_owned());
+        self
+    }
+
+    /// What [`Self::with_msp_dir`] has named.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn msp_dir(&self) -> Option<&Path> {
+        self.msp_dir.as_deref()
     }
 
     /// Signs a message. A key from a file cannot fail. A token can, and then the signature is empty: use

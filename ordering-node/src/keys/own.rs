@@ -5,15 +5,16 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use anyhow::{Context as _, anyhow, bail};
+use anyhow::{Context as _, bail};
 use blockcutter::Level;
 use mod_smart::ReplicaId;
 use ordering_frontend::identity::signing::SigningKey;
-use ordering_frontend::identity::token::{Cause, Secret, SecretSource, TokenError};
+use ordering_frontend::identity::token::{Secret, SecretSource};
 use replica_host::keys::{VoteBinding, VoteKey, VotePublicKey, stored_vote_keys};
 
 use super::keyring::NodeKeyring;
 use super::levels::LevelNotice;
+use super::vote_secret::VoteSecret;
 
 /// This node as a member of a group.
 pub(crate) struct OwnMember {
@@ -37,10 +38,10 @@ impl OwnMember {
 
     fn sign(&self, keyring: &NodeKeyring) -> anyhow::Result<(Arc<VoteKey>, VoteBinding)> {
         let (group, me, pinned) = (keyring.vote_keys().group(), self.me, &self.pinned);
-        let secret = pinned.secret(VoteKey::LABEL)?;
+        let secret = self.vote_secret().find()?;
         let vote_key = VoteKey::from_secret(secret.value);
         self.check_unchanged(keyring, &secret, vote_key.public())?;
-        pinned.keep_secret(VoteKey::LABEL, &secret).map_err(|error| self.explain(error))?;
+        self.vote_secret().keep(&secret)?;
         let binding = VoteBinding::try_sign(group, me, &vote_key, |statement| pinned.try_sign(statement))?;
         keyring.levels().record(me, Some(LevelNotice::inheriting(group, me, self.levels, pinned)?));
         Ok((Arc::new(vote_key), binding))
@@ -53,11 +54,12 @@ impl OwnMember {
             return Ok(());
         }
         let remedy = match self.pinned.token() {
-            Some(_) => {
+            Some(_) => format!(
                 "if the key has moved from a file into the token, start once with that file in the keystore too; \
-                 otherwise restore the token's data object whose label begins with \"orderer-node vote key\""
-            }
-            None => "the key was in a PKCS#11 token before: configure that token again",
+                 otherwise restore {}",
+                self.vote_secret().homes()
+            ),
+            None => "the key was in a PKCS#11 token before: configure that token again".to_owned(),
         };
         bail!(
             "this node has voted in group {} with vote key {}, and its signing key now gives another, for which the \
@@ -86,19 +88,18 @@ impl OwnMember {
     /// secret of the key's file. A secret that the token keeps has passed this check before.
     fn check_journal(&self, secret: &Secret) -> anyhow::Result<()> {
         let (journal, of_file) = (&self.folders.1, self.pinned.secret_of_file(VoteKey::LABEL));
+        let homes = self.vote_secret().homes();
         let remedy = match of_file {
             Some(value) if value == secret.value => return Ok(()),
             None if secret.origin == SecretSource::Kept => return Ok(()),
-            Some(_) => {
-                "the token keeps another secret than the key's file gives. If the node has voted with the file, delete \
-                 the token's data object whose label begins with \"orderer-node vote key\"; otherwise remove the file \
-                 from the keystore"
-            }
-            None => {
+            Some(_) => format!(
+                "the node keeps another secret than the key's file gives. If it has voted with the key's file, delete \
+                 {homes}; otherwise remove the key's file from the keystore"
+            ),
+            None => format!(
                 "if the key has moved from a file into the token, start once with that file in the keystore too; \
-                 otherwise restore the group's folder, or the token's data object whose label begins with \
-                 \"orderer-node vote key\""
-            }
+                 otherwise restore the group's folder, or {homes}"
+            ),
         };
         if entries(journal)?.is_empty() {
             return Ok(());
@@ -110,17 +111,10 @@ impl OwnMember {
         )
     }
 
-    /// The token's usual remedies would not keep the secret of a file.
-    fn explain(&self, error: TokenError) -> anyhow::Error {
-        match &error.cause {
-            Cause::NotKept { object, why } if self.pinned.secret_of_file(VoteKey::LABEL).is_some() => anyhow!(
-                "PKCS#11 token {:?}: the secret of the key's file cannot be stored as the data object {object:?} \
-                 ({why}); let this user create objects. Only if this node has never voted with the file, you may \
-                 remove it from the keystore instead",
-                error.label
-            ),
-            _ => error.into(),
-        }
+    /// The folder of all groups is in the data folder.
+    fn vote_secret(&self) -> VoteSecret<'_> {
+        let group = self.folders.0.as_path();
+        VoteSecret::of(&self.pinned, group.ancestors().nth(2).unwrap_or(group))
     }
 }
 

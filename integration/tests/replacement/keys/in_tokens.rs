@@ -16,12 +16,18 @@ use orderer_node::client::Endpoint;
 use super::reissue::Kind::{Ed25519, P256, P384, Rsa};
 use super::reissue::Maker;
 use super::softhsm::{LABEL, PIN, SoftHsm, Usage};
-use crate::admin::get;
+use crate::admin::{get, join};
 use crate::fabric::takeover::one_chain;
 use crate::orderers::Orderers;
 
 const TOKENS: &str = "signing keys in a PKCS#11 token";
 const GROUPS: &str = "groups";
+const NOT_READY: &str = "this node is not ready for BFT channels";
+
+const CKR_FUNCTION_FAILED: u32 = 0x06;
+const CKR_ATTRIBUTE_VALUE_INVALID: u32 = 0x13;
+const CKR_DEVICE_ERROR: u32 = 0x30;
+const CKR_FUNCTION_NOT_SUPPORTED: u32 = 0x54;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_with_a_token_votes_again_after_a_lost_disk_and_after_a_failure_of_the_token() {
@@ -193,6 +199,47 @@ async fn a_standalone_frontend_signs_config_updates_with_a_token() {
     assert!(failure().await.is_some());
     assert!(frontend.stop(Signal::SIGTERM, PATIENCE).unwrap().success());
     assert!(read_log(&log).contains("the PKCS#11 token is closed"), "{}", read_log(&log));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn tokens_with_the_restrictions_of_vendors_serve_a_bft_channel() {
+    let Some(softhsm) = SoftHsm::find(TOKENS) else { return };
+    for (like, usage, codes, files_and_objects) in [
+        ("YubiHSM 2", Usage::Sign, [CKR_ATTRIBUTE_VALUE_INVALID, 0, 0], (1, 0)),
+        ("the same with a key that derives", Usage::Derive, [CKR_ATTRIBUTE_VALUE_INVALID, 0, 0], (0, 0)),
+        ("AWS CloudHSM", Usage::Derive, [CKR_ATTRIBUTE_VALUE_INVALID, CKR_ATTRIBUTE_VALUE_INVALID, 0], (1, 0)),
+        ("Google Cloud KMS", Usage::Derive, [CKR_FUNCTION_NOT_SUPPORTED, CKR_FUNCTION_NOT_SUPPORTED, 0], (1, 0)),
+        ("no read-only sessions", Usage::Sign, [0, 0, CKR_FUNCTION_FAILED], (0, 1)),
+    ] {
+        let mut orderers = Orderers::prepare_with_spare_keys(5).await;
+        let token = softhsm.import(&orderers, 1, usage);
+        token.configure_restricted(&mut orderers, codes);
+        token.delete_keystore();
+        join_alone(&mut orderers, 1).await;
+        restart_and_order(&mut orderers, 1).await;
+        assert_eq!((secret_files(&orderers, 1).len(), token.secrets().len()), files_and_objects, "{like}");
+        let said = orderers.said(1);
+        assert!(!said.contains(NOT_READY) && !said.contains("no join block"), "{like}: {said}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_token_that_fails_is_named_at_the_start_and_gets_no_file_in_its_place() {
+    let Some(softhsm) = SoftHsm::find(TOKENS) else { return };
+    let mut orderers = Orderers::prepare_with_spare_keys(5).await;
+    let token = softhsm.import(&orderers, 1, Usage::Sign);
+    token.configure_restricted(&mut orderers, [CKR_DEVICE_ERROR, 0, 0]);
+    token.delete_keystore();
+    orderers.start_again(1).await;
+    let said = orderers.said(1);
+    assert!(said.contains(NOT_READY) && said.contains("C_CreateObject gave DeviceError"), "{said}");
+    assert_ne!(join(orderers.admin(1), &orderers.bft_genesis(&[1])).await.status, 201);
+    assert!(secret_files(&orderers, 1).is_empty());
+}
+
+fn secret_files(orderers: &Orderers, id: u32) -> Vec<PathBuf> {
+    let entries = fs::read_dir(orderers.keys.orderer(id).join("msp")).unwrap().map(Result::unwrap);
+    entries.filter(|it| it.file_name().to_string_lossy().starts_with("vote-secret-")).map(|it| it.path()).collect()
 }
 
 /// Starts a node as the only consenter of a channel.

@@ -82,6 +82,23 @@ impl Token {
         }
     }
 
+    /// As [`Self::configure`], but these `CKR_` codes answer the creation of an object, the derivation of a key and the
+    /// opening of a read-only session. Zero lets a call through. The workspace does not build without a C compiler.
+    pub fn configure_restricted(&self, orderers: &mut Orderers, codes: [u32; 3]) {
+        let [source, library] = ["c", "so"].map(|ending| self.folder.with_extension(ending));
+        if !library.exists() {
+            fs::write(&source, include_str!("restricted.c")).unwrap();
+            run(Command::new("cc").args(["-shared", "-fPIC", "-o"]).arg(&library).arg(&source).arg("-ldl"));
+        }
+        self.configure(orderers);
+        let mut set = |name: &str, value: &str| orderers.set(self.id..=self.id, name, value);
+        set("ORDERER_GENERAL_BCCSP_PKCS11_LIBRARY", &library.display().to_string());
+        set("TOKEN_LIBRARY", self.library);
+        for (name, code) in ["TOKEN_CREATE", "TOKEN_DERIVE", "TOKEN_READ_ONLY"].into_iter().zip(codes) {
+            set(name, &code.to_string());
+        }
+    }
+
     /// Has a standalone frontend use this token. Returns the section for its configuration file.
     pub fn configure_frontend(&self, command: &mut Command) -> String {
         command.env(SETTINGS, self.settings());

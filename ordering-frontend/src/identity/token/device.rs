@@ -29,6 +29,15 @@ pub trait Device: Send + Sync + 'static {
     /// # Errors
     /// The token fails, or holds another secret under this label.
     fn store_secret(&self, label: &[u8], value: [u8; 32]) -> Result<(), Cause>;
+
+    /// Tries whether it would store a secret, and leaves nothing behind.
+    ///
+    /// # Errors
+    /// The token fails or refuses.
+    #[doc(hidden)]
+    fn probe_storage(&self) -> Result<(), Cause> {
+        Ok(())
+    }
 }
 
 /// A secret that belongs to a private key.

@@ -54,13 +54,17 @@ pub enum Cause {
     /// Any other failure.
     #[error("{0}")]
     Failed(String),
+    /// The token's rules forbid a private data object. [`Self::NotKept`] is any other failure to store one.
+    #[doc(hidden)]
+    #[error("it stores no private data objects ({0})")]
+    NoDataObjects(String),
 }
 
 impl Cause {
     /// May a later attempt succeed, without a restart or a change to the token's content?
     #[must_use]
     pub const fn is_transient(&self) -> bool {
-        !matches!(self, Self::Pin(_) | Self::Secrets(_) | Self::NotKept { .. })
+        !matches!(self, Self::Pin(_) | Self::Secrets(_) | Self::NotKept { .. } | Self::NoDataObjects(_))
     }
 }
 

@@ -113,6 +113,16 @@ impl TokenKey {
         tracing::info!(token = self.0.label, "the PKCS#11 token is closed");
     }
 
+    /// Tries whether the token would store a secret, and leaves nothing behind.
+    ///
+    /// # Errors
+    /// The token fails or refuses.
+    #[doc(hidden)]
+    pub fn probe_storage(&self) -> Result<(), TokenError> {
+        let probe = |device: &dyn Device| device.probe_storage();
+        self.0.call(probe).map_err(|cause| self.0.named(cause))
+    }
+
     pub(in crate::identity) fn sign(&self, message: &[u8]) -> Result<Vec<u8>, TokenError> {
         self.failure().map_or_else(|| self.0.sign(message), Err)
     }
@@ -129,7 +139,7 @@ impl TokenKey {
         }
         let (label, value) = (label.to_vec(), secret.value);
         match self.0.call(move |device| device.store_secret(&label, value)) {
-            Err(Cause::NotKept { .. }) if secret.origin == SecretSource::Derived => Ok(()),
+            Err(Cause::NotKept { .. } | Cause::NoDataObjects(_)) if secret.origin == SecretSource::Derived => Ok(()),
             stored => stored.map_err(|cause| self.0.named(cause)),
         }
     }

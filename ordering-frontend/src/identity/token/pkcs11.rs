@@ -100,12 +100,17 @@ impl Device for Pkcs11Key {
         })
     }
 
+    fn probe_storage(&self) -> Result<(), Cause> {
+        // Its failure says nothing against the sessions, so it is no reason to initialise the library again.
+        self.with_key(|session, _| Ok(secret::probe(self.sessions.open_writable().as_ref().unwrap_or(session))))?
+    }
+
     fn store_secret(&self, label: &[u8], value: [u8; 32]) -> Result<(), Cause> {
         let object = secret::object_label(label, &self.ski);
         self.with_key(|session, _| {
             if secret::read(session, &object)?.is_none() {
-                let written = self.sessions.open_writable().and_then(|session| secret::write(&session, &object, value));
-                written.map_err(|why| Cause::NotKept { object: object.clone(), why: why.to_string() })?;
+                let writable = self.sessions.open_writable().map_err(|why| secret::not_kept(&object, &why))?;
+                secret::write(&writable, &object, value)?;
                 tracing::info!(object, "stored a secret in the PKCS#11 token; back it up together with the key");
             }
             // Another process with the same key may have stored one meanwhile.

@@ -52,7 +52,7 @@ impl JoinStore {
                 Some((channel, State::Joined)) => joins.joined.push((channel, read(&*disk, &name)?)),
                 Some((channel, State::Removing)) => joins.removing.push(channel),
                 Some((_, State::Marked | State::Left)) => {}
-                None if name == FENCED || name == SIGNED => {}
+                None if name == FENCED || name == SIGNED || name.starts_with(crate::keys::VOTE_KEY_RECORD) => {}
                 None if name == NOTES => notes = read_notes(&read(&*disk, NOTES)?),
                 None if name == NEW => disk.remove(NEW)?,
                 None => tracing::warn!(name, "a file that is no join block lies in the folder of joined channels"),

@@ -37,14 +37,36 @@ pub(super) fn read(session: &Session, object: &str) -> Result<Option<[u8; 32]>, 
 }
 
 pub(super) fn write(session: &Session, object: &str, value: [u8; 32]) -> Result<(), Cause> {
-    session.create_object(&[
+    create(session, object, value, Attribute::Token(true)).map(drop).map_err(|cause| match cause {
+        Cause::NoDataObjects(_) => cause,
+        _ => not_kept(object, &cause),
+    })
+}
+
+/// Tries an object that ends with its session, so that not even a crash leaves it in the token.
+pub(super) fn probe(session: &Session) -> Result<(), Cause> {
+    let object = create(session, "orderer-node probe", [0; 32], Attribute::Token(false))?;
+    drop(session.destroy_object(object));
+    Ok(())
+}
+
+pub(super) fn not_kept(object: &str, why: &Cause) -> Cause {
+    Cause::NotKept { object: object.to_owned(), why: why.to_string() }
+}
+
+/// Never a public object, which most tokens show without the PIN.
+fn create(session: &Session, object: &str, value: [u8; 32], lifetime: Attribute) -> Result<ObjectHandle, Cause> {
+    let template = [
         Attribute::Class(ObjectClass::DATA),
-        Attribute::Token(true),
+        lifetime,
         Attribute::Private(true),
         Attribute::Label(object.into()),
         Attribute::Value(value.to_vec()),
-    ])?;
-    Ok(())
+    ];
+    match session.create_object(&template) {
+        Err(error) if is_refusal(&error) => Err(Cause::NoDataObjects(Cause::from(error).to_string())),
+        created => Ok(created?),
+    }
 }
 
 /// The ECDH secret of the key with the fixed point. `None` if the token does not permit that.

@@ -111,7 +111,7 @@ impl Sessions {
             return Ok(connection);
         }
         drop(idle);
-        let session = match self.library.open_ro_session(find_slot(&self.library, &self.settings.label)?) {
+        let session = match self.open_session(find_slot(&self.library, &self.settings.label)?) {
             // Other processes use the token too.
             Err(error @ Error::Pkcs11(RvError::SessionCount, _)) => {
                 let waited = self.returned.wait_timeout_while(self.idle(), SESSION_WAIT_MAX, |idle| idle.is_empty());
@@ -121,6 +121,14 @@ impl Sessions {
         };
         self.log_in(&session)?;
         Ok(Connection { key: find(&session)?, session, generation })
+    }
+
+    /// Some libraries have only read-write sessions, which Fabric uses, and no code of the standard says so.
+    fn open_session(&self, slot: Slot) -> Result<Session, Error> {
+        self.library.open_ro_session(slot).or_else(|error| match error {
+            Error::Pkcs11(RvError::SessionCount, _) => Err(error),
+            _ => self.library.open_rw_session(slot),
+        })
     }
 
     fn log_in(&self, session: &Session) -> Result<(), Cause> {
