@@ -15,7 +15,7 @@ fn one_row_is_measured_written_and_not_compared_with_what_it_says_nothing_about(
     let file = folder.path().join("table.json");
     let since = Instant::now();
     let measured =
-        bench(&["targets", "--only", "idle", "--runs", "1", "--seconds", "2", "--dir"], folder.path(), &file);
+        bench(&["targets", "--only", "idle", "--runs", "1", "--seconds", "6", "--dir"], folder.path(), &file);
     let said = String::from_utf8_lossy(&measured.stdout).into_owned() + &String::from_utf8_lossy(&measured.stderr);
     // Where other tests run at the same time the target may be missed: that is told too.
     assert!(matches!(measured.status.code(), Some(0 | 1)), "{}: {said}", measured.status);
@@ -46,7 +46,7 @@ fn one_row_is_measured_written_and_not_compared_with_what_it_says_nothing_about(
 fn the_library_is_measured_and_bft_smart_is_skipped_without_its_folder() {
     let folder = tempfile::tempdir().unwrap();
     let mut command = Command::new(env!("CARGO_BIN_EXE_bench"));
-    command.args("library --only waiting-1024 --clients 2 --warmup 0 --seconds 2 --dir".split(' ')).arg(folder.path());
+    command.args("library --only waiting-1024 --clients 2 --warmup 0 --seconds 6 --dir".split(' ')).arg(folder.path());
     let measured = command.output().unwrap();
     let said = String::from_utf8_lossy(&measured.stdout).into_owned() + &String::from_utf8_lossy(&measured.stderr);
     assert!(measured.status.success() && said.contains("\nskipped: BFT-SMaRt"), "{said}");
