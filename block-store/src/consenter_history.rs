@@ -16,7 +16,7 @@ use crate::ledger::{Ledger, LedgerError, Tip};
 /// Consecutive blocks that one group orders.
 #[derive(Clone, Debug)]
 pub struct ConsenterSpan {
-    /// The config block that named its consenters first: block 0, or the last one that the group before ordered.
+    /// Block 0, or the config block that named its consenters first: the last one that the group before ordered.
     pub founded_at: Tip,
     /// How often the chain had moved to other consenters.
     pub moves: u64,
@@ -67,7 +67,9 @@ pub fn consenter_spans(ledger: &Ledger) -> Result<Vec<ConsenterSpan>, HistoryErr
     for number in config_blocks.into_iter().rev() {
         let block = read(ledger, number)?;
         let config = configured_by(&block, number)?;
-        match consenter_spans.last_mut().filter(|span| consenter_set::is_same(&span.config, &config)) {
+        // A chain of type `solo` or `kafka` that gets its first consenters leaves no group.
+        let stays = |before: &ChannelConfig| before.legacy_type().is_some() || consenter_set::is_same(before, &config);
+        match consenter_spans.last_mut().filter(|span| stays(&span.config)) {
             Some(span) => span.config = config,
             None => {
                 let header_hash = block.header.unwrap_or_default().hash();
@@ -134,7 +136,7 @@ fn config_before(ledger: &Ledger, config_block: u64) -> Result<u64, HistoryError
 }
 
 fn configured_by(block: &Block, number: u64) -> Result<ChannelConfig, HistoryError> {
-    ChannelConfig::from_block(block).map_err(|error| HistoryError::Config(number, error))
+    ChannelConfig::from_past_block(block).map_err(|error| HistoryError::Config(number, error))
 }
 
 fn read(ledger: &Ledger, number: u64) -> Result<Block, HistoryError> {

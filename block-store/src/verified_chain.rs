@@ -6,7 +6,7 @@
 use bytes::Bytes;
 use fabric_channel::{BlockVerifier, ChannelConfig};
 use fabric_proto::ChannelId;
-use fabric_proto::block::{data_hash, is_config};
+use fabric_proto::block::is_config;
 use fabric_proto::common::{Block, BlockHeader, Metadata};
 use fabric_proto::metadata::{parse_signatures_slot, signatures_slot};
 use prost::Message as _;
@@ -87,6 +87,17 @@ impl VerifiedChain {
     /// # Errors
     /// What is wrong with it.
     pub fn verify(&self, channel: &ChannelId, block: &Block) -> Result<VerifiedBlock, String> {
+        if block.is_unhashed_genesis() {
+            return Err("it has no data hash, and nothing else vouches for its data".to_owned());
+        }
+        self.verify_trusted(channel, block)
+    }
+
+    /// The same for a caller who knows that block 0 has the right data, and not only the right header.
+    ///
+    /// # Errors
+    /// What is wrong with it.
+    pub fn verify_trusted(&self, channel: &ChannelId, block: &Block) -> Result<VerifiedBlock, String> {
         let bytes = block.metadata.as_ref().map_or(0, |metadata| metadata.encoded_len());
         if bytes > SIGNATURES_BYTES_MAX {
             return Err(format!("its signatures take {bytes} bytes, and {SIGNATURES_BYTES_MAX} are allowed"));
@@ -106,7 +117,9 @@ impl VerifiedChain {
         }
         let slot0 = block.metadata.as_ref().and_then(|metadata| metadata.metadata.first()).cloned().unwrap_or_default();
         let config = if is_config(block.entries()) {
-            let config = ChannelConfig::from_block(&block).map_err(|why| why.to_string())?;
+            let has_consenters = self.config().is_some_and(|config| config.legacy_type().is_none());
+            let read = if has_consenters { ChannelConfig::from_block } else { ChannelConfig::from_past_block };
+            let config = read(&block).map_err(|why| why.to_string())?;
             if config.channel_id() != channel {
                 return Err(format!("it configures the channel {}", config.channel_id()));
             }
@@ -201,7 +214,7 @@ fn check_first(block: &Block) -> Result<[u8; 32], String> {
     if header.number != 0 || !header.previous_hash.is_empty() {
         return Err("it is not the first block of a chain".to_owned());
     }
-    if header.data_hash != data_hash(block.entries())[..] {
+    if !header.fits_trusted(block.entries()) {
         return Err("its data hash is not that of its data".to_owned());
     }
     if !is_config(block.entries()) {

@@ -124,6 +124,18 @@ impl common::BlockHeader {
     pub fn hash(&self) -> [u8; 32] {
         header_hash(self.number, &self.previous_hash, &self.data_hash)
     }
+
+    /// The Fabric Operations Console makes genesis blocks without a data hash. No later block vouches for their data.
+    #[doc(hidden)]
+    pub fn is_unhashed_genesis(&self) -> bool {
+        self.number == 0 && self.data_hash.is_empty()
+    }
+
+    /// Can these be its entries? Only for a block from a trusted place: any fit an [unhashed](Self::is_unhashed_genesis) one.
+    #[doc(hidden)]
+    pub fn fits_trusted(&self, entries: &[Bytes]) -> bool {
+        self.is_unhashed_genesis() || self.data_hash == data_hash(entries)[..]
+    }
 }
 
 impl common::BlockData {
@@ -142,6 +154,23 @@ impl common::Block {
     /// See [`is_config`].
     pub fn is_config(&self) -> bool {
         is_config(self.entries())
+    }
+
+    /// See [`common::BlockHeader::is_unhashed_genesis`].
+    #[doc(hidden)]
+    pub fn is_unhashed_genesis(&self) -> bool {
+        self.header.as_ref().is_some_and(common::BlockHeader::is_unhashed_genesis)
+    }
+
+    /// A copy for readers of its configuration that demand a data hash. That of an unhashed genesis block is in no chain.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_data_hash(&self) -> Self {
+        let mut block = self.clone();
+        if let Some(header) = block.header.as_mut().filter(|header| header.is_unhashed_genesis()) {
+            header.data_hash = Bytes::copy_from_slice(&data_hash(self.entries()));
+        }
+        block
     }
 }
 

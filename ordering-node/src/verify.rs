@@ -14,7 +14,6 @@ use block_store::consenter_history::consenter_spans;
 use block_store::group::OrderingGroup;
 use block_store::ledger::Ledger;
 use fabric_proto::ChannelId;
-use fabric_proto::block::data_hash;
 use fabric_proto::common::Block;
 use mod_smart::GroupId;
 use prost::Message as _;
@@ -152,7 +151,7 @@ fn ledger(ledger: &Ledger, torn_bytes: u64) -> anyhow::Result<String> {
 fn join_block(file: &Path, height: Option<u64>) -> anyhow::Result<String> {
     let bytes = std::fs::read(file).with_context(|| format!("cannot read {}", file.display()))?;
     let block = Block::decode(&bytes[..]).unwrap_or_default();
-    let is_whole = block.header.as_ref().is_some_and(|header| header.data_hash == data_hash(block.entries())[..]);
+    let is_whole = block.header.as_ref().is_some_and(|header| header.fits_trusted(block.entries()));
     ensure!(is_whole, "{} is damaged: copy it from a backup, or from a node that joined with it", file.display());
     let number = block.header.map_or(0, |header| header.number);
     // A join with the genesis block stores that block at once.

@@ -109,7 +109,7 @@ impl Chain {
         creator.verify(envelope.payload(), envelope.signature()).context("signature of the CONFIG envelope")?;
         let content = ConfigContent::decode(envelope.data()).context("content of the CONFIG envelope")?;
         update::validate(self.config.bundle(), &content).context("configuration")?;
-        ChannelConfig::from_block(block).context("configuration")
+        ChannelConfig::from_past_block(block).context("configuration")
     }
 }
 

@@ -5,7 +5,6 @@ use std::path::PathBuf;
 
 use anyhow::{Context as _, ensure};
 use fabric_channel::ChannelConfig;
-use fabric_proto::block::data_hash;
 use fabric_proto::common::{Block, BlockHeader};
 use fabric_proto::metadata::last_config_index;
 
@@ -38,7 +37,7 @@ pub(super) fn from_genesis(genesis: &Block, files: &BTreeMap<u64, PathBuf>) -> a
         let found = read_block(path)?;
         ensure!(found.header == genesis.header && found.data == genesis.data, "block 0 is not the genesis block");
     }
-    let config = ChannelConfig::from_block(genesis).context("the genesis block")?;
+    let config = ChannelConfig::from_past_block(genesis).context("the genesis block")?;
     Ok(Chain::new(config, 0, 0, header.hash()))
 }
 
@@ -51,6 +50,10 @@ pub(super) fn from_trusted(
     let number = trusted.number;
     let path = files.get(&number).with_context(|| format!("the trusted block {number} is not among the files"))?;
     let block = read_block(path)?;
+    ensure!(
+        !block.is_unhashed_genesis(),
+        "block 0 has no data hash, so no hash vouches for it: leave out --from-trusted"
+    );
     let header = checked_header(&block).with_context(|| format!("the trusted block {number}"))?;
     ensure!(
         header.hash() == trusted.hash,
@@ -64,16 +67,13 @@ pub(super) fn from_trusted(
         named == config_number,
         "block {number} is governed by configuration block {named}: --genesis has to be that one, not block {config_number}"
     );
-    let config = ChannelConfig::from_block(governing).context("the configuration block")?;
+    let config = ChannelConfig::from_past_block(governing).context("the configuration block")?;
     Ok(Chain::new(config, config_number, number, header.hash()))
 }
 
 /// The header, if its data hash matches the data.
 fn checked_header(block: &Block) -> anyhow::Result<&BlockHeader> {
     let header = block.header.as_ref().context("no header")?;
-    ensure!(
-        data_hash(block.entries())[..] == header.data_hash[..],
-        "the data hash in the header is not that of the data"
-    );
+    ensure!(header.fits_trusted(block.entries()), "the data hash in the header is not that of the data");
     Ok(header)
 }

@@ -132,6 +132,24 @@ impl ChannelConfig {
         Self::from_bundle(bundle_of(block)?)
     }
 
+    /// Like [`Self::from_block`], for a block of a chain's history. A configuration of type `solo` or `kafka` serves only to
+    /// verify its blocks, and is read as one of type `etcdraft` without consenters.
+    #[doc(hidden)]
+    pub fn from_past_block(block: &Block) -> Result<Self, ConfigError> {
+        let bundle = Arc::new(bundle_of(block)?);
+        let is_legacy = |orderer: &Arc<OrdererGroup>| matches!(&*orderer.consensus_type.r#type, "solo" | "kafka");
+        let Some(orderer) = bundle.shared_orderer().filter(is_legacy) else { return Self::from_shared(bundle) };
+        check_capabilities(&bundle, &orderer)?;
+        Self::assemble(bundle, orderer, ConsensusType::EtcdRaft { metadata: ConfigMetadata::default() }, Vec::new())
+    }
+
+    /// The type of a configuration that only [`Self::from_past_block`] reads.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn legacy_type(&self) -> Option<&str> {
+        self.consenters.is_empty().then_some(&self.orderer.consensus_type.r#type)
+    }
+
     /// Parses and validates a `Config` message.
     ///
     /// # Errors
@@ -155,6 +173,15 @@ impl ChannelConfig {
         count_consenters(&bundle, &orderer)?;
         let consensus = read_consensus_type(&bundle, &orderer)?;
         let consenters = read_consenters(&consensus, &orderer, bundle.msps())?;
+        Self::assemble(bundle, orderer, consensus, consenters)
+    }
+
+    fn assemble(
+        bundle: Arc<Bundle>,
+        orderer: Arc<OrdererGroup>,
+        consensus: ConsensusType,
+        consenters: Vec<Consenter>,
+    ) -> Result<Self, ConfigError> {
         let block_policy = bundle
             .policies()
             .policy(BLOCK_VALIDATION)

@@ -4,6 +4,7 @@ mod block_validation;
 mod consenters;
 mod metrics;
 mod migration;
+mod old_chains;
 mod osnadmin;
 mod real_peer;
 mod real_settings;

@@ -113,7 +113,7 @@ fn describe(ledger: &Ledger, number: u64, entry: &mut Entry) -> Option<()> {
     entry.block_hash = Some(hex::encode(stored.header.hash()));
     let block = Block::decode(stored.encoded()).ok()?;
     let before = config_of(ledger, last_config(ledger, number.checked_sub(1)?).ok()?).ok()?;
-    let changes = difference(before.bundle(), ChannelConfig::from_block(&block).ok()?.bundle());
+    let changes = difference(before.bundle(), ChannelConfig::from_past_block(&block).ok()?.bundle());
     entry.changes = Some(Text::prose(&changes));
     let wrapped = Envelope::decode(block.entries().first()?.clone()).ok()?;
     let update = ConfigContent::outline(wrapped.data()).ok()?.last_update?;

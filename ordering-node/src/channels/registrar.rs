@@ -49,7 +49,7 @@ use tokio_util::task::AbortOnDropHandle;
 use self::fitness::{Seat, TlsKeys};
 use self::follower::Progress;
 pub use self::hosting::{HostedGroup, Hosting, HostingSetup};
-use self::join_block::{JoinBlock, OurKeys};
+use self::join_block::{JoinBlock, OurKeys, check_type};
 use self::ledgers::{FolderLocks, OpenLedgers};
 use self::performer::{Performer, Remembered};
 use self::relays::Relayed;
@@ -230,6 +230,8 @@ impl Registrar {
     async fn join_in_turn(&self, block: Bytes) -> Result<ChannelInfo, JoinError> {
         let inner = &self.0;
         let join = JoinBlock::decode(block).map_err(JoinError::Refused)?;
+        check_type(&join.config, "if the channel has one of them now, join with its newest config block")
+            .map_err(JoinError::Refused)?;
         let id = join.config.channel_id().clone();
         let refused = |refusal| match refusal {
             Refusal::Removing => JoinError::PendingRemoval,

@@ -9,7 +9,6 @@ use std::ops::Range;
 use std::sync::{Arc, PoisonError};
 
 use bytes::Bytes;
-use fabric_proto::block::data_hash;
 use fabric_proto::common::BlockData;
 use prost::Message as _;
 use replica_host::disk::{Disk, DiskFile};
@@ -45,7 +44,7 @@ struct Rewritten {
 #[doc(hidden)]
 impl Ledger {
     /// Replaces what is lost of these blocks. The caller has verified their certificates, and that their headers are
-    /// those of this chain. Appends and reads go on meanwhile.
+    /// those of this chain, as is the data of block 0. Appends and reads go on meanwhile.
     pub fn mend(&self, blocks: &[Bytes]) -> Result<(), LedgerError> {
         let mut given = Replacements::new();
         for encoded in blocks {
@@ -81,7 +80,7 @@ impl Ledger {
         let block = block.map_err(|source| LedgerError::Malformed { number: self.height(), source })?;
         let (number, header) = (block.number, &block.header);
         check_size(number, encoded.len())?;
-        let is_whole = BlockData::decode(block.data()).is_ok_and(|data| header.data_hash == data_hash(&data.data)[..]);
+        let is_whole = BlockData::decode(block.data()).is_ok_and(|data| header.fits_trusted(&data.data));
         if !is_whole || self.header_hash(number)?.is_some_and(|hash| hash != header.hash()) {
             return Err(LedgerError::Fork { number });
         }

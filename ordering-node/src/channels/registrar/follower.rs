@@ -28,6 +28,7 @@ use tokio::time::{Instant, timeout};
 pub(super) use self::on_demand::Certificates;
 use super::Inner;
 use super::join_block::{JoinBlock, OurKeys, group_of};
+use super::ledgers::late_start::is_confirmed;
 use super::sources::{OpenError, Puller, Source};
 use crate::client::{ClientError, Content, Position, Seek};
 use crate::operations::disk_space::is_full;
@@ -317,7 +318,16 @@ impl Follower {
     /// Verifies the next block and stores it.
     async fn take(&self, block: Block, turns: &Turns, position: &mut VerifiedChain) -> Result<(), PullEnd> {
         let number = position.next();
-        let verified = verify(&block, self.join.config.channel_id(), position, self.certificates.as_ref())?;
+        let config = &self.join.config;
+        let verified = if number == 0 && block.is_unhashed_genesis() {
+            let refused = |why| PullEnd::Refused { number, why };
+            if !is_confirmed(&block, config, &self.puller.sources(config)).await {
+                return Err(refused("it has no data hash, and too few orderers confirm its data".to_owned()));
+            }
+            position.verify_trusted(config.channel_id(), &block).map_err(refused)?
+        } else {
+            verify(&block, config.channel_id(), position, self.certificates.as_ref())?
+        };
         if turns.is_other_join_block(Tip { number, header_hash: verified.hash() }) {
             return Err(PullEnd::OtherChain);
         }

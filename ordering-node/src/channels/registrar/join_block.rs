@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use block_store::group::{OrderingGroup, ordering_group};
 use bytes::Bytes;
-use fabric_channel::ChannelConfig;
+use fabric_channel::{ChannelConfig, ConfigError};
 use fabric_proto::common::Block;
 use mod_smart::ReplicaId;
 use ordering_frontend::identity::signing::{SigningIdentity, SigningKey};
@@ -30,7 +30,7 @@ impl JoinBlock {
     /// Reads a config block.
     pub(super) fn decode(encoded: Bytes) -> Result<Self, String> {
         let block = Block::decode(encoded.clone()).map_err(|error| format!("it is not a block: {error}"))?;
-        let config = ChannelConfig::from_block(&block).map_err(|error| error.to_string())?;
+        let config = ChannelConfig::from_past_block(&block).map_err(|error| error.to_string())?;
         let header = block.header.ok_or("it has no header")?;
         Ok(Self { number: header.number, header_hash: header.hash(), config, encoded })
     }
@@ -86,6 +86,13 @@ impl OurKeys {
 pub(super) fn signature_style(config: &ChannelConfig, group: &OrderingGroup, me: ReplicaId) -> SignatureStyle {
     let consenter = group.consenter(me).filter(|consenter| config.has_bft_capability() && consenter.identity.is_some());
     consenter.map_or(SignatureStyle::Creator, |consenter| SignatureStyle::Identifier(consenter.id))
+}
+
+/// Refuses a configuration of type `solo` or `kafka`, with this remedy.
+pub(super) fn check_type(config: &ChannelConfig, remedy: &str) -> Result<(), String> {
+    config
+        .legacy_type()
+        .map_or(Ok(()), |it| Err(format!("{}; {remedy}", ConfigError::UnknownConsensusType(it.to_owned()))))
 }
 
 /// The group of the consenters of a configuration.

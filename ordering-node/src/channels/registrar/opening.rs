@@ -45,7 +45,7 @@ fn take_up_after(id: &ChannelId, ledger: &Ledger, tip: Tip, members: usize) -> a
         let genesis = ledger.read(0)?.ok_or_else(|| anyhow::anyhow!("block 0 is not in the ledger"))?;
         return Ok(Command::OpenChannel { channel: id.clone(), genesis: orderable(genesis.encoded())? });
     }
-    let block = read(last_config_index(&read(number)?)?)?;
+    let block = read(last_config_index(&read(number)?)?)?.with_data_hash();
     let data: Vec<Bytes> = block.entries().to_vec();
     let config_block = orderable(without_signatures(block.header.unwrap_or_default(), data))?;
     Ok(Command::TakeUpChannel {

@@ -31,6 +31,8 @@ pub(in crate::channels::registrar) struct Start {
     pub(super) to_confirm: Vec<Tip>,
     /// The config block that `last` names.
     last_config: u64,
+    /// The entries of block 0, which may have no hash.
+    genesis: Vec<Bytes>,
 }
 
 impl Start {
@@ -38,6 +40,7 @@ impl Start {
     /// alone could name an older one in a true block.
     pub(super) fn agrees_with(&self, tip: &Tip, block: &Block) -> bool {
         block.header.as_ref().is_some_and(|header| header.hash() == tip.header_hash)
+            && (!block.is_unhashed_genesis() || block.entries() == self.genesis)
             && (*tip != self.last || last_config_index(block) == Ok(self.last_config))
     }
 }
@@ -66,13 +69,16 @@ impl KeptBlocks {
     }
 
     /// Verifies them all. `known` is a config block of the right chain; it must be among them unless it comes later.
+    /// The data of an unhashed block 0 is left to the caller, or to [`Start::agrees_with`].
     pub(in crate::channels::registrar) fn verify(self, channel: &ChannelId, known: Tip) -> anyhow::Result<Start> {
         ensure!(self.wanted.is_none(), "blocks are missing");
         let (mut chain, mut blocks, mut last) = (VerifiedChain::default(), Vec::new(), None);
         let (mut configs, mut last_config) = (Vec::<Tip>::new(), 0);
+        let genesis = self.blocks.get(&0).map(|block| block.entries().to_vec()).unwrap_or_default();
         for (number, block) in self.blocks {
             chain.skip_to(number);
-            let verified = chain.verify(channel, &block).map_err(|why| anyhow::anyhow!("block {number}: {why}"))?;
+            let verified =
+                chain.verify_trusted(channel, &block).map_err(|why| anyhow::anyhow!("block {number}: {why}"))?;
             let tip = Tip { number, header_hash: verified.hash() };
             if let Some(config) = verified.config() {
                 let follows =
@@ -92,7 +98,7 @@ impl KeptBlocks {
         if chain.config().and_then(channel_life::guard::weak_policy).is_some() && !configs.contains(&last) {
             configs.push(last);
         }
-        Ok(Start { blocks, last, to_confirm: configs, last_config })
+        Ok(Start { blocks, last, to_confirm: configs, last_config, genesis })
     }
 }
 
@@ -161,6 +167,17 @@ mod tests {
         let other = Block { metadata: Some(block_metadata(3, Bytes::new(), Vec::new())), ..block(&truth, 8) };
         assert!(start.agrees_with(&start.last, &block(&truth, 8)) && !start.agrees_with(&start.last, &other));
         assert!(!start.agrees_with(&start.last, &block(&truth, 7)));
+    }
+
+    #[test]
+    fn a_genesis_block_without_a_data_hash_is_confirmed_only_by_its_data() {
+        let unhashed = |ledger: &Ledger| Block { header: Some(Default::default()), ..block(ledger, 0) };
+        let truth = chain(&World::new(), [1, 2], &[1, 2, 3]);
+        let (ours, forged) = (unhashed(&truth), unhashed(&World::new().ledger()));
+        let start =
+            start(|number| if number == 0 { ours.clone() } else { block(&truth, number) }, tip(&truth, 3)).unwrap();
+        assert_eq!([&ours, &forged].map(|it| start.agrees_with(&start.to_confirm[0], it)), [true, false]);
+        assert!(VerifiedChain::default().verify(&channel(), &ours).unwrap_err().contains("no data hash"));
     }
 
     #[test]

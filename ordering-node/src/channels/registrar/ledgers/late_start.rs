@@ -3,7 +3,7 @@
 //! It asks the channel's orderers over Deliver, whether this node orders or follows the channel.
 //! [`LateStart`] decides what follows from the answers (docs/internals/pruning.md#a-late-start).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -16,6 +16,7 @@ use channel_life::life::Scope;
 use channel_life::pruning::Lack;
 use fabric_channel::ChannelConfig;
 use fabric_proto::ChannelId;
+use fabric_proto::common::Block;
 use frontend_client::late_start::{LateStart, Witnesses};
 use futures::future::join_all;
 use tokio::sync::Semaphore;
@@ -248,6 +249,22 @@ pub(super) async fn confirm(source: &Source, start: &Start) -> anyhow::Result<()
         ensure!(start.agrees_with(tip, &the_one(&mut blocks).await?), "it has another block {}", tip.number);
     }
     Ok(())
+}
+
+/// Does a correct orderer have this block 0? For one whose data no hash covers.
+pub(in crate::channels::registrar) async fn is_confirmed(
+    genesis: &Block,
+    config: &ChannelConfig,
+    sources: &[Source],
+) -> bool {
+    let answers = join_all(sources.iter().map(|source| has_genesis(source, genesis))).await;
+    let agreeing = sources.iter().zip(answers).filter(|(_, answer)| matches!(answer, Ok(true)));
+    let agreeing: BTreeSet<_> = agreeing.map(|(source, _)| source.name()).collect();
+    witnesses(config).is_ok_and(|witnesses| witnesses.include_correct(agreeing))
+}
+
+async fn has_genesis(source: &Source, genesis: &Block) -> anyhow::Result<bool> {
+    Ok(the_one(&mut source.open(Seek::range(0, 0), ANSWER_TIMEOUT).await?).await?.data == genesis.data)
 }
 
 /// Bounds the memory for unverified blocks, however many channels wait.

@@ -214,7 +214,7 @@ impl<'a> Chain<'a> {
         check_room(dir, self.ledger.bytes().saturating_sub(bytes_in(dir)))?;
         for number in chain.next()..height {
             let block = self.block(number).with_context(|| format!("block {number} cannot be read"))?;
-            let verified = chain.verify(self.id, &block).map_err(anyhow::Error::msg);
+            let verified = chain.verify_trusted(self.id, &block).map_err(anyhow::Error::msg);
             chain.advance(verified.with_context(|| format!("block {number} is not valid"))?);
             writer.append(&block)?;
             check_room(dir, 0)?;

@@ -15,7 +15,7 @@ use fabric_proto::common::Block;
 use prost::Message as _;
 
 use super::{Progress, is_ours, sync_dir};
-use crate::channels::registrar::join_block::JoinBlock;
+use crate::channels::registrar::join_block::{JoinBlock, check_type};
 
 /// What the orderer has of a channel.
 pub enum Found {
@@ -39,13 +39,14 @@ pub fn channels(location: &Path) -> anyhow::Result<BTreeMap<ChannelId, Found>> {
 pub(in crate::channels::registrar) fn read_join(id: &ChannelId, file: &Path) -> anyhow::Result<JoinBlock> {
     let join = JoinBlock::decode(fs::read(file)?.into()).map_err(anyhow::Error::msg)?;
     join_block::read(&Block::decode(join.encoded.clone())?)?;
+    check_type(&join.config, "join with a later config block").map_err(anyhow::Error::msg)?;
     ensure!(join.config.channel_id() == id, "its join block is of channel {}", join.config.channel_id());
     Ok(join)
 }
 
 pub fn genesis(dir: &Path) -> anyhow::Result<Bytes> {
     let block = FabricBlocks::open(dir).next().context("there is no block")??;
-    join_block::read(&block)?;
+    join_block::read(&block.with_data_hash())?;
     Ok(block.encode_to_vec().into())
 }
 
@@ -59,7 +60,7 @@ pub fn copy(id: &ChannelId, dir: &Path, ledger: &Ledger, tell: impl Fn(u64)) -> 
             check_copied(ledger, number, &block)?;
             continue;
         }
-        let block = chain.verify(id, &block).map_err(anyhow::Error::msg);
+        let block = chain.verify_trusted(id, &block).map_err(anyhow::Error::msg);
         let block = block.with_context(|| format!("block {number} in {}", dir.display()))?;
         block.store(ledger)?;
         chain.advance(block);
@@ -69,6 +70,13 @@ pub fn copy(id: &ChannelId, dir: &Path, ledger: &Ledger, tell: impl Fn(u64)) -> 
         }
     }
     ledger.sync()?;
+    let config = chain.config().context("there is no block")?;
+    check_type(config, "migrate the channel to etcdraft with Fabric's orderers first").map_err(anyhow::Error::msg)?;
+    // A group opens a chain at block 0 only if that has a data hash.
+    ensure!(
+        chain.next() > 1 || !block_at(dir, 0).is_some_and(|block| block.is_unhashed_genesis()),
+        "its only block has no data hash: let Fabric's orderers make one more block first"
+    );
     Ok(chain)
 }
 
@@ -89,7 +97,7 @@ pub fn adopt_copy(copy: &Path, dir: &Path, ledger_dir: &Path) -> anyhow::Result<
 
 /// The hash of the newest block covers all before it.
 pub fn is_copy_of(ledger: &Ledger, dir: &Path) -> bool {
-    let hash_at = |number| Some(block_at(dir, number)?.header?.hash());
+    let hash_at = |number| Some(block_at(dir, number).filter(|block| !block.is_unhashed_genesis())?.header?.hash());
     ledger.tip().is_none_or(|tip| hash_at(tip.number) == Some(tip.header_hash))
 }
 

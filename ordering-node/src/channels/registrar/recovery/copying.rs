@@ -9,6 +9,7 @@ use block_store::verified_chain::VerifiedChain;
 use fabric_channel::ChannelConfig;
 use fabric_proto::common::Block;
 use futures::future::join_all;
+use prost::Message as _;
 
 use super::StoppedNode;
 use super::chain::Chain;
@@ -127,7 +128,9 @@ impl StoppedNode {
             let number = verified.next();
             let block = origin.block(number, newest).await?;
             check_link(&verified, &block)?;
-            let block = verified.verify(chain.id(), &block).map_err(|why| anyhow::anyhow!("block {number}: {why}"))?;
+            check_genesis(chain, &block)?;
+            let block =
+                verified.verify_trusted(chain.id(), &block).map_err(|why| anyhow::anyhow!("block {number}: {why}"))?;
             let own = ledger.read(number)?.map(|own| own.header.hash());
             let own = own.or((number == chain.join.number).then_some(chain.join.header_hash));
             if let Some(own) = own.filter(|own| *own != block.hash()) {
@@ -155,7 +158,9 @@ impl StoppedNode {
         );
         let mut kept = KeptBlocks::below(first);
         while let Some(number) = kept.wanted() {
-            kept.push(origin.block(number, number).await?)?;
+            let block = origin.block(number, number).await?;
+            check_genesis(chain, &block)?;
+            kept.push(block)?;
         }
         let start = kept.verify(chain.id(), Tip { number: chain.join.number, header_hash: chain.join.header_hash })?;
         Ok(to.begin_after(&start.blocks, &statement::sign(Some(self.identity()), chain.id(), start.last)?)?)
@@ -173,15 +178,29 @@ pub(super) fn check_anchor(chain: &Chain) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Only our own copy vouches for a genesis block without a data hash.
+fn check_genesis(chain: &Chain, theirs: &Block) -> anyhow::Result<()> {
+    if !theirs.is_unhashed_genesis() {
+        return Ok(());
+    }
+    let ours =
+        chain.ledger.read(0)?.with_context(|| format!("block 0 has no data hash: {}", how_to_give_genesis(chain)))?;
+    ensure!(Block::decode(ours.encoded())?.data == theirs.data, "it has another genesis block");
+    Ok(())
+}
+
+fn how_to_give_genesis(chain: &Chain) -> String {
+    format!("move joined/{}.block out of the data folder, and give the genesis block with --join", chain.id())
+}
+
 /// No hash links the config blocks of a pruned ledger, so a source could invent those before a later join block. They
 /// decide the group's id.
 async fn check_history_is_anchored(chain: &Chain, origin: &BlockReader<'_>) -> anyhow::Result<()> {
     let has_no_history = chain.join.number > 0 && chain.ledger.height() <= 1;
     ensure!(
         !has_no_history || origin.first().await? <= chain.ledger.certified_height(),
-        "it is pruned, so only the genesis block can vouch for it: move joined/{}.block out of the data folder, and give \
-         the genesis block with --join",
-        chain.id()
+        "it is pruned, so only the genesis block can vouch for it: {}",
+        how_to_give_genesis(chain)
     );
     Ok(())
 }

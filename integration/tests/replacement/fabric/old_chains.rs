@@ -1,0 +1,128 @@
+//! Takeovers of chains that began without a data hash, or with type `solo` or `kafka`.
+
+use std::sync::Arc;
+
+use block_store::fabric_ledger::{FabricBlocks, FabricChainWriter};
+use bytes::Bytes;
+use fabric_proto::block::data_hash;
+use fabric_proto::common::{Block, BlockData, BlockHeader, ConfigEnvelope, Envelope, Payload};
+use fabric_proto::metadata::{block_metadata, metadata_value};
+use fabric_proto::orderer::ConsensusType;
+use frontend_shim::identity::local_msp::LocalMsp;
+use nix::sys::signal::Signal;
+use orderer_node::execution::signer::{BlockSigner, SignatureStyle};
+use prost::Message as _;
+
+use super::takeover::stock_chain;
+use crate::admin::join;
+use crate::orderers::{CHANNEL, Orderers};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_chain_whose_genesis_block_has_no_data_hash_comes_and_goes() {
+    let orderers = Orderers::prepare_with_spare_keys(1).await;
+    let mut chain = vec![Block::decode(orderers.genesis.clone()).unwrap()];
+    chain[0].header.as_mut().unwrap().data_hash.clear();
+    is_refused(&orderers, &chain, "make one more block first");
+    append(&orderers, &mut chain, 0, ordinary());
+    comes_and_goes(orderers, &chain, "Header.DataHash is different").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_chain_that_was_of_type_solo_and_kafka_comes_and_goes() {
+    let orderers = Orderers::prepare_with_spare_keys(1).await;
+    let mut chain = vec![Block::decode(orderers.genesis.clone()).unwrap()];
+    chain[0].data = Some(BlockData { data: vec![config(&orderers, 0, "solo")] });
+    chain[0].header.as_mut().unwrap().data_hash = data_hash(chain[0].entries()).to_vec().into();
+    append(&orderers, &mut chain, 0, ordinary());
+    append(&orderers, &mut chain, 2, config(&orderers, 1, "kafka"));
+    is_refused(&orderers, &chain, "migrate the channel to etcdraft");
+    append(&orderers, &mut chain, 3, config(&orderers, 2, "BFT"));
+    let mut relapse = chain.clone();
+    append(&orderers, &mut relapse, 4, config(&orderers, 3, "solo"));
+    is_refused(&orderers, &relapse, "block 4 in");
+    comes_and_goes(orderers, &chain, "join with its newest config block").await;
+}
+
+/// A takeover, a restart, a lost disk and an export.
+async fn comes_and_goes(mut orderers: Orderers, chain: &[Block], refusal_of_genesis: &str) {
+    orderers.genesis = chain[0].encode_to_vec().into();
+    (1..=4).for_each(|id| store(&orderers, id, chain));
+    orderers.command(1, &["rehearse"]).unwrap();
+    for id in 1..=4 {
+        orderers.start_again(id).await;
+    }
+    let mut sent = orderers.order(1, 1).await;
+    orderers.check_chain(&sent).await;
+    let newest_config = orderers.change(1, &["batch-size", "--max-messages", "2"]).await;
+    orderers.crash(2).await;
+    for id in 1..=4 {
+        orderers.wait_until_ready(id).await;
+    }
+
+    orderers.kill(4);
+    orderers.wipe(4);
+    orderers.start_again(4).await;
+    let refusal = join(orderers.admin(4), &orderers.genesis).await.text();
+    assert!(refusal.contains(refusal_of_genesis), "{refusal}");
+    assert_eq!(join(orderers.admin(4), &newest_config).await.status, 201);
+    sent.extend(orderers.order(1, 2).await);
+    orderers.check_chain(&sent).await;
+
+    orderers.stop(4, Signal::SIGTERM).await;
+    let to = orderers.file("export");
+    orderers.command(4, &["export", "--to", &to, "--abandon-waiting"]).unwrap();
+    let exported = FabricBlocks::open(format!("{to}/chains/{CHANNEL}").as_ref());
+    assert!(exported.map(Result::unwrap).take(chain.len()).eq(chain.iter().cloned()));
+}
+
+#[track_caller]
+fn is_refused(orderers: &Orderers, chain: &[Block], why: &str) {
+    store(orderers, 1, chain);
+    let said = orderers.command(1, &["rehearse"]).unwrap_err();
+    assert!(said.contains(why), "{said}");
+    std::fs::remove_dir_all(stock_chain(orderers, 1)).unwrap();
+}
+
+fn store(orderers: &Orderers, id: u16, chain: &[Block]) {
+    let (mut writer, _) = FabricChainWriter::resume(&stock_chain(orderers, id)).unwrap();
+    chain.iter().for_each(|block| writer.append(block).unwrap());
+    writer.finish().unwrap();
+}
+
+fn append(orderers: &Orderers, chain: &mut Vec<Block>, last_config: u64, entry: Bytes) {
+    let header = BlockHeader {
+        number: chain.len() as u64,
+        previous_hash: chain.last().unwrap().header.as_ref().unwrap().hash().to_vec().into(),
+        data_hash: data_hash([&entry]).to_vec().into(),
+    };
+    let sign = |id| {
+        let environment = orderers.environment(id);
+        let [dir, msp_id] = ["DIR", "ID"].map(|it| &environment[&format!("ORDERER_GENERAL_LOCALMSP{it}")]);
+        let signer = BlockSigner::new(Arc::new(LocalMsp::load(dir.as_ref(), msp_id).unwrap().identity().clone()));
+        signer.sign(SignatureStyle::Creator, &metadata_value(last_config, Bytes::new()), &header.der()).unwrap()
+    };
+    let metadata = Some(block_metadata(last_config, Bytes::new(), (1..=3).map(sign).collect()));
+    chain.push(Block { header: Some(header), data: Some(BlockData { data: vec![entry] }), metadata });
+}
+
+fn ordinary() -> Bytes {
+    Envelope { payload: Bytes::from_static(b"payload"), signature: Bytes::from_static(b"signature") }
+        .encode_to_vec()
+        .into()
+}
+
+/// The entry of the genesis block, with another sequence and consensus type.
+fn config(orderers: &Orderers, sequence: u64, kind: &str) -> Bytes {
+    let envelope = Envelope::decode(Block::decode(orderers.genesis.clone()).unwrap().entries()[0].clone()).unwrap();
+    let payload = Payload::decode(envelope.payload.clone()).unwrap();
+    let mut content = ConfigEnvelope::decode(payload.data.clone()).unwrap();
+    let config = content.config.as_mut().unwrap();
+    config.sequence = sequence;
+    let orderer = config.channel_group.as_mut().unwrap().groups.get_mut("Orderer").unwrap();
+    let value = &mut orderer.values.get_mut("ConsensusType").unwrap().value;
+    *value = ConsensusType { r#type: kind.to_owned(), ..ConsensusType::decode(value.clone()).unwrap() }
+        .encode_to_vec()
+        .into();
+    let payload = Payload { data: content.encode_to_vec().into(), ..payload };
+    Envelope { payload: payload.encode_to_vec().into(), ..envelope }.encode_to_vec().into()
+}
