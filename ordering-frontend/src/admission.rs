@@ -19,6 +19,7 @@ pub(crate) mod idemix;
 pub mod order;
 pub(crate) mod pool;
 pub(crate) mod submission;
+mod update_refusal;
 pub(crate) mod update_tracker;
 
 use std::sync::Arc;

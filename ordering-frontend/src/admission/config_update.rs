@@ -18,12 +18,9 @@ use blockcutter::limits::CONFIG_BLOCK_BYTES_MAX;
 use bytes::Bytes;
 use channel_life::Signers;
 use channel_life::guard::{self, Authors, Known};
-use fabric_channel::config_change::ChangeError;
 use fabric_channel::config_transaction::{EnvelopeSigner, wrap};
 use fabric_channel::filters::FilterReject;
-use fabric_channel::{
-    ChannelConfig, ConfigChange, ExpiryCheck, RaftMetadataError, bounds, consenter_set, filters, first_release,
-};
+use fabric_channel::{ChannelConfig, ConfigChange, ExpiryCheck, bounds, consenter_set, filters, first_release};
 use fabric_proto::Envelope;
 use fabric_proto::common::Status;
 use mod_smart::settings::GroupSettings;
@@ -31,6 +28,7 @@ use mod_smart::settings::GroupSettings;
 use crate::admission::Refusal;
 use crate::admission::authentication::Moment;
 use crate::admission::order::Order;
+use crate::admission::update_refusal::reject_change;
 use crate::channels::{Channel, ChannelLevel};
 
 /// An update that may be ordered.
@@ -171,30 +169,6 @@ fn check_wrapped(config: &ChannelConfig, wrapped: &Bytes, moment: Moment) -> Res
 
 fn too_costly(stage: &str, excess: bounds::Excess) -> Refusal {
     Refusal::new(Status::BadRequest, format!("{stage}{excess}"))
-}
-
-/// The beginning of Fabric's text shows at which stage an update failed.
-fn reject_change(config: &ChannelConfig, error: &ChangeError) -> Refusal {
-    let stage = match error {
-        ChangeError::Update(error) => format!("{}: ", error.step()),
-        ChangeError::Bundle(_) => "initializing channelconfig failed: ".to_owned(),
-        ChangeError::Resources(_) => "config update is not compatible: ".to_owned(),
-        ChangeError::Transition(_) => String::new(),
-        // Fabric v3 does not survive another type than BFT; these are the words of v2.5.
-        ChangeError::Maintenance(_) | ChangeError::RaftMetadata(RaftMetadataError::Type(_)) => {
-            let info = format!(
-                "config update for existing channel did not pass maintenance checks: \
-                 config transaction inspection failed: {error}"
-            );
-            return Refusal::new(Status::BadRequest, info);
-        }
-        ChangeError::RaftMetadata(_) => "consensus metadata update for channel config update is invalid: ".to_owned(),
-        // Fabric finds this out only when it hands the update on to be ordered.
-        ChangeError::Bft(error) => return Refusal::new(Status::ServiceUnavailable, error.to_string()),
-    };
-    let channel = config.channel_id();
-    let info = format!("error applying config update to existing channel '{channel}': {stage}{error}");
-    Refusal::new(Status::BadRequest, info)
 }
 
 fn submitter(config: &ChannelConfig, update: &Envelope) -> String {

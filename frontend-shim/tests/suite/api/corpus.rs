@@ -121,7 +121,7 @@ fn class(text: &str) -> String {
 }
 
 const SMARTBFT_DUPLICATE: &str = "failed to submit request: request already";
-const KNOWN: [&str; 18] = [
+const KNOWN: [&str; 19] = [
     "could not determine channel ID: header not set",
     "could not determine channel ID: channel header not set",
     "could not determine channel ID: error unmarshalling Payload: ",
@@ -139,5 +139,6 @@ const KNOWN: [&str; 18] = [
     "initializing channelconfig failed: ",
     "config update is not compatible: ",
     "consensus metadata update for channel config update is invalid: ",
+    "config transaction inspection failed: config update contain more then just the ConsensusType value",
     "config transaction inspection failed: ",
 ];
