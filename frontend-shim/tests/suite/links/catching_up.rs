@@ -41,11 +41,12 @@ async fn a_frontend_ten_thousand_blocks_behind_catches_up_while_the_nodes_go_on(
     let (missed, meanwhile) = (10_000, 500);
     let network = Network::new(&[7050, 7051, 7052, 7053]);
     let local = network.channel();
-    let (frontend, ends) = network.frontend(Bodies::Pushed);
     let blocks = network.chain(missed + meanwhile, BODY_BYTES);
     let ledger = Arc::clone(local.channel.ledger());
     let (decided, ahead) = (watch::Sender::new(missed + 1), AtomicU64::new(0));
     let pushes = signed(&network, &blocks);
+    // Only now: it gives up on a node that is slow to welcome it.
+    let (frontend, ends) = network.frontend(Bodies::Pushed);
     let chain = Arc::new(Chain { network, blocks, pushes, decided, ledger: Arc::clone(&ledger), ahead });
     for ((replica, end), node) in
         ends.into_iter().enumerate().zip([Node::WrongBodies, Node::Honest, Node::Honest, Node::Honest])
@@ -84,11 +85,12 @@ async fn a_silent_node_does_not_hold_up_a_frontend_that_catches_up() {
     let missed = 1000;
     let network = Network::new(&[7050, 7051, 7052, 7053]);
     let local = network.channel();
-    let (frontend, ends) = network.frontend(Bodies::Pushed);
     let blocks = network.chain(missed, BODY_BYTES);
     let ledger = Arc::clone(local.channel.ledger());
     let (decided, ahead) = (watch::Sender::new(missed + 1), AtomicU64::new(0));
     let pushes = signed(&network, &blocks);
+    // Only now: it gives up on a node that is slow to welcome it.
+    let (frontend, ends) = network.frontend(Bodies::Pushed);
     let chain = Arc::new(Chain { network, blocks, pushes, decided, ledger: Arc::clone(&ledger), ahead });
     for ((replica, end), node) in
         ends.into_iter().enumerate().zip([Node::Honest, Node::Honest, Node::Silent, Node::Honest])
