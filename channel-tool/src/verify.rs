@@ -51,6 +51,12 @@ pub(crate) fn run(arguments: &VerifyArgs, report: &mut Report) -> anyhow::Result
         }
     }
     describe(&chain, report);
+    if genesis.is_unhashed_genesis() {
+        line!(
+            report,
+            "WARNING: block 0 has no data hash, so no later block vouches for it: compare it with the copies of others"
+        );
+    }
     verdict
 }
 

@@ -53,7 +53,7 @@ impl Chain {
         let newest = block_at(connection, factory, Position::Newest).await?;
         let genesis = block_at(connection, factory, Position::Oldest).await?;
         let header = newest.header.context("the newest block has no header")?;
-        let cutting = ChannelConfig::from_block(&genesis).ok().map(|config| Cutting::of(&config));
+        let cutting = ChannelConfig::from_past_block(&genesis).ok().map(|config| Cutting::of(&config));
         Ok(Self { height: header.number + 1, tip: header.hash(), cutting })
     }
 }

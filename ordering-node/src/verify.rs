@@ -153,12 +153,15 @@ fn join_block(file: &Path, height: Option<u64>) -> anyhow::Result<String> {
     let block = Block::decode(&bytes[..]).unwrap_or_default();
     let is_whole = block.header.as_ref().is_some_and(|header| header.fits_trusted(block.entries()));
     ensure!(is_whole, "{} is damaged: copy it from a backup, or from a node that joined with it", file.display());
-    let number = block.header.map_or(0, |header| header.number);
+    let number = block.header.as_ref().map_or(0, |header| header.number);
     // A join with the genesis block stores that block at once.
     ensure!(
         number > 0 || height != Some(0),
         "the channel's ledger is gone: the node would have to fetch all blocks again"
     );
+    if block.is_unhashed_genesis() {
+        return Ok("not checked: it has no data hash, so compare it with the copies of others".to_owned());
+    }
     Ok(if height > Some(number) { "intact" } else { "intact; the ledger has not reached it" }.to_owned())
 }
 

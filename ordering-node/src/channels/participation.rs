@@ -22,6 +22,7 @@ use ordering_frontend::channels::Channels;
 use tokio_util::sync::CancellationToken;
 
 pub use self::channel_info::{BlockChoice, ChannelInfo, ChannelStatus, ConsensusRelation};
+pub(crate) use self::errors::JOIN_LATER;
 pub use self::errors::{FetchError, JoinError, RemoveError, UpdateError};
 pub use self::routes::router;
 use crate::operations::http_server::{HttpHandle, HttpLimits, HttpServer, HttpServerError, HttpTls};

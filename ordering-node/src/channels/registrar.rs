@@ -58,7 +58,7 @@ pub(crate) use self::serving::Service;
 use self::sources::Puller;
 pub(crate) use self::start::FrontendSetup;
 use self::store::JoinStore;
-use crate::channels::participation::{ChannelInfo, ConsensusRelation, JoinError, RemoveError};
+use crate::channels::participation::{ChannelInfo, ConsensusRelation, JOIN_LATER, JoinError, RemoveError};
 use crate::config::GroupLife;
 use crate::execution::joined::JoinedChannel;
 
@@ -230,8 +230,7 @@ impl Registrar {
     async fn join_in_turn(&self, block: Bytes) -> Result<ChannelInfo, JoinError> {
         let inner = &self.0;
         let join = JoinBlock::decode(block).map_err(JoinError::Refused)?;
-        check_type(&join.config, "if the channel has one of them now, join with its newest config block")
-            .map_err(JoinError::Refused)?;
+        check_type(&join.config, JOIN_LATER).map_err(JoinError::Refused)?;
         let id = join.config.channel_id().clone();
         let refused = |refusal| match refusal {
             Refusal::Removing => JoinError::PendingRemoval,

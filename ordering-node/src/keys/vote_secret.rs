@@ -116,7 +116,7 @@ impl<'a> VoteSecret<'a> {
         ensure!(
             read(&self.record)?.is_none_or(|before| before == VoteKey::from_secret(secret.value).public().0),
             "this node has had another vote secret according to {}, and the other members would exclude it for a \
-             second one; use the same token and restore {}, or replace the enrolment key",
+             second one; use the same token and restore {}, or replace the enrolment key. If that record is damaged, restore it",
             self.record.display(),
             self.homes()
         );

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use block_store::fabric_ledger::{FabricBlocks, FabricChainWriter};
 use bytes::Bytes;
+use fabric_channel::ChannelConfig;
 use fabric_proto::block::data_hash;
 use fabric_proto::common::{Block, BlockData, BlockHeader, ConfigEnvelope, Envelope, Payload};
 use fabric_proto::metadata::{block_metadata, metadata_value};
@@ -58,6 +59,10 @@ async fn comes_and_goes(mut orderers: Orderers, chain: &[Block], refusal_of_gene
     for id in 1..=4 {
         orderers.wait_until_ready(id).await;
     }
+
+    let joined = orderers.data(3).join(format!("joined/{CHANNEL}.block"));
+    let kept = Block::decode(&std::fs::read(joined).unwrap()[..]).unwrap();
+    ChannelConfig::from_block(&kept).expect("a backup of the join block names consenters");
 
     orderers.kill(4);
     orderers.wipe(4);

@@ -73,3 +73,6 @@ pub enum FetchError {
     #[error("{0}")]
     Unreadable(String),
 }
+
+/// The remedy for a join block of a consensus type that is not supported.
+pub(crate) const JOIN_LATER: &str = "if the channel has one of them now, join with its newest config block";

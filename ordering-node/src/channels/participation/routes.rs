@@ -12,15 +12,15 @@ use axum::http::{HeaderMap, Method, Request, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::any;
 use bytes::Bytes;
-use fabric_channel::{ChannelConfig, join_block};
+use fabric_channel::{ChannelConfig, ConfigError, join_block};
 use fabric_proto::common::{Block, Envelope};
 use fabric_proto::{ChannelId, ChannelIdError};
 use prost::Message as _;
 
 use super::channel_info::{BlockChoiceError, ChannelStatus};
 use super::{
-    BlockChoice, FetchError, JoinBlock, JoinError, ParticipationSettings, Registrar, RemoveError, UpdateError, answer,
-    audit, form, update_envelope,
+    BlockChoice, FetchError, JOIN_LATER, JoinBlock, JoinError, ParticipationSettings, Registrar, RemoveError,
+    UpdateError, answer, audit, form, update_envelope,
 };
 
 /// The API as a router: every path, and 404 for all others.
@@ -132,7 +132,10 @@ impl Api {
         let block = Block::decode(bytes.clone())
             .map_err(|error| bad(format!("cannot unmarshal file part config-block into a block: {error}")))?;
         let bundle = join_block::read(&block).map_err(|error| bad(format!("invalid join block: {error}")))?;
-        let config = ChannelConfig::from_bundle(bundle).map_err(|error| bad(format!("cannot join: {error}")))?;
+        let config = ChannelConfig::from_bundle(bundle).map_err(|error| match error {
+            ConfigError::UnknownConsensusType(_) => bad(format!("cannot join: {error}; {JOIN_LATER}")),
+            _ => bad(format!("cannot join: {error}")),
+        })?;
         audit::note_join(&head.extensions, config.channel_id().as_str(), block.header.as_ref());
         let number = block.header.map_or(0, |header| header.number);
         let channel = config.channel_id().clone();

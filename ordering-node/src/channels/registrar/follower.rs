@@ -321,7 +321,7 @@ impl Follower {
         let config = &self.join.config;
         let verified = if number == 0 && block.is_unhashed_genesis() {
             let refused = |why| PullEnd::Refused { number, why };
-            if !is_confirmed(&block, config, &self.puller.sources(config)).await {
+            if !is_confirmed(&block, config, &self.puller.witnesses(config)).await {
                 return Err(refused("it has no data hash, and too few orderers confirm its data".to_owned()));
             }
             position.verify_trusted(config.channel_id(), &block).map_err(refused)?

@@ -68,6 +68,11 @@ impl Puller {
         Self { detours: Some(Arc::new(detours)), ..self }
     }
 
+    /// The sources, and the consenters at their own addresses: the endpoints may stand for too few of them.
+    pub(super) fn witnesses(&self, config: &ChannelConfig) -> Vec<Source> {
+        Self { detours: Some(self.detours.clone().unwrap_or_default()), ..self.clone() }.sources(config)
+    }
+
     /// Every address that a configuration names, with the TLS authorities of the organisation behind it.
     pub(super) fn sources(&self, config: &ChannelConfig) -> Vec<Source> {
         let mut sources = Vec::new();

@@ -14,6 +14,7 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
+use block_store::consenter_history::config_of;
 use block_store::ledger::Tip;
 use bytes::Bytes;
 use channel_life::notes::Mark;
@@ -53,7 +54,7 @@ impl Inner {
             };
             match taken {
                 Ok(_) if is_joined => {}
-                Ok(genesis) => joins.joined.push((id, genesis)),
+                Ok(join) => joins.joined.push((id, join)),
                 Err(error) => {
                     tracing::error!(channel = %id, from = %dir.display(), error = format!("{error:#}"),
                         "the channel of the orderer that was here before cannot be taken over");
@@ -80,7 +81,7 @@ impl Inner {
         Ok(join.encoded)
     }
 
-    /// Brings the chain in this folder into our ledger, and gives its first block.
+    /// Brings the chain in this folder into our ledger, and gives the join block.
     fn import(&self, id: &ChannelId, dir: &Path) -> anyhow::Result<Bytes> {
         let (began, genesis) = (Instant::now(), stock::genesis(dir)?);
         if let Err(error) = stock::adopt_copy(&stock::copy_dir(&self.data_dir, id), dir, &self.ledger_dir(id)) {
@@ -92,11 +93,16 @@ impl Inner {
             "taking over the chain of the orderer that was here before: its blocks are verified and copied");
         let chain =
             stock::copy(id, dir, &ledger, |height| tracing::info!(channel = %id, height, "taking over the chain"))?;
+        // A node that is restored from its join block alone needs consenters in it.
+        let join = match config_of(&ledger, 0)?.legacy_type() {
+            Some(_) => ledger.read(chain.config_block())?.context("the ledger lacks its config block")?.encoded(),
+            None => genesis,
+        };
         self.store.mark(id, Mark::Asking(chain.next() - 1))?;
-        self.store.keep(id, &genesis)?;
+        self.store.keep(id, &join)?;
         tracing::info!(channel = %id, height = chain.next(), seconds = began.elapsed().as_secs(),
             "took over the chain; the files that it came from are left as they are");
-        Ok(genesis)
+        Ok(join)
     }
 
     /// Notes that the channel has gone on behind what was taken over.

@@ -126,9 +126,8 @@ impl StoppedNode {
         let mut verified = VerifiedChain::below(ledger, ledger.certified_height())?;
         while verified.next() <= newest {
             let number = verified.next();
-            let block = origin.block(number, newest).await?;
+            let block = vouched_for(chain, origin.block(number, newest).await?)?;
             check_link(&verified, &block)?;
-            check_genesis(chain, &block)?;
             let block =
                 verified.verify_trusted(chain.id(), &block).map_err(|why| anyhow::anyhow!("block {number}: {why}"))?;
             let own = ledger.read(number)?.map(|own| own.header.hash());
@@ -158,9 +157,7 @@ impl StoppedNode {
         );
         let mut kept = KeptBlocks::below(first);
         while let Some(number) = kept.wanted() {
-            let block = origin.block(number, number).await?;
-            check_genesis(chain, &block)?;
-            kept.push(block)?;
+            kept.push(vouched_for(chain, origin.block(number, number).await?)?)?;
         }
         let start = kept.verify(chain.id(), Tip { number: chain.join.number, header_hash: chain.join.header_hash })?;
         Ok(to.begin_after(&start.blocks, &statement::sign(Some(self.identity()), chain.id(), start.last)?)?)
@@ -179,14 +176,16 @@ pub(super) fn check_anchor(chain: &Chain) -> anyhow::Result<()> {
 }
 
 /// Only our own copy vouches for a genesis block without a data hash.
-fn check_genesis(chain: &Chain, theirs: &Block) -> anyhow::Result<()> {
+pub(super) fn vouched_for(chain: &Chain, theirs: Block) -> anyhow::Result<Block> {
     if !theirs.is_unhashed_genesis() {
-        return Ok(());
+        return Ok(theirs);
     }
-    let ours =
-        chain.ledger.read(0)?.with_context(|| format!("block 0 has no data hash: {}", how_to_give_genesis(chain)))?;
+    let ours = chain
+        .ledger
+        .read_if_intact(0)?
+        .with_context(|| format!("block 0 has no data hash: {}", how_to_give_genesis(chain)))?;
     ensure!(Block::decode(ours.encoded())?.data == theirs.data, "it has another genesis block");
-    Ok(())
+    Ok(theirs)
 }
 
 fn how_to_give_genesis(chain: &Chain) -> String {

@@ -10,6 +10,7 @@ use prost::Message as _;
 
 use super::StoppedNode;
 use super::chain::Chain;
+use super::copying::vouched_for;
 use super::origins::BlockReader;
 use crate::channels::registrar::ledgers::kept_blocks::KeptBlocks;
 use crate::channels::registrar::ledgers::repair::{ends_of, verify};
@@ -39,7 +40,7 @@ impl StoppedNode {
             kept.push(match chain.ledger.read_if_intact(number)? {
                 Some(own) => Block::decode(own.encoded())?,
                 None if number == 0 && chain.join.number == 0 => Block::decode(chain.join.encoded.clone())?,
-                None => origin.block(number, number).await?,
+                None => vouched_for(chain, origin.block(number, number).await?)?,
             })?;
         }
         let start = kept.verify(chain.id(), Tip { number: chain.join.number, header_hash: chain.join.header_hash })?;
