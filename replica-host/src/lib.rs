@@ -27,8 +27,6 @@ pub mod session_number;
 pub mod settings;
 pub mod stages;
 #[cfg(test)]
-mod test_clock;
-#[cfg(test)]
 mod test_keys;
 pub mod tls;
 pub mod work_pool;

@@ -7,3 +7,5 @@ pub mod listener;
 pub mod outbox;
 #[doc(hidden)]
 pub mod tcp;
+#[cfg(test)]
+pub(crate) mod test_clock;

@@ -16,7 +16,7 @@ use crate::keys::VoteKey;
 use crate::keys::frontend::Credential;
 use crate::keys::frontend::FrontendKey;
 use crate::net::framing::{FIRST_NOTICE, encode_frame};
-use crate::test_clock::HeldClock;
+use crate::net::test_clock::HeldClock;
 use crate::test_keys::certificate;
 
 fn numbered(number: u32, bytes: usize) -> Bytes {

@@ -24,7 +24,7 @@ async fn a_chain_whose_genesis_block_has_no_data_hash_comes_and_goes() {
     let mut chain = vec![Block::decode(orderers.genesis.clone()).unwrap()];
     chain[0].header.as_mut().unwrap().data_hash.clear();
     is_refused(&orderers, &chain, "make one more block first");
-    append(&orderers, &mut chain, 0, ordinary());
+    append(&orderers, &mut chain, 0, orderers.user.transaction_of_size(10));
     comes_and_goes(orderers, &chain, "Header.DataHash is different").await;
 }
 
@@ -34,7 +34,7 @@ async fn a_chain_that_was_of_type_solo_and_kafka_comes_and_goes() {
     let mut chain = vec![Block::decode(orderers.genesis.clone()).unwrap()];
     chain[0].data = Some(BlockData { data: vec![config(&orderers, 0, "solo")] });
     chain[0].header.as_mut().unwrap().data_hash = data_hash(chain[0].entries()).to_vec().into();
-    append(&orderers, &mut chain, 0, ordinary());
+    append(&orderers, &mut chain, 0, orderers.user.transaction_of_size(10));
     append(&orderers, &mut chain, 2, config(&orderers, 1, "kafka"));
     is_refused(&orderers, &chain, "migrate the channel to etcdraft");
     append(&orderers, &mut chain, 3, config(&orderers, 2, "BFT"));
@@ -108,12 +108,6 @@ fn append(orderers: &Orderers, chain: &mut Vec<Block>, last_config: u64, entry: 
     };
     let metadata = Some(block_metadata(last_config, Bytes::new(), (1..=3).map(sign).collect()));
     chain.push(Block { header: Some(header), data: Some(BlockData { data: vec![entry] }), metadata });
-}
-
-fn ordinary() -> Bytes {
-    Envelope { payload: Bytes::from_static(b"payload"), signature: Bytes::from_static(b"signature") }
-        .encode_to_vec()
-        .into()
 }
 
 /// The entry of the genesis block, with another sequence and consensus type.

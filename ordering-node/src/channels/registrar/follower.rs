@@ -28,7 +28,6 @@ use tokio::time::{Instant, timeout};
 pub(super) use self::on_demand::Certificates;
 use super::Inner;
 use super::join_block::{JoinBlock, OurKeys, group_of};
-use super::ledgers::late_start::is_confirmed;
 use super::sources::{OpenError, Puller, Source};
 use crate::client::{ClientError, Content, Position, Seek};
 use crate::operations::disk_space::is_full;
@@ -321,7 +320,7 @@ impl Follower {
         let config = &self.join.config;
         let verified = if number == 0 && block.is_unhashed_genesis() {
             let refused = |why| PullEnd::Refused { number, why };
-            if !is_confirmed(&block, config, &self.puller.witnesses(config)).await {
+            if !self.puller.confirms_genesis(config, &block).await {
                 return Err(refused("it has no data hash, and too few orderers confirm its data".to_owned()));
             }
             position.verify_trusted(config.channel_id(), &block).map_err(refused)?

@@ -5,7 +5,7 @@ mod certificates;
 mod folder_locks;
 mod join_copy;
 pub(super) mod kept_blocks;
-pub(super) mod late_start;
+mod late_start;
 mod pruning;
 pub(super) mod repair;
 pub(super) mod statement;

@@ -1,16 +1,20 @@
 //! The orderers that a channel's configuration names, as Deliver sources of blocks.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use fabric_channel::{ChannelConfig, Consenter};
+use fabric_proto::common::Block;
+use frontend_client::late_start::Witnesses;
+use futures::future::join_all;
 use ordering_frontend::identity::signing::SigningIdentity;
 use replica_host::tls::identity::TlsIdentity;
 use rustls_pki_types::CertificateDer;
 use tokio::time::timeout;
 
+use super::join_block::group_of;
 use crate::client::{ClientError, DeliverClient, Endpoint, EnvelopeFactory, Seek, Server};
 
 /// Who this node is towards the orderers that it pulls blocks from.
@@ -68,9 +72,14 @@ impl Puller {
         Self { detours: Some(Arc::new(detours)), ..self }
     }
 
-    /// The sources, and the consenters at their own addresses: the endpoints may stand for too few of them.
-    pub(super) fn witnesses(&self, config: &ChannelConfig) -> Vec<Source> {
-        Self { detours: Some(self.detours.clone().unwrap_or_default()), ..self.clone() }.sources(config)
+    /// Does a correct orderer have this block 0? For one whose data no hash covers.
+    pub(super) async fn confirms_genesis(&self, config: &ChannelConfig, genesis: &Block) -> bool {
+        // The endpoints alone may stand for too few consenters.
+        let sources = Self { detours: Some(self.detours.clone().unwrap_or_default()), ..self.clone() }.sources(config);
+        let answers = join_all(sources.iter().map(|source| source.has_genesis(genesis))).await;
+        let agreeing = sources.iter().zip(answers).filter(|(_, answer)| matches!(answer, Ok(true)));
+        let agreeing: BTreeSet<_> = agreeing.map(|(source, _)| source.name()).collect();
+        witnesses(config).is_ok_and(|witnesses| witnesses.include_correct(agreeing))
     }
 
     /// Every address that a configuration names, with the TLS authorities of the organisation behind it.
@@ -150,6 +159,11 @@ impl Source {
         Err(OpenError::Failed(errors.join(&format!("; {FALLBACK}: "))))
     }
 
+    async fn has_genesis(&self, genesis: &Block) -> anyhow::Result<bool> {
+        let mut blocks = self.open(Seek::range(0, 0), GENESIS_TIMEOUT).await?;
+        Ok(timeout(GENESIS_TIMEOUT, blocks.next()).await??.is_some_and(|theirs| theirs.data == genesis.data))
+    }
+
     fn log_fallback(&self, errors: &[String]) {
         if let Some(error) = errors.first()
             && !self.has_fallen_back.swap(true, Ordering::Relaxed)
@@ -159,6 +173,21 @@ impl Source {
         }
     }
 }
+
+/// Which consenters stand behind which sources.
+pub(super) fn witnesses(config: &ChannelConfig) -> anyhow::Result<Witnesses> {
+    let group = group_of(config).map_err(anyhow::Error::msg)?;
+    let consenters = group.consenters().iter().map(|it| (it.host.clone(), it.msp_id.clone())).collect();
+    let mut addresses = Vec::new();
+    for organization in config.orderer_organizations().values() {
+        addresses.extend(organization.endpoints.iter().map(|it| (it.clone(), Some(organization.msp_id.clone()))));
+    }
+    addresses.extend(config.orderer_addresses().iter().map(|it| (it.clone(), None)));
+    addresses.extend(group.consenters().iter().map(|it| (it.address(), it.msp_id.clone())));
+    Ok(Witnesses::new(group.view().clone(), consenters, addresses))
+}
+
+const GENESIS_TIMEOUT: Duration = Duration::from_secs(10);
 
 const FALLBACK: &str = "as General.TLS is set up (in the clear if it is off, and at a frontend)";
 

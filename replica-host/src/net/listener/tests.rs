@@ -12,7 +12,7 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 use super::*;
-use crate::test_clock::HeldClock;
+use crate::net::test_clock::HeldClock;
 use crate::test_keys::certificate;
 use crate::tls::identity::TlsIdentity;
 use crate::tls::{ALPN_FRONTEND, ALPN_GRPC, ALPN_MESH, ClientAuth, ServerTrust, Spki, TlsError};

@@ -3,7 +3,7 @@
 //! It asks the channel's orderers over Deliver, whether this node orders or follows the channel.
 //! [`LateStart`] decides what follows from the answers (docs/internals/pruning.md#a-late-start).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -16,8 +16,7 @@ use channel_life::life::Scope;
 use channel_life::pruning::Lack;
 use fabric_channel::ChannelConfig;
 use fabric_proto::ChannelId;
-use fabric_proto::common::Block;
-use frontend_client::late_start::{LateStart, Witnesses};
+use frontend_client::late_start::LateStart;
 use futures::future::join_all;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout};
@@ -27,7 +26,7 @@ use super::{Change, archive, statement};
 use crate::channels::registrar::follower::newest_of;
 use crate::channels::registrar::join_block::{JoinBlock, group_of};
 use crate::channels::registrar::move_detection::the_one;
-use crate::channels::registrar::sources::Source;
+use crate::channels::registrar::sources::{Source, witnesses};
 use crate::channels::registrar::{Entry, Inner};
 use crate::client::{Content, Position, Seek};
 
@@ -198,18 +197,6 @@ impl Inner {
     }
 }
 
-pub(super) fn witnesses(config: &ChannelConfig) -> anyhow::Result<Witnesses> {
-    let group = group_of(config).map_err(anyhow::Error::msg)?;
-    let consenters = group.consenters().iter().map(|it| (it.host.clone(), it.msp_id.clone())).collect();
-    let mut addresses = Vec::new();
-    for organization in config.orderer_organizations().values() {
-        addresses.extend(organization.endpoints.iter().map(|it| (it.clone(), Some(organization.msp_id.clone()))));
-    }
-    addresses.extend(config.orderer_addresses().iter().map(|it| (it.clone(), None)));
-    addresses.extend(group.consenters().iter().map(|it| (it.address(), it.msp_id.clone())));
-    Ok(Witnesses::new(group.view().clone(), consenters, addresses))
-}
-
 /// The block from which a source has an unbroken chain.
 pub(super) async fn first_of(source: &Source) -> anyhow::Result<u64> {
     let seek = Seek { from: Position::Oldest, to: Position::Newest, content: Content::HeadersWithSignatures };
@@ -249,22 +236,6 @@ pub(super) async fn confirm(source: &Source, start: &Start) -> anyhow::Result<()
         ensure!(start.agrees_with(tip, &the_one(&mut blocks).await?), "it has another block {}", tip.number);
     }
     Ok(())
-}
-
-/// Does a correct orderer have this block 0? For one whose data no hash covers.
-pub(in crate::channels::registrar) async fn is_confirmed(
-    genesis: &Block,
-    config: &ChannelConfig,
-    sources: &[Source],
-) -> bool {
-    let answers = join_all(sources.iter().map(|source| has_genesis(source, genesis))).await;
-    let agreeing = sources.iter().zip(answers).filter(|(_, answer)| matches!(answer, Ok(true)));
-    let agreeing: BTreeSet<_> = agreeing.map(|(source, _)| source.name()).collect();
-    witnesses(config).is_ok_and(|witnesses| witnesses.include_correct(agreeing))
-}
-
-async fn has_genesis(source: &Source, genesis: &Block) -> anyhow::Result<bool> {
-    Ok(the_one(&mut source.open(Seek::range(0, 0), ANSWER_TIMEOUT).await?).await?.data == genesis.data)
 }
 
 /// Bounds the memory for unverified blocks, however many channels wait.

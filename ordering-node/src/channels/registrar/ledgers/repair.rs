@@ -25,11 +25,11 @@ use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
 use super::kept_blocks::KeptBlocks;
-use super::late_start::{ANSWER_TIMEOUT, FETCH_TIMEOUT, confirm, first_of, witnesses};
+use super::late_start::{ANSWER_TIMEOUT, FETCH_TIMEOUT, confirm, first_of};
 use super::{Change, statement};
 use crate::channels::registrar::join_block::JoinBlock;
 use crate::channels::registrar::move_detection::the_one;
-use crate::channels::registrar::sources::Source;
+use crate::channels::registrar::sources::{Source, witnesses};
 use crate::channels::registrar::{Entry, Inner, Registrar};
 use crate::client::{Content, Seek};
 
