@@ -49,3 +49,16 @@ impl Handshakes {
 const HANDSHAKES_MAX: usize = 1_000;
 /// How long a handshake is safe from being aborted.
 const FAIR_TIME: Duration = Duration::from_secs(1);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn silent_clients_give_way_after_a_fair_time() {
+        let (mut handshakes, since) = (Handshakes::default(), Instant::now());
+        (0..HANDSHAKES_MAX).for_each(|_| handshakes.begin(std::future::pending()));
+        assert!(tokio::time::timeout(2 * FAIR_TIME, handshakes.wait_for_room()).await.is_ok());
+        assert!(since.elapsed() >= FAIR_TIME);
+    }
+}

@@ -1,8 +1,10 @@
 //! Takeovers of chains that began without a data hash, or with type `solo` or `kafka`.
 
+use std::fs;
 use std::sync::Arc;
 
 use block_store::fabric_ledger::{FabricBlocks, FabricChainWriter};
+use block_store::ledger::Ledger;
 use bytes::Bytes;
 use fabric_channel::ChannelConfig;
 use fabric_proto::block::data_hash;
@@ -25,7 +27,21 @@ async fn a_chain_whose_genesis_block_has_no_data_hash_comes_and_goes() {
     chain[0].header.as_mut().unwrap().data_hash.clear();
     is_refused(&orderers, &chain, "make one more block first");
     append(&orderers, &mut chain, 0, orderers.user.transaction_of_size(10));
-    comes_and_goes(orderers, &chain, "Header.DataHash is different").await;
+    let orderers = comes_and_goes(orderers, &chain, "Header.DataHash is different").await;
+    a_recovery_takes_block_0_from_no_single_source(&orderers, &chain[0]);
+}
+
+/// At node 4, which is stopped, and has joined with a later block.
+fn a_recovery_takes_block_0_from_no_single_source(orderers: &Orderers, genesis: &Block) {
+    let dir = orderers.data(4).join("ledger").join(CHANNEL);
+    fs::remove_file(orderers.data(4).join("exported")).unwrap();
+    Ledger::open(&dir).unwrap().prune(3, b"{}").unwrap();
+    let (mut kept, entry) = (fs::read(dir.join("pruned")).unwrap(), &genesis.entries()[0]);
+    let at = kept.windows(entry.len()).position(|bytes| bytes == entry).unwrap() + entry.len() / 2;
+    kept[at..at + 8].iter_mut().for_each(|byte| *byte = !*byte);
+    fs::write(dir.join("pruned"), kept).unwrap();
+    let said = orderers.command(4, &["recover", "gather", "--folder", &orderers.file("recovery")]).unwrap_err();
+    assert!(said.contains("block 0 has no data hash"), "{said}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -45,7 +61,7 @@ async fn a_chain_that_was_of_type_solo_and_kafka_comes_and_goes() {
 }
 
 /// A takeover, a restart, a lost disk and an export.
-async fn comes_and_goes(mut orderers: Orderers, chain: &[Block], refusal_of_genesis: &str) {
+async fn comes_and_goes(mut orderers: Orderers, chain: &[Block], refusal_of_genesis: &str) -> Orderers {
     orderers.genesis = chain[0].encode_to_vec().into();
     (1..=4).for_each(|id| store(&orderers, id, chain));
     orderers.command(1, &["rehearse"]).unwrap();
@@ -61,7 +77,7 @@ async fn comes_and_goes(mut orderers: Orderers, chain: &[Block], refusal_of_gene
     }
 
     let joined = orderers.data(3).join(format!("joined/{CHANNEL}.block"));
-    let kept = Block::decode(&std::fs::read(joined).unwrap()[..]).unwrap();
+    let kept = Block::decode(&fs::read(joined).unwrap()[..]).unwrap();
     ChannelConfig::from_block(&kept).expect("a backup of the join block names consenters");
 
     orderers.kill(4);
@@ -78,6 +94,7 @@ async fn comes_and_goes(mut orderers: Orderers, chain: &[Block], refusal_of_gene
     orderers.command(4, &["export", "--to", &to, "--abandon-waiting"]).unwrap();
     let exported = FabricBlocks::open(format!("{to}/chains/{CHANNEL}").as_ref());
     assert!(exported.map(Result::unwrap).take(chain.len()).eq(chain.iter().cloned()));
+    orderers
 }
 
 #[track_caller]
@@ -85,7 +102,7 @@ fn is_refused(orderers: &Orderers, chain: &[Block], why: &str) {
     store(orderers, 1, chain);
     let said = orderers.command(1, &["rehearse"]).unwrap_err();
     assert!(said.contains(why), "{said}");
-    std::fs::remove_dir_all(stock_chain(orderers, 1)).unwrap();
+    fs::remove_dir_all(stock_chain(orderers, 1)).unwrap();
 }
 
 fn store(orderers: &Orderers, id: u16, chain: &[Block]) {
