@@ -36,10 +36,14 @@ fn a_recovery_takes_block_0_from_no_single_source(orderers: &Orderers, genesis: 
     let dir = orderers.data(4).join("ledger").join(CHANNEL);
     fs::remove_file(orderers.data(4).join("exported")).unwrap();
     Ledger::open(&dir).unwrap().prune(3, b"{}").unwrap();
-    let (mut kept, entry) = (fs::read(dir.join("pruned")).unwrap(), &genesis.entries()[0]);
-    let at = kept.windows(entry.len()).position(|bytes| bytes == entry).unwrap() + entry.len() / 2;
-    kept[at..at + 8].iter_mut().for_each(|byte| *byte = !*byte);
-    fs::write(dir.join("pruned"), kept).unwrap();
+    // The segment of the first block may still have a copy.
+    for file in fs::read_dir(&dir).unwrap().map(|file| file.unwrap().path()).filter(|file| file.is_file()) {
+        let (mut bytes, entry) = (fs::read(&file).unwrap(), &genesis.entries()[0]);
+        if let Some(at) = bytes.windows(entry.len()).position(|bytes| bytes == entry) {
+            bytes[at + entry.len() / 2..][..8].iter_mut().for_each(|byte| *byte = !*byte);
+            fs::write(file, bytes).unwrap();
+        }
+    }
     let said = orderers.command(4, &["recover", "gather", "--folder", &orderers.file("recovery")]).unwrap_err();
     assert!(said.contains("block 0 has no data hash"), "{said}");
 }
