@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use block_store::ledger::Ledger;
 use bytes::Bytes;
 use fabric_proto::block::{data_hash, is_config};
 use fabric_proto::common::Block;
-use integration::site::wait_until;
+use integration::site::{PATIENCE, wait_until};
 use prost::Message as _;
 
 use super::plan::{Oddity, Step, With};
@@ -95,7 +95,13 @@ impl Life {
     }
 
     pub(super) async fn join(&self, id: u16, block: &[u8]) {
-        let answer = join(self.orderers.admin(id), block).await;
+        let (since, mut answer) = (Instant::now(), join(self.orderers.admin(id), block).await);
+        // Until it votes again, a node without its disk needs the word of all three others, and a withholder gives none.
+        let may_wait = || matches!(self.plan.oddity, Oddity::Withholds(_)) && since.elapsed() < 3 * PATIENCE;
+        while answer.text().contains("Try again once the others run and vote") && may_wait() {
+            tokio::time::sleep(Duration::from_millis(500)).await;
+            answer = join(self.orderers.admin(id), block).await;
+        }
         assert_eq!(answer.status, 201, "orderer {id}: {}", answer.text());
     }
 
