@@ -104,7 +104,9 @@ async fn fifty_readers_that_stop_cost_a_block_each_and_harm_nobody() {
     .await;
     let report = server.counters.report();
     assert_eq!(report.blocks_sent, 2 * STUCK as u64 + BLOCKS, "one block for each that stopped");
-    assert!(report.deliver_bytes_in_flight >= ((STUCK * BLOCK_BYTES) - STUCK * DELIVER_BYTES_IN_FLIGHT) as u64);
+    // Each holds only a piece of its block while other tests fill the memory that the process has for blocks.
+    let least = (STUCK * DELIVER_BYTES_IN_FLIGHT / 2) as u64;
+    until("what they hold is counted", || server.counters.report().deliver_bytes_in_flight >= least).await;
     for (number, reader, valve) in &mut stuck {
         valve.open();
         assert_eq!(reader.rest(PATIENCE).await, ((*number..BLOCKS).collect(), Said::Status(Status::Success)));
