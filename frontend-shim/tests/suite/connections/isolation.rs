@@ -97,7 +97,7 @@ async fn short_envelopes_do_not_wait_behind_long_ones() {
     let shut = gate.write().unwrap();
     let limits = BatchSize { max_message_count: 1, absolute_max_bytes: 99 << 20, preferred_max_bytes: 1 << 20 };
     change_orderer_value(&server.channel, "BatchSize", &limits);
-    let (busy, client) = (client_at(&server, "10.0.0.1:1"), client_at(&server, "10.0.0.2:1"));
+    let busy = client_at(&server, "10.0.0.1:1");
     // They are more than there is room for, and an unauthorised connection may not wait.
     assert_eq!(answer(&mut open(&busy, vec![normal(100)]).await).await, Status::Success);
     let long = slow_garbage(33 * MIB, 0);
@@ -107,6 +107,8 @@ async fn short_envelopes_do_not_wait_behind_long_ones() {
         calls.messages_received == 5 && is_reached.load(Ordering::SeqCst)
     })
     .await;
+    // Only now: a connection that stays silent is closed.
+    let client = client_at(&server, "10.0.0.2:1");
     assert_eq!(answer(&mut open(&client, vec![normal(100)]).await).await, Status::Success);
     drop(shut);
     for stream in &mut streams {

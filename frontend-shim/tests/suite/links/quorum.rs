@@ -34,9 +34,14 @@ async fn a_channel_of_type_etcdraft_is_out_of_service_only_while_too_few_nodes_a
         (&[Beats, Beats, Falls, Falls], Some(4), (true, true)),
     ];
     let networks = table.map(|(manners, ..)| Network::new(&PORTS[..manners.len()]).on_etcdraft());
+    // Before any frontend runs: opening a ledger waits for the disk.
+    let locals = networks.each_ref().map(Network::channel);
     let of_bft = Case::start(&Network::new(&PORTS), &[Gone; 4], Some(1)).await;
-    let starts =
-        networks.iter().zip(table).map(|(network, (manners, linked, _))| Case::start(network, manners, linked));
+    let starts = networks
+        .iter()
+        .zip(locals)
+        .zip(table)
+        .map(|((network, local), (manners, linked, _))| Case::over(network, local, manners, linked));
     let since = Instant::now();
     let mut cases = futures::future::join_all(starts).await;
     eventually("an outage begins", || cases.iter().any(|case| case.outages() != (false, false))).await;
@@ -99,11 +104,15 @@ struct Case {
 
 impl Case {
     async fn start(network: &Network, manners: &[Manner], linked: Option<u16>) -> Self {
+        Self::over(network, network.channel(), manners, linked).await
+    }
+
+    async fn over(network: &Network, local: LocalChannel, manners: &[Manner], linked: Option<u16>) -> Self {
         let (frontend, nodes) = network.welcomed(Bodies::Pushed).await;
         if let Some(count) = linked {
             frontend.follow_links(move || (0..count).map(ReplicaId).collect());
         }
-        let (local, mut silent) = (network.channel(), Vec::new());
+        let mut silent = Vec::new();
         frontend.add_channel(local.channel.clone()).unwrap();
         frontend.is_taking(&channel_id()).await;
         for (mut node, manner) in nodes.into_iter().zip(manners) {
