@@ -12,6 +12,17 @@ use super::descriptors;
 
 /// Listens, and returns the address with its real port. `0.0.0.0` includes IPv6 where the machine has that.
 pub async fn listen(address: SocketAddr) -> io::Result<(TcpListener, SocketAddr)> {
+    // A process that was just killed keeps its ports until its last thread has ended.
+    for _ in 0..BIND_RETRIES {
+        match bind(address).await {
+            Err(error) if error.kind() == io::ErrorKind::AddrInUse => tokio::time::sleep(BIND_PAUSE).await,
+            outcome => return outcome,
+        }
+    }
+    bind(address).await
+}
+
+async fn bind(address: SocketAddr) -> io::Result<(TcpListener, SocketAddr)> {
     let listener = match (address.ip() == Ipv4Addr::UNSPECIFIED).then(|| dual_stack(address.port())) {
         Some(Ok(listener)) => listener,
         _ => TcpListener::bind(address).await?,
@@ -67,6 +78,9 @@ fn prepared(stream: TcpStream) -> TcpStream {
 const KEEPALIVE: TcpKeepalive =
     TcpKeepalive::new().with_time(Duration::from_secs(15)).with_interval(Duration::from_secs(5)).with_retries(4);
 
+const BIND_RETRIES: u32 = 20;
+const BIND_PAUSE: Duration = Duration::from_millis(100);
+
 const HEAD_START: Duration = Duration::from_millis(300);
 
 /// The most that Linux allows by default.
@@ -92,6 +106,15 @@ mod tests {
             assert_eq!(peer.ip(), host);
             assert_eq!([near, far].map(|end| SockRef::from(&end).keepalive().unwrap()), [true; 2]);
         }
+    }
+
+    #[tokio::test]
+    async fn a_port_that_is_about_to_be_free_is_waited_for() {
+        let (dying, address) = listen((Ipv4Addr::LOCALHOST, 0).into()).await.unwrap();
+        let mut next = std::pin::pin!(listen(address));
+        assert!(futures::FutureExt::now_or_never(&mut next).is_none());
+        drop(dying);
+        assert_eq!(next.await.unwrap().1, address);
     }
 
     #[tokio::test(start_paused = true)]
