@@ -14,6 +14,7 @@ mod connection;
 mod connections;
 mod deadline;
 mod health;
+mod lenient;
 mod message_room;
 mod messages;
 mod transport;

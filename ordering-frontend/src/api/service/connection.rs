@@ -20,6 +20,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{debug, warn};
 
 use super::connections::Connection;
+use super::lenient::Lenient;
 use super::{Service, TransportLimits};
 use crate::api::allowance::Host;
 use crate::api::deliver::ClientConnection;
@@ -110,7 +111,7 @@ impl Service {
             Box::pin(Arc::clone(&service).answer(request, Arc::clone(&client), Arc::clone(&served)))
         });
         async move {
-            let mut connection = pin!(transport.serve_connection(TokioIo::new(io), answer));
+            let mut connection = pin!(transport.serve_connection(TokioIo::new(Lenient::new(io)), answer));
             tokio::select! {
                 ended = after_other_tasks(connection.as_mut(), || shared.has_many_streams()) => return ended,
                 () = ending.cancelled() => connection.as_mut().graceful_shutdown(),
