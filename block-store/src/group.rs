@@ -79,7 +79,7 @@ pub fn ordering_group_after(
 }
 
 pub(crate) fn marks_of(config: &ChannelConfig) -> Vec<String> {
-    config.orderer_capabilities().group_marks().map(str::to_owned).collect()
+    config.marks_of_group().map(str::to_owned).collect()
 }
 
 impl OrderingGroup {
@@ -116,7 +116,14 @@ impl OrderingGroup {
     /// Whether the configurations of its channels have group marks.
     #[must_use]
     pub fn has_marks(&self) -> bool {
-        !self.marks.is_empty()
+        self.marks.iter().any(|mark| mark != ChannelConfig::IDEMIX_MARK)
+    }
+
+    /// Whether the configurations of its channels have Idemix MSPs and capability V3_0.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_idemix_under_v3(&self) -> bool {
+        self.marks.iter().any(|mark| mark == ChannelConfig::IDEMIX_MARK)
     }
 
     /// Why the weights that were configured are not in force here, if they are not.
@@ -176,7 +183,7 @@ impl OrderingGroup {
         let is_same =
             |(ours, theirs): (&Consenter, &Consenter)| ours.id == theirs.id && ours.pinned_key() == theirs.pinned_key();
         let theirs = config.consenters();
-        config.orderer_capabilities().group_marks().eq(&self.marks)
+        config.marks_of_group().eq(&self.marks)
             && theirs.len() == self.consenters.len()
             && self.consenters.iter().zip(theirs).all(is_same)
     }
@@ -205,6 +212,25 @@ impl Members for OrderingGroup {
     fn contacts_in(&self, config: &ChannelConfig) -> Option<Vec<Contact>> {
         self.is_of(config).then(|| config.consenters().iter().map(contact_of).collect())
     }
+
+    fn long_term_keys(&self) -> Vec<Spki> {
+        self.consenters.iter().map(enrolment_key_of).collect::<Option<_>>().unwrap_or_default()
+    }
+}
+
+/// The key that may vouch for other TLS keys of a consenter. Only type BFT names one.
+#[doc(hidden)]
+#[must_use]
+pub fn enrolment_key_of(consenter: &Consenter) -> Option<Spki> {
+    consenter.identity.is_some().then(|| Spki::from_der(consenter.pinned_key().clone()))
+}
+
+/// The keys by which a consenter is known on connections.
+#[doc(hidden)]
+#[must_use]
+pub fn link_keys_of(consenter: &Consenter) -> [Spki; 3] {
+    [&consenter.client_tls_cert, &consenter.server_tls_cert, consenter.pinned_certificate()]
+        .map(|certificate| Spki::from_der(certificate.spki_der().clone()))
 }
 
 /// A consenter's address and TLS keys, as its channel's configuration writes them.

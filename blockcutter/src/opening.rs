@@ -48,12 +48,15 @@ pub(crate) enum Marks {
     Any,
     /// The group's id has none, so a member may run a release that cannot read them.
     None,
+    /// Any, and the group's id says that its channels have Idemix under V3_0, which no earlier release reads.
+    AnyAndIdemix,
 }
 
 impl Marks {
     pub(crate) fn admit(self, config: &ChannelConfig) -> Result<(), ConfigBlockReject> {
         // Such a release accepts portable marks, as Fabric does.
-        if self == Self::None && config.orderer_capabilities().bars_fabric() {
+        let is_marked = self == Self::None && config.orderer_capabilities().bars_fabric();
+        if is_marked || (self != Self::AnyAndIdemix && config.has_idemix_under_v3()) {
             Err(ConfigBlockReject::GroupMarks)
         } else {
             Ok(())

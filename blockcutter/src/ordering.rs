@@ -70,6 +70,13 @@ impl Ordering {
         Self { marks: Marks::None, ..Self::new(view) }
     }
 
+    /// The same for a group of channels that have Idemix MSPs and capability V3_0. For that reason no other group opens them.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_idemix(view: View) -> Self {
+        Self { marks: Marks::AnyAndIdemix, ..Self::new(view) }
+    }
+
     /// Executes a request body of `client` that instance `at` ordered, and appends the results to `out`.
     pub fn apply(&mut self, at: InstanceId, client: Client, body: &Bytes, out: &mut Vec<Output>) {
         self.apply_noting(at, (client, body), out, &mut |_, _| {});

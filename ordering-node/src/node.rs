@@ -28,7 +28,7 @@ use replica_host::net::listener::{Acceptors, Listener, ListenerLimits, MESH_CONN
 use replica_host::stages;
 use replica_host::tls::identity::TlsIdentity;
 use replica_host::tls::trusted_clients::TrustedClients;
-use replica_host::tls::{self, ClientAuth};
+use replica_host::tls::{self, ClientAuth, Spki};
 use replica_host::work_pool::WorkPool;
 use tokio_util::sync::CancellationToken;
 
@@ -68,12 +68,14 @@ impl Node {
         let msp =
             LocalMsp::load_with_token(&config.msp.dir, &config.msp.keystore, config.token.as_ref(), &config.msp.id)?;
         let load = |files: &CertificateFiles| TlsIdentity::load(&files.certificate, &files.key);
-        let tls = config.tls.as_ref().map(|tls| load(&tls.server)).transpose()?;
         let files = config.mesh_identity.as_ref().context(
             "no certificate for connections with other nodes: the configuration needs a [tls] or a [cluster] section",
         )?;
-        let mesh_identity = load(files)?;
-        let mesh_client_identity = load(config.mesh_client_identity.as_ref().unwrap_or(files))?;
+        let tls = config.tls.as_ref().map(|tls| load(&tls.server)).transpose()?;
+        let mesh_identity = with_delegate(load(files)?, msp.identity().key());
+        let tls = tls.map(|tls| tls.with_delegate_of(&mesh_identity));
+        let mesh_client_identity =
+            load(config.mesh_client_identity.as_ref().unwrap_or(files))?.with_delegate_of(&mesh_identity);
         let tls_key = SigningKey::load_matching(&files.key, mesh_identity.spki()?.der())
             .map(Arc::new)
             .with_context(|| files.key.display().to_string())?;
@@ -249,6 +251,15 @@ impl Node {
         let protocols = [tls::ALPN_GRPC, tls::ALPN_MESH_2, tls::ALPN_MESH, tls::ALPN_FRONTEND_2, tls::ALPN_FRONTEND];
         Ok(Security::Tls(tls::server_config(identity, &protocols, client_auth)?))
     }
+}
+
+/// Has the enrolment key vouch for this process, so that channels of type BFT need not name its TLS keys.
+fn with_delegate(identity: TlsIdentity, enrolment: &SigningKey) -> TlsIdentity {
+    let owner = Spki::from_der(enrolment.spki_der().to_vec().into());
+    identity.acting_for(owner, |statement| Ok(enrolment.try_sign(statement)?)).unwrap_or_else(|error| {
+        tracing::warn!("until its next start this node links only with the TLS keys that its channels name: {error:#}");
+        identity
+    })
 }
 
 /// Ends the calls to a token when the node stops, before the process exits.

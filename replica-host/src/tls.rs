@@ -6,9 +6,10 @@
 //! the handshake checks only possession of the key, and the server of a private protocol then checks the key from
 //! [`peer_spki`].
 //!
-//! Members are identified by the public keys that the group's configuration pins, not by an authority. The
-//! cryptographic provider is passed explicitly everywhere, because a library must not own a process-wide default.
+//! Members are identified by the public keys that the group's configuration pins, or by delegates of those, and not by an
+//! authority. The cryptographic provider is passed explicitly everywhere, because a library must not own a process-wide default.
 
+mod delegation;
 mod error;
 pub mod identity;
 mod spki;
@@ -30,6 +31,7 @@ use rustls_pki_types::{CertificateDer, ServerName};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 
+use self::delegation::{ALPN_DELEGATE, Resolver};
 pub use self::error::TlsError;
 pub use self::spki::Spki;
 use self::verifiers::{ClientVerifier, PinnedServer};
@@ -86,7 +88,7 @@ pub fn server_config(
     let mut config = ServerConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()?
         .with_client_cert_verifier(Arc::new(ClientVerifier { provider: provider(), client_auth }))
-        .with_cert_resolver(Arc::new(SingleCertAndKey::from(identity.certified_key())));
+        .with_cert_resolver(Arc::new(Resolver(identity.clone())));
     config.alpn_protocols = protocols.iter().map(|protocol| protocol.to_vec()).collect();
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;
@@ -126,6 +128,17 @@ pub fn client_config(
     }
     config.resumption = rustls::client::Resumption::disabled();
     Ok(Arc::new(config))
+}
+
+/// The configuration of a connection to the delegate of a long-term key.
+pub(crate) fn client_config_for_delegate(
+    identity: &TlsIdentity,
+    protocol: &[u8],
+    owner: Spki,
+) -> Result<Arc<ClientConfig>, TlsError> {
+    let mut config = client_config(Some(identity), protocol, ServerTrust::Pinned(owner))?;
+    Arc::make_mut(&mut config).alpn_protocols.push(ALPN_DELEGATE.to_vec());
+    Ok(config)
 }
 
 /// Connects to `host:port` and completes the handshake within [`HANDSHAKE_TIMEOUT`].
@@ -230,6 +243,10 @@ pub(crate) fn provider() -> Arc<CryptoProvider> {
 
 pub(crate) fn presented(certificate: &CertificateDer<'_>) -> Result<Spki, rustls::Error> {
     Spki::of_certificate(certificate).map_err(|_| CertificateError::BadEncoding.into())
+}
+
+pub(crate) fn presented_owner(certificate: &CertificateDer<'_>) -> Result<Spki, rustls::Error> {
+    Spki::of_owner(certificate).map_err(|_| CertificateError::BadEncoding.into())
 }
 
 #[cfg(test)]

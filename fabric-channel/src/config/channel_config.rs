@@ -261,6 +261,24 @@ impl ChannelConfig {
         self.orderer.capabilities.group_marks().next().is_some()
     }
 
+    /// Whether it has both an Idemix MSP and capability V3_0.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_idemix_under_v3(&self) -> bool {
+        self.msps().has_idemix_under_v3()
+    }
+
+    /// What tells its group from others of the same consenters: its group marks, and whether it has Idemix under V3_0.
+    /// Earlier releases cannot read the latter, so they never compute the id of such a group.
+    #[doc(hidden)]
+    pub fn marks_of_group(&self) -> impl Iterator<Item = &str> {
+        self.orderer.capabilities.group_marks().chain(self.has_idemix_under_v3().then_some(Self::IDEMIX_MARK))
+    }
+
+    /// No capability of this name is a mark.
+    #[doc(hidden)]
+    pub const IDEMIX_MARK: &'static str = "idemix";
+
     /// The limits by which blocks are cut.
     #[must_use]
     pub fn batch_size(&self) -> BatchSize {

@@ -68,8 +68,11 @@ pub enum MspsError {
     /// Two different definitions under one ID.
     #[error("two different definitions of MSP {0:?}")]
     Conflict(String),
-    /// Idemix cannot exist on channels with capability V3_0.
-    #[error("Idemix MSPs are not possible on a channel with capability V3_0")]
+    /// An update brings Idemix and capability V3_0 together.
+    #[error(
+        "no update may bring an Idemix MSP and capability V3_0 together, because peers of Fabric 3.1.5 and earlier would \
+         stop at it; remove that MSP, or stay below V3_0"
+    )]
     IdemixUnderV3,
 }
 
@@ -107,7 +110,6 @@ impl Msps {
 
     fn set_up(&self, definition: Definition) -> Result<(String, Member), MspsError> {
         let (id, msp) = match definition.known.r#type {
-            TYPE_IDEMIX if self.version >= MspVersion::V3_0 => return Err(MspsError::IdemixUnderV3),
             TYPE_IDEMIX => {
                 let name = idemix::name_of(&definition.known.config, self.version);
                 (name.ok_or(MspError::Malformed)?, None)
@@ -134,6 +136,11 @@ impl Msps {
             return Err(MspError::EmptyId.into());
         }
         Ok(id)
+    }
+
+    /// Only a Fabric later than 3.1.5 makes such a configuration, and no earlier release of this service reads it.
+    pub(crate) fn has_idemix_under_v3(&self) -> bool {
+        self.version >= MspVersion::V3_0 && self.members.values().any(|member| member.msp.is_none())
     }
 
     /// An Idemix MSP that is not defined in the same way among the others.
@@ -230,24 +237,31 @@ impl Msps {
 pub(crate) struct MspsBuilder<'a> {
     msps: Msps,
     earlier: Option<&'a Msps>,
+    /// Is this an update to a configuration with V3_0 from one that had not both that and Idemix?
+    bars_idemix: bool,
 }
 
 impl<'a> MspsBuilder<'a> {
     pub(crate) fn new(version: MspVersion, earlier: Option<&'a Msps>) -> Self {
-        Self { msps: Msps::new(version), earlier: earlier.filter(|earlier| earlier.version == version) }
+        let bars_idemix = version >= MspVersion::V3_0 && earlier.is_some_and(|earlier| !earlier.has_idemix_under_v3());
+        Self { msps: Msps::new(version), earlier: earlier.filter(|earlier| earlier.version == version), bars_idemix }
     }
 
     /// As [`Msps::add_encoded`].
     pub(crate) fn add(&mut self, encoded: &Bytes) -> Result<String, MspsError> {
+        let definition = Definition::read(encoded).ok_or(MspError::Malformed)?;
+        if self.bars_idemix && definition.known.r#type == TYPE_IDEMIX {
+            return Err(MspsError::IdemixUnderV3);
+        }
         let same = self.earlier.and_then(|earlier| {
-            let definition = Definition::read(encoded)?;
             let name = std::str::from_utf8(last_content(&definition.known.config, 1)).ok()?;
             earlier.members.get_key_value(name).filter(|(_, member)| member.definition == definition)
         });
-        match same {
-            Some((id, member)) => self.msps.insert(id.clone(), Arc::clone(member)),
-            None => self.msps.add_encoded(encoded),
-        }
+        let (id, member) = match same {
+            Some((id, member)) => (id.clone(), Arc::clone(member)),
+            None => self.msps.set_up(definition).map(|(id, member)| (id, Arc::new(member)))?,
+        };
+        self.msps.insert(id, member)
     }
 
     pub(crate) fn finish(self) -> Msps {

@@ -54,7 +54,7 @@ pub fn is_same(current: &ChannelConfig, next: &ChannelConfig) -> bool {
     let members = |config: &ChannelConfig| -> Vec<_> {
         config.consenters().iter().map(|consenter| (consenter.id, consenter.pinned_key().clone())).collect()
     };
-    let has_same_marks = current.orderer_capabilities().group_marks().eq(next.orderer_capabilities().group_marks());
+    let has_same_marks = current.marks_of_group().eq(next.marks_of_group());
     is_bft(current) == is_bft(next) && members(current) == members(next) && has_same_marks
 }
 

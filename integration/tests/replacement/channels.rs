@@ -2,9 +2,11 @@
 
 mod former_groups;
 mod guard;
+mod idemix;
 mod life;
 mod names;
 pub mod renewal;
 pub mod rest;
 pub mod shared_settings;
 mod succession;
+mod tls_keys;

@@ -10,7 +10,7 @@ use std::fs;
 use std::time::Duration;
 
 use bytes::Bytes;
-use fabric_channel::config_tree::Group;
+use fabric_channel::config_tree::{ConfigTree, Group};
 use fabric_channel::{ChannelConfig, ConfigContent};
 use fabric_proto::common::{Block, Envelope, Payload, Status};
 use fabric_proto::etcdraft::{ConfigMetadata, Consenter, Options};
@@ -141,7 +141,7 @@ impl Orderers {
 
     /// The same after a change of the channel's group.
     pub fn raft_genesis_with(&self, consenters: &[u16], change: impl FnOnce(&mut Group)) -> Bytes {
-        let mut block = Block::decode(self.bft_genesis(consenters)).unwrap();
+        let block = Block::decode(self.bft_genesis(consenters)).unwrap();
         let config = ChannelConfig::from_block(&block).unwrap();
         let consenters = config.consenters().iter().map(|consenter| Consenter {
             host: consenter.host.clone(),
@@ -167,15 +167,20 @@ impl Orderers {
         orderer.policies.insert("BlockValidation".to_owned(), orderer.policies["Writers"].clone());
         change(tree.root.as_mut().unwrap());
 
-        let data = block.data.as_mut().unwrap();
-        let mut envelope = Envelope::decode(data.data[0].clone()).unwrap();
-        let mut payload = Payload::decode(envelope.payload).unwrap();
-        payload.data = ConfigContent { config: Some(tree), last_update: None }.encode().into();
-        envelope.payload = payload.encode_to_vec().into();
-        data.data[0] = envelope.encode_to_vec().into();
-        block.header.as_mut().unwrap().data_hash = Bytes::copy_from_slice(&data.hash());
-        block.encode_to_vec().into()
+        with_tree(block, tree)
     }
+}
+
+/// A genesis block with another configuration.
+pub fn with_tree(mut block: Block, tree: ConfigTree) -> Bytes {
+    let data = block.data.as_mut().unwrap();
+    let mut envelope = Envelope::decode(data.data[0].clone()).unwrap();
+    let mut payload = Payload::decode(envelope.payload).unwrap();
+    payload.data = ConfigContent { config: Some(tree), last_update: None }.encode().into();
+    envelope.payload = payload.encode_to_vec().into();
+    data.data[0] = envelope.encode_to_vec().into();
+    block.header.as_mut().unwrap().data_hash = Bytes::copy_from_slice(&data.hash());
+    block.encode_to_vec().into()
 }
 
 /// How many blocks a stream still brings, and the status that ends it.

@@ -1,7 +1,7 @@
 //! The TLS clients that the channels' configurations name.
 //! These are the consenters, and whoever an organization's authority has certified.
 
-use block_store::group::contact_of;
+use block_store::group::link_keys_of;
 use bytes::Bytes;
 use fabric_channel::ChannelConfig;
 use replica_host::tls::trusted_clients::{Trust, TrustSource};
@@ -18,7 +18,7 @@ impl TrustSource for Channels {
         for channel in self.list() {
             let (config, origin) = (channel.config(), format!("channel {}", channel.id()));
             trust.authorities.extend(tls_authorities(&config).map(|der| (origin.clone(), der.clone())));
-            trust.pins.extend(config.consenters().iter().map(contact_of).flat_map(|it| [it.client_key, it.server_key]));
+            trust.pins.extend(config.consenters().iter().flat_map(link_keys_of));
         }
         trust
     }

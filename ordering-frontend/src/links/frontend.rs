@@ -210,10 +210,15 @@ impl Prepared {
             view.replicas().map(|replica| Arc::new(NodeHandle::new(replica, group.name(replica)))).collect();
         let directory = setup.nodes.iter().find_map(|node| node.address.directory()).unwrap_or_default();
         let transports = transports(setup.nodes, &setup.identity, nodes.len())?;
-        let credential = Credential::issue(group.id(), key.id(), &setup.identity)?;
-        let (bodies, terms) = (setup.bodies, Box::new(group.handshake_parameters()));
-        let hello = Hello { version: VERSION, group: group.id(), credential, bodies, terms };
-        let hello = ToNode::Hello(hello).encode();
+        let bodies = setup.bodies;
+        let hello_of = |identity: &TlsIdentity| {
+            let terms = Box::new(group.handshake_parameters());
+            let hello = |credential| Hello { version: VERSION, group: group.id(), credential, bodies, terms };
+            Credential::issue(group.id(), key.id(), identity)
+                .map(|credential| ToNode::Hello(hello(credential)).encode())
+        };
+        let (hello, delegates_hello) =
+            (hello_of(&setup.identity)?, setup.identity.delegated().map(hello_of).transpose()?);
 
         let (id, session_window) = (key.id(), setup.session_window);
         let origin = RequestSender { view: view.clone(), frontend: id, key, session: session_of_now(), session_window };
@@ -230,6 +235,7 @@ impl Prepared {
             let link = NodeLink {
                 node: nodes[replica.index()].clone(),
                 hello: hello.clone(),
+                delegates_hello: delegates_hello.clone(),
                 relay: link_events.clone(),
                 subscriptions: subscriptions.clone(),
                 is_standalone: bodies != Bodies::SharedLedger,
@@ -239,7 +245,6 @@ impl Prepared {
             work.push(Stage::SessionSocket.follow(link.run(transport)).boxed());
         }
         let collectors = Mutex::default();
-        let bodies = setup.bodies;
         let handle = FrontendHandle(Arc::new(Running {
             id,
             group,

@@ -38,9 +38,6 @@ use crate::links::relay::LinkEvent;
 use crate::links::subscriptions::Subscriptions;
 use crate::release::{Notice, RELEASE_NOTICE};
 
-/// A release that knows a higher level sends reports.
-const HIGHEST_WITHOUT_REPORTS: Level = Level(4);
-
 /// How a node is reached.
 pub(crate) enum Transport {
     /// By TLS over TCP, again and again.
@@ -59,6 +56,8 @@ pub(crate) struct NodeLink {
     pub(crate) node: Arc<NodeHandle>,
     /// The frame that every session begins with.
     pub(crate) hello: Bytes,
+    /// The same with the credential of the identity's delegate, which must be that of the connection.
+    pub(crate) delegates_hello: Option<Bytes>,
     pub(crate) relay: mpsc::Sender<LinkEvent>,
     pub(crate) subscriptions: Arc<Subscriptions>,
     /// Does this frontend run apart from the nodes, so that they report to it?
@@ -99,7 +98,7 @@ impl NodeLink {
             match transport {
                 Transport::InProcess(stream) => {
                     self.node.note_in_process();
-                    self.on_ended(&self.session(stream, None).await, &mut None);
+                    self.on_ended(&self.session(stream, &self.hello, None).await, &mut None);
                 }
                 Transport::Dial { directory, identity } => self.keep_dialling(&directory, &identity).await,
             }
@@ -130,20 +129,26 @@ impl NodeLink {
     }
 
     async fn dial_once(&self, directory: &Directory, identity: &TlsIdentity) -> Result<(), LinkError> {
-        let stream = directory.dial(self.node.replica, identity, ALPN_FRONTEND_2).await?;
+        let shown = directory.shown(identity);
+        let hello = self.delegates_hello.as_ref().filter(|_| shown.certificate() != identity.certificate());
+        let stream = directory.dial(self.node.replica, shown, ALPN_FRONTEND_2).await?;
         let takes_notices = stream.get_ref().1.alpn_protocol() == Some(ALPN_FRONTEND_2);
-        self.session(stream, takes_notices.then(|| Notice::in_session(Level::FIRST).encode())).await
+        if !takes_notices {
+            self.node.note_release(Level::FIRST);
+        }
+        let notice = takes_notices.then(|| Notice::in_session(Level::FIRST).encode());
+        self.session(stream, hello.unwrap_or(&self.hello), notice).await
     }
 
     /// One session, from Hello until it ends. It always ends in an error: a node has no reason to leave.
-    async fn session<IO>(&self, stream: IO, notice: Option<Bytes>) -> Result<(), LinkError>
+    async fn session<IO>(&self, stream: IO, hello: &Bytes, notice: Option<Bytes>) -> Result<(), LinkError>
     where
         IO: AsyncRead + AsyncWrite + Send + 'static,
     {
         let (reading, mut writing) = tokio::io::split(stream);
         let mut reader = FrameReader::new(Heard { reading, node: &self.node }, WELCOME_BYTES_MAX);
         let greeting = async {
-            writing.write_all(&self.hello).await?;
+            writing.write_all(hello).await?;
             writing.flush().await?;
             next_message(&mut reader).await
         };
@@ -211,7 +216,8 @@ impl NodeLink {
             RELEASE_NOTICE => {
                 let notice = Notice::decode(frame.payload)?;
                 self.subscriptions.on_level(&self.node, notice.level);
-                if notice.highest <= HIGHEST_WITHOUT_REPORTS {
+                self.node.note_release(notice.highest);
+                if self.node.is_of_earlier_release() {
                     self.subscriptions.expect_no_report(&self.node);
                 }
             }

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use block_store::group::{OrderingGroup, contact_of};
+use block_store::group::{OrderingGroup, contact_of, enrolment_key_of};
 use blockcutter::Level;
 use channel_life::guard::reach::{self, Session, Sighting};
 use channel_life::trial::{Census, Proposal, Reply, founders};
@@ -12,8 +12,8 @@ use fabric_channel::{ChannelConfig, Consenter};
 use futures::future::join_all;
 use mod_smart::{ReplicaId, Voters};
 use replica_host::net::directory::{Contact, Directory};
-use replica_host::tls::ALPN_FRONTEND;
 use replica_host::tls::identity::TlsIdentity;
+use replica_host::tls::{ALPN_FRONTEND, Spki};
 use tokio::time::{sleep, timeout};
 
 use crate::admission::order::Order;
@@ -75,7 +75,7 @@ impl Lookout<'_> {
         let is_own = self.nodes.iter().any(|node| node.is_in_process() && self.is_at(node.replica, &contact));
         let way = match self.own_node {
             Some(own_node) if is_own => Way::Own(own_node),
-            _ if seen.answers => Way::Dial(contact, self.identity),
+            _ if seen.answers => Way::Dial(contact, enrolment_key_of(consenter), self.directory.shown(self.identity)),
             _ => return (Reply::None, None),
         };
         match trial::inquire(way, coming, next.channel_id()).await {
@@ -98,18 +98,25 @@ impl Lookout<'_> {
             };
             let is_taken = self.member(in_its_place).is_some_and(NodeHandle::is_connected);
             let session = if is_taken { Session::OtherSigningKey } else { Session::None };
-            return Sighting { answers: self.answers(&contact).await, is_unchanged: false, session };
+            return Sighting { answers: self.answers(&contact, None).await, is_unchanged: false, session };
         };
-        let is_unchanged = self.directory.contacts(node.replica).contains(&contact);
+        let known = self.directory.contacts(node.replica);
+        let is_unchanged = known.contains(&contact);
+        // A node may have replaced the keys that the channel names, but those that an update brings must be its own.
+        let keeps_keys =
+            known.iter().any(|it| (&it.server_key, &it.client_key) == (&contact.server_key, &contact.client_key));
+        let all_take_delegates = !self.nodes.iter().any(|node| node.is_of_earlier_release());
+        let vouching = self.directory.long_term_key(node.replica).filter(|_| keeps_keys && all_take_delegates);
         // Many a node cannot reach its own public address.
-        let answers = node.is_in_process() && self.is_at(node.replica, &contact) || self.answers(&contact).await;
+        let answers =
+            node.is_in_process() && self.is_at(node.replica, &contact) || self.answers(&contact, vouching).await;
         if answers && is_unchanged {
             // Its session may just be on its way, as after a crash or a move.
             drop(timeout(ANSWER_TIMEOUT, connected(node)).await);
         }
         let session = match node.client_key() {
             _ if !node.is_connected() => Session::None,
-            Some(key) if key != *contact.client_key.der() => Session::OtherClientKey,
+            Some(key) if vouching.is_none() && key != *contact.client_key.der() => Session::OtherClientKey,
             _ => Session::Stands,
         };
         Sighting { answers, is_unchanged, session }
@@ -125,8 +132,9 @@ impl Lookout<'_> {
         known.iter().any(|known| known.address == contact.address && known.server_key == contact.server_key)
     }
 
-    async fn answers(&self, contact: &Contact) -> bool {
-        timeout(ANSWER_TIMEOUT, contact.dial(self.identity, ALPN_FRONTEND)).await.is_ok_and(|dialled| dialled.is_ok())
+    async fn answers(&self, contact: &Contact, vouching: Option<&Spki>) -> bool {
+        let dialling = contact.dial_member(vouching, self.directory.shown(self.identity), ALPN_FRONTEND);
+        timeout(ANSWER_TIMEOUT, dialling).await.is_ok_and(|dialled| dialled.is_ok())
     }
 }
 

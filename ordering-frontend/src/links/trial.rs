@@ -12,8 +12,8 @@ use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use replica_host::net::directory::Contact;
 use replica_host::net::framing::{FrameReader, HELLO_FRAME_BYTES_MAX, encode_frame};
-use replica_host::tls::ALPN_FRONTEND;
 use replica_host::tls::identity::TlsIdentity;
+use replica_host::tls::{ALPN_FRONTEND, Spki};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, DuplexStream};
 use tokio::time::timeout;
 
@@ -22,8 +22,8 @@ pub type OwnNode = Arc<dyn Fn() -> DuplexStream + Send + Sync>;
 
 /// How a member is reached.
 pub enum Way<'a> {
-    /// At this contact, with our identity.
-    Dial(Contact, &'a TlsIdentity),
+    /// At this contact, by its key or a delegate of the enrolment key, with our identity.
+    Dial(Contact, Option<Spki>, &'a TlsIdentity),
     /// Inside this process.
     Own(&'a OwnNode),
 }
@@ -39,7 +39,9 @@ pub async fn inquire(way: Way<'_>, group: &OrderingGroup, channel: &ChannelId) -
     let inquiry = Inquiry { group: group.id(), members: group.plain_id(), channel: channel.clone() };
     let asking = async {
         let mut line = match way {
-            Way::Dial(contact, identity) => Line::over(contact.dial(identity, ALPN_FRONTEND).await.ok()?),
+            Way::Dial(contact, key, identity) => {
+                Line::over(contact.dial_member(key.as_ref(), identity, ALPN_FRONTEND).await.ok()?)
+            }
             Way::Own(connect) => Line::over(connect()),
         };
         Some(match line.exchange(&inquiry.encode()).await {

@@ -214,7 +214,11 @@ pub(crate) async fn start_in_node(
 /// The state of a group that has decided nothing.
 pub(crate) fn empty_state(group: &OrderingGroup) -> Ordering {
     let view = group.view().clone();
-    if group.has_marks() { Ordering::new(view) } else { Ordering::without_marks(view) }
+    match (group.has_idemix_under_v3(), group.has_marks()) {
+        (true, _) => Ordering::with_idemix(view),
+        (false, true) => Ordering::new(view),
+        (false, false) => Ordering::without_marks(view),
+    }
 }
 
 /// Reports each ledger that ends before the state, in a group with nobody to fetch blocks from. Its channel stays in the

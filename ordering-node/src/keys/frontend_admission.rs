@@ -96,7 +96,7 @@ impl FrontendAdmission {
 
 /// Whose certificate vouches for the frontend: its key, which outlives renewals.
 pub(super) fn owner(credential: &Credential) -> Result<Spki, AdmitError> {
-    Ok(Spki::of_certificate(&credential.certificate_der()).map_err(|_| KeyError::Certificate)?)
+    Ok(Spki::of_owner(&credential.certificate_der()).map_err(|_| KeyError::Certificate)?)
 }
 
 /// A clock before 1970 makes no certificate expired.

@@ -32,7 +32,7 @@ impl SessionHost {
         // The caller is not admitted yet, so it must not learn channel names.
         self.check_session(&reader).map_err(|_| NO_SESSION)?;
         self.admit_credential(&hello.credential).await?;
-        let owner = Spki::of_certificate(&hello.credential.certificate_der()).map_err(|error| error.to_string())?;
+        let owner = Spki::of_owner(&hello.credential.certificate_der()).map_err(|error| error.to_string())?;
         Ok((owner, Arc::new(reader)))
     }
 

@@ -5,6 +5,8 @@
 
 use std::sync::Arc;
 
+use block_store::group::link_keys_of;
+use fabric_channel::Consenter;
 use replica_host::net::listener::Priority;
 use replica_host::tls::Spki;
 use rustls_pki_types::CertificateDer;
@@ -14,7 +16,7 @@ use crate::sessions::SessionHost;
 /// The priority of this certificate's owner in these groups.
 #[must_use]
 pub(crate) fn of_certificate(hosts: &[Arc<SessionHost>], certificate: &CertificateDer<'_>) -> Priority {
-    let Ok(key) = Spki::of_certificate(certificate) else { return Priority::Stranger };
+    let Ok(key) = Spki::of_owner(certificate) else { return Priority::Stranger };
     if hosts.iter().any(|host| host.keyring.is_member(&key) || is_consenter(host, &key)) {
         Priority::Member
     } else if hosts.iter().any(|host| host.keyring.admits(certificate)) {
@@ -26,9 +28,6 @@ pub(crate) fn of_certificate(hosts: &[Arc<SessionHost>], certificate: &Certifica
 
 /// The consenters of a channel that has moved read its blocks from the members of its former group.
 fn is_consenter(host: &SessionHost, key: &Spki) -> bool {
-    host.channels.list().values().any(|joined| {
-        let config = joined.served.config();
-        let certificates = config.consenters().iter().flat_map(|it| [&it.client_tls_cert, &it.server_tls_cert]);
-        certificates.into_iter().any(|certificate| certificate.spki_der() == key.der())
-    })
+    let has_key = |consenter: &Consenter| link_keys_of(consenter).contains(key);
+    host.channels.list().values().any(|joined| joined.served.config().consenters().iter().any(has_key))
 }

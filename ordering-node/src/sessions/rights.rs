@@ -14,13 +14,14 @@
 //! knows their content. It needs our signatures to certify that block and leave the group cleanly, however late it
 //! comes.
 //!
-//! A member is identified by its TLS key when it connects, and by its pinned key from then on, so a new TLS key ends no
+//! A member is identified by its TLS key or its delegate when it connects, and by its pinned key from then on, so a new TLS key ends no
 //! open connection. An idle group remembers TLS keys that have since been replaced; a caller with such a key does not
 //! count as a consenter.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 
+use block_store::group::link_keys_of;
 use bytes::Bytes;
 use fabric_channel::{Certificate, ChannelConfig, Consenter};
 use fabric_proto::ChannelId;
@@ -28,7 +29,6 @@ use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use mod_smart::ReplicaId;
 use mod_smart::id::Sponsor;
-use replica_host::net::directory::Contact;
 use replica_host::tls::{Spki, TlsError};
 
 use super::{Caller, SessionHost};
@@ -92,7 +92,7 @@ impl Reader {
         let who = match caller {
             Caller::Embedded => Who::Ours,
             Caller::Tls(certificate) => {
-                let key = Spki::of_certificate(certificate)?;
+                let key = Spki::of_owner(certificate)?;
                 let certificate = Certificate::from_der(certificate).ok().map(Box::new);
                 let member = host.member_of_key(&key).map(|member| member.pinned_key().clone());
                 let names = |config: &Arc<ChannelConfig>| config.consenters().iter().any(|it| has_tls_key(it, &key));
@@ -188,7 +188,7 @@ impl Who {
 pub(crate) fn right_of(caller: &Caller, config: &ChannelConfig) -> Option<Right> {
     let Caller::Tls(shown) = caller else { return Some(Right::Consenter) };
     let certificate = Certificate::from_der(shown).ok().map(Box::new);
-    let who = Spki::of_certificate(shown).map(|key| Who::Other { key, certificate, member: None, was_named: false });
+    let who = Spki::of_owner(shown).map(|key| Who::Other { key, certificate, member: None, was_named: false });
     who.ok()?.right_under(config).ok()
 }
 
@@ -199,7 +199,7 @@ fn issuers<'a>(certificate: Option<&'a Certificate>, config: &'a ChannelConfig) 
 }
 
 fn has_tls_key(consenter: &Consenter, key: &Spki) -> bool {
-    [&consenter.client_tls_cert, &consenter.server_tls_cert].iter().any(|known| known.spki_der() == key.der())
+    link_keys_of(consenter).contains(key)
 }
 
 impl SessionHost {
@@ -286,7 +286,7 @@ impl SessionHost {
     }
 
     fn replica_of_key(&self, key: &Spki) -> Option<ReplicaId> {
-        let is_theirs = |contact: &Contact| contact.client_key == *key || contact.server_key == *key;
-        self.view.replicas().find(|replica| self.members.contacts(*replica).iter().any(is_theirs))
+        let serves_with_it = |replica| self.members.contacts(replica).iter().any(|contact| contact.server_key == *key);
+        self.view.replicas().find(|replica| self.members.is_client_key(*replica, key) || serves_with_it(*replica))
     }
 }

@@ -141,7 +141,7 @@ impl Inner {
 
     /// The peer's key, if any group names it as a client key.
     fn known_key(&self, connection: &Accepted) -> Option<Spki> {
-        let shown = connection.certificates.first().and_then(|certificate| Spki::of_certificate(certificate).ok());
+        let shown = connection.certificates.first().and_then(|certificate| Spki::of_owner(certificate).ok());
         let is_known = |key: &Spki| {
             let knows =
                 |mesh: &Arc<Shared>| mesh.peers.values().any(|peer| peer.directory.is_client_key(peer.replica, key));

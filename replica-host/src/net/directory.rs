@@ -4,6 +4,9 @@
 //! at run time. So nothing caches an address or a key: every dial and every check of a peer looks here. Open links are
 //! not affected. Configurations may differ, briefly or for good: the contacts of all of them are valid, and a dialler
 //! tries them in the order given.
+//!
+//! Members that have long-term keys apart from their TLS keys may change the latter unannounced. They are then known by
+//! the delegates of the former.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -39,6 +42,12 @@ pub trait Members: Clone + Send + Sync + 'static {
 
     /// The contacts in a configuration; `None` if it names other members.
     fn contacts_in(&self, config: &Self::Config) -> Option<Vec<Contact>>;
+
+    /// The keys that may vouch for other TLS keys of the members, in replica order; empty if there are none.
+    #[doc(hidden)]
+    fn long_term_keys(&self) -> Vec<Spki> {
+        Vec::new()
+    }
 }
 
 impl<M: Members> Members for Arc<M> {
@@ -51,12 +60,17 @@ impl<M: Members> Members for Arc<M> {
     fn contacts_in(&self, config: &Self::Config) -> Option<Vec<Contact>> {
         M::contacts_in(self, config)
     }
+
+    fn long_term_keys(&self) -> Vec<Spki> {
+        M::long_term_keys(self)
+    }
 }
 
 /// Says how the members of a group are reached now.
 pub struct Directory {
     look: Box<dyn Fn() -> Arc<Contacts> + Send + Sync>,
     rewritten: Arc<BTreeMap<String, String>>,
+    long_term_keys: Vec<Spki>,
 }
 
 /// No contact of a member led to it: each address with what went wrong there.
@@ -68,7 +82,7 @@ impl Directory {
     /// Calls `look` on every lookup.
     #[must_use]
     pub fn new(look: impl Fn() -> Arc<Contacts> + Send + Sync + 'static) -> Self {
-        Self { look: Box::new(look), rewritten: Arc::default() }
+        Self { look: Box::new(look), rewritten: Arc::default(), long_term_keys: Vec::new() }
     }
 
     /// These contacts for ever.
@@ -81,7 +95,10 @@ impl Directory {
     /// What one configuration of the group says, for ever.
     #[must_use]
     pub fn of_group(group: &impl Members) -> Self {
-        Self::fixed(contacts_of([group.contacts()], &BTreeMap::new()))
+        Self {
+            long_term_keys: group.long_term_keys(),
+            ..Self::fixed(contacts_of([group.contacts()], &BTreeMap::new()))
+        }
     }
 
     /// Follows the configurations that `in_force` returns, in that order, ignoring those of other groups. While there
@@ -96,14 +113,14 @@ impl Directory {
         let (group, rewritten) = (group.clone(), Arc::new(rewritten));
         let contacts = Arc::new(contacts_of([group.contacts()], &rewritten));
         let known = Mutex::new(Known { configs: Vec::new(), contacts });
-        let to_rewrite = Arc::clone(&rewritten);
+        let (to_rewrite, long_term_keys) = (Arc::clone(&rewritten), group.long_term_keys());
         let look = move || {
             let configs = in_force();
             let mut known = known.lock().unwrap_or_else(PoisonError::into_inner);
             known.update(configs, &group, &to_rewrite);
             Arc::clone(&known.contacts)
         };
-        Self { rewritten, ..Self::new(look) }
+        Self { rewritten, long_term_keys, ..Self::new(look) }
     }
 
     /// A contact from a configuration that is not in force yet, with the address that would be dialled.
@@ -129,14 +146,33 @@ impl Directory {
     /// Is this a key that the member shows when it dials?
     #[must_use]
     pub fn is_client_key(&self, member: ReplicaId, key: &Spki) -> bool {
-        let contacts = (self.look)();
-        contacts.get(member.index()).is_some_and(|known| known.iter().any(|contact| contact.client_key == *key))
+        self.long_term_key(member) == Some(key) || self.names_client_key(member.index(), key)
+    }
+
+    fn names_client_key(&self, member: usize, key: &Spki) -> bool {
+        (self.look)().get(member).is_some_and(|known| known.iter().any(|contact| contact.client_key == *key))
+    }
+
+    /// The key whose delegates count as this member.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn long_term_key(&self, member: ReplicaId) -> Option<&Spki> {
+        self.long_term_keys.get(member.index())
+    }
+
+    /// What the owner of `identity` shows when it dials: its delegate, if it is a member whose TLS key is not named.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn shown<'a>(&self, identity: &'a TlsIdentity) -> &'a TlsIdentity {
+        let Some(delegate) = identity.delegate() else { return identity };
+        let Some(me) = self.long_term_keys.iter().position(|key| *key == delegate.owner) else { return identity };
+        if identity.spki().is_ok_and(|key| self.names_client_key(me, &key)) { identity } else { &delegate.identity }
     }
 
     /// Is this a key that some member shows when it dials?
     #[must_use]
     pub fn is_client_key_of_any(&self, key: &Spki) -> bool {
-        (self.look)().iter().flatten().any(|contact| contact.client_key == *key)
+        self.long_term_keys.contains(key) || (self.look)().iter().flatten().any(|contact| contact.client_key == *key)
     }
 
     /// Connects to a member for one protocol, showing `identity`, and makes sure that it is the member: the first of
@@ -150,9 +186,9 @@ impl Directory {
         identity: &TlsIdentity,
         protocol: &[u8],
     ) -> Result<TlsStream<TcpStream>, DialError> {
-        let mut failed = Vec::new();
+        let (identity, mut failed) = (self.shown(identity), Vec::new());
         for contact in self.contacts(member) {
-            match contact.dial(identity, protocol).await {
+            match contact.dial_member(self.long_term_key(member), identity, protocol).await {
                 Ok(stream) => return Ok(stream),
                 Err(error) => failed.push((contact.address, error)),
             }
@@ -179,6 +215,26 @@ impl Contact {
     pub async fn dial(&self, identity: &TlsIdentity, protocol: &[u8]) -> Result<TlsStream<TcpStream>, TlsError> {
         let trust = ServerTrust::Pinned(self.server_key.clone());
         tls::dial(&self.address, tls::client_config(Some(identity), protocol, trust)?).await
+    }
+
+    /// The same, but where another key answers, a delegate of the member's long-term key will do.
+    ///
+    /// # Errors
+    /// That of [`Self::dial`].
+    #[doc(hidden)]
+    pub async fn dial_member(
+        &self,
+        long_term_key: Option<&Spki>,
+        identity: &TlsIdentity,
+        protocol: &[u8],
+    ) -> Result<TlsStream<TcpStream>, TlsError> {
+        match (self.dial(identity, protocol).await, long_term_key) {
+            (Err(error), Some(owner)) if error.is_other_key() => {
+                let config = tls::client_config_for_delegate(identity, protocol, owner.clone())?;
+                tls::dial(&self.address, config).await.map_err(|_| error)
+            }
+            (dialled, _) => dialled,
+        }
     }
 }
 

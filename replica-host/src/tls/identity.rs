@@ -11,11 +11,15 @@ use rustls::crypto::aws_lc_rs::sign::any_supported_type;
 use rustls::sign::{CertifiedKey, SigningKey};
 use rustls_pki_types::CertificateDer;
 
+use crate::tls::delegation::Delegate;
 use crate::tls::{Spki, TlsError};
 
 /// A certificate chain and the private key of its first certificate. Cloning is cheap.
 #[derive(Clone)]
-pub struct TlsIdentity(Arc<CertifiedKey>);
+pub struct TlsIdentity {
+    certified: Arc<CertifiedKey>,
+    delegate: Option<Arc<Delegate>>,
+}
 
 /// Where something in PEM came from, for error texts.
 #[derive(Debug, Clone)]
@@ -59,19 +63,47 @@ impl TlsIdentity {
         })?;
         // Peers take the rest in any order.
         chain[..=leaf].rotate_right(1);
-        Ok(Self(Arc::new(CertifiedKey::new(chain, key))))
+        Ok(Self { certified: Arc::new(CertifiedKey::new(chain, key)), delegate: None })
+    }
+
+    /// The same identity with a delegate of the long-term key `owner`, with which `sign` signs. Other members accept
+    /// the delegate where their configurations name another TLS key.
+    ///
+    /// # Errors
+    /// That of `sign`, or its signature is not one of `owner`.
+    #[doc(hidden)]
+    pub fn acting_for(&self, owner: Spki, sign: impl FnOnce(&[u8]) -> anyhow::Result<Vec<u8>>) -> anyhow::Result<Self> {
+        Ok(Self { delegate: Some(Arc::new(Delegate::new(owner, sign)?)), ..self.clone() })
+    }
+
+    /// The same identity with the delegate of another.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_delegate_of(self, other: &Self) -> Self {
+        Self { delegate: other.delegate.clone(), ..self }
+    }
+
+    /// The identity of its delegate.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn delegated(&self) -> Option<&Self> {
+        self.delegate().map(|delegate| &delegate.identity)
+    }
+
+    pub(crate) fn delegate(&self) -> Option<&Delegate> {
+        self.delegate.as_deref()
     }
 
     /// The certificates, leaf first.
     #[must_use]
     pub fn chain(&self) -> &[CertificateDer<'static>] {
-        &self.0.cert
+        &self.certified.cert
     }
 
     /// The first certificate of the chain.
     #[must_use]
     pub fn certificate(&self) -> &CertificateDer<'static> {
-        &self.0.cert[0]
+        &self.certified.cert[0]
     }
 
     /// The public key of the first certificate.
@@ -88,16 +120,16 @@ impl TlsIdentity {
     /// # Errors
     /// The key is of another kind.
     pub fn sign(&self, message: &[u8]) -> Result<Vec<u8>, TlsError> {
-        let signer = self.0.key.choose_scheme(&SIGNATURE_SCHEMES).ok_or(TlsError::KeyKind)?;
+        let signer = self.certified.key.choose_scheme(&SIGNATURE_SCHEMES).ok_or(TlsError::KeyKind)?;
         Ok(signer.sign(message)?)
     }
 
     pub(crate) fn certified_key(&self) -> Arc<CertifiedKey> {
-        self.0.clone()
+        self.certified.clone()
     }
 
     pub(crate) fn signing_key(&self) -> &Arc<dyn SigningKey> {
-        &self.0.key
+        &self.certified.key
     }
 }
 

@@ -6,7 +6,7 @@ use rustls_pki_types::CertificateDer;
 use sha2::{Digest as _, Sha256};
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
-use super::TlsError;
+use super::{TlsError, delegation};
 
 /// A certificate's public key: its `SubjectPublicKeyInfo` in DER. What members of a group are pinned by.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -32,6 +32,15 @@ impl Spki {
                 _ => Err(TlsError::Certificate(error)),
             },
         }
+    }
+
+    /// The key by which the holder of a certificate is known: the long-term key that has vouched for it, or else its own.
+    ///
+    /// # Errors
+    /// The certificate does not parse.
+    #[doc(hidden)]
+    pub fn of_owner(certificate: &CertificateDer<'_>) -> Result<Self, TlsError> {
+        delegation::owner_of(certificate).map_or_else(|| Self::of_certificate(certificate), Ok)
     }
 
     /// The DER bytes.

@@ -19,7 +19,7 @@ use rustls_pki_types::{CertificateDer, UnixTime};
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
 use crate::log::pace::LogPace;
-use crate::tls::{Spki, TlsError, presented, provider};
+use crate::tls::{Spki, TlsError, presented_owner, provider};
 
 /// Which client certificates are good when the operator demands one.
 #[derive(Debug)]
@@ -134,7 +134,7 @@ impl TrustedClients {
         now: UnixTime,
     ) -> Result<ClientCertVerified, rustls::Error> {
         let trusted = self.current();
-        if trusted.pins.contains(&presented(end_entity)?) {
+        if trusted.pins.contains(&presented_owner(end_entity)?) {
             return Ok(ClientCertVerified::assertion());
         }
         let chains = trusted.chains.get_or_init(|| (self.rules)(&trusted.authorities));

@@ -8,7 +8,7 @@ use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, OtherError, SignatureScheme};
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 
-use super::{ClientAuth, Spki, presented};
+use super::{ClientAuth, Spki, TlsError, presented, presented_owner};
 
 /// The part of a certificate verifier that no policy changes: does the key sign this handshake? Only the key is
 /// taken from the certificate, because the functions of rustls that take a certificate refuse those of version 1.
@@ -103,7 +103,7 @@ impl ServerCertVerifier for PinnedServer {
         _: &[u8],
         _: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
-        let presented = presented(end_entity)?;
+        let presented = presented_owner(end_entity)?;
         if presented == self.pin {
             return Ok(ServerCertVerified::assertion());
         }
@@ -114,10 +114,27 @@ impl ServerCertVerifier for PinnedServer {
     handshake_signatures!();
 }
 
+impl TlsError {
+    /// Has a server answered, but with another key than the pinned one?
+    pub(crate) fn is_other_key(&self) -> bool {
+        let Self::Protocol(rustls::Error::InvalidCertificate(CertificateError::Other(why))) = self else {
+            return false;
+        };
+        why.0.is::<PinMismatch>()
+    }
+}
+
 /// The server's key is not the pinned one.
-#[derive(Debug, thiserror::Error)]
+#[derive(thiserror::Error)]
 #[error("the server's key {presented} is not {pinned}, which the channel configuration names")]
 struct PinMismatch {
     pinned: Spki,
     presented: Spki,
+}
+
+/// rustls shows the errors of a verifier in this form.
+impl std::fmt::Debug for PinMismatch {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        std::fmt::Display::fmt(self, f)
+    }
 }

@@ -1,4 +1,4 @@
-//! A node's certificates are renewed: its keys stay.
+//! Renews a node's certificates.
 
 use std::fs;
 use std::path::Path;
@@ -23,11 +23,20 @@ pub fn renew(keys: &CryptoFolder, id: u16) {
         &authority,
         &node.join(format!("msp/signcerts/{name}-cert.pem")),
     );
+    renew_tls(keys, id);
+}
 
-    let mut tls = named(&name);
+/// Replaces a node's TLS key with its certificate, as cert-manager does by default.
+pub fn renew_tls_key(keys: &CryptoFolder, id: u16) {
+    fs::write(keys.orderer(id.into()).join("tls/server.key"), KeyPair::generate().unwrap().serialize_pem()).unwrap();
+    renew_tls(keys, id);
+}
+
+fn renew_tls(keys: &CryptoFolder, id: u16) {
+    let (node, mut tls) = (keys.orderer(id.into()), named(&format!("o{id}.orderer.example.com")));
     tls.subject_alt_names = vec![SanType::IpAddress([127, 0, 0, 1].into())];
     tls.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
-    let authority = self::authority(organisation, "tlsca");
+    let authority = authority(keys.orderers_msp().parent().unwrap(), "tlsca");
     certify(tls, &node.join("tls/server.key"), &authority, &node.join("tls/server.crt"));
 }
 

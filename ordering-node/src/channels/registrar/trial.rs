@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use anyhow::{Context as _, ensure};
 use block_store::consenter_history::consenter_spans;
-use block_store::group::{OrderingGroup, contact_of, ordering_group_after};
+use block_store::group::{OrderingGroup, contact_of, enrolment_key_of, ordering_group_after};
 use block_store::ledger::Ledger;
 use blockcutter::limits::CONFIG_BLOCK_BYTES_MAX;
 use channel_life::notes::Note;
@@ -16,6 +16,7 @@ use fabric_proto::{ChannelId, Envelope};
 use futures::future::join_all;
 use mod_smart::GroupId;
 use ordering_frontend::links::trial::{OwnNode, Way, inquire};
+use replica_host::net::directory::Directory;
 use replica_host::net::framing::{HELLO_FRAME_BYTES_MAX, encode_frame};
 use replica_host::tls::Spki;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -44,7 +45,7 @@ impl Lanes {
     fn of(&self, caller: &Caller, right: Right) -> Arc<tokio::sync::Mutex<()>> {
         let lane = match (caller, right) {
             (Caller::Embedded, _) => Lane::Own,
-            (Caller::Tls(certificate), Right::Consenter) => Lane::Consenter(Spki::of_certificate(certificate).ok()),
+            (Caller::Tls(certificate), Right::Consenter) => Lane::Consenter(Spki::of_owner(certificate).ok()),
             (Caller::Tls(_), _) => Lane::Frontends,
         };
         let mut lanes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
@@ -94,13 +95,14 @@ impl Inner {
     /// Asks the other members of a group what they have of it.
     pub(super) async fn census(&self, group: &OrderingGroup, channel: &ChannelId) -> Vec<Reply> {
         let me = self.keys.membership(group).map(|membership| membership.me);
+        let identity = Directory::of_group(group).shown(self.hosting.mesh_identity());
         let ask = async |(member, consenter)| {
             if me == Some(member) {
                 return Reply::Standing(self.standing(group.id(), group.plain_id()));
             }
             let mut contact = contact_of(consenter);
             contact.address = self.hosting.dialled(contact.address);
-            inquire(Way::Dial(contact, self.hosting.mesh_identity()), group, channel).await.0
+            inquire(Way::Dial(contact, enrolment_key_of(consenter), identity), group, channel).await.0
         };
         join_all(group.view().replicas().zip(group.consenters()).map(ask)).await
     }

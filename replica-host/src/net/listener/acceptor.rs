@@ -73,7 +73,7 @@ impl Acceptor {
             (Some(_), None) => (Priority::Stranger, None),
             (Some(classify), Some(certificate)) => match classify(certificate) {
                 Priority::Stranger => (Priority::Stranger, None),
-                known => (known, Spki::of_certificate(certificate).ok()),
+                known => (known, Spki::of_owner(certificate).ok()),
             },
         };
         let owner = owner.map_or_else(|| Owner::of_address(peer.ip()), Owner::Key);

@@ -50,6 +50,25 @@ async fn the_advised_policy_works_without_node_ous_and_one_that_asks_for_orderer
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn on_etcdraft_a_second_tls_key_is_changed_only_when_the_first_node_runs_with_its_own() {
+    let mut orderers = Orderers::prepare_with_spare_keys(5).await;
+    orderers.genesis = orderers.raft_genesis(&[1, 2, 3, 4]);
+    let mut model = Model::of(&orderers.keys, &orderers.genesis);
+    orderers.start_and_join(&[1, 2, 3, 4]).await;
+    for id in 1..=4 {
+        orderers.wait_until_ready(id).await;
+    }
+    let client_keys = [4, 5]
+        .map(|at| ConsenterEdit { client_tls_cert_pem: Some(model.nodes[at].tls.clone()), ..ConsenterEdit::default() });
+
+    put_in_force(&orderers, &mut model, |tree| replace(tree, 4, &client_keys[0])).await;
+    assert_eq!(orderers.wait_for_page(4, "/readyz?all", "the TLS client key of this node").await, 503);
+    assert_eq!(get(orderers.operations(4), "/readyz").await.status, 200);
+    let why = refusal(&orderers, &model, |tree| replace(tree, 3, &client_keys[1])).await;
+    assert!(why.contains(&format!("{} (its node has another TLS client key)", orderers.address(4))), "{why}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_second_consenter_is_changed_only_when_the_first_runs_as_the_channel_names_it() {
     let mut orderers = Orderers::prepare_with_spare_keys(5).await;
     let mut model = Model::of(&orderers.keys, &orderers.genesis);
@@ -61,18 +80,13 @@ async fn a_second_consenter_is_changed_only_when_the_first_runs_as_the_channel_n
     let client_key = |at: usize| ConsenterEdit { client_tls_cert_pem: Some(model.nodes[at].tls.clone()), ..none() };
     let identity = |at: usize| ConsenterEdit { identity_pem: Some(model.nodes[at].signs_as.pem.clone()), ..none() };
     let (client_keys, identities) = ([4, 5].map(client_key), [4, 5].map(identity));
-    let right = client_key(3);
 
-    put_in_force(&orderers, &mut model, |tree| replace(tree, 4, &client_keys[0])).await;
-    assert_eq!(orderers.wait_for_page(4, "/readyz?all", "the TLS client key of this node").await, 503);
-    assert_eq!(get(orderers.operations(4), "/readyz").await.status, 200);
-    let why = refusal(&orderers, &model, |tree| replace(tree, 3, &client_keys[1])).await;
+    let both =
+        |tree: &mut ConfigTree| [3, 4].into_iter().zip(&client_keys).for_each(|(id, key)| replace(tree, id, key));
+    let why = refusal(&orderers, &model, both).await;
     assert!(why.contains(&format!("{} (its node has another TLS client key)", orderers.address(4))), "{why}");
 
-    let update = model.update(&model.config, |tree| {
-        replace(tree, 4, &right);
-        replace(tree, 4, &identities[0]);
-    });
+    let update = model.update(&model.config, |tree| replace(tree, 4, &identities[0]));
     let update = update.unwrap();
     assert_eq!(send(&orderers, &update.envelope).await.0, Status::Success);
     model.config = update.next;

@@ -52,8 +52,9 @@ impl TlsKeys {
         } else {
             return None;
         };
+        let who = if us.identity.is_some() { "nodes of earlier releases" } else { "the others" };
         Some(format!(
-            "the TLS {what} key of this node is not the one that the channel names for consenter {}, so the others \
+            "the TLS {what} key of this node is not the one that the channel names for consenter {}, so {who} \
              refuse its new links: correct {setting} and restart it, or name its certificate in a config update",
             us.id
         ))

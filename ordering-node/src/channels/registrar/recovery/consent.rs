@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
 use block_store::certificate::CertificateVerifier;
-use block_store::group::{OrderingGroup, contact_of};
+use block_store::group::{OrderingGroup, contact_of, enrolment_key_of};
 use block_store::ledger::Tip;
 use block_store::verified_chain::good_signatures;
 use blockcutter::Level;
@@ -133,7 +133,9 @@ impl StoppedNode {
         let runs = async |consenter: &Consenter| {
             let mut contact = contact_of(consenter);
             contact.address = self.config.addresses.get(&contact.address).cloned().unwrap_or(contact.address);
-            let dialled = tokio::time::timeout(DIAL_TIMEOUT, contact.dial(&self.client_tls, ALPN_FRONTEND)).await;
+            let vouching = enrolment_key_of(consenter);
+            let dialling = contact.dial_member(vouching.as_ref(), &self.client_tls, ALPN_FRONTEND);
+            let dialled = tokio::time::timeout(DIAL_TIMEOUT, dialling).await;
             dialled.is_ok_and(|dialled| dialled.is_ok()).then(|| consenter.address())
         };
         let answers = join_all(config.consenters().iter().map(runs)).await;

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use blockcutter::Level;
 use fabric_proto::ChannelId;
 
 use crate::channels::registrar::{HostedGroup, Inner, Registrar};
@@ -24,10 +25,14 @@ impl Inner {
     fn omissions_in(&self, hosted: &HostedGroup) -> Vec<(ChannelId, String)> {
         let host = &hosted.group.sessions;
         let (open, reports) = (host.validator.open_channels(), host.keyring.reports().all(hosted.me));
+        // Earlier releases send no reports, and do not know this level.
+        let all_take_delegates = reports.len() == host.view.n() || host.validator.level() >= Level::GUARDED;
         let ours = open.iter().filter(|(_, config)| host.group.is_of(config));
         let omissions = ours.filter_map(|(id, config)| {
             if host.channels.get(id).is_some() {
-                return Some((id.clone(), self.link_fault(config.consenters().get(hosted.me.index())?)?));
+                let us = config.consenters().get(hosted.me.index())?;
+                let is_vouched_for = us.identity.is_some() && all_take_delegates;
+                return Some((id.clone(), self.link_fault(us).filter(|_| !is_vouched_for)?));
             }
             // A channel that was removed everywhere stays open in the group's state.
             let keepers = reports.iter().filter(|(_, report)| report.channels.contains(id));

@@ -1,0 +1,130 @@
+//! Delegated certificates: a member's long-term key vouches for a TLS key that no configuration names.
+//!
+//! The delegated key is made at the start and never leaves the process, so there is no file to steal and nothing to
+//! expire. Its self-signed certificate has an extension with the long-term key and that key's signature over the delegated
+//! one. Whoever proves the delegated key in a handshake counts as the owner of the long-term key.
+//!
+//! Earlier releases know only the named keys, so a delegate is shown only where those fail.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use mod_smart::codec::{Reader, Writer};
+use rcgen::{CertificateParams, CustomExtension, KeyPair, PublicKeyData as _};
+use rustls::server::{ClientHello, ResolvesServerCert};
+use rustls::sign::CertifiedKey;
+use rustls_pki_types::CertificateDer;
+use x509_parser::asn1_rs::{OctetString, Oid, ToDer as _};
+use x509_parser::prelude::{FromDer as _, X509Certificate};
+
+use super::identity::TlsIdentity;
+use super::{Spki, provider};
+
+/// Offered beside a protocol by a client that wants the server's delegate. It is never negotiated.
+pub(super) const ALPN_DELEGATE: &[u8] = b"ordering-delegate/1";
+
+/// A TLS identity that acts for a long-term key.
+pub(crate) struct Delegate {
+    pub(crate) identity: TlsIdentity,
+    pub(crate) owner: Spki,
+}
+
+impl Delegate {
+    /// A new key, for which `sign` vouches with the private half of `owner`.
+    pub(super) fn new(owner: Spki, sign: impl FnOnce(&[u8]) -> anyhow::Result<Vec<u8>>) -> anyhow::Result<Self> {
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
+        let mut voucher = Writer::default();
+        voucher.bytes(owner.der());
+        voucher.bytes(&sign(&preimage(&key.subject_public_key_info()))?);
+        let identity = certify(&key, &voucher.finish())?;
+        anyhow::ensure!(owner_of(identity.certificate()).as_ref() == Some(&owner), "its signature does not verify");
+        Ok(Self { identity, owner })
+    }
+}
+
+fn certify(key: &KeyPair, voucher: &[u8]) -> anyhow::Result<TlsIdentity> {
+    let mut params = CertificateParams::default();
+    params.custom_extensions.push(CustomExtension::from_oid_content(&OID, OctetString::new(voucher).to_der_vec()?));
+    Ok(TlsIdentity::from_pem(params.self_signed(key)?.der(), &key.serialize_der())?)
+}
+
+/// The long-term key that has vouched for the key of this certificate, if one has.
+pub(super) fn owner_of(certificate: &CertificateDer<'_>) -> Option<Spki> {
+    let (_, parsed) = X509Certificate::from_der(certificate).ok()?;
+    let extension = parsed.get_extension_unique(&Oid::from(&OID).ok()?).ok()??;
+    let (_, voucher) = OctetString::from_der(extension.value).ok()?;
+    let mut voucher = Reader::new(Bytes::copy_from_slice(voucher.as_ref()));
+    let (owner, signature) = (voucher.bytes().ok()?, voucher.bytes().ok()?);
+    // The key that the handshake proves, which another parser has read.
+    let statement = preimage(Spki::of_certificate(certificate).ok()?.der());
+    let der = owner[..].into();
+    let key = webpki::RawPublicKeyEntity::try_from(&der).ok()?;
+    let is_signed = |algorithm: &&_| key.verify_signature(*algorithm, &statement, &signature).is_ok();
+    let algorithms = provider().signature_verification_algorithms.all;
+    (signature.len() <= SIGNATURE_BYTES_MAX && algorithms.iter().any(|it| is_signed(it)))
+        .then(|| Spki::from_der(owner.clone()))
+}
+
+/// The label is longer than the two nonces with which the signed part of a TLS 1.2 handshake begins, so no client can have it signed.
+fn preimage(delegated: &[u8]) -> Vec<u8> {
+    [b"ordering service delegation 1: the following TLS key acts for the key that signs this", delegated].concat()
+}
+
+/// Shows a listener's certificate, or its delegate to a client that asks for it.
+#[derive(Debug)]
+pub(super) struct Resolver(pub(super) TlsIdentity);
+
+impl ResolvesServerCert for Resolver {
+    fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
+        let is_asked = hello.alpn().is_some_and(|mut offered| offered.any(|protocol| protocol == ALPN_DELEGATE));
+        Some(self.0.delegate().filter(|_| is_asked).map_or(&self.0, |delegate| &delegate.identity).certified_key())
+    }
+}
+
+/// A random UUID in the arc that Microsoft leaves to everybody for that. The arc 2.25 needs 128-bit components.
+const OID: [u64; 14] = [1, 2, 840, 113_556, 1, 8000, 2554, 21723, 36329, 58265, 19844, 41238, 12_306_224, 4_966_444];
+
+/// Enough for P-521. Strangers choose the key, and RSA would let them choose the cost.
+const SIGNATURE_BYTES_MAX: usize = 160;
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use rcgen::SigningKey as _;
+
+    use super::*;
+
+    fn spki(key: &KeyPair) -> Spki {
+        Spki::from_der(key.subject_public_key_info().into())
+    }
+
+    #[test]
+    fn a_delegate_counts_as_the_key_that_has_vouched_for_it() {
+        for algorithm in [&rcgen::PKCS_ECDSA_P256_SHA256, &rcgen::PKCS_ECDSA_P384_SHA384, &rcgen::PKCS_ED25519] {
+            let owner = KeyPair::generate_for(algorithm).unwrap();
+            let delegate = Delegate::new(spki(&owner), |statement| Ok(owner.sign(statement)?)).unwrap();
+            assert_eq!(Spki::of_owner(delegate.identity.certificate()).unwrap(), spki(&owner));
+            assert_ne!(delegate.identity.spki().unwrap(), spki(&owner));
+        }
+    }
+
+    #[test]
+    fn a_voucher_that_is_copied_forged_or_cut_leaves_a_certificate_with_its_own_key() {
+        let [owner, delegated, thief] = [(); 3].map(|()| KeyPair::generate().unwrap());
+        let voucher = |signer: &KeyPair, vouched: &KeyPair| {
+            let mut voucher = Writer::default();
+            voucher.bytes(spki(&owner).der());
+            voucher.bytes(&signer.sign(&preimage(spki(vouched).der())).unwrap());
+            voucher.finish()
+        };
+        let owner_of = |key: &KeyPair, voucher: &[u8]| Spki::of_owner(certify(key, voucher).unwrap().certificate());
+        let good = voucher(&owner, &delegated);
+        assert_eq!(owner_of(&delegated, &good).unwrap(), spki(&owner));
+        assert_eq!(owner_of(&thief, &good).unwrap(), spki(&thief));
+        assert_eq!(owner_of(&thief, &voucher(&thief, &thief)).unwrap(), spki(&thief));
+        for length in 0..good.len() {
+            assert_eq!(owner_of(&delegated, &good[..length]).unwrap(), spki(&delegated));
+        }
+        assert!(Delegate::new(spki(&owner), |statement| Ok(thief.sign(statement)?)).is_err());
+    }
+}
