@@ -33,6 +33,12 @@ async fn a_rehearsal_names_what_is_wrong_and_the_takeover_copies_only_the_rest()
     orderers.kill(1);
     fs::write(orderers.data(1).join(format!("joined/{CHANNEL}.taken-over")), format!("open {}", half - 1)).unwrap();
     does_not_start(&mut orderers, 1, "Fabric's orderer has gone on").await;
+    let aside = orderers.data(1).join("rolled-back-1");
+    fs::create_dir(&aside).unwrap();
+    for name in ["joined", "groups", "ledger"] {
+        fs::rename(orderers.data(1).join(name), aside.join(name)).unwrap();
+    }
+    says(&orderers.command(1, &["rehearse"]).unwrap_err(), "so it needs a new group");
 
     // The chain is restored from a backup after the rehearsal.
     orderers.command(2, &["rehearse"]).unwrap();
@@ -45,11 +51,20 @@ async fn a_rehearsal_names_what_is_wrong_and_the_takeover_copies_only_the_rest()
     whole[at + envelope.len() - 1] ^= 1;
     fs::write(third, whole).unwrap();
     says(&orderers.command(3, &["rehearse"]).unwrap_err(), "TO DO: it cannot be taken over: block 1 in");
+}
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_tls_key_that_the_channel_does_not_name_is_an_obstacle_on_etcdraft_alone() {
+    let mut orderers = Orderers::prepare_with_spare_keys(5).await;
     for name in ["ORDERER_GENERAL_CLUSTER_CLIENTCERTIFICATE", "ORDERER_GENERAL_CLUSTER_CLIENTPRIVATEKEY"] {
-        let of_another = orderers.environment(3)[name].clone();
+        let of_another = orderers.environment(5)[name].clone();
         orderers.set(4..=4, name, &of_another);
     }
+    let pending = orderers.data(4).join(format!("pendingops/join/{CHANNEL}.join"));
+    fs::create_dir_all(pending.parent().unwrap()).unwrap();
+    fs::write(&pending, &orderers.genesis).unwrap();
+    says(&orderers.command(4, &["rehearse"]).unwrap(), "ready for the takeover, as consenter 4");
+    fs::write(&pending, orderers.raft_genesis(&[1, 2, 3, 4])).unwrap();
     says(&orderers.command(4, &["rehearse"]).unwrap_err(), "TO DO: the TLS client key of this node");
 }
 

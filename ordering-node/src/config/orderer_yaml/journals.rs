@@ -27,7 +27,7 @@ pub(super) fn place(wal: PathBuf, data_dir: &Path, notices: &mut Vec<Notice>) ->
             return Err(format!(
                 "holds journals ({}), and so does the data folder ({}). With an older one this node could vote twice. \
                  Keep the journal that each group has written last, all in one of the two places, and delete the \
-                 others. If in doubt, delete {} and all journals: the node then returns as after a lost disk",
+                 others. If in doubt, move {} and all journals aside: the node then returns as after a lost disk",
                 one.display(),
                 other.display(),
                 groups.display()

@@ -44,7 +44,7 @@ pub fn rehearse(config: &Resolved, extras: &Extras) -> anyhow::Result<()> {
         "{location} has been taken over already. If you have rolled back, do step 2 of docs/migrate-from-fabric.md#roll-back"
     );
     with_keys(config, |loaded| {
-        let (used, obstacles, now) = (BTreeSet::new(), Obstacles::default(), SystemTime::now());
+        let (used, obstacles, now) = (rolled_back(&config.data_dir), Obstacles::default(), SystemTime::now());
         let (mut rehearsal, mut read) = (Rehearsal { config, loaded, used, obstacles, now }, Vec::new());
         for (id, found) in &found {
             match rehearsal.read(id, found) {
@@ -60,10 +60,18 @@ pub fn rehearse(config: &Resolved, extras: &Extras) -> anyhow::Result<()> {
     })
 }
 
+/// The groups of earlier takeovers that were rolled back. No block shows that they have begun.
+fn rolled_back(data_dir: &Path) -> BTreeSet<GroupId> {
+    let entries = |dir: &Path| fs::read_dir(dir).into_iter().flatten().flatten();
+    let set_aside = entries(data_dir).filter(|entry| entry.file_name().to_string_lossy().starts_with("rolled-back"));
+    let groups = set_aside.flat_map(|entry| entries(&entry.path().join("groups")));
+    groups.filter_map(|group| hex::decode(group.file_name().to_str()?).ok()?.try_into().ok().map(GroupId)).collect()
+}
+
 struct Rehearsal<'a> {
     config: &'a Resolved,
     loaded: &'a LoadedKeys,
-    /// The groups that have ordered one of the chains, before a return to Fabric's orderers.
+    /// The groups that have begun, before a rollback or a return to Fabric's orderers.
     used: BTreeSet<GroupId>,
     obstacles: Obstacles,
     /// One time for all drafts, so that channels of the same consenters share a group.
@@ -122,8 +130,11 @@ impl Rehearsal<'_> {
         match us {
             Some(us) => {
                 signers.learn(us, keys.serialised());
-                let server_key = keys.tls.as_ref().map(|key| key.spki_der().to_vec().into());
-                obstacles.extend(TlsKeys::new(client_tls.clone(), server_key).mismatch(us));
+                // On type BFT the enrolment key vouches for other TLS keys.
+                if us.identity.is_none() {
+                    let server_key = keys.tls.as_ref().map(|key| key.spki_der().to_vec().into());
+                    obstacles.extend(TlsKeys::new(client_tls.clone(), server_key).mismatch(us));
+                }
             }
             None => warnings.push("no consenter has the keys of this node".to_owned()),
         }
