@@ -31,11 +31,11 @@ use rustls_pki_types::{CertificateDer, ServerName};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 
-use self::delegation::{ALPN_DELEGATE, Resolver};
+use self::delegation::ALPN_DELEGATE;
 pub use self::error::TlsError;
 pub use self::spki::Spki;
 use self::verifiers::{ClientVerifier, PinnedServer};
-use crate::tls::identity::TlsIdentity;
+use crate::tls::identity::{Resolver, TlsIdentity};
 pub use crate::tls::trusted_clients::TrustedClients;
 
 /// gRPC, over HTTP/2.

@@ -6,46 +6,36 @@
 //!
 //! Earlier releases know only the named keys, so a delegate is shown only where those fail.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
 use mod_smart::codec::{Reader, Writer};
 use rcgen::{CertificateParams, CustomExtension, KeyPair, PublicKeyData as _};
-use rustls::server::{ClientHello, ResolvesServerCert};
-use rustls::sign::CertifiedKey;
 use rustls_pki_types::CertificateDer;
 use x509_parser::asn1_rs::{OctetString, Oid, ToDer as _};
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
-use super::identity::TlsIdentity;
 use super::{Spki, provider};
 
 /// Offered beside a protocol by a client that wants the server's delegate. It is never negotiated.
 pub(super) const ALPN_DELEGATE: &[u8] = b"ordering-delegate/1";
 
-/// A TLS identity that acts for a long-term key.
-pub(crate) struct Delegate {
-    pub(crate) identity: TlsIdentity,
-    pub(crate) owner: Spki,
+/// A new key with its certificate, for which `sign` vouches with the private half of `owner`.
+pub(super) fn delegate(
+    owner: &Spki,
+    sign: impl FnOnce(&[u8]) -> anyhow::Result<Vec<u8>>,
+) -> anyhow::Result<(CertificateDer<'static>, KeyPair)> {
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
+    let mut voucher = Writer::default();
+    voucher.bytes(owner.der());
+    voucher.bytes(&sign(&preimage(&key.subject_public_key_info()))?);
+    let certificate = certify(&key, &voucher.finish())?;
+    anyhow::ensure!(owner_of(&certificate).as_ref() == Some(owner), "its signature does not verify");
+    Ok((certificate, key))
 }
 
-impl Delegate {
-    /// A new key, for which `sign` vouches with the private half of `owner`.
-    pub(super) fn new(owner: Spki, sign: impl FnOnce(&[u8]) -> anyhow::Result<Vec<u8>>) -> anyhow::Result<Self> {
-        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
-        let mut voucher = Writer::default();
-        voucher.bytes(owner.der());
-        voucher.bytes(&sign(&preimage(&key.subject_public_key_info()))?);
-        let identity = certify(&key, &voucher.finish())?;
-        anyhow::ensure!(owner_of(identity.certificate()).as_ref() == Some(&owner), "its signature does not verify");
-        Ok(Self { identity, owner })
-    }
-}
-
-fn certify(key: &KeyPair, voucher: &[u8]) -> anyhow::Result<TlsIdentity> {
+fn certify(key: &KeyPair, voucher: &[u8]) -> anyhow::Result<CertificateDer<'static>> {
     let mut params = CertificateParams::default();
     params.custom_extensions.push(CustomExtension::from_oid_content(&OID, OctetString::new(voucher).to_der_vec()?));
-    Ok(TlsIdentity::from_pem(params.self_signed(key)?.der(), &key.serialize_der())?)
+    Ok(params.self_signed(key)?.into())
 }
 
 /// The long-term key that has vouched for the key of this certificate, if one has.
@@ -59,26 +49,15 @@ pub(super) fn owner_of(certificate: &CertificateDer<'_>) -> Option<Spki> {
     let statement = preimage(Spki::of_certificate(certificate).ok()?.der());
     let der = owner[..].into();
     let key = webpki::RawPublicKeyEntity::try_from(&der).ok()?;
-    let is_signed = |algorithm: &&_| key.verify_signature(*algorithm, &statement, &signature).is_ok();
-    let algorithms = provider().signature_verification_algorithms.all;
-    (signature.len() <= SIGNATURE_BYTES_MAX && algorithms.iter().any(|it| is_signed(it)))
-        .then(|| Spki::from_der(owner.clone()))
+    let mut algorithms = provider().signature_verification_algorithms.all.iter();
+    let is_signed = signature.len() <= SIGNATURE_BYTES_MAX
+        && algorithms.any(|algorithm| key.verify_signature(*algorithm, &statement, &signature).is_ok());
+    is_signed.then(|| Spki::from_der(owner.clone()))
 }
 
 /// The label is longer than the two nonces with which the signed part of a TLS 1.2 handshake begins, so no client can have it signed.
 fn preimage(delegated: &[u8]) -> Vec<u8> {
     [b"ordering service delegation 1: the following TLS key acts for the key that signs this", delegated].concat()
-}
-
-/// Shows a listener's certificate, or its delegate to a client that asks for it.
-#[derive(Debug)]
-pub(super) struct Resolver(pub(super) TlsIdentity);
-
-impl ResolvesServerCert for Resolver {
-    fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        let is_asked = hello.alpn().is_some_and(|mut offered| offered.any(|protocol| protocol == ALPN_DELEGATE));
-        Some(self.0.delegate().filter(|_| is_asked).map_or(&self.0, |delegate| &delegate.identity).certified_key())
-    }
 }
 
 /// A random UUID in the arc that Microsoft leaves to everybody for that. The arc 2.25 needs 128-bit components.
@@ -102,9 +81,9 @@ mod tests {
     fn a_delegate_counts_as_the_key_that_has_vouched_for_it() {
         for algorithm in [&rcgen::PKCS_ECDSA_P256_SHA256, &rcgen::PKCS_ECDSA_P384_SHA384, &rcgen::PKCS_ED25519] {
             let owner = KeyPair::generate_for(algorithm).unwrap();
-            let delegate = Delegate::new(spki(&owner), |statement| Ok(owner.sign(statement)?)).unwrap();
-            assert_eq!(Spki::of_owner(delegate.identity.certificate()).unwrap(), spki(&owner));
-            assert_ne!(delegate.identity.spki().unwrap(), spki(&owner));
+            let (certificate, key) = delegate(&spki(&owner), |statement| Ok(owner.sign(statement)?)).unwrap();
+            assert_eq!(Spki::of_owner(&certificate).unwrap(), spki(&owner));
+            assert_eq!(Spki::of_certificate(&certificate).unwrap(), spki(&key));
         }
     }
 
@@ -117,7 +96,7 @@ mod tests {
             voucher.bytes(&signer.sign(&preimage(spki(vouched).der())).unwrap());
             voucher.finish()
         };
-        let owner_of = |key: &KeyPair, voucher: &[u8]| Spki::of_owner(certify(key, voucher).unwrap().certificate());
+        let owner_of = |key: &KeyPair, voucher: &[u8]| Spki::of_owner(&certify(key, voucher).unwrap());
         let good = voucher(&owner, &delegated);
         assert_eq!(owner_of(&delegated, &good).unwrap(), spki(&owner));
         assert_eq!(owner_of(&thief, &good).unwrap(), spki(&thief));
@@ -125,6 +104,6 @@ mod tests {
         for length in 0..good.len() {
             assert_eq!(owner_of(&delegated, &good[..length]).unwrap(), spki(&delegated));
         }
-        assert!(Delegate::new(spki(&owner), |statement| Ok(thief.sign(statement)?)).is_err());
+        assert!(delegate(&spki(&owner), |statement| Ok(thief.sign(statement)?)).is_err());
     }
 }

@@ -8,10 +8,11 @@ use std::sync::Arc;
 use input_files::credentials;
 use rustls::SignatureScheme;
 use rustls::crypto::aws_lc_rs::sign::any_supported_type;
+use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::{CertifiedKey, SigningKey};
 use rustls_pki_types::CertificateDer;
 
-use crate::tls::delegation::Delegate;
+use crate::tls::delegation::{self, ALPN_DELEGATE};
 use crate::tls::{Spki, TlsError};
 
 /// A certificate chain and the private key of its first certificate. Cloning is cheap.
@@ -19,6 +20,12 @@ use crate::tls::{Spki, TlsError};
 pub struct TlsIdentity {
     certified: Arc<CertifiedKey>,
     delegate: Option<Arc<Delegate>>,
+}
+
+/// A TLS identity that acts for a long-term key.
+pub(crate) struct Delegate {
+    pub(crate) identity: TlsIdentity,
+    pub(crate) owner: Spki,
 }
 
 /// Where something in PEM came from, for error texts.
@@ -73,7 +80,9 @@ impl TlsIdentity {
     /// That of `sign`, or its signature is not one of `owner`.
     #[doc(hidden)]
     pub fn acting_for(&self, owner: Spki, sign: impl FnOnce(&[u8]) -> anyhow::Result<Vec<u8>>) -> anyhow::Result<Self> {
-        Ok(Self { delegate: Some(Arc::new(Delegate::new(owner, sign)?)), ..self.clone() })
+        let (certificate, key) = delegation::delegate(&owner, sign)?;
+        let identity = Self::from_pem(&certificate, &key.serialize_der())?;
+        Ok(Self { delegate: Some(Arc::new(Delegate { identity, owner })), ..self.clone() })
     }
 
     /// The same identity with the delegate of another.
@@ -136,6 +145,17 @@ impl TlsIdentity {
 impl std::fmt::Debug for TlsIdentity {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "TlsIdentity({:?})", self.signing_key().algorithm())
+    }
+}
+
+/// Shows a listener's certificate, or its delegate to a client that asks for it.
+#[derive(Debug)]
+pub(super) struct Resolver(pub(super) TlsIdentity);
+
+impl ResolvesServerCert for Resolver {
+    fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
+        let is_asked = hello.alpn().is_some_and(|mut offered| offered.any(|protocol| protocol == ALPN_DELEGATE));
+        Some(self.0.delegated().filter(|_| is_asked).unwrap_or(&self.0).certified_key())
     }
 }
 
