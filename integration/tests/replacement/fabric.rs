@@ -2,10 +2,12 @@
 
 mod block_validation;
 mod consenters;
+mod frontends;
 mod metrics;
 mod migration;
 mod old_chains;
 mod osnadmin;
+mod pause;
 mod real_peer;
 mod real_settings;
 mod real_succession;

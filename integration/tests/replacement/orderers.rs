@@ -228,6 +228,6 @@ pub fn user_of((msp, msp_id): &Person) -> EnvelopeFactory {
 }
 
 /// How many nodes there is room for.
-const PLACES: u16 = 6;
+const PLACES: u16 = 8;
 
 const POLL: Duration = Duration::from_millis(100);

@@ -53,7 +53,7 @@ impl SmallDisk {
     pub fn command(&self, program: &Path) -> Command {
         let mut command = Command::new("/bin/sh");
         let holder = self.holder.id();
-        let enter = format!("exec nsenter --target {holder} --user --mount --preserve-credentials \"$0\"");
+        let enter = format!("exec nsenter --target {holder} --user --mount --preserve-credentials \"$0\" \"$@\"");
         command.args(["-c", &enter]).arg(program);
         command
     }

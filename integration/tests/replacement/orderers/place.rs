@@ -32,10 +32,10 @@ impl Place {
         Self { port: free_ports(4 * PLACES).unwrap(), folder: temporary_folder().unwrap(), _turn: turn, _alone: None }
     }
 
-    /// Keys for a peer, and for as many nodes as there are places.
+    /// Keys for a peer, for as many nodes as there are places, and for two frontends.
     pub(super) fn new_keys(&self) -> CryptoFolder {
         let folder = self.folder.path().join("crypto");
-        orderer_node::dev::make_keys(&folder, PLACES).unwrap();
+        orderer_node::dev::make_keys(&folder, PLACES + 2).unwrap();
         CryptoFolder::at(&folder)
     }
 
