@@ -18,6 +18,7 @@ mod table;
 #[allow(clippy::unwrap_used)]
 mod tests;
 mod trace;
+mod trust;
 
 use std::hash::{BuildHasher as _, RandomState};
 use std::io;

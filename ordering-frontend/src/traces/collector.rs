@@ -1,5 +1,6 @@
 //! The client of a collector: OTLP over HTTP/1.1 or gRPC, with or without TLS. It follows no redirect and uses no proxy.
 
+use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -7,15 +8,15 @@ use anyhow::{Context as _, anyhow, ensure};
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::client::conn::{http1, http2};
-use hyper::header::{CONTENT_TYPE, HOST, HeaderValue, TE};
+use hyper::header::{CONTENT_TYPE, HOST, HeaderValue, RETRY_AFTER, TE, USER_AGENT};
 use hyper::rt::Executor;
-use hyper::{HeaderMap, Request, Uri};
+use hyper::{HeaderMap, Request, StatusCode, Uri};
 use hyper_util::rt::TokioIo;
 use replica_host::net::tcp;
 use replica_host::tls;
 use rustls::ClientConfig;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 /// Where spans go, and how.
@@ -28,7 +29,7 @@ pub(super) struct Collector {
     pub(super) tls: Option<Arc<ClientConfig>>,
     /// They may hold secrets.
     pub(super) headers: HeaderMap,
-    /// For one export, with its connecting.
+    /// For one export, with its connecting and its repeats.
     pub(super) timeout: Duration,
 }
 
@@ -55,28 +56,49 @@ enum Sender {
 
 impl Collector {
     /// Sends an encoded request, and gives the encoded response. A connection is kept only after a success.
+    /// As OTLP demands, it is sent again after a failure that may pass, with growing pauses, until the timeout.
     pub(super) async fn export(&self, kept: &mut Option<Connection>, message: Vec<u8>) -> anyhow::Result<Bytes> {
         let body = Bytes::from(match self.protocol {
             Protocol::Http => message,
             Protocol::Grpc => [&[0][..], &(message.len() as u32).to_be_bytes(), &message].concat(),
         });
-        let exporting = async {
-            let mut open = kept.take();
-            // The collector may have closed it while it was idle.
-            if let Some(connection) = &mut open
-                && connection.sender.ready().await.is_err()
-            {
-                open = None;
-            }
-            let mut connection = match open {
-                Some(connection) => connection,
-                None => self.connect().await?,
+        let (deadline, mut pause) = (Instant::now() + self.timeout, FIRST_PAUSE);
+        loop {
+            let attempt = timeout_at(deadline, self.attempt(kept, body.clone())).await;
+            let error = match attempt.map_err(|_| anyhow!("no answer within {:?}", self.timeout))? {
+                Ok(response) => return Ok(response),
+                Err(error) => error,
             };
-            let response = self.call(&mut connection.sender, body).await?;
-            *kept = Some(connection);
-            Ok(response)
+            // The jitter keeps the nodes from coming back together.
+            let jittered = pause.mul_f64(1.0 + f64::from(RandomState::new().hash_one(()) as u8) / 512.0);
+            let wait = match error.downcast_ref() {
+                Some(Refusal { retry: Retry::Never, .. }) => return Err(error),
+                Some(Refusal { retry: Retry::After(asked), .. }) => jittered.max(*asked),
+                _ => jittered,
+            };
+            if wait >= deadline.saturating_duration_since(Instant::now()) {
+                return Err(error);
+            }
+            sleep(wait).await;
+            pause *= 2;
+        }
+    }
+
+    async fn attempt(&self, kept: &mut Option<Connection>, body: Bytes) -> anyhow::Result<Bytes> {
+        let mut open = kept.take();
+        // The collector may have closed it while it was idle.
+        if let Some(connection) = &mut open
+            && connection.sender.ready().await.is_err()
+        {
+            open = None;
+        }
+        let mut connection = match open {
+            Some(connection) => connection,
+            None => self.connect().await?,
         };
-        timeout(self.timeout, exporting).await.map_err(|_| anyhow!("no answer within {:?}", self.timeout))?
+        let response = self.call(&mut connection.sender, body).await?;
+        *kept = Some(connection);
+        Ok(response)
     }
 
     async fn connect(&self) -> anyhow::Result<Connection> {
@@ -111,6 +133,9 @@ impl Collector {
         let mut request = Request::post(self.url.clone()).body(Full::new(body))?;
         let headers = request.headers_mut();
         headers.clone_from(&self.headers);
+        headers
+            .entry(USER_AGENT)
+            .or_insert(HeaderValue::from_static(concat!("fabric-orderer/", env!("CARGO_PKG_VERSION"))));
         let response = match sender {
             Sender::Http(sender) => {
                 headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/x-protobuf"));
@@ -125,17 +150,53 @@ impl Collector {
             }
         };
         let (head, body) = response.into_parts();
-        ensure!(head.status.is_success(), "the answer is HTTP {}", head.status);
-        let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await.map_err(|error| anyhow!(error))?;
+        ensure!(head.status.is_success(), Refusal::of_http(head.status, &head.headers));
+        // The collector has taken the spans, or may have.
+        let unreadable = |error| Refusal { what: format!("unreadable: {error}"), retry: Retry::Never };
+        let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await.map_err(unreadable)?;
         if self.protocol == Protocol::Http {
             return Ok(body.to_bytes());
         }
         // A refusal may come in the headers. Only the code is read: tonic panics at details that are no base64.
         let status = body.trailers().unwrap_or(&head.headers).get("grpc-status");
-        let code = tonic::Code::from_bytes(status.context("the answer is not gRPC")?.as_bytes());
-        ensure!(code == tonic::Code::Ok, "the answer is gRPC status {code:?}");
+        let code = tonic::Code::from_bytes(
+            status.ok_or(Refusal { what: "not gRPC".to_owned(), retry: Retry::Never })?.as_bytes(),
+        );
+        ensure!(code == tonic::Code::Ok, Refusal::of_grpc(code));
         let framed = body.to_bytes();
         Ok(framed.slice(GRPC_PREFIX_BYTES.min(framed.len())..))
+    }
+}
+
+/// An answer that is no success.
+#[derive(Debug, thiserror::Error)]
+#[error("the answer is {what}")]
+struct Refusal {
+    what: String,
+    retry: Retry,
+}
+
+#[derive(Debug)]
+enum Retry {
+    Never,
+    After(Duration),
+}
+
+impl Refusal {
+    fn of_http(status: StatusCode, headers: &HeaderMap) -> Self {
+        let asked = headers.get(RETRY_AFTER).and_then(|seconds| seconds.to_str().ok()?.parse().ok());
+        let retry = match status.as_u16() {
+            429 | 502..=504 => Retry::After(Duration::from_secs(asked.unwrap_or(0))),
+            _ => Retry::Never,
+        };
+        Self { what: format!("HTTP {status}"), retry }
+    }
+
+    fn of_grpc(code: tonic::Code) -> Self {
+        use tonic::Code::{Aborted, Cancelled, DataLoss, DeadlineExceeded, OutOfRange, Unavailable};
+        let may_pass = matches!(code, Cancelled | DeadlineExceeded | Aborted | OutOfRange | Unavailable | DataLoss);
+        let retry = if may_pass { Retry::After(Duration::ZERO) } else { Retry::Never };
+        Self { what: format!("gRPC status {code:?}"), retry }
     }
 }
 
@@ -158,6 +219,7 @@ trait Socket: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Socket for T {}
 
+const FIRST_PAUSE: Duration = Duration::from_millis(250);
 const GRPC_PREFIX_BYTES: usize = 5;
 const RESPONSE_BYTES_MAX: usize = 64 << 10;
 
@@ -195,7 +257,27 @@ mod tests {
                 tokio::task::yield_now().await;
             }
         };
-        timeout(Duration::from_secs(10), closing).await.unwrap();
+        tokio::time::timeout(Duration::from_secs(10), closing).await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn an_export_is_repeated_after_503_and_not_after_400() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let (address, timeout) = (listener.local_addr().unwrap().to_string(), Duration::from_secs(60));
+        let collector = Collector { address, protocol: Protocol::Http, timeout, ..grpc_collector() };
+        tokio::spawn(async move {
+            for status in [503, 200, 400, 200] {
+                let answer =
+                    service_fn(
+                        move |_| async move { Response::builder().status(status).body(Full::<Bytes>::default()) },
+                    );
+                let connection = TokioIo::new(listener.accept().await.unwrap().0);
+                tokio::spawn(hyper::server::conn::http1::Builder::new().serve_connection(connection, answer));
+            }
+        });
+        collector.export(&mut None, Vec::new()).await.unwrap();
+        let error = collector.export(&mut None, Vec::new()).await.unwrap_err();
+        assert_eq!(error.to_string(), "the answer is HTTP 400 Bad Request");
     }
 
     /// It is never dialled.

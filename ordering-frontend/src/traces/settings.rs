@@ -15,6 +15,7 @@ use rustls::ClientConfig;
 
 use super::collector::{Collector, Protocol};
 use super::sampler::Sampler;
+use super::trust;
 
 /// The variables `OTEL_*` of a process. Without an endpoint among them, there are no traces.
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -37,7 +38,9 @@ struct Variable<'a> {
 impl TraceSettings {
     /// Picks its variables from these. An empty one counts as unset.
     pub fn from_variables<'a>(variables: impl IntoIterator<Item = (&'a str, &'a str)>) -> Self {
-        let ours = variables.into_iter().filter(|(name, value)| name.starts_with("OTEL_") && !value.trim().is_empty());
+        let ours = variables
+            .into_iter()
+            .filter(|(name, value)| (name.starts_with("OTEL_") || *name == SYSTEM_BUNDLE) && !value.trim().is_empty());
         Self(ours.map(|(name, value)| (name.to_owned(), value.trim().to_owned())).collect())
     }
 
@@ -105,7 +108,7 @@ impl TraceSettings {
     }
 
     fn tls(&self, protocol: Protocol) -> Result<Arc<ClientConfig>, String> {
-        let (name, file) = match self.of_exporter("CERTIFICATE") {
+        let (name, file) = match self.of_exporter("CERTIFICATE").or_else(|| self.variable(SYSTEM_BUNDLE)) {
             Some(Variable { name, value }) => (name, Some(value)),
             None => {
                 ("OTEL_EXPORTER_OTLP_CERTIFICATE", SYSTEM_AUTHORITIES.into_iter().find(|it| Path::new(it).exists()))
@@ -124,8 +127,10 @@ impl TraceSettings {
             (None, None) => None,
         };
         let alpn: &[u8] = if protocol == Protocol::Grpc { tls::ALPN_GRPC } else { b"http/1.1" };
-        tls::client_config(identity.as_ref(), alpn, ServerTrust::Authorities(authorities))
-            .map_err(|error| format!("{name}: {error}"))
+        let mut config = tls::client_config(identity.as_ref(), alpn, ServerTrust::Authorities(authorities.clone()))
+            .map_err(|error| format!("{name}: {error}"))?;
+        trust::accept_listed(Arc::make_mut(&mut config), authorities).map_err(|error| format!("{name}: {error}"))?;
+        Ok(config)
     }
 
     fn sampler(&self) -> Result<Sampler, String> {
@@ -215,5 +220,7 @@ fn pairs(Variable { name, value }: Variable<'_>) -> Result<Vec<(String, String)>
 const GRPC_PATH: &str = "/opentelemetry.proto.collector.trace.v1.TraceService/Export";
 const SERVICE_NAME: &str = "fabric-orderer";
 const TIMEOUT_MS: u32 = 10_000;
+/// The variable by which OpenSSL and Go replace the system's authorities.
+const SYSTEM_BUNDLE: &str = "SSL_CERT_FILE";
 /// Where Debian and Alpine, and where Red Hat's systems list the public authorities.
 const SYSTEM_AUTHORITIES: [&str; 2] = ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt"];
