@@ -3,8 +3,9 @@
 mod damage;
 mod disaster;
 mod disks;
+mod gathering;
 pub mod lies;
 pub mod misleading;
 pub mod operators;
 pub mod proxy;
-mod small_disk;
+pub mod small_disk;

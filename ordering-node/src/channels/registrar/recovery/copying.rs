@@ -1,6 +1,7 @@
 //! Brings a ledger to the highest certified chain of several sources, verifying each block as a peer does.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 
 use anyhow::{Context as _, bail, ensure};
 use block_store::consenter_history::HistoryError;
@@ -14,11 +15,10 @@ use prost::Message as _;
 use super::StoppedNode;
 use super::chain::Chain;
 use super::exchange::check_plain;
-use super::origins::BlockReader;
+use super::origins::{BlockReader, is_not_found};
 use crate::channels::registrar::ledgers::kept_blocks::KeptBlocks;
 use crate::channels::registrar::ledgers::statement;
 use crate::channels::registrar::sources::Source;
-use crate::client::ClientError;
 
 /// Two chains that cannot both be the channel's.
 #[derive(Debug, thiserror::Error)]
@@ -32,37 +32,98 @@ pub(super) struct Fork {
     pub(super) theirs: Vec<u8>,
 }
 
+/// An origin has later blocks, and not the next one.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "it lacks block {next}, which comes next here: name a source that has the blocks between, such as an archive with \
+     --blocks. Without one, move the shorter ledger away (docs/disaster-recovery.md#blocks-are-missing-in-between)"
+)]
+struct Gap {
+    next: u64,
+}
+
+/// With its name for the operator.
+type Origin<'a> = (String, BlockReader<'a>);
+
 impl StoppedNode {
     /// Reads from the operators' folder and from the sources that the operator names. Each of them has to work.
     pub(super) async fn read_named(&self, chain: &Chain) -> anyhow::Result<()> {
         chain.say(format!("this node has height {}", chain.ledger.certified_height()));
-        self.read(chain, "the folder", BlockReader::Ledger(&chain.exchange.ledger()?)).await?;
-        let named = self.request.ledgers.iter().map(|dir| (dir, true));
-        for (dir, is_ledger) in named.chain(self.request.blocks.iter().map(|dir| (dir, false))) {
-            ensure!(dir.is_dir(), "{} is no folder", dir.display());
-            let dir = dir.join(chain.id().as_str());
-            let name = dir.display().to_string();
-            match (dir.is_dir(), is_ledger) {
-                (false, _) => chain.say(format!("there is no {name}")),
-                (true, true) => {
-                    check_plain(&dir)?;
-                    self.read(chain, &name, BlockReader::Ledger(&Ledger::open_mending(&dir)?)).await?;
-                }
-                (true, false) => self.read(chain, &name, BlockReader::files(&dir)?).await?,
+        let mut ledgers = vec![("the folder".to_owned(), chain.exchange.ledger()?)];
+        for dir in folders_of(chain, &self.request.ledgers) {
+            check_plain(&dir)?;
+            ledgers.push((dir.display().to_string(), Ledger::open_mending(&dir)?));
+        }
+        let mut origins: Vec<_> = ledgers.iter().map(|(name, it)| (name.clone(), BlockReader::Ledger(it))).collect();
+        for dir in folders_of(chain, &self.request.blocks) {
+            origins.push((dir.display().to_string(), BlockReader::files(&dir)?));
+        }
+        let behind_gaps = self.read_each(chain, origins).await?;
+        // The blocks so far may name further TLS authorities.
+        let (sources, mut origins) = (self.named_servers(chain)?, Vec::new());
+        for source in &sources {
+            if lacks_channel(source).await {
+                chain.say(format!("{} does not have the channel", source.name()));
+            } else {
+                origins.push((source.name().to_owned(), BlockReader::Deliver(source, None)));
             }
         }
+        origins.extend(behind_gaps.into_iter().map(|(origin, _)| origin));
+        self.read_each(chain, origins).await?.into_iter().next().map_or(Ok(()), |(_, gap)| Err(gap))
+    }
+
+    /// One origin may fill the gap before another, so they are read until none adds a block. Returns those that still
+    /// begin behind a gap.
+    async fn read_each<'a>(
+        &self,
+        chain: &Chain,
+        mut origins: Vec<Origin<'a>>,
+    ) -> anyhow::Result<Vec<(Origin<'a>, anyhow::Error)>> {
+        loop {
+            let (height, mut behind_gaps) = (chain.ledger.certified_height(), Vec::new());
+            for (name, mut origin) in origins {
+                match self.read(chain, &name, &mut origin).await {
+                    Err(error) if error.is::<Gap>() => behind_gaps.push(((name, origin), error)),
+                    read => read?,
+                }
+            }
+            if chain.ledger.certified_height() == height {
+                return Ok(behind_gaps);
+            }
+            origins = behind_gaps.into_iter().map(|(origin, _)| origin).collect();
+        }
+    }
+
+    /// The operator has named each source for its blocks. Going on without them could lose the newest.
+    pub(super) async fn check_named(&self, chains: &[Chain]) -> anyhow::Result<()> {
+        for dir in self.request.ledgers.iter().chain(&self.request.blocks) {
+            ensure!(dir.is_dir(), "{} is no folder", dir.display());
+            ensure!(
+                chains.iter().any(|chain| dir.join(chain.id().as_str()).is_dir()),
+                "{} has none of the channels: name the folder that holds a folder for each channel, or leave it out",
+                dir.display()
+            );
+        }
+        let mut without: BTreeSet<_> = self.request.orderer.iter().chain(&self.request.peer).cloned().collect();
+        for chain in chains {
+            for source in self.named_servers(chain)? {
+                if without.contains(source.name()) && !lacks_channel(&source).await {
+                    without.remove(source.name());
+                }
+            }
+        }
+        let Some(address) = without.first() else { return Ok(()) };
+        bail!(
+            "{address} serves none of the channels. A follower gives out no blocks unless it has \
+             BFT.Ordering.ServeFollowed: stop it, and name a copy of its folder `ledger` with --ledgers. Otherwise leave it out"
+        )
+    }
+
+    fn named_servers(&self, chain: &Chain) -> anyhow::Result<Vec<Source>> {
         let config = newest_config(chain)?;
         let orderers = self.request.orderer.iter().map(|address| self.puller.source(address, &config, |_| true));
         let peers = self.request.peer.iter().map(|address| self.reader.source(address, &config, |_| true).of_peer());
-        for source in orderers.chain(peers) {
-            let origin = BlockReader::Deliver(&source, None);
-            if origin.newest().await.is_err_and(|error| is_not_found(&error)) {
-                chain.say(format!("{} does not have the channel", source.name()));
-                continue;
-            }
-            self.read(chain, source.name(), origin).await?;
-        }
-        Ok(())
+        Ok(orderers.chain(peers).collect())
     }
 
     /// Reads from the endpoints in the channel's configuration. They may be down, and may lie.
@@ -76,7 +137,7 @@ impl StoppedNode {
                 chain.say(format!("{name} does not answer: {error:#}"));
                 continue;
             }
-            match self.read(chain, name, BlockReader::Deliver(source, None)).await {
+            match self.read(chain, name, &mut BlockReader::Deliver(source, None)).await {
                 Err(error) if error.is::<Fork>() || error.is::<LedgerError>() || error.is::<HistoryError>() => {
                     return Err(error);
                 }
@@ -104,10 +165,10 @@ impl StoppedNode {
         Ok(shared.sync()?)
     }
 
-    async fn read(&self, chain: &Chain, name: &str, mut origin: BlockReader<'_>) -> anyhow::Result<()> {
-        check_history_is_anchored(chain, &origin).await.with_context(|| name.to_owned())?;
-        self.mend(chain, name, &mut origin).await;
-        let height = self.copy(chain, &mut origin, &chain.ledger).await.with_context(|| name.to_owned())?;
+    async fn read(&self, chain: &Chain, name: &str, origin: &mut BlockReader<'_>) -> anyhow::Result<()> {
+        check_history_is_anchored(chain, origin).await.with_context(|| name.to_owned())?;
+        self.mend(chain, name, origin).await;
+        let height = self.copy(chain, origin, &chain.ledger).await.with_context(|| name.to_owned())?;
         chain.say(format!("{name} has height {height}"));
         Ok(chain.ledger.sync()?)
     }
@@ -119,8 +180,11 @@ impl StoppedNode {
             compare(chain, ledger, &origin.block(newest, newest).await?, newest)?;
             return Ok(newest + 1);
         }
-        let first = origin.first().await?;
-        if first > ledger.certified_height() {
+        let next = ledger.certified_height();
+        if !origin.continues_at(next).await? {
+            // A ledger that holds blocks would lose them by a late start.
+            let first =
+                origin.first().await?.filter(|first| *first > next && ledger.height() <= 1).ok_or(Gap { next })?;
             self.begin_at(chain, origin, first, ledger).await.context("it is pruned")?;
         }
         let mut verified = VerifiedChain::below(ledger, ledger.certified_height())?;
@@ -141,7 +205,7 @@ impl StoppedNode {
         Ok(verified.next())
     }
 
-    /// Begins an empty ledger where a pruned one does. One that holds blocks would lose them.
+    /// Begins an empty ledger where a pruned one does.
     async fn begin_at(
         &self,
         chain: &Chain,
@@ -149,12 +213,6 @@ impl StoppedNode {
         first: u64,
         to: &Ledger,
     ) -> anyhow::Result<()> {
-        ensure!(
-            to.height() <= 1,
-            "it begins at block {first}, and the ledger here ends with block {}: name a source that has the blocks \
-             between, or move the shorter ledgers of this node and of the folder away",
-            to.height() - 1
-        );
         let mut kept = KeptBlocks::below(first);
         while let Some(number) = kept.wanted() {
             kept.push(vouched_for(chain, origin.block(number, number).await?)?)?;
@@ -197,7 +255,7 @@ fn how_to_give_genesis(chain: &Chain) -> String {
 async fn check_history_is_anchored(chain: &Chain, origin: &BlockReader<'_>) -> anyhow::Result<()> {
     let has_no_history = chain.join.number > 0 && chain.ledger.height() <= 1;
     ensure!(
-        !has_no_history || origin.first().await? <= chain.ledger.certified_height(),
+        !has_no_history || origin.first().await?.is_none_or(|first| first <= chain.ledger.certified_height()),
         "it is pruned, so only the genesis block can vouch for it: {}",
         how_to_give_genesis(chain)
     );
@@ -234,6 +292,14 @@ fn newest_config(chain: &Chain) -> anyhow::Result<ChannelConfig> {
     Ok(ChannelConfig::clone(&chain.end_before(chain.ledger.certified_height())?.config))
 }
 
-fn is_not_found(error: &anyhow::Error) -> bool {
-    matches!(error.downcast_ref(), Some(ClientError::Status { status, .. }) if status == "NOT_FOUND")
+/// The folders of this channel in those that the operator has named.
+fn folders_of(chain: &Chain, named: &[PathBuf]) -> Vec<PathBuf> {
+    let (found, missing): (Vec<_>, _) =
+        named.iter().map(|dir| dir.join(chain.id().as_str())).partition(|it| it.is_dir());
+    missing.iter().for_each(|dir| chain.say(format!("there is no {}", dir.display())));
+    found
+}
+
+async fn lacks_channel(source: &Source) -> bool {
+    BlockReader::Deliver(source, None).newest().await.is_err_and(|error| is_not_found(&error))
 }

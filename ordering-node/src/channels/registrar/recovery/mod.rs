@@ -66,7 +66,7 @@ pub(crate) struct Request {
     /// A peer to read blocks from.
     #[arg(long, value_name = "HOST:PORT")]
     peer: Vec<String>,
-    /// A follower or frontend to read blocks from. The endpoints in the channel's configuration are always asked.
+    /// A frontend to read blocks from. The endpoints in the channel's configuration are always asked.
     #[arg(long, value_name = "HOST:PORT")]
     orderer: Vec<String>,
     /// A copy of the folder `ledger` of a node, or `channels` of a standalone frontend.
@@ -162,6 +162,9 @@ impl StoppedNode {
                 left_out,
                 "WARNING: it is not in the folder, and is not recovered. If it has stopped too, run `gather` here",
             );
+        }
+        if matches!(self.request.step, Step::Gather | Step::Propose) {
+            self.check_named(&chains).await?;
         }
         // A fence holds for all channels of a group, so none is signed unless all can be.
         if self.request.step == Step::Sign {

@@ -15,7 +15,7 @@ use tokio::time::timeout;
 use super::exchange::read_file;
 use crate::channels::registrar::move_detection::the_one;
 use crate::channels::registrar::sources::Source;
-use crate::client::{Content, DeliverClient, Position, Seek};
+use crate::client::{ClientError, Content, DeliverClient, Position, Seek};
 
 /// Where blocks are read. None of them is verified yet.
 pub(super) enum BlockReader<'a> {
@@ -42,14 +42,23 @@ impl BlockReader<'_> {
         })
     }
 
-    /// The block from which on it has all.
-    pub(super) async fn first(&self) -> anyhow::Result<u64> {
-        Ok(match self {
-            Self::Deliver(source, _) => number_at(source, Position::Oldest).await?,
-            Self::Ledger(ledger) => ledger.first(),
-            // Files only continue a chain: a gap among them is an error.
-            Self::Files(_) => 0,
-        })
+    /// The block from which on it has all. None if it can only continue a chain: files, or a peer that has joined from a
+    /// snapshot, which does not tell where it begins.
+    pub(super) async fn first(&self) -> anyhow::Result<Option<u64>> {
+        match self {
+            Self::Deliver(source, _) => if_found(number_at(source, Position::Oldest).await),
+            Self::Ledger(ledger) => Ok(Some(ledger.first())),
+            Self::Files(_) => Ok(None),
+        }
+    }
+
+    /// Does it have this block, which is not beyond its newest, and those that follow? A gap among files is an error later.
+    pub(super) async fn continues_at(&mut self, number: u64) -> anyhow::Result<bool> {
+        match (self.first().await?, &*self) {
+            (Some(first), _) => Ok(first <= number),
+            (None, Self::Files(files)) => Ok(files.contains_key(&number)),
+            (None, _) => Ok(if_found(self.block(number, number).await)?.is_some()),
+        }
     }
 
     /// Block `number`, without what a peer has added. Those up to `last` are asked for with it.
@@ -85,6 +94,14 @@ async fn number_at(source: &Source, position: Position) -> anyhow::Result<u64> {
         _ => timeout(BLOCK_TIMEOUT, blocks.next()).await??.context("no block")?,
     };
     Ok(block.header.context("a block without a header")?.number)
+}
+
+fn if_found<T>(answer: anyhow::Result<T>) -> anyhow::Result<Option<T>> {
+    answer.map(Some).or_else(|error| if is_not_found(&error) { Ok(None) } else { Err(error) })
+}
+
+pub(super) fn is_not_found(error: &anyhow::Error) -> bool {
+    matches!(error.downcast_ref(), Some(ClientError::Status { status, .. }) if status == "NOT_FOUND")
 }
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);

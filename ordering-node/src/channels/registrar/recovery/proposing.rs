@@ -33,11 +33,12 @@ impl StoppedNode {
         }
         let certified = tip_of(&chain.end_before(chain.ledger.certified_height())?);
         chain.say(format!(
-            "the certified chain ends with block {} ({}), and {} blocks without a certificate follow; administrators \
-             sign {}",
+            "the certified chain ends with block {} ({}), and {} blocks without a certificate follow; no peer may have a \
+             height above {}; administrators sign {}",
             certified.number,
             hex::encode(certified.header_hash),
             tail.len(),
+            certified.number + 1,
             chain.exchange.update_path().display()
         ));
         Ok(certified)
