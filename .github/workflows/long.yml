@@ -32,7 +32,7 @@ jobs:
         if: contains(fromJSON('["suite", "ignored", "serving", "lives"]'), matrix.part)
         run: |
           sudo apt-get update
-          sudo apt-get install --yes --no-install-recommends softhsm2 opensc postgresql strace
+          sudo apt-get install --yes --no-install-recommends softhsm2 opensc postgresql prometheus strace
           # Tests mount small disks in namespaces of their own, and trace a node.
           sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0 kernel.yama.ptrace_scope=0
           download() {

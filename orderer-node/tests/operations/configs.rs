@@ -92,6 +92,27 @@ fn every_metric_that_dashboard_and_alerts_name_is_exported() {
     }
 }
 
+#[test]
+fn under_prometheus_every_alert_fires_for_an_ill_node_and_not_for_a_well_one() {
+    let tests = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/operations/alerts.yml");
+    let text = std::fs::read_to_string(&tests).unwrap();
+    for (name, _) in alerts() {
+        assert!(text.contains(&format!("alertname=\"{name}\"")), "alerts.yml has no test of {name}");
+    }
+    match std::process::Command::new("promtool").args(["test", "rules"]).arg(tests).output() {
+        Ok(run) => assert!(run.status.success(), "{}", String::from_utf8_lossy(&[run.stdout, run.stderr].concat())),
+        Err(error) => skips::missing(&format!("the tests of the alerts need promtool: {error}")),
+    }
+}
+
+/// A fixed range may hold fewer than two samples.
+#[test]
+fn the_dashboard_takes_the_range_of_each_rate_from_the_scrape_interval() {
+    for query in dashboard_queries() {
+        assert_eq!(query.matches("rate(").count(), query.matches("[$__rate_interval])").count(), "{query}");
+    }
+}
+
 /// The text below a heading of the page on monitoring.
 fn monitoring(heading: &str) -> String {
     let page = std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/monitoring.md")).unwrap();

@@ -171,8 +171,8 @@ fn with_labels(mut name: String, sample: &Sample) -> String {
 }
 
 /// Namespaces of Fabric that have two parts; the others are what comes before the first underscore.
-const NAMESPACES: [&str; 6] =
-    ["cluster_comm", "consensus_BFT", "consensus_etcdraft", "consensus_smartbft", "grpc_comm", "grpc_server"];
+const NAMESPACES: [&str; 7] =
+    ["cluster_comm", "consensus_BFT", "consensus_etcdraft", "consensus_smartbft", "go_mem", "grpc_comm", "grpc_server"];
 
 const VERSION: &str = "fabric_version";
 

@@ -34,6 +34,10 @@ pub(super) fn render(families: &mut Families, snapshot: &Snapshot) {
         "Address space in use.",
         snapshot.process.map(|process| Sample::new(process.virtual_bytes)),
     );
+    // Fabric's own checks of an endpoint look for these two.
+    let never = "Always 0: this program has no garbage collector.";
+    families.summary("go_gc_duration_seconds", never, [(Sample::new(0), Sample::new(0))]);
+    families.gauge("go_mem_gc_completed_count", never, [Sample::new(0)]);
     families.gauge("ordering_healthy", "1 if /healthz answers 200.", [Sample::holds(health(snapshot).is_empty())]);
     let ready = readiness(snapshot);
     families.gauge(

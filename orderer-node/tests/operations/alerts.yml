@@ -1,0 +1,197 @@
+# Tests of the alerts: promtool test rules alerts.yml
+# A sample comes each minute, as with Prometheus' defaults. In each test the node `ill` has the alert, and `well` has none.
+rule_files: [../../../configs/prometheus-alerts.yml]
+evaluation_interval: 1m
+tests:
+  - name: OrdererDown
+    interval: 1m
+    input_series:
+      - {series: 'up{instance="well",job="orderer"}', values: 1x30}
+      - {series: 'up{instance="ill",job="orderer"}', values: 0x30}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples: [{labels: '{alertname="OrdererDown",instance="ill"}', value: 1}]
+  - name: OrdererNotHealthy
+    interval: 1m
+    input_series:
+      - {series: 'ordering_healthy{instance="well"}', values: 1x30}
+      - {series: 'ordering_healthy{instance="ill"}', values: 0x30}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples: [{labels: '{alertname="OrdererNotHealthy",instance="ill"}', value: 1}]
+  - name: OrdererNotReady
+    interval: 1m
+    input_series:
+      - {series: 'ordering_ready{instance="well",component="disk"}', values: 1x12 0 0 0 1x15}
+      - {series: 'ordering_ready{instance="ill",component="disk"}', values: 0x30}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples: [{labels: '{alertname="OrdererNotReady",instance="ill"}', value: 1}]
+  - name: OrdererChannelFailed
+    interval: 1m
+    input_series:
+      - {series: 'ordering_channel_serving{instance="well",channel="a",state="serving",reason=""}', values: 1x30}
+      - {series: 'ordering_channel_serving{instance="well",channel="a",state="stuck",reason="failed"}', values: _x15 0 stale}
+      - {series: 'ordering_channel_serving{instance="ill",channel="a",state="stuck",reason="failed"}', values: 0x30}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples: [{labels: '{alertname="OrdererChannelFailed",instance="ill"}', value: 1}]
+  - name: OrderingNoQuorum
+    interval: 1m
+    input_series:
+      - {series: 'ordering_channel_serving{instance="well",channel="a",state="serving",reason=""}', values: 1x30}
+      - {series: 'ordering_channel_serving{instance="well",channel="a",state="waiting",reason="no_quorum"}', values: _x15 0 stale}
+      - {series: 'ordering_channel_serving{instance="ill",channel="a",state="waiting",reason="no_quorum"}', values: 0x30}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples: [{labels: '{alertname="OrderingNoQuorum",instance="ill"}', value: 1}]
+  - name: OrderingStandstill
+    interval: 1m
+    input_series:
+      - {series: 'ordering_channel_serving{instance="well",channel="a",state="serving",reason=""}', values: 1x30}
+      - {series: 'ordering_channel_serving{instance="well",channel="a",state="waiting",reason="standstill"}', values: _x15 0 stale}
+      - {series: 'ordering_channel_serving{instance="ill",channel="a",state="waiting",reason="standstill"}', values: 0x30}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples: [{labels: '{alertname="OrderingStandstill",instance="ill"}', value: 1}]
+  - name: OrderingLeaderKeepsChanging
+    interval: 1m
+    input_series:
+      - {series: 'ordering_regency_changes{instance="well",group="g"}', values: 3x10 4 5x20}
+      - {series: 'ordering_regency_changes{instance="ill",group="g"}', values: 0+1x30}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples: [{labels: '{alertname="OrderingLeaderKeepsChanging",instance="ill"}', value: 1}]
+  - name: OrderingNodeMisbehaves
+    interval: 1m
+    input_series:
+      - {series: 'ordering_misbehaviour{instance="well",node="2",what="garbage"}', values: 1x30}
+      - {series: 'ordering_misbehaviour{instance="ill",node="2",what="garbage"}', values: _x12 1x18}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples: [{labels: '{alertname="OrderingNodeMisbehaves",instance="ill"}', value: 1}]
+  - name: OrderingNodeSendsBadBlocks
+    interval: 1m
+    input_series:
+      - {series: 'ordering_frontend_faults{instance="well",node="2",kind="missing_body"}', values: 0+1x30}
+      - {series: 'ordering_frontend_faults{instance="ill",node="2",kind="bad_signature"}', values: 0x12 1x18}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples: [{labels: '{alertname="OrderingNodeSendsBadBlocks",instance="ill"}', value: 1}]
+  - name: OrderingNodeNotLinked
+    interval: 1m
+    input_series:
+      - {series: 'ordering_mesh_heard{instance="well",node="2"}', values: 1x12 0 0 0 1x15}
+      - {series: 'ordering_mesh_heard{instance="ill",node="2"}', values: 0x30}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples: [{labels: '{alertname="OrderingNodeNotLinked",instance="ill"}', value: 1}]
+  - name: OrderingNodeLate
+    interval: 1m
+    input_series:
+      - {series: 'ordering_frontend_late{instance="well",node="2"}', values: 0x12 1 1 1 0x15}
+      - {series: 'ordering_frontend_late{instance="ill",node="2"}', values: 1x30}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples: [{labels: '{alertname="OrderingNodeLate",instance="ill"}', value: 1}]
+  - name: OrderingNodeSilent
+    interval: 1m
+    input_series:
+      - {series: 'ordering_silent{instance="well",group="g"}', values: 0x10 1x5 0x15}
+      - {series: 'ordering_silent{instance="ill",group="g"}', values: 1x30}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples: [{labels: '{alertname="OrderingNodeSilent",instance="ill"}', value: 1}]
+  - name: OrdererBehind
+    interval: 1m
+    input_series:
+      - {series: 'ordering_channel_serving{instance="well",channel="a",state="waiting",reason="behind"}', values: _x13 0 0 0 stale}
+      - {series: 'ledger_blockchain_height{instance="well",channel="a"}', values: 0+720x30}
+      - {series: 'ledger_blockchain_height{instance="ill",channel="a"}', values: 700+720x30}
+      - {series: 'ordering_channel_serving{instance="ill",channel="a",state="waiting",reason="behind"}', values: 0x30}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples: [{labels: '{alertname="OrdererBehind",instance="ill"}', value: 1}]
+  - name: OrdererBlocksNotCertified
+    interval: 1m
+    input_series:
+      - {series: 'ledger_blockchain_height{instance="well",channel="a"}', values: 2+720x30}
+      - {series: 'ordering_certified_height{instance="well",channel="a"}', values: 0+720x30}
+      - {series: 'ordering_channel_serving{instance="ill",channel="a",state="waiting",reason="not_certified"}', values: 0x30}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples: [{labels: '{alertname="OrdererBlocksNotCertified",instance="ill"}', value: 1}]
+  - name: OrdererRefusesClients
+    interval: 1m
+    input_series:
+      - {series: 'ordering_frontend_overloaded{instance="well"}', values: 9x30}
+      - {series: 'ordering_frontend_timed_out{instance="well"}', values: 0x30}
+      - {series: 'ordering_frontend_overloaded{instance="ill"}', values: 0+5x30}
+      - {series: 'ordering_frontend_timed_out{instance="ill"}', values: 0x30}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples: [{labels: '{alertname="OrdererRefusesClients",instance="ill"}', value: 1}]
+  - name: OrdererDiskLow
+    interval: 1m
+    input_series:
+      - {series: 'ordering_disk_free_bytes{instance="well"}', values: 20e9x30}
+      - {series: 'ordering_disk_total_bytes{instance="well"}', values: 100e9x30}
+      - {series: 'ordering_disk_free_bytes{instance="ill"}', values: 20e9x30}
+      - {series: 'ordering_disk_total_bytes{instance="ill"}', values: 1000e9x30}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples: [{labels: '{alertname="OrdererDiskLow",instance="ill"}', value: 1}]
+  - name: OrdererDiskSlow
+    interval: 1m
+    input_series:
+      - {series: 'ordering_journal_sync_seconds_sum{instance="well"}', values: 0+1x30}
+      - {series: 'ordering_journal_sync_seconds_count{instance="well"}', values: 0+100x30}
+      - {series: 'ordering_journal_sync_seconds_sum{instance="ill"}', values: 0+20x30}
+      - {series: 'ordering_journal_sync_seconds_count{instance="ill"}', values: 0+100x30}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples: [{labels: '{alertname="OrdererDiskSlow",instance="ill"}', value: 1}]
+  - name: OrdererDiskDamaged
+    interval: 1m
+    input_series:
+      - {series: 'ordering_ledger_repairs{instance="well",channel="a"}', values: 0x30}
+      - {series: 'ordering_ledger_repairs{instance="ill",channel="a"}', values: 0x10 1x20}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples: [{labels: '{alertname="OrdererDiskDamaged",instance="ill"}', value: 1}]
+  - name: OrdererCertificateEnds
+    interval: 1m
+    input_series:
+      - {series: 'ordering_certificate_expiry_seconds{instance="well",certificate="tls"}', values: 3000000-60x30}
+      - {series: 'ordering_certificate_expiry_seconds{instance="ill",certificate="tls"}', values: 2000000-60x30}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples: [{labels: '{alertname="OrdererCertificateEnds",instance="ill"}', value: 1}]
+  - name: OrdererConsenterCertificateEnds
+    interval: 1m
+    input_series:
+      - {series: 'ordering_consenter_certificate_expiry_seconds{instance="a",channel="a",consenter="well",certificate="identity"}', values: 3000000-60x30}
+      - {series: 'ordering_consenter_certificate_expiry_seconds{instance="a",channel="a",consenter="ill",certificate="identity"}', values: 2000000-60x30}
+    promql_expr_test:
+      - expr: count by (alertname, consenter) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples: [{labels: '{alertname="OrdererConsenterCertificateEnds",consenter="ill"}', value: 1}]
