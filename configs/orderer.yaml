@@ -220,7 +220,8 @@ BFT:
     # Sign blocks one round before the decision, on channels whose BlockValidation policy allows it.
     Tentative: false
 
-  # Unix sockets: Broadcast and Deliver for programs on this machine, and `orderer-node status`. Empty for none.
+  # Unix sockets: Broadcast and Deliver for programs on this machine, and `orderer status`.
+  # Empty for none, and for status.sock in the data folder.
   Sockets:
     Broadcast:
     Status:

@@ -34,7 +34,7 @@ data:
   ORDERER_OPERATIONS_TLS_CLIENTAUTHREQUIRED: "false"
   ORDERER_OPERATIONS_TLS_CLIENTROOTCAS: "[/var/hyperledger/orderer/tls/ca.crt]"
   ORDERER_METRICS_PROVIDER: prometheus
-  # kubectl exec orderer-org1-0 -- orderer-node status --socket /run/orderer/status.sock
+  # kubectl exec orderer-org1-0 -- orderer status
   ORDERER_BFT_SOCKETS_STATUS: /run/orderer/status.sock
 ---
 # Whoever drains machines takes one node at a time, and waits until it is ready again. For a group of 3f+1 nodes in this namespace

@@ -4,15 +4,14 @@
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use clap::{Parser, Subcommand};
-use fabric_proto::ChannelId;
+use clap::{Arg, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use frontend_shim::process::log::plain_log;
 use mimalloc::MiMalloc;
 use orderer_node::node::NodeBuilder;
 use orderer_node::operations::logging::names::TARGETS;
-use orderer_node::operations::{prune, settings, status, version};
+use orderer_node::operations::version;
 use orderer_node::{dev, error_text, programs, recover, verify};
-use ordering_node::migration;
+use ordering_node::{commands, migration};
 use replica_host::net::descriptors;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::util::SubscriberInitExt as _;
@@ -63,45 +62,15 @@ enum Command {
         #[command(flatten)]
         arguments: migration::ExportArgs,
     },
-    /// Show the status of a running node or frontend.
-    Status {
-        /// The Unix socket on which it serves its status.
-        #[arg(long)]
-        socket: PathBuf,
-        /// Everything, as JSON.
-        #[arg(long)]
-        json: bool,
-    },
-    /// Show the shared settings of the channels, or propose others.
-    Settings(Box<settings::SettingsArgs>),
-    /// Let the node that leads give the lead to another one.
-    HandOver {
-        /// The consenter that is to lead, by its id.
-        #[arg(long)]
-        to: u32,
-        /// The Unix socket on which the node that leads serves its status.
-        #[arg(long)]
-        socket: PathBuf,
-    },
-    /// Drop the old blocks of a channel from a running node. Its config blocks stay.
-    Prune {
-        /// The channel's name.
-        #[arg(long)]
-        channel: ChannelId,
-        /// The first block to keep.
-        #[arg(long, value_name = "NUMBER")]
-        below: u64,
-        /// Let the node write the blocks to this folder first, for `channel verify`. A return to Fabric's orderer needs them.
-        #[arg(long, value_name = "DIR")]
-        archive: Option<PathBuf>,
-        /// The Unix socket on which the node serves its status.
-        #[arg(long)]
-        socket: PathBuf,
-    },
+    #[command(flatten)]
+    Running(commands::Command),
 }
 
 fn main() -> ExitCode {
-    let ended = match Arguments::parse().command {
+    // Only `orderer` knows where its settings are.
+    let needs_socket = |flag: Arg| if flag.get_id() == "socket" { flag.required(true) } else { flag };
+    let matches = Arguments::command().mut_subcommands(|command| command.mut_args(needs_socket)).get_matches();
+    let ended = match Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit()).command {
         Command::Dev(arguments) => {
             descriptors::raise_limit();
             run(programs::dev(*arguments))
@@ -113,10 +82,7 @@ fn main() -> ExitCode {
             Ok((config.data_dir, config.journal_dir))
         }),
         Command::Export { config, arguments } => run_export(&config, &arguments),
-        Command::Status { socket, json } => run(show_status(socket, json)),
-        Command::Settings(arguments) => run(settings(*arguments)),
-        Command::HandOver { to, socket } => run(hand_over(to, socket)),
-        Command::Prune { channel, below, archive, socket } => run(prune(channel, below, archive, socket)),
+        Command::Running(command) => command.print(|| anyhow::bail!("name the status socket with --socket")),
     };
     match ended {
         Ok(()) => ExitCode::SUCCESS,
@@ -146,36 +112,4 @@ fn run_export(config: &std::path::Path, arguments: &migration::ExportArgs) -> an
 
 fn run(work: impl Future<Output = anyhow::Result<()>>) -> anyhow::Result<()> {
     tokio::runtime::Builder::new_multi_thread().enable_all().build()?.block_on(work)
-}
-
-async fn settings(arguments: settings::SettingsArgs) -> anyhow::Result<()> {
-    let mut report = String::new();
-    let ended = settings::run(arguments, &mut report).await;
-    print!("{report}");
-    ended
-}
-
-async fn hand_over(to: u32, socket: PathBuf) -> anyhow::Result<()> {
-    let asked = frontend_shim::process::status::order(&socket, &format!("/hand-over/{to}")).await?;
-    println!("{}", asked.map_err(anyhow::Error::msg)?);
-    Ok(())
-}
-
-async fn prune(channel: ChannelId, below: u64, archive: Option<PathBuf>, socket: PathBuf) -> anyhow::Result<()> {
-    // The node has another working directory.
-    let archive = archive.map(std::path::absolute).transpose()?;
-    let not_text = || anyhow::anyhow!("--archive: the path is not UTF-8");
-    let archive = archive.as_deref().map(|dir| dir.to_str().ok_or_else(not_text)).transpose()?;
-    let done = frontend_shim::process::status::order(&socket, &prune::route(&channel, below, archive)).await?;
-    println!("{}", done.map_err(anyhow::Error::msg)?);
-    Ok(())
-}
-
-async fn show_status(socket: PathBuf, json: bool) -> anyhow::Result<()> {
-    let report = frontend_shim::process::status::fetch(&socket).await?;
-    match json {
-        true => println!("{}", serde_json::to_string_pretty(&report)?),
-        false => print!("{}", status::text(&report)),
-    }
-    Ok(())
 }

@@ -9,6 +9,8 @@
 
 pub mod channels;
 pub mod client;
+#[doc(hidden)]
+pub mod commands;
 pub mod config;
 mod deprecated;
 pub mod error_text;

@@ -33,7 +33,7 @@ use replica_host::work_pool::WorkPool;
 use tokio_util::sync::CancellationToken;
 
 pub use self::builder::NodeBuilder;
-use self::connections::{bind_unix, frontend_acceptor, serve_clients, serve_frontends};
+use self::connections::{bind_status, bind_unix, frontend_acceptor, serve_clients, serve_frontends};
 #[allow(deprecated)]
 pub use self::deprecated::{run, start};
 use crate::channels::participation::JoinError;
@@ -44,7 +44,7 @@ use crate::fault::{Fault, Faults};
 use crate::keys::VoteSecret;
 use crate::operations::disk_space::Disks;
 use crate::operations::status::NodeStatus;
-use crate::operations::{LogSpec, WatchedCertificate, hand_over, prune};
+use crate::operations::{LogSpec, WatchedCertificate, hand_over, level, prune};
 
 /// What is read before the first socket opens.
 struct Node {
@@ -158,10 +158,9 @@ impl Node {
             listeners,
         };
         let observer = services::Services::of(config).start((status, service), watched, log, &shutdown).await?;
-        if let Some(path) = &config.sockets.status {
-            let socket = bind_unix(path)?;
+        if let Some(socket) = bind_status(config)? {
             let others = hand_over::routes(registrar.clone(), self.channels.clone());
-            let others = others.merge(prune::routes(registrar.clone()));
+            let others = others.merge(prune::routes(registrar.clone())).merge(level::routes(registrar.clone()));
             let others = others.merge(crate::operations::settings::routes(self.channels.clone()));
             let others = audit::http::commands(others, self.audit.clone());
             tokio::spawn(Arc::clone(&observer).serve_status(socket, others));

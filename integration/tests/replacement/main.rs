@@ -12,6 +12,7 @@ mod admin;
 mod caller;
 mod channels;
 mod clients;
+mod commands;
 mod fabric;
 mod faults;
 mod keys;

@@ -4,17 +4,18 @@
 //! It exits with 0 when it was told to stop, with 1 when it could not start or had to end, and with 2 when its
 //! arguments are wrong.
 
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
 
 use anyhow::Context as _;
 use clap::{Parser, Subcommand};
 use mimalloc::MiMalloc;
-use orderer_node::config::orderer_yaml::Environment;
+use orderer_node::config::orderer_yaml::{self, Environment};
 use orderer_node::node::NodeBuilder;
 use orderer_node::operations::{logging, version};
 use orderer_node::{error_text, recover, verify};
-use ordering_node::migration;
+use ordering_node::{commands, migration};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 /// Keeps memory use flat in a process that runs for months.
@@ -43,6 +44,8 @@ enum Command {
     Rehearse,
     /// Write the channels of the stopped node as a data folder for Fabric's orderer.
     Export(migration::ExportArgs),
+    #[command(flatten)]
+    Running(commands::Command),
 }
 
 fn main() -> ExitCode {
@@ -56,6 +59,7 @@ fn main() -> ExitCode {
             Ok(())
         }
         Command::Start => start(),
+        Command::Running(command) => command.print(own_socket),
         Command::Rehearse => load().and_then(|node| migration::rehearse(node.config(), node.extras())),
         Command::Export(arguments) => {
             load().and_then(|node| migration::export(node.config(), node.extras(), &arguments))
@@ -80,11 +84,27 @@ fn main() -> ExitCode {
 }
 
 fn load() -> anyhow::Result<NodeBuilder> {
-    let variables = std::env::vars_os();
+    Ok(NodeBuilder::from_orderer_yaml(&variables().collect::<Environment>(), &working_dir()?)?)
+}
+
+fn own_socket() -> anyhow::Result<PathBuf> {
+    let loaded = orderer_yaml::load(&variables().collect::<Environment>(), &working_dir()?);
+    let socket = loaded.as_ref().ok().map(|loaded| commands::status_socket(&loaded.config));
+    // An operator's shell lacks the variables of the systemd unit. One that has variables may mean another node.
+    let names_a_node = variables().any(|(name, _)| name.starts_with("ORDERER_") || name == "FABRIC_CFG_PATH");
+    if !names_a_node && !socket.is_some_and(|socket| socket.exists()) && Path::new(SOCKET_OF_UNIT).exists() {
+        return Ok(SOCKET_OF_UNIT.into());
+    }
+    Ok(commands::status_socket(&loaded.context("give this command the node's settings, or --socket")?.config))
+}
+
+fn variables() -> impl Iterator<Item = (String, String)> {
     let text = |os: std::ffi::OsString| os.to_string_lossy().into_owned();
-    let environment: Environment = variables.map(|(name, value)| (text(name), text(value))).collect();
-    let working_dir = std::env::current_dir().context("there is no working directory")?;
-    Ok(NodeBuilder::from_orderer_yaml(&environment, &working_dir)?)
+    std::env::vars_os().map(move |(name, value)| (text(name), text(value)))
+}
+
+fn working_dir() -> anyhow::Result<PathBuf> {
+    std::env::current_dir().context("there is no working directory")
 }
 
 fn start() -> anyhow::Result<()> {
@@ -108,3 +128,5 @@ async fn answer_user_signals(mut asked: Signal) {
         );
     }
 }
+
+const SOCKET_OF_UNIT: &str = "/run/orderer/status.sock";

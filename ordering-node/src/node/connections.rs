@@ -1,6 +1,7 @@
 //! Serves the connections that the sockets of a node accept.
 
-use std::os::unix::fs::FileTypeExt as _;
+use std::fs::{self, Permissions};
+use std::os::unix::fs::{FileTypeExt as _, PermissionsExt as _};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -17,6 +18,8 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use crate::channels::registrar::Registrar;
+use crate::config::Resolved;
+use crate::operations::socket::{ShortPath, status_socket};
 use crate::sessions::{self, Caller, Greeting, SessionEnd, priority};
 
 /// Serves the connections of applications and peers.
@@ -79,14 +82,26 @@ pub(super) async fn serve_frontends(mut accepted: mpsc::Receiver<Accepted>, regi
     }
 }
 
+/// The status socket. The default one is for the node's user alone, and the node goes on without it: not every file
+/// system has sockets.
+pub(super) fn bind_status(config: &Resolved) -> anyhow::Result<Option<UnixListener>> {
+    if let Some(path) = &config.sockets.status {
+        return bind_unix(path).map(Some);
+    }
+    let path = status_socket(config);
+    let private = |socket| Ok(fs::set_permissions(&path, Permissions::from_mode(0o600)).map(|()| socket)?);
+    let bound = bind_unix(ShortPath::to(&path).path()).and_then(private);
+    Ok(bound.inspect_err(|error| tracing::warn!("there is no status socket; set BFT.Sockets.Status: {error:#}")).ok())
+}
+
 /// A Unix socket at this path. One that a dead process left behind is replaced; a living one is not.
 pub(super) fn bind_unix(path: &Path) -> anyhow::Result<UnixListener> {
     if let Some(parent) = path.parent() {
-        std::fs::create_dir_all(parent).with_context(|| format!("cannot create {}", parent.display()))?;
+        fs::create_dir_all(parent).with_context(|| format!("cannot create {}", parent.display()))?;
     }
-    let is_socket = std::fs::metadata(path).is_ok_and(|found| found.file_type().is_socket());
+    let is_socket = fs::metadata(path).is_ok_and(|found| found.file_type().is_socket());
     if is_socket && std::os::unix::net::UnixStream::connect(path).is_err() {
-        std::fs::remove_file(path).with_context(|| format!("cannot replace the dead socket {}", path.display()))?;
+        fs::remove_file(path).with_context(|| format!("cannot replace the dead socket {}", path.display()))?;
     }
     UnixListener::bind(path).with_context(|| format!("cannot listen on {}", path.display()))
 }

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use axum::Router;
 use axum::extract::{Path, Request, State};
 use axum::http::StatusCode;
-use axum::middleware::{Next, from_fn};
+use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::post;
 use fabric_proto::ChannelId;
@@ -32,16 +32,16 @@ pub(crate) fn routes(registrar: Registrar) -> Router {
     Router::new()
         .route("/prune/{channel}/{first}", post(on_prune))
         .route("/prune/{channel}/{first}/{archive}", post(on_prune))
-        .route_layer(from_fn(admit_owner))
+        .route_layer(from_fn_with_state("prune", admit_owner))
         .with_state(registrar)
 }
 
-/// The socket may be open to monitoring, which must neither delete blocks nor write files as the node's user.
-async fn admit_owner(request: Request, next: Next) -> Response {
+/// The socket may be open to monitoring, which must change nothing for good, and write no files as the node's user.
+pub(super) async fn admit_owner(State(action): State<&'static str>, request: Request, next: Next) -> Response {
     if request.extensions().get::<PeerUser>().is_some_and(|user| user.is_owner_or_root()) {
         return next.run(request).await;
     }
-    (StatusCode::CONFLICT, "only root and the user that runs the node may prune").into_response()
+    (StatusCode::CONFLICT, format!("only root and the user that runs the node may {action}")).into_response()
 }
 
 #[derive(Deserialize)]
@@ -80,7 +80,8 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let socket = folder.path().join("status.sock");
         // The audit log needs the caller.
-        let guarded = || post(async |_: ConnectInfo<Caller>| "done").route_layer(from_fn(admit_owner));
+        let guarded =
+            || post(async |_: ConnectInfo<Caller>| "done").route_layer(from_fn_with_state("prune", admit_owner));
         let as_other = guarded().route_layer(Extension(PeerUser(Some(u32::MAX - 7))));
         let routes = Router::new().route("/own", guarded()).route("/other", as_other);
         tokio::spawn(serve_with(UnixListener::bind(&socket).unwrap(), Arc::new(|| unreachable!()), routes));

@@ -20,13 +20,13 @@ use ordering_frontend::channels::settings::ChannelSettings;
 use ordering_frontend::process::status::{PeerUser, fetch, query};
 
 use self::proposal::{Changes, InForce};
+use super::socket::Socket;
 
-/// The arguments of `orderer-node settings`.
+/// The arguments of the command `settings`.
 #[derive(Debug, Args)]
 pub struct SettingsArgs {
-    /// The Unix socket on which the node serves its status.
-    #[arg(long)]
-    socket: PathBuf,
+    #[command(flatten)]
+    pub(crate) socket: Socket,
     /// Only this channel.
     #[arg(long)]
     channel: Option<ChannelId>,
@@ -45,30 +45,37 @@ pub struct SettingsArgs {
 /// # Errors
 /// The node cannot be asked, or the settings would be refused. The report may hold an explanation.
 pub async fn run(arguments: SettingsArgs, report: &mut String) -> anyhow::Result<()> {
-    let SettingsArgs { socket, channel, out, changes, .. } = arguments;
-    if let (Some(channel), Some(out)) = (&channel, out) {
-        let answer = query(&socket, &format!("/settings/{channel}")).await;
-        let answer = answer.context("--propose needs the socket of a node whose release has level 4")?;
-        return changes.propose(&serde_json::from_str(&answer.map_err(anyhow::Error::msg)?)?, &out, report);
-    }
-    let section = fetch(&socket).await?.sections.remove(ChannelSettings::SECTION);
-    let mut all: Vec<ChannelSettings> = section.map(serde_json::from_value).transpose()?.unwrap_or_default();
-    if let Some(channel) = channel {
-        all.retain(|settings| settings.channel == channel.as_str());
-        anyhow::ensure!(!all.is_empty(), not_ordered(channel.as_str()));
-    }
-    if all.is_empty() {
-        writeln!(report, "no channel is ordered here")?;
-    }
-    for settings in all {
-        writeln!(report, "channel {}: {}", settings.channel, settings.source())?;
-        let lapsed = settings.lapsed.as_ref().map(|why| format!("note: the weights have lapsed: {why}"));
-        let advice = settings.advice().map(|advice| format!("note: {advice}"));
-        for line in settings.lines().into_iter().chain(lapsed).chain(advice) {
-            writeln!(report, "  {line}")?;
+    let socket = arguments.socket.socket.clone().context("name the node's status socket with --socket")?;
+    arguments.run_at(&socket, report).await
+}
+
+impl SettingsArgs {
+    pub(crate) async fn run_at(self, socket: &std::path::Path, report: &mut String) -> anyhow::Result<()> {
+        let Self { channel, out, changes, .. } = self;
+        if let (Some(channel), Some(out)) = (&channel, out) {
+            let answer = query(socket, &format!("/settings/{channel}")).await;
+            let answer = answer.context("--propose needs the socket of a node whose release has level 4")?;
+            return changes.propose(&serde_json::from_str(&answer.map_err(anyhow::Error::msg)?)?, &out, report);
         }
+        let section = fetch(socket).await?.sections.remove(ChannelSettings::SECTION);
+        let mut all: Vec<ChannelSettings> = section.map(serde_json::from_value).transpose()?.unwrap_or_default();
+        if let Some(channel) = channel {
+            all.retain(|settings| settings.channel == channel.as_str());
+            anyhow::ensure!(!all.is_empty(), not_ordered(channel.as_str()));
+        }
+        if all.is_empty() {
+            writeln!(report, "no channel is ordered here")?;
+        }
+        for settings in all {
+            writeln!(report, "channel {}: {}", settings.channel, settings.source())?;
+            let lapsed = settings.lapsed.as_ref().map(|why| format!("note: the weights have lapsed: {why}"));
+            let advice = settings.advice().map(|advice| format!("note: {advice}"));
+            for line in settings.lines().into_iter().chain(lapsed).chain(advice) {
+                writeln!(report, "  {line}")?;
+            }
+        }
+        Ok(())
     }
-    Ok(())
 }
 
 /// What the status socket answers beside the status.

@@ -32,6 +32,7 @@ use self::node_report::{PrunedReport, section};
 pub use self::ordering::{MemberReport, MisbehaviourReport, OrderingReport, RegencyChangeReport};
 pub use self::round_trips::RoundTripReport;
 pub(crate) use self::service::ServiceReport;
+pub(crate) use self::text::levels_text;
 pub use self::text::text;
 use crate::channels::registrar::{HostedGroup, Registrar};
 use crate::execution::embedded::EmbeddedFrontend;
@@ -98,6 +99,10 @@ impl NodeStatus {
         section(&mut client_side.sections, RoundTripReport::SECTION, &round_trips);
         section(&mut client_side.sections, "levels", &levels);
         section(&mut client_side.sections, "ended_groups", &ended);
+        // In the order of the groups at work, so that the status page can pair them.
+        let frontends = working.iter().chain(&resting).filter_map(|group| group.frontend.as_ref());
+        let relays = self.registrar.relays();
+        let frontends = frontends.map(EmbeddedFrontend::report).chain(relays.iter().map(|it| it.counters())).collect();
         let (working, resting) = (working.into_iter(), resting.into_iter());
         NodeReport {
             client_side,
@@ -106,12 +111,7 @@ impl NodeStatus {
             resting: resting.map(|group| group.id().to_string()).chain(ended).collect(),
             left_over: groups.iter().flat_map(|group| LeftOverReport::all_of(group)).collect(),
             mesh_door: self.mesh_door.counters(),
-            frontends: groups
-                .iter()
-                .filter_map(|group| group.frontend.as_ref())
-                .map(EmbeddedFrontend::report)
-                .chain(self.registrar.relays().iter().map(|frontend| frontend.counters()))
-                .collect(),
+            frontends,
             listeners: self.listeners.iter().map(ListenerHandle::counters).collect(),
             stages: StageReport::now(),
         }

@@ -37,6 +37,9 @@ async fn a_group_rises_when_its_last_operator_consents_and_stays_there() {
     for id in 1..=3 {
         assert!(follow(&mut orderers, "raise", id).await.contains("level 1; level 2 waits for "));
     }
+    assert!(orderers.command(1, &["level", "--consent", "99"]).unwrap_err().contains("this release has levels 1 to"));
+    // The consent outlasts the process, whose setting is still 1.
+    orderers.crash(1).await;
     wait_for_line(&orderers, 1, "level 1; level 2 waits for node 4 (level not set)").await;
     follow(&mut orderers, "raise", 4).await;
     for id in 1..=4 {

@@ -34,7 +34,7 @@ pub async fn follow(orderers: &mut Orderers, procedure: &str, id: u16) -> String
                 assert!(!line.contains(" /"), "this would leave the node's folder: {line}");
                 let mut shell = Command::new("sh");
                 shell.arg("-uc").arg(format!("PATH=$PWD/bin:$PATH; release=release; {line}"));
-                printed += &packaging::run(shell.current_dir(&root)).unwrap();
+                printed += &packaging::run(shell.current_dir(&root).envs(orderers.environment(id))).unwrap();
             }
         }
     }

@@ -97,10 +97,8 @@ pub struct Hosting {
     /// None at a standalone frontend, which starts no group.
     setup: Option<HostingSetup>,
     pub(super) relays: Relays,
-    /// The highest level that this node consents to.
-    pub(super) level: Level,
-    /// Has its operator set that?
-    is_level_set: bool,
+    /// The highest level to which the operator has consented, in the settings or by command.
+    consent: Mutex<Option<Level>>,
     store: Arc<JoinStore>,
     pub(super) own_node: OnceLock<OwnNode>,
     pub(super) departures: Arc<ArcSwap<Departures>>,
@@ -173,15 +171,14 @@ impl Hosting {
         relays: Relays,
     ) -> Self {
         let destinations = ChannelDestinations::new(site.settings.clone(), site.dir.clone());
-        let (level, is_level_set, own_node) = (life.level, life.is_level_set(), OnceLock::new());
+        let consent = Mutex::new(life.is_level_set().then_some(life.level).max(store.consent()));
         Self {
             site,
             setup,
             relays,
-            level,
-            is_level_set,
+            consent,
             store,
-            own_node,
+            own_node: OnceLock::new(),
             departures: Arc::default(),
             groups: Mutex::default(),
             ended: Mutex::default(),
@@ -387,7 +384,7 @@ impl Hosting {
         }
         stored_settings::keep(&setup.dir, &ordering)?;
         let keyring = Arc::new(keyring(&config, &ordering).with_members(Arc::clone(&directory)));
-        let own = OwnMember { me, pinned, levels: (self.level, self.inherited(id)), folders: self.folders(id) };
+        let own = OwnMember { me, pinned, levels: (self.level(), self.inherited(id)), folders: self.folders(id) };
         let (vote_key, binding) = own.enter(&keyring).await?;
         let limits = limits_of(&setup.limits, &ordering);
         keyring.levels().record_release(me, Some(Notice::among_members(&limits)));

@@ -90,7 +90,7 @@ impl Inner {
             LedgerError::Damaged { .. } => anyhow::anyhow!("{error}; {REMEDY}"),
             error => error.into(),
         })?;
-        let ledger = Arc::new(if self.hosting.level >= Level::COMPACT { ledger.with_packing() } else { ledger });
+        let ledger = Arc::new(if self.hosting.level() >= Level::COMPACT { ledger.with_packing() } else { ledger });
         self.open_ledgers.all().insert(id.clone(), Arc::clone(&ledger));
         Ok(ledger)
     }

@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use anyhow::Context as _;
 use arc_swap::ArcSwap;
+use blockcutter::Level;
 use bytes::Bytes;
 use channel_life::notes::{Left, Mark, Note, Notes};
 use fabric_channel::recovery::Hash;
@@ -20,7 +21,7 @@ use replica_host::disk::{DirDisk, Disk, DiskError};
 /// The folder of join blocks: `<channel>.block`, and `<channel>.removing` from the moment a removal begins until
 /// nothing of the channel is left. Beside them `<channel>.taken-over` says what became of a chain of Fabric's own
 /// orderer, and `<channel>.left` which groups the channel has left. `FENCED` and `SIGNED` hold what a
-/// [recovery](super::recovery) has committed the node to, and `NOTES` its other [`Notes`].
+/// [recovery](super::recovery) has committed the node to, `LEVEL` its operator's consent, and `NOTES` its other [`Notes`].
 #[derive(Debug)]
 pub(super) struct JoinStore {
     disk: Arc<dyn Disk>,
@@ -52,7 +53,8 @@ impl JoinStore {
                 Some((channel, State::Joined)) => joins.joined.push((channel, read(&*disk, &name)?)),
                 Some((channel, State::Removing)) => joins.removing.push(channel),
                 Some((_, State::Marked | State::Left)) => {}
-                None if name == FENCED || name == SIGNED || name.starts_with(crate::keys::VOTE_KEY_RECORD) => {}
+                None if [FENCED, SIGNED, LEVEL].contains(&&*name) || name.starts_with(crate::keys::VOTE_KEY_RECORD) => {
+                }
                 None if name == NOTES => notes = read_notes(&read(&*disk, NOTES)?),
                 None if name == NEW => disk.remove(NEW)?,
                 None => tracing::warn!(name, "a file that is no join block lies in the folder of joined channels"),
@@ -112,6 +114,17 @@ impl JoinStore {
     pub(super) fn left(&self, channel: &ChannelId) -> Result<Left, DiskError> {
         let noted = self.read_if_any(&file_name(channel, State::Left))?.unwrap_or_default();
         Ok(Left::parse(&String::from_utf8_lossy(&noted)))
+    }
+
+    /// The level to which the operator has consented by command. If the file is unreadable, `status` asks for it again.
+    pub(super) fn consent(&self) -> Option<Level> {
+        let level = String::from_utf8_lossy(&self.read_if_any(LEVEL).ok()??).trim().parse().ok()?;
+        Some(Level(level).clamp(Level::FIRST, Level::HIGHEST))
+    }
+
+    /// Durable when this returns.
+    pub(super) fn note_consent(&self, level: Level) -> Result<(), DiskError> {
+        self.write(LEVEL, format!("{level}\n").as_bytes())
     }
 
     /// The groups that this node has given up for good, by their ids under plain settings.
@@ -257,6 +270,7 @@ const NEW: &str = "NEW";
 const FENCED: &str = "FENCED";
 const SIGNED: &str = "SIGNED";
 const NOTES: &str = "NOTES";
+const LEVEL: &str = "LEVEL";
 const JOINED: &str = ".block";
 const REMOVING: &str = ".removing";
 const MARKED: &str = ".taken-over";

@@ -86,6 +86,16 @@ pub fn text(report: &StatusReport) -> String {
     out
 }
 
+/// The level of each group, and whom it waits for.
+pub(crate) fn levels_text(report: &StatusReport) -> String {
+    let (mut out, groups) = (String::new(), section::<OrderingReport>(report, "ordering"));
+    for level in section::<LevelReport>(report, "levels") {
+        let channels = groups.iter().filter(|group| group.group == level.group).map(|group| group.channels.join(", "));
+        line(&mut out, format_args!("group {:.8} ({}): {level}", level.group, channels.collect::<String>()));
+    }
+    if out.is_empty() { "no group runs here\n".to_owned() } else { out }
+}
+
 /// What is not as it should be comes first; what is well is one line.
 fn show_surroundings(out: &mut String, report: &StatusReport) {
     for part in section::<Component>(report, "readiness") {

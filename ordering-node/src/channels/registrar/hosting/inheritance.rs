@@ -1,4 +1,4 @@
-//! A channel takes its level along when it moves.
+//! The levels to which a node consents: its operator's, and the one that a channel takes along when it moves.
 //!
 //! Members that come with the channel announce which level it had. A member that receives this from `f + 1` members
 //! announces it too, and consents to that level whatever its own setting is. The group then rises as usual, so a member
@@ -8,47 +8,86 @@
 //! operators have set none go along, and none beyond the level of its other groups.
 
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, MutexGuard, PoisonError};
 
+use anyhow::Context as _;
 use blockcutter::Level;
 use mod_smart::GroupId;
 use replica_host::disk::{DirDisk, Disk as _, DiskError};
 
 use super::{HostedGroup, Hosting, Running};
+use crate::channels::registrar::Registrar;
 use crate::keys::LevelNotice;
 
+impl Registrar {
+    /// Consents to a level in all groups, for good. Returns the highest level to which the operator has consented.
+    pub(crate) async fn consent_to(&self, level: Level) -> anyhow::Result<Level> {
+        let (_change, hosting) = (self.0.life.lock().await, &self.0.hosting);
+        let (level, store) = (level.max(hosting.level()), Arc::clone(&hosting.store));
+        if level > Level::FIRST {
+            tokio::task::spawn_blocking(move || store.note_consent(level))
+                .await?
+                .context("cannot store the consent")?;
+            *hosting.consent() = Some(level);
+            hosting.announce_levels().await;
+        }
+        Ok(level)
+    }
+}
+
 impl Hosting {
-    /// Consents to the levels that channels have brought to their new groups.
-    pub(in crate::channels::registrar) async fn inherit_levels(&self) {
+    /// The highest level to which the operator has consented.
+    pub(in crate::channels::registrar) fn level(&self) -> Level {
+        self.consent().unwrap_or(Level::FIRST)
+    }
+
+    fn consent(&self) -> MutexGuard<'_, Option<Level>> {
+        self.consent.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Signs the consents that are due: the operator's, and those to levels that channels have brought along.
+    pub(in crate::channels::registrar) async fn announce_levels(&self) {
         let of = |running: &Running| (running.hosted.clone(), running.origin.membership.pinned.clone());
         let running: Vec<_> = self.groups().values().map(of).collect();
         for (hosted, pinned) in running {
-            let Some(level) = self.newly_inherited(&hosted) else { continue };
-            let (group, folder) = (hosted.id(), self.inheritance_folder(hosted.id()));
-            if let Ok(Err(error)) = tokio::task::spawn_blocking(move || keep(&folder, level)).await {
-                tracing::warn!(%group, %error, "cannot store the level that a channel has brought along");
-            }
-            let (me, levels) = (hosted.me, (self.level, level));
-            let signing = tokio::task::spawn_blocking(move || LevelNotice::inheriting(group, me, levels, &pinned));
+            let (group, me, levels) = (hosted.id(), hosted.me, hosted.group.sessions.keyring.levels());
+            let Some(said) = levels.of(me) else { continue };
+            let inherited = match self.newly_inherited(&hosted) {
+                Some(level) => self.inherit(group, level).await,
+                None if said.consented() < self.level() => said.inherited,
+                None => continue,
+            };
+            let wanted = (self.level(), inherited);
+            let signing = tokio::task::spawn_blocking(move || LevelNotice::inheriting(group, me, wanted, &pinned));
             // A token that fails has logged that, and the level stays due.
-            let Ok(Ok(notice)) = signing.await else { continue };
-            tracing::info!(%group, %level, "this node consents to the level that a channel brings along or a new network begins with");
-            hosted.group.sessions.keyring.levels().record(hosted.me, Some(notice));
+            if let Ok(Ok(notice)) = signing.await {
+                levels.record(me, Some(notice));
+            }
         }
+    }
+
+    async fn inherit(&self, group: GroupId, level: Level) -> Level {
+        let folder = self.inheritance_folder(group);
+        if let Ok(Err(error)) = tokio::task::spawn_blocking(move || keep(&folder, level)).await {
+            tracing::warn!(%group, %error, "cannot store the level that a channel has brought along");
+        }
+        tracing::info!(%group, %level, "this node consents to the level that a channel brings along or a new network begins with");
+        level
     }
 
     /// The level inherited before this start. If the file is lost, the others announce it again.
     pub(super) fn inherited(&self, group: GroupId) -> Level {
         let text = std::fs::read_to_string(self.inheritance_folder(group).join(FILE)).unwrap_or_default();
         // That of a recovery rests on one operator's word, so a node with a setting waits for `f + 1` announcements.
-        let recovered = self.store.notes().level(group).filter(|_| !self.is_level_set);
+        let recovered = self.store.notes().level(group).filter(|_| self.consent().is_none());
         text.trim().parse().ok().max(recovered).map_or(Level::FIRST, Level).clamp(Level::FIRST, Level::HIGHEST)
     }
 
     /// The level that a group has, or that this node consents to there.
     pub(in crate::channels::registrar) fn highest_level(&self, group: GroupId) -> Level {
-        let Some(hosted) = self.find(group) else { return self.level.max(self.inherited(group)) };
+        let Some(hosted) = self.find(group) else { return self.level().max(self.inherited(group)) };
         let host = &hosted.group.sessions;
-        host.keyring.levels().of(host.me).map_or(self.level, |notice| notice.consented()).max(host.validator.level())
+        host.keyring.levels().of(host.me).map_or(self.level(), |notice| notice.consented()).max(host.validator.level())
     }
 
     fn inheritance_folder(&self, group: GroupId) -> PathBuf {
@@ -68,7 +107,8 @@ impl Hosting {
         } else {
             let first =
                 if hosted.may_be_new && hosted.group.replica.protocol.is_founder() { Level::HIGHEST } else { vouched };
-            (!self.is_level_set && first > known).then(|| first.min(self.level_elsewhere(hosted.id())))?
+            let goes_along = self.consent().is_none() && first > known;
+            goes_along.then(|| first.min(self.level_elsewhere(hosted.id())))?
         };
         (level > known).then_some(level)
     }

@@ -83,7 +83,7 @@ pub(in crate::channels::registrar) async fn tick(registrar: Weak<Inner>, rest_ti
                 tokio::spawn(Arc::clone(&inner).can_readmit(state.id));
             }
         }
-        inner.hosting.inherit_levels().await;
+        inner.hosting.announce_levels().await;
         inner.hosting.relays.stop_idle().await;
         drop(Performer::new(&inner, &mut life).run(Input::Tick(epoch.elapsed(), states)).await);
         inner.hosting.start_wanted((rest_time / 4).clamp(RESTART_DELAY_MIN, RESTART_DELAY_MAX)).await;

@@ -1,0 +1,32 @@
+//! The commands of `orderer` for a running node, which find it by its settings.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
+
+use crate::orderers::{CHANNEL, Orderers};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn they_reach_a_node_that_names_no_socket_however_deep_its_data_folder_is() {
+    let mut orderers = Orderers::prepare_with_spare_keys(1).await;
+    let (deep, audit) = (orderers.folder(1).join("deep/".repeat(30)), orderers.folder(1).join("audit"));
+    orderers.set(1..=1, "ORDERER_FILELEDGER_LOCATION", deep.to_str().unwrap());
+    orderers.set(1..=1, "ORDERER_BFT_AUDIT_DIR", audit.to_str().unwrap());
+    assert!(orderers.command(1, &["status"]).unwrap_err().contains("nobody answers on"));
+    orderers.start_and_join(&[1, 2, 3, 4]).await;
+    orderers.crash(1).await;
+    orderers.wait_until_ready(1).await;
+    assert_eq!(fs::metadata(deep.join("status.sock")).unwrap().permissions().mode() & 0o777, 0o600);
+
+    for id in [1, 2] {
+        assert!(orderers.command(id, &["status"]).unwrap().contains(&format!("channel {CHANNEL}: ")));
+    }
+    assert!(orderers.command(1, &["settings"]).unwrap().contains("window"));
+    assert!(orderers.command(1, &["hand-over", "--to", "9"]).unwrap_err().contains("has a consenter 9"));
+    assert!(orderers.command(1, &["prune", "--channel", "other", "--below", "1"]).unwrap_err().contains("other"));
+    assert!(orderers.command(1, &["level", "--consent", "5"]).unwrap().contains(&format!("({CHANNEL}): level ")));
+    let is_audited = async || {
+        let files = fs::read_dir(&audit)?.flatten().filter_map(|file| fs::read_to_string(file.path()).ok());
+        Ok(files.collect::<String>().contains("POST /level/5"))
+    };
+    integration::site::wait_until("the consent is audited", is_audited).await.unwrap();
+}
