@@ -21,6 +21,21 @@ impl Manifests {
         Self::made_from(&[config("kubernetes/common.yaml"), own.replace("org1", "org2").replace("Org1", "Org2")])
     }
 
+    /// What the chart renders for one node. None without `helm`.
+    pub fn of_chart() -> Option<Self> {
+        let helm = |command: &[&str]| {
+            let mut helm = std::process::Command::new("helm");
+            helm.args(command).args(["configs/helm", "--values", "orderer-node/tests/deployment/chart-values.yaml"]);
+            let run = helm.current_dir(tree()).output();
+            let run = run.inspect_err(|error| skips::missing(&format!("the chart needs helm: {error}"))).ok()?;
+            let said = String::from_utf8(run.stdout).unwrap();
+            assert!(run.status.success(), "{said}{}", String::from_utf8_lossy(&run.stderr));
+            Some(said)
+        };
+        helm(&["lint", "--strict"])?;
+        Some(Self::made_from(&[helm(&["template", "net"])?]))
+    }
+
     fn made_from(texts: &[String]) -> Self {
         Self(texts.iter().flat_map(|text| yaml::documents(text)).collect())
     }

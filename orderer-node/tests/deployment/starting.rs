@@ -145,7 +145,21 @@ impl Drop for Running {
 
 #[tokio::test]
 async fn the_program_starts_on_the_manifests_and_answers_their_probes() {
-    let (manifests, authority, root) = (Manifests::of_org1(), Authority::new("tls"), tempfile::tempdir().unwrap());
+    starts_and_answers_probes(Manifests::of_org1()).await;
+}
+
+#[tokio::test]
+async fn the_program_starts_on_what_the_chart_renders_and_answers_its_probes() {
+    let Some(manifests) = Manifests::of_chart() else { return };
+    let bound = super::understood(&manifests.environment()).config.group_life.ledger_bytes_max;
+    assert_eq!(bound, Some(2048 << 20), "the variables of a node go before those of all");
+    assert_eq!(manifests.container()["command"], serde_json::json!(["orderer", "start"]));
+    assert_eq!(manifests.container()["image"], Manifests::of_org1().container()["image"]);
+    starts_and_answers_probes(manifests).await;
+}
+
+async fn starts_and_answers_probes(manifests: Manifests) {
+    let (authority, root) = (Authority::new("tls"), tempfile::tempdir().unwrap());
     lay_out(root.path(), &manifests, &secrets(&authority));
     let mut running = Running::start(root.path(), variables(root.path(), &manifests));
     let worried: Vec<&Value> = running.said.iter().filter(|entry| entry["level"] != "info").collect();
