@@ -163,7 +163,9 @@ impl Node {
             let others = others.merge(prune::routes(registrar.clone())).merge(level::routes(registrar.clone()));
             let others = others.merge(crate::operations::settings::routes(self.channels.clone()));
             let others = audit::http::commands(others, self.audit.clone());
-            tokio::spawn(Arc::clone(&observer).serve_status(socket, others));
+            tokio::spawn(
+                shutdown.clone().run_until_cancelled_owned(Arc::clone(&observer).serve_status(socket, others)),
+            );
         }
         tokio::spawn(report_unsynced(self.channels.clone(), faults));
         let (disks, room, stopped) = (Disks::of(config), self.room.clone(), shutdown.clone());

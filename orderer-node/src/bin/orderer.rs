@@ -11,7 +11,7 @@ use std::sync::Arc;
 use anyhow::Context as _;
 use clap::{Parser, Subcommand};
 use mimalloc::MiMalloc;
-use orderer_node::config::orderer_yaml::{self, Environment};
+use orderer_node::config::orderer_yaml::{self, Environment, OrdererYamlError};
 use orderer_node::node::NodeBuilder;
 use orderer_node::operations::{logging, version};
 use orderer_node::{error_text, recover, verify};
@@ -89,10 +89,13 @@ fn load() -> anyhow::Result<NodeBuilder> {
 
 fn own_socket() -> anyhow::Result<PathBuf> {
     let loaded = orderer_yaml::load(&variables().collect::<Environment>(), &working_dir()?);
-    let socket = loaded.as_ref().ok().map(|loaded| commands::status_socket(&loaded.config));
-    // An operator's shell lacks the variables of the systemd unit. One that has variables may mean another node.
-    let names_a_node = variables().any(|(name, _)| name.starts_with("ORDERER_") || name == "FABRIC_CFG_PATH");
-    if !names_a_node && !socket.is_some_and(|socket| socket.exists()) && Path::new(SOCKET_OF_UNIT).exists() {
+    // An operator's shell lacks the variables of the systemd unit. Any other settings may mean another node.
+    let has_file_of_unit = match &loaded {
+        Ok(loaded) => loaded.path.starts_with(SETTINGS_OF_UNIT) && !commands::status_socket(&loaded.config).exists(),
+        Err(error) => matches!(error, OrdererYamlError::NotFound { .. }),
+    };
+    let names_a_place = variables().any(|(name, _)| PLACES.contains(&name.as_str()));
+    if has_file_of_unit && !names_a_place && Path::new(SOCKET_OF_UNIT).exists() {
         return Ok(SOCKET_OF_UNIT.into());
     }
     Ok(commands::status_socket(&loaded.context("give this command the node's settings, or --socket")?.config))
@@ -130,3 +133,5 @@ async fn answer_user_signals(mut asked: Signal) {
 }
 
 const SOCKET_OF_UNIT: &str = "/run/orderer/status.sock";
+const SETTINGS_OF_UNIT: &str = "/etc/hyperledger/fabric";
+const PLACES: [&str; 2] = ["ORDERER_BFT_SOCKETS_STATUS", "ORDERER_FILELEDGER_LOCATION"];

@@ -105,7 +105,9 @@ impl Lookout<'_> {
         // A node may have replaced the keys that the channel names, but those that an update brings must be its own.
         let keeps_keys =
             known.iter().any(|it| (&it.server_key, &it.client_key) == (&contact.server_key, &contact.client_key));
-        let all_take_delegates = !self.nodes.iter().any(|node| node.is_of_earlier_release());
+        // At this level only a faulty member can say that it runs an earlier release.
+        let all_take_delegates =
+            self.level >= Level::GUARDED || !self.nodes.iter().any(|node| node.is_of_earlier_release());
         let vouching = self.directory.long_term_key(node.replica).filter(|_| keeps_keys && all_take_delegates);
         // Many a node cannot reach its own public address.
         let answers =

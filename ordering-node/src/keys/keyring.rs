@@ -90,6 +90,11 @@ impl NodeKeyring {
     /// See [`AdmitError`]; nothing changes then.
     pub fn admit(&self, credential: &Credential) -> Result<bool, AdmitError> {
         self.admission.verify(credential)?;
+        self.admit_own(credential)
+    }
+
+    /// The same for the frontend in this process, whatever its certificate is.
+    pub(crate) fn admit_own(&self, credential: &Credential) -> Result<bool, AdmitError> {
         let is_new = self.frontends.enter(credential, frontend_admission::owner(credential)?);
         Ok(self.noted(is_new))
     }

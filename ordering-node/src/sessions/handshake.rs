@@ -31,15 +31,19 @@ impl SessionHost {
         let reader = Reader::new(self, caller).map_err(|error| error.to_string())?;
         // The caller is not admitted yet, so it must not learn channel names.
         self.check_session(&reader).map_err(|_| NO_SESSION)?;
-        self.admit_credential(&hello.credential).await?;
+        self.admit_credential(&hello.credential, caller).await?;
         let owner = Spki::of_owner(&hello.credential.certificate_der()).map_err(|error| error.to_string())?;
         Ok((owner, Arc::new(reader)))
     }
 
     /// The mesh introduces each admitted frontend to the other nodes. The admission is durable before the welcome, and
     /// so before any acknowledgement.
-    async fn admit_credential(&self, credential: &Credential) -> Result<(), String> {
-        self.keyring.admit(credential).map_err(|error| error.to_string())?;
+    async fn admit_credential(&self, credential: &Credential, caller: &Caller) -> Result<(), String> {
+        let admitted = match caller {
+            Caller::Embedded => self.keyring.admit_own(credential),
+            Caller::Tls(_) => self.keyring.admit(credential),
+        };
+        admitted.map_err(|error| error.to_string())?;
         match self.credentials.keep_in_turn(&self.keyring, credential).await {
             Some(Ok(())) => Ok(()),
             None => Err("this node is stopping".to_owned()),

@@ -1,8 +1,13 @@
 //! Nodes of a channel of type BFT get new TLS keys, and no update says so.
 
-use nix::sys::signal::Signal;
+use std::time::Duration;
 
-use super::renewal::renew_tls_key;
+use integration::client::{blocks, broadcast};
+use integration::site::wait_until;
+use nix::sys::signal::Signal;
+use orderer_node::client::Endpoint;
+
+use super::renewal::{expire_tls, renew_tls_key};
 use crate::orderers::Orderers;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -28,4 +33,20 @@ async fn a_channel_orders_heals_and_moves_after_all_tls_keys_have_changed_unanno
     orderers.change(1, &["consenter", "remove", "--id", "4"]).await;
     sent.extend(orderers.order(3, 5).await);
     orderers.check_chain_at(&[1, 2, 3], &sent).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_whose_unnamed_tls_certificate_has_ended_still_takes_envelopes() {
+    let mut orderers = Orderers::prepare_with_spare_keys(5).await;
+    renew_tls_key(&orderers.keys, 4);
+    expire_tls(&orderers.keys, 4);
+    let socket = orderers.file("clients.sock");
+    orderers.set(4..=4, "ORDERER_BFT_SOCKETS_BROADCAST", &socket);
+    // Certificates end with a whole second.
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    orderers.start_and_join(&[1, 2, 3, 4]).await;
+    orderers.wait_until_ready(4).await;
+    let (endpoint, envelope) = (Endpoint::unix(socket.as_ref()), orderers.user.transaction_of_size(10));
+    wait_until("it takes one", async || Ok(broadcast(&endpoint, [envelope.clone()]).await.is_ok())).await.unwrap();
+    assert_eq!(blocks(&endpoint, &orderers.user, 2).await.unwrap().len(), 2);
 }

@@ -79,6 +79,7 @@ async fn peers_never_stall_for_long(fabric: &Fabric) {
     }
     sending.abort();
     println!("{:?}: the longest stalls over TCP and over the socket: {stalls:.1?}", fabric.release);
+    assert_eq!(peers.each_ref().map(|peer| peer.log().contains("orderer-address=unix://")), [false, true]);
     for peer in &peers {
         peer.commits(0..=0).await.unwrap();
     }

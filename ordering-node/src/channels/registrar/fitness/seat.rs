@@ -42,6 +42,11 @@ impl TlsKeys {
         self.client_key.as_ref().map(|key| key.der().clone()).unwrap_or_default()
     }
 
+    /// Does this consenter's enrolment key stand in for its TLS keys?
+    pub(in crate::channels::registrar) fn is_vouched_for(&self, us: &Consenter) -> bool {
+        us.identity.is_some() && self.client.delegated().is_some()
+    }
+
     /// Which TLS key of this node is not the one that the configuration gives it, if any.
     pub(in crate::channels::registrar) fn mismatch(&self, us: &Consenter) -> Option<String> {
         let differs = |key: &Option<Spki>, named: &Certificate| key.is_some() && !is_key_of(key, named);
@@ -52,7 +57,7 @@ impl TlsKeys {
         } else {
             return None;
         };
-        let who = if us.identity.is_some() { "nodes of earlier releases" } else { "the others" };
+        let who = if self.is_vouched_for(us) { "nodes of earlier releases" } else { "the others" };
         Some(format!(
             "the TLS {what} key of this node is not the one that the channel names for consenter {}, so {who} \
              refuse its new links: correct {setting} and restart it, or name its certificate in a config update",

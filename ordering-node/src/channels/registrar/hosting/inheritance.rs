@@ -22,16 +22,18 @@ use crate::keys::LevelNotice;
 impl Registrar {
     /// Consents to a level in all groups, for good. Returns the highest level to which the operator has consented.
     pub(crate) async fn consent_to(&self, level: Level) -> anyhow::Result<Level> {
+        anyhow::ensure!(
+            level > Level::FIRST,
+            "every group has level 1: to hold a new one there, set BFT.Ordering.Level"
+        );
         let (_change, hosting) = (self.0.life.lock().await, &self.0.hosting);
-        let (level, store) = (level.max(hosting.level()), Arc::clone(&hosting.store));
-        if level > Level::FIRST {
-            tokio::task::spawn_blocking(move || store.note_consent(level))
-                .await?
-                .context("cannot store the consent")?;
-            *hosting.consent() = Some(level);
-            hosting.announce_levels().await;
-        }
-        Ok(level)
+        let store = Arc::clone(&hosting.store);
+        let keep = move || store.note_consent(store.consent().map_or(level, |kept| kept.max(level)));
+        tokio::task::spawn_blocking(keep).await?.context("cannot store the consent")?;
+        let highest = level.max(hosting.level());
+        *hosting.consent() = Some(highest);
+        hosting.announce_levels().await;
+        Ok(highest)
     }
 }
 

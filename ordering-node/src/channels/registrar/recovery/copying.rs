@@ -166,7 +166,6 @@ impl StoppedNode {
     }
 
     async fn read(&self, chain: &Chain, name: &str, origin: &mut BlockReader<'_>) -> anyhow::Result<()> {
-        check_history_is_anchored(chain, origin).await.with_context(|| name.to_owned())?;
         self.mend(chain, name, origin).await;
         let height = self.copy(chain, origin, &chain.ledger).await.with_context(|| name.to_owned())?;
         chain.say(format!("{name} has height {height}"));
@@ -213,6 +212,10 @@ impl StoppedNode {
         first: u64,
         to: &Ledger,
     ) -> anyhow::Result<()> {
+        // No hash links the config blocks of a pruned ledger, so a source could invent those before a later join block.
+        // They decide the group's id.
+        let has_no_history = chain.join.number > 0 && chain.ledger.height() <= 1;
+        ensure!(!has_no_history, "only the genesis block can vouch for it: {}", how_to_give_genesis(chain));
         let mut kept = KeptBlocks::below(first);
         while let Some(number) = kept.wanted() {
             kept.push(vouched_for(chain, origin.block(number, number).await?)?)?;
@@ -248,18 +251,6 @@ pub(super) fn vouched_for(chain: &Chain, theirs: Block) -> anyhow::Result<Block>
 
 fn how_to_give_genesis(chain: &Chain) -> String {
     format!("move joined/{}.block out of the data folder, and give the genesis block with --join", chain.id())
-}
-
-/// No hash links the config blocks of a pruned ledger, so a source could invent those before a later join block. They
-/// decide the group's id.
-async fn check_history_is_anchored(chain: &Chain, origin: &BlockReader<'_>) -> anyhow::Result<()> {
-    let has_no_history = chain.join.number > 0 && chain.ledger.height() <= 1;
-    ensure!(
-        !has_no_history || origin.first().await?.is_none_or(|first| first <= chain.ledger.certified_height()),
-        "it is pruned, so only the genesis block can vouch for it: {}",
-        how_to_give_genesis(chain)
-    );
-    Ok(())
 }
 
 /// An origin that has nothing new may still have another chain.

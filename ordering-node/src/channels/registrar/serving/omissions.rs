@@ -31,7 +31,7 @@ impl Inner {
         let omissions = ours.filter_map(|(id, config)| {
             if host.channels.get(id).is_some() {
                 let us = config.consenters().get(hosted.me.index())?;
-                let is_vouched_for = us.identity.is_some() && all_take_delegates;
+                let is_vouched_for = self.tls_keys.is_vouched_for(us) && all_take_delegates;
                 return Some((id.clone(), self.link_fault(us).filter(|_| !is_vouched_for)?));
             }
             // A channel that was removed everywhere stays open in the group's state.
