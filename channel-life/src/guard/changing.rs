@@ -200,7 +200,7 @@ pub(super) const READERS: &str = "Readers";
 pub(super) const WRITERS: &str = "Writers";
 
 const NAME_WHAT_EXISTS: &str = "name only MSPs of the channel, valid identities, roles for which the MSP has node OUs, and no more \
-     administrators than an MSP without them lists";
+     administrators than an MSP without them lists; give each organisation the policies that ANY, ALL or MAJORITY ask of it";
 
 /// A signature with its certificate and its share of the headers. Those of `cryptogen` take half of it.
 const SIGNATURE_BYTES: usize = 2048;

@@ -77,9 +77,10 @@ fn check(
         sightings.iter().filter_map(|(consenter, it)| Some(name(consenter) + absence(*it)?)).collect();
     Err(format!(
         "it would leave the channel without a live quorum: of its {} consenters {} are in reach, which is too few; not in \
-         reach: {}. Change one consenter at a time, and restart its node with what the channel then names before you \
-         change the next. If that is not enough, first start the node at its new address and with its new keys, and send \
-         the update to another one",
+         reach: {}. Start the nodes that do not run, and join new ones with the present config block first. Change keys or \
+         addresses of one consenter at a time, and restart its node with what the channel then names before you change \
+         the next. If that is not enough, first start the node at its new address and with its new keys, and send the \
+         update to another one",
         sightings.len(),
         sightings.len() - missing.len(),
         missing.join(", ")
