@@ -33,7 +33,7 @@ async fn its_x509_members_are_served_and_it_moves_on_when_the_idemix_msp_is_remo
 async fn no_group_that_an_earlier_release_can_be_in_counts_a_vote_to_open_it() {
     let plain = Orderers::prepare_with_spare_keys(5).await.genesis.clone();
     let genesis = with_idemix(&plain);
-    let [before, config] = [&plain, &genesis].map(|block| config_of(block));
+    let [before, config] = [&plain, &genesis].map(config_of);
     let [usual, group] = [&before, &config].map(|config| ordering_group(config).unwrap());
     assert_ne!(usual.id(), group.id());
 
