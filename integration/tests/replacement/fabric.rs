@@ -5,6 +5,7 @@ mod consenters;
 mod frontends;
 mod metrics;
 mod migration;
+mod new_network;
 mod old_chains;
 mod osnadmin;
 mod pause;
