@@ -97,7 +97,10 @@ async fn compare(fabric: &Fabric) {
     let mut orderers = Orderers::start_with_new_keys(fabric).await;
     orderers.restart_with(&[("ORDERER_BFT_ORDERING_CHECKPOINTINTERVAL", "4")]).await;
     work(fabric, &orderers).await;
-    let (stock, ours) = (stock.shapes(), Scrape::of(&orderers, 1).await.shapes());
+    let (mut stock, mut ours) = (stock.shapes(), Scrape::of(&orderers, 1).await.shapes());
+    // Ours has no quantiles, since it has no observations.
+    let [theirs, stand_in] = [&mut stock, &mut ours].map(|shapes| shapes.remove("go_gc_duration_seconds").unwrap());
+    assert_eq!(theirs.kind, stand_in.kind);
     assert!(stock.len() > 30, "{stock:?}");
     let is_given = |name: &str| !NOT_GIVEN.iter().any(|prefix| name.starts_with(prefix));
     let differing = stock.iter().filter(|(name, shape)| ours.get(*name) != is_given(name).then_some(shape));

@@ -6,18 +6,17 @@ use crate::clients::Clients;
 use crate::fabric::release::Fabric;
 use crate::fabric::stage::Stage;
 use crate::orderers::CHANNEL;
-use crate::upgrades::levels::LEVEL;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_peer_commits_across_changes_of_the_shared_settings_and_fabrics_tools_keep_the_mark() {
     let Some(fabric) = Fabric::v3("a real peer while the shared settings change") else { return };
     let mut stage = Stage::set(&fabric).await;
     stage.orderers.give_sockets();
-    stage.orderers.restart_with(&[(LEVEL, "4")]).await;
+    stage.orderers.restart_with(&[]).await;
     let clients = Clients::wandering(&stage.orderers, &[1, 2, 3, 4], 2, Duration::from_millis(100));
     let (office, socket) = ([stage.orderers.keys.orderer_administrator()], stage.orderers.socket(1));
-    let has_risen = async || Ok(stage.orderers.section(1, "levels").await[0]["level"] == 4);
-    integration::site::wait_until("the group is at level 4", has_risen).await.unwrap();
+    let has_risen = async || Ok(stage.orderers.section(1, "levels").await[0]["level"] == 5);
+    integration::site::wait_until("the new network is at level 5", has_risen).await.unwrap();
 
     stage.orderers.propose(1, "--window 4 --tentative --leaders 3").unwrap();
     stage.peer.update(&office[0], CHANNEL, stage.orderers.file("update.pb").as_ref()).unwrap();
