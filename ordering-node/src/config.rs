@@ -6,7 +6,7 @@
 //! nearest known key, an invalid value, settings that contradict each other. Relative paths are relative to the file.
 //! The modules that use the paths read what they point at.
 
-mod contradiction;
+mod common;
 mod group_life;
 mod listen_address;
 #[cfg(test)]
@@ -27,7 +27,6 @@ use ordering_frontend::identity::token::TokenSettings;
 use replica_host::journal::Durability;
 use replica_host::settings::GroupSettings;
 
-pub(crate) use self::contradiction::{Contradiction, check_limits, check_sockets};
 pub use self::group_life::GroupLife;
 pub use self::listen_address::{ListenAddress, NotAnAddress, ResolveError};
 pub(crate) use self::services::CERTIFICATE_EXPIRY_WARNING;

@@ -19,12 +19,12 @@ use serde::Deserialize;
 
 pub(crate) use self::http::WrittenHttp;
 use self::ordering::WrittenOrdering;
+use super::common::Common;
 use super::needed_files::needed_files;
-use super::sections::{WrittenAudit, WrittenMsp, WrittenNode, connections_max};
+use super::sections::{WrittenAudit, WrittenMsp, WrittenNode};
 use super::{
-    Authentication, CERTIFICATE_EXPIRY_WARNING, CertificateFiles, ClusterListen, Contradiction, GrpcLimits,
-    ListenAddress, LocalMspFiles, MetricsProvider, NO_AUDIT_LOG, NotAnAddress, Participation, Resolved, Sockets,
-    Throttling, TlsFiles, check_sockets,
+    CertificateFiles, ClusterListen, ListenAddress, LocalMspFiles, MetricsProvider, NO_AUDIT_LOG, NotAnAddress,
+    Resolved, Sockets, TlsFiles,
 };
 
 /// Why a configuration cannot be used.
@@ -145,23 +145,18 @@ struct Written {
     listen_address: String,
     #[serde(deserialize_with = "crate::config::sections::data_dir")]
     data_dir: PathBuf,
-    #[serde(default)]
-    durability: WrittenDurability,
-    #[serde(default)]
-    verification: WrittenVerification,
+    durability: Option<WrittenDurability>,
+    verification: Option<WrittenVerification>,
     #[serde(default)]
     channels: Vec<PathBuf>,
-    #[serde(default = "yes")]
-    embedded_frontend: bool,
-    #[serde(default = "yes")]
-    stage_times: bool,
+    embedded_frontend: Option<bool>,
+    stage_times: Option<bool>,
     #[serde(default)]
     stage_times_exact: bool,
     #[serde(default = "yes")]
     signature_tables: bool,
     connections_max: Option<NonZeroU32>,
-    #[serde(default = "default_log")]
-    log: String,
+    log: Option<String>,
     msp: WrittenMsp,
     tls: Option<WrittenTls>,
     cluster: Option<WrittenCluster>,
@@ -186,18 +181,16 @@ pub(crate) enum WrittenMetrics {
     Prometheus,
 }
 
-#[derive(Debug, Default, Deserialize)]
+#[derive(Debug, Deserialize)]
 #[serde(rename_all = "lowercase")]
 enum WrittenDurability {
-    #[default]
     Full,
     None,
 }
 
-#[derive(Debug, Default, Deserialize)]
+#[derive(Debug, Deserialize)]
 #[serde(rename_all = "lowercase")]
 enum WrittenVerification {
-    #[default]
     Full,
     Frontends,
 }
@@ -246,51 +239,44 @@ impl Written {
         if self.msp.id.is_empty() {
             return Err(place.wrong("msp.id", "is empty"));
         }
-        let sockets = Sockets {
-            broadcast: self.sockets.broadcast.map(|socket| place.file(socket)),
-            status: self.sockets.status.map(|socket| place.file(socket)),
-        };
-        place.consistent(check_sockets(&sockets, self.embedded_frontend))?;
         let token = self.msp.token(path.parent().unwrap_or(Path::new("")));
         let msp_dir = place.file(self.msp.dir);
-        Ok(Resolved {
+        let common = Common {
             listen_address,
+            msp: LocalMspFiles { keystore: msp_dir.join("keystore"), dir: msp_dir, id: self.msp.id },
+            data_dir: place.file(self.data_dir),
+            channels: self.channels.into_iter().map(|block| place.file(block)).collect(),
+            durability: self.durability.map(|written| match written {
+                WrittenDurability::Full => Durability::Full,
+                WrittenDurability::None => Durability::None,
+            }),
+            verification: self.verification.map(|written| match written {
+                WrittenVerification::Full => Verification::Full,
+                WrittenVerification::Frontends => Verification::Frontends,
+            }),
+            sockets: Sockets {
+                broadcast: self.sockets.broadcast.map(|socket| place.file(socket)),
+                status: self.sockets.status.map(|socket| place.file(socket)),
+            },
+            embedded_frontend: self.embedded_frontend,
+            stage_times: self.stage_times,
+            stage_times_exact: self.stage_times_exact,
+            connections_max: self.connections_max,
+            log: self.log,
+            ordering: self.ordering.into(),
+        };
+        let common = common.resolve().map_err(|flaw| place.wrong(flaw.toml_key, flaw.why))?;
+        Ok(Resolved {
             tls,
             cluster,
             mesh_client_identity: mesh_identity.clone(),
             mesh_identity,
-            msp: LocalMspFiles { keystore: msp_dir.join("keystore"), dir: msp_dir, id: self.msp.id },
             token,
-            data_dir: place.file(self.data_dir),
-            journal_dir: None,
-            durability: match self.durability {
-                WrittenDurability::Full => Durability::Full,
-                WrittenDurability::None => Durability::None,
-            },
-            verification: match self.verification {
-                WrittenVerification::Full => Verification::Full,
-                WrittenVerification::Frontends => Verification::Frontends,
-            },
-            channels: self.channels.into_iter().map(|block| place.file(block)).collect(),
             addresses: self.node.into_iter().map(|node| (node.name, node.address)).collect(),
-            limits: self.ordering.limits(&place)?,
-            group_life: self.ordering.life(&place)?,
-            group_settings: self.ordering.settings(&place)?,
-            sockets,
-            embedded_frontend: self.embedded_frontend,
-            stage_times: self.stage_times,
-            stage_times_exact: self.stage_times_exact,
-            connections_max: connections_max(self.connections_max),
             admin: self.admin.map(|admin| admin.resolve(&place, "admin")).transpose()?,
             operations: self.operations.map(|operations| operations.resolve(&place, "operations")).transpose()?,
             metrics: self.metrics.resolve(),
-            participation: Participation::default(),
-            authentication: Authentication::default(),
-            grpc: GrpcLimits::default(),
-            throttling: Throttling::default(),
-            certificate_expiry_warning: CERTIFICATE_EXPIRY_WARNING,
-            log: self.log,
-            log_format: String::new(),
+            ..common
         })
     }
 }
@@ -355,21 +341,6 @@ impl Place<'_> {
         text.parse().map_err(|error: NotAnAddress| self.wrong(key, format!("{text:?} {error}")))
     }
 
-    /// Names the key at fault as this form of the configuration calls it.
-    fn consistent(&self, checked: Result<(), Contradiction>) -> Result<(), ConfigError> {
-        checked.map_err(|contradiction| {
-            let key = match contradiction {
-                Contradiction::RequestTimeout => "ordering.request_timeout_ms",
-                Contradiction::RequestTimeoutMax => "ordering.request_timeout_max_ms",
-                Contradiction::CheckpointInterval => "ordering.checkpoint_interval",
-                Contradiction::BatchRequestsMax => "ordering.batch_requests_max",
-                Contradiction::SameSocket => "sockets.status",
-                Contradiction::SocketWithoutFrontend => "sockets.broadcast",
-            };
-            self.wrong(key, contradiction.to_string())
-        })
-    }
-
     pub(crate) fn wrong(&self, key: &'static str, why: impl Into<String>) -> ConfigError {
         ConfigError::Value { path: self.path.to_owned(), key, why: why.into() }
     }
@@ -385,8 +356,4 @@ fn explain(error: TomlError, path: &Path) -> ConfigError {
 
 const fn yes() -> bool {
     true
-}
-
-fn default_log() -> String {
-    "info".to_owned()
 }

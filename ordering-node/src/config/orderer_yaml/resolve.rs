@@ -1,15 +1,13 @@
 //! From settings to what they mean.
 
-use std::collections::BTreeMap;
 use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};
 
 use blockcutter::Verification;
 use input_files::value;
-use mod_smart::Limits;
 use ordering_frontend::audit::AuditSettings;
 use replica_host::journal::Durability;
-use replica_host::settings::{FaultModel, GroupSettings, SettingKey, WrittenSettings};
+use replica_host::settings::{FaultModel, WrittenSettings};
 
 use super::bccsp;
 use super::cluster::{Cluster, cluster, tls};
@@ -19,11 +17,10 @@ use super::journals::SAMPLE_WAL;
 use super::keys::{KEY_STORE, KEY_STORE_PATH, LITERAL_KEYS, WAL_DIR};
 use super::notice::Notice;
 use super::settings::Settings;
-use crate::config::sections::connections_max;
+use crate::config::common::{Common, Ordering};
 use crate::config::{
-    Authentication, CERTIFICATE_EXPIRY_WARNING, GroupLife, GrpcLimits, HttpListener, Keepalive, ListenAddress,
-    LocalMspFiles, MetricsProvider, Participation, Resolved, Sockets, Statsd, StatsdNetwork, Throttling, check_limits,
-    check_sockets,
+    Authentication, CERTIFICATE_EXPIRY_WARNING, GrpcLimits, HttpListener, Keepalive, ListenAddress, LocalMspFiles,
+    MetricsProvider, Participation, Resolved, Sockets, Statsd, StatsdNetwork, Throttling,
 };
 
 type Resolving<T> = Result<T, OrdererYamlError>;
@@ -42,49 +39,47 @@ pub(super) fn resolve(
     let general_tls = tls(settings, "General")?;
     let Cluster { listen, server, client } = cluster(settings, &listen_address, general_tls.as_ref())?;
     let data_dir = settings.file("FileLedger.Location")?.unwrap_or_else(|| PathBuf::from(DEFAULT_LEDGER));
-    let embedded_frontend = settings.flag("BFT.EmbeddedFrontend", true)?;
-    let sockets =
-        Sockets { broadcast: settings.file("BFT.Sockets.Broadcast")?, status: settings.file("BFT.Sockets.Status")? };
-    settings.consistent(check_sockets(&sockets, embedded_frontend))?;
     // A wrong value is refused even where the audit log is not asked for.
     audit(settings)?;
-    Ok(Resolved {
+    let (token, journal_dir) = (bccsp::token(settings, notices)?, journal_dir(settings, &data_dir, notices)?);
+    let common = Common {
         listen_address,
+        msp: msp(settings)?,
+        data_dir,
+        channels: settings.files("BFT.Channels")?,
+        durability: settings.choice("BFT.Durability", &[("full", Durability::Full), ("none", Durability::None)])?,
+        verification: settings
+            .choice("BFT.Verification", &[("full", Verification::Full), ("frontends", Verification::Frontends)])?,
+        sockets: Sockets {
+            broadcast: settings.file("BFT.Sockets.Broadcast")?,
+            status: settings.file("BFT.Sockets.Status")?,
+        },
+        embedded_frontend: settings.written_flag("BFT.EmbeddedFrontend")?,
+        stage_times: settings.written_flag("BFT.StageTimes")?,
+        stage_times_exact: settings.is_on("BFT.StageTimesExact")?,
+        connections_max: settings.number("BFT.ConnectionsMax")?.and_then(NonZeroU32::new),
+        log: environment.value("FABRIC_LOGGING_SPEC").map(str::to_owned),
+        ordering: ordering(settings)?,
+    };
+    let common = common.resolve().map_err(|flaw| settings.wrong(flaw.yaml_key, flaw.why))?;
+    Ok(Resolved {
         tls: general_tls,
         cluster: listen,
         mesh_identity: Some(server),
         mesh_client_identity: Some(client),
-        msp: msp(settings)?,
-        token: bccsp::token(settings, notices)?,
-        journal_dir: journal_dir(settings, &data_dir, notices)?,
-        data_dir,
-        durability: settings
-            .choice("BFT.Durability", &[("full", Durability::Full), ("none", Durability::None)])?
-            .unwrap_or(Durability::Full),
-        verification: settings
-            .choice("BFT.Verification", &[("full", Verification::Full), ("frontends", Verification::Frontends)])?
-            .unwrap_or(Verification::Full),
-        channels: settings.files("BFT.Channels")?,
-        addresses: BTreeMap::new(),
-        limits: limits(settings)?,
-        group_settings: group_settings(settings)?,
-        group_life: group_life(settings)?,
-        sockets,
-        embedded_frontend,
-        stage_times: settings.flag("BFT.StageTimes", true)?,
-        stage_times_exact: settings.is_on("BFT.StageTimesExact")?,
+        token,
+        journal_dir,
         admin: admin(settings, notices)?,
         operations: http_listener(settings, "Operations")?,
         metrics: metrics(settings, notices)?,
         participation: participation(settings, notices)?,
         authentication: authentication(settings)?,
         grpc: grpc(settings)?,
-        connections_max: connections_max(settings.number("BFT.ConnectionsMax")?.and_then(NonZeroU32::new)),
         throttling: throttling(settings)?,
         certificate_expiry_warning: settings
             .duration("General.Cluster.CertExpirationWarningThreshold", CERTIFICATE_EXPIRY_WARNING)?,
-        log: environment.value("FABRIC_LOGGING_SPEC").unwrap_or("info").to_owned(),
         log_format: environment.value("FABRIC_LOGGING_FORMAT").unwrap_or_default().to_owned(),
+        ..common
     })
 }
 
@@ -137,55 +132,27 @@ fn journal_dir(settings: &Settings, data_dir: &Path, notices: &mut Vec<Notice>) 
     Ok(Some(dir))
 }
 
-fn limits(settings: &Settings) -> Resolving<Limits> {
-    let mut limits = Limits::default();
-    limits.request_timeout = settings.duration("BFT.Ordering.RequestTimeout", limits.request_timeout)?;
-    let max = limits.request_timeout_max.max(limits.request_timeout);
-    limits.request_timeout_max = settings.duration("BFT.Ordering.RequestTimeoutMax", max)?;
-    limits.decision_time = settings.duration("BFT.Ordering.DecisionTime", limits.decision_time)?;
-    if let Some(interval) = settings.number("BFT.Ordering.CheckpointInterval")? {
-        limits.checkpoint_interval = interval;
-    }
-    if let Some(requests) = settings.number("BFT.Ordering.BatchRequestsMax")? {
-        limits.batch_requests_max = requests;
-    }
-    settings.consistent(check_limits(&limits))?;
-    Ok(limits)
-}
-
-fn group_life(settings: &Settings) -> Resolving<GroupLife> {
-    let (level, rest_time) = ("BFT.Ordering.Level", "BFT.Ordering.RestTime");
-    let bound = "BFT.Ordering.LedgerMiBMax";
-    let written = settings.duration(rest_time, GroupLife::default().rest_time)?;
-    Ok(GroupLife {
-        level: GroupLife::level(settings.number(level)?).map_err(|why| settings.wrong(level, why))?,
-        is_level_written: settings.number::<u16>(level)?.is_some(),
-        rest_time: GroupLife::rest_time(written).map_err(|why| settings.wrong(rest_time, why))?,
-        ledger_bytes_max: GroupLife::ledger_bytes_max(settings.number(bound)?)
-            .map_err(|why| settings.wrong(bound, why))?,
-        scrub_bytes_per_second: GroupLife::scrub_bytes_per_second(settings.number("BFT.Ordering.ScrubMiBPerSecond")?),
-        serves_followed: settings.flag("BFT.Ordering.ServeFollowed", false)?,
-    })
-}
-
-fn group_settings(settings: &Settings) -> Resolving<GroupSettings> {
+fn ordering(settings: &Settings) -> Resolving<Ordering> {
     let models = [("byzantine", FaultModel::Byzantine), ("crash", FaultModel::Crash)];
-    let written = WrittenSettings {
-        fault_model: settings.choice("BFT.Ordering.FaultModel", &models)?,
-        delta: settings.number("BFT.Ordering.Delta")?,
-        heavy: Some(settings.numbers("BFT.Ordering.Heavy")?),
-        leaders: Some(settings.numbers("BFT.Ordering.Leaders")?),
-        window: settings.number("BFT.Ordering.Window")?,
-        tentative: Some(settings.is_on("BFT.Ordering.Tentative")?),
-    };
-    GroupSettings::try_from(written).map_err(|flaw| {
-        let key = match flaw.key() {
-            SettingKey::Heavy => "BFT.Ordering.Heavy",
-            SettingKey::Leaders => "BFT.Ordering.Leaders",
-            SettingKey::Window => "BFT.Ordering.Window",
-            SettingKey::Tentative => "BFT.Ordering.Tentative",
-        };
-        settings.wrong(key, flaw.to_string())
+    Ok(Ordering {
+        request_timeout: settings.written_duration("BFT.Ordering.RequestTimeout")?,
+        request_timeout_max: settings.written_duration("BFT.Ordering.RequestTimeoutMax")?,
+        decision_time: settings.written_duration("BFT.Ordering.DecisionTime")?,
+        checkpoint_interval: settings.number("BFT.Ordering.CheckpointInterval")?,
+        batch_requests_max: settings.number("BFT.Ordering.BatchRequestsMax")?,
+        level: settings.number("BFT.Ordering.Level")?,
+        rest_time: settings.written_duration("BFT.Ordering.RestTime")?,
+        ledger_mib_max: settings.number("BFT.Ordering.LedgerMiBMax")?,
+        scrub_mib_per_second: settings.number("BFT.Ordering.ScrubMiBPerSecond")?,
+        serve_followed: settings.is_on("BFT.Ordering.ServeFollowed")?,
+        group: WrittenSettings {
+            fault_model: settings.choice("BFT.Ordering.FaultModel", &models)?,
+            delta: settings.number("BFT.Ordering.Delta")?,
+            heavy: Some(settings.numbers("BFT.Ordering.Heavy")?),
+            leaders: Some(settings.numbers("BFT.Ordering.Leaders")?),
+            window: settings.number("BFT.Ordering.Window")?,
+            tentative: Some(settings.is_on("BFT.Ordering.Tentative")?),
+        },
     })
 }
 

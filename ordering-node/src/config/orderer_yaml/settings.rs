@@ -8,7 +8,7 @@ use input_files::value;
 
 use super::error::{OrdererYamlError, SettingSource};
 use super::keys;
-use crate::config::{Contradiction, ListenAddress, NotAnAddress};
+use crate::config::{ListenAddress, NotAnAddress};
 
 /// A value and where it was written.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -81,12 +81,20 @@ impl Settings {
     }
 
     pub(super) fn flag(&self, key: &str, default: bool) -> Reading<bool> {
-        Ok(self.parsed(key, value::boolean)?.unwrap_or(default))
+        Ok(self.written_flag(key)?.unwrap_or(default))
+    }
+
+    pub(super) fn written_flag(&self, key: &str) -> Reading<Option<bool>> {
+        self.parsed(key, value::boolean)
     }
 
     /// A duration. Zero means the default, as it does in Fabric.
     pub(super) fn duration(&self, key: &str, default: Duration) -> Reading<Duration> {
-        Ok(self.parsed(key, value::duration)?.filter(|duration| !duration.is_zero()).unwrap_or(default))
+        Ok(self.written_duration(key)?.unwrap_or(default))
+    }
+
+    pub(super) fn written_duration(&self, key: &str) -> Reading<Option<Duration>> {
+        Ok(self.parsed(key, value::duration)?.filter(|duration| !duration.is_zero()))
     }
 
     /// A number of bytes up to `max`. Zero means the default, as it does in Fabric.
@@ -171,21 +179,6 @@ impl Settings {
         self.parsed(key, |text| {
             let found = words.iter().find(|(word, _)| word.eq_ignore_ascii_case(text));
             found.map(|&(_, meaning)| meaning).ok_or_else(|| format!("is not {}", expected()))
-        })
-    }
-
-    /// Names the key at fault as this form of the configuration calls it.
-    pub(super) fn consistent(&self, checked: Result<(), Contradiction>) -> Reading<()> {
-        checked.map_err(|contradiction| {
-            let key = match contradiction {
-                Contradiction::RequestTimeout => "BFT.Ordering.RequestTimeout",
-                Contradiction::RequestTimeoutMax => "BFT.Ordering.RequestTimeoutMax",
-                Contradiction::CheckpointInterval => "BFT.Ordering.CheckpointInterval",
-                Contradiction::BatchRequestsMax => "BFT.Ordering.BatchRequestsMax",
-                Contradiction::SameSocket => "BFT.Sockets.Status",
-                Contradiction::SocketWithoutFrontend => "BFT.Sockets.Broadcast",
-            };
-            self.wrong(key, contradiction.to_string())
         })
     }
 }

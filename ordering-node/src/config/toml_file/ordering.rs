@@ -2,12 +2,10 @@
 
 use std::time::Duration;
 
-use mod_smart::Limits;
-use replica_host::settings::{FaultModel, GroupSettings, SettingKey, WrittenSettings};
+use replica_host::settings::{FaultModel, WrittenSettings};
 use serde::Deserialize;
 
-use super::Place;
-use crate::config::{ConfigError, GroupLife, check_limits};
+use crate::config::common::Ordering;
 
 /// What was written; what is not there keeps its default.
 #[derive(Debug, Default, Deserialize)]
@@ -32,49 +30,21 @@ pub(super) struct WrittenOrdering {
     tentative: Option<bool>,
 }
 
-impl WrittenOrdering {
-    pub(super) fn limits(&self, place: &Place<'_>) -> Result<Limits, ConfigError> {
-        let mut limits = Limits::default();
-        if let Some(millis) = self.request_timeout_ms {
-            limits.request_timeout = Duration::from_millis(millis);
-            limits.request_timeout_max = limits.request_timeout_max.max(limits.request_timeout);
+impl From<WrittenOrdering> for Ordering {
+    fn from(written: WrittenOrdering) -> Self {
+        let WrittenOrdering { fault_model, delta, heavy, leaders, window, tentative, .. } = written;
+        Self {
+            request_timeout: written.request_timeout_ms.map(Duration::from_millis),
+            request_timeout_max: written.request_timeout_max_ms.map(Duration::from_millis),
+            decision_time: written.decision_time_ms.map(Duration::from_millis),
+            checkpoint_interval: written.checkpoint_interval,
+            batch_requests_max: written.batch_requests_max,
+            level: written.level,
+            rest_time: written.rest_time_ms.map(Duration::from_millis),
+            ledger_mib_max: written.ledger_mib_max,
+            scrub_mib_per_second: written.scrub_mib_per_second,
+            serve_followed: written.serve_followed,
+            group: WrittenSettings { fault_model, delta, heavy, leaders, window, tentative },
         }
-        if let Some(millis) = self.request_timeout_max_ms {
-            limits.request_timeout_max = Duration::from_millis(millis);
-        }
-        if let Some(millis) = self.decision_time_ms {
-            limits.decision_time = Duration::from_millis(millis);
-        }
-        limits.checkpoint_interval = self.checkpoint_interval.unwrap_or(limits.checkpoint_interval);
-        limits.batch_requests_max = self.batch_requests_max.unwrap_or(limits.batch_requests_max);
-        place.consistent(check_limits(&limits))?;
-        Ok(limits)
-    }
-
-    pub(super) fn life(&self, place: &Place<'_>) -> Result<GroupLife, ConfigError> {
-        let rest_time = self.rest_time_ms.map_or(GroupLife::default().rest_time, Duration::from_millis);
-        Ok(GroupLife {
-            level: GroupLife::level(self.level).map_err(|why| place.wrong("ordering.level", why))?,
-            is_level_written: self.level.is_some(),
-            rest_time: GroupLife::rest_time(rest_time).map_err(|why| place.wrong("ordering.rest_time_ms", why))?,
-            ledger_bytes_max: GroupLife::ledger_bytes_max(self.ledger_mib_max)
-                .map_err(|why| place.wrong("ordering.ledger_mib_max", why))?,
-            scrub_bytes_per_second: GroupLife::scrub_bytes_per_second(self.scrub_mib_per_second),
-            serves_followed: self.serve_followed,
-        })
-    }
-
-    pub(super) fn settings(self, place: &Place<'_>) -> Result<GroupSettings, ConfigError> {
-        let Self { fault_model, delta, heavy, leaders, window, tentative, .. } = self;
-        let written = WrittenSettings { fault_model, delta, heavy, leaders, window, tentative };
-        GroupSettings::try_from(written).map_err(|flaw| {
-            let key = match flaw.key() {
-                SettingKey::Heavy => "ordering.heavy",
-                SettingKey::Leaders => "ordering.leaders",
-                SettingKey::Window => "ordering.window",
-                SettingKey::Tentative => "ordering.tentative",
-            };
-            place.wrong(key, flaw.to_string())
-        })
     }
 }
