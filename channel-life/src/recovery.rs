@@ -2,12 +2,15 @@
 //!
 //! The node is stopped meanwhile, so its `Life` learns of all this from the notes, at the next start.
 
+mod progress;
+
 use std::collections::BTreeSet;
 
 use fabric_proto::common::Block;
 use fabric_proto::metadata::{metadata_value, ordered_by, parse_signatures_slot};
 use mod_smart::{GroupId, ReplicaId, View, Voters};
 
+pub use self::progress::{Awaited, Progress, Step, next_step};
 use crate::notes::{Genesis, Left, Parting};
 
 /// The groups that one channel's recovery ends: all under which its proposal has a block.
@@ -52,6 +55,13 @@ impl Fence {
 #[must_use]
 pub fn may_be_alive(view: &View, running: Voters, me: Option<ReplicaId>) -> bool {
     !running.is_empty() && view.is_quorum(running.iter().chain(me).collect())
+}
+
+/// Whether a member that has lost its disk can return while these run. Empty nodes that start without them could begin
+/// another chain.
+#[must_use]
+pub fn may_be_restored(view: &View, running: Voters, me: ReplicaId) -> bool {
+    view.is_quorum(running.iter().filter(|member| *member != me).collect())
 }
 
 /// How many members must start for the group to begin, whichever they are.
@@ -110,6 +120,13 @@ mod tests {
     fn neither_one_liar_nor_a_lone_node_itself_prevents_a_recovery() {
         let is_alive = |n, running| may_be_alive(&view(n), Voters::from_bits(running), Some(ReplicaId(0)));
         assert_eq!([is_alive(1, 0), is_alive(4, 0b0010), is_alive(4, 0b0110)], [false, false, true]);
+    }
+
+    #[test]
+    fn a_node_is_restored_only_beside_a_quorum_of_others() {
+        let may = |n, running| may_be_restored(&view(n), Voters::from_bits(running), ReplicaId(0));
+        assert_eq!([may(4, 0b1110), may(3, 0b110)], [true; 2]);
+        assert_eq!([may(4, 0b0111), may(2, 0b10), may(1, 0)], [false; 3]);
     }
 
     #[test]

@@ -11,7 +11,7 @@ use orderer_node::node::NodeBuilder;
 use orderer_node::operations::logging::names::TARGETS;
 use orderer_node::operations::version;
 use orderer_node::{dev, error_text, programs, recover, verify};
-use ordering_node::{commands, migration};
+use ordering_node::{commands, migration, procedures};
 use replica_host::net::descriptors;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::util::SubscriberInitExt as _;
@@ -37,6 +37,22 @@ enum Command {
         /// Its configuration file; `configs/node.toml` explains one.
         #[arg(long)]
         config: PathBuf,
+    },
+    /// Show that a channel orders: send an envelope to each of its endpoints, and verify the blocks as a peer does.
+    Check {
+        /// The configuration file of one of its consenters, which runs.
+        #[arg(long)]
+        config: PathBuf,
+        #[command(flatten)]
+        arguments: Box<procedures::CheckArgs>,
+    },
+    /// Bring a node that has lost its disk back into its groups.
+    Restore {
+        /// The node's configuration file.
+        #[arg(long)]
+        config: PathBuf,
+        #[command(flatten)]
+        arguments: procedures::RestoreArgs,
     },
     /// Bring channels back after their group has lost too many disks. The node must be stopped.
     Recover {
@@ -76,12 +92,22 @@ fn main() -> ExitCode {
             run(programs::dev(*arguments))
         }
         Command::Node { config } => run_node(&config),
-        Command::Recover { config, arguments } => run_recover(&config, *arguments),
+        Command::Recover { config, arguments } => {
+            with_node(&config, |node| recover::run(node.config().clone(), node.extras(), *arguments))
+        }
+        Command::Check { config, arguments } => {
+            with_node(&config, |node| procedures::check(node.config(), node.extras(), &arguments))
+        }
+        Command::Restore { config, arguments } => {
+            with_node(&config, |node| procedures::restore(node.config(), &arguments))
+        }
         Command::Verify { config, arguments } => verify::run(arguments, || {
             let config = NodeBuilder::from_toml(&config.unwrap_or_default())?.config().clone();
             Ok((config.data_dir, config.journal_dir))
         }),
-        Command::Export { config, arguments } => run_export(&config, &arguments),
+        Command::Export { config, arguments } => {
+            with_node(&config, |node| migration::export(node.config(), node.extras(), &arguments))
+        }
         Command::Running(command) => command.print(|| anyhow::bail!("name the status socket with --socket")),
     };
     match ended {
@@ -100,14 +126,8 @@ fn run_node(config: &std::path::Path) -> anyhow::Result<()> {
     run(node.run())
 }
 
-fn run_recover(config: &std::path::Path, arguments: recover::RecoverArgs) -> anyhow::Result<()> {
-    let node = NodeBuilder::from_toml(config)?;
-    recover::run(node.config().clone(), node.extras(), arguments)
-}
-
-fn run_export(config: &std::path::Path, arguments: &migration::ExportArgs) -> anyhow::Result<()> {
-    let node = NodeBuilder::from_toml(config)?;
-    migration::export(node.config(), node.extras(), arguments)
+fn with_node(config: &std::path::Path, work: impl FnOnce(&NodeBuilder) -> anyhow::Result<()>) -> anyhow::Result<()> {
+    work(&NodeBuilder::from_toml(config)?)
 }
 
 fn run(work: impl Future<Output = anyhow::Result<()>>) -> anyhow::Result<()> {

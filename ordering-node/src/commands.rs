@@ -11,7 +11,7 @@ use ordering_frontend::process::status::{fetch, order};
 
 pub use crate::operations::socket::status_socket;
 use crate::operations::socket::{ShortPath, Socket};
-use crate::operations::{prune, settings, status};
+use crate::operations::{prune, renew, settings, status};
 
 /// A command for a running node.
 #[derive(Debug, Subcommand)]
@@ -36,6 +36,8 @@ pub enum Command {
         #[command(flatten)]
         socket: Socket,
     },
+    /// Have the node use the certificates in its files, and write the updates that name them in its channels.
+    Renew(renew::RenewArgs),
     /// Let the node that leads give the lead to another one.
     HandOver {
         /// The consenter that is to lead, by its id.
@@ -82,6 +84,7 @@ impl Command {
             Self::Status { json: true, .. } => serde_json::to_string_pretty(&fetch(socket).await?)? + "\n",
             Self::Status { .. } => status::text(&fetch(socket).await?),
             Self::Settings(arguments) => return arguments.run_at(socket, report).await,
+            Self::Renew(arguments) => return arguments.run_at(socket).await,
             Self::Level { consent, .. } => {
                 if let Some(level) = consent {
                     write!(report, "{}", command(socket, &format!("/level/{level}")).await?)?;
@@ -102,6 +105,7 @@ impl Command {
     fn socket(&self) -> &Socket {
         match self {
             Self::Settings(arguments) => &arguments.socket,
+            Self::Renew(arguments) => &arguments.socket,
             Self::Status { socket, .. }
             | Self::Level { socket, .. }
             | Self::HandOver { socket, .. }

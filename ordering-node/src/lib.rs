@@ -33,3 +33,10 @@ pub mod migration {
     pub use crate::channels::registrar::migration::export::{ExportArgs, export};
     pub use crate::channels::registrar::migration::rehearsal::rehearse;
 }
+
+/// The commands `check` and `restore`.
+#[doc(hidden)]
+pub mod procedures {
+    pub use crate::channels::registrar::check::{CheckArgs, check};
+    pub use crate::channels::registrar::restore::{RestoreArgs, restore};
+}

@@ -37,6 +37,7 @@ use self::connections::{bind_status, bind_unix, frontend_acceptor, serve_clients
 #[allow(deprecated)]
 pub use self::deprecated::{run, start};
 use crate::channels::participation::JoinError;
+use crate::channels::registrar::renewal::{Audience, Credential};
 use crate::channels::registrar::{HostingSetup, Registrar, RegistrarSetup};
 use crate::config::{CertificateFiles, Resolved};
 use crate::execution::signer::BlockSigner;
@@ -44,7 +45,7 @@ use crate::fault::{Fault, Faults};
 use crate::keys::VoteSecret;
 use crate::operations::disk_space::Disks;
 use crate::operations::status::NodeStatus;
-use crate::operations::{LogSpec, WatchedCertificate, hand_over, level, prune};
+use crate::operations::{LogSpec, WatchedCertificate, hand_over, level, prune, renew};
 
 /// What is read before the first socket opens.
 struct Node {
@@ -118,6 +119,8 @@ impl Node {
         let (mesh_acceptor, router) = (MeshAcceptor::new(), Arc::new(Router::new()));
         let registrar = self.registrar(config, (&mesh_acceptor, &router), faults.clone()).await?;
 
+        self.credentials(config).into_iter().for_each(|credential| registrar.keep_current(credential));
+
         let counters = Arc::new(Counters::default());
         let limits = ServiceLimits::for_connections(config.connections_max);
         let service = Service::with_limits(self.channels.clone(), router, Arc::clone(&counters), limits)
@@ -162,6 +165,7 @@ impl Node {
             let others = hand_over::routes(registrar.clone(), self.channels.clone());
             let others = others.merge(prune::routes(registrar.clone())).merge(level::routes(registrar.clone()));
             let others = others.merge(crate::operations::settings::routes(self.channels.clone()));
+            let others = others.merge(renew::routes(registrar.clone()));
             let others = audit::http::commands(others, self.audit.clone());
             tokio::spawn(
                 shutdown.clone().run_until_cancelled_owned(Arc::clone(&observer).serve_status(socket, others)),
@@ -222,6 +226,18 @@ impl Node {
             }
         }
         Ok(registrar)
+    }
+
+    /// What is renewed from its files.
+    fn credentials(&self, config: &Resolved) -> Vec<Credential> {
+        let audience = if config.cluster.is_some() { Audience::Clients } else { Audience::Everybody };
+        let mut all = vec![
+            Credential::Enrolment(self.msp.clone()),
+            Credential::Tls(Audience::Members, self.mesh_identity.clone()),
+            Credential::Tls(Audience::Dialled, self.mesh_client_identity.clone()),
+        ];
+        all.extend(self.tls.clone().map(|identity| Credential::Tls(audience, identity)));
+        all
     }
 
     /// The certificates of this node whose expiry is monitored.

@@ -1,12 +1,16 @@
 //! The command `recover` of both programs (docs/disaster-recovery.md).
 
+use anyhow::ensure;
 use ordering_frontend::audit::{Answer, AuditLog, Entry, Standing, Text, Way};
 use ordering_frontend::extras::Extras;
 use ordering_frontend::release::Stamp;
+use tokio::runtime::{Builder, Runtime};
 
-use crate::channels::registrar::recovery::{Done, Request, StoppedNode};
+use crate::channels::registrar::recovery::{AsOwner, Done, Request, Step, StoppedNode, is_busy, recovered_channels};
 use crate::config::Resolved;
 use crate::node::journal_folder;
+use crate::operations::socket::status_socket;
+use crate::operations::waiting::tell;
 
 /// The arguments of the command.
 #[derive(Clone, Debug, clap::Args)]
@@ -15,40 +19,76 @@ pub struct RecoverArgs {
     request: Request,
 }
 
-/// Takes one step for the stopped node with this configuration, and prints what it finds. Blocks the thread.
+/// Takes one step or all for the stopped node with this configuration, and prints what it finds. Blocks the thread.
 ///
 /// # Errors
-/// The node runs, or refuses the step. The text names the remedy.
+/// The node runs, or refuses a step. The text names the remedy.
 pub fn run(config: Resolved, extras: &Extras, arguments: RecoverArgs) -> anyhow::Result<()> {
     extras.choose_arithmetic();
-    let action = format!("recover-{:?}", arguments.request.step).to_lowercase();
+    let (request, runtime) = (arguments.request, Builder::new_current_thread().enable_all().build()?);
+    Stamp::read(&config.data_dir)?;
+    let Some(step) = request.step else { return guide(&config, extras, &request, &runtime) };
+    ensure!(
+        request.without.is_empty() || step == Step::Gather,
+        "--without belongs to `gather`, which drafts the update"
+    );
+    ensure!(
+        !request.guide.is_given(),
+        "--admin-msp-dir, --absent, --yes, --start and --wait belong to `recover` without a step"
+    );
+    let node = StoppedNode::open(config.clone(), request)?;
+    work(node, (&config, extras), Some(step), |node, done| runtime.block_on(node.take_step(step, done)))
+}
+
+fn guide(config: &Resolved, extras: &Extras, request: &Request, runtime: &Runtime) -> anyhow::Result<()> {
+    let (admin, socket) = (request.guide.administrator(config)?, status_socket(config));
+    let owner = AsOwner::of(&config.data_dir)?;
+    let channels = match StoppedNode::open(config.clone(), request.clone()) {
+        Err(error) if is_busy(&error) => runtime.block_on(recovered_channels(request, &socket))?,
+        node => {
+            let channels =
+                work(node?, (config, extras), None, |node, done| runtime.block_on(node.guide(admin.as_ref(), done)))?;
+            drop(owner);
+            if !request.guide.then.start()? {
+                return Ok(());
+            }
+            channels
+        }
+    };
+    runtime.block_on(request.guide.then.wait().until_ready(&socket, &channels))?;
+    tell("the channels order again, and this node serves them. Go on with docs/disaster-recovery.md#afterwards");
+    Ok(())
+}
+
+/// Audits what is done, and frees the data folder afterwards.
+fn work<T>(
+    mut node: StoppedNode,
+    (config, extras): (&Resolved, &Extras),
+    step: Option<Step>,
+    take: impl FnOnce(&mut StoppedNode, &mut dyn FnMut(Done)) -> anyhow::Result<T>,
+) -> anyhow::Result<T> {
     let stamp = Stamp::read(&config.data_dir)?;
-    let (data_dir, journal_dir) = (config.data_dir.clone(), config.journal_dir.clone());
-    let mut node = StoppedNode::open(config, arguments.request)?;
-    journal_folder::pair(&data_dir, journal_dir.as_deref())?;
+    journal_folder::pair(&config.data_dir, config.journal_dir.as_deref())?;
     let audit = extras.audit.as_ref().map(AuditLog::open).transpose()?;
-    let mut done = Vec::new();
-    let taken = tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(node.take_step(&mut done));
+    let record = |entry: Entry| audit.iter().for_each(|(log, _guard)| log.record(Standing::Administrator, &entry));
+    // At once, because the operator may interrupt a later wait.
+    let taken = take(&mut node, &mut |Done { step, channel, block, hash }| {
+        let mut entry = entry(Some(step), Answer::new("done", ""));
+        entry.channel = Some(Text::name(channel.as_str()));
+        (entry.block, entry.block_hash) = (Some(block), Some(hex::encode(hash)));
+        record(entry);
+    });
     if let Some(token) = node.identity().key().token() {
         token.close();
     }
-    if let Some((log, _guard)) = &audit {
-        record(log, &action, &done, taken.as_ref().err());
-    }
-    taken.inspect(|()| stamp.renew())
+    taken
+        .inspect(|_| stamp.renew())
+        .inspect_err(|error| record(entry(step, Answer::new("failed", &format!("{error:#}")))))
 }
 
-fn record(log: &AuditLog, action: &str, done: &[Done], error: Option<&anyhow::Error>) {
-    for Done { channel, block, hash } in done {
-        let mut entry = Entry::new(Way::Process, action);
-        entry.channel = Some(Text::name(channel.as_str()));
-        (entry.block, entry.block_hash) = (Some(*block), Some(hex::encode(hash)));
-        entry.answer = Some(Answer::new("done", ""));
-        log.record(Standing::Administrator, &entry);
-    }
-    if let Some(error) = error {
-        let mut entry = Entry::new(Way::Process, action);
-        entry.answer = Some(Answer::new("failed", &format!("{error:#}")));
-        log.record(Standing::Administrator, &entry);
-    }
+fn entry(step: Option<Step>, answer: Answer) -> Entry {
+    let action = step.map_or_else(|| "recover".to_owned(), |step| format!("recover-{step:?}").to_lowercase());
+    let mut entry = Entry::new(Way::Process, &action);
+    entry.answer = Some(answer);
+    entry
 }

@@ -31,6 +31,7 @@ use self::config::{ListenerSettings, Options, Settings, SettingsError};
 pub use self::error::StandaloneError;
 use self::error::other;
 use self::listeners::{Listener, Socket, bind_unix};
+use crate::channels::registrar::renewal::{Audience, Credential};
 use crate::channels::registrar::{FrontendSetup, Registrar};
 use crate::config::{CERTIFICATE_EXPIRY_WARNING, GroupLife, Participation};
 use crate::fault::is_of_later_release;
@@ -177,6 +178,7 @@ impl Standalone {
         let limits = ServiceLimits::for_connections(settings.connections_max);
         let mut service = Service::with_limits(channels.clone(), router, counters.clone(), limits)
             .authenticating(settings.authentication);
+        credentials(&settings, &options).into_iter().for_each(|it| self.registrar.keep_current(it));
         match settings.msp {
             Some(msp) => service = service.signing_with(Arc::new(msp.identity().clone())),
             None => tracing::warn!(
@@ -264,4 +266,16 @@ fn watched_certificates(settings: &Settings) -> Vec<WatchedCertificate> {
     });
     let own = signing.chain([WatchedCertificate::new("cluster", settings.identity.certificate())]).flatten();
     own.chain(shown.min_by_key(|certificate| certificate.not_after_unix_s)).collect()
+}
+
+/// What is renewed from its files.
+fn credentials(settings: &Settings, options: &Options) -> Vec<Credential> {
+    let on_tcp = settings.listeners.iter().filter_map(|listener| match listener {
+        ListenerSettings::Tls { identity, .. } => Some(identity),
+        ListenerSettings::Unix(_) | ListenerSettings::Plain(_) => None,
+    });
+    let on_sockets = options.sockets.values().filter_map(|socket| Some(&socket.tls.as_ref()?.identity));
+    let shown = on_tcp.chain(on_sockets).map(|identity| Credential::Tls(Audience::Clients, identity.clone()));
+    let own = settings.msp.clone().map(Credential::Enrolment);
+    shown.chain(own).chain([Credential::Tls(Audience::Dialled, settings.identity.clone())]).collect()
 }

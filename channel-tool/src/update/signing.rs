@@ -1,6 +1,6 @@
 //! The subcommands that sign: `channel update sign`, `channel update wrap`.
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, bail, ensure};
 use bytes::Bytes;
 use fabric_channel::authoring::SignedUpdate;
 use fabric_proto::canonical;
@@ -13,14 +13,16 @@ use crate::display::{self, Report, line};
 use crate::msp_folder::SigningIdentity;
 use crate::{files, time};
 
-/// Adds one signature to each file.
+/// Adds one signature to each file that lacks it.
 pub(super) fn sign(arguments: &SignArgs, report: &mut Report) -> anyhow::Result<()> {
     let signer = SigningIdentity::read(&arguments.signer.msp_dir, &arguments.signer.msp_id)?;
+    let mut signed_before = Vec::new();
     for path in &arguments.files {
         let name = || path.display().to_string();
         let mut update = read_update(path)?;
         if has_signed(&update, signer.creator()) {
-            bail!("{}: {signer} has signed it already", name());
+            signed_before.push(name());
+            continue;
         }
         let header: Bytes = signature_header(&signer)?.encode_to_vec().into();
         let signature = signer.sign(&update.preimage(&header));
@@ -28,6 +30,7 @@ pub(super) fn sign(arguments: &SignArgs, report: &mut Report) -> anyhow::Result<
         files::write(path, &update.to_unsigned_envelope())?;
         line!(report, "{}: signed by {signer}, {} signatures now", name(), update.content().signatures.len());
     }
+    ensure!(signed_before.is_empty(), "{}: {signer} has signed it already", signed_before.join(", "));
     Ok(())
 }
 

@@ -15,7 +15,7 @@ use orderer_node::config::orderer_yaml::{self, Environment, OrdererYamlError};
 use orderer_node::node::NodeBuilder;
 use orderer_node::operations::{logging, version};
 use orderer_node::{error_text, recover, verify};
-use ordering_node::{commands, migration};
+use ordering_node::{commands, migration, procedures};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 /// Keeps memory use flat in a process that runs for months.
@@ -36,6 +36,10 @@ enum Command {
     Start,
     /// Show version, commit and platform.
     Version,
+    /// Show that a channel orders: send an envelope to each of its endpoints, and verify the blocks as a peer does.
+    Check(Box<procedures::CheckArgs>),
+    /// Bring a node that has lost its disk back into its groups.
+    Restore(procedures::RestoreArgs),
     /// Bring channels back after their group has lost too many disks. The node must be stopped.
     Recover(Box<recover::RecoverArgs>),
     /// Read the ledgers, journals and checkpoints of the stopped node, and report damage. Changes nothing.
@@ -60,6 +64,10 @@ fn main() -> ExitCode {
         }
         Command::Start => start(),
         Command::Running(command) => command.print(own_socket),
+        Command::Check(arguments) => {
+            load().and_then(|node| procedures::check(node.config(), node.extras(), &arguments))
+        }
+        Command::Restore(arguments) => load().and_then(|node| procedures::restore(node.config(), &arguments)),
         Command::Rehearse => load().and_then(|node| migration::rehearse(node.config(), node.extras())),
         Command::Export(arguments) => {
             load().and_then(|node| migration::export(node.config(), node.extras(), &arguments))

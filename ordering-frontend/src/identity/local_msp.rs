@@ -27,6 +27,7 @@ use crate::identity::token::{TokenError, TokenKey, TokenSettings};
 pub struct LocalMsp {
     identity: SigningIdentity,
     has_expired: bool,
+    dir: PathBuf,
 }
 
 /// Why a local MSP cannot be used.
@@ -132,11 +133,7 @@ impl LocalMsp {
         token: Option<&TokenSettings>,
         msp_id: &str,
     ) -> Result<Self, KeyError> {
-        let (path, own) = own_certificate(&dir.join("signcerts"))?;
-        let authorities = Authorities::read(dir)?;
-        let certificate = authorities
-            .validate(&own, &path, msp_id)
-            .or_else(|error| authorities.unbundled().validate(&own, &path, msp_id).map_err(|_| error))?;
+        let (path, certificate) = valid_certificate(dir, msp_id)?;
         let key = match (token, find_key(keystore, &certificate, &path)) {
             (None, in_file) => in_file?,
             (Some(token), in_file) => {
@@ -153,7 +150,28 @@ impl LocalMsp {
                  or replace it by a configuration update"
             );
         }
-        Ok(Self { identity: SigningIdentity::new(msp_id, certificate, Arc::new(key)), has_expired })
+        Ok(Self {
+            identity: SigningIdentity::new(msp_id, certificate, Arc::new(key)),
+            has_expired,
+            dir: dir.to_owned(),
+        })
+    }
+
+    /// The certificate that its folder holds now. The key is not read.
+    ///
+    /// # Errors
+    /// See [`KeyError`].
+    #[doc(hidden)]
+    pub fn read_certificate(&self) -> Result<Certificate, KeyError> {
+        valid_certificate(&self.dir, self.identity.msp_id()).map(|(_, certificate)| certificate)
+    }
+
+    /// The files on which [`Self::read_certificate`] depends.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn certificate_files(&self) -> Vec<PathBuf> {
+        let folders = ["signcerts", "cacerts", "intermediatecerts", "crls"];
+        folders.iter().flat_map(|folder| paths_in(&self.dir.join(folder)).unwrap_or_default()).collect()
     }
 
     /// Had the certificate expired when it was read?
@@ -167,6 +185,15 @@ impl LocalMsp {
     pub const fn identity(&self) -> &SigningIdentity {
         &self.identity
     }
+}
+
+fn valid_certificate(dir: &Path, msp_id: &str) -> Result<(PathBuf, Certificate), KeyError> {
+    let (path, own) = own_certificate(&dir.join("signcerts"))?;
+    let authorities = Authorities::read(dir)?;
+    let certificate = authorities
+        .validate(&own, &path, msp_id)
+        .or_else(|error| authorities.unbundled().validate(&own, &path, msp_id).map_err(|_| error))?;
+    Ok((path, certificate))
 }
 
 /// The first file of `signcerts/`, by name, that holds a certificate. Of a chain, the one that is no authority's.

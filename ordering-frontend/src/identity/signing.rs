@@ -18,6 +18,7 @@ use fabric_channel::Certificate;
 use fabric_channel::config_transaction::{EnvelopeSigner, SignError};
 use input_files::credentials::{self, CredentialError};
 use replica_host::keys::MemberKey;
+use tokio::sync::watch;
 
 use self::file_key::FileKey;
 use crate::identity::token::{Secret, SecretSource, TokenError, TokenKey};
@@ -247,18 +248,46 @@ pub struct SigningIdentity {
     certificate: Certificate,
     serialised: Bytes,
     key: Arc<SigningKey>,
+    /// The certificate of the last renewal, with its serialised form. All clones share it.
+    current: watch::Sender<(Certificate, Bytes)>,
 }
 
 // Signing changes nothing in a key, so a panic cannot leave one half changed.
 impl std::panic::UnwindSafe for SigningKey {}
 impl std::panic::RefUnwindSafe for SigningKey {}
+// A renewal replaces one value as a whole.
+impl std::panic::UnwindSafe for SigningIdentity {}
+impl std::panic::RefUnwindSafe for SigningIdentity {}
 
 impl SigningIdentity {
     /// The identity of the owner of a certificate, in its sanitised form, that belongs to this MSP.
     #[must_use]
     pub fn new(msp_id: &str, certificate: Certificate, key: Arc<SigningKey>) -> Self {
         let serialised = fabric_channel::serialise(msp_id, certificate.to_pem().as_bytes());
-        Self { msp_id: msp_id.to_owned(), certificate, serialised, key }
+        let current = watch::Sender::new((certificate.clone(), serialised.clone()));
+        Self { msp_id: msp_id.to_owned(), certificate, serialised, key, current }
+    }
+
+    /// Makes another certificate for the same key the [current](Self::current) one of this identity and its clones.
+    #[doc(hidden)]
+    pub fn renew(&self, certificate: Certificate) {
+        let Self { certificate, serialised, .. } = Self::new(&self.msp_id, certificate, Arc::clone(&self.key));
+        self.current.send_replace((certificate, serialised));
+    }
+
+    /// The identity as it was last renewed. A value never changes.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn current(&self) -> Self {
+        let (certificate, serialised) = self.current.borrow().clone();
+        Self { certificate, serialised, ..self.clone() }
+    }
+
+    /// Changes at each renewal.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn watch_renewals(&self) -> watch::Receiver<impl Send + Sync + use<>> {
+        self.current.subscribe()
     }
 
     /// Signs a message; see [`SigningKey::sign`].
@@ -308,7 +337,7 @@ impl SigningIdentity {
 
 impl EnvelopeSigner for SigningIdentity {
     fn creator(&self) -> Bytes {
-        self.serialised.clone()
+        self.current.borrow().1.clone()
     }
 
     fn sign(&self, payload: &[u8]) -> Result<Bytes, SignError> {

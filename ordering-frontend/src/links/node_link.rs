@@ -73,7 +73,7 @@ enum LinkError {
     #[error("cannot connect: {0}")]
     Connect(#[from] DialError),
     #[error("the connection failed: {0}")]
-    Frame(#[from] FrameError),
+    Frame(#[source] FrameError),
     #[error("the connection failed: {0}")]
     Io(#[from] std::io::Error),
     #[error("the node closed the connection")]
@@ -88,6 +88,16 @@ enum LinkError {
     Malformed(#[from] CodecError),
     #[error("{0}")]
     OutOfPlace(&'static str),
+}
+
+impl From<FrameError> for LinkError {
+    fn from(error: FrameError) -> Self {
+        match error {
+            // The text of rustls for a missing `close_notify` would alarm the operator.
+            FrameError::Io(error) if error.kind() == std::io::ErrorKind::UnexpectedEof => Self::Closed,
+            error => Self::Frame(error),
+        }
+    }
 }
 
 impl NodeLink {

@@ -4,6 +4,7 @@
 //! Its [`Life`] decides what becomes of each channel, and the module `performer` does it. Changes are serialised; reads do
 //! not wait for them.
 
+pub(crate) mod check;
 mod destinations;
 mod fitness;
 mod follower;
@@ -17,6 +18,8 @@ mod opening;
 mod performer;
 pub(crate) mod recovery;
 pub(crate) mod relays;
+pub(crate) mod renewal;
+pub(crate) mod restore;
 mod serving;
 mod sources;
 mod start;
@@ -32,7 +35,7 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
-use arc_swap::ArcSwapOption;
+use arc_swap::{ArcSwap, ArcSwapOption};
 use block_store::ledger::Ledger;
 use bytes::Bytes;
 use channel_life::life::{Input, Life, Refusal, Scope};
@@ -53,6 +56,7 @@ use self::join_block::{JoinBlock, OurKeys, check_type};
 use self::ledgers::{FolderLocks, OpenLedgers};
 use self::performer::{Performer, Remembered};
 use self::relays::Relayed;
+use self::renewal::Renewals;
 use self::serving::Judges;
 pub(crate) use self::serving::Service;
 use self::sources::Puller;
@@ -87,7 +91,8 @@ struct Inner {
     data_dir: PathBuf,
     ledgers_dir: PathBuf,
     keys: OurKeys,
-    tls_keys: TlsKeys,
+    tls_keys: ArcSwap<TlsKeys>,
+    renewals: Renewals,
     puller: Puller,
     channels: Channels,
     hosting: Hosting,
@@ -213,7 +218,8 @@ impl Registrar {
             let warnings = self.0.warnings(&id).into_iter().chain(self.0.guard_warnings(&id));
             warnings.map(move |warning| format!("channel {id}: {warning}"))
         };
-        self.list().into_iter().flat_map(of_channel).collect()
+        let of_channels = self.list().into_iter().flat_map(of_channel);
+        self.0.held_back().into_iter().chain(of_channels).chain(self.0.idle_consenters()).collect()
     }
 
     /// Joins the channel of this config block.

@@ -17,6 +17,7 @@ use block_store::ledger::LedgerError;
 use block_store::tentative_blocks::TentativeBlock;
 use blockcutter::CutBlock;
 use bytes::Bytes;
+use fabric_channel::config_transaction::EnvelopeSigner as _;
 use fabric_proto::common::{Block, BlockData, IdentifierHeader, MetadataSignature, SignatureHeader};
 use fabric_proto::metadata::{SignerHeader, block_metadata, ordered_by, signature_preimage};
 use frontend_client::finality::Finality;
@@ -101,7 +102,7 @@ impl BlockSigner {
             None => Bytes::copy_from_slice(&random::<NONCE_BYTES>()?),
         };
         let header = match style {
-            SignatureStyle::Creator => SignerHeader::from_creator(self.identity.serialised().clone(), nonce),
+            SignatureStyle::Creator => SignerHeader::from_creator(self.identity.creator(), nonce),
             SignatureStyle::Identifier(id) => SignerHeader::from_identifier(id, nonce),
         };
         let preimage = signature_preimage(value, &header, header_der);
@@ -114,7 +115,7 @@ impl BlockSigner {
     pub fn find_own(&self, style: SignatureStyle, signatures: Vec<MetadataSignature>) -> Option<MetadataSignature> {
         signatures.into_iter().find(|signature| match (SignerHeader::of(signature), style) {
             (SignerHeader::Signature(header), SignatureStyle::Creator) => {
-                SignatureHeader::decode(header).is_ok_and(|header| header.creator == *self.identity.serialised())
+                SignatureHeader::decode(header).is_ok_and(|header| header.creator == self.identity.creator())
             }
             (SignerHeader::Identifier(header), SignatureStyle::Identifier(id)) => {
                 IdentifierHeader::decode(header).is_ok_and(|header| header.identifier == id)

@@ -14,6 +14,8 @@ use tokio_util::sync::CancellationToken;
 
 use crate::channels::administration::Administration;
 use crate::channels::participation::{self, ParticipationSettings};
+use crate::channels::registrar::Registrar;
+use crate::channels::registrar::renewal::{Audience, Credential};
 use crate::config::{CertificateFiles, GrpcLimits, HttpListener, MetricsProvider, Participation, Resolved};
 use crate::operations::certificate_expiry;
 use crate::operations::http_server::HttpTls;
@@ -101,10 +103,10 @@ impl Services {
         shutdown: &CancellationToken,
     ) -> anyhow::Result<Arc<NodeObserver>> {
         let (registrar, channels) = (status.registrar.clone(), status.channels.clone());
-        let administration = Arc::new(Administration { registrar, service, channels });
+        let administration = Arc::new(Administration { registrar: registrar.clone(), service, channels });
         administer(self, Arc::clone(&administration), shutdown.clone()).await?;
         let observer = observer(self, status, administration, certificates)?;
-        operate(self, Arc::clone(&observer), log, shutdown.clone()).await?;
+        operate(self, (Arc::clone(&observer), &registrar), log, shutdown.clone()).await?;
         Ok(observer)
     }
 }
@@ -120,7 +122,7 @@ async fn administer(
         is_enabled: config.participation.enabled,
         body_bytes_max: config.participation.max_request_body_size,
     };
-    let (address, tls) = (admin.address.to_string(), http_tls(admin)?);
+    let (address, tls) = (admin.address.to_string(), http_tls(("admin", admin), &administration.registrar)?);
     let handle = participation::serve(&address, tls.as_ref(), settings, administration, shutdown).await?;
     tracing::info!(address = %handle.address(), is_enabled = settings.is_enabled, "serving the channel participation API");
     Ok(())
@@ -165,11 +167,12 @@ fn warn_of_ends(certificates: &[WatchedCertificate], threshold: Duration) {
 /// Watches the certificates. Serves the operations endpoint, and sends metrics, if that is configured.
 async fn operate(
     config: &Services,
-    observed: Arc<NodeObserver>,
+    (observed, registrar): (Arc<NodeObserver>, &Registrar),
     log_spec: Arc<dyn LogSpec>,
     shutdown: CancellationToken,
 ) -> anyhow::Result<()> {
-    let watch = certificate_expiry::watch(observed.certificates().to_vec(), config.certificate_expiry_warning);
+    let watched = Arc::clone(&observed);
+    let watch = certificate_expiry::watch(move || watched.certificates(), config.certificate_expiry_warning);
     tokio::spawn(shutdown.clone().run_until_cancelled_owned(watch));
     let operations = Operations {
         observed,
@@ -182,16 +185,17 @@ async fn operate(
         tokio::spawn(operations::push(statsd.clone(), operations.clone(), shutdown.clone()));
     }
     let Some(listener) = &config.operations else { return Ok(()) };
-    let tls = http_tls(listener)?;
+    let tls = http_tls(("operations", listener), registrar)?;
     let handle = operations::serve(&listener.address.to_string(), tls.as_ref(), operations, shutdown).await?;
     tracing::info!(address = %handle.address(), "serving the operations endpoint");
     Ok(())
 }
 
-fn http_tls(listener: &HttpListener) -> anyhow::Result<Option<HttpTls>> {
+fn http_tls((name, listener): (&'static str, &HttpListener), registrar: &Registrar) -> anyhow::Result<Option<HttpTls>> {
     let Some(files) = &listener.tls else { return Ok(None) };
     let CertificateFiles { certificate, key } = &files.server;
     let tls = HttpTls::load(certificate, key, files.client_auth_required, &files.client_root_cas)?;
+    registrar.keep_current(Credential::Tls(Audience::Http(name), tls.identity.clone()));
     Ok(Some(tls.looking_back(files.time_shift)))
 }
 

@@ -7,13 +7,13 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use super::WatchedCertificate;
 
 /// Logs when each certificate expires, then warns a week before, `threshold` before, and at its expiry. Never ends.
-pub async fn watch(certificates: Vec<WatchedCertificate>, threshold: Duration) {
+pub async fn watch(certificates: impl Fn() -> Vec<WatchedCertificate>, threshold: Duration) {
     let threshold_s = i64::try_from(threshold.as_secs()).unwrap_or(i64::MAX);
     let mut before = None;
     loop {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let now = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
-        for WatchedCertificate { name, not_after_unix_s: end } in &certificates {
+        for WatchedCertificate { name, not_after_unix_s: end } in &certificates() {
             let (role, left_s) = (role_of(name), end.saturating_sub(now));
             if before.is_none() && left_s >= 0 {
                 tracing::info!("The {role} certificate will expire on {}", go_time(*end));

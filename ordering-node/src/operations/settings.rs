@@ -14,6 +14,7 @@ use axum::http::StatusCode;
 use axum::routing::get;
 use axum::{Extension, Router};
 use clap::Args;
+use fabric_channel::ChannelConfig;
 use fabric_proto::ChannelId;
 use ordering_frontend::channels::Channels;
 use ordering_frontend::channels::settings::ChannelSettings;
@@ -76,6 +77,12 @@ impl SettingsArgs {
         }
         Ok(())
     }
+}
+
+/// Asks the node at this socket for the configuration of a channel that it orders.
+pub(crate) async fn config_in_force(socket: &std::path::Path, channel: &str) -> anyhow::Result<ChannelConfig> {
+    let answer = query(socket, &format!("/settings/{channel}")).await?.map_err(anyhow::Error::msg)?;
+    serde_json::from_str::<InForce>(&answer)?.config()
 }
 
 /// What the status socket answers beside the status.

@@ -180,9 +180,9 @@ impl NodeObserver {
         Self { status, registrar, surroundings, started: SystemTime::now() }
     }
 
-    /// The certificates of the node.
-    pub(crate) fn certificates(&self) -> &[WatchedCertificate] {
-        &self.surroundings.certificates
+    /// The certificates that the node uses.
+    pub(crate) fn certificates(&self) -> Vec<WatchedCertificate> {
+        self.status.registrar.renewed(&self.surroundings.certificates)
     }
 
     fn channels(&self, node: &NodeReport) -> Vec<ChannelInfo> {
@@ -237,7 +237,7 @@ impl Observed for NodeObserver {
             consenter_certificates: self.consenter_certificates(),
             node,
             measurements: Measurements::of(&self.status),
-            certificates: self.surroundings.certificates.clone(),
+            certificates: self.certificates(),
             disk: self.surroundings.disk(),
             journal_disk: self.surroundings.journal_disk(),
             process: ProcessFigures::own(),

@@ -19,7 +19,12 @@ pub struct Socket {
 /// Where the node of this configuration serves its status.
 #[must_use]
 pub fn status_socket(config: &Resolved) -> PathBuf {
-    config.sockets.status.clone().unwrap_or_else(|| config.data_dir.join("status.sock"))
+    config.sockets.status.clone().unwrap_or_else(|| default_socket(config))
+}
+
+/// A node that serves its status elsewhere keeps a link here.
+pub(crate) fn default_socket(config: &Resolved) -> PathBuf {
+    config.data_dir.join("status.sock")
 }
 
 /// A name for a Unix socket, whose own path may be too long for an address. It lasts as long as this value.

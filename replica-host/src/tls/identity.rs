@@ -3,7 +3,7 @@
 //! An error names the file and what is wrong with it: these are the mistakes an operator makes.
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, PoisonError, RwLock};
 
 use input_files::credentials;
 use rustls::SignatureScheme;
@@ -20,6 +20,15 @@ use crate::tls::{Spki, TlsError};
 pub struct TlsIdentity {
     certified: Arc<CertifiedKey>,
     delegate: Option<Arc<Delegate>>,
+    /// Set if it was read from files.
+    renewable: Option<Arc<Renewable>>,
+}
+
+/// What all clones of an identity share.
+struct Renewable {
+    certificate: PathBuf,
+    key: PathBuf,
+    current: RwLock<Arc<CertifiedKey>>,
 }
 
 /// A TLS identity that acts for a long-term key.
@@ -42,7 +51,36 @@ impl TlsIdentity {
     /// A file that cannot be read, holds no such thing, or a key that is not the certificate's.
     pub fn load(certificate: &Path, key: &Path) -> Result<Self, TlsError> {
         let (chain_pem, key_pem) = (read(certificate)?, read(key)?);
-        Self::parse(&chain_pem, &PemSource::File(certificate.into()), &key_pem, &PemSource::File(key.into()))
+        let read =
+            Self::parse(&chain_pem, &PemSource::File(certificate.into()), &key_pem, &PemSource::File(key.into()))?;
+        let renewable =
+            Renewable { certificate: certificate.into(), key: key.into(), current: read.certified_key().into() };
+        Ok(Self { renewable: Some(Arc::new(renewable)), ..read })
+    }
+
+    /// The files of its certificate and key, if it was read from files.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn files(&self) -> Option<(&Path, &Path)> {
+        self.renewable.as_deref().map(|it| (it.certificate.as_path(), it.key.as_path()))
+    }
+
+    /// Makes `next` the [current](Self::current) form of this identity and its clones. Listeners show it from their next
+    /// handshake on.
+    #[doc(hidden)]
+    pub fn renew(&self, next: &Self) {
+        if let Some(renewable) = &self.renewable {
+            *renewable.current.write().unwrap_or_else(PoisonError::into_inner) = next.certified_key();
+        }
+    }
+
+    /// The identity as it was last renewed. A value never changes, so what is bound to its certificate stays valid.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn current(&self) -> Self {
+        let Some(renewable) = &self.renewable else { return self.clone() };
+        let certified = Arc::clone(&renewable.current.read().unwrap_or_else(PoisonError::into_inner));
+        Self { certified, ..self.clone() }
     }
 
     /// The same from memory.
@@ -70,7 +108,7 @@ impl TlsIdentity {
         })?;
         // Peers take the rest in any order.
         chain[..=leaf].rotate_right(1);
-        Ok(Self { certified: Arc::new(CertifiedKey::new(chain, key)), delegate: None })
+        Ok(Self { certified: Arc::new(CertifiedKey::new(chain, key)), delegate: None, renewable: None })
     }
 
     /// The same identity with a delegate of the long-term key `owner`, with which `sign` signs. Other members accept
@@ -155,7 +193,7 @@ pub(super) struct Resolver(pub(super) TlsIdentity);
 impl ResolvesServerCert for Resolver {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         let is_asked = hello.alpn().is_some_and(|mut offered| offered.any(|protocol| protocol == ALPN_DELEGATE));
-        Some(self.0.delegated().filter(|_| is_asked).unwrap_or(&self.0).certified_key())
+        Some(self.0.delegated().filter(|_| is_asked).unwrap_or(&self.0).current().certified)
     }
 }
 

@@ -30,6 +30,8 @@ pub struct TrustedClients {
     time_shift: Duration,
     rules: ChainRules,
     refusals: LogPace,
+    /// Ends the warning about a refused certificate.
+    advice: &'static str,
 }
 
 /// Makes the verifier of chains to these authorities.
@@ -108,7 +110,22 @@ impl TrustedClients {
 
     fn of(trusted: Trusted, source: Option<Source>) -> Self {
         let current = ArcSwap::from_pointee(trusted);
-        Self { current, source, time_shift: Duration::ZERO, rules: WebPki::of, refusals: LogPace::default() }
+        Self {
+            current,
+            source,
+            time_shift: Duration::ZERO,
+            rules: WebPki::of,
+            refusals: LogPace::default(),
+            advice: "",
+        }
+    }
+
+    /// Adds this to the warning about a refused certificate.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn advising(mut self, advice: &'static str) -> Self {
+        self.advice = advice;
+        self
     }
 
     /// Verifies chains by the application's rules instead of those of the Web PKI.
@@ -154,7 +171,13 @@ impl TrustedClients {
                 .map(|name| name.to_string().chars().filter(|it| !it.is_control()).take(NAME_CHARS_MAX).collect())
         });
         let [subject, issuer]: [String; 2] = names.unwrap_or_default();
-        tracing::warn!(subject, issuer, held_back, "the TLS certificate of a client is refused: {error}");
+        tracing::warn!(
+            subject,
+            issuer,
+            held_back,
+            "the TLS certificate of a client is refused: {error}{}",
+            self.advice
+        );
     }
 
     fn current(&self) -> Arc<Trusted> {

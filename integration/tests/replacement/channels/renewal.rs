@@ -32,6 +32,13 @@ pub fn renew_tls_key(keys: &CryptoFolder, id: u16) {
     renew_tls(keys, id);
 }
 
+/// Gives a node a TLS certificate that is not valid for its address.
+pub fn misname_tls(keys: &CryptoFolder, id: u16) {
+    let (tls, authority) =
+        (keys.orderer(id.into()).join("tls"), authority(keys.orderers_msp().parent().unwrap(), "tlsca"));
+    certify(named("elsewhere"), &tls.join("server.key"), &authority, &tls.join("server.crt"));
+}
+
 /// Lets a node's TLS certificate have ended.
 pub fn expire_tls(keys: &CryptoFolder, id: u16) {
     let (tls, authority) =
@@ -39,7 +46,7 @@ pub fn expire_tls(keys: &CryptoFolder, id: u16) {
     certify_for(Duration::ZERO, named("expired"), &tls.join("server.key"), &authority, &tls.join("server.crt"));
 }
 
-fn renew_tls(keys: &CryptoFolder, id: u16) {
+pub fn renew_tls(keys: &CryptoFolder, id: u16) {
     let (node, mut tls) = (keys.orderer(id.into()), named(&format!("o{id}.orderer.example.com")));
     tls.subject_alt_names = vec![SanType::IpAddress([127, 0, 0, 1].into())];
     tls.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];

@@ -23,7 +23,7 @@ use tokio::time::timeout;
 
 use super::Life;
 use crate::admin::{delete, get};
-use crate::orderers::CHANNEL;
+use crate::orderers::{CHANNEL, Orderers};
 
 impl Life {
     /// Executes the procedure of this name for a node.
@@ -44,6 +44,9 @@ impl Life {
             match words[..] {
                 ["cp" | "mv" | "mkdir", ..] => drop(shell(command, &variables)),
                 ["channel", ..] => channel(&words),
+                ["orderer", "restore", "--from", backup, "--start", "systemctl start orderer"] => {
+                    self.restore(id, backup).await
+                }
                 ["systemctl", "stop", "orderer"] => self.orderers.stop(id, Signal::SIGTERM).await,
                 ["systemctl", "start", "orderer"] => self.orderers.start_again(id).await,
                 ["peer", "channel", "fetch", "config", file, "-c", CHANNEL, ORDERER] => {
@@ -67,6 +70,20 @@ impl Life {
                 _ => panic!("the operator does not know how to do this: {line}"),
             }
         }
+    }
+
+    async fn restore(&mut self, id: u16, backup: &str) {
+        let restore = |orderers: &Orderers| {
+            tokio::task::block_in_place(|| orderers.command(id, &["restore", "--from", backup, "--wait", "120"]))
+                .unwrap()
+        };
+        // A proxy answers with the keys of its stopped node, so the command would refuse.
+        match self.orderers.has_proxy(id) {
+            true => integration::folder::copy(backup.as_ref(), &self.orderers.data(id)).unwrap(),
+            false => drop(restore(&self.orderers)),
+        }
+        self.orderers.start_again(id).await;
+        restore(&self.orderers);
     }
 
     /// Sends an update amid envelopes, of which a move leaves some over.

@@ -71,7 +71,7 @@ impl Orderers {
         }
     }
 
-    fn backup(&self, id: u16) -> PathBuf {
+    pub fn backup(&self, id: u16) -> PathBuf {
         self.file(&format!("backup-{id}")).into()
     }
 }

@@ -64,6 +64,10 @@ impl Orderers {
         self.proxies.clear();
     }
 
+    pub fn has_proxy(&self, id: u16) -> bool {
+        self.proxies.contains_key(&id)
+    }
+
     /// How often a faulty node has misbehaved.
     pub fn lies(&self, id: u16) -> u64 {
         self.proxies[&id].lies()

@@ -9,6 +9,7 @@ use std::sync::{Arc, Weak};
 use fabric_channel::{ChannelConfig, Consenter};
 use fabric_proto::ChannelId;
 use ordering_frontend::channels::Outage;
+use ordering_frontend::identity::signing::SigningIdentity;
 
 use self::identity::{Duty, Rejection, rejection};
 pub(super) use self::seat::{Seat, TlsKeys};
@@ -43,7 +44,20 @@ impl OurKeys {
     }
 
     fn rejection(&self, config: &ChannelConfig, duty: Duty) -> Option<Rejection> {
-        rejection(self.identity.as_ref()?, config, duty)
+        rejection(&self.identity.as_ref()?.current(), config, duty)
+    }
+
+    /// Refuses a renewed identity that a channel accepts less than the old one.
+    pub(super) fn check_renewal(
+        (old, new): (&SigningIdentity, &SigningIdentity),
+        config: &ChannelConfig,
+        is_member: bool,
+    ) -> Result<(), String> {
+        let duty = if is_member { Duty::Order } else { Duty::Follow };
+        let is_worse = |new: &Rejection| {
+            rejection(old, config, duty).is_none_or(|old| new.bars_join(duty) && !old.bars_join(duty))
+        };
+        rejection(new, config, duty).filter(is_worse).map_or(Ok(()), |it| Err(format!("with it, {it}")))
     }
 }
 
@@ -97,7 +111,7 @@ impl Inner {
 
     /// Why the others refuse the links of this node, if it is for its TLS keys.
     pub(super) fn link_fault(&self, us: &Consenter) -> Option<String> {
-        self.tls_keys.mismatch(us)
+        self.tls_keys.load().mismatch(us)
     }
 
     /// What is wrong with the identity or keys of a follower, if that spoils its work.
@@ -137,6 +151,7 @@ impl Inner {
 /// Sends the clients of a channel elsewhere while the block signatures of this node do not count in it.
 pub(super) async fn watch_consenter(keys: OurKeys, channel: Arc<JoinedChannel>) {
     let (mut sequences, mut logged) = (channel.served.watch_sequence(), None);
+    let Some(mut renewals) = keys.identity.as_ref().map(|identity| identity.watch_renewals()) else { return };
     loop {
         sequences.mark_unchanged();
         let rejection = keys.rejection(&channel.newest_config(), Duty::Order);
@@ -147,8 +162,10 @@ pub(super) async fn watch_consenter(keys: OurKeys, channel: Arc<JoinedChannel>) 
             None => {}
         }
         logged = rejection;
-        if sequences.changed().await.is_err() {
-            return;
+        tokio::select! {
+            changed = sequences.changed() => if changed.is_err() { return },
+            // `keys` keeps the sender alive.
+            _ = renewals.changed() => {}
         }
     }
 }
@@ -166,7 +183,7 @@ pub(super) async fn watch_follower(registrar: Weak<Inner>, following: Following)
         if let Some(rejection) = inner.keys.rejection(&config, Duty::Follow).filter(|it| !it.is_stranger()) {
             tracing::warn!(channel = %config.channel_id(), "{rejection}");
         }
-        let keys = inner.tls_keys.clone();
+        let keys = inner.tls_keys.load_full();
         drop(inner);
         let looking = async {
             following.seat.store(None);

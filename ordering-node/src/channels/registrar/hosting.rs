@@ -258,8 +258,8 @@ impl Hosting {
     }
 
     /// What it shows to other nodes when it dials.
-    pub(super) const fn mesh_identity(&self) -> &TlsIdentity {
-        &self.site.mesh_identity
+    pub(super) fn mesh_identity(&self) -> TlsIdentity {
+        self.site.mesh_identity.current()
     }
 
     /// Are certificates collected here?
@@ -371,10 +371,10 @@ impl Hosting {
             settled,
         } = origin.clone();
         let setup = self.setup.as_ref().context("a standalone frontend hosts no group")?;
-        let (id, view) = (ordering.id(), ordering.view().clone());
+        let (id, view, tls) = (ordering.id(), ordering.view().clone(), self.mesh_identity());
         // A frontend of the new group resubmits what a channel's old group still orders.
         let frontend = (self.collects() || ordering.moves() > 0)
-            .then(|| embedded::Prepared::new(me, ordering.clone(), &setup.mesh_identity, &directory));
+            .then(|| embedded::Prepared::new(me, ordering.clone(), &tls, &directory));
         let frontend = frontend.transpose().context("embedded frontend")?;
         if view.f() == 0 {
             tracing::warn!(replicas = view.n(), "this ordering group tolerates no fault: fewer than four replicas");
@@ -392,7 +392,7 @@ impl Hosting {
             group: id,
             terms: ordering.handshake_parameters(),
             me,
-            identity: setup.mesh_identity.clone(),
+            identity: tls.clone(),
             binding,
             peers: view.replicas().filter(|replica| *replica != me).collect(),
             directory: Arc::clone(&directory),
@@ -423,7 +423,7 @@ impl Hosting {
             vote_key,
             identity: Arc::clone(&setup.identity),
             mesh: (mesh.clone(), events),
-            sources: BlockSource::of_group(&ordering, me, &setup.mesh_identity, &directory),
+            sources: BlockSource::of_group(&ordering, me, &tls, &directory),
             verify: setup.verify.clone(),
             hear: setup.hear.clone(),
             sign: setup.sign.clone(),

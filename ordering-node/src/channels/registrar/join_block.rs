@@ -2,8 +2,10 @@
 
 use std::sync::Arc;
 
+use arc_swap::ArcSwapOption;
 use block_store::group::{OrderingGroup, ordering_group};
 use bytes::Bytes;
+use fabric_channel::config_transaction::EnvelopeSigner as _;
 use fabric_channel::{ChannelConfig, ConfigError};
 use fabric_proto::common::Block;
 use mod_smart::ReplicaId;
@@ -54,13 +56,17 @@ pub(super) struct OurKeys {
     /// A standalone frontend is no member, even with the keys of one.
     pub(super) may_vote: bool,
     /// None only if a program that embeds the registrar gives none.
-    pub(super) tls: Option<Arc<SigningKey>>,
+    pub(super) tls: Arc<ArcSwapOption<SigningKey>>,
 }
 
 impl OurKeys {
+    pub(super) fn of_node(identity: &Arc<SigningIdentity>, tls: Option<Arc<SigningKey>>) -> Self {
+        Self { identity: Some(Arc::clone(identity)), may_vote: true, tls: Arc::new(tls.into()) }
+    }
+
     /// The serialised identity; empty if there is none.
     pub(super) fn serialised(&self) -> Bytes {
-        self.identity.as_ref().map(|identity| identity.serialised().clone()).unwrap_or_default()
+        self.identity.as_ref().map(|identity| identity.creator()).unwrap_or_default()
     }
 
     /// The token that holds its key.
@@ -71,7 +77,8 @@ impl OurKeys {
     /// Finds this node among the consenters. Keys are compared, not certificates, so a renewed certificate changes
     /// nothing.
     pub(super) fn membership(&self, group: &OrderingGroup) -> Option<Membership> {
-        let keys = self.identity.iter().map(|identity| identity.key()).chain(self.tls.as_ref());
+        let tls = self.tls.load_full();
+        let keys = self.identity.iter().map(|identity| identity.key()).chain(&tls);
         for key in keys.filter(|_| self.may_vote) {
             let ours = |pinned: &Bytes| pinned.as_ref() == key.spki_der();
             if let Some(at) = group.consenters().iter().position(|consenter| ours(consenter.pinned_key())) {

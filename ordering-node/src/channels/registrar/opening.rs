@@ -1,23 +1,27 @@
 //! Builds the command by which this node votes to open a channel in a group.
 
+pub(super) mod recent;
+
+use std::path::Path;
+
 use block_store::consenter_history::ConsenterSpan;
 use block_store::ledger::{Ledger, Tip};
 use blockcutter::Command;
 use blockcutter::config_block::without_signatures;
-use blockcutter::limits::{CONFIG_BLOCK_BYTES_MAX, ORDERED_DIGESTS_MAX};
-use blockcutter::ordered::{EnvelopeDigest, OrderedDigests};
+use blockcutter::limits::CONFIG_BLOCK_BYTES_MAX;
 use bytes::Bytes;
 use fabric_proto::ChannelId;
 use fabric_proto::common::Block;
 use fabric_proto::metadata::last_config_index;
 use prost::Message as _;
-use sha2::{Digest as _, Sha256};
+
+use self::recent::{Pruned, Recent};
 
 /// The command that votes to open the channel in this span's group. None if the ledger is pruned too far. Reads files.
 pub(super) fn opening_vote(id: &ChannelId, ledger: &Ledger, span: &ConsenterSpan) -> anyhow::Result<Option<Command>> {
     let Tip { number, .. } = span.founded_at;
     if span.moves > 0 {
-        let command = take_up_after(id, ledger, span.founded_at, span.config.consenters().len());
+        let command = take_up_after(id, ledger, span.founded_at, span.config.consenters().len(), None);
         // Its sources keep the envelopes that the command names until the group has made later blocks.
         if command.as_ref().is_err_and(|error| error.is::<Pruned>()) {
             tracing::info!(channel = %id, "this node casts no vote to open the channel: it began with a pruned ledger");
@@ -29,13 +33,20 @@ pub(super) fn opening_vote(id: &ChannelId, ledger: &Ledger, span: &ConsenterSpan
     Ok(Some(Command::OpenChannel { channel: id.clone(), genesis: orderable(stored.encoded())? }))
 }
 
-/// The command that votes to continue a channel after this block. Reads files.
-pub(super) fn take_up_at(id: &ChannelId, ledger: &Ledger, tip: Tip) -> anyhow::Result<Command> {
-    take_up_after(id, ledger, tip, usize::MAX)
+/// The command that votes to continue a channel after this block. Reads files, and fewer if a rehearsal has left its
+/// digests in `rehearsed`.
+pub(super) fn take_up_at(id: &ChannelId, ledger: &Ledger, tip: Tip, rehearsed: &Path) -> anyhow::Result<Command> {
+    take_up_after(id, ledger, tip, usize::MAX, Recent::load(rehearsed))
 }
 
 /// The same for a group of so many members.
-fn take_up_after(id: &ChannelId, ledger: &Ledger, tip: Tip, members: usize) -> anyhow::Result<Command> {
+fn take_up_after(
+    id: &ChannelId,
+    ledger: &Ledger,
+    tip: Tip,
+    members: usize,
+    known: Option<Recent>,
+) -> anyhow::Result<Command> {
     let number = tip.number;
     let read = |number: u64| -> anyhow::Result<Block> {
         let stored = ledger.read(number)?.ok_or_else(|| anyhow::anyhow!("block {number} is not in the ledger"))?;
@@ -52,13 +63,9 @@ fn take_up_after(id: &ChannelId, ledger: &Ledger, tip: Tip, members: usize) -> a
         channel: id.clone(),
         config_block,
         tip,
-        ordered: ordered_last(ledger, number, members)?,
+        ordered: Recent::read(ledger, tip, members, known)?.ordered(),
     })
 }
-
-#[derive(Debug, thiserror::Error)]
-#[error("block {0} is pruned")]
-struct Pruned(u64);
 
 /// Refuses a config block that is too large for a group to open a channel with.
 fn orderable(config_block: Bytes) -> anyhow::Result<Bytes> {
@@ -68,31 +75,4 @@ fn orderable(config_block: Bytes) -> anyhow::Result<Bytes> {
         "its config block has {bytes} bytes, more than {CONFIG_BLOCK_BYTES_MAX}"
     );
     Ok(config_block)
-}
-
-/// The digests of the envelopes ordered last up to this block, oldest first: the new group's initial duplicate filter.
-/// Reads files.
-fn ordered_last(ledger: &Ledger, tip: u64, members: usize) -> anyhow::Result<Vec<EnvelopeDigest>> {
-    let mut newest_first = Vec::new();
-    for number in (1..=tip).rev() {
-        anyhow::ensure!(!ledger.is_pruned(number), Pruned(number));
-        // A lone member's vote need match no other, and nobody would give it a damaged block back.
-        if members == 1 && ledger.read_if_intact(number)?.is_none() {
-            continue;
-        }
-        let stored = ledger.read(number)?.ok_or_else(|| anyhow::anyhow!("block {number} is not in the ledger"))?;
-        let block = Block::decode(stored.encoded())?;
-        newest_first
-            .extend(block.entries().iter().rev().map(|envelope| EnvelopeDigest::from(Sha256::digest(envelope))));
-        if newest_first.len() >= ORDERED_DIGESTS_MAX {
-            break;
-        }
-    }
-    newest_first.truncate(ORDERED_DIGESTS_MAX);
-    let mut ordered = OrderedDigests::default();
-    // A chain of other orderers may hold an envelope twice.
-    for digest in newest_first.into_iter().rev() {
-        ordered.insert(digest);
-    }
-    Ok(ordered.iter().copied().collect())
 }

@@ -137,7 +137,7 @@ impl Relays {
         Frontend::start(FrontendSetup {
             nodes: group.view().replicas().map(endpoint).collect(),
             group: group.clone(),
-            identity: self.0.identity.clone(),
+            identity: self.0.identity.current(),
             bodies: Bodies::Pushed,
             session_window: Limits::default().session_window,
         })

@@ -5,10 +5,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use anyhow::{Context as _, ensure};
+use bytes::Bytes;
 use fabric_channel::{ChannelConfig, Consenter};
-use fabric_proto::common::Block;
+use fabric_proto::common::{Block, HeaderType, Status};
 use frontend_client::late_start::Witnesses;
+use futures::StreamExt as _;
 use futures::future::join_all;
+use ordering_frontend::api::client::broadcast_response;
 use ordering_frontend::identity::signing::SigningIdentity;
 use replica_host::tls::identity::TlsIdentity;
 use rustls_pki_types::CertificateDer;
@@ -105,8 +109,10 @@ impl Puller {
         let way = |transport: &Option<TlsIdentity>| {
             // The source may lack a quorum until this node has its blocks.
             let asker =
-                EnvelopeFactory::new(config.channel_id().clone(), self.identity.as_deref()?.clone()).best_effort();
-            let Some(identity) = transport else { return Some((Endpoint::tcp(address).via(dialled), asker)) };
+                EnvelopeFactory::new(config.channel_id().clone(), self.identity.as_deref()?.current()).best_effort();
+            let Some(identity) = &transport.as_ref().map(TlsIdentity::current) else {
+                return Some((Endpoint::tcp(address).via(dialled), asker));
+            };
             let msps = config.msps().iter().filter(|msp| is_trusted(msp.id()));
             let authorities = msps.flat_map(|msp| msp.tls_roots().iter().chain(msp.tls_intermediates()));
             let authorities = authorities.map(|it| CertificateDer::from(it.der().to_vec())).collect();
@@ -127,6 +133,10 @@ impl Source {
     /// The same address as that of a peer.
     pub(super) fn of_peer(self) -> Self {
         Self { server: Server::Peer, ..self }
+    }
+
+    pub(super) const fn is_peer(&self) -> bool {
+        matches!(self.server, Server::Peer)
     }
 
     pub(super) fn name(&self) -> &str {
@@ -154,9 +164,29 @@ impl Source {
             }
         }
         if errors.is_empty() {
-            errors.push("the TLS authorities of its organisation are unusable".to_owned());
+            errors.push(UNUSABLE_AUTHORITIES.to_owned());
         }
         Err(OpenError::Failed(errors.join(&format!("; {FALLBACK}: "))))
+    }
+
+    /// Has it take a new envelope with this data, which is returned.
+    pub(super) async fn broadcast(&self, data: &[u8]) -> anyhow::Result<Bytes> {
+        let mut first_error = None;
+        for (endpoint, author) in &self.ways {
+            match endpoint.connect().await {
+                Ok(connection) => {
+                    // A transaction that does not parse would end the event streams of applications at the peers.
+                    let envelope = author.envelope(HeaderType::Message, data);
+                    let requests = futures::stream::iter([envelope.clone()]).chain(futures::stream::pending());
+                    let answer = connection.client().broadcast(requests).await?.message().await?;
+                    let answer = broadcast_response(answer.context("the stream has ended without an answer")?)?;
+                    ensure!(answer.status() == Status::Success, "{}: {}", answer.status().as_str_name(), answer.info);
+                    return Ok(envelope);
+                }
+                Err(error) => first_error = first_error.or(Some(error)),
+            }
+        }
+        Err(first_error.context(UNUSABLE_AUTHORITIES)?.into())
     }
 
     async fn has_genesis(&self, genesis: &Block) -> anyhow::Result<bool> {
@@ -188,6 +218,8 @@ pub(super) fn witnesses(config: &ChannelConfig) -> anyhow::Result<Witnesses> {
 }
 
 const GENESIS_TIMEOUT: Duration = Duration::from_secs(10);
+
+const UNUSABLE_AUTHORITIES: &str = "the TLS authorities of its organisation are unusable";
 
 const FALLBACK: &str = "as General.TLS is set up (in the clear if it is off, and at a frontend)";
 

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
+use arc_swap::ArcSwap;
 use bytes::Bytes;
 use channel_life::life::{Life, Scope};
 use fabric_proto::ChannelId;
@@ -22,6 +23,7 @@ use super::join_block::OurKeys;
 use super::ledgers::{self, FolderLocks, OpenLedgers};
 use super::performer::{self, Performer, Remembered};
 use super::relays::Relays;
+use super::renewal::{self, Renewals};
 use super::serving::{self, Judges};
 use super::sources::Puller;
 use super::store::JoinStore;
@@ -69,7 +71,7 @@ impl Registrar {
             scope: if life.serves_followed && hosting.router.is_some() { Scope::Followed } else { Scope::Ordered },
             ledgers_dir: data_dir.join("ledger"),
             data_dir,
-            keys: OurKeys { identity: Some(Arc::clone(&hosting.identity)), may_vote: true, tls: tls_key },
+            keys: OurKeys::of_node(&hosting.identity, tls_key),
             tls,
             channels,
             site: Site::of(&hosting),
@@ -95,7 +97,7 @@ impl Registrar {
             },
             data_dir: setup.dir,
             ledgers_dir: setup.ledgers_dir,
-            keys: OurKeys { identity: setup.identity, may_vote: false, tls: None },
+            keys: OurKeys { identity: setup.identity, may_vote: false, tls: Arc::default() },
             tls: None,
             channels: setup.channels,
             hosting: None,
@@ -131,7 +133,7 @@ impl Parts {
     async fn start(self, life: GroupLife) -> anyhow::Result<Registrar> {
         let Self { scope, data_dir, ledgers_dir, keys, tls, channels, site, hosting, configured } = self;
         let listener = tls.as_ref().and_then(|tls| tls.spki().ok()).map(|key| key.der().clone());
-        let cluster = keys.tls.as_ref().map(|key| key.spki_der().to_vec().into());
+        let cluster = keys.tls.load().as_ref().map(|key| key.spki_der().to_vec().into());
         let puller = Puller::new(keys.identity.clone(), &site.mesh_identity, tls.as_ref());
         let (store, mut joins) = JoinStore::open(&data_dir.join(JOINED))?;
         joins.joined.extend(configured.clone());
@@ -142,7 +144,8 @@ impl Parts {
             data_dir,
             ledgers_dir,
             keys,
-            tls_keys: TlsKeys::new(site.mesh_identity.clone(), cluster.or(listener)),
+            tls_keys: ArcSwap::from_pointee(TlsKeys::new(site.mesh_identity.clone(), cluster.or(listener))),
+            renewals: Renewals::default(),
             puller: if scope == Scope::Ordered { puller } else { puller.asking_consenters(site.addresses.clone()) },
             channels,
             hosting: Hosting::new(site, hosting, life, Arc::clone(&store), relays),
@@ -165,6 +168,7 @@ impl Parts {
         Performer::new(&inner, &mut *inner.life.lock().await).start(joins).await?;
         inner.judges.resume(inner.joined());
         tokio::spawn(serving::watch(weak()));
+        tokio::spawn(renewal::watch(weak()));
         tokio::spawn(performer::tick(weak(), life.rest_time));
         tokio::spawn(ledgers::watch(weak(), life));
         Ok(Registrar(inner))

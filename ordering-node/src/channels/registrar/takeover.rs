@@ -186,8 +186,8 @@ impl Asking {
         }
         if self.asked != Some(tip) {
             self.mark(inner, tip).await?;
-            let id = self.id.clone();
-            let command = tokio::task::spawn_blocking(move || take_up_at(&id, &ledger, tip)).await??;
+            let (id, rehearsed) = (self.id.clone(), stock::digests_file(&inner.data_dir, &self.id));
+            let command = tokio::task::spawn_blocking(move || take_up_at(&id, &ledger, tip, &rehearsed)).await??;
             self.channel.opening.store(Some(Arc::new(command)));
             self.asked = Some(tip);
             tracing::info!(channel = %self.id, after = tip.number, silent = heard.silent.len(),

@@ -95,7 +95,8 @@ impl Inner {
     /// Asks the other members of a group what they have of it.
     pub(super) async fn census(&self, group: &OrderingGroup, channel: &ChannelId) -> Vec<Reply> {
         let me = self.keys.membership(group).map(|membership| membership.me);
-        let identity = Directory::of_group(group).shown(self.hosting.mesh_identity());
+        let identity = self.hosting.mesh_identity();
+        let identity = Directory::of_group(group).shown(&identity);
         let ask = async |(member, consenter)| {
             if me == Some(member) {
                 return Reply::Standing(self.standing(group.id(), group.plain_id()));

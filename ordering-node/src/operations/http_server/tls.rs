@@ -51,7 +51,7 @@ impl HttpTls {
 
     pub(super) fn server_config(&self) -> Result<Arc<rustls::ServerConfig>, TlsError> {
         let trusted = TrustedClients::new(&self.client_root_cas, Vec::new())?.looking_back(self.time_shift);
-        let trusted = Arc::new(trusted.verifying_with(client_chains::as_fabric));
+        let trusted = Arc::new(trusted.verifying_with(client_chains::as_fabric).advising(ADVICE));
         let client_auth = match self.client_auth_required {
             true => ClientAuth::Required(trusted),
             false => ClientAuth::JudgedIfPresented(trusted),
@@ -59,3 +59,6 @@ impl HttpTls {
         server_config(&self.identity, &[b"http/1.1"], client_auth)
     }
 }
+
+const ADVICE: &str = "; it must be a TLS certificate from an authority in Admin.TLS.ClientRootCAs or \
+                      Operations.TLS.ClientRootCAs (TOML: client_root_cas), and no enrolment certificate";

@@ -61,7 +61,7 @@ impl InForce {
         Some(Self { config, level: channel.level().in_force().0, settings })
     }
 
-    fn config(&self) -> anyhow::Result<ChannelConfig> {
+    pub(super) fn config(&self) -> anyhow::Result<ChannelConfig> {
         let tree = ConfigTree::decode(&hex::decode(&self.config)?.into())?;
         Ok(ChannelConfig::from_bundle(Bundle::from_tree(&self.settings.channel, tree)?)?)
     }

@@ -4,9 +4,9 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::Context as _;
+use anyhow::{Context as _, ensure};
 use channel_life::incarnation;
-use channel_life::recovery::Fence;
+use channel_life::recovery::{Fence, Progress, Step, next_step};
 use fabric_channel::recovery::{ChainEnd, Memory, Proposal};
 use fabric_proto::metadata::ordered_by;
 
@@ -32,12 +32,7 @@ impl World {
         let may_lack_one = self.peers.values().all(|peer| peer.newest.era.members().count() == NODES);
         let (order, absent) = (self.in_some_order(), usize::from(may_lack_one && self.random.bool()));
         let (absent, signers) = order.split_at(absent);
-        let mut recoveries = Vec::new();
-        for certified in self.peers.values().map(|peer| Rc::clone(&peer.newest)).collect::<Vec<_>>() {
-            let block = self.propose(&certified, signers).map_err(mishap)?;
-            self.sign(&certified, &block, signers).map_err(mishap)?;
-            recoveries.push((certified, block));
-        }
+        let recoveries = self.take_steps(signers).map_err(mishap)?;
         if self.random.bool() {
             self.start_before_apply(signers)?;
         }
@@ -60,6 +55,34 @@ impl World {
         absent.iter().try_for_each(|place| ids.iter().try_for_each(|id| self.join_with_config(*place, id)))
     }
 
+    /// The operators have gathered, and each takes the step that `orderer recover` would, until only `apply` is left.
+    /// Returns the newest certified block of each channel, with its recovery block.
+    fn take_steps(&mut self, signers: &[Place]) -> anyhow::Result<Vec<(Rc<Block>, Rc<Block>)>> {
+        let chains: Vec<_> = self.peers.values().map(|peer| Rc::clone(&peer.newest)).collect();
+        let gathered = signers.iter().map(|place| *place as u32).collect();
+        let (mut folder, mut blocks) = (Progress { gathered, is_authorised: true, ..Progress::default() }, Vec::new());
+        while !folder.is_certified {
+            let due =
+                |place: &Place| Some((*place, next_step(&[Progress { me: Some(*place as u32), ..folder.clone() }])?));
+            let steps: Vec<_> = signers.iter().filter_map(due).collect();
+            ensure!(!steps.is_empty(), "all operators wait for each other");
+            // They work on copies of the folder at the same time.
+            for (place, step) in steps {
+                if step == Step::Propose {
+                    ensure!(!std::mem::replace(&mut folder.is_proposed, true), "two operators propose");
+                    blocks =
+                        chains.iter().map(|certified| self.propose(certified, signers)).collect::<Result<_, _>>()?;
+                } else {
+                    ensure!(step == Step::Sign, "an operator applies what nobody has certified");
+                    chains.iter().zip(&blocks).try_for_each(|(certified, block)| self.sign(certified, block, place))?;
+                    folder.signed.insert(place as u32);
+                }
+            }
+            folder.is_certified = folder.signed == folder.gathered;
+        }
+        Ok(chains.into_iter().zip(blocks).collect())
+    }
+
     /// The recovery block, after the longest tail.
     fn propose(&mut self, certified: &Rc<Block>, signers: &[Place]) -> anyhow::Result<Rc<Block>> {
         let tails = signers.iter().filter_map(|place| self.ledger(*place, certified.era.channel()).newest);
@@ -70,24 +93,21 @@ impl World {
         end.made_by_others(envelope, ordered_by(0), Some(config))
     }
 
-    fn sign(&mut self, certified: &Rc<Block>, block: &Rc<Block>, signers: &[Place]) -> anyhow::Result<()> {
+    fn sign(&mut self, certified: &Rc<Block>, block: &Rc<Block>, place: Place) -> anyhow::Result<()> {
         let delivered = proposed(certified, block).map(|block| block.delivered());
         let proposal = Proposal::check(end_of(certified), delivered.collect::<anyhow::Result<_>>()?)?;
         let groups = [certified].into_iter().chain(proposed(certified, block)).map(|block| &block.era.group);
         let fence = Fence::new(block.era.genesis, groups.map(|group| (group.id(), group.plain_id())));
-        for place in signers {
-            let (id, disk) = (block.era.channel(), &mut self.nodes[*place].disk);
-            let (ledger, left) =
-                (disk.ledgers.entry(id.clone()).or_default(), disk.left.entry(id.clone()).or_default());
-            ledger.take_certified(certified);
-            disk.joined.entry(id.clone()).or_insert(Rc::clone(block.at(0).context("a genesis block")?));
-            let held = ledger.newest.iter().map(|it| (it.tip.number, it.tip.header_hash)).collect();
-            let has_seen_move = fence.has_seen_move(left, &disk.fenced);
-            proposal.consent(&Memory { held, signed: disk.signed.clone(), has_seen_move })?;
-            disk.fenced.extend(fence.members());
-            fence.add_to(left);
-            disk.signed.extend(proposal.links());
-        }
+        let (id, disk) = (block.era.channel(), &mut self.nodes[place].disk);
+        let (ledger, left) = (disk.ledgers.entry(id.clone()).or_default(), disk.left.entry(id.clone()).or_default());
+        ledger.take_certified(certified);
+        disk.joined.entry(id.clone()).or_insert(Rc::clone(block.at(0).context("a genesis block")?));
+        let held = ledger.newest.iter().map(|it| (it.tip.number, it.tip.header_hash)).collect();
+        let has_seen_move = fence.has_seen_move(left, &disk.fenced);
+        proposal.consent(&Memory { held, signed: disk.signed.clone(), has_seen_move })?;
+        disk.fenced.extend(fence.members());
+        fence.add_to(left);
+        disk.signed.extend(proposal.links());
         Ok(())
     }
 

@@ -9,6 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use fabric_channel::{Certificate, Consenter};
 use futures::future::join_all;
+use ordering_frontend::identity::signing::SigningKey;
 use replica_host::net::directory::Contact;
 use replica_host::tls::identity::TlsIdentity;
 use replica_host::tls::{ALPN_FRONTEND, Spki, TlsError};
@@ -35,6 +36,12 @@ impl Seat {
 impl TlsKeys {
     pub(in crate::channels::registrar) fn new(client: TlsIdentity, server_key: Option<Bytes>) -> Self {
         Self { client_key: client.spki().ok(), client, server_key: server_key.map(Spki::from_der) }
+    }
+
+    /// After a renewal, which may have brought a new server key.
+    pub(in crate::channels::registrar) fn renewed(&self, server_key: Option<&SigningKey>) -> Self {
+        let known = || self.server_key.as_ref().map(|key| key.der().clone());
+        Self::new(self.client.current(), server_key.map(|key| key.spki_der().to_vec().into()).or_else(known))
     }
 
     /// Empty if it is not known.

@@ -25,7 +25,7 @@ pub(in crate::channels::registrar) fn sign(
     );
     let Some(identity) = identity else { return Ok(serde_json::to_vec(&serde_json::json!({ "text": text }))?) };
     let signature = hex::encode(identity.key().try_sign(text.as_bytes())?);
-    let certificate = SerializedIdentity::decode(identity.serialised().clone())?.id_bytes;
+    let certificate = SerializedIdentity::decode(identity.current().serialised().clone())?.id_bytes;
     let certificate = String::from_utf8_lossy(&certificate);
     Ok(serde_json::to_vec(&serde_json::json!({ "text": text, "signature": signature, "certificate": certificate }))?)
 }

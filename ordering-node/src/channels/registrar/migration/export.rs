@@ -21,11 +21,11 @@ use ordering_frontend::release::Stamp;
 use prost::Message as _;
 
 use super::stock::block_at;
-use super::{Obstacles, Progress, bytes_in, check_room, is_ours, sync_dir, with_keys};
+use super::{Obstacles, Progress, bytes_in, check_room, is_ours, sync_dir};
 use crate::channels::registrar::JOINED;
 use crate::channels::registrar::join_block::JoinBlock;
 use crate::channels::registrar::stopped::journals::Journals;
-use crate::channels::registrar::stopped::{lock, say};
+use crate::channels::registrar::stopped::{LoadedKeys, lock, say};
 use crate::config::Resolved;
 
 /// What an operator asks for.
@@ -65,7 +65,7 @@ pub fn export(config: &Resolved, extras: &Extras, arguments: &ExportArgs) -> any
                 .add(&id, format!("it was never taken over, so the export would lack it: move {} away", dir.display()));
         }
     }
-    with_keys(config, |loaded| {
+    LoadedKeys::with(config, |loaded| {
         for (id, join) in &joins.joined {
             let mut examine = || {
                 let chain = Chain::open(id, join, data_dir, &archives)?;

@@ -14,8 +14,7 @@ use fabric_proto::ChannelId;
 use fabric_proto::common::Block;
 use fabric_proto::metadata::is_ordered_by_group;
 
-use super::stopped::{LoadedKeys, say};
-use crate::config::Resolved;
+use super::stopped::say;
 use crate::operations::DiskSpace;
 
 /// Prints and counts what the operator must do first.
@@ -47,23 +46,13 @@ impl Progress {
     }
 }
 
-/// A token is closed in order, whatever the work gives.
-fn with_keys(config: &Resolved, work: impl FnOnce(&LoadedKeys) -> anyhow::Result<()>) -> anyhow::Result<()> {
-    let loaded = LoadedKeys::load(config)?;
-    let done = work(&loaded);
-    if let Some(token) = loaded.keys.token() {
-        token.close();
-    }
-    done
-}
-
 /// Has this service made it, and not Fabric's orderers?
 fn is_ours(block: &Block) -> bool {
     is_ordered_by_group(block) || is_by_recovery(block)
 }
 
 /// An orderer that runs on the same disk must not find it full.
-fn check_room(dir: &Path, bytes: u64) -> anyhow::Result<()> {
+pub(super) fn check_room(dir: &Path, bytes: u64) -> anyhow::Result<()> {
     let Some(space) = DiskSpace::of(dir) else { return Ok(()) };
     let lacking = (bytes + RESERVE_BYTES_MAX.min(space.total_bytes / 10)).saturating_sub(space.free_bytes);
     ensure!(
@@ -76,12 +65,12 @@ fn check_room(dir: &Path, bytes: u64) -> anyhow::Result<()> {
 }
 
 /// Of the files in a folder; 0 if there is none.
-fn bytes_in(dir: &Path) -> u64 {
+pub(super) fn bytes_in(dir: &Path) -> u64 {
     let entries = std::fs::read_dir(dir).into_iter().flatten().flatten();
     entries.filter_map(|entry| entry.metadata().ok()).map(|file| file.len()).sum()
 }
 
-fn sync_dir(dir: &Path) -> anyhow::Result<()> {
+pub(super) fn sync_dir(dir: &Path) -> anyhow::Result<()> {
     std::fs::File::open(dir).and_then(|it| it.sync_all()).with_context(|| format!("cannot sync {}", dir.display()))
 }
 

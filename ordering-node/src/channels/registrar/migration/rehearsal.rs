@@ -21,9 +21,10 @@ use mod_smart::GroupId;
 use ordering_frontend::extras::Extras;
 
 use super::stock::{self, Found, REHEARSAL};
-use super::{Obstacles, bytes_in, check_room, export, is_ours, with_keys};
+use super::{Obstacles, bytes_in, check_room, export, is_ours};
 use crate::channels::registrar::JOINED;
 use crate::channels::registrar::fitness::TlsKeys;
+use crate::channels::registrar::opening::recent::Recent;
 use crate::channels::registrar::stopped::{LoadedKeys, say};
 use crate::config::Resolved;
 
@@ -43,7 +44,7 @@ pub fn rehearse(config: &Resolved, extras: &Extras) -> anyhow::Result<()> {
         bytes_in(&config.data_dir.join(JOINED)) == 0,
         "{location} has been taken over already. If you have rolled back, do step 2 of docs/migrate-from-fabric.md#roll-back"
     );
-    with_keys(config, |loaded| {
+    LoadedKeys::with(config, |loaded| {
         let (used, obstacles, now) = (rolled_back(&config.data_dir), Obstacles::default(), SystemTime::now());
         let (mut rehearsal, mut read) = (Rehearsal { config, loaded, used, obstacles, now }, Vec::new());
         for (id, found) in &found {
@@ -119,6 +120,8 @@ impl Rehearsal<'_> {
         };
         check_room(&copy, (bytes_in(dir) * GROWTH_MAX).saturating_sub(ledger.bytes()))?;
         let height = stock::copy(id, dir, &ledger, |height| say(id, format!("copying, at height {height}")))?.next();
+        let (tip, file) = (ledger.tip().context("there is no block")?, stock::digests_file(&self.config.data_dir, id));
+        Recent::read(&ledger, tip, usize::MAX, Recent::load(&file))?.save(&file)?;
         say(id, format!("verified and copied up to height {height}"));
         Ok(ledger)
     }
@@ -132,7 +135,7 @@ impl Rehearsal<'_> {
                 signers.learn(us, keys.serialised());
                 // On type BFT the enrolment key vouches for other TLS keys.
                 if us.identity.is_none() {
-                    let server_key = keys.tls.as_ref().map(|key| key.spki_der().to_vec().into());
+                    let server_key = keys.tls.load().as_ref().map(|key| key.spki_der().to_vec().into());
                     obstacles.extend(TlsKeys::new(client_tls.clone(), server_key).mismatch(us));
                 }
             }

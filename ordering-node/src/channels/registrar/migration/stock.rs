@@ -85,6 +85,11 @@ pub fn copy_dir(location: &Path, id: &ChannelId) -> PathBuf {
     location.join(REHEARSAL).join("ledger").join(id.as_str())
 }
 
+/// Where it leaves the digests of the chain's last envelopes.
+pub fn digests_file(location: &Path, id: &ChannelId) -> PathBuf {
+    location.join(REHEARSAL).join(format!("{id}.digests"))
+}
+
 /// Makes the rehearsal's copy the ledger, if there is a copy and no ledger.
 pub fn adopt_copy(copy: &Path, dir: &Path, ledger_dir: &Path) -> anyhow::Result<()> {
     let Some(ledgers) = ledger_dir.parent().filter(|_| copy.exists() && !ledger_dir.exists()) else { return Ok(()) };

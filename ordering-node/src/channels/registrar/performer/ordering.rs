@@ -116,7 +116,7 @@ impl Inner {
         Ok(served)
     }
 
-    fn ordered(&self, id: &ChannelId) -> Option<Arc<JoinedChannel>> {
+    pub(in crate::channels::registrar) fn ordered(&self, id: &ChannelId) -> Option<Arc<JoinedChannel>> {
         match self.entries().get(id)? {
             Entry::Consenter { channel, .. } => Some(Arc::clone(channel)),
             _ => None,

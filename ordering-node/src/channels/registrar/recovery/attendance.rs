@@ -18,7 +18,8 @@ use super::chain::Chain;
 impl StoppedNode {
     /// Notes that this node takes part, under each key that a configuration may pin.
     pub(super) fn attend(&self, chain: &Chain) -> anyhow::Result<()> {
-        let mut keys = std::iter::once(self.identity().key()).chain(&self.keys.tls);
+        let tls = self.keys.tls.load_full();
+        let mut keys = std::iter::once(self.identity().key()).chain(&tls);
         keys.try_for_each(|key| chain.exchange.write_attendance(key.spki_der(), self.identity().serialised()))
     }
 

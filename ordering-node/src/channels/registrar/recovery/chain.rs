@@ -29,20 +29,21 @@ pub(super) struct Chain {
 }
 
 impl Chain {
-    pub(super) fn open(node: &StoppedNode, id: &ChannelId) -> anyhow::Result<Self> {
+    pub(super) fn open(node: &StoppedNode, id: &ChannelId, step: Step) -> anyhow::Result<Self> {
+        // First, because another operator may hold it.
+        let exchange = Exchange::open(&node.request.folder, id)?;
         let join = JoinBlock::decode(node.store.read(id)?).map_err(anyhow::Error::msg)?;
         let dir = node.config.data_dir.join("ledger").join(id.as_str());
         let ledger = Ledger::open_mending(&dir)?;
         // Damage must be known while the sources are at hand.
         let mut scrub = Scrub::begin();
-        while node.request.step == Step::Gather && ledger.scrub(&mut scrub, u64::MAX)?.is_some() {}
+        while step == Step::Gather && ledger.scrub(&mut scrub, u64::MAX)?.is_some() {}
         if join.number == 0 {
             ledger.append(0, join.encoded.clone()).context("the ledger does not begin with the join block")?;
             if ledger.lost().first().is_some_and(|run| run.start == 0) {
                 ledger.mend(std::slice::from_ref(&join.encoded))?;
             }
         }
-        let exchange = Exchange::open(&node.request.folder, id)?;
         let chain = Self { join, ledger, dir, exchange, settings: node.config.group_settings.clone() };
         if let Some(damage) = chain.ledger.damage_report().damage {
             chain.say(format!("this node's ledger is damaged: {damage}"));

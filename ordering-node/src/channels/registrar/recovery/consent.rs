@@ -1,29 +1,27 @@
 //! The steps by which a node gives up its old group: `sign` and `apply`.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
 use block_store::certificate::CertificateVerifier;
-use block_store::group::{OrderingGroup, contact_of, enrolment_key_of};
+use block_store::group::OrderingGroup;
 use block_store::ledger::Tip;
 use block_store::verified_chain::good_signatures;
 use blockcutter::Level;
+use bytes::Bytes;
 use channel_life::notes::Note;
 use channel_life::recovery::{Fence, may_be_alive};
+use fabric_channel::BlockVerifier;
 use fabric_channel::recovery::{Memory, Proposal, Proposed};
-use fabric_channel::{BlockVerifier, ChannelConfig, Consenter};
 use fabric_proto::common::{Block, Metadata, MetadataSignature};
 use fabric_proto::metadata::{parse_signatures_slot, signatures_slot};
-use futures::future::join_all;
-use mod_smart::Voters;
 use prost::Message as _;
-use replica_host::tls::ALPN_FRONTEND;
 
 use super::StoppedNode;
 use super::chain::{Chain, tip_of};
 use super::copying::{Fork, check_anchor};
 use crate::channels::registrar::join_block::signature_style;
+use crate::channels::registrar::stopped::{check_not_running, running};
 use crate::execution::signer::BlockSigner;
 
 impl StoppedNode {
@@ -34,8 +32,8 @@ impl StoppedNode {
         }
         let proposal = chain.proposal()?;
         let groups = chain.groups(&proposal)?;
-        let (Some(last), [.., old, new]) = (proposal.blocks().last(), &groups[..]) else { bail!("no proposal") };
-        self.check_stopped(old, &last.config).await?;
+        let [.., old, new] = &groups[..] else { bail!("no proposal") };
+        self.check_stopped(old).await?;
         self.check_memory(chain, &proposal)?;
         let is_member = groups.iter().rev().skip(1).any(|group| self.keys.membership(group).is_some());
         ensure!(is_member, "this node is no consenter, so its signature counts for nothing: go on with `apply`");
@@ -78,19 +76,7 @@ impl StoppedNode {
         self.read_named(chain).await?;
         check_anchor(chain)?;
         let proposal = chain.proposal()?;
-        let (groups, signatures) = (chain.groups(&proposal)?, chain.exchange.signatures(&proposal)?);
-        let mut certified = Vec::new();
-        for (at, (proposed, group)) in proposal.blocks().iter().zip(&groups).enumerate() {
-            let Proposed { header, .. } = proposed;
-            match chain.ledger.read(header.number)? {
-                Some(own) if own.header != *header => {
-                    let (ours, theirs) = (own.header.hash().to_vec(), header.hash().to_vec());
-                    bail!(Fork { number: header.number, ours, theirs })
-                }
-                Some(own) if own.certified => {}
-                _ => certified.push(certify(proposed, group, signatures.iter().filter_map(|list| list.get(at)))?),
-            }
-        }
+        let (groups, certified) = (chain.groups(&proposal)?, certify_all(chain, &proposal)?);
         self.fence(chain, &groups)?;
         groups.last().map_or(Ok(()), |new| self.carry_level(chain, new))?;
         for (number, block, slot0) in certified {
@@ -101,7 +87,8 @@ impl StoppedNode {
         // Standalone frontends that cannot pull get the recovered chain from there.
         self.share(chain).await?;
         let tip = tip_of(proposal.end());
-        chain.say(format!("stored recovery block {} ({}): start the node", tip.number, hex::encode(tip.header_hash)));
+        let advice = if self.request.step.is_some() { ": start the node" } else { "" };
+        chain.say(format!("stored recovery block {} ({}){advice}", tip.number, hex::encode(tip.header_hash)));
         Ok(tip)
     }
 
@@ -128,26 +115,11 @@ impl StoppedNode {
         consent.context("this node does not sign (docs/disaster-recovery.md#a-node-does-not-sign)")
     }
 
-    async fn check_stopped(&self, group: &OrderingGroup, config: &ChannelConfig) -> anyhow::Result<()> {
+    async fn check_stopped(&self, group: &OrderingGroup) -> anyhow::Result<()> {
         let me = self.keys.membership(group).map(|membership| membership.me);
-        let runs = async |consenter: &Consenter| {
-            let mut contact = contact_of(consenter);
-            contact.address = self.config.addresses.get(&contact.address).cloned().unwrap_or(contact.address);
-            let vouching = enrolment_key_of(consenter);
-            let dialling = contact.dial_member(vouching.as_ref(), &self.client_tls, ALPN_FRONTEND);
-            let dialled = tokio::time::timeout(DIAL_TIMEOUT, dialling).await;
-            dialled.is_ok_and(|dialled| dialled.is_ok()).then(|| consenter.address())
-        };
-        let answers = join_all(config.consenters().iter().map(runs)).await;
-        // The lock covers only this data folder. A node that runs on another one would not be fenced.
-        if let Some(address) = me.and_then(|me| answers.get(me.index())?.as_ref()) {
-            bail!(
-                "this consenter runs at {address}: stop it, and give this command the configuration that it runs with"
-            );
-        }
-        let there = group.view().replicas().zip(&answers).filter(|(_, answer)| answer.is_some());
-        let there: Voters = there.map(|(replica, _)| replica).collect();
-        let running: Vec<String> = answers.into_iter().flatten().collect();
+        let there = running(group, &self.config, &self.client_tls).await;
+        check_not_running(group, me, there)?;
+        let running: Vec<String> = there.iter().filter_map(|member| Some(group.consenter(member)?.address())).collect();
         ensure!(
             !may_be_alive(group.view(), there, me),
             "its group may be alive: the consenters at {} run, and are a quorum with this node. If they cannot order, \
@@ -173,12 +145,32 @@ fn fence_of(chain: &Chain, groups: &[OrderingGroup]) -> anyhow::Result<Fence> {
     Ok(Fence::new(genesis, groups.iter().map(|group| (group.id(), group.plain_id()))))
 }
 
-/// The number of the block, the block as it is stored, and its certificate.
+/// The number of a block, the block as it is stored, and its certificate.
+type Certified = (u64, Bytes, Bytes);
+
+/// The proposed blocks that this node has no certificate for, with the signatures in the folder.
+pub(super) fn certify_all(chain: &Chain, proposal: &Proposal) -> anyhow::Result<Vec<Certified>> {
+    let (groups, signatures) = (chain.groups(proposal)?, chain.exchange.signatures(proposal)?);
+    let mut certified = Vec::new();
+    for (at, (proposed, group)) in proposal.blocks().iter().zip(&groups).enumerate() {
+        let Proposed { header, .. } = proposed;
+        match chain.ledger.read(header.number)? {
+            Some(own) if own.header != *header => {
+                let (ours, theirs) = (own.header.hash().to_vec(), header.hash().to_vec());
+                bail!(Fork { number: header.number, ours, theirs })
+            }
+            Some(own) if own.certified => {}
+            _ => certified.push(certify(proposed, group, signatures.iter().filter_map(|list| list.get(at)))?),
+        }
+    }
+    Ok(certified)
+}
+
 fn certify<'a>(
     Proposed { header, block, config }: &Proposed,
     group: &OrderingGroup,
     signatures: impl Iterator<Item = &'a MetadataSignature>,
-) -> anyhow::Result<(u64, bytes::Bytes, bytes::Bytes)> {
+) -> anyhow::Result<Certified> {
     let offered = Metadata { value: slot0(block)?.value, signatures: signatures.cloned().collect() };
     let good = good_signatures(&BlockVerifier::new(config), header, offered);
     ensure!(
@@ -198,6 +190,3 @@ fn certify<'a>(
 fn slot0(block: &Block) -> anyhow::Result<Metadata> {
     Ok(parse_signatures_slot(block.metadata.as_ref().context("a block without metadata")?)?)
 }
-
-/// A node that works answers sooner.
-const DIAL_TIMEOUT: Duration = Duration::from_secs(3);

@@ -42,6 +42,11 @@ struct Gap {
     next: u64,
 }
 
+/// Another operator may bring it.
+#[derive(Debug, thiserror::Error)]
+#[error("no source has the certified chain up to the join block {0}")]
+pub(super) struct NoChain(u64);
+
 /// With its name for the operator.
 type Origin<'a> = (String, BlockReader<'a>);
 
@@ -104,7 +109,7 @@ impl StoppedNode {
                 dir.display()
             );
         }
-        let mut without: BTreeSet<_> = self.request.orderer.iter().chain(&self.request.peer).cloned().collect();
+        let mut without: BTreeSet<_> = self.request.orderer.iter().chain(&self.request.peers.peer).cloned().collect();
         for chain in chains {
             for source in self.named_servers(chain)? {
                 if without.contains(source.name()) && !lacks_channel(&source).await {
@@ -122,13 +127,17 @@ impl StoppedNode {
     fn named_servers(&self, chain: &Chain) -> anyhow::Result<Vec<Source>> {
         let config = newest_config(chain)?;
         let orderers = self.request.orderer.iter().map(|address| self.puller.source(address, &config, |_| true));
-        let peers = self.request.peer.iter().map(|address| self.reader.source(address, &config, |_| true).of_peer());
+        let peers =
+            self.request.peers.peer.iter().map(|address| self.reader.source(address, &config, |_| true).of_peer());
         Ok(orderers.chain(peers).collect())
     }
 
     /// Reads from the endpoints in the channel's configuration. They may be down, and may lie.
     pub(super) async fn read_endpoints(&self, chain: &Chain) -> anyhow::Result<()> {
-        let sources = self.puller.sources(&newest_config(chain)?);
+        self.read_unnamed(chain, &self.puller.sources(&newest_config(chain)?)).await
+    }
+
+    pub(super) async fn read_unnamed(&self, chain: &Chain, sources: &[Source]) -> anyhow::Result<()> {
         let sources: BTreeMap<&str, &Source> = sources.iter().rev().map(|source| (source.name(), source)).collect();
         let answers =
             join_all(sources.values().map(async |source| BlockReader::Deliver(source, None).newest().await)).await;
@@ -165,10 +174,20 @@ impl StoppedNode {
         Ok(shared.sync()?)
     }
 
+    /// Takes what other operators have put into the folder since, and prints nothing.
+    pub(super) async fn read_folder(&self, chain: &Chain) -> anyhow::Result<()> {
+        let shared = chain.exchange.ledger()?;
+        self.copy(chain, &mut BlockReader::Ledger(&shared), &chain.ledger).await.context("the folder")?;
+        Ok(chain.ledger.sync()?)
+    }
+
     async fn read(&self, chain: &Chain, name: &str, origin: &mut BlockReader<'_>) -> anyhow::Result<()> {
         self.mend(chain, name, origin).await;
         let height = self.copy(chain, origin, &chain.ledger).await.with_context(|| name.to_owned())?;
         chain.say(format!("{name} has height {height}"));
+        if matches!(origin, BlockReader::Deliver(source, _) if source.is_peer()) {
+            chain.exchange.write_peer(name, height)?;
+        }
         Ok(chain.ledger.sync()?)
     }
 
@@ -230,7 +249,7 @@ pub(super) fn check_anchor(chain: &Chain) -> anyhow::Result<()> {
     chain.check_damage()?;
     let (number, height) = (chain.join.number, chain.ledger.certified_height());
     let stored = chain.ledger.read(number)?.filter(|_| number < height);
-    let stored = stored.with_context(|| format!("no source has the certified chain up to the join block {number}"))?;
+    let stored = stored.ok_or(NoChain(number))?;
     let is_same = stored.header.hash() == chain.join.header_hash;
     ensure!(is_same, "{} holds another chain than the join block's: move it away", chain.dir.display());
     Ok(())
@@ -276,7 +295,7 @@ fn check_link(chain: &VerifiedChain, next: &Block) -> Result<(), Fork> {
 }
 
 /// The newest configuration that the join block vouches for.
-fn newest_config(chain: &Chain) -> anyhow::Result<ChannelConfig> {
+pub(super) fn newest_config(chain: &Chain) -> anyhow::Result<ChannelConfig> {
     if check_anchor(chain).is_err() {
         return Ok(chain.join.config.clone());
     }

@@ -2,10 +2,11 @@
 //!
 //! Lists of blocks and of signatures are `common.BlockData` messages, so that each is replaced as a whole.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
+use std::time::SystemTime;
 
 use anyhow::{Context as _, ensure};
 use block_store::ledger::Ledger;
@@ -28,6 +29,23 @@ impl Exchange {
         };
         let channels = entries.flatten().filter(|entry| entry.path().join(LEDGER).is_dir());
         Ok(channels.filter_map(|entry| ChannelId::new(entry.file_name().to_str()?).ok()).collect())
+    }
+
+    /// Differs once an operator has written to the folder. It takes no lock.
+    pub(super) fn stamp(folder: &Path) -> BTreeSet<(PathBuf, u64, Option<SystemTime>)> {
+        let entries = |dir: PathBuf| fs::read_dir(dir).into_iter().flatten().flatten();
+        let files = entries(folder.to_owned()).flat_map(|channel| entries(channel.path()));
+        let stamp = |file: fs::DirEntry| {
+            let found = file.metadata().ok().filter(fs::Metadata::is_file)?;
+            Some((file.path(), found.len(), found.modified().ok()))
+        };
+        files.filter_map(stamp).collect()
+    }
+
+    /// The number of a channel's recovery block. It takes no lock.
+    pub(super) fn proposed(folder: &Path, channel: &ChannelId) -> Option<u64> {
+        let blocks = BlockData::decode(read_file(&folder.join(channel.as_str()).join(PROPOSAL)).ok()?).ok()?;
+        Some(Block::decode(blocks.data.last()?.clone()).ok()?.header?.number)
     }
 
     pub(super) fn open(folder: &Path, channel: &ChannelId) -> anyhow::Result<Self> {
@@ -79,6 +97,22 @@ impl Exchange {
         Ok(self.0.replace(&format!("{LEVEL}{level}"), NEW, &[])?)
     }
 
+    /// The peers that operators have read, with their heights.
+    pub(super) fn peers(&self) -> anyhow::Result<BTreeMap<String, u64>> {
+        let note = |name: &String| serde_json::from_slice(&self.read(name).ok()??).ok();
+        Ok(self.names(PEER)?.iter().filter_map(note).collect())
+    }
+
+    pub(super) fn write_peer(&self, address: &str, height: u64) -> anyhow::Result<()> {
+        let name = format!("{PEER}{}", hex::encode(&Sha256::digest(address)[..8]));
+        let note = serde_json::to_vec(&(address, height))?;
+        // Each write wakes the operators who wait.
+        if self.read(&name)?.is_none_or(|known| known != note) {
+            self.0.replace(&name, NEW, &note)?;
+        }
+        Ok(())
+    }
+
     pub(super) fn update_path(&self) -> PathBuf {
         self.0.root().join(UPDATE)
     }
@@ -103,6 +137,12 @@ impl Exchange {
     pub(super) fn signatures(&self, proposal: &Proposal) -> anyhow::Result<Vec<Vec<MetadataSignature>>> {
         let names = self.names(&signatures_prefix(proposal))?;
         Ok(names.iter().filter_map(|name| self.read_list(name).ok()?).collect())
+    }
+
+    /// The consenters under whose ids there are signatures of this proposal.
+    pub(super) fn signers(&self, proposal: &Proposal) -> anyhow::Result<BTreeSet<u32>> {
+        let prefix = signatures_prefix(proposal);
+        Ok(self.names(&prefix)?.iter().filter_map(|name| name[prefix.len()..].parse().ok()).collect())
     }
 
     pub(super) fn write_signatures(
@@ -181,6 +221,7 @@ const IDENTITY_BYTES_MAX: usize = 64 << 10;
 const LEDGER: &str = "ledger";
 const TAIL: &str = "tail-";
 const LEVEL: &str = "level-";
+const PEER: &str = "peer-";
 const UPDATE: &str = "update.pb";
 const PROPOSAL: &str = "proposal";
 const NEW: &str = "NEW";

@@ -5,31 +5,37 @@
 //! or killed at any point. [`fabric_channel::recovery`] decides what may be signed.
 
 mod attendance;
+mod authorising;
 mod chain;
 mod consent;
 mod copying;
 mod exchange;
+mod guide;
 mod mending;
 mod origins;
+mod peer_heights;
 mod proposing;
 
 use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::SystemTime;
 
 use anyhow::{Context as _, ensure};
 use fabric_proto::ChannelId;
-use ordering_frontend::identity::local_msp::LocalMsp;
 use ordering_frontend::identity::signing::SigningIdentity;
 use replica_host::tls::identity::TlsIdentity;
 
 use self::chain::Chain;
 use self::exchange::Exchange;
-use super::join_block::{JoinBlock, OurKeys};
+pub(crate) use self::guide::{GuideArgs, recovered_channels};
+use super::join_block::OurKeys;
 use super::sources::Puller;
+pub(crate) use super::stopped::is_busy;
 use super::stopped::journals::{Journals, Tail};
-use super::stopped::{LoadedKeys, lock, say};
+pub(crate) use super::stopped::owner::AsOwner;
+use super::stopped::peers::PeerArgs;
+use super::stopped::{LoadedKeys, lock, read_join_block, say};
 use super::store::JoinStore;
 use crate::config::Resolved;
 
@@ -49,8 +55,8 @@ pub(crate) enum Step {
 /// What an operator asks for.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Request {
-    /// The step to take.
-    pub(crate) step: Step,
+    /// Take only this step. Without it: each step as soon as it is due, until the channels order.
+    pub(crate) step: Option<Step>,
     /// The folder that the operators pass on. Use a new one for each recovery.
     #[arg(long, value_name = "DIR")]
     pub(crate) folder: PathBuf,
@@ -59,13 +65,10 @@ pub(crate) struct Request {
     join: Vec<PathBuf>,
     /// Work only on this channel. Without it: on those in the folder, and `gather` on all of this node too.
     #[arg(long, value_name = "NAME")]
-    channel: Vec<ChannelId>,
-    /// With `gather`: let the update remove the consenter with this id too, because its keys are lost.
+    pub(crate) channel: Vec<ChannelId>,
+    /// Let the update remove the consenter with this id too, because its keys are lost.
     #[arg(long, value_name = "ID")]
-    without: Vec<u32>,
-    /// A peer to read blocks from.
-    #[arg(long, value_name = "HOST:PORT")]
-    peer: Vec<String>,
+    pub(crate) without: Vec<u32>,
     /// A frontend to read blocks from. The endpoints in the channel's configuration are always asked.
     #[arg(long, value_name = "HOST:PORT")]
     orderer: Vec<String>,
@@ -75,18 +78,10 @@ pub(crate) struct Request {
     /// A folder with a folder for each channel, which holds files named NUMBER.block.
     #[arg(long, value_name = "DIR")]
     blocks: Vec<PathBuf>,
-    /// The MSP folder of the identity that reads from peers. They seldom admit an orderer's.
-    #[arg(long, value_name = "DIR", requires = "reader_msp_id")]
-    reader_msp_dir: Option<PathBuf>,
-    /// Its MSP ID.
-    #[arg(long, value_name = "ID", requires = "reader_msp_dir")]
-    reader_msp_id: Option<String>,
-    /// The TLS certificate to show to peers, instead of this node's.
-    #[arg(long, value_name = "FILE", requires = "reader_tls_key")]
-    reader_tls_cert: Option<PathBuf>,
-    /// Its private key.
-    #[arg(long, value_name = "FILE", requires = "reader_tls_cert")]
-    reader_tls_key: Option<PathBuf>,
+    #[command(flatten)]
+    peers: PeerArgs,
+    #[command(flatten)]
+    pub(crate) guide: GuideArgs,
 }
 
 /// A node that does not run. Its data folder is locked for as long as this lives.
@@ -109,6 +104,7 @@ pub(crate) struct StoppedNode {
 /// What a step has done to a channel.
 #[derive(Debug)]
 pub(crate) struct Done {
+    pub(crate) step: Step,
     pub(crate) channel: ChannelId,
     /// The recovery block; for `gather`, the newest certified one.
     pub(crate) block: u64,
@@ -122,16 +118,12 @@ impl StoppedNode {
         if let Some(channel) = joins.removing.first() {
             anyhow::bail!("channel {channel} is being removed: start the node once, so that it finishes that");
         }
-        let LoadedKeys { identity, keys, client_tls, server_tls } = LoadedKeys::load(&config)?;
-        let reader_tls = request.reader_tls_cert.as_ref().zip(request.reader_tls_key.as_ref());
-        let reader_tls = reader_tls.map(|(certificate, key)| TlsIdentity::load(certificate, key)).transpose()?;
-        let reader = match request.reader_msp_dir.as_ref().zip(request.reader_msp_id.as_ref()) {
-            Some((dir, id)) => Arc::new(LocalMsp::load(dir, id)?.identity().clone()),
-            None => Arc::clone(&identity),
-        };
+        let loaded = LoadedKeys::load(&config)?;
+        let (puller, reader) = (loaded.puller(), request.peers.reader(&loaded)?);
+        let LoadedKeys { identity, keys, client_tls, .. } = loaded;
         Ok(Self {
-            puller: Puller::new(Some(Arc::clone(&identity)), &client_tls, server_tls.as_ref()),
-            reader: Puller::new(Some(reader), reader_tls.as_ref().unwrap_or(&client_tls), None),
+            puller,
+            reader,
             identity,
             keys,
             joined: joins.joined.into_iter().map(|(channel, _)| channel).collect(),
@@ -147,14 +139,19 @@ impl StoppedNode {
         &self.identity
     }
 
-    /// Takes the step for each channel, prints what it finds, and adds each channel that it finishes to `done`.
-    pub(crate) async fn take_step(&mut self, done: &mut Vec<Done>) -> anyhow::Result<()> {
-        let Request { step, without, .. } = &self.request;
-        ensure!(without.is_empty() || *step == Step::Gather, "--without belongs to `gather`, which drafts the update");
-        let mut chains = Vec::new();
-        for channel in self.channels()? {
-            chains.push(Chain::open(self, &channel).with_context(|| format!("channel {channel}"))?);
-        }
+    /// Takes a step for each channel, prints what it finds, and tells `done` of each channel that it finishes.
+    pub(crate) async fn take_step(&mut self, step: Step, done: &mut dyn FnMut(Done)) -> anyhow::Result<()> {
+        let chains = self.open_chains(step)?;
+        self.warn_of_left_out(&chains);
+        self.take(step, &chains, done).await
+    }
+
+    fn open_chains(&mut self, step: Step) -> anyhow::Result<Vec<Chain>> {
+        let channels = self.channels(step)?;
+        channels.iter().map(|id| Chain::open(self, id, step).with_context(|| format!("channel {id}"))).collect()
+    }
+
+    fn warn_of_left_out(&self, chains: &[Chain]) {
         for left_out in
             self.joined.iter().filter(|id| self.request.channel.is_empty() && chains.iter().all(|it| it.id() != *id))
         {
@@ -163,26 +160,30 @@ impl StoppedNode {
                 "WARNING: it is not in the folder, and is not recovered. If it has stopped too, run `gather` here",
             );
         }
-        if matches!(self.request.step, Step::Gather | Step::Propose) {
-            self.check_named(&chains).await?;
+    }
+
+    async fn take(&self, step: Step, chains: &[Chain], done: &mut dyn FnMut(Done)) -> anyhow::Result<()> {
+        // A source may have none of the channels that are due in a guided recovery.
+        if step == Step::Gather || self.request.step == Some(Step::Propose) {
+            self.check_named(chains).await?;
         }
         // A fence holds for all channels of a group, so none is signed unless all can be.
-        if self.request.step == Step::Sign {
-            for chain in &chains {
+        if step == Step::Sign {
+            for chain in chains {
                 self.prepare_signing(chain).await.with_context(|| format!("channel {}", chain.id()))?;
             }
         }
         // One time for all, so that channels which have shared a group share the new one.
         let now = SystemTime::now();
-        for chain in &chains {
-            let taken = match self.request.step {
+        for chain in chains {
+            let taken = match step {
                 Step::Gather => self.gather(chain, now).await,
                 Step::Propose => self.propose(chain).await,
                 Step::Sign => self.sign(chain),
                 Step::Apply => self.apply(chain).await,
             };
             let tip = taken.with_context(|| format!("channel {}", chain.id()))?;
-            done.push(Done { channel: chain.id().clone(), block: tip.number, hash: tip.header_hash });
+            done(Done { step, channel: chain.id().clone(), block: tip.number, hash: tip.header_hash });
         }
         Ok(())
     }
@@ -198,10 +199,10 @@ impl StoppedNode {
     }
 
     /// The channels to work on. Joins those whose join blocks are given.
-    fn channels(&mut self) -> anyhow::Result<BTreeSet<ChannelId>> {
-        let Request { step, folder, join, channel: named, .. } = &self.request;
+    fn channels(&mut self, step: Step) -> anyhow::Result<BTreeSet<ChannelId>> {
+        let Request { folder, join, channel: named, .. } = &self.request;
         for path in join.iter().chain(&self.config.channels) {
-            let join = read_join_block(path).with_context(|| format!("join block {}", path.display()))?;
+            let join = read_join_block(path)?;
             let channel = join.config.channel_id();
             if (named.is_empty() || named.contains(channel)) && self.joined.insert(channel.clone()) {
                 self.store.keep(channel, &join.encoded)?;
@@ -210,7 +211,7 @@ impl StoppedNode {
         let mut channels: BTreeSet<_> = named.iter().cloned().collect();
         if channels.is_empty() {
             channels = Exchange::channels(folder)?;
-            channels.extend(self.joined.iter().filter(|_| *step == Step::Gather).cloned());
+            channels.extend(self.joined.iter().filter(|_| step == Step::Gather).cloned());
         }
         ensure!(!channels.is_empty(), "{} holds no channel: begin with `gather` and --join", folder.display());
         if let Some(unknown) = channels.difference(&self.joined).next() {
@@ -221,8 +222,4 @@ impl StoppedNode {
         }
         Ok(channels)
     }
-}
-
-fn read_join_block(path: &Path) -> anyhow::Result<JoinBlock> {
-    JoinBlock::decode(std::fs::read(path)?.into()).map_err(anyhow::Error::msg)
 }

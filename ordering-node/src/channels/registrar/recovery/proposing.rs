@@ -1,5 +1,6 @@
 //! The steps that lead to a proposal: `gather` and `propose`. Neither commits a node to anything.
 
+use std::num::NonZeroU32;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context as _, anyhow, bail};
@@ -87,13 +88,8 @@ impl StoppedNode {
         if drafted.as_ref().is_some_and(|update| outcome(config, update).is_ok_and(keeps_none)) {
             return Ok(());
         }
-        let mut desired = config.bundle().tree().clone();
-        set_incarnation(&mut desired, incarnation::unused(config, now).context("there is no higher incarnation")?)?;
-        // On type etcdraft ids are positions, so the last one goes first.
-        for consenter in lost.iter().rev() {
-            remove_consenter(&mut desired, &ConsenterSelector::Id(consenter.id))?;
-        }
-        let update = UpdateDraft::new(config.bundle(), &desired)?.envelope();
+        let update =
+            self.update(config, incarnation::unused(config, now).context("there is no higher incarnation")?)?;
         if !lost.is_empty() {
             let checked = outcome(config, &update).and_then(|next| Ok(consenter_set::check(config, &next)?));
             checked.context("the channel cannot do without them (docs/disaster-recovery.md#keys-are-lost)")?;
@@ -107,11 +103,23 @@ impl StoppedNode {
         chain.exchange.write_update(&update)
     }
 
+    /// The update that leads to this incarnation, without the consenters whose keys are lost.
+    pub(super) fn update(&self, config: &ChannelConfig, incarnation: NonZeroU32) -> anyhow::Result<Bytes> {
+        let mut desired = config.bundle().tree().clone();
+        set_incarnation(&mut desired, incarnation)?;
+        // On type etcdraft ids are positions, so the last one goes first.
+        for consenter in config.consenters().iter().rev().filter(|it| self.request.without.contains(&it.id)) {
+            remove_consenter(&mut desired, &ConsenterSelector::Id(consenter.id))?;
+        }
+        Ok(UpdateDraft::new(config.bundle(), &desired)?.envelope())
+    }
+
     /// Reads from every source, unless this node has the recovery block already. Then it returns that block.
     pub(super) async fn read_all(&self, chain: &Chain) -> anyhow::Result<Option<Tip>> {
         if chain.recovered()?.is_none() {
             self.read_named(chain).await?;
             self.read_endpoints(chain).await?;
+            self.read_anchor_peers(chain).await?;
         }
         check_anchor(chain)?;
         let recovered = chain.recovered()?;
@@ -127,27 +135,22 @@ impl StoppedNode {
     /// Puts what this node has into the folder. Returns the tail of all operators, and the end of the chain with it.
     async fn contribute(&self, chain: &Chain) -> anyhow::Result<(ChainEnd, Vec<Block>)> {
         self.share(chain).await?;
-        self.attend(chain)?;
-        let mut end = chain.end_before(chain.ledger.certified_height())?;
-        let differ = |number| anyhow!("two tails differ at block {number} (docs/disaster-recovery.md#tails-differ)");
+        let end = chain.end_before(chain.ledger.certified_height())?;
         let group = group_of(&end.config).map_err(anyhow::Error::msg)?;
         if let Some(consenter) = self.keys.membership(&group).and_then(|membership| group.consenter(membership.me)) {
             let own = self.tail(chain)?;
             own.level.map_or(Ok(()), |level| chain.exchange.write_level(level))?;
             chain.exchange.write_tail(consenter.id, &merge_tails(end.next, own.blocks).map_err(differ)?)?;
         }
-        let tail = merge_tails(end.next, chain.exchange.tails()?).map_err(differ)?;
-        for block in &tail {
-            end.extend(block).context("a tail does not fit (docs/disaster-recovery.md#tails-differ)")?;
-        }
-        Ok((end, tail))
+        // Last, because others then stop waiting for its tail.
+        self.attend(chain)?;
+        with_tails(chain)
     }
 
     /// Makes the CONFIG envelope, as a frontend does from an update that it is sent.
-    fn wrap(&self, end: &ChainEnd, update: &Bytes) -> anyhow::Result<Bytes> {
+    pub(super) fn wrap(&self, end: &ChainEnd, update: &Bytes) -> anyhow::Result<Bytes> {
         let now_unix_s = i64::try_from(SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs())?;
-        let mut nonce = [0; 24];
-        aws_lc_rs::rand::fill(&mut nonce).context("the system gives no randomness")?;
+        let nonce = nonce()?;
         let sender = SignatureHeader { creator: self.identity().serialised().clone(), nonce: nonce.to_vec().into() };
         let payload = SignedUpdate::read(update)?.to_payload(&sender, now_unix_s);
         let envelope = Envelope::decode(canonical::encode(&payload, &self.identity().key().try_sign(&payload)?))?;
@@ -157,8 +160,28 @@ impl StoppedNode {
     }
 }
 
+/// The end of the chain with the tail of all operators, and that tail.
+pub(super) fn with_tails(chain: &Chain) -> anyhow::Result<(ChainEnd, Vec<Block>)> {
+    let mut end = chain.end_before(chain.ledger.certified_height())?;
+    let tail = merge_tails(end.next, chain.exchange.tails()?).map_err(differ)?;
+    for block in &tail {
+        end.extend(block).context("a tail does not fit (docs/disaster-recovery.md#tails-differ)")?;
+    }
+    Ok((end, tail))
+}
+
+pub(super) fn nonce() -> anyhow::Result<[u8; 24]> {
+    let mut nonce = [0; 24];
+    aws_lc_rs::rand::fill(&mut nonce).context("the system gives no randomness")?;
+    Ok(nonce)
+}
+
+fn differ(number: u64) -> anyhow::Error {
+    anyhow!("two tails differ at block {number} (docs/disaster-recovery.md#tails-differ)")
+}
+
 /// The configuration that an update leads to once it is signed.
-fn outcome(config: &ChannelConfig, update: &Bytes) -> anyhow::Result<ChannelConfig> {
+pub(super) fn outcome(config: &ChannelConfig, update: &Bytes) -> anyhow::Result<ChannelConfig> {
     let envelope = Envelope::decode(SignedUpdate::read(update)?.to_unsigned_envelope())?;
     Ok(Outcome::of(config.bundle(), &envelope, ExpiryCheck::Skip)?.config().map_err(Clone::clone)?.clone())
 }
@@ -166,7 +189,7 @@ fn outcome(config: &ChannelConfig, update: &Bytes) -> anyhow::Result<ChannelConf
 /// The folder's proposal, unless it is outdated. Once a node has signed it, that node signs no other after the same
 /// blocks. So from then on only a certified block replaces it, and neither a longer tail nor an update with other
 /// consenters does.
-fn standing_proposal(chain: &Chain, end: &ChainEnd) -> anyhow::Result<Option<Proposal>> {
+pub(super) fn standing_proposal(chain: &Chain, end: &ChainEnd) -> anyhow::Result<Option<Proposal>> {
     if chain.exchange.proposal()?.is_none() {
         return Ok(None);
     }

@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 
 use blockcutter::Level;
+use channel_life::serving::Presence;
 use fabric_proto::ChannelId;
 
 use crate::channels::registrar::{HostedGroup, Inner, Registrar};
@@ -22,6 +23,30 @@ impl Registrar {
 }
 
 impl Inner {
+    /// Warns of members that are linked and do no work for a channel that is open here. Only their own status says why.
+    pub(in crate::channels::registrar) fn idle_consenters(&self) -> Vec<String> {
+        let mut warnings = Vec::new();
+        for hosted in self.hosting.list() {
+            let (host, presences) = (&hosted.group.sessions, hosted.presences());
+            for (id, _) in
+                host.channels.list().iter().filter(|(_, it)| *it.open.borrow() && it.moved.borrow().is_none())
+            {
+                let idle = presences.iter().filter(|(member, presence)| {
+                    *member != hosted.me
+                        && matches!(presence, Presence::Reporting(report) if !report.channels.contains(id))
+                });
+                warnings.extend(idle.filter_map(|(member, _)| host.group.consenter(*member)).map(|it| {
+                    format!(
+                        "channel {id}: consenter {} at {} signs none of its blocks: see its status",
+                        it.id,
+                        it.address()
+                    )
+                }));
+            }
+        }
+        warnings
+    }
+
     fn omissions_in(&self, hosted: &HostedGroup) -> Vec<(ChannelId, String)> {
         let host = &hosted.group.sessions;
         let (open, reports) = (host.validator.open_channels(), host.keyring.reports().all(hosted.me));
@@ -31,7 +56,7 @@ impl Inner {
         let omissions = ours.filter_map(|(id, config)| {
             if host.channels.get(id).is_some() {
                 let us = config.consenters().get(hosted.me.index())?;
-                let is_vouched_for = self.tls_keys.is_vouched_for(us) && all_take_delegates;
+                let is_vouched_for = self.tls_keys.load().is_vouched_for(us) && all_take_delegates;
                 return Some((id.clone(), self.link_fault(us).filter(|_| !is_vouched_for)?));
             }
             // A channel that was removed everywhere stays open in the group's state.

@@ -19,7 +19,7 @@ impl Inner {
             votes: !status.is_silent,
             delivered: status.delivered,
             signer: self.keys.serialised(),
-            client_key: self.tls_keys.client_key(),
+            client_key: self.tls_keys.load().client_key(),
             channels: channels.map(|(id, _)| id.clone()).collect(),
         });
         let Some(frontend) = &hosted.frontend else { return };
@@ -39,7 +39,7 @@ impl Round<'_> {
         });
         host.keyring.reports().set_for_frontends(FrontendReport {
             signer: self.inner.keys.serialised(),
-            client_key: self.inner.tls_keys.client_key(),
+            client_key: self.inner.tls_keys.load().client_key(),
             unserved: unserved.map(|(id, _)| id.clone()).collect(),
             ..FrontendReport::default()
         });

@@ -1,21 +1,31 @@
 //! What commands need that work on a node which does not run.
 
 pub(super) mod journals;
+pub(crate) mod owner;
+pub(super) mod peers;
 
 use std::fmt::Display;
-use std::io::Write as _;
+use std::io::{ErrorKind, Write as _};
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
-use anyhow::Context as _;
+use anyhow::{Context as _, bail};
+use block_store::group::{OrderingGroup, contact_of, enrolment_key_of};
+use fabric_channel::Consenter;
 use fabric_proto::ChannelId;
+use futures::future::join_all;
+use mod_smart::{ReplicaId, Voters};
 use ordering_frontend::identity::local_msp::LocalMsp;
 use ordering_frontend::identity::signing::{SigningIdentity, SigningKey};
+use replica_host::disk::DiskError;
 use replica_host::log::printable::escaped;
+use replica_host::tls::ALPN_FRONTEND;
 use replica_host::tls::identity::TlsIdentity;
 
 use super::JOINED;
-use super::join_block::OurKeys;
+use super::join_block::{JoinBlock, OurKeys};
+use super::sources::Puller;
 use super::store::{JoinStore, StoredJoins};
 use crate::config::{CertificateFiles, Resolved};
 
@@ -38,18 +48,64 @@ impl LoadedKeys {
         let files = config.mesh_identity.as_ref().context("the node has no certificate for other nodes")?;
         let tls_key = SigningKey::load_matching(&files.key, load(files)?.spki()?.der())?;
         Ok(Self {
-            keys: OurKeys { identity: Some(Arc::clone(&identity)), may_vote: true, tls: Some(Arc::new(tls_key)) },
+            keys: OurKeys::of_node(&identity, Some(Arc::new(tls_key))),
             identity,
             client_tls: load(config.mesh_client_identity.as_ref().unwrap_or(files))?,
             server_tls: config.tls.as_ref().map(|tls| load(&tls.server)).transpose()?,
         })
     }
+
+    /// Reads from orderers as this node.
+    pub(super) fn puller(&self) -> Puller {
+        Puller::new(Some(Arc::clone(&self.identity)), &self.client_tls, self.server_tls.as_ref())
+    }
+
+    /// A token is closed in order, whatever the work gives.
+    pub(super) fn with<T>(config: &Resolved, work: impl FnOnce(&Self) -> anyhow::Result<T>) -> anyhow::Result<T> {
+        let loaded = Self::load(config)?;
+        let done = work(&loaded);
+        if let Some(token) = loaded.keys.token() {
+            token.close();
+        }
+        done
+    }
+}
+
+/// The members of this group that answer at their addresses with their keys.
+pub(super) async fn running(group: &OrderingGroup, config: &Resolved, client_tls: &TlsIdentity) -> Voters {
+    let runs = async |consenter: &Consenter| {
+        let mut contact = contact_of(consenter);
+        contact.address = config.addresses.get(&contact.address).cloned().unwrap_or(contact.address);
+        let vouching = enrolment_key_of(consenter);
+        let dialling = contact.dial_member(vouching.as_ref(), client_tls, ALPN_FRONTEND);
+        tokio::time::timeout(DIAL_TIMEOUT, dialling).await.is_ok_and(|dialled| dialled.is_ok())
+    };
+    let answers = join_all(group.consenters().iter().map(runs)).await;
+    group.view().replicas().zip(answers).filter_map(|(member, runs)| runs.then_some(member)).collect()
+}
+
+/// The lock covers only one data folder. A node that runs on another one has the same keys.
+pub(super) fn check_not_running(group: &OrderingGroup, me: Option<ReplicaId>, running: Voters) -> anyhow::Result<()> {
+    let Some(us) = me.filter(|me| running.contains(*me)).and_then(|me| group.consenter(me)) else { return Ok(()) };
+    bail!("this consenter runs at {}: stop it, and give this command the configuration that it runs with", us.address())
+}
+
+/// Does another process hold a folder that was to be opened?
+pub(crate) fn is_busy(error: &anyhow::Error) -> bool {
+    error
+        .chain()
+        .any(|cause| cause.downcast_ref::<DiskError>().is_some_and(|it| it.source.kind() == ErrorKind::ResourceBusy))
+}
+
+pub(super) fn read_join_block(path: &Path) -> anyhow::Result<JoinBlock> {
+    let read = || JoinBlock::decode(std::fs::read(path)?.into()).map_err(anyhow::Error::msg);
+    read().with_context(|| format!("join block {}", path.display()))
 }
 
 /// The node cannot start for as long as the store lives.
 pub(super) fn lock(data_dir: &Path) -> anyhow::Result<(JoinStore, StoredJoins)> {
     JoinStore::open(&data_dir.join(JOINED)).map_err(|error| {
-        let is_busy = error.source.kind() == std::io::ErrorKind::ResourceBusy;
+        let is_busy = error.source.kind() == ErrorKind::ResourceBusy;
         anyhow::Error::new(error).context(if is_busy { "stop the node first" } else { "the data folder" })
     })
 }
@@ -60,3 +116,6 @@ pub(super) fn say(channel: &ChannelId, line: impl Display) {
     let line = escaped(line.to_string().into(), |out, _| out.push('?'));
     let _ = writeln!(std::io::stdout(), "{channel}: {line}");
 }
+
+/// A node that works answers sooner.
+const DIAL_TIMEOUT: Duration = Duration::from_secs(3);

@@ -1,0 +1,128 @@
+//! Which step of a disaster recovery an operator who has gathered takes next.
+//!
+//! The operators' folder proves nothing. A false one can make a step wait or refuse; each step checks for itself what it
+//! signs or stores.
+
+use std::collections::BTreeSet;
+
+/// What the operators' folder shows of one channel. Consenters are named by their ids.
+#[derive(Clone, Debug, Default)]
+pub struct Progress {
+    /// This node, unless it only follows the channel.
+    pub me: Option<u32>,
+    /// The consenters that have gathered.
+    pub gathered: BTreeSet<u32>,
+    /// Those that have not, and that this operator has not declared absent.
+    pub missing: BTreeSet<u32>,
+    /// Have enough administrators signed the update?
+    pub is_authorised: bool,
+    /// Is there a proposal that fits all that was gathered?
+    pub is_proposed: bool,
+    /// The consenters that have signed it.
+    pub signed: BTreeSet<u32>,
+    /// Are their signatures enough?
+    pub is_certified: bool,
+}
+
+/// A step of one operator.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Step {
+    /// Make the recovery block.
+    Propose,
+    /// Give up the old group, and sign that block.
+    Sign,
+    /// Store it.
+    Apply,
+}
+
+/// What others have to do first.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Awaited {
+    /// These consenters may hold blocks that nobody else has.
+    Gathering(BTreeSet<u32>),
+    /// The signatures of administrators.
+    Authorisation,
+    /// The proposal of this consenter, if any has gathered.
+    Proposal(Option<u32>),
+    /// The signatures of some of these consenters.
+    Signatures(BTreeSet<u32>),
+}
+
+impl Progress {
+    /// The step that is due for this channel alone.
+    ///
+    /// # Errors
+    /// Others have to act first.
+    pub fn due(&self) -> Result<Step, Awaited> {
+        // The others may run by now, and a node does not sign beside a quorum that runs.
+        if self.is_certified {
+            return Ok(Step::Apply);
+        }
+        if self.is_proposed {
+            return match self.me {
+                Some(me) if !self.signed.contains(&me) => Ok(Step::Sign),
+                _ => Err(Awaited::Signatures(&(&self.gathered | &self.missing) - &self.signed)),
+            };
+        }
+        if !self.missing.is_empty() {
+            return Err(Awaited::Gathering(self.missing.clone()));
+        }
+        if !self.is_authorised {
+            return Err(Awaited::Authorisation);
+        }
+        // Two proposals would split the signatures, and no lock reaches across copies of the folder.
+        match self.gathered.first().copied() {
+            Some(first) if self.me == Some(first) => Ok(Step::Propose),
+            first => Err(Awaited::Proposal(first)),
+        }
+    }
+}
+
+/// The step to take now, for those channels that it is [due](Progress::due) for. None while the operator has to wait.
+///
+/// A fence holds for all channels of a group, so none is signed before all have a proposal.
+#[must_use]
+pub fn next_step(channels: &[Progress]) -> Option<Step> {
+    let may_be_taken = |step: &Step| match step {
+        Step::Propose => true,
+        Step::Sign => channels.iter().all(|channel| channel.is_proposed || channel.is_certified),
+        Step::Apply => channels.iter().all(|channel| channel.is_certified),
+    };
+    channels.iter().filter_map(|channel| channel.due().ok()).filter(may_be_taken).min()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn gathered(me: u32) -> Progress {
+        Progress { me: Some(me), gathered: [2, 3, 4].into(), is_authorised: true, ..Progress::default() }
+    }
+
+    #[test]
+    fn one_operator_proposes_once_all_have_gathered_and_the_update_is_signed() {
+        assert_eq!([2, 3].map(|me| gathered(me).due()), [Ok(Step::Propose), Err(Awaited::Proposal(Some(2)))]);
+        assert_eq!(Progress { missing: [1].into(), ..gathered(2) }.due(), Err(Awaited::Gathering([1].into())));
+        assert_eq!(Progress { is_authorised: false, ..gathered(2) }.due(), Err(Awaited::Authorisation));
+    }
+
+    #[test]
+    fn no_channel_is_signed_before_all_are_proposed_nor_applied_before_all_are_certified() {
+        let proposed = Progress { is_proposed: true, ..gathered(3) };
+        let signed = Progress { signed: [3].into(), ..proposed.clone() };
+        let certified = Progress { is_certified: true, ..proposed.clone() };
+        assert_eq!(signed.due(), Err(Awaited::Signatures([2, 4].into())));
+        assert_eq!(next_step(&[proposed.clone(), gathered(3)]), None);
+        assert_eq!(next_step(&[proposed, certified.clone()]), Some(Step::Sign));
+        assert_eq!(next_step(&[signed, certified.clone()]), None);
+        assert_eq!(next_step(&[certified]), Some(Step::Apply));
+    }
+
+    #[test]
+    fn a_follower_only_applies() {
+        let proposed = Progress { me: None, is_proposed: true, ..gathered(2) };
+        assert_eq!(next_step(&[Progress { is_proposed: false, ..proposed.clone() }]), None);
+        assert_eq!(next_step(std::slice::from_ref(&proposed)), None);
+        assert_eq!(next_step(&[Progress { is_certified: true, ..proposed }]), Some(Step::Apply));
+    }
+}

@@ -1,0 +1,130 @@
+//! `orderer recover` without a step.
+
+use std::fs;
+use std::time::Duration;
+
+use bytes::Bytes;
+use integration::client::broadcast;
+
+use super::check::CHECK;
+use super::renew::{RENEW, sign_and_wrap};
+use super::{Running, all_succeed};
+use crate::channels::renewal::{renew, renew_tls_key};
+use crate::fabric::release::Fabric;
+use crate::fabric::stage::Stage;
+use crate::faults::operators::joining;
+use crate::orderers::{CHANNEL, Orderers};
+
+const RECOVER: (&str, &str) = ("disaster-recovery.md", "recover");
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_command_at_each_node_brings_two_channels_back_though_all_are_killed_on_the_way() {
+    let (mut orderers, mut sent) = after_a_disaster().await;
+    let options = joining(orderers.file("genesis.block")) + &joining(orderers.file("second.block")) + "--yes";
+    for turn in 1..=4 {
+        let interrupted: Vec<_> = (1..=3).map(|id| Running::start(&orderers, RECOVER, id, &options)).collect();
+        tokio::time::sleep(Duration::from_millis(70 * turn)).await;
+        drop(interrupted);
+    }
+    let mut all: Vec<_> = (1..=3).map(|id| Running::start(&orderers, RECOVER, id, &options)).collect();
+    all[0].says("for consenter 4 to run this command").await;
+    all.push(Running::start(&orderers, RECOVER, 4, &options));
+    let printed = all_succeed(&mut orderers, all).await;
+    assert!(
+        printed[0].contains("proposed recovery block") && !printed[1..].concat().contains("proposed recovery block")
+    );
+    sent.extend(orderers.order(1, 5).await);
+    orderers.check_chain(&sent).await;
+    let printed = Running::start(&orderers, RECOVER, 3, &options).succeeds(&mut orderers).await;
+    assert!(printed.contains("the channels order again"), "{printed}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_folder_is_passed_round_and_nothing_is_signed_unasked_or_with_a_foreign_update() {
+    let (mut orderers, mut sent) = after_a_disaster().await;
+    let options = joining(orderers.file("genesis.block")) + &format!("--channel {CHANNEL} --wait 0 ");
+    let turn = |orderers: &Orderers, id, more: &str| Running::start(orderers, RECOVER, id, &(options.clone() + more));
+    // The first operator drafts an update that also removes a consenter.
+    let folder = orderers.file("recovery");
+    orderers.command(2, &["recover", "gather", "--folder", &folder, "--channel", CHANNEL, "--without", "4"]).unwrap();
+    turn(&orderers, 3, "").fails(&mut orderers, "for consenters 1 and 4 to run").await;
+    turn(&orderers, 1, "--absent 4").fails(&mut orderers, "it changes more than the incarnation").await;
+    fs::remove_file(format!("{folder}/{CHANNEL}/update.pb")).unwrap();
+    turn(&orderers, 3, "--absent 4").fails(&mut orderers, "for the proposal of consenter 1").await;
+    turn(&orderers, 1, "--absent 4").fails(&mut orderers, "nobody has read a peer").await;
+    assert!(!orderers.data(1).join("joined/FENCED").exists());
+    turn(&orderers, 1, "--yes").fails(&mut orderers, "Signed: consenter 1. Not yet: consenters 2, 3 and 4").await;
+    turn(&orderers, 2, "--yes").fails(&mut orderers, "Not yet: consenters 3 and 4").await;
+
+    let options = joining(orderers.file("genesis.block")) + &format!("--channel {CHANNEL} --yes");
+    let three = (1..=3).map(|id| Running::start(&orderers, RECOVER, id, &options)).collect();
+    all_succeed(&mut orderers, three).await;
+    sent.extend(orderers.order(1, 5).await);
+    // The fourth comes when the others order.
+    Running::start(&orderers, RECOVER, 4, &options).succeeds(&mut orderers).await;
+    orderers.check_chain(&sent).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_real_peer_follows_a_check_a_renewal_and_a_recovery() {
+    let Some(fabric) = Fabric::v3(WITH_A_PEER) else { return };
+    with_a_peer(&fabric).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_peer_of_v2_5_follows_a_check_a_renewal_and_a_recovery() {
+    let Some(fabric) = Fabric::v2_5(WITH_A_PEER) else { return };
+    with_a_peer(&fabric).await;
+}
+
+async fn with_a_peer(fabric: &Fabric) {
+    let mut stage = Stage::set(fabric).await;
+    stage.orderers.reach_level(5).await;
+    let ((msp, msp_id), address) = (stage.orderers.keys.user(), stage.peer.address().to_owned());
+    let peer = format!("--peer {address} --reader-msp-dir {} --reader-msp-id {msp_id} ", msp.display());
+    if fabric.release == crate::fabric::release::Release::V3 {
+        renew_tls_key(&stage.orderers.keys, 1);
+    }
+    renew(&stage.orderers.keys, 1);
+    Running::start(&stage.orderers, RENEW, 1, "").succeeds(&mut stage.orderers).await;
+    broadcast(&stage.orderers.endpoint(1), [sign_and_wrap(&stage.orderers)]).await.unwrap();
+    stage.order(1, 20).await;
+    stage.check().await;
+    let printed = Running::start(&stage.orderers, CHECK, 1, &peer).succeeds(&mut stage.orderers).await;
+    assert!(printed.contains(&format!("{address} has delivered them")), "{printed}");
+
+    stage.orderers.kill(2);
+    stage.order(1, 20).await;
+    let height = stage.check_at(&[1, 3, 4]).await;
+    for id in [1, 3, 4] {
+        stage.orderers.kill(id);
+        stage.orderers.wipe(id);
+    }
+    let options = joining(stage.orderers.file("genesis.block")) + "--yes ";
+    let with_sources = |id| options.clone() + if id == 3 { &peer } else { "" };
+    let all = (1..=4).map(|id| Running::start(&stage.orderers, RECOVER, id, &with_sources(id))).collect();
+    let printed = all_succeed(&mut stage.orderers, all).await;
+    assert!(printed[0].contains(&format!("peer {address} had height ")), "{}", printed[0]);
+    stage.order(3, 20).await;
+    assert!(stage.check().await > height + 1);
+}
+
+/// Only node 2 has its disk. Returns what the test channel has ordered.
+async fn after_a_disaster() -> (Orderers, Vec<Bytes>) {
+    let mut orderers = Orderers::prepare_with_spare_keys(5).await;
+    orderers.start_and_join(&[1, 2, 3, 4]).await;
+    let second = orderers.genesis_of("second");
+    fs::write(orderers.file("second.block"), &second).unwrap();
+    for id in 1..=4 {
+        assert_eq!(crate::admin::join(orderers.admin(id), &second).await.status, 201);
+    }
+    let sent = orderers.order(1, 10).await;
+    orderers.check_chain(&sent).await;
+    let folder = orderers.file("recovery");
+    assert!(orderers.command(2, &["recover", "--folder", &folder]).unwrap_err().contains("stop the node first"));
+    (1..=4).for_each(|id| orderers.kill(id));
+    [1, 3, 4].into_iter().for_each(|id| orderers.wipe(id));
+    (orderers, sent)
+}
+
+const WITH_A_PEER: &str = "the guided procedures beside a peer";

@@ -1,0 +1,96 @@
+//! `orderer restore`.
+
+use std::fs;
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
+use std::process::Command;
+
+use integration::skip::say_skipped;
+use nix::sys::signal::Signal;
+
+use super::Running;
+use crate::admin::join;
+use crate::orderers::{CHANNEL, Orderers};
+
+const RESTORE: (&str, &str) = ("backup-and-recovery.md", "restore");
+
+#[tokio::test(flavor = "multi_thread")]
+async fn it_ends_only_when_the_node_votes_in_all_its_channels_and_refuses_what_would_harm() {
+    let mut orderers = Orderers::prepare_with_spare_keys(5).await;
+    orderers.start_and_join(&[1, 2, 3, 4]).await;
+    let mut sent = orderers.order(1, 5).await;
+    orderers.check_chain(&sent).await;
+    Running::start(&orderers, RESTORE, 2, "").fails(&mut orderers, "holds no joined/*.block").await;
+    orderers.back_up(2).await;
+    let younger = orderers.genesis_of("younger");
+    for id in 1..=4 {
+        assert_eq!(join(orderers.admin(id), &younger).await.status, 201);
+    }
+    orderers.change(1, &["incarnation"]).await;
+    sent.extend(orderers.order(1, 5).await);
+    orderers.stop(2, Signal::SIGTERM).await;
+    Running::start(&orderers, RESTORE, 2, "").fails(&mut orderers, "just start it").await;
+
+    orderers.wipe(2);
+    orderers.start_again(2).await;
+    Running::start(&orderers, RESTORE, 2, "").fails(&mut orderers, "stop it first").await;
+    orderers.kill(2);
+    orderers.stop(3, Signal::SIGTERM).await;
+    Running::start(&orderers, RESTORE, 2, "").fails(&mut orderers, "none from consenter 3").await;
+    assert!(!orderers.data(2).join("ledger").join(CHANNEL).exists());
+    orderers.start_again(3).await;
+
+    // As a copy leaves it that was killed.
+    fs::create_dir_all(orderers.data(2).join("restoring")).unwrap();
+    fs::write(orderers.data(2).join("restoring/blocks-000007.seg"), "half").unwrap();
+    for _ in 0..2 {
+        orderers.command(2, &["restore", "--from", orderers.backup(2).to_str().unwrap()]).unwrap();
+    }
+    orderers.start_again(2).await;
+    let waiting = Running::start(&orderers, RESTORE, 2, "");
+    waiting.says("channel younger: this node is one of its consenters, but has not joined it").await;
+    assert_eq!(join(orderers.admin(2), &younger).await.status, 201);
+    waiting.succeeds(&mut orderers).await;
+    orderers.kill(4);
+    sent.extend(orderers.order(2, 5).await);
+    orderers.check_chain_at(&[1, 2, 3], &sent).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn groups_and_journals_from_a_snapshot_are_set_aside_and_the_ledger_stays() {
+    let mut orderers = Orderers::prepare_with_spare_keys(5).await;
+    // Only the node knows where its socket is, as under systemd.
+    orderers.set(2..=2, "ORDERER_BFT_SOCKETS_STATUS", &orderers.file("elsewhere.sock"));
+    orderers.start_and_join(&[1, 2, 3, 4]).await;
+    orderers.set(2..=2, "ORDERER_BFT_SOCKETS_STATUS", "");
+    let mut sent = orderers.order(1, 5).await;
+    orderers.check_chain(&sent).await;
+    orderers.command(2, &["status"]).unwrap();
+    orderers.back_up(2).await;
+    Running::start(&orderers, RESTORE, 2, "--set-aside").fails(&mut orderers, "the node runs").await;
+    orderers.kill(2);
+    let printed = Running::start(&orderers, RESTORE, 2, "--set-aside").succeeds(&mut orderers).await;
+    assert!(printed.matches("never move it back").count() == 2 && !printed.contains("copying"), "{printed}");
+    orderers.kill(1);
+    sent.extend(orderers.order(2, 5).await);
+    orderers.check_chain_at(&[2, 3, 4], &sent).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn root_leaves_files_that_belong_to_the_owner_of_the_data_folder() {
+    if !nix::unistd::geteuid().is_root() {
+        return say_skipped("a restore as root: this test is not run by root");
+    }
+    let mut orderers = Orderers::prepare_with_spare_keys(5).await;
+    orderers.start_and_join(&[1, 2, 3, 4]).await;
+    orderers.check_chain(&orderers.order(1, 5).await).await;
+    orderers.back_up(2).await;
+    orderers.kill(2);
+    orderers.wipe(2);
+    fs::create_dir_all(orderers.data(2)).unwrap();
+    assert!(Command::new("chown").args(["-R", "7051:7051", &orderers.file("")]).status().unwrap().success());
+    fs::set_permissions(orderers.file(""), fs::Permissions::from_mode(0o755)).unwrap();
+    orderers.command(2, &["restore", "--from", orderers.backup(2).to_str().unwrap()]).unwrap();
+    for file in [format!("joined/{CHANNEL}.block"), format!("ledger/{CHANNEL}"), "joined/lock".to_owned()] {
+        assert_eq!(fs::metadata(orderers.data(2).join(file)).unwrap().uid(), 7051);
+    }
+}

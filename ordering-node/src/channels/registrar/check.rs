@@ -1,0 +1,158 @@
+//! `orderer check`: shows from end to end that a channel orders (docs/channels.md#check-a-channel).
+//!
+//! It does what applications and peers do, with the keys of the node beside which it runs.
+
+use std::collections::{BTreeMap, HashSet};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, bail, ensure};
+use bytes::Bytes;
+use fabric_channel::{BlockVerifier, ChannelConfig};
+use fabric_proto::ChannelId;
+use fabric_proto::common::BlockHeader;
+use futures::future::join_all;
+use ordering_frontend::extras::Extras;
+use ordering_frontend::process::status::fetch;
+use serde::Deserialize as _;
+use tokio::time::timeout;
+
+use super::sources::Source;
+use super::stopped::peers::PeerArgs;
+use super::stopped::{LoadedKeys, say};
+use crate::client::Seek;
+use crate::config::Resolved;
+use crate::operations::settings::config_in_force;
+use crate::operations::socket::{ShortPath, status_socket};
+use crate::operations::waiting::Wait;
+
+/// The arguments of the command.
+#[derive(Clone, Debug, clap::Args)]
+pub struct CheckArgs {
+    /// The channel's name. This node must be one of its consenters.
+    #[arg(long, short)]
+    channel: ChannelId,
+    /// How long each step may take, beside the channel's batch timeout.
+    #[arg(long, value_name = "SECONDS", default_value_t = 30)]
+    wait: u32,
+    #[command(flatten)]
+    peers: PeerArgs,
+}
+
+/// Prints a line for each endpoint and peer.
+///
+/// # Errors
+/// One of them fails, or the node does not serve the channel or warns of it.
+pub fn check(config: &Resolved, extras: &Extras, arguments: &CheckArgs) -> anyhow::Result<()> {
+    extras.choose_arithmetic();
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    LoadedKeys::with(config, |keys| runtime.block_on(arguments.run(config, keys)))
+}
+
+impl CheckArgs {
+    async fn run(&self, node: &Resolved, keys: &LoadedKeys) -> anyhow::Result<()> {
+        let (id, limit, socket) = (&self.channel, Duration::from_secs(self.wait.into()), status_socket(node));
+        let (reader, short) = (self.peers.reader(keys)?, ShortPath::to(&socket));
+        Wait::of(Some(limit)).until_ready(&socket, &[id]).await?;
+        let config = config_in_force(short.path(), id.as_str()).await?;
+        let channels = fetch(short.path()).await?.channels;
+        let first = channels.iter().find(|it| it.id == id.as_str()).context("it was removed")?.certified_height;
+        let endpoints: BTreeMap<_, _> =
+            keys.puller().sources(&config).into_iter().rev().map(|it| (it.name().to_owned(), it)).collect();
+        ensure!(!endpoints.is_empty(), "the channel names no orderer endpoint: add one (`channel update endpoints`)");
+        say(id, "this node serves it. Each endpoint gets one envelope, which peers will commit as invalid");
+
+        let mut probe = Probe { config: &config, first, limit, sent: HashSet::new(), began: Instant::now() };
+        let mut failed = probe.send(endpoints.values()).await;
+        ensure!(!probe.sent.is_empty(), "no endpoint takes envelopes");
+        let peers = self.peers.peer.iter().map(|address| reader.source(address, &config, |_| true).of_peer());
+        let sources: Vec<_> = endpoints.into_values().chain(peers).collect();
+        failed += probe.receive(&sources).await;
+
+        let warnings = fetch(short.path()).await?.sections.remove("warnings").unwrap_or_default();
+        let prefix = format!("channel {id}: ");
+        for warning in
+            Vec::<String>::deserialize(warnings).unwrap_or_default().iter().filter_map(|it| it.strip_prefix(&prefix))
+        {
+            failed += 1;
+            say(id, format!("FAILED: {warning}"));
+        }
+        ensure!(failed == 0, "{failed} of the checks failed");
+        say(id, "the channel orders, and all have the same blocks");
+        Ok(())
+    }
+}
+
+/// Envelopes on their way through a channel.
+struct Probe<'a> {
+    config: &'a ChannelConfig,
+    /// The first block that may hold one.
+    first: u64,
+    limit: Duration,
+    sent: HashSet<Bytes>,
+    began: Instant,
+}
+
+impl Probe<'_> {
+    /// Returns how many endpoints have failed.
+    async fn send<'a>(&mut self, endpoints: impl Iterator<Item = &'a Source>) -> usize {
+        let limit = self.limit;
+        let send = async |endpoint: &'a Source| {
+            let answer = timeout(limit, endpoint.broadcast(b"orderer check")).await;
+            (endpoint.name(), answer.unwrap_or_else(|_| bail!("no answer within {} s", limit.as_secs())))
+        };
+        let mut failed = 0;
+        for (name, answer) in join_all(endpoints.map(send)).await {
+            match answer {
+                Ok(envelope) => drop(self.sent.insert(envelope)),
+                Err(error) => {
+                    failed += 1;
+                    say(self.config.channel_id(), format!("FAILED: {name} takes no envelope: {error:#}"));
+                }
+            }
+        }
+        failed
+    }
+
+    /// Returns how many sources have failed.
+    async fn receive(&self, sources: &[Source]) -> usize {
+        let limit = self.limit + self.config.batch_timeout();
+        let read = async |source: &Source| {
+            let last = timeout(limit, self.read(source, limit)).await;
+            let last = last.unwrap_or_else(|_| bail!("not all envelopes were in a block after {} s", limit.as_secs()));
+            last.map(|last| (last, self.began.elapsed()))
+        };
+        let (mut known, mut failed) = (None, 0);
+        for (source, outcome) in sources.iter().zip(join_all(sources.iter().map(read)).await) {
+            let name = source.name();
+            let line = outcome.and_then(|(last, took)| {
+                let (number, hash) = (last.number, hex::encode(last.hash()));
+                let (other, theirs) = known.get_or_insert((name, last.clone()));
+                ensure!(*theirs == last, "its block {number} ({hash}) is not the one of {other}");
+                Ok(format!("{name} has delivered them up to block {number}, validly signed, after {took:.1?}"))
+            });
+            failed += usize::from(line.is_err());
+            say(
+                self.config.channel_id(),
+                line.unwrap_or_else(|error| format!("FAILED: reading from {name}: {error:#}")),
+            );
+        }
+        failed
+    }
+
+    /// Verifies blocks until they hold all envelopes. The header of the last one covers the others.
+    async fn read(&self, source: &Source, limit: Duration) -> anyhow::Result<BlockHeader> {
+        let (verifier, mut missing) = (BlockVerifier::new(self.config), self.sent.clone());
+        let (mut blocks, mut number, mut previous) =
+            (source.open(Seek::from(self.first), limit).await?, self.first, None);
+        loop {
+            let block = blocks.next().await?.context("the stream has ended")?;
+            verifier.verify_block(&block, number, previous.as_ref().map(<[u8; 32]>::as_slice))?;
+            missing.retain(|envelope| !block.entries().contains(envelope));
+            let header = block.header.unwrap_or_default();
+            if missing.is_empty() {
+                return Ok(header);
+            }
+            (number, previous) = (number + 1, Some(header.hash()));
+        }
+    }
+}

@@ -1,0 +1,263 @@
+//! A recovery in one command: each step is taken when [`next_step`] says that it is due.
+//!
+//! The folder is locked only during a look or a step, so the operators can share it, or pass it on.
+
+use std::collections::BTreeSet;
+use std::io::IsTerminal as _;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, bail, ensure};
+use block_store::group::OrderingGroup;
+use channel_life::recovery::{self, Awaited, Progress, next_step};
+use fabric_channel::name_consenters;
+use fabric_channel::recovery::Proposal;
+use fabric_proto::ChannelId;
+use ordering_frontend::identity::local_msp::LocalMsp;
+use ordering_frontend::identity::signing::SigningIdentity;
+use ordering_frontend::process::status::fetch;
+
+use super::chain::{Chain, tip_of};
+use super::consent::certify_all;
+use super::copying::{Fork, NoChain};
+use super::exchange::Exchange;
+use super::peer_heights::say_peers;
+use super::proposing::{standing_proposal, with_tails};
+use super::{Done, Request, Step, StoppedNode, is_busy};
+use crate::channels::registrar::join_block::group_of;
+use crate::config::Resolved;
+use crate::operations::socket::ShortPath;
+use crate::operations::waiting::{StartArgs, tell};
+
+/// The flags that only a recovery without a step has.
+#[derive(Clone, Debug, clap::Args)]
+#[command(next_help_heading = "Without a step")]
+pub(crate) struct GuideArgs {
+    /// The MSP folder of an administrator who signs the update, if that changes nothing else.
+    #[arg(long, value_name = "DIR")]
+    admin_msp_dir: Option<PathBuf>,
+    /// Its MSP ID. Default: that of this node.
+    #[arg(long, value_name = "ID", requires = "admin_msp_dir")]
+    admin_msp_id: Option<String>,
+    /// Do not wait for the consenter with this id. Blocks that only it has are lost.
+    #[arg(long, value_name = "ID")]
+    absent: Vec<u32>,
+    /// Give up the old group without asking.
+    #[arg(long)]
+    yes: bool,
+    #[command(flatten)]
+    pub(crate) then: StartArgs,
+}
+
+/// What one look at the folder has led to.
+enum Turn {
+    Took(Step),
+    /// With a line for each channel.
+    Waits(String),
+    /// The operator has to confirm these recovery blocks, by their hashes.
+    Asks(BTreeSet<[u8; 32]>),
+}
+
+/// One channel at one look.
+struct Seen {
+    progress: Progress,
+    proposal: Option<Proposal>,
+    /// Why the update does not count yet.
+    refusal: String,
+}
+
+impl GuideArgs {
+    pub(crate) fn is_given(&self) -> bool {
+        self.admin_msp_dir.is_some() || !self.absent.is_empty() || self.yes || self.then.is_given()
+    }
+
+    pub(crate) fn administrator(&self, config: &Resolved) -> anyhow::Result<Option<SigningIdentity>> {
+        let Some(dir) = &self.admin_msp_dir else { return Ok(None) };
+        let msp = LocalMsp::load(dir, self.admin_msp_id.as_ref().unwrap_or(&config.msp.id));
+        Ok(Some(msp.context("--admin-msp-dir")?.identity().clone()))
+    }
+}
+
+impl StoppedNode {
+    /// Ends when this node has stored the recovery blocks, and returns their channels.
+    pub(crate) async fn guide(
+        &mut self,
+        admin: Option<&SigningIdentity>,
+        done: &mut dyn FnMut(Done),
+    ) -> anyhow::Result<Vec<ChannelId>> {
+        tell(PLAN);
+        let (mut has_gathered, mut confirmed, mut wait) = (false, BTreeSet::new(), self.request.guide.then.wait());
+        loop {
+            let stamp = Exchange::stamp(&self.request.folder);
+            let turn = match has_gathered {
+                false => self.take_step(Step::Gather, done).await.map(|()| Turn::Took(Step::Gather)),
+                true => self.turn(admin, &confirmed, done).await,
+            };
+            let awaited = match turn {
+                Ok(Turn::Took(Step::Apply)) => return Ok(self.channels(Step::Apply)?.into_iter().collect()),
+                Ok(Turn::Took(_)) => {
+                    (has_gathered, wait) = (true, self.request.guide.then.wait());
+                    continue;
+                }
+                Ok(Turn::Asks(hashes)) => {
+                    self.ask()?;
+                    confirmed = hashes;
+                    continue;
+                }
+                Ok(Turn::Waits(awaited)) => awaited,
+                // Its holder is at a step, which ends by itself.
+                Err(error) if is_busy(&error) => {
+                    tokio::time::sleep(RETRY_AFTER).await;
+                    continue;
+                }
+                Err(error) if error.is::<NoChain>() => format!("{error:#}: another operator has to gather first"),
+                Err(error) => return Err(error),
+            };
+            wait.pause(&awaited).await?;
+            while Exchange::stamp(&self.request.folder) == stamp {
+                wait.pause(&awaited).await?;
+            }
+        }
+    }
+
+    async fn turn(
+        &mut self,
+        admin: Option<&SigningIdentity>,
+        confirmed: &BTreeSet<[u8; 32]>,
+        done: &mut dyn FnMut(Done),
+    ) -> anyhow::Result<Turn> {
+        let (chains, mut seen) = (self.open_chains(Step::Propose)?, Vec::new());
+        for chain in &chains {
+            seen.push(self.look(chain, admin).await.with_context(|| format!("channel {}", chain.id()))?);
+        }
+        let progress: Vec<_> = seen.iter().map(|it| it.progress.clone()).collect();
+        let Some(next) = next_step(&progress) else {
+            return Ok(Turn::Waits(chains.iter().zip(&seen).filter_map(|(chain, seen)| seen.awaited(chain)).collect()));
+        };
+        let step = match next {
+            recovery::Step::Propose => Step::Propose,
+            recovery::Step::Sign => Step::Sign,
+            recovery::Step::Apply => Step::Apply,
+        };
+        let (due, seen): (Vec<_>, Vec<_>) =
+            chains.into_iter().zip(seen).filter(|(_, it)| it.progress.due() == Ok(next)).unzip();
+        // Any operator can write a file of signatures, so only the node's own notes show that it has agreed.
+        let signed: BTreeSet<_> = self.store.signed()?.into_values().collect();
+        let proposals =
+            due.iter().zip(&seen).filter_map(|(chain, seen)| Some((chain, tip_of(seen.proposal.as_ref()?.end()))));
+        let new: Vec<_> = proposals.filter(|(_, tip)| !signed.contains(&tip.header_hash)).collect();
+        if new.iter().any(|(_, tip)| !confirmed.contains(&tip.header_hash)) {
+            for (chain, tip) in &new {
+                chain.say(format!("the recovery block is number {} ({})", tip.number, hex::encode(tip.header_hash)));
+                say_peers(chain, tip.number)?;
+            }
+            return Ok(Turn::Asks(
+                new.iter().map(|(_, tip)| tip.header_hash).chain(confirmed.iter().copied()).collect(),
+            ));
+        }
+        self.take(step, &due, done).await.map(|()| Turn::Took(step))
+    }
+
+    /// Takes the folder's blocks, and lets the administrator sign.
+    async fn look(&self, chain: &Chain, admin: Option<&SigningIdentity>) -> anyhow::Result<Seen> {
+        self.read_folder(chain).await?;
+        let mut seen = Seen { progress: Progress::default(), proposal: None, refusal: String::new() };
+        if chain.recovered()?.is_some() {
+            seen.progress.is_certified = true;
+            return Ok(seen);
+        }
+        let (end, _) = with_tails(chain)?;
+        let Seen { progress, proposal, refusal } = &mut seen;
+        progress.me = self.own_id(&group_of(&end.config).map_err(anyhow::Error::msg)?);
+        let Request { without, guide, .. } = &self.request;
+        for consenter in end.config.consenters() {
+            if chain.exchange.attendance(consenter.pinned_key())?.is_some() {
+                progress.gathered.insert(consenter.id);
+            } else if !guide.absent.contains(&consenter.id) && !without.contains(&consenter.id) {
+                progress.missing.insert(consenter.id);
+            }
+        }
+        *proposal = standing_proposal(chain, &end)?;
+        if let Some(proposal) = proposal {
+            // The tail may hold a change of consenters, and then those before it sign too.
+            let groups = chain.groups(proposal)?;
+            progress.me = groups.iter().rev().skip(1).find_map(|group| self.own_id(group));
+            (progress.is_proposed, progress.signed) = (true, chain.exchange.signers(proposal)?);
+            progress.is_certified = match certify_all(chain, proposal) {
+                Err(error) if error.is::<Fork>() => return Err(error),
+                certified => certified.is_ok(),
+            };
+            return Ok(seen);
+        }
+        if let Some(Err(error)) = admin.map(|admin| self.authorise(chain, &end.config, admin)) {
+            *refusal = format!("this administrator does not sign it: {error:#}; ");
+        }
+        let update = chain.exchange.update()?.context("the folder holds no update: run this command again")?;
+        match self.wrap(&end, &update) {
+            Ok(_) => progress.is_authorised = true,
+            Err(error) => refusal.push_str(&format!("{error:#}")),
+        }
+        Ok(seen)
+    }
+
+    fn own_id(&self, group: &OrderingGroup) -> Option<u32> {
+        Some(group.consenter(self.keys.membership(group)?.me)?.id)
+    }
+
+    fn ask(&self) -> anyhow::Result<()> {
+        if self.request.guide.yes {
+            return Ok(());
+        }
+        tell("Compare the hashes with the other operators. This node will never take part in its old group again.");
+        ensure!(std::io::stdin().is_terminal(), "nothing is given up yet: run this on a terminal, or add --yes");
+        tell("Type yes to go on:");
+        let mut answer = String::new();
+        std::io::stdin().read_line(&mut answer)?;
+        ensure!(answer.trim().eq_ignore_ascii_case("yes"), "nothing is given up: run this command again to go on");
+        Ok(())
+    }
+}
+
+impl Seen {
+    fn awaited(&self, chain: &Chain) -> Option<String> {
+        let named = |ids: &BTreeSet<u32>| name_consenters(&Vec::from_iter(ids.iter().copied()));
+        let proposer = || name_consenters(&Vec::from_iter(self.progress.gathered.first().copied()));
+        let what = match self.progress.due().err()? {
+            Awaited::Gathering(ids) => format!(
+                "{} to run this command. To go on without one, the operator of {} adds --absent ID",
+                named(&ids),
+                proposer()
+            ),
+            Awaited::Authorisation => {
+                format!("administrators to sign {}: {}", chain.exchange.update_path().display(), self.refusal)
+            }
+            Awaited::Proposal(_) => format!("the proposal of {}, whose operator must run this command", proposer()),
+            Awaited::Signatures(ids) => {
+                format!("more signatures. Signed: {}. Not yet: {}", named(&self.progress.signed), named(&ids))
+            }
+        };
+        Some(format!("{}: for {what}\n", chain.id()))
+    }
+}
+
+/// The channels of a recovery that the running node at this socket has stored.
+pub(crate) async fn recovered_channels(request: &Request, socket: &Path) -> anyhow::Result<Vec<ChannelId>> {
+    let mut channels = request.channel.clone();
+    if channels.is_empty() {
+        channels.extend(Exchange::channels(&request.folder)?);
+    }
+    let mut report =
+        fetch(ShortPath::to(socket).path()).await.context("the node runs or starts: stop it first, or wait")?;
+    let joined = report.sections.remove("participation").unwrap_or_default();
+    let height = |id: &ChannelId| joined.as_array()?.iter().find(|it| it["name"] == id.as_str())?["height"].as_u64();
+    let has_block = |id| Exchange::proposed(&request.folder, id).is_some_and(|number| height(id) > Some(number));
+    if channels.is_empty() || !channels.iter().all(has_block) {
+        bail!("the node runs, and has not stored the recovery blocks: stop the node first");
+    }
+    Ok(channels)
+}
+
+const PLAN: &str = "This command gathers the blocks of this node, and waits until the other operators have done so and the \
+                    administrators have signed.\nThen it gives up the old group, signs the recovery blocks and stores them. You may \
+                    interrupt it, and run it again.";
+
+const RETRY_AFTER: std::time::Duration = std::time::Duration::from_millis(100);

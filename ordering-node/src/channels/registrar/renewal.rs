@@ -1,0 +1,270 @@
+//! Takes renewed certificates and TLS keys from their files while the process runs
+//! (docs/consenters.md#renew-a-certificate).
+//!
+//! Nobody chooses the moment, so what could cut this process off from a channel is held back, with a warning.
+
+mod vetting;
+
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::{Duration, SystemTime};
+
+use anyhow::Context as _;
+use fabric_channel::Certificate;
+use ordering_frontend::identity::local_msp::LocalMsp;
+use ordering_frontend::identity::signing::SigningKey;
+use replica_host::tls::identity::TlsIdentity;
+use serde::{Deserialize, Serialize};
+
+use super::join_block::group_of;
+use super::{Inner, Registrar};
+use crate::operations::WatchedCertificate;
+
+/// What a certificate is for.
+#[derive(Clone, Debug)]
+pub(crate) enum Credential {
+    /// Signs blocks and requests.
+    Enrolment(LocalMsp),
+    /// Is shown in handshakes.
+    Tls(Audience, TlsIdentity),
+}
+
+/// Who sees a TLS certificate.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Audience {
+    /// Callers of the HTTP listener of this name.
+    Http(&'static str),
+    /// Applications and peers, on a listener of their own.
+    Clients,
+    /// Those, and other nodes on the same listener.
+    Everybody,
+    /// Nodes that connect to this one. Its key stands for this node on channels of type etcdraft.
+    Members,
+    /// Nodes that this one connects to.
+    Dialled,
+}
+
+/// The certificates of a process that may be renewed.
+#[derive(Debug, Default)]
+pub(super) struct Renewals {
+    /// Locked while files are read.
+    watched: Mutex<Vec<Watched>>,
+    found: Mutex<Found>,
+}
+
+/// What the last look has found.
+#[derive(Clone, Debug, Default)]
+struct Found {
+    in_use: Vec<WatchedCertificate>,
+    held_back: Vec<String>,
+}
+
+#[derive(Debug)]
+struct Watched {
+    credential: Credential,
+    /// Of its files when they were last read.
+    stamps: Vec<Option<Stamp>>,
+    /// What they held, unless it is in use.
+    waiting: Option<Result<Renewed, String>>,
+}
+
+/// Inode, length and time of the last change.
+type Stamp = (u64, u64, i64, i64);
+
+#[derive(Debug)]
+struct Renewed {
+    certificate: Certificate,
+    /// With its key as one that signs for a member, if it is that of [`Audience::Members`].
+    tls: Option<(TlsIdentity, Option<Arc<SigningKey>>)>,
+}
+
+/// What a node answers when it is told to read its certificates.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct InUse {
+    /// Why files are not in use.
+    pub(crate) held_back: Vec<String>,
+    /// The three certificates that a channel names for a consenter, in PEM.
+    pub(crate) identity: String,
+    pub(crate) client_tls: String,
+    pub(crate) server_tls: String,
+    /// The channels that it has joined, each with its consenter id there unless it is not known to have one.
+    pub(crate) channels: Vec<(String, Option<u32>)>,
+}
+
+impl Registrar {
+    /// Renews this from its files from now on.
+    pub(crate) fn keep_current(&self, credential: Credential) {
+        lock(&self.0.renewals.watched).push(Watched { credential, stamps: Vec::new(), waiting: None });
+    }
+
+    /// These certificates as they are after their renewals.
+    pub(crate) fn renewed(&self, certificates: &[WatchedCertificate]) -> Vec<WatchedCertificate> {
+        let found = lock(&self.0.renewals.found);
+        let now = |first: &WatchedCertificate| {
+            let named = found.in_use.iter().filter(|it| it.name == first.name);
+            named.min_by_key(|it| it.not_after_unix_s).unwrap_or(first).clone()
+        };
+        certificates.iter().map(now).collect()
+    }
+
+    /// Reads all certificates at once. Blocks the thread.
+    pub(crate) fn renew_now(&self) -> anyhow::Result<InUse> {
+        let inner = &self.0;
+        lock(&inner.renewals.watched).iter_mut().for_each(|watched| watched.stamps.clear());
+        inner.renew();
+        let watched = lock(&inner.renewals.watched);
+        let pem = |audience| {
+            let found = watched.iter().find(|it| it.credential.audience() == audience);
+            anyhow::Ok(found.context("this process is no node")?.credential.certificate()?.to_pem())
+        };
+        let consenter_id = |id| {
+            let group = group_of(&inner.ordered(id)?.newest_config()).ok()?;
+            Some(group.consenter(inner.keys.membership(&group)?.me)?.id)
+        };
+        Ok(InUse {
+            held_back: inner.held_back(),
+            identity: pem(None)?,
+            client_tls: pem(Some(Audience::Dialled))?,
+            server_tls: pem(Some(Audience::Members))?,
+            channels: inner.joined().iter().map(|id| (id.to_string(), consenter_id(id))).collect(),
+        })
+    }
+}
+
+impl Inner {
+    /// Why certificates in the files are not in use.
+    pub(super) fn held_back(&self) -> Vec<String> {
+        lock(&self.renewals.found).held_back.clone()
+    }
+
+    /// Reads files.
+    fn renew(&self) {
+        let (mut all, mut found) = (lock(&self.renewals.watched), Found::default());
+        for Watched { credential, stamps, waiting } in all.iter_mut() {
+            let now: Vec<_> = credential.files().iter().map(|file| stamp(file)).collect();
+            if *stamps != now {
+                (*stamps, *waiting) = (now, credential.read().map_err(|error| format!("{error:#}")).transpose());
+            }
+            // Channels change and clocks advance, so what waits is judged each time.
+            let taken = waiting.as_ref().map(|read| self.take(credential, read.as_ref().map_err(Clone::clone)?));
+            match taken {
+                Some(Err(why)) => {
+                    let warning = format!("the new {} is not in use: {why}", credential.description());
+                    found.held_back.extend((!found.held_back.contains(&warning)).then_some(warning));
+                }
+                _ => *waiting = None,
+            }
+            let in_use = credential.name().zip(credential.certificate().ok());
+            found.in_use.extend(in_use.map(|(name, certificate)| WatchedCertificate {
+                name: name.to_owned(),
+                not_after_unix_s: certificate.not_after_unix_s(),
+            }));
+        }
+        let before = std::mem::replace(&mut *lock(&self.renewals.found), found.clone());
+        found.held_back.iter().filter(|it| !before.held_back.contains(it)).for_each(|it| tracing::warn!("{it}"));
+    }
+
+    fn take(&self, credential: &Credential, Renewed { certificate, tls }: &Renewed) -> Result<(), String> {
+        let old = credential.certificate().map_err(|error| error.to_string())?;
+        self.vet(credential, (&old, certificate), SystemTime::now())?;
+        match (credential, tls) {
+            (Credential::Enrolment(msp), _) => msp.identity().renew(certificate.clone()),
+            (Credential::Tls(_, identity), Some((next, key))) => {
+                identity.renew(next);
+                if let Some(key) = key {
+                    self.keys.tls.store(Some(Arc::clone(key)));
+                }
+                self.tls_keys.rcu(|keys| keys.renewed(key.as_deref()));
+            }
+            (Credential::Tls(..), None) => {}
+        }
+        let until = prost_types::Timestamp { seconds: certificate.not_after_unix_s(), nanos: 0 };
+        tracing::info!(%until, serial = hex::encode(certificate.serial()), "the new {} is in use", credential.description());
+        Ok(())
+    }
+}
+
+impl Credential {
+    const fn audience(&self) -> Option<Audience> {
+        match self {
+            Self::Enrolment(_) => None,
+            Self::Tls(audience, _) => Some(*audience),
+        }
+    }
+
+    /// That of its [`WatchedCertificate`].
+    const fn name(&self) -> Option<&'static str> {
+        match self.audience() {
+            None => Some("signing"),
+            Some(Audience::Http(name)) => Some(name),
+            Some(Audience::Clients | Audience::Everybody) => Some("tls"),
+            Some(Audience::Dialled) => Some("cluster"),
+            Some(Audience::Members) => None,
+        }
+    }
+
+    fn description(&self) -> String {
+        match self {
+            Self::Enrolment(_) => "enrolment certificate".to_owned(),
+            Self::Tls(..) => format!("TLS certificate {}", self.files().first().cloned().unwrap_or_default().display()),
+        }
+    }
+
+    fn files(&self) -> Vec<PathBuf> {
+        match self {
+            Self::Enrolment(msp) => msp.certificate_files(),
+            Self::Tls(_, identity) => {
+                identity.files().into_iter().flat_map(|(it, key)| [it.into(), key.into()]).collect()
+            }
+        }
+    }
+
+    /// The one in use.
+    fn certificate(&self) -> anyhow::Result<Certificate> {
+        Ok(match self {
+            Self::Enrolment(msp) => msp.identity().current().certificate().clone(),
+            Self::Tls(_, identity) => Certificate::from_der(identity.current().certificate())?,
+        })
+    }
+
+    /// None if the files hold what is in use.
+    fn read(&self) -> anyhow::Result<Option<Renewed>> {
+        match self {
+            Self::Enrolment(msp) => {
+                let certificate = msp.read_certificate()?;
+                Ok((certificate.der() != self.certificate()?.der()).then_some(Renewed { certificate, tls: None }))
+            }
+            Self::Tls(audience, identity) => {
+                let Some((file, key_file)) = identity.files() else { return Ok(None) };
+                let next = TlsIdentity::load(file, key_file)?;
+                if next.chain() == identity.current().chain() {
+                    return Ok(None);
+                }
+                let certificate = Certificate::from_der(next.certificate())?;
+                let key = (*audience == Audience::Members)
+                    .then(|| SigningKey::load_matching(key_file, certificate.spki_der()));
+                Ok(Some(Renewed { certificate, tls: Some((next, key.transpose()?.map(Arc::new))) }))
+            }
+        }
+    }
+}
+
+/// Looks at the files for as long as there is the registrar. Polling also sees the links that Kubernetes swaps.
+pub(super) async fn watch(registrar: Weak<Inner>) {
+    loop {
+        tokio::time::sleep(LOOK_INTERVAL).await;
+        let Some(inner) = registrar.upgrade() else { return };
+        drop(tokio::task::spawn_blocking(move || inner.renew()).await);
+    }
+}
+
+fn stamp(file: &Path) -> Option<Stamp> {
+    std::fs::metadata(file).ok().map(|it| (it.ino(), it.len(), it.ctime(), it.ctime_nsec()))
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+const LOOK_INTERVAL: Duration = Duration::from_secs(2);

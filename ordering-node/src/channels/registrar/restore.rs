@@ -1,0 +1,160 @@
+//! `orderer restore`: brings a node that has lost its disk back into its groups
+//! (docs/backup-and-recovery.md#restore-a-node).
+//!
+//! It takes from a backup only what may come from one, and overwrites nothing. So it may be repeated or killed at any
+//! point.
+
+mod files;
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use anyhow::{Context as _, bail, ensure};
+use bytes::Bytes;
+use channel_life::recovery::may_be_restored;
+use fabric_channel::{ChannelConfig, name_consenters};
+use fabric_proto::ChannelId;
+use ordering_frontend::release::Stamp;
+
+use self::files::{Backup, Groups};
+use super::JOINED;
+use super::join_block::JoinBlock;
+use super::migration::export::check_not_exported;
+use super::stopped::owner::AsOwner;
+use super::stopped::{LoadedKeys, check_not_running, is_busy, lock, read_join_block, running, say};
+use super::store::JoinStore;
+use crate::config::Resolved;
+use crate::operations::socket::status_socket;
+use crate::operations::waiting::{StartArgs, tell};
+
+/// The arguments of the command.
+#[derive(Clone, Debug, clap::Args)]
+pub struct RestoreArgs {
+    /// A backup with the folder `joined`, and maybe `ledger`. Nothing else is taken from it.
+    #[arg(long, value_name = "DIR")]
+    from: Option<PathBuf>,
+    /// The newest config block of a channel that the backup lacks, or that has other consenters by now.
+    #[arg(long, value_name = "FILE")]
+    join: Vec<PathBuf>,
+    /// Move the groups and journals that are here aside, because they came from a snapshot or are damaged.
+    #[arg(long)]
+    set_aside: bool,
+    #[command(flatten)]
+    then: StartArgs,
+}
+
+/// A channel that the node will have.
+struct Channel {
+    /// The first that was found.
+    join: Bytes,
+    /// The newest that was found.
+    config: ChannelConfig,
+}
+
+/// Prepares the data folder of a stopped node. Waits for one that runs until it votes.
+///
+/// # Errors
+/// The node could not return, or must not. The text names the remedy.
+pub fn restore(config: &Resolved, arguments: &RestoreArgs) -> anyhow::Result<()> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let given = arguments.join.iter().chain(&config.channels).map(|file| read_join_block(file));
+    let given: Vec<_> = given.collect::<anyhow::Result<_>>()?;
+    let owner = AsOwner::of(&config.data_dir)?;
+    let backup = arguments.from.as_deref().map(|dir| Backup::open(dir, &config.data_dir)).transpose()?;
+    let was_stopped = match lock(&config.data_dir) {
+        Err(error) if is_busy(&error) => arguments.check_restored(config, backup.as_ref(), &given).map(|()| false),
+        Ok((store, _)) => LoadedKeys::with(config, |keys| {
+            runtime.block_on(arguments.prepare((config, keys, &store), backup.as_ref(), given)).map(|()| true)
+        }),
+        Err(error) => Err(error),
+    }?;
+    drop(owner);
+    if was_stopped && !arguments.then.start()? {
+        return Ok(());
+    }
+    runtime.block_on(arguments.then.wait().until_ready(&status_socket(config), &[] as &[&str]))?;
+    tell("the node votes in all its groups, and serves its channels: you may work on the next one");
+    Ok(())
+}
+
+impl RestoreArgs {
+    /// For a node that runs.
+    fn check_restored(&self, config: &Resolved, backup: Option<&Backup>, given: &[JoinBlock]) -> anyhow::Result<()> {
+        ensure!(
+            !self.set_aside,
+            "the node runs: stop it first. To wait for a node that is restored, leave out --set-aside"
+        );
+        let mut wanted = backup.iter().flat_map(|it| &it.joins).chain(given).map(|join| join.config.channel_id());
+        match wanted.find(|id| !JoinStore::has(&config.data_dir.join(JOINED), id)) {
+            Some(id) => bail!("the node runs without channel {id}: stop it first, or join the channel with `osnadmin`"),
+            None => Ok(()),
+        }
+    }
+
+    async fn prepare(
+        &self,
+        (config, keys, store): (&Resolved, &LoadedKeys, &JoinStore),
+        backup: Option<&Backup>,
+        given: Vec<JoinBlock>,
+    ) -> anyhow::Result<()> {
+        Stamp::read(&config.data_dir)?;
+        check_not_exported(&config.data_dir)?;
+        let groups = Groups::of(config)?;
+        ensure!(
+            self.set_aside || groups.is_empty(),
+            "this node has groups or journals, such as {groups}. If they are as it left them, just start it. If they came \
+             from a backup or a snapshot, or some are lost, add --set-aside"
+        );
+        let own = Backup::of_stopped_node(&config.data_dir)?;
+        let mut channels = BTreeMap::<ChannelId, Channel>::new();
+        let stored =
+            [&own].into_iter().chain(backup).flat_map(|it| it.joins.iter().map(|join| (join, it.newest_config(join))));
+        for (join, config) in stored.chain(given.iter().map(|join| (join, join.config.clone()))) {
+            let id = config.channel_id().clone();
+            let known =
+                channels.entry(id).or_insert_with(|| Channel { join: join.encoded.clone(), config: config.clone() });
+            if known.config.sequence() < config.sequence() {
+                known.config = config;
+            }
+        }
+        ensure!(
+            !channels.is_empty(),
+            "name a backup with --from, or the newest config block of each channel with --join"
+        );
+        for (id, channel) in &channels {
+            check_others(&channel.config, config, keys).await.with_context(|| format!("channel {id}"))?;
+        }
+        groups.set_aside()?;
+        backup.map_or(Ok(()), |backup| backup.copy_to(&config.data_dir))?;
+        for (id, channel) in channels.iter().filter(|(id, _)| !JoinStore::has(&config.data_dir.join(JOINED), id)) {
+            store.keep(id, &channel.join)?;
+        }
+        tell(format!("{} is ready. The node fetches the rest from the others", config.data_dir.display()));
+        Ok(())
+    }
+}
+
+/// Refuses unless the node's group can take it back.
+async fn check_others(channel: &ChannelConfig, config: &Resolved, keys: &LoadedKeys) -> anyhow::Result<()> {
+    let group = block_store::group::ordering_group_after(channel, 0, &config.group_settings)?;
+    let Some(me) = keys.keys.membership(&group).map(|it| it.me) else {
+        say(channel.channel_id(), "it does not name the keys of this node, which will follow it");
+        return Ok(());
+    };
+    let there = running(&group, config, &keys.client_tls).await;
+    check_not_running(&group, Some(me), there)?;
+    let others = |runs: bool| {
+        let members = group.view().replicas().filter(|member| *member != me && there.contains(*member) == runs);
+        name_consenters(&members.filter_map(|member| Some(group.consenter(member)?.id)).collect::<Vec<_>>())
+    };
+    ensure!(
+        may_be_restored(group.view(), there, me),
+        "the other consenters that run are no quorum: an answer comes from {}, and none from {}. Start those that have \
+         their disks. If too many are lost, start no empty node (docs/disaster-recovery.md). If the channel has other \
+         consenters by now, give its newest config block with --join",
+        others(true),
+        others(false)
+    );
+    say(channel.channel_id(), format!("this node will return beside {}", others(true)));
+    Ok(())
+}

@@ -1,0 +1,170 @@
+//! The files of a restore: what is taken from a backup, and what must not be run again.
+
+use std::fmt;
+use std::fs::{self, File};
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use anyhow::{Context as _, ensure};
+use block_store::consenter_history::{config_of, last_config};
+use block_store::ledger::{Ledger, LedgerOptions};
+use fabric_channel::ChannelConfig;
+use replica_host::disk::OverlayDisk;
+
+use crate::channels::registrar::JOINED;
+use crate::channels::registrar::join_block::JoinBlock;
+use crate::channels::registrar::migration::{bytes_in, check_room, sync_dir};
+use crate::channels::registrar::stopped::{read_join_block, say};
+use crate::config::Resolved;
+use crate::operations::waiting::tell;
+
+/// A folder with `joined`, and maybe `ledger`.
+pub(super) struct Backup {
+    dir: PathBuf,
+    pub(super) joins: Vec<JoinBlock>,
+}
+
+/// The folders with what a node has voted for.
+pub(super) struct Groups(Vec<PathBuf>);
+
+impl Backup {
+    pub(super) fn open(dir: &Path, data_dir: &Path) -> anyhow::Result<Self> {
+        let backup = Self::of_stopped_node(dir)?;
+        ensure!(
+            !backup.joins.is_empty(),
+            "{} holds no joined/*.block: name the folder that `joined` was copied into, or give blocks with --join",
+            dir.display()
+        );
+        let is_own = fs::canonicalize(dir).ok() == fs::canonicalize(data_dir).ok();
+        let lock = File::open(dir.join(JOINED).join(LOCK)).ok().filter(|_| !is_own);
+        let is_in_use = lock.is_some_and(|lock| matches!(lock.try_lock_shared(), Err(fs::TryLockError::WouldBlock)));
+        ensure!(!is_in_use, "a node runs on {}: name a copy that was made while it was stopped", dir.display());
+        Ok(backup)
+    }
+
+    pub(super) fn of_stopped_node(dir: &Path) -> anyhow::Result<Self> {
+        let files = entries(&dir.join(JOINED))?.into_iter().filter(|file| is_join_block(file));
+        Ok(Self { dir: dir.to_owned(), joins: files.map(|file| read_join_block(&file)).collect::<Result<_, _>>()? })
+    }
+
+    /// That of the join block if the ledger has no later one. The node repairs a ledger that cannot be read.
+    pub(super) fn newest_config(&self, join: &JoinBlock) -> ChannelConfig {
+        let dir = self.dir.join(LEDGER).join(join.config.channel_id().as_str());
+        let read = || {
+            let ledger =
+                Ledger::open_mending_on(Arc::new(OverlayDisk::open(&dir).ok()?), &dir, LedgerOptions::default())
+                    .ok()?;
+            config_of(&ledger, last_config(&ledger, ledger.certified_height().checked_sub(1)?).ok()?).ok()
+        };
+        read().filter(|it| it.sequence() > join.config.sequence()).unwrap_or_else(|| join.config.clone())
+    }
+
+    /// A channel counts as joined once its block is there, so those come last.
+    pub(super) fn copy_to(&self, data_dir: &Path) -> anyhow::Result<()> {
+        let staging = data_dir.join(STAGING);
+        if staging.exists() {
+            fs::remove_dir_all(&staging).with_context(|| format!("cannot delete {}", staging.display()))?;
+        }
+        for id in self.joins.iter().map(|join| join.config.channel_id()) {
+            let (from, to) = (self.dir.join(LEDGER).join(id.as_str()), data_dir.join(LEDGER).join(id.as_str()));
+            if from.is_dir() && !to.exists() {
+                check_room(data_dir, bytes_in(&from))?;
+                say(id, format!("copying its ledger, {} MiB", bytes_in(&from).div_ceil(1 << 20)));
+                files(&from)?.iter().try_for_each(|file| copy_into(file, &staging).map(drop))?;
+                sync_dir(&staging)?;
+                move_to(&staging, &to)?;
+            }
+        }
+        let mut notes = files(&self.dir.join(JOINED))?;
+        notes.sort_by_key(|file| is_join_block(file));
+        for file in notes {
+            let to = data_dir.join(JOINED).join(file.file_name().unwrap_or_default());
+            if !to.exists() {
+                move_to(&copy_into(&file, &staging)?, &to)?;
+            }
+        }
+        drop(fs::remove_dir(&staging));
+        sync_dir(data_dir)
+    }
+}
+
+impl Groups {
+    /// Journals come first: a group without its journal counts as lost, whereas a journal alone would be run.
+    pub(super) fn of(config: &Resolved) -> anyhow::Result<Self> {
+        let is_group = |dir: &PathBuf| {
+            dir.file_name().is_some_and(|name| hex::decode(name.as_encoded_bytes()).is_ok_and(|id| id.len() == 32))
+        };
+        let places = config.journal_dir.iter().cloned().chain([config.data_dir.join("groups")]);
+        let found = places.map(|place| entries(&place)).collect::<anyhow::Result<Vec<_>>>()?;
+        Ok(Self(found.into_iter().flatten().filter(is_group).collect()))
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Each stays on its disk.
+    pub(super) fn set_aside(self) -> anyhow::Result<()> {
+        let aside = format!("set-aside-{}", SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs());
+        for group in &self.0 {
+            let place = group.parent().context("a folder without a parent")?;
+            // The node reads every folder in `groups`.
+            let folder = if place.ends_with("groups") { place.with_file_name(&aside) } else { place.join(&aside) };
+            let to = folder.join(place.file_name().unwrap_or_default()).join(group.file_name().unwrap_or_default());
+            move_to(group, &to)?;
+            sync_dir(place)?;
+            tell(format!("{} is moved to {}: never move it back", group.display(), folder.display()));
+        }
+        Ok(())
+    }
+}
+
+impl fmt::Display for Groups {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.first().map_or(Ok(()), |group| group.display().fmt(f))
+    }
+}
+
+fn is_join_block(file: &Path) -> bool {
+    file.extension().is_some_and(|it| it == "block")
+}
+
+fn entries(dir: &Path) -> anyhow::Result<Vec<PathBuf>> {
+    let all = match fs::read_dir(dir) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
+        all => all.and_then(|all| all.map(|entry| Ok(entry?.path())).collect()),
+    };
+    all.with_context(|| format!("cannot read {}", dir.display()))
+}
+
+fn files(dir: &Path) -> anyhow::Result<Vec<PathBuf>> {
+    Ok(entries(dir)?.into_iter().filter(|file| file.is_file() && !file.ends_with(LOCK)).collect())
+}
+
+/// The copy is durable, and can be written even if the backup cannot.
+fn copy_into(file: &Path, dir: &Path) -> anyhow::Result<PathBuf> {
+    let to = dir.join(file.file_name().unwrap_or_default());
+    let copy = || {
+        fs::create_dir_all(dir)?;
+        let mut copy = File::create(&to)?;
+        std::io::copy(&mut File::open(file)?, &mut copy)?;
+        copy.sync_all()
+    };
+    copy().with_context(|| format!("cannot copy {} to {}", file.display(), dir.display()))?;
+    Ok(to)
+}
+
+fn move_to(from: &Path, to: &Path) -> anyhow::Result<()> {
+    let dir = to.parent().context("a file without a folder")?;
+    let moved = fs::create_dir_all(dir).and_then(|()| fs::rename(from, to));
+    moved.with_context(|| format!("cannot move {} to {}", from.display(), to.display()))?;
+    sync_dir(dir)
+}
+
+const LEDGER: &str = "ledger";
+const LOCK: &str = "lock";
+
+/// In the data folder: what is not copied completely yet.
+const STAGING: &str = "restoring";
