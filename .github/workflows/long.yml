@@ -13,12 +13,13 @@ permissions:
 jobs:
   long:
     name: ${{ matrix.part }}
-    runs-on: ubuntu-24.04
+    # The image's C library is older than that of 24.04.
+    runs-on: ${{ contains(fromJSON('["image", "arm64"]'), matrix.part) && 'ubuntu-22.04' || 'ubuntu-24.04' }}
     timeout-minutes: 360
     strategy:
       fail-fast: false
       matrix:
-        part: [suite, ignored, serving, campaigns, upgrade, seeds, mutants, lives, fuzz, packages, semver, doc, oldest-rust, advisories]
+        part: [suite, ignored, serving, campaigns, upgrade, seeds, mutants, lives, fuzz, packages, image, arm64, semver, doc, oldest-rust, advisories]
     env:
       PART: ${{ matrix.part }}
     steps:
@@ -45,6 +46,16 @@ jobs:
           }
           download 3.1.5 ""
           download 2.5.16 _25
+
+      - name: Install the tools for images and for arm64
+        if: contains(fromJSON('["image", "arm64"]'), matrix.part)
+        run: |
+          sudo apt-get update
+          sudo apt-get install --yes --no-install-recommends mmdebstrap umoci debian-archive-keyring \
+            qemu-user gcc-aarch64-linux-gnu libc6-dev-arm64-cross
+          rustup target add aarch64-unknown-linux-gnu
+          # Only root can become the image's user.
+          echo "CARGO_TARGET_X86_64_UNKNOWN_LINUX_GNU_RUNNER=sudo --preserve-env env PATH=$PATH" >>"$GITHUB_ENV"
 
       - name: Install the oldest Rust
         if: matrix.part == 'oldest-rust'

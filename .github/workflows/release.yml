@@ -29,22 +29,43 @@ jobs:
     needs: version
     uses: ./.github/workflows/long.yml
 
-  draft:
+  packages:
     needs: [gate, long]
-    # The programs need a C library at least as new as that of this machine.
-    runs-on: ubuntu-22.04
+    strategy:
+      matrix:
+        # The programs need a C library at least as new as that of this machine.
+        machine: [ubuntu-22.04, ubuntu-22.04-arm]
+    runs-on: ${{ matrix.machine }}
     timeout-minutes: 90
-    permissions:
-      contents: write
     steps:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
+      - run: sudo apt-get update && sudo apt-get install --yes --no-install-recommends mmdebstrap umoci debian-archive-keyring
       - run: cargo run --locked -p packaging
+      - uses: actions/upload-artifact@v4
+        with:
+          name: packages-${{ matrix.machine }}
+          if-no-files-found: error
+          path: |
+            target/package/*.tar.gz
+            target/package/*.deb
+            target/package/*.oci.tar
+
+  draft:
+    needs: packages
+    runs-on: ubuntu-24.04
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/download-artifact@v4
+        with:
+          pattern: packages-*
+          merge-multiple: true
       - name: Draft the release
-        working-directory: target/package
         env:
           GH_TOKEN: ${{ github.token }}
+          GH_REPO: ${{ github.repository }}
         run: |
-          sha256sum -- *.tar.gz *.deb >SHA256SUMS
-          gh release create "$GITHUB_REF_NAME" --draft --verify-tag --notes "See CHANGELOG.md." -- *.tar.gz *.deb SHA256SUMS
+          sha256sum -- *.tar.gz *.deb *.oci.tar >SHA256SUMS
+          gh release create "$GITHUB_REF_NAME" --draft --verify-tag --notes "See CHANGELOG.md." -- *.tar.gz *.deb *.oci.tar SHA256SUMS

@@ -1,6 +1,9 @@
 //! Packages of programs that are built already. The system's `tar` and `dpkg-deb` write them.
 #![forbid(unsafe_code)]
 
+mod architecture;
+mod image;
+
 use std::ffi::OsString;
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -8,6 +11,9 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use anyhow::{Context as _, ensure};
+
+use self::architecture::Architecture;
+pub use self::image::{has_image_tools, image};
 
 /// What every package installs.
 pub const PROGRAMS: [&str; 4] = ["orderer", "orderer-node", "frontend-shim", "channel"];
@@ -17,7 +23,8 @@ pub const PROGRAMS: [&str; 4] = ["orderer", "orderer-node", "frontend-shim", "ch
 /// # Errors
 /// A file cannot be copied, or `tar` fails.
 pub fn archive(programs: &Path, out: &Path) -> anyhow::Result<PathBuf> {
-    let name = format!("{NAME}-{VERSION}-{}-{}", std::env::consts::OS, std::env::consts::ARCH);
+    let architecture = Architecture::of(programs).map_or(std::env::consts::ARCH, |it| it.rust);
+    let name = format!("{NAME}-{VERSION}-{}-{architecture}", std::env::consts::OS);
     let (stage, file) = (tempfile::tempdir()?, out.join(format!("{name}.tar.gz")));
     let root = stage.path().join(&name);
     stage_common(programs, &root.join("bin"), &root)?;
@@ -41,7 +48,8 @@ pub fn deb(programs: &Path, out: &Path) -> anyhow::Result<PathBuf> {
         replace(&unit, &[("/usr/local/bin/", "/usr/bin/")])?;
     }
     copy(&tree().join("packaging/debian"), &at("DEBIAN"))?;
-    let architecture = run(Command::new("dpkg").arg("--print-architecture"))?;
+    let own = |_| run(Command::new("dpkg").arg("--print-architecture"));
+    let architecture = Architecture::of(programs).map(|it| it.debian.to_owned()).or_else(own)?;
     let libc = run(Command::new("getconf").arg("GNU_LIBC_VERSION"))?.replace("glibc ", "");
     replace(&at("DEBIAN/control"), &[("@VERSION@", VERSION), ("@ARCHITECTURE@", &architecture), ("@LIBC@", &libc)])?;
     for script in ["postinst", "prerm"] {

@@ -7,15 +7,18 @@ use std::process::Command;
 
 use anyhow::ensure;
 use clap::Parser;
-use packaging::{PROGRAMS, archive, deb, has_dpkg, run, tree, try_out};
+use packaging::{PROGRAMS, archive, deb, has_dpkg, has_image_tools, image, run, tree, try_out};
 
-/// Build the archive, the Debian package and the library crates, into target/package.
+/// Build the archive, the Debian package, the OCI image and the library crates, into target/package.
 #[derive(Debug, Parser)]
 #[command(name = "package")]
 struct Arguments {
     /// The cargo profile of the programs
     #[arg(long, default_value = "dist", value_parser = ["dist", "release"])]
     profile: String,
+    /// Build for this target of Rust, such as aarch64-unknown-linux-gnu
+    #[arg(long, value_name = "TRIPLE", conflicts_with_all = ["try_newest", "try_library"])]
+    target: Option<String>,
     /// Instead, try `cargo install --git` of the last commit with the newest dependencies that Cargo.toml allows
     #[arg(long, conflicts_with = "profile")]
     try_newest: bool,
@@ -25,27 +28,32 @@ struct Arguments {
 }
 
 fn main() -> anyhow::Result<()> {
-    let Arguments { profile, try_newest, try_library } = Arguments::parse();
+    let Arguments { profile, target: triple, try_newest, try_library } = Arguments::parse();
     if try_library {
         return outside::try_examples();
     }
     let target = std::path::absolute(std::env::var_os("CARGO_TARGET_DIR").map_or(tree().join("target"), Into::into))?;
-    if try_newest { install_newest(&target) } else { build(&target, &profile) }
+    if try_newest { install_newest(&target) } else { build(&target, &profile, triple.as_deref()) }
 }
 
-fn build(target: &Path, profile: &str) -> anyhow::Result<()> {
+fn build(target: &Path, profile: &str, triple: Option<&str>) -> anyhow::Result<()> {
     let mut build = cargo(target, "build");
+    build.args(triple.map(|triple| format!("--target={triple}")));
     // Programs that were built before would name an earlier commit with the same sources.
     if std::env::var_os(COMMIT).is_none() && tree().join(".git").exists() {
         build.env(COMMIT, git(&["describe", "--always", "--dirty", "--abbrev=40", "--exclude=*"])?);
     }
     run(build.args(["--locked", "--profile", profile]).args(PROGRAMS.map(|name| format!("--bin={name}"))))?;
     run(cargo(target, "package").args(["--locked", "--allow-dirty"]).args(LIBRARIES.map(|name| format!("-p{name}"))))?;
-    let (programs, out) = (target.join(profile), target.join("package"));
+    let (programs, out) = (target.join(triple.unwrap_or_default()).join(profile), target.join("package"));
     println!("{}", archive(&programs, &out)?.display());
     match has_dpkg() {
         true => println!("{}", deb(&programs, &out)?.display()),
         false => println!("skipped: the Debian package needs dpkg-deb"),
+    }
+    match has_image_tools() {
+        true => println!("{}", image(&programs, &out)?.display()),
+        false => println!("skipped: the image needs mmdebstrap and umoci"),
     }
     Ok(())
 }

@@ -21,6 +21,7 @@ mod lives;
 mod node_sdk;
 mod orderers;
 mod out_of_service;
+mod platforms;
 mod procedures;
 mod released;
 mod rights;
