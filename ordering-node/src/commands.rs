@@ -1,5 +1,7 @@
 //! The commands that both programs send to a running node, on its status socket.
 
+pub(crate) mod renew;
+
 use std::fmt::Write as _;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
@@ -11,7 +13,7 @@ use ordering_frontend::process::status::{fetch, order};
 
 pub use crate::operations::socket::status_socket;
 use crate::operations::socket::{ShortPath, Socket};
-use crate::operations::{prune, renew, settings, status};
+use crate::operations::{prune, settings, status};
 
 /// A command for a running node.
 #[derive(Debug, Subcommand)]

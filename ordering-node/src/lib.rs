@@ -37,6 +37,6 @@ pub mod migration {
 /// The commands `check` and `restore`.
 #[doc(hidden)]
 pub mod procedures {
-    pub use crate::channels::registrar::check::{CheckArgs, check};
-    pub use crate::channels::registrar::restore::{RestoreArgs, restore};
+    pub use crate::channels::registrar::procedures::check::{CheckArgs, check};
+    pub use crate::channels::registrar::procedures::restore::{RestoreArgs, restore};
 }

@@ -39,13 +39,14 @@ pub use self::deprecated::{run, start};
 use crate::channels::participation::JoinError;
 use crate::channels::registrar::renewal::{Audience, Credential};
 use crate::channels::registrar::{HostingSetup, Registrar, RegistrarSetup};
+use crate::commands::renew;
 use crate::config::{CertificateFiles, Resolved};
 use crate::execution::signer::BlockSigner;
 use crate::fault::{Fault, Faults};
 use crate::keys::VoteSecret;
 use crate::operations::disk_space::Disks;
 use crate::operations::status::NodeStatus;
-use crate::operations::{LogSpec, WatchedCertificate, hand_over, level, prune, renew};
+use crate::operations::{LogSpec, WatchedCertificate, hand_over, level, prune};
 
 /// What is read before the first socket opens.
 struct Node {

@@ -17,7 +17,6 @@ mod metrics;
 mod page;
 pub mod prune;
 mod readiness;
-pub(crate) mod renew;
 mod report;
 mod routes;
 pub mod settings;
@@ -26,7 +25,6 @@ pub(crate) mod socket;
 mod statsd;
 pub mod status;
 pub mod version;
-pub(crate) mod waiting;
 
 use std::sync::Arc;
 

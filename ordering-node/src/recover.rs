@@ -6,11 +6,13 @@ use ordering_frontend::extras::Extras;
 use ordering_frontend::release::Stamp;
 use tokio::runtime::{Builder, Runtime};
 
-use crate::channels::registrar::recovery::{AsOwner, Done, Request, Step, StoppedNode, is_busy, recovered_channels};
+use crate::channels::registrar::recovery::{
+    AsOwner, Done, Request, Step, StoppedNode, is_busy, note_finished, recovered_channels,
+};
 use crate::config::Resolved;
 use crate::node::journal_folder;
 use crate::operations::socket::status_socket;
-use crate::operations::waiting::tell;
+use crate::operations::socket::waiting::tell;
 
 /// The arguments of the command.
 #[derive(Clone, Debug, clap::Args)]
@@ -42,7 +44,7 @@ pub fn run(config: Resolved, extras: &Extras, arguments: RecoverArgs) -> anyhow:
 
 fn guide(config: &Resolved, extras: &Extras, request: &Request, runtime: &Runtime) -> anyhow::Result<()> {
     let (admin, socket) = (request.guide.administrator(config)?, status_socket(config));
-    let owner = AsOwner::of(&config.data_dir)?;
+    let owner = AsOwner::of(&config.data_dir)?.announced();
     let channels = match StoppedNode::open(config.clone(), request.clone()) {
         Err(error) if is_busy(&error) => runtime.block_on(recovered_channels(request, &socket))?,
         node => {
@@ -56,6 +58,7 @@ fn guide(config: &Resolved, extras: &Extras, request: &Request, runtime: &Runtim
         }
     };
     runtime.block_on(request.guide.then.wait().until_ready(&socket, &channels))?;
+    AsOwner::of(&config.data_dir).map(|_owner| note_finished(request))?;
     tell("the channels order again, and this node serves them. Go on with docs/disaster-recovery.md#afterwards");
     Ok(())
 }

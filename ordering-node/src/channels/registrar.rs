@@ -4,7 +4,6 @@
 //! Its [`Life`] decides what becomes of each channel, and the module `performer` does it. Changes are serialised; reads do
 //! not wait for them.
 
-pub(crate) mod check;
 mod destinations;
 mod fitness;
 mod follower;
@@ -16,10 +15,10 @@ pub(crate) mod migration;
 mod move_detection;
 mod opening;
 mod performer;
+pub(crate) mod procedures;
 pub(crate) mod recovery;
 pub(crate) mod relays;
 pub(crate) mod renewal;
-pub(crate) mod restore;
 mod serving;
 mod sources;
 mod start;

@@ -6,7 +6,7 @@
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write as _};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail};
 
@@ -49,6 +49,11 @@ pub(crate) fn pair(data_dir: &Path, journal_dir: Option<&Path>) -> anyhow::Resul
     let text = format!("{id}\n{}", folder.display());
     // Nothing is written again, so that a node with a full disk still starts.
     if recorded.as_deref() == Some(text.trim()) { Ok(()) } else { write(data_dir, RECORD, &text) }
+}
+
+/// Where the journals were at the last start, unless in the data folder.
+pub(crate) fn recorded(data_dir: &Path) -> anyhow::Result<Option<PathBuf>> {
+    Ok(read(&data_dir.join(RECORD))?.and_then(|text| Some(text.split_once('\n')?.1.into())))
 }
 
 /// Gives a folder a new id.

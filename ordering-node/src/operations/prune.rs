@@ -37,7 +37,7 @@ pub(crate) fn routes(registrar: Registrar) -> Router {
 }
 
 /// The socket may be open to monitoring, which must change nothing for good, and write no files as the node's user.
-pub(super) async fn admit_owner(State(action): State<&'static str>, request: Request, next: Next) -> Response {
+pub(crate) async fn admit_owner(State(action): State<&'static str>, request: Request, next: Next) -> Response {
     if request.extensions().get::<PeerUser>().is_some_and(|user| user.is_owner_or_root()) {
         return next.run(request).await;
     }

@@ -1,5 +1,7 @@
 //! Where the status socket of a node is.
 
+pub(crate) mod waiting;
+
 use std::fs::File;
 use std::os::fd::AsRawFd as _;
 use std::path::{Path, PathBuf};

@@ -4,7 +4,10 @@ use std::fs;
 use std::time::Duration;
 
 use bytes::Bytes;
+use fabric_proto::common::BlockData;
 use integration::client::broadcast;
+use integration::folder;
+use prost::Message as _;
 
 use super::check::CHECK;
 use super::renew::{RENEW, sign_and_wrap};
@@ -33,10 +36,27 @@ async fn one_command_at_each_node_brings_two_channels_back_though_all_are_killed
     assert!(
         printed[0].contains("proposed recovery block") && !printed[1..].concat().contains("proposed recovery block")
     );
+    // A copy that does not show that the recovery was finished.
+    folder::copy(orderers.file("recovery").as_ref(), orderers.file("early").as_ref()).unwrap();
+    fs::remove_file(orderers.file("early/finished")).unwrap();
     sent.extend(orderers.order(1, 5).await);
     orderers.check_chain(&sent).await;
     let printed = Running::start(&orderers, RECOVER, 3, &options).succeeds(&mut orderers).await;
     assert!(printed.contains("the channels order again"), "{printed}");
+
+    (1..=4).for_each(|id| orderers.kill(id));
+    orderers.wipe(1);
+    for id in [1, 2] {
+        Running::start(&orderers, RECOVER, id, &options)
+            .fails(&mut orderers, "After another disaster, use a new folder")
+            .await;
+    }
+    fs::remove_dir_all(orderers.file("recovery")).unwrap();
+    orderers.wipe(1);
+    folder::copy(orderers.file("early").as_ref(), orderers.file("recovery").as_ref()).unwrap();
+    Running::start(&orderers, RECOVER, 1, &(options + " --wait 0"))
+        .fails(&mut orderers, "for the nodes that have signed")
+        .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -53,6 +73,10 @@ async fn a_folder_is_passed_round_and_nothing_is_signed_unasked_or_with_a_foreig
     turn(&orderers, 3, "--absent 4").fails(&mut orderers, "for the proposal of consenter 1").await;
     turn(&orderers, 1, "--absent 4").fails(&mut orderers, "nobody has read a peer").await;
     assert!(!orderers.data(1).join("joined/FENCED").exists());
+    // A file under its own id does not keep a node from signing.
+    turn(&orderers, 1, "--yes").fails(&mut orderers, "Signed: consenter 1.").await;
+    let mut files = fs::read_dir(format!("{folder}/{CHANNEL}")).unwrap().map(|file| file.unwrap().path());
+    fs::write(files.find(|file| file.to_str().unwrap().contains("signatures-")).unwrap(), "").unwrap();
     turn(&orderers, 1, "--yes").fails(&mut orderers, "Signed: consenter 1. Not yet: consenters 2, 3 and 4").await;
     turn(&orderers, 2, "--yes").fails(&mut orderers, "Not yet: consenters 3 and 4").await;
 
@@ -63,6 +87,36 @@ async fn a_folder_is_passed_round_and_nothing_is_signed_unasked_or_with_a_foreig
     // The fourth comes when the others order.
     Running::start(&orderers, RECOVER, 4, &options).succeeds(&mut orderers).await;
     orderers.check_chain(&sent).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_ordinary_move_of_the_channel_does_not_pass_for_a_recovery() {
+    let mut orderers = Orderers::prepare_with_spare_keys(5).await;
+    orderers.start_and_join(&[1, 2, 3, 4]).await;
+    orderers.reach_level(5).await;
+    let moved = orderers.change(1, &["incarnation"]).await;
+    (1..=4).for_each(|id| orderers.kill(id));
+    let folder = orderers.file("recovery");
+    orderers.command(1, &["recover", "gather", "--folder", &folder]).unwrap();
+    fs::write(format!("{folder}/{CHANNEL}/proposal"), BlockData { data: vec![moved.clone().into()] }.encode_to_vec())
+        .unwrap();
+    Running::start(&orderers, RECOVER, 1, "--yes --wait 0").fails(&mut orderers, "still waiting").await;
+    assert!(
+        orderers
+            .command(1, &["recover", "apply", "--folder", &folder])
+            .unwrap_err()
+            .contains("the proposal is not valid")
+    );
+    assert!(!orderers.data(1).join("joined/FENCED").exists());
+
+    // Nor does a proposal that begins with the move end the group before it.
+    orderers.command(1, &["recover", "propose", "--folder", &folder]).unwrap();
+    let file = format!("{folder}/{CHANNEL}/proposal");
+    let mut blocks = BlockData::decode(&fs::read(&file).unwrap()[..]).unwrap();
+    blocks.data.insert(0, moved.into());
+    fs::write(&file, blocks.encode_to_vec()).unwrap();
+    orderers.command(1, &["recover", "sign", "--folder", &folder]).unwrap();
+    assert_eq!(fs::read_to_string(orderers.data(1).join("joined/FENCED")).unwrap().lines().count(), 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -63,6 +63,7 @@ async fn on_etcdraft_blocks_are_signed_with_the_new_certificates_and_what_would_
     orderers.genesis = orderers.raft_genesis(&[1, 2, 3, 4]);
     orderers.start_and_join(&[1, 2, 3, 4]).await;
     let mut sent = orderers.order(1, 5).await;
+    let first = fs::read(orderers.keys.orderer(1).join("msp/signcerts/o1.orderer.example.com-cert.pem")).unwrap();
     let old_signers = newest_signers(&orderers, &sent).await;
     for id in 1..=4 {
         renew(&orderers.keys, id);
@@ -91,6 +92,10 @@ async fn on_etcdraft_blocks_are_signed_with_the_new_certificates_and_what_would_
     orderers.check_chain_at(&[1, 2, 3], &sent).await;
     renew(&orderers.keys, 1);
     renew_tls(&orderers.keys, 1);
+    let signcerts = orderers.keys.orderer(1).join("msp/signcerts");
+    fs::write(signcerts.join("0-old.pem"), first).unwrap();
+    Running::start(&orderers, RENEW, 1, "").fails(&mut orderers, "an older one comes before").await;
+    fs::remove_file(signcerts.join("0-old.pem")).unwrap();
     wait_until("the warnings end", async || Ok(!warnings(&orderers, 1).await.contains("not in use"))).await.unwrap();
 }
 

@@ -9,6 +9,7 @@ use nix::sys::signal::Signal;
 
 use super::Running;
 use crate::admin::join;
+use crate::faults::operators::joining;
 use crate::orderers::{CHANNEL, Orderers};
 
 const RESTORE: (&str, &str) = ("backup-and-recovery.md", "restore");
@@ -68,11 +69,42 @@ async fn groups_and_journals_from_a_snapshot_are_set_aside_and_the_ledger_stays(
     orderers.back_up(2).await;
     Running::start(&orderers, RESTORE, 2, "--set-aside").fails(&mut orderers, "the node runs").await;
     orderers.kill(2);
+    let wal = orderers.environment(2)["ORDERER_CONSENSUS_WALDIR"].clone();
+    orderers.set(2..=2, "ORDERER_CONSENSUS_WALDIR", &orderers.file("another"));
+    Running::start(&orderers, RESTORE, 2, "--set-aside").fails(&mut orderers, "the node's Consensus.WALDir").await;
+    orderers.set(2..=2, "ORDERER_CONSENSUS_WALDIR", &wal);
+    let promises = [(orderers.data(2), "aa"), (orderers.backup(2), "bb")].map(|(dir, byte)| {
+        fs::write(dir.join("joined/FENCED"), byte.repeat(32) + "\n").unwrap();
+        byte.repeat(32) + "\n"
+    });
     let printed = Running::start(&orderers, RESTORE, 2, "--set-aside").succeeds(&mut orderers).await;
     assert!(printed.matches("never move it back").count() == 2 && !printed.contains("copying"), "{printed}");
+    assert_eq!(fs::read_to_string(orderers.data(2).join("joined/FENCED")).unwrap(), promises.concat());
     orderers.kill(1);
     sent.extend(orderers.order(2, 5).await);
     orderers.check_chain_at(&[2, 3, 4], &sent).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_config_block_leads_a_backup_to_consenters_that_it_does_not_know() {
+    let mut orderers = Orderers::prepare_with_spare_keys(5).await;
+    orderers.start_and_join(&[1, 2, 3, 4]).await;
+    let mut sent = orderers.order(1, 5).await;
+    orderers.check_chain(&sent).await;
+    orderers.back_up(2).await;
+    orderers.wait_until_ready(2).await;
+    let newest = orderers.change(1, &["consenter", "remove", "--id", "4"]).await;
+    fs::write(orderers.file("newest.block"), &newest).unwrap();
+    sent.extend(orderers.order(1, 5).await);
+    orderers.check_chain_at(&[1, 2, 3], &sent).await;
+    [2, 4].into_iter().for_each(|id| orderers.kill(id));
+    orderers.wipe(2);
+    Running::start(&orderers, RESTORE, 2, "").fails(&mut orderers, "give its newest config block with --join").await;
+    Running::start(&orderers, RESTORE, 2, &joining(orderers.file("newest.block"))).succeeds(&mut orderers).await;
+    assert_eq!(fs::read(orderers.data(2).join(format!("joined/{CHANNEL}.block"))).unwrap(), newest);
+    orderers.kill(1);
+    sent.extend(orderers.order(2, 5).await);
+    orderers.check_chain_at(&[2, 3], &sent).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -10,11 +10,11 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, SystemTime};
 
-use anyhow::Context as _;
+use anyhow::{Context as _, ensure};
 use fabric_channel::Certificate;
 use ordering_frontend::identity::local_msp::LocalMsp;
 use ordering_frontend::identity::signing::SigningKey;
-use replica_host::tls::identity::TlsIdentity;
+use replica_host::tls::identity::{TlsIdentity, load_certificates};
 use serde::{Deserialize, Serialize};
 
 use super::join_block::group_of;
@@ -233,6 +233,7 @@ impl Credential {
         match self {
             Self::Enrolment(msp) => {
                 let certificate = msp.read_certificate()?;
+                check_newest(&certificate, &self.files())?;
                 Ok((certificate.der() != self.certificate()?.der()).then_some(Renewed { certificate, tls: None }))
             }
             Self::Tls(audience, identity) => {
@@ -248,6 +249,17 @@ impl Credential {
             }
         }
     }
+}
+
+/// Of the files in `signcerts`, only the first by name counts.
+fn check_newest(counted: &Certificate, files: &[PathBuf]) -> anyhow::Result<()> {
+    for file in files.iter().filter(|file| file.parent().is_some_and(|folder| folder.ends_with("signcerts"))) {
+        let mut found =
+            load_certificates(file).unwrap_or_default().into_iter().filter_map(|der| Certificate::from_der(&der).ok());
+        let is_newer = found.any(|it| !it.is_ca() && it.not_before_unix_s() > counted.not_before_unix_s());
+        ensure!(!is_newer, "an older one comes before {} by its name: take that out of the folder", file.display());
+    }
+    Ok(())
 }
 
 /// Looks at the files for as long as there is the registrar. Polling also sees the links that Kubernetes swaps.

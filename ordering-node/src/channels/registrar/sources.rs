@@ -204,6 +204,11 @@ impl Source {
     }
 }
 
+/// Has a server ended Deliver with the status of this name?
+pub(super) fn has_status(error: &anyhow::Error, name: &str) -> bool {
+    matches!(error.downcast_ref(), Some(ClientError::Status { status, .. }) if status == name)
+}
+
 /// Which consenters stand behind which sources.
 pub(super) fn witnesses(config: &ChannelConfig) -> anyhow::Result<Witnesses> {
     let group = group_of(config).map_err(anyhow::Error::msg)?;

@@ -16,7 +16,7 @@ use channel_life::notes::{Left, Mark, Note, Notes};
 use fabric_channel::recovery::Hash;
 use fabric_proto::ChannelId;
 use mod_smart::GroupId;
-use replica_host::disk::{DirDisk, Disk, DiskError};
+use replica_host::disk::{DirDisk, Disk, DiskError, OverlayDisk};
 
 /// The folder of join blocks: `<channel>.block`, and `<channel>.removing` from the moment a removal begins until
 /// nothing of the channel is left. Beside them `<channel>.taken-over` says what became of a chain of Fabric's own
@@ -145,6 +145,16 @@ impl JoinStore {
     /// Adds to them. Durable when this returns.
     pub(super) fn note_signed(&self, links: impl Iterator<Item = (Hash, Hash)>) -> anyhow::Result<()> {
         self.add_hashes(SIGNED, links.map(<[Hash; 2]>::from))
+    }
+
+    /// Adds the promises in another folder `joined` of this node. Either may be the newer one.
+    pub(super) fn keep_promises_of(&self, dir: &Path) -> anyhow::Result<()> {
+        let (other, _) = Self::over(Arc::new(OverlayDisk::open(dir)?))?;
+        let (fenced, signed) = (other.fenced()?, other.signed()?);
+        if !fenced.is_empty() {
+            self.note_fenced(fenced.into_iter())?;
+        }
+        if signed.is_empty() { Ok(()) } else { self.note_signed(signed.into_iter()) }
     }
 
     /// Lines of `N` hashes in hexadecimal. A promise that cannot be read is not taken for none.

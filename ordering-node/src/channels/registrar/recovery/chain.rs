@@ -8,6 +8,7 @@ use anyhow::Context as _;
 use block_store::consenter_history::{config_of, consenter_spans, last_config, span_of};
 use block_store::group::{OrderingGroup, ordering_group_after};
 use block_store::ledger::{Ledger, Scrub, Tip};
+use channel_life::recovery::is_by_recovery;
 use fabric_channel::recovery::{ChainEnd, Proposal};
 use fabric_proto::ChannelId;
 use fabric_proto::common::Block;
@@ -90,7 +91,17 @@ impl Chain {
         let first = blocks.first().and_then(|block| block.header.as_ref()).context("the proposal is empty")?.number;
         let height = self.ledger.certified_height();
         anyhow::ensure!(first <= height, "the proposal begins at block {first}, and no source has block {height}");
-        Proposal::check(self.end_before(first)?, blocks).context("the proposal is not valid")
+        let proposal = Proposal::check(self.end_before(first)?, blocks).context("the proposal is not valid")?;
+        // Any move in the chain would pass for a proposal.
+        let last = tip_of(proposal.end());
+        let is_stored =
+            last.number < height && self.block(last.number)?.header.is_some_and(|it| it.hash() == last.header_hash);
+        anyhow::ensure!(
+            !is_stored || self.recovered()?.is_some(),
+            "the proposal is not valid: block {} is no recovery block",
+            last.number
+        );
+        Ok(proposal)
     }
 
     /// The recovery block of the folder's proposal, if this node has stored it with its certificate.
@@ -99,7 +110,8 @@ impl Chain {
         let blocks = self.exchange.proposal().ok().flatten();
         let Some(header) = blocks.and_then(|mut blocks| blocks.pop()?.header) else { return Ok(None) };
         let stored = self.ledger.read(header.number)?.filter(|stored| stored.certified && stored.header == header);
-        Ok(stored.map(|_| Tip { number: header.number, header_hash: header.hash() }))
+        let is_recovered = stored.is_some() && is_by_recovery(&self.block(header.number)?);
+        Ok(is_recovered.then(|| Tip { number: header.number, header_hash: header.hash() }))
     }
 
     /// The group whose members sign each block of a proposal, and last the group that goes on after it.

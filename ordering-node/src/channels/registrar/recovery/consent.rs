@@ -52,9 +52,10 @@ impl StoppedNode {
         }
         // Read again, so checked again: the folder may be on a disk that others write to.
         let proposal = chain.proposal()?;
+        self.check_confirmed(&proposal)?;
         self.check_memory(chain, &proposal)?;
         let groups = chain.groups(&proposal)?;
-        self.fence(chain, &groups)?;
+        self.fence(chain, &proposal)?;
         self.store.note_signed(proposal.links()).context("cannot note what this node signs")?;
         let (signer, mut signatures, mut id) = (BlockSigner::new(Arc::clone(&self.identity)), Vec::new(), 0);
         for (Proposed { header, block, config }, group) in proposal.blocks().iter().zip(&groups) {
@@ -76,8 +77,9 @@ impl StoppedNode {
         self.read_named(chain).await?;
         check_anchor(chain)?;
         let proposal = chain.proposal()?;
+        self.check_confirmed(&proposal)?;
         let (groups, certified) = (chain.groups(&proposal)?, certify_all(chain, &proposal)?);
-        self.fence(chain, &groups)?;
+        self.fence(chain, &proposal)?;
         groups.last().map_or(Ok(()), |new| self.carry_level(chain, new))?;
         for (number, block, slot0) in certified {
             chain.ledger.append(number, block)?;
@@ -104,12 +106,21 @@ impl StoppedNode {
         self.store.note([Note::Level(new.id(), level)]).context("cannot note the channel's level")
     }
 
+    fn check_confirmed(&self, proposal: &Proposal) -> anyhow::Result<()> {
+        let is_confirmed = self.confirmed.as_ref().is_none_or(|hashes| hashes.contains(&proposal.end().previous_hash));
+        ensure!(
+            is_confirmed,
+            "somebody has replaced the proposal that you confirmed (docs/disaster-recovery.md#an-operator-obstructs)"
+        );
+        Ok(())
+    }
+
     fn check_memory(&self, chain: &Chain, proposal: &Proposal) -> anyhow::Result<()> {
         // The hash of the newest certified block covers those before it.
         let certified = tip_of(&chain.end_before(chain.ledger.certified_height())?);
         let mut held = self.tail(chain)?.held;
         held.insert(0, (certified.number, certified.header_hash));
-        let fence = fence_of(chain, &chain.groups(proposal)?)?;
+        let fence = fence_of(chain, proposal)?;
         let has_seen_move = fence.has_seen_move(&self.store.left(chain.id())?, &self.store.fenced()?);
         let consent = proposal.consent(&Memory { held, signed: self.store.signed()?, has_seen_move });
         consent.context("this node does not sign (docs/disaster-recovery.md#a-node-does-not-sign)")
@@ -129,9 +140,9 @@ impl StoppedNode {
         Ok(())
     }
 
-    /// Durably gives up all of these groups but the last.
-    fn fence(&self, chain: &Chain, groups: &[OrderingGroup]) -> anyhow::Result<()> {
-        let fence = fence_of(chain, groups)?;
+    /// Durably gives up the groups that the proposal ends.
+    fn fence(&self, chain: &Chain, proposal: &Proposal) -> anyhow::Result<()> {
+        let fence = fence_of(chain, proposal)?;
         chain.ledger.sync()?;
         self.store.note_fenced(fence.members()).context("cannot fence this node")?;
         let mut left = self.store.left(chain.id())?;
@@ -140,7 +151,11 @@ impl StoppedNode {
     }
 }
 
-fn fence_of(chain: &Chain, groups: &[OrderingGroup]) -> anyhow::Result<Fence> {
+/// A proposal may begin far back in the certified chain. The groups that the channel has left there may still order others.
+fn fence_of(chain: &Chain, proposal: &Proposal) -> anyhow::Result<Fence> {
+    let tail = proposal.blocks().split_last().map_or(&[][..], |(_, tail)| tail);
+    let settled = tail.iter().take_while(|block| block.header.number < chain.ledger.certified_height()).count();
+    let groups = chain.groups(proposal)?.split_off(settled);
     let genesis = chain.ledger.read(0)?.context("the ledger has no first block")?.header.hash();
     Ok(Fence::new(genesis, groups.iter().map(|group| (group.id(), group.plain_id()))))
 }

@@ -18,7 +18,8 @@ use super::exchange::check_plain;
 use super::origins::{BlockReader, is_not_found};
 use crate::channels::registrar::ledgers::kept_blocks::KeptBlocks;
 use crate::channels::registrar::ledgers::statement;
-use crate::channels::registrar::sources::Source;
+use crate::channels::registrar::sources::{Source, has_status};
+use crate::channels::registrar::stopped::peers::FORBIDDEN;
 
 /// Two chains that cannot both be the channel's.
 #[derive(Debug, thiserror::Error)]
@@ -183,9 +184,13 @@ impl StoppedNode {
 
     async fn read(&self, chain: &Chain, name: &str, origin: &mut BlockReader<'_>) -> anyhow::Result<()> {
         self.mend(chain, name, origin).await;
-        let height = self.copy(chain, origin, &chain.ledger).await.with_context(|| name.to_owned())?;
+        let is_peer = matches!(origin, BlockReader::Deliver(source, _) if source.is_peer());
+        let advise = |error: anyhow::Error| {
+            if is_peer && has_status(&error, "FORBIDDEN") { error.context(FORBIDDEN) } else { error }
+        };
+        let height = self.copy(chain, origin, &chain.ledger).await.map_err(advise).with_context(|| name.to_owned())?;
         chain.say(format!("{name} has height {height}"));
-        if matches!(origin, BlockReader::Deliver(source, _) if source.is_peer()) {
+        if is_peer {
             chain.exchange.write_peer(name, height)?;
         }
         Ok(chain.ledger.sync()?)

@@ -20,6 +20,9 @@ use sha2::{Digest as _, Sha256};
 
 pub(super) struct Exchange(DirDisk);
 
+/// The files of the operators' folder, with their lengths and times.
+pub(super) type Stamp = BTreeSet<(PathBuf, u64, Option<SystemTime>)>;
+
 impl Exchange {
     /// The channels in the operators' folder.
     pub(super) fn channels(folder: &Path) -> anyhow::Result<BTreeSet<ChannelId>> {
@@ -32,7 +35,7 @@ impl Exchange {
     }
 
     /// Differs once an operator has written to the folder. It takes no lock.
-    pub(super) fn stamp(folder: &Path) -> BTreeSet<(PathBuf, u64, Option<SystemTime>)> {
+    pub(super) fn stamp(folder: &Path) -> Stamp {
         let entries = |dir: PathBuf| fs::read_dir(dir).into_iter().flatten().flatten();
         let files = entries(folder.to_owned()).flat_map(|channel| entries(channel.path()));
         let stamp = |file: fs::DirEntry| {

@@ -5,12 +5,13 @@
 use std::collections::BTreeSet;
 use std::io::IsTerminal as _;
 use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail, ensure};
-use block_store::group::OrderingGroup;
-use channel_life::recovery::{self, Awaited, Progress, next_step};
+use block_store::group::{OrderingGroup, ordering_group_after};
+use block_store::ledger::Tip;
+use channel_life::recovery::{self, Awaited, Progress, may_be_alive, next_step};
 use fabric_channel::name_consenters;
-use fabric_channel::recovery::Proposal;
 use fabric_proto::ChannelId;
 use ordering_frontend::identity::local_msp::LocalMsp;
 use ordering_frontend::identity::signing::SigningIdentity;
@@ -19,14 +20,15 @@ use ordering_frontend::process::status::fetch;
 use super::chain::{Chain, tip_of};
 use super::consent::certify_all;
 use super::copying::{Fork, NoChain};
-use super::exchange::Exchange;
+use super::exchange::{Exchange, Stamp};
 use super::peer_heights::say_peers;
 use super::proposing::{standing_proposal, with_tails};
 use super::{Done, Request, Step, StoppedNode, is_busy};
 use crate::channels::registrar::join_block::group_of;
+use crate::channels::registrar::stopped::running;
 use crate::config::Resolved;
 use crate::operations::socket::ShortPath;
-use crate::operations::waiting::{StartArgs, tell};
+use crate::operations::socket::waiting::{StartArgs, Wait, tell};
 
 /// The flags that only a recovery without a step has.
 #[derive(Clone, Debug, clap::Args)]
@@ -57,10 +59,18 @@ enum Turn {
     Asks(BTreeSet<[u8; 32]>),
 }
 
+/// A copy of an old folder may not show that its recovery was finished. So those that have signed start first.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "for the nodes that have signed to start. If this is the folder of an earlier recovery, stop, and use a new one"
+)]
+struct SignersAreDown;
+
 /// One channel at one look.
 struct Seen {
     progress: Progress,
-    proposal: Option<Proposal>,
+    /// The recovery block.
+    block: Option<Tip>,
     /// Why the update does not count yet.
     refusal: String,
 }
@@ -85,49 +95,74 @@ impl StoppedNode {
         done: &mut dyn FnMut(Done),
     ) -> anyhow::Result<Vec<ChannelId>> {
         tell(PLAN);
-        let (mut has_gathered, mut confirmed, mut wait) = (false, BTreeSet::new(), self.request.guide.then.wait());
+        // Any operator can write a file of signatures, so only the node's own notes show what it has agreed to.
+        self.confirmed = Some(self.store.signed()?.into_values().collect());
+        let (mut has_gathered, mut signed) = (false, BTreeSet::new());
+        let (mut wait, mut free_at) = (self.request.guide.then.wait(), Instant::now());
         loop {
             let stamp = Exchange::stamp(&self.request.folder);
-            let turn = match has_gathered {
-                false => self.take_step(Step::Gather, done).await.map(|()| Turn::Took(Step::Gather)),
-                true => self.turn(admin, &confirmed, done).await,
+            let before = signed.clone();
+            let mut done = |it: Done| {
+                signed.extend((it.step == Step::Sign).then_some(it.hash));
+                done(it);
             };
-            let awaited = match turn {
-                Ok(Turn::Took(Step::Apply)) => return Ok(self.channels(Step::Apply)?.into_iter().collect()),
-                Ok(Turn::Took(_)) => {
-                    (has_gathered, wait) = (true, self.request.guide.then.wait());
-                    continue;
+            let turn = match has_gathered {
+                false => self.take_step(Step::Gather, &mut done).await.map(|()| Turn::Took(Step::Gather)),
+                true => self.turn(admin, &before, &mut done).await,
+            };
+            if turn.as_ref().is_err_and(is_busy) {
+                // The look of another operator takes a moment, and a step may take hours.
+                match free_at.elapsed() < LOOK_TIME_MAX {
+                    true => tokio::time::sleep(RETRY_AFTER).await,
+                    false => wait.pause("for another command that works on the folder").await?,
                 }
+                continue;
+            }
+            match turn {
+                Ok(Turn::Took(Step::Apply)) => return Ok(self.channels(Step::Apply)?.into_iter().collect()),
+                Ok(Turn::Took(_)) => (has_gathered, wait) = (true, self.request.guide.then.wait()),
                 Ok(Turn::Asks(hashes)) => {
                     self.ask()?;
-                    confirmed = hashes;
-                    continue;
+                    self.confirmed.get_or_insert_default().extend(hashes);
                 }
-                Ok(Turn::Waits(awaited)) => awaited,
-                // Its holder is at a step, which ends by itself.
-                Err(error) if is_busy(&error) => {
-                    tokio::time::sleep(RETRY_AFTER).await;
-                    continue;
+                Ok(Turn::Waits(awaited)) => self.wait_for_change(&stamp, &mut wait, &awaited).await?,
+                Err(error) if error.is::<NoChain>() => {
+                    self.wait_for_change(
+                        &stamp,
+                        &mut wait,
+                        &format!("{error:#}: another operator has to gather first"),
+                    )
+                    .await?;
                 }
-                Err(error) if error.is::<NoChain>() => format!("{error:#}: another operator has to gather first"),
+                Err(error) if error.is::<SignersAreDown>() => {
+                    wait.pause(&format!("{error:#}")).await?;
+                    // They need the folder meanwhile.
+                    tokio::time::sleep(Duration::from_secs(1)).await;
+                }
                 Err(error) => return Err(error),
-            };
-            wait.pause(&awaited).await?;
-            while Exchange::stamp(&self.request.folder) == stamp {
-                wait.pause(&awaited).await?;
             }
+            free_at = Instant::now();
         }
     }
 
+    async fn wait_for_change(&self, stamp: &Stamp, wait: &mut Wait, awaited: &str) -> anyhow::Result<()> {
+        wait.pause(awaited).await?;
+        while Exchange::stamp(&self.request.folder) == *stamp {
+            wait.pause(awaited).await?;
+        }
+        Ok(())
+    }
+
+    /// `signed` has the recovery blocks that this command has signed.
     async fn turn(
         &mut self,
         admin: Option<&SigningIdentity>,
-        confirmed: &BTreeSet<[u8; 32]>,
+        signed: &BTreeSet<[u8; 32]>,
         done: &mut dyn FnMut(Done),
     ) -> anyhow::Result<Turn> {
         let (chains, mut seen) = (self.open_chains(Step::Propose)?, Vec::new());
         for chain in &chains {
-            seen.push(self.look(chain, admin).await.with_context(|| format!("channel {}", chain.id()))?);
+            seen.push(self.look(chain, admin, signed).await.with_context(|| format!("channel {}", chain.id()))?);
         }
         let progress: Vec<_> = seen.iter().map(|it| it.progress.clone()).collect();
         let Some(next) = next_step(&progress) else {
@@ -140,33 +175,59 @@ impl StoppedNode {
         };
         let (due, seen): (Vec<_>, Vec<_>) =
             chains.into_iter().zip(seen).filter(|(_, it)| it.progress.due() == Ok(next)).unzip();
-        // Any operator can write a file of signatures, so only the node's own notes show that it has agreed.
-        let signed: BTreeSet<_> = self.store.signed()?.into_values().collect();
-        let proposals =
-            due.iter().zip(&seen).filter_map(|(chain, seen)| Some((chain, tip_of(seen.proposal.as_ref()?.end()))));
-        let new: Vec<_> = proposals.filter(|(_, tip)| !signed.contains(&tip.header_hash)).collect();
-        if new.iter().any(|(_, tip)| !confirmed.contains(&tip.header_hash)) {
-            for (chain, tip) in &new {
-                chain.say(format!("the recovery block is number {} ({})", tip.number, hex::encode(tip.header_hash)));
-                say_peers(chain, tip.number)?;
+        let mut unconfirmed = BTreeSet::new();
+        for (chain, tip) in due.iter().zip(&seen).filter_map(|(chain, seen)| Some((chain, seen.block?))) {
+            if self.confirmed.as_ref().is_some_and(|hashes| hashes.contains(&tip.header_hash)) {
+                continue;
             }
-            return Ok(Turn::Asks(
-                new.iter().map(|(_, tip)| tip.header_hash).chain(confirmed.iter().copied()).collect(),
-            ));
+            chain.say(format!("the recovery block is number {} ({})", tip.number, hex::encode(tip.header_hash)));
+            match chain.recovered()? {
+                Some(_) => chain.say("others have stored it already, and run"),
+                None => say_peers(chain)?,
+            }
+            unconfirmed.insert(tip.header_hash);
+        }
+        if !unconfirmed.is_empty() {
+            return Ok(Turn::Asks(unconfirmed));
         }
         self.take(step, &due, done).await.map(|()| Turn::Took(step))
     }
 
+    /// Empty nodes that start from the folder of an earlier recovery would begin its group a second time.
+    async fn check_not_outdated(&self, chain: &Chain, recovery: Tip) -> anyhow::Result<()> {
+        let height = chain.ledger.certified_height();
+        let is_finished = height > recovery.number + 1 || self.request.folder.join(FINISHED).exists();
+        if !is_finished && self.store.signed()?.values().any(|hash| *hash == recovery.header_hash) {
+            return Ok(());
+        }
+        let group = ordering_group_after(&chain.end_before(height)?.config, 0, &self.config.group_settings)?;
+        let Some(me) = self.keys.membership(&group).map(|it| it.me) else { return Ok(()) };
+        if may_be_alive(group.view(), running(&group, &self.config, &self.client_tls).await, Some(me)) {
+            return Ok(());
+        }
+        ensure!(is_finished, SignersAreDown);
+        bail!(
+            "the recovery in this folder was finished, and its group does not run. Start the nodes if they have their disks. \
+             After another disaster, use a new folder"
+        )
+    }
+
     /// Takes the folder's blocks, and lets the administrator sign.
-    async fn look(&self, chain: &Chain, admin: Option<&SigningIdentity>) -> anyhow::Result<Seen> {
+    async fn look(
+        &self,
+        chain: &Chain,
+        admin: Option<&SigningIdentity>,
+        signed: &BTreeSet<[u8; 32]>,
+    ) -> anyhow::Result<Seen> {
         self.read_folder(chain).await?;
-        let mut seen = Seen { progress: Progress::default(), proposal: None, refusal: String::new() };
-        if chain.recovered()?.is_some() {
-            seen.progress.is_certified = true;
+        let mut seen = Seen { progress: Progress::default(), block: None, refusal: String::new() };
+        if let Some(block) = chain.recovered()? {
+            self.check_not_outdated(chain, block).await?;
+            (seen.progress.is_certified, seen.block) = (true, Some(block));
             return Ok(seen);
         }
         let (end, _) = with_tails(chain)?;
-        let Seen { progress, proposal, refusal } = &mut seen;
+        let Seen { progress, block, refusal } = &mut seen;
         progress.me = self.own_id(&group_of(&end.config).map_err(anyhow::Error::msg)?);
         let Request { without, guide, .. } = &self.request;
         for consenter in end.config.consenters() {
@@ -176,12 +237,14 @@ impl StoppedNode {
                 progress.missing.insert(consenter.id);
             }
         }
-        *proposal = standing_proposal(chain, &end)?;
-        if let Some(proposal) = proposal {
+        if let Some(proposal) = &standing_proposal(chain, &end)? {
+            *block = Some(tip_of(proposal.end()));
             // The tail may hold a change of consenters, and then those before it sign too.
             let groups = chain.groups(proposal)?;
             progress.me = groups.iter().rev().skip(1).find_map(|group| self.own_id(group));
             (progress.is_proposed, progress.signed) = (true, chain.exchange.signers(proposal)?);
+            // The file under this node's id may be damaged or forged, so each run signs once.
+            progress.signed.retain(|id| Some(*id) != progress.me || signed.contains(&proposal.end().previous_hash));
             progress.is_certified = match certify_all(chain, proposal) {
                 Err(error) if error.is::<Fork>() => return Err(error),
                 certified => certified.is_ok(),
@@ -256,8 +319,17 @@ pub(crate) async fn recovered_channels(request: &Request, socket: &Path) -> anyh
     Ok(channels)
 }
 
+/// Marks the folder as used. It may have been passed on by now.
+pub(crate) fn note_finished(request: &Request) {
+    drop(std::fs::File::create_new(request.folder.join(FINISHED)));
+}
+
 const PLAN: &str = "This command gathers the blocks of this node, and waits until the other operators have done so and the \
                     administrators have signed.\nThen it gives up the old group, signs the recovery blocks and stores them. You may \
                     interrupt it, and run it again.";
 
-const RETRY_AFTER: std::time::Duration = std::time::Duration::from_millis(100);
+const RETRY_AFTER: Duration = Duration::from_millis(100);
+const LOOK_TIME_MAX: Duration = Duration::from_secs(5);
+
+/// In the operators' folder, once the channels have ordered again.
+const FINISHED: &str = "finished";

@@ -28,7 +28,7 @@ use replica_host::tls::identity::TlsIdentity;
 
 use self::chain::Chain;
 use self::exchange::Exchange;
-pub(crate) use self::guide::{GuideArgs, recovered_channels};
+pub(crate) use self::guide::{GuideArgs, note_finished, recovered_channels};
 use super::join_block::OurKeys;
 use super::sources::Puller;
 pub(crate) use super::stopped::is_busy;
@@ -99,6 +99,8 @@ pub(crate) struct StoppedNode {
     puller: Puller,
     /// Reads from peers.
     reader: Puller,
+    /// In a recovery without a step: the only recovery blocks that may be signed or stored, by their hashes.
+    confirmed: Option<BTreeSet<[u8; 32]>>,
 }
 
 /// What a step has done to a channel.
@@ -124,6 +126,7 @@ impl StoppedNode {
         Ok(Self {
             puller,
             reader,
+            confirmed: None,
             identity,
             keys,
             joined: joins.joined.into_iter().map(|(channel, _)| channel).collect(),
@@ -213,7 +216,11 @@ impl StoppedNode {
             channels = Exchange::channels(folder)?;
             channels.extend(self.joined.iter().filter(|_| step == Step::Gather).cloned());
         }
-        ensure!(!channels.is_empty(), "{} holds no channel: begin with `gather` and --join", folder.display());
+        ensure!(
+            !channels.is_empty(),
+            "{} holds no channel, nor does this node: gather with --join and a block of each",
+            folder.display()
+        );
         if let Some(unknown) = channels.difference(&self.joined).next() {
             anyhow::bail!(
                 "this node has not joined channel {unknown}: give its genesis block or a config block with --join, or \

@@ -14,8 +14,8 @@ use tokio::time::timeout;
 
 use super::exchange::read_file;
 use crate::channels::registrar::move_detection::the_one;
-use crate::channels::registrar::sources::Source;
-use crate::client::{ClientError, Content, DeliverClient, Position, Seek};
+use crate::channels::registrar::sources::{Source, has_status};
+use crate::client::{Content, DeliverClient, Position, Seek};
 
 /// Where blocks are read. None of them is verified yet.
 pub(super) enum BlockReader<'a> {
@@ -101,7 +101,7 @@ fn if_found<T>(answer: anyhow::Result<T>) -> anyhow::Result<Option<T>> {
 }
 
 pub(super) fn is_not_found(error: &anyhow::Error) -> bool {
-    matches!(error.downcast_ref(), Some(ClientError::Status { status, .. }) if status == "NOT_FOUND")
+    has_status(error, "NOT_FOUND")
 }
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);

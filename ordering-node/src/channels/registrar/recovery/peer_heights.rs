@@ -17,21 +17,20 @@ impl StoppedNode {
     }
 }
 
-/// Says which peers any operator has read, and which not. None may have more than `height` blocks.
-pub(super) fn say_peers(chain: &Chain, height: u64) -> anyhow::Result<()> {
-    let read = chain.exchange.peers()?;
+/// Says how high a peer may be, and what the folder tells of peers. A tail does not count: a peer may have other blocks
+/// under its numbers.
+pub(super) fn say_peers(chain: &Chain) -> anyhow::Result<()> {
+    let (height, read) = (chain.ledger.certified_height(), chain.exchange.peers()?);
     for (address, theirs) in &read {
-        let verdict = if *theirs > height {
-            "WARNING: the proposal lacks some of its blocks"
-        } else {
-            "the proposal has all its blocks"
-        };
-        chain.say(format!("peer {address} had height {theirs}: {verdict}"));
+        let warning = if *theirs > height { "WARNING: " } else { "" };
+        chain.say(format!("{warning}an operator reports that peer {address} had height {theirs}"));
     }
     for address in anchor_peers(&newest_config(chain)?).iter().filter(|it| !read.contains_key(*it)) {
         chain.say(format!("WARNING: nobody has read the anchor peer {address}"));
     }
-    let others = if read.is_empty() { "WARNING: nobody has read a peer. No peer" } else { "no other peer" };
-    chain.say(format!("{others} may have a height above {height}: ask each organisation (`peer channel getinfo`)"));
+    if read.is_empty() {
+        chain.say("WARNING: nobody has read a peer");
+    }
+    chain.say(format!("no peer may have a height above {height}: ask each organisation (`peer channel getinfo`)"));
     Ok(())
 }

@@ -34,8 +34,11 @@ impl Inner {
                         (docs/consenters.md#replace-the-enrolment-key)"
                 .to_owned());
         }
-        if credential.audience() == Some(Audience::Dialled) && !self.keys.may_vote {
-            return Err("a frontend shows it to nodes only after a restart".to_owned());
+        // A node admits a frontend by the certificate with which that began.
+        let is_frontend = !self.keys.may_vote || !self.hosting.relays.list().is_empty();
+        if credential.audience() == Some(Audience::Dialled) && is_frontend {
+            return Err("a frontend, or a node that serves a followed channel, shows it to nodes only after a restart"
+                .to_owned());
         }
         self.channels_with_levels().iter().try_for_each(|Joined { config, level }| {
             let checked = match credential {
@@ -103,11 +106,13 @@ fn check_dates((old, new): Change<'_>, now: SystemTime) -> Result<(), String> {
 }
 
 fn check_authority((old, new): Change<'_>, config: &ChannelConfig) -> Result<(), String> {
-    let is_known = |it| config.msps().iter().any(|msp| config.is_orderer_msp(msp.id()) && msp.has_issued_tls(it));
-    if is_known(old) && !is_known(new) {
-        return Err(format!("no orderer organisation has its TLS authority {}: add that first", new.issuer_text()));
+    // Peers trust an endpoint by the authorities of its own organisation.
+    let owners: Vec<_> =
+        config.msps().iter().filter(|msp| config.is_orderer_msp(msp.id()) && msp.has_issued_tls(old)).collect();
+    match owners.first().filter(|_| !owners.iter().any(|msp| msp.has_issued_tls(new))) {
+        Some(msp) => Err(format!("{} does not have its TLS authority {}: add that first", msp.id(), new.issuer_text())),
+        None => Ok(()),
     }
-    Ok(())
 }
 
 /// Peers and followers verify the host that the configuration names.

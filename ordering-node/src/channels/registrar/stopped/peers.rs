@@ -53,3 +53,7 @@ pub(in crate::channels::registrar) fn anchor_peers(config: &ChannelConfig) -> Ve
         |host: &str, port| if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
     lists.flat_map(|list| list.anchor_peers).map(|peer| address(&peer.host, peer.port)).collect()
 }
+
+/// The remedy for a peer's refusal.
+pub(in crate::channels::registrar) const FORBIDDEN: &str =
+    "give --reader-msp-dir and --reader-msp-id of a user who may read the channel";

@@ -1,7 +1,7 @@
 //! `orderer restore`: brings a node that has lost its disk back into its groups
 //! (docs/backup-and-recovery.md#restore-a-node).
 //!
-//! It takes from a backup only what may come from one, and overwrites nothing. So it may be repeated or killed at any
+//! It takes from a backup only what may come from one, and loses nothing that is there. So it may be repeated or killed at any
 //! point.
 
 mod files;
@@ -10,22 +10,23 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use anyhow::{Context as _, bail, ensure};
-use bytes::Bytes;
 use channel_life::recovery::may_be_restored;
-use fabric_channel::{ChannelConfig, name_consenters};
+use fabric_channel::{ChannelConfig, consenter_set, name_consenters};
 use fabric_proto::ChannelId;
 use ordering_frontend::release::Stamp;
 
 use self::files::{Backup, Groups};
-use super::JOINED;
-use super::join_block::JoinBlock;
-use super::migration::export::check_not_exported;
-use super::stopped::owner::AsOwner;
-use super::stopped::{LoadedKeys, check_not_running, is_busy, lock, read_join_block, running, say};
-use super::store::JoinStore;
+use crate::channels::registrar::JOINED;
+use crate::channels::registrar::join_block::JoinBlock;
+use crate::channels::registrar::migration::export::check_not_exported;
+use crate::channels::registrar::stopped::owner::AsOwner;
+use crate::channels::registrar::stopped::{
+    LoadedKeys, check_not_running, is_busy, lock, read_join_block, running, say,
+};
+use crate::channels::registrar::store::JoinStore;
 use crate::config::Resolved;
 use crate::operations::socket::status_socket;
-use crate::operations::waiting::{StartArgs, tell};
+use crate::operations::socket::waiting::{StartArgs, tell};
 
 /// The arguments of the command.
 #[derive(Clone, Debug, clap::Args)]
@@ -43,14 +44,6 @@ pub struct RestoreArgs {
     then: StartArgs,
 }
 
-/// A channel that the node will have.
-struct Channel {
-    /// The first that was found.
-    join: Bytes,
-    /// The newest that was found.
-    config: ChannelConfig,
-}
-
 /// Prepares the data folder of a stopped node. Waits for one that runs until it votes.
 ///
 /// # Errors
@@ -59,7 +52,7 @@ pub fn restore(config: &Resolved, arguments: &RestoreArgs) -> anyhow::Result<()>
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let given = arguments.join.iter().chain(&config.channels).map(|file| read_join_block(file));
     let given: Vec<_> = given.collect::<anyhow::Result<_>>()?;
-    let owner = AsOwner::of(&config.data_dir)?;
+    let owner = AsOwner::of(&config.data_dir)?.announced();
     let backup = arguments.from.as_deref().map(|dir| Backup::open(dir, &config.data_dir)).transpose()?;
     let was_stopped = match lock(&config.data_dir) {
         Err(error) if is_busy(&error) => arguments.check_restored(config, backup.as_ref(), &given).map(|()| false),
@@ -106,29 +99,30 @@ impl RestoreArgs {
              from a backup or a snapshot, or some are lost, add --set-aside"
         );
         let own = Backup::of_stopped_node(&config.data_dir)?;
-        let mut channels = BTreeMap::<ChannelId, Channel>::new();
+        let (mut channels, mut joins) = (BTreeMap::<ChannelId, ChannelConfig>::new(), BTreeMap::new());
         let stored =
-            [&own].into_iter().chain(backup).flat_map(|it| it.joins.iter().map(|join| (join, it.newest_config(join))));
-        for (join, config) in stored.chain(given.iter().map(|join| (join, join.config.clone()))) {
-            let id = config.channel_id().clone();
-            let known =
-                channels.entry(id).or_insert_with(|| Channel { join: join.encoded.clone(), config: config.clone() });
-            if known.config.sequence() < config.sequence() {
-                known.config = config;
+            [&own].into_iter().chain(backup).flat_map(|it| it.joins.iter().map(|join| (it.newest_config(join), None)));
+        for (config, block) in stored.chain(given.into_iter().map(|join| (join.config, Some(join.encoded)))) {
+            let (id, known) = (config.channel_id().clone(), channels.get(config.channel_id()));
+            if known.is_some_and(|known| known.sequence() >= config.sequence()) {
+                continue;
             }
+            // The orderers that an older configuration names may all be gone.
+            if let Some(block) = block.filter(|_| known.is_none_or(|known| !consenter_set::is_same(known, &config))) {
+                joins.insert(id.clone(), block);
+            }
+            channels.insert(id, config);
         }
         ensure!(
             !channels.is_empty(),
             "name a backup with --from, or the newest config block of each channel with --join"
         );
         for (id, channel) in &channels {
-            check_others(&channel.config, config, keys).await.with_context(|| format!("channel {id}"))?;
+            check_others(channel, config, keys).await.with_context(|| format!("channel {id}"))?;
         }
         groups.set_aside()?;
-        backup.map_or(Ok(()), |backup| backup.copy_to(&config.data_dir))?;
-        for (id, channel) in channels.iter().filter(|(id, _)| !JoinStore::has(&config.data_dir.join(JOINED), id)) {
-            store.keep(id, &channel.join)?;
-        }
+        backup.map_or(Ok(()), |backup| backup.copy_to(&config.data_dir, store))?;
+        joins.iter().try_for_each(|(id, block)| store.keep(id, block))?;
         tell(format!("{} is ready. The node fetches the rest from the others", config.data_dir.display()));
         Ok(())
     }

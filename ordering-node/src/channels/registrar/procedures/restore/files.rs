@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, bail, ensure};
 use block_store::consenter_history::{config_of, last_config};
 use block_store::ledger::{Ledger, LedgerOptions};
 use fabric_channel::ChannelConfig;
@@ -17,8 +17,11 @@ use crate::channels::registrar::JOINED;
 use crate::channels::registrar::join_block::JoinBlock;
 use crate::channels::registrar::migration::{bytes_in, check_room, sync_dir};
 use crate::channels::registrar::stopped::{read_join_block, say};
+use crate::channels::registrar::store::JoinStore;
 use crate::config::Resolved;
-use crate::operations::waiting::tell;
+use crate::config::orderer_yaml::holds_journals;
+use crate::node::journal_folder;
+use crate::operations::socket::waiting::tell;
 
 /// A folder with `joined`, and maybe `ledger`.
 pub(super) struct Backup {
@@ -37,8 +40,7 @@ impl Backup {
             "{} holds no joined/*.block: name the folder that `joined` was copied into, or give blocks with --join",
             dir.display()
         );
-        let is_own = fs::canonicalize(dir).ok() == fs::canonicalize(data_dir).ok();
-        let lock = File::open(dir.join(JOINED).join(LOCK)).ok().filter(|_| !is_own);
+        let lock = File::open(dir.join(JOINED).join(LOCK)).ok().filter(|_| !backup.is_at(data_dir));
         let is_in_use = lock.is_some_and(|lock| matches!(lock.try_lock_shared(), Err(fs::TryLockError::WouldBlock)));
         ensure!(!is_in_use, "a node runs on {}: name a copy that was made while it was stopped", dir.display());
         Ok(backup)
@@ -47,6 +49,10 @@ impl Backup {
     pub(super) fn of_stopped_node(dir: &Path) -> anyhow::Result<Self> {
         let files = entries(&dir.join(JOINED))?.into_iter().filter(|file| is_join_block(file));
         Ok(Self { dir: dir.to_owned(), joins: files.map(|file| read_join_block(&file)).collect::<Result<_, _>>()? })
+    }
+
+    fn is_at(&self, dir: &Path) -> bool {
+        fs::canonicalize(&self.dir).ok() == fs::canonicalize(dir).ok()
     }
 
     /// That of the join block if the ledger has no later one. The node repairs a ledger that cannot be read.
@@ -62,7 +68,11 @@ impl Backup {
     }
 
     /// A channel counts as joined once its block is there, so those come last.
-    pub(super) fn copy_to(&self, data_dir: &Path) -> anyhow::Result<()> {
+    pub(super) fn copy_to(&self, data_dir: &Path, store: &JoinStore) -> anyhow::Result<()> {
+        if self.is_at(data_dir) {
+            return Ok(());
+        }
+        store.keep_promises_of(&self.dir.join(JOINED))?;
         let staging = data_dir.join(STAGING);
         if staging.exists() {
             fs::remove_dir_all(&staging).with_context(|| format!("cannot delete {}", staging.display()))?;
@@ -93,6 +103,15 @@ impl Backup {
 impl Groups {
     /// Journals come first: a group without its journal counts as lost, whereas a journal alone would be run.
     pub(super) fn of(config: &Resolved) -> anyhow::Result<Self> {
+        let real = |dir: &PathBuf| fs::canonicalize(dir).ok();
+        let elsewhere = journal_folder::recorded(&config.data_dir)?
+            .filter(|it| real(it) != config.journal_dir.as_ref().and_then(real));
+        if let Some(folder) = elsewhere.filter(|it| holds_journals(it)) {
+            bail!(
+                "the journals of this node are in {}: give this command the node's Consensus.WALDir",
+                folder.display()
+            );
+        }
         let is_group = |dir: &PathBuf| {
             dir.file_name().is_some_and(|name| hex::decode(name.as_encoded_bytes()).is_ok_and(|id| id.len() == 32))
         };

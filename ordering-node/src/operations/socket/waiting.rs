@@ -9,7 +9,7 @@ use anyhow::{Context as _, ensure};
 use ordering_frontend::process::status::query;
 use replica_host::log::printable::escaped;
 
-use super::socket::ShortPath;
+use super::ShortPath;
 
 /// The flags of a procedure that ends with the start of its node.
 #[derive(Clone, Debug, clap::Args)]

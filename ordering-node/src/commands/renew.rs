@@ -20,12 +20,12 @@ use fabric_channel::config_tree::ConfigTree;
 use fabric_channel::{Certificate, ChannelConfig, Consenter};
 use ordering_frontend::process::status::order;
 
-use super::prune::admit_owner;
-use super::settings::config_in_force;
-use super::socket::Socket;
-use super::waiting::{Wait, tell};
 use crate::channels::registrar::Registrar;
 use crate::channels::registrar::renewal::InUse;
+use crate::operations::prune::admit_owner;
+use crate::operations::settings::config_in_force;
+use crate::operations::socket::Socket;
+use crate::operations::socket::waiting::{Wait, tell};
 
 /// The arguments of the command.
 #[derive(Debug, clap::Args)]
@@ -86,8 +86,7 @@ impl RenewArgs {
         let edit = edit_for(us, in_use)?;
         let earlier = std::fs::read(&file).ok().and_then(|bytes| SignedUpdate::read(&bytes.into()).ok());
         if edit == ConsenterEdit::default() {
-            let remark = earlier.map(|_| format!("; {} is not needed any more", file.display())).unwrap_or_default();
-            tell(format!("{channel}: it names these certificates{remark}"));
+            tell(format!("{channel}: it names these certificates, so this node needs no update"));
             return Ok(false);
         }
         let apply = |tree: &mut ConfigTree| Ok(replace_consenter(tree, &ConsenterSelector::Id(id), &edit)?);

@@ -16,14 +16,14 @@ use ordering_frontend::process::status::fetch;
 use serde::Deserialize as _;
 use tokio::time::timeout;
 
-use super::sources::Source;
-use super::stopped::peers::PeerArgs;
-use super::stopped::{LoadedKeys, say};
+use crate::channels::registrar::sources::{Source, has_status};
+use crate::channels::registrar::stopped::peers::{FORBIDDEN, PeerArgs};
+use crate::channels::registrar::stopped::{LoadedKeys, say};
 use crate::client::Seek;
 use crate::config::Resolved;
 use crate::operations::settings::config_in_force;
+use crate::operations::socket::waiting::Wait;
 use crate::operations::socket::{ShortPath, status_socket};
-use crate::operations::waiting::Wait;
 
 /// The arguments of the command.
 #[derive(Clone, Debug, clap::Args)]
@@ -52,6 +52,9 @@ impl CheckArgs {
     async fn run(&self, node: &Resolved, keys: &LoadedKeys) -> anyhow::Result<()> {
         let (id, limit, socket) = (&self.channel, Duration::from_secs(self.wait.into()), status_socket(node));
         let (reader, short) = (self.peers.reader(keys)?, ShortPath::to(&socket));
+        let joined = fetch(short.path()).await?.sections.remove("participation").unwrap_or_default();
+        let is_joined = joined.as_array().is_some_and(|all| all.iter().any(|it| it["name"] == id.as_str()));
+        ensure!(is_joined, "channel {id}: it is not joined here; `orderer status` lists those that are");
         Wait::of(Some(limit)).until_ready(&socket, &[id]).await?;
         let config = config_in_force(short.path(), id.as_str()).await?;
         let channels = fetch(short.path()).await?.channels;
@@ -117,8 +120,27 @@ impl Probe<'_> {
     async fn receive(&self, sources: &[Source]) -> usize {
         let limit = self.limit + self.config.batch_timeout();
         let read = async |source: &Source| {
-            let last = timeout(limit, self.read(source, limit)).await;
-            let last = last.unwrap_or_else(|_| bail!("not all envelopes were in a block after {} s", limit.as_secs()));
+            let mut is_behind = false;
+            let reading = async {
+                loop {
+                    match self.read(source, limit).await {
+                        // That is the answer for a block beyond the next one.
+                        Err(error) if has_status(&error, "NOT_FOUND") => is_behind = true,
+                        Err(error) if source.is_peer() && has_status(&error, "FORBIDDEN") => {
+                            return Err(error.context(FORBIDDEN));
+                        }
+                        read => return read,
+                    }
+                    tokio::time::sleep(RETRY_AFTER).await;
+                }
+            };
+            let last = timeout(limit, reading).await;
+            let why = if is_behind {
+                "it is behind, or has not joined the channel,"
+            } else {
+                "not all envelopes were in a block"
+            };
+            let last = last.unwrap_or_else(|_| bail!("{why} after {} s", limit.as_secs()));
             last.map(|last| (last, self.began.elapsed()))
         };
         let (mut known, mut failed) = (None, 0);
@@ -156,3 +178,5 @@ impl Probe<'_> {
         }
     }
 }
+
+const RETRY_AFTER: Duration = Duration::from_millis(500);
