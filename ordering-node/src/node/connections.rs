@@ -19,7 +19,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::channels::registrar::Registrar;
 use crate::config::Resolved;
-use crate::operations::socket::{ShortPath, default_socket};
+use crate::operations::socket::{ShortPath, default_socket, socket_note};
 use crate::sessions::{self, Caller, Greeting, SessionEnd, priority};
 
 /// Serves the connections of applications and peers.
@@ -85,17 +85,11 @@ pub(super) async fn serve_frontends(mut accepted: mpsc::Receiver<Accepted>, regi
 /// The status socket. The default one is for the node's user alone, and the node goes on without it: not every file
 /// system has sockets.
 pub(super) fn bind_status(config: &Resolved) -> anyhow::Result<Option<UnixListener>> {
-    let path = default_socket(config);
-    if path.is_symlink() {
-        drop(fs::remove_file(&path));
-    }
+    let (path, note) = (default_socket(config), socket_note(config));
+    drop(fs::remove_file(&note));
     if let Some(named) = &config.sockets.status {
         let socket = bind_unix(named)?;
-        // Only the node's supervisor may know the setting, and commands look in the data folder then.
-        if std::os::unix::net::UnixStream::connect(ShortPath::to(&path).path()).is_err() {
-            drop(fs::remove_file(&path));
-            drop(std::path::absolute(named).and_then(|named| std::os::unix::fs::symlink(named, &path)));
-        }
+        drop(std::path::absolute(named).and_then(|named| fs::write(note, named.as_os_str().as_encoded_bytes())));
         return Ok(Some(socket));
     }
     let private = |socket| Ok(fs::set_permissions(&path, Permissions::from_mode(0o600)).map(|()| socket)?);

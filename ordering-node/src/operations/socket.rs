@@ -2,8 +2,10 @@
 
 pub(crate) mod waiting;
 
+use std::ffi::OsString;
 use std::fs::File;
 use std::os::fd::AsRawFd as _;
+use std::os::unix::ffi::OsStringExt as _;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
@@ -21,10 +23,16 @@ pub struct Socket {
 /// Where the node of this configuration serves its status.
 #[must_use]
 pub fn status_socket(config: &Resolved) -> PathBuf {
-    config.sockets.status.clone().unwrap_or_else(|| default_socket(config))
+    let noted = || Some(OsString::from_vec(std::fs::read(socket_note(config)).ok()?).into());
+    config.sockets.status.clone().or_else(noted).unwrap_or_else(|| default_socket(config))
 }
 
-/// A node that serves its status elsewhere keeps a link here.
+/// A node that serves its status elsewhere writes the path here, since only its supervisor may know the setting. A link
+/// would break backups that follow links.
+pub(crate) fn socket_note(config: &Resolved) -> PathBuf {
+    config.data_dir.join("status.path")
+}
+
 pub(crate) fn default_socket(config: &Resolved) -> PathBuf {
     config.data_dir.join("status.sock")
 }

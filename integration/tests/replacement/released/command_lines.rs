@@ -48,7 +48,11 @@ fn offers(help: &str) -> BTreeSet<String> {
         let content = line.trim_start();
         // Clap indents an entry by two columns, and by six where a flag has no short form.
         if !content.is_empty() && matches!(line.len() - content.len(), 2 | 6) {
+            // An argument that has become optional can still be given.
             let head = content.split("  ").next().unwrap();
+            let head = &head
+                .strip_prefix('[')
+                .map_or_else(|| head.to_owned(), |rest| format!("<{}", rest.replacen(']', ">", 1)));
             entry = head.split_once(" <").map_or_else(|| head.to_owned(), |(flag, _)| format!("{flag} <>"));
             if let Some((_, long)) = entry.split_once(", ") {
                 offers.insert(entry.clone());
