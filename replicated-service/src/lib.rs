@@ -20,11 +20,12 @@ pub use service_protocol::limits::OPERATION_BYTES_MAX;
 pub use service_protocol::membership::{BadMembership, Member, Membership, MembershipBuilder};
 pub use service_protocol::outcome::Failure;
 pub use service_protocol::paged_map::PagedMap;
-pub use service_protocol::service::{At, BadState, Service, State};
+pub use service_protocol::service::{At, BadState, Service, State, Storage};
+pub use service_protocol::testing;
 
 pub use self::client::{Client, ClientConfig};
 pub use self::error::Error;
 pub use self::files::{read_membership, write_membership};
 pub use self::key::{SecretKey, switch_signature_tables_off};
 pub use self::local::LocalGroup;
-pub use self::node::{Direct, Node, NodeConfig};
+pub use self::node::{Direct, Node, NodeConfig, NodeStatus};

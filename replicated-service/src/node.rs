@@ -8,15 +8,19 @@
 
 mod application;
 mod divergence;
+mod exchange;
 mod execution;
+mod filling;
 mod founding;
 mod group;
 mod inquiries;
 mod listening;
+mod offers;
 mod peers;
 mod questions;
 mod session;
 mod shared;
+mod status;
 mod store;
 mod supervisor;
 
@@ -35,6 +39,7 @@ use tokio::sync::watch;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use self::shared::Shared;
+pub use self::status::NodeStatus;
 use self::supervisor::Running;
 use crate::error::Error;
 use crate::key::SecretKey;
@@ -49,6 +54,7 @@ pub struct NodeConfig {
     listen: Option<SocketAddr>,
     durability: Durability,
     direct: Option<Arc<dyn Direct>>,
+    drops_unconfirmed: bool,
 }
 
 /// Answers what a client [asks](crate::Client::ask) this member alone, outside the order.
@@ -60,6 +66,9 @@ pub trait Direct: Send + Sync + 'static {
     ///
     /// TLS has proved `client`. Any client may claim any `caller`, so trust it only together with that key.
     fn answer(&self, client: PublicKey, caller: Caller, question: Bytes) -> BoxFuture<'static, Bytes>;
+
+    /// A connection of this client has ended, and with it the answers that were under way. This must not block.
+    fn on_disconnected(&self, _client: PublicKey, _caller: Caller) {}
 }
 
 impl NodeConfig {
@@ -68,7 +77,8 @@ impl NodeConfig {
     /// The membership may be an earlier one: the node remembers later ones, and learns of those that it has missed. A
     /// node whose key is not in it waits to be added, and needs [`Self::listen`].
     pub fn new(membership: Membership, key: SecretKey, data_dir: impl Into<PathBuf>) -> Self {
-        Self { membership, key, data_dir: data_dir.into(), listen: None, durability: Durability::Full, direct: None }
+        let (data_dir, durability) = (data_dir.into(), Durability::Full);
+        Self { membership, key, data_dir, listen: None, durability, direct: None, drops_unconfirmed: false }
     }
 
     /// Listens here, instead of at the address that the membership gives for this node.
@@ -80,6 +90,15 @@ impl NodeConfig {
     /// Lets clients ask this member directly.
     pub fn direct(mut self, handler: impl Direct) -> Self {
         self.direct = Some(Arc::new(handler));
+        self
+    }
+
+    /// Starts from the last checkpoint that a quorum has signed, and executes all operations since then again.
+    ///
+    /// This is the way back when no quorum has equal snapshots: mend the service, and start every member once with
+    /// this.
+    pub const fn drop_unconfirmed_checkpoints(mut self) -> Self {
+        self.drops_unconfirmed = true;
         self
     }
 
@@ -110,7 +129,8 @@ impl Node {
     /// Recovers from the data folder, and begins to serve. Must be called inside a tokio runtime.
     ///
     /// `service` must be in its initial state, which is the same at every member and every start. A node that lags or
-    /// has lost its disk catches up in the background.
+    /// has lost its disk catches up in the background. Only one that has a checkpoint, but has lost the
+    /// [`Storage`](crate::Storage) of its service, waits here until the others have filled that.
     ///
     /// # Errors
     /// The address or the folder is in use, the folder belongs to another service, the service refuses its state, or
@@ -136,17 +156,23 @@ impl Node {
     }
 
     /// Whether it takes requests: it is a member, has the state, and has seen the group order.
+    ///
+    /// That stays true when the group stops. [`NodeStatus::trouble`] tells whether all is well.
     #[must_use]
     pub fn is_serving(&self) -> bool {
         self.shared.status(self.membership().number()).is_serving
     }
 
+    /// How it is at this moment.
+    #[must_use]
+    pub fn status(&self) -> NodeStatus {
+        NodeStatus::of(&self.shared)
+    }
+
     /// The id of the member that it takes for the leader, while it is a member itself.
     #[must_use]
     pub fn leader(&self) -> Option<u32> {
-        let group = self.shared.group.borrow().clone()?;
-        let leader = group.status.borrow().leader;
-        group.membership.members().get(leader.index()).map(|member| member.id)
+        self.shared.group.borrow().as_ref()?.leader()
     }
 
     /// Waits until the node cannot go on, and returns why. It has stopped by then, and can be started again.

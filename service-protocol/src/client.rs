@@ -1,6 +1,7 @@
 //! The client's side of the protocol: it sends to the members, and believes what enough of them answer alike.
 
 mod calls;
+mod pinned_reads;
 mod queries;
 mod responders;
 
@@ -17,10 +18,12 @@ use crate::limits::OPERATION_BYTES_MAX;
 use crate::membership::Membership;
 use crate::message::{Status, ToClient, ToMember};
 use crate::outcome::Failure;
+use crate::pinned;
 use crate::succession::Successor;
 use crate::tally::Tally;
 
 /// The host's name for an operation. No two that are under way may share one, and a query's is never used again.
+/// It is below 2^63.
 pub type Ticket = u64;
 
 /// What the host must do for a client.
@@ -103,10 +106,13 @@ impl Client {
         }
     }
 
-    /// Reads without ordering. If no quorum answers alike, the read is ordered.
+    /// Reads without ordering. If no quorum answers alike, the read gets the place of the next call in the order.
     pub fn query(&mut self, now: Time, ticket: Ticket, operation: Bytes) {
-        if !self.membership.view().is_quorum(self.serving) || operation.len() > OPERATION_BYTES_MAX {
-            return self.invoke(ticket, Operation::Query(operation));
+        if operation.len() > OPERATION_BYTES_MAX {
+            return self.outputs.push(Output::Done(ticket, Err(Failure::OperationTooLarge)));
+        }
+        if !self.membership.view().is_quorum(self.serving) {
+            return self.calls.push_read(ticket, operation);
         }
         let membership = self.membership.number();
         let asked = self.queries.begin(now, self.membership.view(), self.serving, ticket, operation.clone());
@@ -136,6 +142,9 @@ impl Client {
             ToClient::SessionEnded { membership, lowest } if membership == number => {
                 self.calls.on_session_ended(view, member, lowest);
             }
+            ToClient::Answer { id, result } if pinned::unmarked(id).is_some() => {
+                self.outputs.extend(self.calls.on_answer(view, member, id, result));
+            }
             ToClient::Answer { id, result } => {
                 let believed = self.queries.on_answer(now, view, member, id, result);
                 self.outputs.extend(believed.map(|result| Output::Done(id, Ok(result))));
@@ -147,7 +156,7 @@ impl Client {
     /// Sends what is due, and returns what the host must do, in order.
     pub fn poll(&mut self, now: Time) -> Vec<Output> {
         for (ticket, operation) in self.queries.poll(now, &self.membership, self.serving, &mut self.outputs) {
-            self.calls.push(ticket, Operation::Query(operation));
+            self.calls.push_read(ticket, operation);
         }
         self.calls.poll(now, &self.membership, self.serving, &mut self.outputs);
         if now >= self.ping_due {
@@ -201,7 +210,7 @@ impl Client {
         // Their answers were those of other members.
         let queries = std::mem::replace(&mut self.queries, Queries::new(next.view(), self.calls.caller()));
         for (ticket, operation) in queries.into_open() {
-            self.calls.push(ticket, Operation::Query(operation));
+            self.calls.push_read(ticket, operation);
         }
         self.outputs.push(Output::Moved(next));
     }

@@ -5,7 +5,7 @@ mod image;
 mod replies;
 
 use bytes::Bytes;
-use mod_smart::{Client, InstanceId, Request};
+use mod_smart::{Client, InstanceId, ReplicaId, Request};
 
 use self::clock::Clock;
 pub use self::image::Image;
@@ -17,7 +17,7 @@ use crate::limits::{CALL_BYTES_FULL, OPERATION_BYTES_MAX};
 use crate::membership::Membership;
 use crate::message::ToClient;
 use crate::outcome::{Failure, Outcome, result_bytes};
-use crate::service::{At, BadState, Service};
+use crate::service::{At, BadState, Service, Storage};
 
 /// Executes decided requests. Equal decisions lead to equal replies and equal images.
 #[derive(Debug)]
@@ -58,6 +58,18 @@ impl<S: Service> Executor<S> {
         self.head.replies.calls()
     }
 
+    pub(crate) fn last_call(&self, caller: Caller) -> Option<u64> {
+        self.head.replies.last_call(caller)
+    }
+
+    pub(crate) fn reading_of(&self, member: ReplicaId) -> Option<u64> {
+        self.head.clock.reading_of(member)
+    }
+
+    pub(crate) fn storage(&mut self) -> Option<&mut dyn Storage> {
+        self.service.storage()
+    }
+
     pub(crate) fn query(&self, operation: Bytes) -> Result<Bytes, Failure> {
         bounded(self.service.query(operation))
     }
@@ -84,7 +96,7 @@ impl<S: Service> Executor<S> {
         &mut self,
         instance: InstanceId,
         requests: impl IntoIterator<Item = &'a Request>,
-        mut on_reading: impl FnMut(mod_smart::ReplicaId),
+        mut on_reading: impl FnMut(ReplicaId),
         replies: &mut impl Extend<(Peer, ToClient)>,
     ) {
         let number = self.membership().number();

@@ -17,10 +17,12 @@ pub mod membership;
 pub mod message;
 pub mod outcome;
 pub mod paged_map;
+mod pinned;
 pub mod server;
 pub mod service;
 pub mod succession;
 pub mod supervisor;
 mod tally;
+pub mod testing;
 #[cfg(test)]
 mod tests;

@@ -39,6 +39,10 @@ pub enum Failure {
     /// It was executed once or not at all. This takes a long interruption in which many other clients were served.
     #[error("the members no longer know whether the operation was executed, or with which result")]
     Forgotten,
+    /// Correct members give different results. A read has changed nothing. Another operation was executed once or not
+    /// at all.
+    #[error("the members give different results: the service is not deterministic, or is not the same at all members")]
+    Disagreement,
 }
 
 /// The failures that members report, by their tag from 1.

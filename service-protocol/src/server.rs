@@ -10,11 +10,12 @@ use bytes::Bytes;
 use mod_smart::{InstanceId, Request, Voters};
 
 use crate::executor::{Executor, Image};
-use crate::identity::Peer;
+use crate::identity::{Peer, PublicKey};
 use crate::limits::WAITING_QUERIES_BYTES_MAX;
 use crate::membership::Membership;
 use crate::message::ToClient;
-use crate::service::{BadState, Service};
+use crate::pinned;
+use crate::service::{BadState, Service, Storage};
 
 /// A member's service. It outlives memberships, so each input names the one that it belongs to by its number.
 #[derive(Debug)]
@@ -27,8 +28,14 @@ pub struct Server<S> {
     /// The members whose clocks were ordered since then.
     clocks: Voters,
     waiting: VecDeque<(InstanceId, Query)>,
+    /// Each with the last instance for which it waits.
+    pinned: Vec<(InstanceId, Query)>,
+    /// Of both.
     waiting_bytes: usize,
 }
+
+/// For how many decisions a pinned read waits for its call.
+const PINNED_DECISIONS_MAX: u64 = 1024;
 
 /// A read that is not ordered.
 #[derive(Debug)]
@@ -59,6 +66,7 @@ impl<S: Service> Server<S> {
             accepted_before: None,
             clocks: Voters::NONE,
             waiting: VecDeque::new(),
+            pinned: Vec::new(),
             waiting_bytes: 0,
         }
     }
@@ -73,6 +81,19 @@ impl<S: Service> Server<S> {
     #[must_use]
     pub const fn calls(&self) -> u64 {
         self.executor.calls()
+    }
+
+    /// The latest reading of this member's clock that its state includes, in microseconds since 1970.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn reading_of(&self, member: PublicKey) -> Option<u64> {
+        self.executor.reading_of(self.membership().replica_of(member)?)
+    }
+
+    /// See [`Service::storage`].
+    #[doc(hidden)]
+    pub fn storage(&mut self) -> Option<&mut dyn Storage> {
+        self.executor.storage()
     }
 
     /// The whole state. That of a new server begins the first membership, and that after a change the next.
@@ -108,6 +129,8 @@ impl<S: Service> Server<S> {
         }
         self.executor.restore(image)?;
         self.is_restored = true;
+        // The state may have passed their calls.
+        self.waiting_bytes -= self.pinned.drain(..).map(|(_, query)| query.bytes()).sum::<usize>();
         self.advance(here, messages);
         Ok(())
     }
@@ -137,6 +160,7 @@ impl<S: Service> Server<S> {
             }
         };
         self.executor.deliver(instance, requests, on_reading, messages);
+        self.answer_pinned(instance, messages);
         self.advance(membership, messages);
         !self.is_in(membership)
     }
@@ -149,10 +173,15 @@ impl<S: Service> Server<S> {
 
     /// Answers a query, now or after a later decision.
     ///
-    /// `accepted` is [`last_accepted`] of that membership's replica when the query arrived, or `None` if it does not run.
+    /// `accepted` is [`last_accepted`] of that membership's replica when the query arrived, or `None` if it does not
+    /// run.
     pub fn query(&mut self, query: Query, accepted: Option<InstanceId>, messages: &mut impl Extend<Message>) {
-        let may_ask = self.is_in(query.membership) && self.membership().admits(query.peer.client);
+        let is_admitted = self.membership().admits(query.peer.client);
         let has_room = self.waiting_bytes + query.bytes() <= WAITING_QUERIES_BYTES_MAX;
+        if pinned::unmarked(query.membership).is_some() && is_admitted && has_room {
+            return self.pin(query);
+        }
+        let may_ask = self.is_in(query.membership) && is_admitted;
         match accepted.zip(self.accepted_before).map(|(accepted, before)| accepted.max(before)) {
             Some(awaited) if may_ask && awaited <= self.executor.delivered() => messages.extend([self.answer(query)]),
             Some(awaited) if may_ask && has_room => {
@@ -161,6 +190,30 @@ impl<S: Service> Server<S> {
             }
             _ => messages.extend([query.answer(None)]),
         }
+    }
+
+    /// One that comes after its call gets no answer, and its client pins it to another.
+    fn pin(&mut self, query: Query) {
+        if !self.has_executed_call_of(&query) {
+            self.waiting_bytes += query.bytes();
+            self.pinned.push((InstanceId(self.executor.delivered().0 + PINNED_DECISIONS_MAX), query));
+        }
+    }
+
+    fn answer_pinned(&mut self, instance: InstanceId, messages: &mut impl Extend<Message>) {
+        for (until, query) in std::mem::take(&mut self.pinned) {
+            let is_due = self.has_executed_call_of(&query);
+            if !is_due && instance < until {
+                self.pinned.push((until, query));
+                continue;
+            }
+            self.waiting_bytes -= query.bytes();
+            messages.extend(is_due.then(|| self.answer(query)));
+        }
+    }
+
+    fn has_executed_call_of(&self, query: &Query) -> bool {
+        self.executor.last_call(query.peer.caller) >= pinned::unmarked(query.membership)
     }
 
     /// Answers the queries whose wait is over, after the state has moved on from one of this membership.

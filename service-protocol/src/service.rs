@@ -1,6 +1,7 @@
 //! What an application implements to be replicated.
 
 use std::fmt;
+use std::io::{self, Read};
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
@@ -38,6 +39,65 @@ pub trait Service: Send + 'static {
     /// query would then hold up the member's votes and other connections.
     fn has_quick_queries(&self) -> bool {
         false
+    }
+
+    /// The part of the state that the service keeps on a disk of its own, if it has one.
+    fn storage(&mut self) -> Option<&mut dyn Storage> {
+        None
+    }
+}
+
+/// State on a service's own disk, such as a database. It has no bound, and a start does not read it.
+///
+/// The disk has a *version*: a number that rises with each operation that changes it, and is stored in the same atomic
+/// write. [`At::position`] serves. A snapshot holds the version in place of the data. Two rules follow:
+///
+/// - [`Service::snapshot`] first makes the disk durable. Between snapshots the disk may lose its newest writes.
+/// - The disk may be ahead of the snapshot that is restored. The operations since then are executed again all the same.
+///   They must not write twice, and must give the results of the first time. So store with a write what its result
+///   needs.
+///
+/// If the disk is behind a snapshot, the node fills it from the other members before [`Service::restore`]. It passes on
+/// only bytes that `f + 1` of them give alike, so equal versions must give equal bytes.
+///
+/// The methods run on the service's thread, between operations. The readers that they return run on another, while
+/// later operations are executed. Those that they are given block, so do not read them inside a future.
+pub trait Storage {
+    /// The version that the disk holds. That of an empty one is 0.
+    fn version(&self) -> u64;
+
+    /// The version that the disk had when this snapshot was taken.
+    fn version_of(&self, snapshot: &State) -> u64;
+
+    /// All of the present version, for a member that will execute the operations after the version `since`.
+    ///
+    /// # Errors
+    /// The disk fails, or no longer has the results of those operations. This member then offers nothing.
+    fn copy(&mut self, since: u64) -> io::Result<Box<dyn Read + Send>>;
+
+    /// Replaces what the disk holds by a [`Storage::copy`]. It should keep what it has until the copy is whole and
+    /// durable.
+    ///
+    /// # Errors
+    /// The reader fails, and the node tries again. Or the disk fails, and the member stops.
+    fn replace(&mut self, copy: &mut dyn Read) -> io::Result<()>;
+
+    /// What leads from one version to a later one, if the service keeps that. It spares a member that lags a whole
+    /// copy. Without it, one that copies more slowly than the group takes checkpoints catches up only when the writes
+    /// pause.
+    ///
+    /// # Errors
+    /// The disk fails. This member then offers nothing.
+    fn changes(&mut self, _from: u64, _to: u64) -> io::Result<Option<Box<dyn Read + Send>>> {
+        Ok(None)
+    }
+
+    /// Applies [`Storage::changes`] durably. It may keep the versions that it has reached when the reader fails.
+    ///
+    /// # Errors
+    /// As for [`Storage::replace`].
+    fn apply(&mut self, _changes: &mut dyn Read) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
     }
 }
 

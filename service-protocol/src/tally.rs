@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use mod_smart::{ReplicaId, Voters};
+use mod_smart::{ReplicaId, View, Voters};
 
 /// The last word of each member. [`mod_smart::View`] says whether those that agree are enough.
 #[derive(Debug)]
@@ -23,6 +23,12 @@ impl<T: Clone + PartialEq> Tally<T> {
 
     pub(crate) fn saying(&self, value: &T) -> Voters {
         self.iter().filter(|(_, said)| *said == value).map(|(member, _)| member).collect()
+    }
+
+    /// Whether correct members differ: whichever word is the true one, a correct member has said another.
+    pub(crate) fn is_split(&self, view: &View) -> bool {
+        let against = |word: &T| self.iter().filter(|(_, said)| *said != word).map(|(member, _)| member).collect();
+        !self.0.is_empty() && self.0.values().all(|word| view.is_believable(against(word)))
     }
 
     pub(crate) fn heard(&self) -> Voters {

@@ -1,5 +1,6 @@
 //! The thread that owns the service. It takes jobs in order, so the service may block without holding up any vote.
 
+use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, mpsc};
@@ -10,9 +11,12 @@ use service_protocol::executor::Image;
 use service_protocol::identity::Peer;
 use service_protocol::membership::Membership;
 use service_protocol::server::{Messages, Query, Server};
-use service_protocol::service::{BadState, Service};
+use service_protocol::service::{BadState, Service, Storage};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot, watch};
+use tokio_util::sync::CancellationToken;
 
+use super::exchange::Export;
+use super::filling::Filler;
 use super::peers::Peers;
 use crate::error::Error;
 
@@ -35,6 +39,14 @@ pub(super) enum Job {
     },
     /// Is answered when the jobs before it are done.
     Flush(oneshot::Sender<()>),
+    /// Opens an export of the service's storage. The answer is dropped if there is none.
+    Export(Export, oneshot::Sender<Opened>),
+}
+
+/// An export, and the version of the storage that it leads to.
+pub(super) struct Opened {
+    pub(super) version: u64,
+    pub(super) reader: Box<dyn io::Read + Send>,
 }
 
 /// What a client wants of the present state.
@@ -52,6 +64,13 @@ pub(super) struct Execution {
     /// The server, if its service has quick queries.
     quick: Option<Arc<dyn QuickQueries>>,
     pub(super) progress: Arc<Progress>,
+}
+
+/// A start that is given up must not leave the thread waiting for other members.
+impl Drop for Execution {
+    fn drop(&mut self) {
+        self.progress.stop.cancel();
+    }
 }
 
 /// Hides the type of the service.
@@ -82,14 +101,29 @@ pub(super) struct Progress {
     /// The state after the newest change of the membership, until the supervisor takes it.
     changed: Mutex<Option<Image>>,
     has_changed: Notify,
-    is_stopping: AtomicBool,
+    /// The latest reading of this member's clock that the service has executed, or 0.
+    pub(super) reading: AtomicU64,
+    pub(super) is_filling: AtomicBool,
+    stop: CancellationToken,
     /// Why the thread has ended.
     ended: watch::Sender<Option<Error>>,
 }
 
+impl Progress {
+    pub(super) fn has_ended(&self) -> bool {
+        self.ended.borrow().is_some()
+    }
+}
+
 impl Execution {
-    pub(super) fn start(service: impl Service, membership: Membership, peers: Arc<Peers>) -> Result<Self, Error> {
-        let ((jobs, queue), progress) = (mpsc::channel(), Arc::new(Progress::default()));
+    pub(super) fn start(
+        service: impl Service,
+        membership: Membership,
+        peers: Arc<Peers>,
+        filler: Filler,
+    ) -> Result<Self, Error> {
+        let (jobs, queue) = mpsc::channel();
+        let progress = Arc::new(Progress { stop: filler.stop.clone(), ..Progress::default() });
         let shown = Arc::clone(&progress);
         let (is_quick, server) =
             (service.has_quick_queries(), Arc::new(Mutex::new(Some(Server::new(service, membership)))));
@@ -97,7 +131,7 @@ impl Execution {
         let work = move || {
             let run = || {
                 let _dropping = Dropping(&server);
-                run(&server, &queue, &peers, &shown)
+                run(&server, &queue, Surroundings { peers: &peers, progress: &shown, filler, exports: Vec::new() })
             };
             let why = match catch_unwind(AssertUnwindSafe(run)) {
                 Ok(Ok(())) => "the node has stopped".to_owned(),
@@ -171,7 +205,7 @@ impl Execution {
 
     /// Ends the thread after its present job. The journal still has the decisions that wait.
     pub(super) async fn stop(&self) {
-        self.progress.is_stopping.store(true, Ordering::Relaxed);
+        self.progress.stop.cancel();
         drop(self.ask(Job::Flush).await);
     }
 }
@@ -185,17 +219,24 @@ impl<S> Drop for Dropping<'_, S> {
     }
 }
 
-fn run<S: Service>(
-    server: &Locked<S>,
-    queue: &mpsc::Receiver<Job>,
-    mut peers: &Peers,
-    progress: &Progress,
-) -> Result<(), BadState> {
-    for job in queue.iter().take_while(|_| !progress.is_stopping.load(Ordering::Relaxed)) {
+/// What the thread has beside the server.
+struct Surroundings<'a> {
+    peers: &'a Peers,
+    progress: &'a Progress,
+    filler: Filler,
+    /// Those that wait for a version of the storage.
+    exports: Vec<(Export, oneshot::Sender<Opened>)>,
+}
+
+fn run<S: Service>(server: &Locked<S>, queue: &mpsc::Receiver<Job>, mut around: Surroundings) -> Result<(), BadState> {
+    let (progress, me) = (around.progress, around.filler.key.public());
+    for job in queue.iter().take_while(|_| !progress.stop.is_cancelled()) {
         // A query that has panicked on another thread ends this one in the same way.
         let mut locked = server.lock().unwrap_or_else(|_| resume_unwind(Box::new(())));
         let Some(server) = locked.as_mut() else { break };
-        let has_changed = perform(server, job, &mut peers)?;
+        let has_changed = perform(server, job, &mut around)?;
+        open_exports(server.storage(), &mut around.exports);
+        progress.reading.store(server.reading_of(me).unwrap_or(0), Ordering::Relaxed);
         let number = server.membership().number();
         let serving = server.is_serving().then_some(number);
         progress.calls.store(server.calls(), Ordering::Relaxed);
@@ -211,7 +252,8 @@ fn run<S: Service>(
 }
 
 /// Returns whether the job has changed the membership.
-fn perform<S: Service>(server: &mut Server<S>, job: Job, messages: &mut &Peers) -> Result<bool, BadState> {
+fn perform<S: Service>(server: &mut Server<S>, job: Job, around: &mut Surroundings) -> Result<bool, BadState> {
+    let messages = &mut around.peers;
     match job {
         Job::Deliver { membership, decision: Decision { instance, ref requests, .. }, .. } => {
             return Ok(server.deliver(membership, instance, requests.iter().map(Sealed::value), messages));
@@ -226,7 +268,15 @@ fn perform<S: Service>(server: &mut Server<S>, job: Job, messages: &mut &Peers) 
                 }
             }
         }
-        Job::Restore(image) => server.restore(image, messages)?,
+        Job::Restore(image) => {
+            if let Some(storage) = server.storage() {
+                around.progress.is_filling.store(true, Ordering::Relaxed);
+                around.filler.fill(storage, &image)?;
+                around.progress.is_filling.store(false, Ordering::Relaxed);
+            }
+            server.restore(image, messages)?;
+        }
+        Job::Export(export, answer) => around.exports.push((export, answer)),
         Job::Recovered { membership } => server.on_recovered(membership),
         Job::Image { membership, answer } => {
             drop(answer.send(membership.is_none_or(|number| server.is_in(number)).then(|| server.image())));
@@ -234,6 +284,27 @@ fn perform<S: Service>(server: &mut Server<S>, job: Job, messages: &mut &Peers) 
         Job::Flush(answer) => _ = answer.send(()),
     }
     Ok(false)
+}
+
+fn open_exports(storage: Option<&mut dyn Storage>, exports: &mut Vec<(Export, oneshot::Sender<Opened>)>) {
+    let Some(storage) = storage else { return exports.clear() };
+    exports.retain(|(_, answer)| !answer.is_closed());
+    let version = storage.version();
+    let is_due = |(export, _): &mut (Export, _)| match *export {
+        Export::Changes { to, .. } => to <= version,
+        Export::Copy { since, at } => since.max(at) <= version,
+    };
+    for (export, answer) in exports.extract_if(.., is_due) {
+        let (version, reader) = match export {
+            Export::Changes { from, to } => (to, storage.changes(from, to)),
+            Export::Copy { since, .. } => (version, storage.copy(since).map(Some)),
+        };
+        match reader {
+            Ok(Some(reader)) => drop(answer.send(Opened { version, reader })),
+            Ok(None) => {}
+            Err(error) => tracing::warn!(%error, "cannot offer the storage to another member"),
+        }
+    }
 }
 
 /// Most bytes of decisions that wait for the service.

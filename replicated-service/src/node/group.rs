@@ -1,13 +1,14 @@
 //! This node's replica in the group of one membership.
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
 use mod_smart::{Event, InstanceId, ReplicaId};
 use replica_host::Faults;
+use replica_host::checkpoint::CheckpointStore;
 use replica_host::disk::DirDisk;
 use replica_host::journal::Durability;
 use replica_host::keys::{VoteBinding, VoteKey, VoteKeys};
@@ -24,7 +25,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
 use super::application::{Answers, Fault, Hosted, Rules};
-use super::divergence::Divergence;
+use super::divergence::{Divergence, Excused, unconfirmed};
 use super::execution::{Execution, Job};
 use super::peers::Peers;
 use super::store::{Beginning, JOURNAL};
@@ -41,6 +42,8 @@ pub(super) struct Host {
     pub(super) member_pool: WorkPool,
     pub(super) meshes: MeshAcceptor,
     pub(super) durability: Durability,
+    /// The membership whose unconfirmed checkpoints were dropped at this start.
+    pub(super) rewound: Option<u64>,
 }
 
 /// What sessions need of a replica.
@@ -50,9 +53,24 @@ pub(super) struct Group {
     pub(super) inbox: mpsc::Sender<Event>,
     pub(super) status: watch::Receiver<ReplicaStatus>,
     accepted: Arc<AtomicU64>,
+    /// Weak, because the store locks its folder.
+    checkpoints: Weak<CheckpointStore>,
 }
 
 impl Group {
+    /// The id of the member that the replica takes for the leader.
+    pub(super) fn leader(&self) -> Option<u32> {
+        self.membership.members().get(self.status.borrow().leader.index()).map(|member| member.id)
+    }
+
+    pub(super) fn checkpoints(&self) -> Option<Arc<CheckpointStore>> {
+        self.checkpoints.upgrade()
+    }
+
+    pub(super) fn unconfirmed_checkpoints(&self) -> u64 {
+        self.checkpoints().map_or(0, |checkpoints| unconfirmed(&checkpoints, &self.membership))
+    }
+
     /// See [`service_protocol::server::Server::query`].
     pub(super) fn accepted(&self) -> Option<InstanceId> {
         let ReplicaStatus { is_silent, delivered, .. } = *self.status.borrow();
@@ -141,10 +159,27 @@ impl Replica {
         };
         let handle = ReplicaBuilder::new(setup).start_from_pieces(make).await.map_err(Error::node)?;
         let (checkpoints, misbehaviour) = (handle.checkpoints, handle.misbehaviour);
-        let checkpoint_interval = membership.limits().checkpoint_interval;
-        let divergence = Divergence { me, checkpoint_interval, checkpoints, misbehaviour };
-        let (membership, accepted) = (membership.clone(), hosted.accepted);
-        let group = Arc::new(Group { membership, keyring, inbox: handle.inbox, status: handle.status, accepted });
+        let group = Arc::new(Group {
+            membership: membership.clone(),
+            keyring,
+            inbox: handle.inbox,
+            status: handle.status,
+            accepted: hosted.accepted,
+            checkpoints: Arc::downgrade(&checkpoints),
+        });
+        let excused = if host.rewound == Some(number) {
+            Excused::Until(checkpoints.stable_instance())
+        } else {
+            Excused::Reports(0)
+        };
+        let divergence = Divergence {
+            me,
+            key: host.key.clone(),
+            membership: membership.clone(),
+            checkpoints,
+            misbehaviour,
+            excused,
+        };
         Ok(Self { group, dir, faults, divergence, links })
     }
 

@@ -26,7 +26,8 @@ pub(super) struct Questions {
 pub(super) struct Question {
     pub(super) id: u64,
     pub(super) bytes: usize,
-    pub(super) answering: BoxFuture<'static, Bytes>,
+    /// An answer of `None` declines.
+    pub(super) answering: BoxFuture<'static, Option<Bytes>>,
     /// The client's room, in which it has arrived.
     pub(super) room: ClientRoom,
 }
@@ -55,11 +56,11 @@ impl Question {
     async fn answer(mut self, share: &ClientWork) -> Option<Bytes> {
         let _own_room = tokio::select! {
             biased;
-            result = &mut self.answering => return Some(result),
+            result = &mut self.answering => return result,
             own_room = timeout(ROOM_PATIENCE, share.room(self.bytes)) => own_room.ok()??,
         };
         drop(self.room);
-        Some(self.answering.await)
+        self.answering.await
     }
 }
 

@@ -1,7 +1,7 @@
 //! Serves the connections of clients, and of nodes that ask as clients do.
 //!
 //! Anybody may ask for the status, which holds no secret. Requests, queries and questions are for the clients that the
-//! newest membership admits, and a founding state is for its members.
+//! newest membership admits, and states are for its members.
 
 use std::convert::Infallible;
 use std::future::poll_fn;
@@ -27,6 +27,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
+use super::exchange::{self, EXCHANGE_ID};
 use super::execution::{Job, Read};
 use super::peers::Connection;
 use super::questions::{Question, Questions};
@@ -93,8 +94,8 @@ async fn serve(shared: &Shared, reads: Reads, connection: Accepted) -> anyhow::R
         bail!("a later connection has taken its place, or it does not read")
     };
     let (mut reading, mut writing) = (pin!(session.read(reader)), pin!(writing));
-    // The writer goes first, so that no flood of input starves it, and last, so that it finds what the session has queued
-    // without being woken.
+    // The writer goes first, so that no flood of input starves it, and last, so that it finds what the session has
+    // queued without being woken.
     poll_fn(|cx| {
         if let ended @ Poll::Ready(_) = writing.as_mut().poll(cx) {
             return ended;
@@ -116,6 +117,12 @@ struct Session<'a> {
     reads: Reads,
     verified: Option<(Caller, Introduction)>,
     questions: Questions,
+}
+
+impl Drop for Session<'_> {
+    fn drop(&mut self) {
+        self.shared.direct.iter().for_each(|direct| direct.on_disconnected(self.peer.client, self.peer.caller));
+    }
 }
 
 impl Session<'_> {
@@ -166,6 +173,7 @@ impl Session<'_> {
                 self.ask_for_reply(awaited, room);
             }
             ToMember::Request { membership, request } => self.on_request(membership, request, room).await?,
+            ToMember::Ask { id: EXCHANGE_ID, question } if self.is_member() => self.on_exchange(question, room)?,
             ToMember::Ask { id, question } if self.is_admitted() => self.on_question(id, question, room),
             ToMember::Query { id, .. } | ToMember::Ask { id, .. } => self.send(&ToClient::Answer { id, result: None }),
             ToMember::FetchManifest { membership } => {
@@ -219,7 +227,20 @@ impl Session<'_> {
     fn on_question(&mut self, id: u64, question: Bytes, room: ClientRoom) {
         let Some(direct) = &self.shared.direct else { return self.send(&ToClient::Answer { id, result: None }) };
         let (bytes, answering) = (question.len(), direct.answer(self.peer.client, self.peer.caller, question));
+        let answering = Box::pin(async { Some(answering.await) });
         self.questions.begin(Question { id, bytes, answering, room }, Arc::clone(self.connection));
+    }
+
+    fn on_exchange(&mut self, question: Bytes, room: ClientRoom) -> anyhow::Result<()> {
+        let (bytes, question) = (question.len(), exchange::Question::decode(question)?);
+        let parts = (Arc::clone(&self.shared.host.execution), self.shared.group.borrow().clone());
+        let answering = Box::pin(self.shared.offers.answer(self.peer.client, question, parts));
+        self.questions.begin(Question { id: EXCHANGE_ID, bytes, answering, room }, Arc::clone(self.connection));
+        Ok(())
+    }
+
+    fn is_member(&self) -> bool {
+        self.shared.lineage.borrow().newest().replica_of(self.peer.client).is_some()
     }
 
     fn ask_for_reply(&self, number: u64, room: ClientRoom) {

@@ -9,11 +9,13 @@ use tokio::sync::watch;
 
 use super::Direct;
 use super::group::{Group, Host};
+use super::offers::Offers;
 use super::store::StoredFounding;
 
 pub(super) struct Shared {
     pub(super) host: Host,
     pub(super) direct: Option<Arc<dyn Direct>>,
+    pub(super) offers: Offers,
     /// Durable before it is shown here.
     pub(super) lineage: watch::Sender<Lineage>,
     /// The replica of the newest membership, once it runs.

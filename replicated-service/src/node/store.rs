@@ -17,7 +17,7 @@ use mod_smart::{InstanceId, Manifest};
 use replica_host::checkpoint::{CheckpointStore, SharedCheckpoint};
 use replica_host::disk::{DirDisk, Disk, unknown_format};
 use replica_host::journal::{Format, JournalOptions};
-use replica_host::replica::past;
+use replica_host::replica::{CHECKPOINTS, past};
 use service_protocol::executor::Image;
 use service_protocol::folder::{Folder, FolderId};
 use service_protocol::membership::Membership;
@@ -132,6 +132,26 @@ impl Store {
         let disk = DirDisk::open(self.group_dir(membership.number()).join(JOURNAL)).map_err(Error::node)?;
         let options = JournalOptions { format: Format::Plain, ..JournalOptions::default() };
         past::begin_as_new(&(Arc::new(disk) as Arc<dyn Disk>), membership.view().group(), options).map_err(Error::node)
+    }
+
+    /// Removes the checkpoints after the newest that a quorum has signed. The journal has all decisions since that one.
+    pub(super) fn drop_unconfirmed_checkpoints(&self, membership: &Membership) -> Result<(), Error> {
+        let dir = self.group_dir(membership.number()).join(CHECKPOINTS);
+        if !dir.exists() {
+            return Ok(());
+        }
+        let disk = Arc::new(DirDisk::open(dir).map_err(Error::node)?);
+        let (store, ..) = CheckpointStore::open_shared(disk.clone(), membership.view().group()).map_err(Error::node)?;
+        let is_unconfirmed = |name: &String| {
+            let instance = name.strip_prefix("checkpoint-").and_then(|number| number.parse().ok());
+            instance.map(InstanceId) > store.stable_instance()
+        };
+        // The newest first, since each may take chunks from older ones.
+        let mut names: Vec<String> = disk.list().map_err(Error::node)?.into_iter().filter(is_unconfirmed).collect();
+        names.sort_unstable();
+        names.iter().rev().try_for_each(|name| disk.remove(name)).map_err(Error::node)?;
+        tracing::info!(checkpoints = names.len(), "dropped the checkpoints that no quorum has signed");
+        Ok(())
     }
 
     pub(super) fn group_dir(&self, membership: u64) -> PathBuf {

@@ -15,9 +15,11 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::execution::{Execution, Job};
+use super::filling::Filler;
 use super::group::{Host, Replica, wait_until_released};
 use super::inquiries::inquire;
 use super::listening::{Listening, bind};
+use super::offers::Offers;
 use super::peers::Peers;
 use super::shared::Shared;
 use super::store::{Beginning, FOUNDING, GROUP, Store};
@@ -41,7 +43,7 @@ struct Parts {
 
 impl Running {
     pub(super) async fn start(config: NodeConfig, service: impl Service) -> Result<(Self, SocketAddr), Error> {
-        let NodeConfig { membership, key, data_dir, listen, durability, direct } = config;
+        let NodeConfig { membership, key, data_dir, listen, durability, direct, drops_unconfirmed } = config;
         let store = Store::open(&data_dir)?;
         let (lineage, folder) = store.blocking(move |store| Ok((store.lineage(&membership)?, store.folder()?))).await?;
         let listener = bind(listen, &lineage, &key).await?;
@@ -50,11 +52,19 @@ impl Running {
         let threads = std::thread::available_parallelism().map_or(1, |count| count.get().min(POOL_THREADS_MAX));
         let pool = |name| WorkPool::start(name, threads, POOL_JOBS_MAX).map_err(Error::node);
         let (client_pool, member_pool, meshes) = (pool("clients")?, pool("members")?, MeshAcceptor::new());
-        let execution = Arc::new(Execution::start(service, first, Arc::clone(&peers))?);
-        let host = Host { key, folder: folder.id, execution, peers, client_pool, member_pool, meshes, durability };
+        if drops_unconfirmed {
+            let newest = lineage.newest().clone();
+            store.blocking(move |store| store.drop_unconfirmed_checkpoints(&newest)).await?;
+        }
         let (shown, group, founding) =
             (watch::Sender::new(lineage.clone()), watch::Sender::default(), watch::Sender::default());
-        let shared = Arc::new(Shared { host, direct, lineage: shown, group, founding });
+        let (runtime, stop) = (tokio::runtime::Handle::current(), CancellationToken::new());
+        let filler = Filler { key: key.clone(), lineage: shown.subscribe(), runtime, stop };
+        let execution = Arc::new(Execution::start(service, first, Arc::clone(&peers), filler)?);
+        let rewound = drops_unconfirmed.then_some(lineage.newest().number());
+        let host =
+            Host { key, folder: folder.id, execution, peers, client_pool, member_pool, meshes, durability, rewound };
+        let shared = Arc::new(Shared { host, direct, offers: Offers::default(), lineage: shown, group, founding });
         let mut parts = Parts { shared, store, replicas: BTreeMap::new() };
         let recovered = async {
             let founding = parts.load_founding(&lineage).await?;

@@ -5,6 +5,7 @@ mod calls;
 #[path = "../../examples/counter.rs"]
 mod counter;
 mod dependencies;
+mod differences;
 mod examples;
 mod files;
 mod large_state;
@@ -12,4 +13,5 @@ mod large_state;
 #[path = "../../examples/map.rs"]
 mod map;
 mod members;
+mod storage;
 mod world;

@@ -47,13 +47,17 @@ pub(crate) struct World {
 
 impl World {
     pub(crate) async fn of(members: u32, change: impl FnOnce(MembershipBuilder) -> MembershipBuilder) -> Self {
-        let folder = tempfile::tempdir().unwrap();
-        let group = LocalGroup::create_with(&folder, members, change).unwrap();
-        let mut world = Self { nodes: BTreeMap::new(), group, _folder: folder };
+        let mut world = Self::unstarted(members, change);
         for id in 1..=members {
             world.start(id).await;
         }
         world
+    }
+
+    pub(crate) fn unstarted(members: u32, change: impl FnOnce(MembershipBuilder) -> MembershipBuilder) -> Self {
+        let folder = tempfile::tempdir().unwrap();
+        let group = LocalGroup::create_with(&folder, members, change).unwrap();
+        Self { nodes: BTreeMap::new(), group, _folder: folder }
     }
 
     pub(crate) async fn start(&mut self, id: u32) {

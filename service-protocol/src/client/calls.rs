@@ -8,6 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use mod_smart::{Client, FrontendId, ReplicaId, Request, RequestId, Sequence, SessionId, Time, View, Voters};
 
+use super::pinned_reads::{End, PinnedReads};
 use super::responders::{Responders, Round};
 use super::{Credentials, Output, Ticket};
 use crate::command::{Call, Operation};
@@ -21,7 +22,10 @@ use crate::tally::Tally;
 pub(super) struct Calls {
     credentials: Credentials,
     waiting: VecDeque<(Ticket, Operation)>,
+    reads: PinnedReads,
     flight: Option<Flight>,
+    /// Whether the members remember different replies, which keeps their checkpoints apart until the next call.
+    has_split: bool,
     /// The number of the last call.
     number: u64,
     /// The last request of the present session.
@@ -56,7 +60,9 @@ impl Calls {
             unsubscribed: Voters::NONE,
             credentials,
             waiting: VecDeque::new(),
+            reads: PinnedReads::default(),
             flight: None,
+            has_split: false,
             number: 0,
             sequence: Sequence(0),
             open_sessions: Tally::default(),
@@ -68,6 +74,27 @@ impl Calls {
         self.waiting.push_back((ticket, operation));
     }
 
+    /// Pins a read to the next call.
+    pub(super) fn push_read(&mut self, ticket: Ticket, operation: Bytes) {
+        self.reads.push(ticket, operation);
+    }
+
+    pub(super) fn on_answer(
+        &mut self,
+        view: &View,
+        member: ReplicaId,
+        id: u64,
+        answer: Option<Bytes>,
+    ) -> Option<Output> {
+        match self.reads.on_answer(view, member, id, answer)? {
+            End::Done(ticket, result) => Some(Output::Done(ticket, result)),
+            End::Declined(ticket, operation) => {
+                self.push(ticket, Operation::Query(operation));
+                None
+            }
+        }
+    }
+
     pub(super) const fn caller(&self) -> Caller {
         self.credentials.caller
     }
@@ -77,9 +104,9 @@ impl Calls {
     }
 
     pub(super) fn deadline(&self) -> Option<Time> {
-        self.flight
-            .as_ref()
-            .map(|flight| flight.round.widens_at.map_or(flight.resend_at, |at| at.min(flight.resend_at)))
+        let of_flight =
+            self.flight.iter().flat_map(|flight| flight.round.widens_at.into_iter().chain([flight.resend_at]));
+        of_flight.chain(self.reads.deadline()).min()
     }
 
     /// A new connection gets all replies.
@@ -96,10 +123,15 @@ impl Calls {
         if !membership.admits(self.credentials.introduction.client) && membership.view().is_believable(serving) {
             let sent = self.flight.take().into_iter().flat_map(|flight| flight.tickets);
             outputs.extend(sent.map(|ticket| Output::Done(ticket, Err(Failure::Forgotten))));
-            outputs.extend(self.waiting.drain(..).map(|(ticket, _)| Output::Done(ticket, Err(Failure::NotAdmitted))));
+            let reads = self.reads.take().into_iter().map(|(ticket, _)| ticket);
+            let unsent = self.waiting.drain(..).map(|(ticket, _)| ticket).chain(reads);
+            outputs.extend(unsent.map(|ticket| Output::Done(ticket, Err(Failure::NotAdmitted))));
         }
-        if self.flight.is_none() && membership.view().is_believable(serving) {
-            self.flight = self.gather(now, membership.view(), serving);
+        self.reads.poll(now);
+        let is_call_due = !self.waiting.is_empty() || self.reads.needs_call() || self.has_split;
+        if is_call_due && self.flight.is_none() && membership.view().is_believable(serving) {
+            (self.flight, self.has_split) = (Some(self.gather(now, membership.view(), serving)), false);
+            self.reads.pin(self.number, serving, outputs);
         }
         self.subscribe(now, membership.view(), serving, outputs);
         let Some(flight) = &mut self.flight else { return };
@@ -148,7 +180,7 @@ impl Calls {
         }
     }
 
-    fn gather(&mut self, now: Time, view: &View, serving: Voters) -> Option<Flight> {
+    fn gather(&mut self, now: Time, view: &View, serving: Voters) -> Flight {
         let (mut tickets, mut operations, mut bytes) = (Vec::new(), Vec::new(), 0);
         while bytes < CALL_BYTES_FULL
             && tickets.len() < CALL_OPERATIONS_MAX
@@ -158,15 +190,12 @@ impl Calls {
             tickets.push(ticket);
             operations.push(operation);
         }
-        if tickets.is_empty() {
-            return None;
-        }
         self.number += 1;
         let introduction = self.credentials.introduction;
         let call = Call { introduction, number: self.number, repeated_since: None, operations };
         let (since, replies) = (self.executed, Tally::default());
         let round = self.responders.begin(now, serving, |members| view.is_believable(members));
-        Some(Flight { call, tickets, since, request: None, round, replies, resend_at: now, pause: RESEND_PAUSE_MIN })
+        Flight { call, tickets, since, request: None, round, replies, resend_at: now, pause: RESEND_PAUSE_MIN }
     }
 
     pub(super) fn on_reply(
@@ -180,7 +209,11 @@ impl Calls {
         let is_believed = |flight: &mut Flight| {
             flight.call.number == number && view.is_believable(flight.replies.add(member, &outcome))
         };
-        let Some(Flight { call, tickets, round, replies, .. }) = self.flight.take_if(is_believed) else {
+        let believed = self.flight.take_if(is_believed);
+        self.has_split |=
+            believed.is_none() && self.flight.as_ref().is_some_and(|flight| flight.replies.is_split(view));
+        let ended = believed.or_else(|| self.flight.take_if(|_| self.has_split));
+        let Some(Flight { call, tickets, round, replies, .. }) = ended else {
             let differs = |flight: &&mut Flight| flight.replies.iter().any(|(_, other)| *other != outcome);
             if let Some(flight) = self.flight.as_mut().filter(|flight| flight.call.number == number).filter(differs) {
                 flight.round.widens_at = flight.round.widens_at.map(|_| now);
@@ -188,6 +221,7 @@ impl Calls {
             return;
         };
         self.responders.on_result(now, &round, replies.saying(&outcome));
+        self.reads.on_call_ended(now);
         // This may be the reply to an earlier request. If no member has the last one, the session has a gap at which
         // its window would stop.
         if call.repeated_since.is_some() {
@@ -195,6 +229,7 @@ impl Calls {
             self.begin_session();
         }
         let results = match Outcome::decode(outcome) {
+            _ if self.has_split => agreed_parts(view, &replies, tickets.len()),
             Ok(Outcome::Results(results)) => results,
             Ok(Outcome::Forgotten) | Err(_) => vec![Err(Failure::Forgotten); tickets.len()],
         };
@@ -216,6 +251,8 @@ impl Calls {
         // A number that the old group has demanded may be too high for the new one.
         self.credentials.session = self.credentials.session.min(SessionId(mod_smart::limits::SESSION_LEAP_MAX));
         self.begin_session();
+        // Their answers were those of other members.
+        self.reads.take().into_iter().for_each(|(ticket, operation)| self.reads.push(ticket, operation));
         (self.responders, self.unsubscribed) = (Responders::new(view, self.credentials.caller), Voters::NONE);
         if let Some(flight) = &mut self.flight {
             (flight.round, flight.replies) = (self.responders.begin(now, Voters::NONE, |_| true), Tally::default());
@@ -229,6 +266,22 @@ impl Calls {
             (flight.request, flight.call.repeated_since) = (None, Some(flight.since));
         }
     }
+}
+
+/// The result of each operation of a call whose replies differ, so that one operation does not fail the others.
+fn agreed_parts(view: &View, replies: &Tally<Bytes>, operations: usize) -> Vec<Result<Bytes, Failure>> {
+    let decode = |(member, reply): (ReplicaId, &Bytes)| match Outcome::decode(reply.clone()) {
+        Ok(Outcome::Results(results)) => Some((member, results)),
+        _ => None,
+    };
+    let replies: Vec<_> = replies.iter().filter_map(decode).collect();
+    let agreed = |index: usize| {
+        let mut tally = Tally::default();
+        let mut said = replies.iter().filter_map(|(member, results)| Some((*member, results.get(index)?)));
+        let believed = said.find(|(member, result)| view.is_believable(tally.add(*member, result)));
+        believed.map_or(Err(Failure::Disagreement), |(_, result)| result.clone())
+    };
+    (0..operations).map(agreed).collect()
 }
 
 const RESEND_PAUSE_MIN: Duration = Duration::from_millis(500);

@@ -1,4 +1,4 @@
-//! A client's reads that are not ordered. Each needs the equal answers of a quorum, and is ordered otherwise.
+//! A client's reads that are not ordered. Each needs the equal answers of a quorum, and is pinned otherwise.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -78,7 +78,7 @@ impl Queries {
         self.deadlines.first().map(|(deadline, _)| *deadline)
     }
 
-    /// Sends the queries whose deadline has come to the other members. Returns those that must be ordered instead.
+    /// Sends the queries whose deadline has come to the other members. Returns those that must be pinned instead.
     pub(super) fn poll(
         &mut self,
         now: Time,
@@ -118,7 +118,7 @@ impl Query {
         if !self.can_agree(view) {
             now
         } else if view.is_all_correct(self.answers.heard()) {
-            // The others may never answer. They get as long again, or a quick liar would have every read ordered.
+            // The others may never answer. They get as long again, or a quick liar would have every read pinned.
             now.after(self.round.taken(now).max(GRACE_MIN))
         } else {
             now.after(PATIENCE)

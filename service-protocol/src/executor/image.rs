@@ -41,6 +41,13 @@ impl Image {
         &self.head.membership
     }
 
+    /// The service's part of it.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn state(&self) -> &State {
+        &self.state
+    }
+
     /// The last instance of that membership's group that it includes.
     #[must_use]
     pub const fn delivered(&self) -> InstanceId {

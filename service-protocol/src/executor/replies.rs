@@ -48,6 +48,10 @@ impl Replies {
         self.calls
     }
 
+    pub(super) fn last_call(&self, caller: Caller) -> Option<u64> {
+        self.entry(caller).map(|entry| entry.number)
+    }
+
     pub(super) fn judge(&self, caller: Caller, call: &Call) -> Verdict {
         match self.entry(caller) {
             Some(entry) if call.number <= entry.number => Verdict::Executed,

@@ -9,7 +9,7 @@ use crate::command::{Call, Command, Operation};
 use crate::identity::Caller;
 use crate::membership::Membership;
 use crate::message::{Status, ToClient, ToMember};
-use crate::outcome::Outcome;
+use crate::outcome::{Failure, Outcome};
 
 fn connected() -> Client {
     let caller = Caller([9; 32]);
@@ -65,7 +65,7 @@ fn a_result_takes_two_equal_replies_and_what_was_not_executed_goes_first_in_the_
 }
 
 #[test]
-fn a_query_takes_a_quorum_and_is_ordered_as_soon_as_there_can_be_none() {
+fn a_query_takes_a_quorum_and_is_pinned_to_a_call_as_soon_as_there_can_be_none() {
     let mut client = connected();
     client.query(Time(0), 1, text("q"));
     client.poll(Time(0));
@@ -80,8 +80,70 @@ fn a_query_takes_a_quorum_and_is_ordered_as_soon_as_there_can_be_none() {
         hear(&mut client, &[1, 2], &answer("new"));
         last.into_iter().for_each(|last| client.on_message(Time(0), ReplicaId(3), last));
         assert_eq!(client.deadline(), Time(at));
-        assert_eq!(sent(&client.poll(Time(at))).unwrap().1.operations, [Operation::Query(text("q"))]);
+        let outputs = client.poll(Time(at));
+        assert_eq!((pinned(&outputs).unwrap().0, sent(&outputs).unwrap().1.operations), (1, Vec::new()));
     }
+}
+
+/// The call and the id of the first pinned read.
+fn pinned(outputs: &[Output]) -> Option<(u64, u64)> {
+    outputs.iter().find_map(|output| match output {
+        Output::Send(_, ToMember::Query { membership, id, .. }) => Some((crate::pinned::unmarked(*membership)?, *id)),
+        _ => None,
+    })
+}
+
+/// A client whose query has had three answers, and the id under which it has pinned it.
+fn pinning() -> (Client, u64) {
+    let mut client = connected();
+    client.query(Time(0), 1, text("q"));
+    client.poll(Time(0));
+    hear(&mut client, &[0], &answer("a"));
+    hear(&mut client, &[1], &answer("b"));
+    let (_, id) = pinned(&hear(&mut client, &[2], &answer("c"))).unwrap();
+    (client, id)
+}
+
+#[test]
+fn a_pinned_read_takes_two_equal_answers_and_fails_only_if_correct_members_differ() {
+    for (third, result) in [("b", Ok(text("b"))), ("c", Err(Failure::Disagreement))] {
+        let (mut client, id) = pinning();
+        let answer = |result| ToClient::Answer { id, result: Some(text(result)) };
+        assert_eq!(hear(&mut client, &[0], &answer("a")), []);
+        assert_eq!(hear(&mut client, &[1], &answer("b")), []);
+        assert_eq!(hear(&mut client, &[2], &answer(third)), [Output::Done(1, result)]);
+    }
+}
+
+#[test]
+fn a_read_that_too_few_answer_is_pinned_to_the_next_call() {
+    let (mut client, id) = pinning();
+    hear(&mut client, &[0, 1], &reply(1, &[]));
+    let (call, next_id) = pinned(&client.poll(Time(1_000_000_000))).unwrap();
+    assert!(call == 2 && next_id != id);
+    assert_eq!(hear(&mut client, &[0, 1], &ToClient::Answer { id, result: Some(text("late")) }), []);
+}
+
+#[test]
+fn a_read_is_an_operation_for_members_of_the_last_release() {
+    let (mut client, id) = pinning();
+    let declined = ToClient::Answer { id, result: None };
+    hear(&mut client, &[0, 0], &declined);
+    assert_eq!(sent(&hear(&mut client, &[0, 1], &reply(1, &[]))), None, "one member may lie");
+    assert_eq!(sent(&hear(&mut client, &[1], &declined)).unwrap().1.operations, [Operation::Query(text("q"))]);
+}
+
+#[test]
+fn results_that_differ_fail_only_their_operation_and_an_empty_call_replaces_them() {
+    let mut client = connected();
+    client.invoke(1, execute("odd"));
+    client.invoke(2, execute("even"));
+    client.poll(Time(0));
+    hear(&mut client, &[0], &reply(1, &["a", "equal"]));
+    hear(&mut client, &[1], &reply(1, &["b", "equal"]));
+    let outputs = hear(&mut client, &[2], &reply(1, &["c", "equal"]));
+    assert_eq!(outputs[..2], [Output::Done(1, Err(Failure::Disagreement)), Output::Done(2, Ok(text("equal")))]);
+    assert_eq!(sent(&outputs).map(|(_, call)| (call.number, call.operations)), Some((2, Vec::new())));
 }
 
 #[test]

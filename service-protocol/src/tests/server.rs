@@ -279,3 +279,27 @@ fn a_readmitted_member_answers_only_when_its_service_has_caught_up_with_its_repl
     assert_eq!(member.query(accepted(false)), []);
     assert_eq!(answers(member.deliver(40, &[call(1, 1, None, "x")])), [Some(text("1"))]);
 }
+
+#[test]
+fn a_pinned_read_is_answered_after_the_decision_of_its_call_and_leaves_no_trace() {
+    let (mut member, mut unasked) = (Member::new(), Member::new());
+    let pin = |member: &mut Member, call| {
+        let (peer, mut messages) = (Peer { caller: caller(1), client: USER.public() }, Vec::new());
+        member.0.query(
+            Query { peer, membership: crate::pinned::marked(call), id: 1, operation: text("") },
+            None,
+            &mut messages,
+        );
+        answers(messages)
+    };
+    assert_eq!(pin(&mut member, 1), []);
+    let decisions =
+        [vec![call(2, 1, None, "x")], vec![call_of(&USER, (1, 1, None), Vec::new()), call(2, 2, None, "x")]];
+    assert_eq!(answers(member.deliver(1, &decisions[0])), []);
+    assert_eq!(answers(member.deliver(2, &decisions[1])), [Some(text("2"))]);
+    (1..).zip(&decisions).for_each(|(instance, requests)| drop(unasked.deliver(instance, requests)));
+    assert_eq!(member.0.image().encode().concat(), unasked.0.image().encode().concat());
+
+    assert_eq!(pin(&mut member, 1), [], "its call has passed");
+    assert_eq!(answers(member.deliver(3, &[call(1, 2, None, "x")])), []);
+}

@@ -1,0 +1,82 @@
+//! What members ask each other about their state, outside the consensus.
+//!
+//! A question travels as a [`ToMember::Ask`] with an id that no client uses. A member of release 23865a62 declines it.
+
+use anyhow::bail;
+use bytes::Bytes;
+use mod_smart::InstanceId;
+use mod_smart::codec::{CodecError, Reader, Writer};
+use service_protocol::message::{ToClient, ToMember};
+
+use crate::link::Link;
+
+pub(super) const EXCHANGE_ID: u64 = u64::MAX;
+
+/// An export is cut into chunks of this length. A shorter one is the last.
+pub(super) const CHUNK_BYTES: usize = 2 << 20;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Question {
+    /// Opens an export under this number, in place of the asker's earlier one. The answer is its version.
+    Open(u64, Export),
+    /// Asks for a chunk of that export, at or after the last one. The answer is its version and the chunk, or empty if
+    /// the chunk is not ready yet.
+    Chunk(u64, u64),
+    /// Ends the asker's export.
+    Close,
+    /// Asks for a hash of the checkpoint after this instance.
+    Checkpoint(InstanceId),
+}
+
+/// What is to be read of a [`Storage`](crate::Storage).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Export {
+    Changes {
+        from: u64,
+        to: u64,
+    },
+    /// A copy after the first decision that reaches the version `at`, so that busy members copy the same one. If none
+    /// does soon, a copy of the present version.
+    Copy {
+        since: u64,
+        at: u64,
+    },
+}
+
+impl Question {
+    /// `None` if the member declines.
+    pub(super) async fn ask(self, link: &mut Link) -> anyhow::Result<Option<Bytes>> {
+        let (tag, numbers) = match self {
+            Self::Open(number, Export::Changes { from, to }) => (1, [number, from, to]),
+            Self::Open(number, Export::Copy { since, at }) => (2, [number, since, at]),
+            Self::Chunk(number, index) => (3, [number, index, 0]),
+            Self::Close => (4, [0; 3]),
+            Self::Checkpoint(instance) => (5, [instance.0, 0, 0]),
+        };
+        let mut writer = Writer::with_capacity(25);
+        writer.u8(tag);
+        numbers.into_iter().for_each(|number| writer.u64(number));
+        match link.ask(&ToMember::Ask { id: EXCHANGE_ID, question: writer.finish() }).await? {
+            ToClient::Answer { id: EXCHANGE_ID, result } => Ok(result),
+            _ => bail!("it answers a question with something else"),
+        }
+    }
+
+    pub(super) fn decode(bytes: Bytes) -> Result<Self, CodecError> {
+        let mut reader = Reader::new(bytes);
+        let question = match (reader.u8()?, reader.u64()?, reader.u64()?, reader.u64()?) {
+            (1, number, from, to) => Self::Open(number, Export::Changes { from, to }),
+            (2, number, since, at) => Self::Open(number, Export::Copy { since, at }),
+            (3, number, index, 0) => Self::Chunk(number, index),
+            (4, 0, 0, 0) => Self::Close,
+            (5, instance, 0, 0) => Self::Checkpoint(InstanceId(instance)),
+            (tag, ..) => return Err(CodecError::Tag(tag)),
+        };
+        reader.finish().map(|()| question)
+    }
+}
+
+/// The version with which an answer begins.
+pub(super) fn version_in(answer: &[u8]) -> Option<u64> {
+    answer.first_chunk().copied().map(u64::from_be_bytes)
+}

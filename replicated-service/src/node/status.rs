@@ -1,0 +1,108 @@
+//! How a node is, for its operator: votes, leader and lag, what is wrong, and the same as metrics.
+
+use std::fmt::Write as _;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, SystemTime};
+
+use super::divergence::UNCONFIRMED_MAX;
+use super::shared::Shared;
+
+/// The state of a node at one moment. It rests on what the node has seen, not on what others claim.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct NodeStatus {
+    /// Its id, unless it waits to be added or was removed.
+    pub member: Option<u32>,
+    /// The number of the newest membership that it knows.
+    pub membership: u64,
+    /// Whether it votes. After the loss of its disk it does not, until the others have readmitted it.
+    pub is_voting: bool,
+    /// The id of the member that it takes for the leader.
+    pub leader: Option<u32>,
+    /// How many decisions it has of this membership.
+    pub decisions: u64,
+    /// How far its service is behind the present at most, by its own clock. Half a second of that is the pause between
+    /// two readings of the clock. It is `None` until the service has executed one.
+    pub lag: Option<Duration>,
+    /// How many checkpoints it has taken since the last one that a quorum has signed.
+    pub unconfirmed_checkpoints: u64,
+    /// Whether the [`Storage`](crate::Storage) of its service is being filled from the others.
+    pub is_filling: bool,
+    /// The time since its last decision, unless it has had none since it started.
+    pub since_decision: Option<Duration>,
+    has_failed: bool,
+}
+
+impl NodeStatus {
+    pub(super) fn of(shared: &Shared) -> Self {
+        let (membership, progress) = (shared.lineage.borrow().newest().clone(), &shared.host.execution.progress);
+        let member = membership.members().iter().find(|it| it.key == shared.host.key.public()).map(|it| it.id);
+        let group = shared.group(membership.number());
+        let replica = group.as_ref().map(|group| *group.status.borrow());
+        let read = Some(progress.reading.load(Ordering::Relaxed)).filter(|micros| *micros > 0);
+        let age = |micros| (SystemTime::UNIX_EPOCH + Duration::from_micros(micros)).elapsed().unwrap_or_default();
+        Self {
+            member,
+            membership: membership.number(),
+            is_voting: replica.is_some_and(|replica| !replica.is_silent),
+            leader: group.as_ref().and_then(|group| group.leader()),
+            decisions: replica.map_or(0, |replica| replica.delivered.0),
+            lag: read.map(age),
+            unconfirmed_checkpoints: group.map_or(0, |group| group.unconfirmed_checkpoints()),
+            is_filling: progress.is_filling.load(Ordering::Relaxed),
+            since_decision: replica.and_then(|replica| replica.progressed).map(|at| at.elapsed()),
+            has_failed: progress.has_ended(),
+        }
+    }
+
+    /// What is wrong, with what to do about it. `None` says that the group orders, and this member votes and keeps up.
+    #[must_use]
+    pub fn trouble(&self) -> Option<&'static str> {
+        let is_late = |time: Option<Duration>| time.is_none_or(|time| time > LATE);
+        Some(if self.has_failed {
+            "it has stopped; its log says why"
+        } else if self.member.is_none() {
+            "it is no member; an administrator adds it"
+        } else if self.is_filling {
+            "its storage is being filled from the other members; keep those running"
+        } else if is_late(self.since_decision) && is_late(self.lag) {
+            "it has had no decision for five seconds; check that a quorum runs, and can reach each other"
+        } else if !self.is_voting {
+            "it does not vote until the others have readmitted it; stop no other member meanwhile"
+        } else if is_late(self.lag) || is_late(self.since_decision) {
+            "its service is more than five seconds behind; wait until it has caught up"
+        } else if self.unconfirmed_checkpoints >= UNCONFIRMED_MAX {
+            "no quorum has equal snapshots; its log names the members that differ"
+        } else {
+            return None;
+        })
+    }
+
+    /// The same in Prometheus's text format.
+    #[must_use]
+    pub fn metrics(&self) -> String {
+        let flag = |is_set: bool| Some(f64::from(u8::from(is_set)));
+        let mut text = String::new();
+        for (name, help, value) in [
+            ("healthy", "1 if the group orders, and this member votes and keeps up.", flag(self.trouble().is_none())),
+            ("voting", "1 if this member votes.", flag(self.is_voting)),
+            ("filling", "1 while the storage of its service is filled from the others.", flag(self.is_filling)),
+            ("membership", "The number of the newest membership.", Some(self.membership as f64)),
+            ("leader", "The id of the leader.", self.leader.map(f64::from)),
+            ("decisions", "The decisions of this membership.", Some(self.decisions as f64)),
+            ("lag_seconds", "How far the service is behind the present.", self.lag.map(|lag| lag.as_secs_f64())),
+            (
+                "unconfirmed_checkpoints",
+                "Checkpoints since the last one that a quorum has signed.",
+                Some(self.unconfirmed_checkpoints as f64),
+            ),
+        ] {
+            let (name, Some(value)) = (format!("replicated_service_{name}"), value) else { continue };
+            _ = writeln!(text, "# HELP {name} {help}\n# TYPE {name} gauge\n{name} {value}");
+        }
+        text
+    }
+}
+
+/// A group decides several times a second even when it is idle.
+const LATE: Duration = Duration::from_secs(5);

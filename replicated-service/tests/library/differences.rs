@@ -1,0 +1,75 @@
+//! What a service that is not deterministic costs, the way back from it, and what a node says of itself.
+
+use replicated_service::{At, BadState, Bytes, Error, Failure, Node, Service, State};
+
+use crate::world::{World, until};
+
+/// A sum. Until it is mended, it lets its member's id into whatever is called odd.
+struct Sum {
+    oddness: u32,
+    sum: u32,
+}
+
+impl Service for Sum {
+    fn execute(&mut self, operation: Bytes, _: &At) -> Bytes {
+        self.sum += if operation == "odd state" { self.oddness } else { 1 };
+        if operation == "odd state" { Bytes::new() } else { self.query(operation) }
+    }
+
+    fn query(&self, operation: Bytes) -> Bytes {
+        if operation == "odd" { self.oddness } else { self.sum }.to_string().into()
+    }
+
+    fn snapshot(&self) -> State {
+        self.sum.to_be_bytes().to_vec().into()
+    }
+
+    fn restore(&mut self, state: State) -> Result<(), BadState> {
+        self.sum = u32::from_be_bytes(state.to_bytes()[..].try_into()?);
+        Ok(())
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_answer_that_differs_fails_alone_and_split_checkpoints_have_a_way_back() {
+    let mut world = World::unstarted(4, |it| it.checkpoint_interval(4));
+    for id in 1..=4 {
+        world.nodes.insert(id, Node::start(world.group.node(id).unwrap(), Sum { oddness: id, sum: 0 }).await.unwrap());
+    }
+    let client = world.client().await;
+    let all = |world: &World, said: Option<&str>| {
+        let says = |node: &Node| node.status().trouble().map(|trouble| said.is_some_and(|said| trouble.contains(said)));
+        world.nodes.values().all(|node| says(node) == said.map(|_| true))
+    };
+    until("all are well", || all(&world, None)).await;
+    let disagreement = Err(Error::Failure(Failure::Disagreement));
+    assert_eq!(client.query("odd").await, disagreement);
+    assert_eq!(client.invoke("odd").await, disagreement);
+    assert_eq!(client.query("sum").await.unwrap(), "1");
+    let decisions = world.nodes[&1].status().decisions;
+    until("a later checkpoint is confirmed", || {
+        let status = world.nodes[&1].status();
+        status.decisions > decisions + 12 && status.unconfirmed_checkpoints == 0
+    })
+    .await;
+
+    client.invoke("odd state").await.unwrap();
+    until("all tell of the split", || all(&world, Some("no quorum has equal snapshots"))).await;
+    for id in 1..=4 {
+        world.stop(id).await;
+    }
+    for id in 1..=4 {
+        let config = world.group.node(id).unwrap().drop_unconfirmed_checkpoints();
+        world.nodes.insert(id, Node::start(config, Sum { oddness: 10, sum: 0 }).await.unwrap());
+    }
+    assert_eq!(client.invoke("add").await.unwrap(), "12");
+    until("all are well again", || all(&world, None)).await;
+
+    world.stop(1).await;
+    world.stop(2).await;
+    until("the others say that nothing is ordered", || all(&world, Some("no decision"))).await;
+    assert!(
+        world.nodes[&3].is_serving() && world.nodes[&3].status().metrics().contains("\nreplicated_service_healthy 0\n")
+    );
+    world.end().await;
+}

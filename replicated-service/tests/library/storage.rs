@@ -1,0 +1,203 @@
+//! A service that keeps its state on a disk of its own, and the kit that tests a service without a network.
+
+use std::collections::HashMap;
+use std::io::{self, Cursor, Read};
+use std::sync::{Arc, Mutex};
+
+use replicated_service::testing::Trial;
+use replicated_service::{At, BadState, Bytes, Node, Service, State, Storage};
+
+use crate::world::{World, number, until};
+
+/// What outlives a member's process: its operations, and how it was filled.
+#[derive(Clone, Default)]
+struct Disk(Arc<Mutex<(Vec<Bytes>, Vec<&'static str>)>>);
+
+/// Appends each operation to its disk. The version is their number.
+struct Appender {
+    disk: Disk,
+    count: u64,
+    keeps_changes: bool,
+    lies: bool,
+}
+
+impl Appender {
+    fn on(disk: &Disk) -> Self {
+        Self { disk: disk.clone(), count: 0, keeps_changes: true, lies: false }
+    }
+
+    fn export(&self, from: u64, to: u64) -> Box<dyn Read + Send> {
+        let bytes = self.disk.0.lock().unwrap().0[from as usize..to as usize].concat();
+        Box::new(Cursor::new(if self.lies { vec![0; bytes.len()] } else { bytes }))
+    }
+
+    fn import(&self, reader: &mut dyn Read, kept: u64, how: &'static str) -> io::Result<()> {
+        let mut bytes = Vec::new();
+        reader.read_to_end(&mut bytes)?;
+        let (operations, fillings) = &mut *self.disk.0.lock().unwrap();
+        operations.truncate(kept as usize);
+        operations.extend(bytes.chunks(OPERATION_BYTES).map(Bytes::copy_from_slice));
+        fillings.push(how);
+        Ok(())
+    }
+}
+
+/// A few of them are more than one chunk.
+const OPERATION_BYTES: usize = 512 << 10;
+
+impl Service for Appender {
+    fn execute(&mut self, operation: Bytes, _: &At) -> Bytes {
+        self.count += 1;
+        if self.count > self.version() {
+            self.disk.0.lock().unwrap().0.push(vec![operation[0]; OPERATION_BYTES].into());
+        }
+        self.query(operation)
+    }
+
+    fn query(&self, _: Bytes) -> Bytes {
+        self.count.to_string().into()
+    }
+
+    fn snapshot(&self) -> State {
+        self.query(Bytes::new()).into()
+    }
+
+    fn restore(&mut self, state: State) -> Result<(), BadState> {
+        self.count = self.version_of(&state);
+        if self.count <= self.version() { Ok(()) } else { Err(BadState::new("the disk is behind")) }
+    }
+
+    fn storage(&mut self) -> Option<&mut dyn Storage> {
+        Some(self)
+    }
+}
+
+impl Storage for Appender {
+    fn version(&self) -> u64 {
+        self.disk.0.lock().unwrap().0.len() as u64
+    }
+
+    fn version_of(&self, snapshot: &State) -> u64 {
+        number(&snapshot.to_bytes())
+    }
+
+    fn copy(&mut self, _: u64) -> io::Result<Box<dyn Read + Send>> {
+        Ok(self.export(0, self.version()))
+    }
+
+    fn replace(&mut self, copy: &mut dyn Read) -> io::Result<()> {
+        self.import(copy, 0, "copy")
+    }
+
+    fn changes(&mut self, from: u64, to: u64) -> io::Result<Option<Box<dyn Read + Send>>> {
+        Ok((self.keeps_changes && from > 0).then(|| self.export(from, to)))
+    }
+
+    fn apply(&mut self, changes: &mut dyn Read) -> io::Result<()> {
+        self.import(changes, self.version(), "changes")
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_disk_that_is_behind_is_filled_from_the_others_and_never_from_a_liar() {
+    let mut world = World::unstarted(4, |it| it.checkpoint_interval(8));
+    let mut disks: Vec<Disk> = (0..=5).map(|_| Disk::default()).collect();
+    let start = async |world: &mut World, id: u32, disk: &Disk| {
+        let service = Appender { lies: id == 1, ..Appender::on(disk) };
+        world.nodes.insert(id, Node::start(world.group.node(id).unwrap(), service).await.unwrap());
+    };
+    for id in 1..=4 {
+        start(&mut world, id, &disks[id as usize]).await;
+    }
+    let client = world.client().await;
+    let is_like_second = |disk: &Disk, second: &Disk| disk.0.lock().unwrap().0 == second.0.lock().unwrap().0;
+    client.invoke([1].to_vec()).await.unwrap();
+    until("all are well", || world.nodes.values().all(|node| node.status().trouble().is_none())).await;
+    until("member 4 has written", || disks[4].0.lock().unwrap().0.len() == 1).await;
+    for (loses_disk, how) in [(false, "changes"), (true, "copy")] {
+        world.stop(4).await;
+        for byte in 2..8 {
+            client.invoke([byte].to_vec()).await.unwrap();
+        }
+        let decisions = world.nodes[&2].status().decisions;
+        until("the journals have moved on", || world.nodes[&2].status().decisions > decisions + 40).await;
+        if loses_disk {
+            disks[4] = Disk::default();
+        }
+        start(&mut world, 4, &disks[4]).await;
+        until("member 4 has the disk of the others", || is_like_second(&disks[4], &disks[2])).await;
+        assert!(disks[4].0.lock().unwrap().1.contains(&how));
+        until("member 4 is well", || world.nodes[&4].status().trouble().is_none()).await;
+    }
+
+    let (config, next) = world.group.new_member(5, client.membership().next().without_member(3)).unwrap();
+    world.nodes.insert(5, Node::start(config, Appender::on(&disks[5])).await.unwrap());
+    client.change_members(next.build().unwrap()).await.unwrap();
+    assert_eq!(client.invoke([9].to_vec()).await.unwrap(), "14");
+    until("the new member has it too", || {
+        is_like_second(&disks[5], &disks[2]) && disks[5].0.lock().unwrap().0.len() == 14
+    })
+    .await;
+    world.end().await;
+}
+
+#[test]
+fn a_sound_service_passes_a_trial_with_and_without_its_changes() {
+    for keeps_changes in [false, true] {
+        let disks: Vec<Disk> = (0..=3).map(|_| Disk::default()).collect();
+        let (third, make) =
+            (disks[3].clone(), move |id: u32| Appender { keeps_changes, ..Appender::on(&disks[id as usize]) });
+        let mut trial = Trial::new(1, make).unwrap();
+        (1..=60).for_each(|count| assert_eq!(trial.execute(vec![count]).unwrap(), count.to_string()));
+        trial.finish().unwrap();
+        assert_eq!(third.0.lock().unwrap().1.contains(&"changes"), keeps_changes);
+    }
+}
+
+/// Counts its operations, and has one flaw.
+#[derive(Default)]
+struct Flawed {
+    flaw: &'static str,
+    counts: HashMap<Bytes, u8>,
+    since_start: u64,
+}
+
+impl Service for Flawed {
+    fn execute(&mut self, operation: Bytes, _: &At) -> Bytes {
+        *self.counts.entry(operation).or_default() += 1;
+        self.since_start += 1;
+        if self.flaw == "result" { self.since_start } else { 0 }.to_string().into()
+    }
+
+    fn query(&self, _: Bytes) -> Bytes {
+        if self.flaw == "answer" { format!("{:p}", &self.counts) } else { String::new() }.into()
+    }
+
+    fn snapshot(&self) -> State {
+        let mut pages: Vec<Bytes> =
+            self.counts.iter().map(|(name, count)| [&[*count], &name[..]].concat().into()).collect();
+        if self.flaw != "snapshot" {
+            pages.sort_unstable();
+        }
+        State::from_pages(pages)
+    }
+
+    fn restore(&mut self, state: State) -> Result<(), BadState> {
+        self.counts = state.pages().iter().map(|page| (page.slice(1..), page[0])).collect();
+        Ok(())
+    }
+}
+
+#[test]
+fn a_trial_finds_what_a_snapshot_forgets_and_what_differs_between_members() {
+    let run = |flaw| {
+        let mut trial = Trial::new(1, move |_| Flawed { flaw, ..Flawed::default() })?;
+        (0..100).try_for_each(|key| trial.execute(key.to_string()).and(trial.query("")).map(drop))?;
+        trial.finish()
+    };
+    assert_eq!(run("none"), Ok(()));
+    for flaw in ["result", "answer", "snapshot"] {
+        let found = run(flaw).unwrap_err().to_string();
+        assert!(found.contains(flaw), "{found}");
+    }
+}

@@ -1,0 +1,105 @@
+//! A client's [pinned reads](crate::pinned). Each needs `f + 1` equal answers, and is pinned to another call otherwise.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use bytes::Bytes;
+use mod_smart::{ReplicaId, Time, View, Voters};
+
+use super::{Output, Ticket};
+use crate::limits::{CALL_BYTES_FULL, CALL_OPERATIONS_MAX};
+use crate::message::ToMember;
+use crate::outcome::Failure;
+use crate::pinned::marked;
+use crate::tally::Tally;
+
+#[derive(Default)]
+pub(super) struct PinnedReads {
+    waiting: VecDeque<(Ticket, Bytes)>,
+    /// By their ids, which rise with their calls.
+    open: BTreeMap<u64, Read>,
+    last_id: u64,
+}
+
+struct Read {
+    ticket: Ticket,
+    operation: Bytes,
+    answers: Tally<Bytes>,
+    declined: Voters,
+    /// Set when its call has ended. A member that heard of the call first never answers.
+    deadline: Option<Time>,
+}
+
+/// What has become of a pinned read.
+pub(super) enum End {
+    Done(Ticket, Result<Bytes, Failure>),
+    /// A correct member cannot answer it in this way, so it must be an operation of a call.
+    Declined(Ticket, Bytes),
+}
+
+impl PinnedReads {
+    pub(super) fn push(&mut self, ticket: Ticket, operation: Bytes) {
+        self.waiting.push_back((ticket, operation));
+    }
+
+    pub(super) fn needs_call(&self) -> bool {
+        !self.waiting.is_empty()
+    }
+
+    /// Pins as many as a call could hold to one that is about to be sent.
+    pub(super) fn pin(&mut self, call: u64, members: Voters, outputs: &mut Vec<Output>) {
+        let (first_id, mut bytes) = (self.last_id, 0);
+        while bytes < CALL_BYTES_FULL
+            && self.last_id - first_id < CALL_OPERATIONS_MAX as u64
+            && let Some((ticket, operation)) = self.waiting.pop_front()
+        {
+            (self.last_id, bytes) = (self.last_id + 1, bytes + operation.len());
+            let id = marked(self.last_id);
+            let query = ToMember::Query { membership: marked(call), id, operation: operation.clone() };
+            outputs.push(Output::Send(members, query));
+            let (answers, declined) = (Tally::default(), Voters::NONE);
+            self.open.insert(id, Read { ticket, operation, answers, declined, deadline: None });
+        }
+    }
+
+    pub(super) fn on_call_ended(&mut self, now: Time) {
+        let of_that_call = self.open.values_mut().rev().take_while(|read| read.deadline.is_none());
+        of_that_call.for_each(|read| read.deadline = Some(now.after(PATIENCE)));
+    }
+
+    pub(super) fn on_answer(&mut self, view: &View, member: ReplicaId, id: u64, answer: Option<Bytes>) -> Option<End> {
+        let read = self.open.get_mut(&id)?;
+        let end = match answer {
+            Some(answer) if view.is_believable(read.answers.add(member, &answer)) => End::Done(read.ticket, Ok(answer)),
+            Some(_) if read.answers.is_split(view) => End::Done(read.ticket, Err(Failure::Disagreement)),
+            None if read.declined.insert(member) && view.is_believable(read.declined) => {
+                End::Declined(read.ticket, read.operation.clone())
+            }
+            _ => return None,
+        };
+        self.open.remove(&id);
+        Some(end)
+    }
+
+    pub(super) fn deadline(&self) -> Option<Time> {
+        self.open.values().next()?.deadline
+    }
+
+    /// Those that have waited in vain go with the next call.
+    pub(super) fn poll(&mut self, now: Time) {
+        while self.deadline().is_some_and(|deadline| deadline <= now)
+            && let Some((_, read)) = self.open.pop_first()
+        {
+            self.push(read.ticket, read.operation);
+        }
+    }
+
+    /// Gives up all of them.
+    pub(super) fn take(&mut self) -> Vec<(Ticket, Bytes)> {
+        let open = std::mem::take(&mut self.open).into_values().map(|read| (read.ticket, read.operation));
+        open.chain(self.waiting.drain(..)).collect()
+    }
+}
+
+/// How long answers may take after the replies to their call.
+const PATIENCE: Duration = Duration::from_secs(1);
