@@ -1,6 +1,7 @@
 //! The program: it makes a group or changes its members, runs a replica, or runs a proxy.
 
 mod members;
+mod monitoring;
 
 use std::fs;
 use std::io::IsTerminal;
@@ -25,7 +26,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 const CONNECTIONS_MAX: usize = 1000;
 
-/// How long the proxy waits for the replicas, which may be making a new base.
+/// How long the proxy waits for the replicas, which may be applying a large commit.
 const TIMEOUT: Duration = Duration::from_secs(180);
 
 /// PostgreSQL replicated against Byzantine faults.
@@ -52,6 +53,9 @@ enum Command {
         /// Listens here, not at its address in the membership. A replica that is yet to be added needs this.
         #[arg(long, value_name = "IP:PORT")]
         listen: Option<SocketAddr>,
+        /// Serves `/healthz` and Prometheus's `/metrics` here, over plain HTTP.
+        #[arg(long, value_name = "IP:PORT")]
+        metrics: Option<SocketAddr>,
     },
     /// Prints the public key of a member, and first makes its key if the folder has none.
     Key {
@@ -60,7 +64,8 @@ enum Command {
         /// Its number, from 1.
         member: u32,
     },
-    /// Adds, removes or replaces replicas of a running group, prints its members, and updates the folder's list of them.
+    /// Adds, removes or replaces replicas of a running group, prints its members, and updates the folder's list of
+    /// them.
     Members {
         /// The folder of the group.
         folder: PathBuf,
@@ -98,7 +103,7 @@ async fn main() -> ExitCode {
     tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).with_ansi(is_terminal).init();
     let result = match Command::parse() {
         Command::Init { folder, replicas, checkpoint_interval } => init(&folder, replicas, checkpoint_interval),
-        Command::Replica { folder, member, listen } => replica(&folder, member, listen).await,
+        Command::Replica { folder, member, listen, metrics } => replica(&folder, member, listen, metrics).await,
         Command::Key { folder, member } => members::key(&folder, member),
         Command::Members { folder, add, remove } => members::change(&folder, &add, &remove).await,
         Command::Proxy { folder, port, socket, patience, masters } => {
@@ -120,17 +125,26 @@ fn init(folder: &Path, replicas: u32, checkpoint_interval: u64) -> Result<()> {
     Ok(())
 }
 
-async fn replica(folder: &Path, member: u32, listen: Option<SocketAddr>) -> Result<()> {
+async fn replica(folder: &Path, member: u32, listen: Option<SocketAddr>, metrics: Option<SocketAddr>) -> Result<()> {
     let group = LocalGroup::open(folder)?;
-    let (mut config, stopped) = (group.node(member)?, stop_signal()?);
+    let (mut config, mut stopped) = (group.node(member)?, std::pin::pin!(stop_signal()?));
     if let Some(address) = listen {
         config = config.listen(address);
     }
-    let replica = Replica::new(Server::start(&folder.join(format!("postgres-{member}"))).await?)?;
-    let node = Node::start(config.direct(replica.master()), replica).await?;
+    let monitor = monitoring::Monitor::bind(metrics).await?;
+    // Deleting the member's folder is how an operator has its tables replaced.
+    let (cluster, has_past) =
+        (folder.join(format!("postgres-{member}")), folder.join(format!("member-{member}")).exists());
+    let replica =
+        Replica::new(if has_past { Server::start(&cluster).await? } else { Server::start_anew(&cluster).await? })?;
+    let node = tokio::select! {
+        node = Node::start(config.direct(replica.master()), replica) => node?,
+        () = &mut stopped => return Ok(()),
+    };
     tracing::info!("member {member} is ready");
     let result = tokio::select! {
         error = node.failed() => Err(error.into()),
+        never = monitor.watch(&node) => match never {},
         () = stopped => Ok(()),
     };
     node.stop().await;
@@ -182,7 +196,7 @@ async fn serve<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
             () = &mut stopped => break,
         }
     }
-    // The aborts of open transactions get a moment to leave, or their locks would stay until they are too old.
+    // The aborts of open transactions get a moment to leave, or they would keep their places until their leases end.
     connections.shutdown().await;
     tokio::time::sleep(Duration::from_millis(400)).await;
     Ok(())

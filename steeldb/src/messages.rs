@@ -1,4 +1,7 @@
-//! What proxies and replicas say to each other, as Protocol Buffers.
+//! What the proxies of release 23865a62 and replicas say to each other, as Protocol Buffers.
+//!
+//! Replicas go on serving it. A [`Finish`] has every replica run the statements and commit on its own verdict, so they
+//! must be deterministic. Today's [`Proxy`](crate::Proxy) orders their effects instead.
 
 use bytes::Bytes;
 use prost::{Enumeration, Message, Oneof};
@@ -231,24 +234,6 @@ impl Failure {
 
     pub(crate) fn unsupported(message: impl Into<String>) -> Self {
         Self::new("0A000", message)
-    }
-
-    pub(crate) fn retry(why: &str) -> Self {
-        Self::new("40001", format!("{why}; run the transaction again"))
-    }
-
-    pub(crate) fn is_conflict(&self) -> bool {
-        self.code.starts_with("40")
-    }
-
-    /// Whether it is of a foreign key, or of a unique or exclusion constraint. They also see rows newer than the snapshot.
-    pub(crate) fn sees_later_commits(&self) -> bool {
-        matches!(&self.code[..], "23001" | "23503" | "23505" | "23P01")
-    }
-
-    /// Whether it comes of the master's timing or resources, so that no other replica could confirm it.
-    pub(crate) fn is_circumstantial(&self) -> bool {
-        ["40", "53", "57", "58"].iter().any(|class| self.code.starts_with(class))
     }
 }
 

@@ -1,4 +1,4 @@
-//! A replica's own PostgreSQL: a new cluster at each start, on a Unix socket in a folder that only its user can enter.
+//! A replica's own PostgreSQL: a cluster on a Unix socket, in a folder that only its user can enter.
 
 mod connection;
 
@@ -16,15 +16,17 @@ use nix::unistd::{User, geteuid};
 
 use crate::limits::OPEN_MAX;
 
-/// The journal of the replica is what lasts, so the database need not. The rest keeps replicas alike.
+/// The database of the clients.
+pub const DATABASE: &str = "steeldb";
+
+/// A commit need not wait for the disk, since the replica's journal has it. The rest keeps replicas alike.
 const SETTINGS: &str = "
 listen_addresses = ''
-fsync = off
-full_page_writes = off
 synchronous_commit = off
 wal_level = minimal
 max_wal_senders = 0
 restart_after_crash = off
+client_connection_check_interval = 1s
 default_transaction_isolation = 'repeatable read'
 search_path = public
 timezone = UTC
@@ -32,11 +34,35 @@ datestyle = 'iso, mdy'
 max_parallel_workers_per_gather = 0
 synchronize_seqscans = off
 jit = off
-client_min_messages = error
 log_min_messages = fatal
 log_min_error_statement = panic
 log_checkpoints = off
+steeldb.now = 0
+steeldb.seed = ''
+steeldb.randoms = 0
+steeldb.changes = 0
+steeldb.hints = ''
+steeldb.schema = ''
+steeldb.session = '{}'
+steeldb.currvals = '{}'
+steeldb.rewritten = '{}'
 ";
+
+/// Run once, in `template1`.
+const SETUP: [&str; 5] = [
+    include_str!("postgres/setup/functions.sql"),
+    include_str!("postgres/setup/changes.sql"),
+    include_str!("postgres/setup/sequences.sql"),
+    include_str!("postgres/setup/rows.sql"),
+    include_str!("postgres/setup/schema.sql"),
+];
+
+/// The file that says that a cluster is whole, and has the format of its setup. One of release 23865a62 has none.
+const FORMAT_FILE: &str = "data/steeldb-format";
+const FORMAT: &str = "1\n";
+
+/// Where a cluster waits until the one that replaces it is filled.
+const REPLACED: &str = "data.replaced";
 
 /// How long the PostgreSQL of a replica that was killed may take to stop.
 const STOP_TIME_MAX: Duration = Duration::from_secs(10);
@@ -47,27 +73,66 @@ pub struct Server {
     programs: PathBuf,
     /// Who runs it, if we are root, which PostgreSQL refuses.
     user: Option<User>,
-    /// Keeps a second replica from deleting the cluster of a running one.
+    /// Keeps a second replica from stopping the cluster of a running one.
     lock: File,
     /// A shell that stops the server when its input ends, which it does with this process.
     watcher: Option<Child>,
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Cluster {
+    Kept,
+    Replaced,
+}
+
 impl Server {
-    /// Makes a cluster in `folder` and starts it. An earlier cluster there is stopped and deleted.
+    /// Starts the cluster in `folder`, and first makes one if there is none.
     pub async fn start(folder: &Path) -> Result<Self> {
+        Self::start_with(folder, Cluster::Kept).await
+    }
+
+    /// Starts a new cluster, for a member that has lost its own folder. An earlier one stays until the new one is
+    /// filled.
+    pub async fn start_anew(folder: &Path) -> Result<Self> {
+        Self::start_with(folder, Cluster::Replaced).await
+    }
+
+    async fn start_with(folder: &Path, cluster: Cluster) -> Result<Self> {
         let folder = std::path::absolute(folder)?;
-        let server = tokio::task::spawn_blocking(|| Self::launch(folder)).await??;
-        let mut connection = Connection::open(&server.socket(), Role::Owner, "template1").await?;
-        connection.run(include_str!("postgres/setup.sql")).await.context("steeldb needs PostgreSQL 15 or later")?;
+        let server = tokio::task::spawn_blocking(move || Self::launch(folder, cluster)).await??;
+        if !server.folder.join(FORMAT_FILE).exists() {
+            server.set_up().await.context("steeldb needs PostgreSQL 15 or later")?;
+        }
         Ok(server)
+    }
+
+    async fn set_up(&self) -> Result<()> {
+        Connection::open(&self.socket(), Role::Owner, "template1").await?.run(&SETUP.concat()).await?;
+        let mut owner = Connection::open(&self.socket(), Role::Owner, "postgres").await?;
+        owner.run("SET synchronous_commit = on").await?;
+        create_database(&mut owner, DATABASE, "OWNER client").await?;
+        let (path, new) = (self.folder.join(FORMAT_FILE), self.folder.join("data/steeldb-format.new"));
+        fs::write(&new, FORMAT)?;
+        File::open(&new)?.sync_all()?;
+        fs::rename(new, path)?;
+        Ok(File::open(self.folder.join("data"))?.sync_all()?)
+    }
+
+    /// Deletes the cluster that this one has replaced, if there is one.
+    pub(crate) fn forget_replaced(&self) {
+        let replaced = self.folder.join(REPLACED);
+        if replaced.exists()
+            && let Err(error) = fs::remove_dir_all(&replaced)
+        {
+            tracing::warn!("cannot delete {}, which is no longer needed: {error}", replaced.display());
+        }
     }
 
     pub(crate) fn socket(&self) -> PathBuf {
         self.folder.join(".s.PGSQL.5432")
     }
 
-    fn launch(folder: PathBuf) -> Result<Self> {
+    fn launch(folder: PathBuf, cluster: Cluster) -> Result<Self> {
         let programs = programs().context("PostgreSQL is not installed: put the folder of `postgres` on the PATH")?;
         let user = || ["postgres", "nobody"].iter().find_map(|name| User::from_name(name).ok()?);
         let user = geteuid().is_root().then(|| user().context("PostgreSQL refuses root: add a user `postgres`"));
@@ -87,12 +152,25 @@ impl Server {
         if let Some(user) = &server.user {
             chown(folder, Some(user.uid.as_raw()), Some(user.gid.as_raw()))?;
         }
-        if data.exists() {
-            fs::remove_dir_all(&data).with_context(|| format!("cannot delete {}", data.display()))?;
-        }
         // The lock of a server that died with its machine could name a process of today.
         let _ = fs::remove_file(folder.join(".s.PGSQL.5432.lock"));
-        server.call("initdb", &["--username=owner", "--auth=trust", "--locale=C", "--encoding=UTF8", "--no-sync"])?;
+        let format = match fs::read_to_string(folder.join(FORMAT_FILE)) {
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => None,
+            format => Some(format?),
+        };
+        ensure!(
+            format.as_ref().is_none_or(|it| it == FORMAT),
+            "{} is of a later release; run that one",
+            data.display()
+        );
+        if format.is_none() || cluster == Cluster::Replaced {
+            if format.is_some() && !folder.join(REPLACED).exists() {
+                fs::rename(&data, folder.join(REPLACED))?;
+            } else if data.exists() {
+                fs::remove_dir_all(&data).with_context(|| format!("cannot delete {}", data.display()))?;
+            }
+            server.call("initdb", &["--username=owner", "--auth=trust", "--locale=C", "--encoding=UTF8"])?;
+        }
         // Each open transaction may hold a snapshot on one connection and run on another.
         let connections = 2 * OPEN_MAX + 32;
         let sockets = folder.display().to_string().replace('\'', "''");
@@ -101,7 +179,9 @@ impl Server {
         fs::write(data.join("postgresql.auto.conf"), settings)?;
         let log = folder.join("log").display().to_string();
         server.watcher = Some(server.watch().context("cannot run /bin/sh")?);
-        server.call("pg_ctl", &["start", "--wait", "--log", &log]).with_context(|| format!("see {log}"))?;
+        server
+            .call("pg_ctl", &["start", "--wait", "--timeout=3600", "--log", &log])
+            .with_context(|| format!("see {log}"))?;
         Ok(server)
     }
 
@@ -135,7 +215,7 @@ impl Server {
     /// Only a server that listens is signalled: the process number in an old file may be another's by now.
     fn stop(&self) {
         if UnixStream::connect(self.socket()).is_ok()
-            && let Err(error) = self.call("pg_ctl", &["stop", "--wait", "--mode=immediate"])
+            && let Err(error) = self.call("pg_ctl", &["stop", "--wait", "--mode=fast"])
         {
             tracing::warn!("PostgreSQL does not stop: {error:#}");
         }
@@ -149,6 +229,17 @@ impl Drop for Server {
             let _ = watcher.kill().and_then(|()| watcher.wait());
         }
     }
+}
+
+/// Makes an empty database, in place of any earlier one of this name.
+pub async fn create_database(owner: &mut Connection, name: &str, options: &str) -> Result<()> {
+    drop_database(owner, name).await?;
+    owner.run(&format!("CREATE DATABASE {name} {options}")).await?;
+    owner.run(&format!("REVOKE TEMPORARY ON DATABASE {name} FROM PUBLIC, client")).await.map(drop)
+}
+
+pub async fn drop_database(owner: &mut Connection, name: &str) -> Result<()> {
+    owner.run(&format!("DROP DATABASE IF EXISTS {name} WITH (FORCE)")).await.map(drop)
 }
 
 /// The folder of PostgreSQL's programs: that of `postgres` on the PATH, or else the newest where Debian keeps them.

@@ -1,71 +1,105 @@
-//! The replicated service: what BEGIN, COMMIT and a change of master do.
-//!
-//! The verdict on a transaction is defined as that of running its script at its place in the order, on the snapshot of its
-//! BEGIN. The master saves itself that run only where it is sure to end as the one that it has made.
+//! The replicated service: the books in memory, and the tables in PostgreSQL as its storage.
 
+mod blocking;
+mod books;
+mod budget;
+mod capture;
+mod catalog;
+mod copy;
 mod database;
-mod history;
+mod engine;
+mod former;
 mod master;
+mod precedence;
 mod register;
+mod run;
+mod runs;
+mod transactions;
 
-use std::collections::BTreeMap;
-use std::time::UNIX_EPOCH;
+use std::io::{self, Read};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use anyhow::{Context, Result, anyhow, bail};
+use anyhow::{Context, Result, bail, ensure};
+use blocking::Blocking;
+use books::Books;
 use bytes::Bytes;
-use database::{Database, Replayed};
-use history::{Committed, History, Record};
+use copy::{Export, Import, Record, read_record};
+use database::{Database, Rivals};
+use engine::{Engine, Ordered, REPAIR};
 pub use master::Master;
-use master::Remains;
 use prost::Message;
-use register::{Open, Owner, Register, owner};
-use replicated_service::{At, BadState, Service, State};
-use tokio::runtime::{Builder, Runtime};
+use register::Register;
+use replicated_service::{At, BadState, Service, State, Storage};
+use transactions::Transactions;
 
-use crate::limits::{HISTORY_BYTES_MAX, LOG_BYTES_MIN, SCRIPT_BYTES_MAX, SPARES};
-use crate::messages::{Action, Failure, Finish, IsFresh, Mode, Operation, Outcome, Step, Verdict};
-use crate::postgres::Server;
-use crate::sql::{self, Kind, Statement};
-
-const DATABASE: &str = "steeldb";
+use crate::effects::Effects;
+use crate::messages::{self, IsFresh, Outcome};
+use crate::postgres::{Connection, DATABASE, Role, Server, drop_database};
+use crate::protocol::{Operation, unmarked};
 
 /// The service of one member. It panics, which stops its node, if its PostgreSQL fails.
 pub struct Replica {
     master: Master,
-    /// Absent until the first `restore`.
-    engine: Option<Engine>,
+    /// A snapshot must write to the disk.
+    inner: Mutex<Inner>,
+}
+
+struct Inner {
+    core: Core,
     /// Drives the connections on the service's own thread.
-    runtime: Option<Runtime>,
+    runtime: Blocking,
+}
+
+struct Core {
+    master: Master,
+    stage: Stage,
+    /// Opened on the service's thread, when it is first needed.
+    database: Option<Database>,
     server: Server,
+}
+
+enum Stage {
+    /// No operation was executed.
+    Initial,
+    Former(Box<former::engine::Engine>),
+    Current(Box<Engine>),
 }
 
 impl Replica {
     /// The service, on a server that nothing else uses.
     pub fn new(server: Server) -> Result<Self> {
-        let runtime = Some(Builder::new_current_thread().enable_all().build()?);
-        Ok(Self { master: Master::new(server.socket()), engine: None, runtime, server })
+        let master = Master::new(server.socket());
+        let core = Core { master: master.clone(), stage: Stage::Initial, database: None, server };
+        Ok(Self { master, inner: Mutex::new(Inner { core, runtime: Blocking::new()? }) })
     }
 
     /// The handler that the same node needs.
     pub fn master(&self) -> Master {
         self.master.clone()
     }
+
+    fn inner(&self) -> MutexGuard<'_, Inner> {
+        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn or_stop<T>(result: Result<T>) -> T {
+    result.unwrap_or_else(|error| panic!("{error:#}"))
 }
 
 impl Service for Replica {
     fn execute(&mut self, operation: Bytes, at: &At<'_>) -> Bytes {
-        let (Some(runtime), Some(engine)) = (&self.runtime, &mut self.engine) else {
-            panic!("a service is restored before it executes");
-        };
-        match runtime.block_on(engine.execute(operation, at)) {
-            Ok(outcome) => outcome.encode_to_vec().into(),
-            Err(error) => panic!("{error:#}; start the replica again, which rebuilds its database"),
-        }
+        let Inner { core, runtime } = &mut *self.inner();
+        or_stop(runtime.run(core.execute(operation, at))).encode_to_vec().into()
     }
 
     fn query(&self, query: Bytes) -> Bytes {
-        let asked = self.engine.as_ref().zip(IsFresh::decode(query).ok());
-        asked.is_some_and(|(engine, query)| engine.register.is_fresh(query)).encode_to_vec().into()
+        let is_fresh = IsFresh::decode(query).is_ok_and(|query| match &self.inner().core.stage {
+            Stage::Initial => false,
+            Stage::Former(engine) => engine.register.is_fresh(query),
+            Stage::Current(engine) => engine.books.register.is_fresh(query),
+        });
+        is_fresh.encode_to_vec().into()
     }
 
     fn has_quick_queries(&self) -> bool {
@@ -73,280 +107,185 @@ impl Service for Replica {
     }
 
     fn snapshot(&self) -> State {
-        let Some(engine) = &self.engine else { return State::from(Header::default().encode_to_vec()) };
-        let header = Header { register: engine.register.clone(), base_bytes: engine.base_bytes };
-        State::from_pages([header.encode_to_vec().into()].into_iter().chain(engine.history.pages()).collect())
+        let Inner { core, runtime } = &mut *self.inner();
+        match (&core.stage, &mut core.database) {
+            (Stage::Former(engine), _) => engine.state(),
+            (Stage::Current(engine), Some(database)) => {
+                or_stop(runtime.run(database.sync(engine.books.stored)));
+                core.server.forget_replaced();
+                engine.books.state()
+            }
+            _ => former::engine::initial_state(),
+        }
     }
 
     fn restore(&mut self, state: State) -> Result<(), BadState> {
-        self.master.clear();
-        self.engine = None;
-        let runtime = self.runtime.as_ref().ok_or_else(|| BadState::new("the replica has stopped"))?;
-        let engine = runtime.block_on(Engine::rebuild(self, state.into_pages()));
-        self.engine = Some(engine.map_err(|error| BadState::new(format!("cannot rebuild the database: {error:#}")))?);
-        Ok(())
+        let Inner { core, runtime } = &mut *self.inner();
+        runtime.run(core.restore(state)).map_err(|error| BadState::new(format!("{error:#}")))
+    }
+
+    fn storage(&mut self) -> Option<&mut dyn Storage> {
+        let inner = self.inner.get_mut().unwrap_or_else(PoisonError::into_inner);
+        if inner.core.database.is_none() {
+            or_stop(inner.runtime.run(open(&mut inner.core.database, &inner.core.server)).map(drop));
+        }
+        Some(inner)
     }
 }
 
-impl Drop for Replica {
-    /// A plain drop of a runtime panics inside another.
-    fn drop(&mut self) {
-        self.runtime.take().into_iter().for_each(Runtime::shutdown_background);
-    }
-}
-
-/// The first page of a state. The others are the history.
-#[derive(Clone, PartialEq, Message)]
-struct Header {
-    #[prost(message, required, tag = "1")]
-    register: Register,
-    /// The length of the history when a new base was last due.
-    #[prost(uint64, tag = "2")]
-    base_bytes: u64,
-}
-
-struct Engine {
-    master: Master,
-    database: Database,
-    register: Register,
-    history: History,
-    base_bytes: u64,
-    /// Every change of the schema so far. A base begins with them, as no dump of a schema is canonical.
-    schema: Vec<Committed>,
-}
-
-impl Engine {
+impl Core {
     async fn execute(&mut self, operation: Bytes, at: &At<'_>) -> Result<Outcome> {
-        let now_ms = at.time().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64;
-        for transaction in self.register.expired(now_ms) {
-            self.close(transaction).await?;
+        let current = unmarked(&operation).and_then(|operation| Operation::decode(operation).ok());
+        match &self.stage {
+            Stage::Initial | Stage::Former(_) if current.is_some() => self.leave_former(at).await?,
+            Stage::Initial => {
+                self.stage = Stage::Former(Box::new(former::engine::Engine::rebuild(&self.master, Vec::new()).await?))
+            }
+            _ => {}
         }
-        let Ok(Operation { action, aborted, wants_spares }) = Operation::decode(operation) else {
-            return Ok(Outcome::failed("08P01"));
+        let engine = match &mut self.stage {
+            Stage::Current(engine) => engine,
+            Stage::Former(engine) => return engine.execute(operation, at).await,
+            Stage::Initial => bail!("the replica has no state"),
         };
-        let owner = owner(at.client(), at.caller());
-        for transaction in aborted {
-            if self.register.owned(transaction, &owner).is_some() {
-                self.close(transaction).await?;
+        let ordered = match current {
+            Some(operation) => Ordered::Current(operation),
+            None => match messages::Operation::decode(operation) {
+                Ok(operation) => Ordered::Former(operation),
+                Err(_) => return Ok(Outcome::failed("08P01")),
+            },
+        };
+        engine.execute(open(&mut self.database, &self.server).await?, ordered, at).await
+    }
+
+    /// Moves the tables of release 23865a62, if there are any, into today's database.
+    async fn leave_former(&mut self, at: &At<'_>) -> Result<()> {
+        let (socket, entry) = (self.server.socket(), engine::entry(at, Bytes::new(), Bytes::new()));
+        let database = open(&mut self.database, &self.server).await?;
+        let is_done = database.version >= at.position();
+        let mut register = Register::default();
+        match std::mem::replace(&mut self.stage, Stage::Initial) {
+            Stage::Former(mut former) if !is_done => {
+                let mut import = Import::begin(&socket).await?;
+                former
+                    .hand_over(&mut import.database)
+                    .await
+                    .context("cannot take over the tables of release 23865a62")?;
+                import.add(Record::Entry(database::Entry { effects: None, ..entry })).await?;
+                *database = import.finish(&socket).await?;
+                tracing::info!("the tables of release 23865a62 are taken over");
+                register = former.register;
+            }
+            Stage::Former(former) => register = former.register,
+            _ if is_done => {}
+            _ => {
+                ensure!(database.version == 0, "the database is another group's: {REPAIR}");
+                database.commit(&entry, &Effects::default(), Rivals::None).await?;
             }
         }
-        let mut outcome = match action {
-            Some(Action::Begin(())) => match self.begin(Register::begin, &owner, now_ms).await? {
-                Some(transaction) => Outcome { transaction, ..Outcome::of(Verdict::Done) },
-                None => Outcome::failed("53300"),
-            },
-            Some(Action::Finish(finish)) => match self.register.owned(finish.transaction, &owner) {
-                Some(open) => self.finish(open.clone(), finish).await?,
-                None => Outcome::of(Verdict::Conflict),
-            },
-            Some(Action::Depose(term)) => Outcome::of(self.depose(term, at, now_ms)),
-            None => Outcome::of(Verdict::Done),
-        };
-        for _ in 0..if wants_spares { SPARES } else { 0 } {
-            outcome.spares.extend(self.begin(Register::begin_spare, &owner, now_ms).await?);
-        }
-        self.master.announce(&self.register);
-        self.database.settle().await?;
-        Ok(Outcome { master: self.master_at(at), term: self.register.term, commits: self.register.commits, ..outcome })
+        register.open.clear();
+        self.go_on_from(Books::after(register, engine::entry(at, Bytes::new(), Bytes::new()))).await
     }
 
-    fn depose(&mut self, term: u64, at: &At<'_>, now_ms: u64) -> Verdict {
-        if !self.register.depose(term, at.client().to_string(), now_ms) {
-            return Verdict::Conflict;
-        }
-        tracing::warn!("member {} is master now, at the request of {}", self.master_at(at), at.client());
-        Verdict::Done
-    }
-
-    fn master_at(&self, at: &At<'_>) -> u32 {
-        let members = at.membership().members();
-        members[(self.register.term % members.len() as u64) as usize].id
-    }
-
-    /// Every replica is ready to run its statements: no verdict depends on which one the client asks.
-    async fn begin(
-        &mut self,
-        enter: fn(&mut Register, Open) -> Option<u64>,
-        owner: &Owner,
-        time_ms: u64,
-    ) -> Result<Option<u64>> {
-        let open = Open { owner: owner.clone(), snapshot: self.register.commits, time_ms };
-        let Some(transaction) = enter(&mut self.register, open.clone()) else { return Ok(None) };
-        let snapshot_name = self.database.hold(open.snapshot).await?;
-        self.master.admit(transaction, open, snapshot_name);
-        Ok(Some(transaction))
-    }
-
-    async fn finish(&mut self, open: Open, finish: Finish) -> Result<Outcome> {
-        let script = match self.admissible(&finish) {
-            Ok(script) => script,
-            Err(failure) => return self.close(finish.transaction).await.map(|()| Outcome::failed(&failure.code)),
-        };
-        let run = || script.iter().filter(|(step, _)| step.mode() == Mode::Run).map(|(_, statement)| statement.kind);
-        let is_kept = finish.commit && run().any(Kind::writes);
-        let outcome = if self.is_adopted(&finish, is_kept).await? {
-            Outcome::of(Verdict::Done)
-        } else {
-            self.judge(&open, &script, &finish.digest, is_kept).await?
-        };
-        self.close(finish.transaction).await?;
-        if !is_kept {
-            self.register.checks += 1;
-            self.master.remember(self.register.checks, outcome.verdict());
-            return Ok(Outcome { check: self.register.checks, ..Outcome::of(Verdict::Checked) });
-        }
-        if outcome.verdict() != Verdict::Done {
-            return Ok(outcome);
-        }
-        self.register.commits += 1;
-        self.schema.extend(schema_change(&script, open.time_ms));
-        if run().any(|kind| matches!(kind, Kind::Schema | Kind::Maintenance)) {
-            self.close_all().await?;
-        }
-        let committed = Committed { snapshot: open.snapshot, time_ms: open.time_ms, script: finish.script };
-        self.history.push(Record::Commit(committed));
-        if self.history.bytes() - self.base_bytes > self.base_bytes.max(LOG_BYTES_MIN) {
-            self.rebase().await?;
-        }
-        Ok(outcome)
-    }
-
-    fn admissible<'a>(&self, finish: &'a Finish) -> Result<Vec<(&'a Step, Statement<'a>)>, Failure> {
-        if finish.script.iter().map(Step::encoded_len).sum::<usize>() > SCRIPT_BYTES_MAX {
-            return Err(Failure::new("53400", "the script is too long"));
-        }
-        let script = inspect(&finish.script)?;
-        if self.history.bytes() > HISTORY_BYTES_MAX && script.iter().any(|(_, statement)| statement.kind.writes()) {
-            return Err(Failure::new("53100", "the database is full"));
-        }
-        Ok(script)
-    }
-
-    /// Ends the master's own run of the transaction. True if that run stands for the one in order.
-    async fn is_adopted(&mut self, finish: &Finish, is_kept: bool) -> Result<bool> {
-        let remains = self.master.withdraw(finish.transaction);
-        let is_same = matches!(&remains, Remains::Waiting(run)
-            if run.is_stable && run.script == finish.script && run.transcript.digest() == finish.digest);
-        match remains {
-            Remains::Waiting(run) if is_same && is_kept => self.database.adopt(*run).await,
-            remains => self.database.discard(remains).await.map(|()| is_same),
-        }
-    }
-
-    async fn judge(
-        &mut self,
-        open: &Open,
-        script: &[(&Step, Statement<'_>)],
-        claimed: &Bytes,
-        is_kept: bool,
-    ) -> Result<Outcome> {
-        let verdict = match self.database.replay(Some(open.snapshot), open.time_ms, script).await? {
-            Replayed::Conflict => Verdict::Conflict,
-            Replayed::Answers { digest, .. } if digest == claimed => Verdict::Done,
-            Replayed::Answers { is_stable: true, .. } if script.iter().all(|(_, it)| it.is_stable) => Verdict::Refuted,
-            // A correct master may have given these answers at the time.
-            Replayed::Answers { .. } => Verdict::Conflict,
-        };
-        if verdict != Verdict::Done || !is_kept {
-            return self.database.roll_back().await.map(|()| Outcome::of(verdict));
-        }
-        Ok(self.database.commit().await?.map_or(Outcome::of(verdict), |failure| Outcome::failed(&failure.code)))
-    }
-
-    async fn close(&mut self, transaction: u64) -> Result<()> {
-        self.database.discard(self.master.withdraw(transaction)).await?;
-        let Some(Open { snapshot, .. }) = self.register.open.remove(&transaction) else { return Ok(()) };
-        if self.register.open.values().all(|open| open.snapshot != snapshot) {
-            self.database.release(snapshot).await?;
-        }
-        Ok(())
-    }
-
-    async fn close_all(&mut self) -> Result<()> {
-        while let Some(&transaction) = self.register.open.keys().next() {
-            self.close(transaction).await?;
-        }
-        Ok(())
-    }
-
-    /// Open transactions end here, because a replica that starts from the new base could not have their snapshots.
-    async fn rebase(&mut self) -> Result<()> {
-        self.close_all().await?;
-        let mut base = History::default();
-        self.schema.iter().for_each(|change| base.push(Record::Schema(change.clone())));
-        if self.database.dump(&mut base).await? {
-            tracing::info!("a new base of {} bytes replaces {} bytes", base.bytes(), self.history.bytes());
-            self.history = base;
-        } else {
-            tracing::warn!("the tables are too large for a new base: writes end when the log is full");
-        }
-        self.base_bytes = self.history.bytes();
-        Ok(())
-    }
-
-    async fn rebuild(replica: &Replica, mut pages: Vec<Bytes>) -> Result<Self> {
-        let history = History::from_pages(pages.split_off(pages.len().min(1)));
-        let Header { register, base_bytes } = Header::decode(pages.pop().unwrap_or_default())?;
-        let master = replica.master();
-        let mut database = Database::create(&replica.server.socket(), master.clone()).await?;
-        // How many transactions, of the log or open, read each snapshot.
-        let (mut readers, mut logged) = (BTreeMap::<u64, usize>::new(), 0);
-        register.open.values().for_each(|open| *readers.entry(open.snapshot).or_default() += 1);
-        for record in history.records() {
-            if let Record::Commit(committed) = record? {
-                *readers.entry(committed.snapshot).or_default() += 1;
-                logged += 1;
+    async fn restore(&mut self, state: State) -> Result<()> {
+        self.stage = Stage::Initial;
+        self.master.runs().clear(false);
+        match Books::read(&state)? {
+            Some(books) => self.go_on_from(books).await?,
+            None if state == former::engine::initial_state() => {}
+            None => {
+                let engine = former::engine::Engine::rebuild(&self.master, state.into_pages()).await;
+                self.stage =
+                    Stage::Former(Box::new(engine.context("cannot rebuild the database of release 23865a62")?));
             }
         }
-        let mut commits = register.commits.checked_sub(logged).context("the log has more commits than were made")?;
-        let mut schema = Vec::new();
-        for record in history.records() {
-            match record? {
-                Record::Schema(change) => schema.extend(redo(&mut database, None, &change).await?),
-                Record::Rows(rows) => database.load(&rows).await?,
-                Record::Commit(committed) => {
-                    if readers.contains_key(&commits) {
-                        database.hold(commits).await?;
-                    }
-                    schema.extend(redo(&mut database, Some(committed.snapshot), &committed).await?);
-                    commits += 1;
-                    if *readers.entry(committed.snapshot).and_modify(|count| *count -= 1).or_default() == 0 {
-                        database.release(committed.snapshot).await?;
-                    }
+        Ok(())
+    }
+
+    async fn go_on_from(&mut self, books: Books) -> Result<()> {
+        let (transactions, database) =
+            (Transactions::new(&self.master, DATABASE), open(&mut self.database, &self.server).await?);
+        self.stage = Stage::Current(Box::new(Engine::restore(books, transactions, database).await?));
+        drop_database(&mut Connection::open(&self.server.socket(), Role::Owner, "postgres").await?, former::DATABASE)
+            .await
+    }
+}
+
+async fn open<'a>(database: &'a mut Option<Database>, server: &Server) -> Result<&'a mut Database> {
+    if let Some(database) = database {
+        return Ok(database);
+    }
+    copy::drop_remains(&mut Connection::open(&server.socket(), Role::Owner, "postgres").await?).await?;
+    Ok(database.insert(Database::open(&server.socket(), DATABASE).await?))
+}
+
+impl Inner {
+    /// Its transactions end, since the database is about to change without them.
+    fn fill(&mut self, fill: impl FnOnce(&Blocking, &Transactions, &mut Database) -> Result<()>) -> io::Result<()> {
+        let Self { core, runtime } = self;
+        core.stage = Stage::Initial;
+        let transactions = Transactions::new(&core.master, DATABASE);
+        let filled = runtime
+            .run(open(&mut core.database, &core.server))
+            .and_then(|database| fill(runtime, &transactions, database));
+        filled.map_err(|error| io::Error::other(format!("{error:#}")))
+    }
+
+    fn pruned(&self) -> u64 {
+        self.core.database.as_ref().map_or(0, |database| database.pruned)
+    }
+}
+
+impl Storage for Inner {
+    fn version(&self) -> u64 {
+        self.core.database.as_ref().map_or(0, |database| database.version)
+    }
+
+    fn version_of(&self, snapshot: &State) -> u64 {
+        Books::read(snapshot).ok().flatten().map_or(0, |books| books.stored)
+    }
+
+    fn copy(&mut self, since: u64) -> io::Result<Box<dyn Read + Send>> {
+        if since < self.pruned() {
+            return Err(io::Error::other("this member no longer has what the other's checkpoint needs"));
+        }
+        Ok(Box::new(Export::copy(&self.core.server.socket(), since).map_err(io::Error::other)?))
+    }
+
+    fn replace(&mut self, copy: &mut dyn Read) -> io::Result<()> {
+        self.fill(|runtime, transactions, database| {
+            let socket = transactions.runs.socket();
+            let mut import = runtime.run(Import::begin(socket))?;
+            while runtime.run(import.add(read_record(copy)?))? {}
+            *database = runtime.run(import.finish(socket))?;
+            tracing::info!("the database is replaced by a copy of the others'");
+            Ok(())
+        })
+    }
+
+    fn changes(&mut self, from: u64, to: u64) -> io::Result<Option<Box<dyn Read + Send>>> {
+        let Some(database) = self.core.database.as_mut().filter(|database| from > 0 && from >= database.pruned) else {
+            return Ok(None);
+        };
+        // Entries without effects come only at the beginning of a log.
+        let first =
+            format!("SELECT effects IS NULL FROM steeldb.log WHERE position > {from} ORDER BY position LIMIT 1");
+        if self.runtime.run(database.connection.run(&first)).map_err(io::Error::other)? != ["f"] {
+            return Ok(None);
+        }
+        Ok(Some(Box::new(Export::changes(&self.core.server.socket(), from, to).map_err(io::Error::other)?)))
+    }
+
+    fn apply(&mut self, changes: &mut dyn Read) -> io::Result<()> {
+        self.fill(|runtime, transactions, database| {
+            while let Record::Entry(entry) = read_record(changes)? {
+                let effects = Effects::decode(entry.effects.clone().context("an entry lacks its effects")?)?;
+                if let Some(why) = runtime.run(engine::apply(transactions, database, &entry, &effects, Rivals::None))? {
+                    bail!("its tables differ from the others', for {why}: {REPAIR}");
                 }
             }
-        }
-        if readers.contains_key(&commits) {
-            database.hold(commits).await?;
-        }
-        database.settle().await?;
-        if base_bytes > 0 {
-            tracing::info!("the database is rebuilt from a base and {logged} transactions");
-        }
-        // The open transactions are not admitted: this replica has lost what it ran of them.
-        master.announce(&register);
-        Ok(Self { master, database, register, history, base_bytes, schema })
+            tracing::info!("the database has caught up with the others' commits");
+            runtime.run(database.prune("0", 0))
+        })
     }
-}
-
-/// Commits a transaction of the history again, and gives its change of the schema.
-async fn redo(database: &mut Database, snapshot: Option<u64>, committed: &Committed) -> Result<Option<Committed>> {
-    let script = inspect(&committed.script).map_err(|failure| anyhow!(failure.message))?;
-    database.replay(snapshot, committed.time_ms, &script).await?;
-    if let Some(failure) = database.commit().await? {
-        bail!("a committed transaction fails now: {}", failure.message);
-    }
-    Ok(schema_change(&script, committed.time_ms))
-}
-
-fn inspect(script: &[Step]) -> Result<Vec<(&Step, Statement<'_>)>, Failure> {
-    script.iter().map(|step| Ok((step, sql::inspect(&step.sql)?))).collect()
-}
-
-/// The statements that change the schema, if there are any, with the savepoints that may undo them.
-fn schema_change(script: &[(&Step, Statement<'_>)], time_ms: u64) -> Option<Committed> {
-    let run = script.iter().filter(|(step, _)| step.mode() == Mode::Run);
-    run.clone().find(|(_, statement)| statement.kind == Kind::Schema)?;
-    let kept = run.filter(|(_, statement)| matches!(statement.kind, Kind::Schema | Kind::Savepoint));
-    Some(Committed { snapshot: 0, time_ms, script: kept.map(|(step, _)| (*step).clone()).collect() })
 }

@@ -1,138 +1,213 @@
 //! Which statements a replica runs, and what it must know of them beforehand.
 //!
-//! A text with a semicolon goes to PostgreSQL in a Parse message, which takes only one statement, and only self-contained
-//! texts are joined. So the first words say what it is, and no COMMIT can hide behind them. What words cannot show,
-//! `postgres/setup.sql` refuses in the database.
+//! A text with a semicolon goes to PostgreSQL in a Parse message, which takes only one statement. So the first words
+//! say what it is, and no COMMIT can hide behind them. What words cannot show, `postgres/setup` refuses in the
+//! database.
 
+mod rewriting;
 mod target;
+mod ties;
 mod tokens;
 
-use std::borrow::Cow;
-
+pub use rewriting::{Names, in_query, in_schema_change};
 pub use target::target;
+pub use ties::{break_ties, may_have_ties};
 pub use tokens::{Class, Token, Tokens};
 
-use crate::messages::{Failure, RowOrder};
+use crate::protocol::{Report, Rows};
 
-/// A statement that replicas accept.
-pub struct Statement<'a> {
-    /// The text, with the clock replaced by the time of the BEGIN.
-    pub sql: Cow<'a, str>,
-    pub kind: Kind,
-    pub order: RowOrder,
-    /// Whether the locks that it takes keep its answer true until the COMMIT, whatever commits meanwhile.
-    pub is_stable: bool,
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Kind {
+    /// It can read and write rows.
+    Query,
+    CopyFrom,
+    /// A statement that later ones depend on, although it writes no row: SAVEPOINT, LOCK, those of cursors, and the
+    /// like.
+    Control,
+    RollbackTo,
+    Prepare,
+    /// SET of this setting.
+    Set {
+        name: String,
+        is_local: bool,
+    },
+    /// Those that are committed as statements.
+    Replicated(Scope),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
-    Read,
-    Write,
-    /// SAVEPOINT, RELEASE and ROLLBACK TO.
-    Savepoint,
-    /// TRUNCATE and ANALYZE. Like a change of the schema, they show through older snapshots.
-    Maintenance,
+pub enum Scope {
     Schema,
+    /// CREATE TABLE AS. Its rows are committed as rows.
+    TableAs,
+    Truncate,
+    Analyze,
 }
 
-impl Kind {
-    pub fn writes(self) -> bool {
-        !matches!(self, Self::Read | Self::Savepoint)
-    }
-}
+/// What CREATE, ALTER and DROP may name.
+const OBJECTS: [&str; 15] = [
+    "table",
+    "index",
+    "view",
+    "sequence",
+    "schema",
+    "type",
+    "domain",
+    "function",
+    "procedure",
+    "routine",
+    "trigger",
+    "rule",
+    "aggregate",
+    "operator",
+    "statistics",
+];
 
-/// Keywords that read the clock, and functions that do. The schema `steeldb` has a function for each.
-const CLOCK_KEYWORDS: [&str; 5] = ["current_timestamp", "current_date", "current_time", "localtimestamp", "localtime"];
-const CLOCK_FUNCTIONS: [&str; 4] = ["now", "transaction_timestamp", "statement_timestamp", "clock_timestamp"];
+/// PostgreSQL reads these as times of its own clock.
+const TIMES: [&str; 4] = ["'now'", "'today'", "'tomorrow'", "'yesterday'"];
 
-/// With these, as with the catalogs, an answer can depend on what no lock protects, or on the connection.
-const UNSTABLE: [&str; 4] = ["conflict", "show", "current_setting", "information_schema"];
-
-/// These show where and when a replica stored a row.
-const PHYSICAL: [&str; 7] = ["ctid", "xmin", "xmax", "cmin", "cmax", "tableoid", "tablesample"];
-
-pub fn inspect(sql: &str) -> Result<Statement<'_>, Failure> {
+pub fn kind(sql: &str) -> Result<Kind, Report> {
     if sql.contains('\0') {
-        return Err(Failure::new("22021", "a statement cannot contain a zero byte"));
+        return Err(Report::new("22021", "a statement cannot contain a zero byte"));
     }
-    let mut kind = kind(sql)?;
-    let mut is_stable = kind == Kind::Read;
-    let (mut order, mut depth) = (RowOrder::Any, 0_i64);
-    let (mut rewritten, mut copied) = (String::new(), 0);
-    let mut tokens = Tokens::new(sql).peekable();
-    let mut previous = Token { class: Class::Sign, text: "", start: 0 };
-    while let Some(token) = tokens.next() {
-        match token.class {
-            Class::Literal => {}
-            Class::Sign => depth += i64::from(token.text == "(") - i64::from(token.text == ")"),
-            Class::QuotedName if sql[..token.start].ends_with("u&") || sql[..token.start].ends_with("U&") => {
-                return Err(Failure::unsupported("names with Unicode escapes are not supported; write the letters"));
-            }
-            _ if PHYSICAL.iter().any(|name| name.eq_ignore_ascii_case(token.unquoted())) => {
-                return Err(Failure::unsupported(format!("{} differs between replicas; use a key", token.text)));
-            }
-            _ if is_unstable(token.unquoted()) => is_stable = false,
-            Class::QuotedName => {}
-            // They would see the locks of unordered transactions, which only the master has, also at the COMMIT.
-            Class::Word if token.is("nowait") || (token.is("locked") && previous.is("skip")) => {
-                return Err(Failure::unsupported("NOWAIT and SKIP LOCKED differ between replicas; wait for the lock"));
-            }
-            Class::Word => {
-                let is_called = tokens.peek().is_some_and(|next| next.text == "(");
-                if token.is("by") && previous.is("order") && depth == 0 {
-                    order = RowOrder::Stated;
-                } else if kind == Kind::Read && token.is_any(&["insert", "update", "delete", "merge"]) {
-                    kind = if previous.is_any(&["for", "key"]) && token.is("update") { kind } else { Kind::Write };
-                } else if (token.is_any(&CLOCK_KEYWORDS) || (is_called && token.is_any(&CLOCK_FUNCTIONS)))
-                    && !previous.is_any(&[".", "as"])
-                {
-                    let call = if is_called { "" } else { "()" };
-                    rewritten.extend([&sql[copied..token.start], " steeldb.", token.text, call]);
-                    copied = token.start + token.text.len();
-                }
-            }
-        }
-        previous = token;
-    }
-    let sql = if copied == 0 { Cow::Borrowed(sql) } else { Cow::Owned(rewritten + &sql[copied..]) };
-    Ok(Statement { sql, kind, order, is_stable })
-}
-
-fn is_unstable(name: &str) -> bool {
-    UNSTABLE.iter().any(|unstable| unstable.eq_ignore_ascii_case(name))
-        || name.get(..3).is_some_and(|start| start.eq_ignore_ascii_case("pg_"))
-}
-
-/// The kind by the first words. Whether a query writes is seen later.
-fn kind(sql: &str) -> Result<Kind, Failure> {
-    let words = first_words(sql, 4);
+    let words = first_words(sql, 6);
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
-    match words[..] {
+    let has = |word| outer_tokens(sql).any(|token| token.is(word));
+    let kind = match words[..] {
         ["select" | "with" | "values" | "table" | "(" | "insert" | "update" | "delete" | "merge", ..]
-        | ["show" | "lock", ..] => Ok(Kind::Read),
-        ["savepoint" | "release", ..] | ["rollback", "to", ..] | ["rollback", "work" | "transaction", "to", ..] => {
-            Ok(Kind::Savepoint)
+        | ["show" | "do" | "call" | "execute", ..] => Kind::Query,
+        // It would make a table without telling the event triggers.
+        ["explain", ..] if !has("create") && (!has("into") || has("insert") || has("merge")) => Kind::Query,
+        ["copy", ..] if has("from") => Kind::CopyFrom,
+        ["copy", ..] => Kind::Query,
+        ["prepare", _, "as" | "(", ..] => Kind::Prepare,
+        ["rollback", "to", ..] | ["rollback", "work" | "transaction", "to", ..] => Kind::RollbackTo,
+        ["savepoint" | "release" | "lock" | "declare" | "fetch" | "move" | "close", ..]
+        | ["set", "constraints", ..]
+        | ["set", "transaction", "read", "only" | "write"] => Kind::Control,
+        ["set", ..] => {
+            setting(sql).map(|(name, is_local)| Kind::Set { name, is_local }).ok_or_else(|| refusal(&words))?
         }
-        ["truncate" | "analyze", ..] => Ok(Kind::Maintenance),
-        ["create" | "alter" | "drop", "table" | "index" | "view", ..]
-        | ["create", "unique", "index", ..]
-        | ["create", "or", "replace", "view"] => Ok(Kind::Schema),
-        _ => {
-            let count = if matches!(words[..], ["create" | "alter" | "drop", _, ..]) { 2 } else { words.len().min(1) };
-            let name = words[..count].join(" ").to_uppercase();
-            Err(Failure::unsupported(format!(
-                "{name} is not supported; steeldb's README lists the statements that are"
-            )))
+        ["truncate", ..] => Kind::Replicated(Scope::Truncate),
+        ["analyze" | "analyse", ..] => Kind::Replicated(Scope::Analyze),
+        ["comment", "on", ..] => Kind::Replicated(Scope::Schema),
+        ["create", "table", ..] if has("as") && has("execute") => return Err(refusal(&["create table as execute"])),
+        ["create", "table", ..] if has("as") => Kind::Replicated(Scope::TableAs),
+        ["create" | "alter" | "drop", ref rest @ ..]
+            if object(rest).is_some_and(|object| OBJECTS.contains(&object)) =>
+        {
+            Kind::Replicated(Scope::Schema)
         }
+        _ => return Err(refusal(&words)),
+    };
+    let defines_function = || matches!(object(&words[1..]), Some("function" | "procedure"));
+    let mut previous = None;
+    for token in Tokens::new(sql) {
+        // They would see the locks of unordered transactions, which only the master has.
+        if token.is("nowait") || (token.is("locked") && previous.is_some_and(|it: Token| it.is("skip"))) {
+            return Err(Report::unsupported("NOWAIT and SKIP LOCKED differ between replicas; wait for the lock"));
+        }
+        if kind == Kind::Replicated(Scope::Schema) && token.is_any(&TIMES) && !has("enum") && !defines_function() {
+            let message =
+                format!("{} in a change of the schema can be the time of each replica's own clock", token.text);
+            return Err(Report::unsupported(message).with_hint("Write now() for a time, and E'..' for a text."));
+        }
+        previous = Some(token);
+    }
+    Ok(kind)
+}
+
+fn object<'a>(words: &[&'a str]) -> Option<&'a str> {
+    words.iter().copied().find(|word| !["or", "replace", "unique", "constraint", "recursive"].contains(word))
+}
+
+fn refusal(words: &[&str]) -> Report {
+    let count = if matches!(words, ["create" | "alter" | "drop" | "set", _, ..]) { 2 } else { words.len().min(1) };
+    let name = words[..count].join(" ").to_uppercase();
+    Report::unsupported(format!("{name} is not supported; steeldb's README lists the statements that are"))
+}
+
+/// The name of the setting in a SET or a RESET, and whether it is LOCAL.
+pub fn setting(sql: &str) -> Option<(String, bool)> {
+    let mut tokens = Tokens::new(sql).skip(1).peekable();
+    let is_local = tokens.next_if(|token| token.is_any(&["local", "session"])).is_some_and(|token| token.is("local"));
+    let mut name = tokens.next()?.unquoted().to_ascii_lowercase();
+    while tokens.next_if(|token| token.is(".")).is_some() {
+        name = format!("{name}.{}", tokens.next()?.unquoted().to_ascii_lowercase());
+    }
+    let name = match &name[..] {
+        "time" => "timezone",
+        "schema" => "search_path",
+        "names" => "client_encoding",
+        "xml" => "xmloption",
+        "authorization" | "characteristics" | "transaction" => return None,
+        name => name,
+    };
+    Some((name.to_owned(), is_local))
+}
+
+/// Whether it names the catalogs, whose object identifiers differ between replicas.
+pub fn reads_catalogs(sql: &str) -> bool {
+    let is_catalog = |name: &str| {
+        name.get(..3).is_some_and(|start| start.eq_ignore_ascii_case("pg_"))
+            || [
+                "information_schema",
+                "oid",
+                "tableoid",
+                "regclass",
+                "regtype",
+                "format_type",
+                "obj_description",
+                "col_description",
+            ]
+            .iter()
+            .any(|known| known.eq_ignore_ascii_case(name))
+    };
+    let mut names = Tokens::new(sql).filter(|token| matches!(token.class, Class::Word | Class::QuotedName));
+    Tokens::new(sql)
+        .next()
+        .is_some_and(|first| first.is_any(&["select", "with", "table", "values", "(", "prepare", "copy"]))
+        && names.any(|token| is_catalog(token.unquoted()))
+}
+
+/// Whether its answer can depend on rows that were committed after its snapshot, even without an error.
+pub fn sees_later_commits(sql: &str) -> bool {
+    Tokens::new(sql).any(|token| token.is_any(&["conflict", "alter", "create", "do", "call"]))
+}
+
+/// Whether it is a plain query, which no later statement depends on unless it has written.
+pub fn is_self_contained(sql: &str) -> bool {
+    let has_state =
+        |token: Token| token.is_any(&["for", "do", "call", "set_config", "steeldb", "random", "gen_random_uuid"]);
+    kind(sql).is_ok_and(|kind| matches!(kind, Kind::Query | Kind::Prepare)) && !Tokens::new(sql).any(has_state)
+}
+
+/// What replicas compare of its rows.
+pub fn rows(sql: &str) -> Rows {
+    let has = |word| Tokens::new(sql).any(|token| token.is(word));
+    match Tokens::new(sql).next() {
+        Some(first) if first.is("explain") => Rows::Nothing,
+        Some(first) if first.is("fetch") => Rows::Sequence,
+        Some(first) if first.is("copy") && has("order") => Rows::Sequence,
+        Some(first) if first.is("copy") && has("header") && !has("false") => Rows::Headed,
+        // The catalogs are in another order at each replica, and tools leave ties in their queries.
+        _ if outer_tokens(sql).any(|token| token.is("order")) && !reads_catalogs(sql) => Rows::Sequence,
+        _ => Rows::Multiset,
     }
 }
 
-/// Whether the text plainly has no semicolon and leaves no string, name or comment open, so that others may follow it.
-pub fn is_self_contained(sql: &str) -> bool {
-    !sql.bytes().any(|byte| matches!(byte, b';' | b'$' | b'"' | b'\\'))
-        && !sql.contains("--")
-        && !sql.contains("/*")
-        && sql.bytes().filter(|byte| *byte == b'\'').count() % 2 == 0
+/// Those outside all parentheses.
+pub fn outer_tokens(sql: &str) -> impl Iterator<Item = Token<'_>> {
+    let mut depth = 0_i64;
+    Tokens::new(sql).filter(move |token| {
+        depth += i64::from(token.text == "(") - i64::from(token.text == ")");
+        depth == 0
+    })
+}
+
+/// The text as a constant of SQL.
+pub fn literal(text: &str) -> String {
+    format!("E'{}'", text.replace('\0', "").replace('\\', "\\\\").replace('\'', "''"))
 }
 
 /// The first tokens, in lower case.
@@ -146,8 +221,14 @@ pub fn split(sql: &str) -> Vec<&str> {
         return Tokens::new(sql).take(1).map(|first| &sql[first.start..]).collect();
     }
     let (mut statements, mut start) = (Vec::new(), None);
+    // A rule has statements between parentheses, and a function between BEGIN ATOMIC and END.
+    let (mut depth, mut blocks, mut is_after_begin) = (0_usize, 0_usize, false);
     for token in Tokens::new(sql) {
-        if token.text != ";" {
+        depth = (depth + usize::from(token.text == "(")).saturating_sub(usize::from(token.text == ")"));
+        let opens = if blocks == 0 { is_after_begin && token.is("atomic") } else { token.is("case") };
+        blocks = (blocks + usize::from(opens)).saturating_sub(usize::from(token.is("end")));
+        is_after_begin = token.is("begin");
+        if token.text != ";" || depth + blocks > 0 {
             start.get_or_insert(token.start);
         } else if let Some(start) = start.take() {
             statements.push(&sql[start..token.start]);
@@ -170,29 +251,38 @@ mod tests {
             "select $$;$$, $é$ $$; $é$, a$b$, $1",
             "select 1 /* ; /* ; */ ; */ -- ;\n",
             "select '\\'",
+            "create rule r as on insert to t do (select 1; select 2)",
+            "create function f() returns int begin atomic select case when true then 1 end; select 2; end",
         ] {
             assert_eq!(split(&format!(";{one}; commit;")), [one, "commit"]);
         }
     }
 
     #[test]
-    fn no_text_that_could_swallow_the_next_one_is_self_contained() {
-        for open in ["'", "'a''", "e'\\'", "\"", "$$", "-- a", "/* a", "1; commit", "\"'\" '"] {
-            assert!(!is_self_contained(&format!("select {open}")), "{open}");
-        }
-        assert!(is_self_contained("select 'it''s', 1 - -1"));
-    }
-
-    #[test]
     fn no_text_that_is_cut_short_causes_a_panic() {
-        let sql = "select é, E'\\é' 'é', $é$é$é$, $1, \"é\", now() /* é */ -- é";
-        for (end, _) in sql.char_indices() {
-            let _ = (inspect(&sql[..end]), split(&sql[..end]));
+        let query = "select é, E'\\é' 'é', $é$é$é$, $1, \"é\", current_time(1) /* é */ from é.s order by 1 -- é";
+        for sql in [
+            query,
+            "set local é.\"é\" = 1",
+            "create function é() as $é$ localtime(é $é$",
+            "create table é as table é with data",
+        ] {
+            for (end, _) in sql.char_indices() {
+                let (sql, names) = (&sql[..end], &Names::default());
+                let _ = (
+                    kind(sql),
+                    split(sql),
+                    rows(sql),
+                    in_query(sql, names),
+                    in_schema_change(sql),
+                    break_ties(sql, names),
+                );
+            }
         }
     }
 
     #[test]
-    fn nothing_that_ends_a_transaction_or_changes_a_session_is_run() {
+    fn nothing_that_ends_a_transaction_or_escapes_its_effects_is_run() {
         for sql in [
             "/* select */ COMMIT",
             "-- select\rend",
@@ -200,53 +290,32 @@ mod tests {
             "rollback",
             "rollback and chain",
             "prepare transaction 'x'",
-            "call p()",
-            "do $$ begin commit; end $$",
-            "set role owner",
+            "set transaction snapshot 'x'",
+            "set session authorization owner",
             "alter role client set timezone = 'CET'",
-            "create function f() returns int return 1",
-            "copy t to program 'true'",
-            "select \"ctid\" from t",
-            "select U&\"ct\\0069d\" from t",
+            "explain analyze create table t as select 1",
+            "explain (analyze) select 1 into t",
+            "create table t (a date default 'Today')",
+            "table t for share skip /**/ locked",
             "select 1\0",
         ] {
-            assert!(inspect(sql).is_err(), "{sql}");
+            assert!(kind(sql).is_err(), "{sql}");
         }
     }
 
     #[test]
-    fn no_answer_depends_on_the_locks_of_other_transactions() {
-        for sql in ["table t for update nowait", "lock t nowait", "create view v as table t for share skip /**/ locked"]
-        {
-            assert!(inspect(sql).is_err(), "{sql}");
-        }
-        assert!(inspect("select locked, skip, \"nowait\" from t for update").is_ok());
-    }
-
-    #[test]
-    fn only_the_clock_is_rewritten() {
-        let sql = inspect("select NOW (), current_date, localtime(0), 'now()', now, t.localtime, 1 as localtime")
-            .unwrap()
-            .sql;
-        let expected = "select  steeldb.NOW (),  steeldb.current_date(),  steeldb.localtime(0), 'now()', now, t.localtime, 1 as localtime";
-        assert_eq!(sql, expected);
-    }
-
-    #[test]
-    fn writes_order_and_stability_are_told_from_the_words() {
-        for (sql, kind, order, is_stable) in [
-            ("select * from t order by 1 for update", Kind::Read, RowOrder::Stated, true),
-            ("select rank() over (order by a) from t", Kind::Read, RowOrder::Any, true),
-            ("with d as (delete from t returning *) table d", Kind::Write, RowOrder::Any, true),
-            ("insert into t values (1) on conflict do nothing", Kind::Write, RowOrder::Any, false),
-            ("delete from t returning \"current_setting\"('lock_timeout')", Kind::Write, RowOrder::Any, false),
-            ("table \"pg_class\"", Kind::Read, RowOrder::Any, false),
-            ("table information_schema.tables", Kind::Read, RowOrder::Any, false),
-            ("rollback work to s", Kind::Savepoint, RowOrder::Any, false),
-            ("create table t (a int references u on delete cascade)", Kind::Schema, RowOrder::Any, false),
+    fn the_kind_is_told_from_the_words() {
+        for (sql, expected) in [
+            ("copy (select 1 from t) to stdout", Kind::Query),
+            ("copy t (a) from stdin", Kind::CopyFrom),
+            ("explain insert into t values (1)", Kind::Query),
+            ("create table t (a int generated always as identity)", Kind::Replicated(Scope::Schema)),
+            ("create table t (a) as select 1", Kind::Replicated(Scope::TableAs)),
+            ("create or replace constraint trigger t", Kind::Replicated(Scope::Schema)),
+            ("set local App.\"User\" to 1", Kind::Set { name: "app.user".into(), is_local: true }),
+            ("set session time zone 'CET'", Kind::Set { name: "timezone".into(), is_local: false }),
         ] {
-            let statement = inspect(sql).unwrap();
-            assert_eq!((statement.kind, statement.order, statement.is_stable), (kind, order, is_stable), "{sql}");
+            assert_eq!(kind(sql).unwrap(), expected, "{sql}");
         }
     }
 }

@@ -47,3 +47,38 @@ pub fn text(body: &mut Bytes) -> Option<String> {
     body.advance(text.len() + 1);
     Some(text)
 }
+
+/// The value of a field in the body of an ErrorResponse or a NoticeResponse.
+pub fn field(mut body: &[u8], letter: u8) -> Option<&[u8]> {
+    loop {
+        let field = std::ffi::CStr::from_bytes_until_nul(body).ok()?.to_bytes();
+        match field.split_first()? {
+            (found, value) if *found == letter => return Some(value),
+            _ => body = &body[field.len() + 1..],
+        }
+    }
+}
+
+/// Takes a count and as many values, as DataRow and Bind have them. `None` stands for a null.
+pub fn take_values(body: &mut Bytes) -> Option<Vec<Option<Bytes>>> {
+    let take = |body: &mut Bytes| match usize::try_from(body.try_get_i32().ok()?) {
+        Ok(length) => (length <= body.len()).then(|| Some(body.split_to(length))),
+        Err(_) => Some(None),
+    };
+    (0..body.try_get_u16().ok()?).map(|_| take(body)).collect()
+}
+
+/// The same with some values replaced, and with whatever follows them.
+pub fn map_values(body: &Bytes, mut replace: impl FnMut(usize, &[u8]) -> Option<Vec<u8>>) -> Option<Vec<u8>> {
+    let mut rest = body.clone();
+    let values = take_values(&mut rest)?;
+    let mut output = (values.len() as u16).to_be_bytes().to_vec();
+    for (index, value) in values.iter().enumerate() {
+        let replaced = value.as_ref().and_then(|value| replace(index, value));
+        let value = replaced.as_deref().or(value.as_deref());
+        output.put_i32(value.map_or(-1, |value| value.len() as i32));
+        output.put_slice(value.unwrap_or_default());
+    }
+    output.put_slice(&rest);
+    Some(output)
+}

@@ -43,7 +43,8 @@ fn objection(package: &Package, rules: &Rules, allowed: &[Licensee]) -> Option<S
     if let Some(source) = &package.source {
         return Some(format!("it comes from {source}"));
     }
-    let license = &package.license;
+    let clarified = rules.licenses.clarify.iter().find(|it| it.name == package.name && package.license.is_empty());
+    let license = clarified.map_or(&package.license, |it| &it.expression);
     match Expression::parse_mode(license, ParseMode::LAX) {
         Ok(terms) if terms.evaluate(|term| allowed.iter().any(|one| one.satisfies(term))) => None,
         Ok(_) => Some(format!("its licence, {license}, is not allowed")),
@@ -90,6 +91,15 @@ struct Rules {
 #[derive(Debug, Deserialize)]
 struct Licenses {
     allow: Vec<String>,
+    clarify: Vec<Clarified>,
+}
+
+/// A crate that names only the file of its licence.
+#[derive(Debug, Deserialize)]
+struct Clarified {
+    #[serde(rename = "crate")]
+    name: String,
+    expression: String,
 }
 
 #[derive(Debug, Deserialize)]

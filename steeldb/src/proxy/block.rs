@@ -2,39 +2,41 @@
 
 use std::sync::Arc;
 
-use super::local::{Access, Local};
-use super::transaction::{End, Group, Transaction};
-use crate::messages::{Answer, Failure, Mode, Step};
+use super::group::Group;
+use super::local::Access;
+use super::transaction::Transaction;
+use crate::messages::Mode;
+use crate::protocol::{Answer, Report, Session, Step};
 use crate::sql::{self, Kind};
 
 pub struct Block {
     group: Arc<Group>,
+    /// The secret key of its connection.
+    connection: u64,
+    /// What the last commit has left.
+    pub session: Session,
     /// Begun at the first statement that needs the replicas.
     transaction: Option<Transaction>,
+    /// Why the replicas no longer have it. Only its end helps, but drivers first go back to a savepoint.
+    doom: Option<Report>,
     is_explicit: bool,
     has_failed: bool,
-    access: Option<Access>,
-    session_access: Access,
-    /// Set when a ROLLBACK found the answers unconfirmed, which is no error of that statement.
-    pub warning: Option<Failure>,
+    /// Whether the last statement has failed for a conflict or a timeout.
+    was_disturbed: bool,
+    pub access: Option<Access>,
+    /// For the application, before whatever else it gets next.
+    pub notices: Vec<Report>,
 }
 
 impl Block {
-    pub fn new(group: Arc<Group>) -> Self {
-        let session_access = Access::ReadWrite;
-        Self {
-            group,
-            transaction: None,
-            is_explicit: false,
-            has_failed: false,
-            access: None,
-            session_access,
-            warning: None,
-        }
+    pub fn new(group: Arc<Group>, connection: u64) -> Self {
+        let (session, transaction, doom, access, notices) = Default::default();
+        let (is_explicit, has_failed, was_disturbed) = (false, false, false);
+        Self { group, connection, session, transaction, doom, is_explicit, has_failed, was_disturbed, access, notices }
     }
 
     /// The byte of ReadyForQuery.
-    pub fn status(&self) -> u8 {
+    pub const fn status(&self) -> u8 {
         match (self.is_explicit, self.has_failed) {
             (false, _) => b'I',
             (true, false) => b'T',
@@ -42,99 +44,141 @@ impl Block {
         }
     }
 
-    pub fn is_explicit(&self) -> bool {
+    pub const fn is_explicit(&self) -> bool {
         self.is_explicit
     }
 
-    pub fn is_idle(&self) -> bool {
+    /// Whether a statement has gone to the replicas.
+    pub const fn has_begun(&self) -> bool {
+        self.transaction.is_some() || self.doom.is_some()
+    }
+
+    pub const fn is_idle(&self) -> bool {
         !self.is_explicit && self.transaction.is_none()
     }
 
-    pub fn has_failed(&self) -> bool {
-        self.has_failed
-    }
-
-    pub fn fail(&mut self) {
+    pub const fn fail(&mut self) {
         self.has_failed = true;
     }
 
-    /// Runs a statement that the proxy answers itself, and gives its tag.
-    pub async fn run_local(&mut self, local: &Local) -> Result<&'static str, Failure> {
-        match *local {
-            Local::Commit if !self.has_failed => self.end(End::Commit).await.map(|()| "COMMIT"),
-            Local::Commit | Local::Rollback => {
-                self.warning = self.end(End::Rollback).await.err();
-                Ok("ROLLBACK")
-            }
-            _ if self.has_failed => Err(aborted()),
-            Local::Begin(access) => {
-                (self.is_explicit, self.access) = (true, access.or(self.access));
-                Ok("BEGIN")
-            }
-            Local::SetTransaction(access) => {
-                self.access = access.or(self.access);
-                Ok("SET")
-            }
-            Local::SetSession(access) => {
-                self.session_access = access.unwrap_or(self.session_access);
-                Ok("SET")
-            }
-            Local::Deallocate(_) => Ok("DEALLOCATE"),
-            Local::Nothing(tag) => Ok(tag),
+    /// An error if only the end of the block or a ROLLBACK TO may follow.
+    pub fn check_sound(&self) -> Result<(), Report> {
+        if self.has_failed {
+            return Err(Report::new(
+                "25P02",
+                "current transaction is aborted, commands ignored until end of transaction block",
+            ));
+        }
+        Ok(())
+    }
+
+    pub fn begin(&mut self) {
+        if std::mem::replace(&mut self.is_explicit, true) {
+            self.notices.push(Report::new("25001", "there is already a transaction in progress"));
         }
     }
 
-    /// Sends a statement to the master.
-    pub async fn run(&mut self, step: Step) -> Result<Answer, Failure> {
-        let sql::Statement { kind, order, .. } = sql::inspect(&step.sql)?;
-        let is_run = step.mode() == Mode::Run;
-        if self.has_failed && (kind != Kind::Savepoint || self.transaction.is_none()) {
-            return Err(aborted());
+    /// Sends a statement to the master, and gives the first piece of its answer.
+    pub async fn run(&mut self, step: Step) -> Result<Answer, Report> {
+        let (sql, is_run) = (&step.statement.sql, step.statement.mode() == Mode::Run);
+        let is_recovery = sql::kind(sql)? == Kind::RollbackTo;
+        let verb = sql::Tokens::new(sql).next().filter(|first| is_recovery || first.is_any(&["savepoint", "release"]));
+        if !is_recovery {
+            self.check_sound()?;
         }
-        if kind == Kind::Savepoint && is_run && !self.is_explicit {
-            return Err(Failure::new("25P01", "savepoints can only be used in transaction blocks"));
+        if verb.is_some() && is_run && !self.is_explicit {
+            return Err(Report::new("25P01", "savepoints can only be used in transaction blocks"));
         }
-        if kind.writes() && is_run && self.access.unwrap_or(self.session_access) == Access::ReadOnly {
-            return Err(Failure::new("25006", "cannot write in a read-only transaction"));
-        }
-        let is_recovery = is_run && kind == Kind::Savepoint && sql::first_words(&step.sql, 1) == ["rollback"];
-        if self.has_failed && is_run && !is_recovery {
-            return Err(aborted());
-        }
-        let (mut transaction, mut answer) = match self.transaction.take() {
-            Some(mut transaction) => transaction.run(step, order).await.map(|answer| (transaction, answer))?,
-            None => Transaction::begin(&self.group, step, order).await?,
-        };
-        transaction.has_written |= is_run && kind.writes();
-        self.transaction = Some(transaction);
-        if let Some(mut failure) = answer.failure.take() {
-            if failure.message.starts_with("permission denied for function") {
-                failure.detail = "Its value could differ between replicas. Let the application supply it.".to_owned();
+        let piece = match (&self.doom, verb, &mut self.transaction) {
+            (Some(_), Some(verb), _) => Ok(Answer::tagged(&verb.text.to_ascii_uppercase())),
+            (Some(doom), None, _) => return Err(doom.clone()),
+            (None, _, Some(transaction)) => transaction.run(step).await,
+            (None, _, None) => {
+                let is_default_read_only =
+                    self.session.settings.get("default_transaction_read_only").is_some_and(|it| it == "on");
+                self.session.is_read_only =
+                    self.access.map_or(is_default_read_only, |access| access == Access::ReadOnly);
+                let begun = Transaction::begin(&self.group, self.connection, &self.session, step).await;
+                begun.map(|(transaction, piece)| {
+                    self.transaction = Some(transaction);
+                    piece
+                })
             }
-            return Err(failure);
+        };
+        let piece = self.accept(piece)?;
+        self.has_failed &= !(is_recovery && is_run);
+        Ok(piece)
+    }
+
+    /// The next piece of the last answer.
+    pub async fn more(&mut self) -> Result<Answer, Report> {
+        let Some(transaction) = &mut self.transaction else { return Ok(Answer::default()) };
+        let piece = transaction.more().await;
+        self.accept(piece)
+    }
+
+    fn accept(&mut self, piece: Result<Answer, Report>) -> Result<Answer, Report> {
+        let mut piece = piece.map_err(|report| self.give_up(report))?;
+        self.notices.append(&mut piece.notices);
+        self.was_disturbed = piece.error.as_ref().is_some_and(Report::is_circumstantial);
+        match piece.error.take() {
+            Some(error) if error.message.starts_with("permission denied for function") => {
+                Err(error.with_hint("Its value could differ between replicas. Let the application supply it."))
+            }
+            Some(error) => Err(error),
+            None => Ok(piece),
         }
-        self.has_failed &= !is_recovery;
-        Ok(answer)
+    }
+
+    /// Aborts the transaction at the replicas.
+    pub fn give_up(&mut self, why: Report) -> Report {
+        (self.transaction, self.doom) = (None, Some(why.clone()));
+        why
+    }
+
+    /// Has the answers so far confirmed, if that can be done before the end.
+    pub async fn confirm(&mut self) -> Result<(), Report> {
+        let Some(transaction) = self.transaction.as_mut().filter(|_| self.is_explicit) else { return Ok(()) };
+        let confirmed = transaction.confirm().await;
+        confirmed.map_err(|report| self.give_up(report))
+    }
+
+    /// COMMIT. Gives false if the block had failed, and was rolled back.
+    pub async fn commit(&mut self) -> Result<bool, Report> {
+        if self.has_failed {
+            self.roll_back().await;
+            return Ok(false);
+        }
+        let Some(transaction) = self.end()? else { return Ok(true) };
+        let Session { settings, currvals, lastval, .. } = transaction.commit().await?;
+        (self.session.settings, self.session.lastval) = (settings, lastval.or(self.session.lastval));
+        self.session.currvals.extend(currvals);
+        Ok(true)
+    }
+
+    /// ROLLBACK, with its check: else a master that makes an application give up is never found out.
+    pub async fn roll_back(&mut self) {
+        match (self.was_disturbed, self.end()) {
+            (true, Ok(Some(transaction))) => transaction.abandon().await,
+            (false, Ok(Some(transaction))) => self.notices.extend(transaction.roll_back().await.err()),
+            _ => {}
+        }
     }
 
     /// Ends the block unless a BEGIN opened it. An error of the master is confirmed like any other answer.
-    pub async fn end_implicit(&mut self) -> Result<(), Failure> {
+    pub async fn end_implicit(&mut self) -> Result<(), Report> {
         match (self.is_explicit, self.has_failed) {
             (true, _) => Ok(()),
-            (false, true) => self.end(End::Rollback).await,
-            (false, false) => self.end(End::Commit).await,
+            (false, true) => match self.end()? {
+                Some(transaction) => transaction.roll_back().await,
+                None => Ok(()),
+            },
+            (false, false) => self.commit().await.map(drop),
         }
     }
 
-    async fn end(&mut self, end: End) -> Result<(), Failure> {
-        (self.is_explicit, self.has_failed, self.access) = (false, false, None);
-        match self.transaction.take() {
-            Some(transaction) => transaction.finish(end).await,
-            None => Ok(()),
-        }
+    fn end(&mut self) -> Result<Option<Transaction>, Report> {
+        (self.is_explicit, self.has_failed, self.was_disturbed, self.access) = (false, false, false, None);
+        self.doom.take().map_or(Ok(self.transaction.take()), Err)
     }
-}
-
-pub fn aborted() -> Failure {
-    Failure::new("25P02", "current transaction is aborted, commands ignored until end of transaction block")
 }

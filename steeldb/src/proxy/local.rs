@@ -1,32 +1,26 @@
-//! The statements that the proxy answers itself: those about transactions and settings.
+//! The statements that the proxy answers itself, or in part: those about transactions and about what a connection
+//! keeps.
 
-use crate::messages::Failure;
+use crate::protocol::Report;
 use crate::sql::{self, Token, Tokens};
 
-/// What every connection is told, and what a SET may repeat.
-pub const SETTINGS: [(&str, &str); 9] = [
-    ("server_version", "15.0 (steeldb)"),
-    ("server_encoding", "UTF8"),
-    ("client_encoding", "UTF8"),
-    ("DateStyle", "ISO, MDY"),
-    ("IntervalStyle", "postgres"),
-    ("TimeZone", "UTC"),
-    ("integer_datetimes", "on"),
-    ("standard_conforming_strings", "on"),
-    ("search_path", "public"),
-];
-
-/// Drivers set these, and no answer depends on them.
-const IGNORED: [&str; 3] = ["application_name", "extra_float_digits", "client_min_messages"];
-
 pub enum Local {
-    Begin(Option<Access>),
-    Commit,
-    Rollback,
+    /// With its tag.
+    Begin(&'static str, Option<Access>),
+    End {
+        commits: bool,
+        is_chained: bool,
+    },
     SetTransaction(Option<Access>),
     SetSession(Option<Access>),
+    /// RESET of one setting, or of all, with its tag.
+    Reset(&'static str, Option<String>),
     /// DEALLOCATE of one prepared statement, or of all.
     Deallocate(Option<String>),
+    DiscardAll,
+    DiscardSequences,
+    /// Another statement in its place, and its own tag.
+    Instead(String, &'static str),
     /// Nothing but this tag.
     Nothing(&'static str),
 }
@@ -37,32 +31,53 @@ pub enum Access {
     ReadOnly,
 }
 
-/// `None` for a statement that goes to the replicas.
-pub fn parse(sql: &str) -> Result<Option<Local>, Failure> {
+/// `None` for a statement that goes to the replicas as it is.
+pub fn parse(sql: &str) -> Result<Option<Local>, Report> {
     if Tokens::new(sql).next().is_some_and(|first| first.is_any(&["select", "insert", "update", "delete"])) {
         return Ok(None);
     }
-    let words = sql::first_words(sql, 16);
-    let words: Vec<&str> = words.iter().map(String::as_str).filter(|word| *word != ";").collect();
+    let tokens: Vec<Token> = Tokens::new(sql).filter(|token| !token.is(";")).take(16).collect();
+    let words: Vec<String> = tokens.iter().map(|token| token.text.to_ascii_lowercase()).collect();
+    let words: Vec<&str> = words.iter().map(String::as_str).collect();
+    let setting =
+        || sql::setting(sql).map(|(name, _)| name).ok_or_else(|| Report::unsupported("this setting cannot be reset"));
     Ok(Some(match words[..] {
         [] => Local::Nothing(""),
-        ["begin", ref modes @ ..] | ["start", "transaction", ref modes @ ..] => Local::Begin(access(modes)?),
-        ["commit" | "end"] | ["commit" | "end", "work" | "transaction"] => Local::Commit,
-        ["rollback" | "abort"] | ["rollback" | "abort", "work" | "transaction"] => Local::Rollback,
-        ["commit" | "end", ..] => return Err(Failure::unsupported("only a plain COMMIT is supported")),
+        ["begin", ref modes @ ..] => Local::Begin("BEGIN", access(modes)?),
+        ["start", "transaction", ref modes @ ..] => Local::Begin("START TRANSACTION", access(modes)?),
+        [verb @ ("commit" | "end" | "rollback" | "abort"), ref rest @ ..] if !rest.contains(&"to") => {
+            let is_chained = match rest.strip_prefix(&["work"]).or(rest.strip_prefix(&["transaction"])).unwrap_or(rest)
+            {
+                [] | ["and", "no", "chain"] => false,
+                ["and", "chain"] => true,
+                _ => return Err(Report::unsupported("prepared transactions are not supported")),
+            };
+            Local::End { commits: matches!(verb, "commit" | "end"), is_chained }
+        }
         ["set", "transaction", ref modes @ ..] => Local::SetTransaction(access(modes)?),
         ["set", "session", "characteristics", "as", ref modes @ ..] => Local::SetSession(access(modes)?),
-        ["set", ..] => set(sql)?,
+        ["set", "session", "authorization", "default"] => Local::Nothing("SET"),
+        ["set", first, .., "default"] if first != "local" => Local::Reset("SET", Some(setting()?)),
+        ["reset", "all"] => Local::Reset("RESET", None),
+        ["reset", "role"] | ["reset", "session", "authorization"] => Local::Nothing("RESET"),
+        ["reset", ..] => Local::Reset("RESET", Some(setting()?)),
         ["deallocate", .., "all"] => Local::Deallocate(None),
-        ["deallocate", .., name] => Local::Deallocate(Some(name.trim_matches('"').to_owned())),
+        ["deallocate", _, ..] => Local::Deallocate(tokens.last().map(Token::name)),
+        ["discard", "all"] => Local::DiscardAll,
+        ["discard", "sequences"] => Local::DiscardSequences,
+        ["discard", "plans"] => Local::Nothing("DISCARD PLANS"),
+        ["discard", "temp" | "temporary"] => Local::Nothing("DISCARD TEMP"),
+        // LISTEN is refused, so there is nothing to end.
+        ["unlisten", _] => Local::Nothing("UNLISTEN"),
         // Each replica vacuums on its own.
+        ["vacuum", "analyze", ..] => Local::Instead(sql[tokens[1].start..].to_owned(), "VACUUM"),
         ["vacuum", ..] => Local::Nothing("VACUUM"),
         _ => return Ok(None),
     }))
 }
 
 /// The weaker levels of isolation get snapshot isolation, as the standard allows.
-fn access(mut modes: &[&str]) -> Result<Option<Access>, Failure> {
+fn access(mut modes: &[&str]) -> Result<Option<Access>, Report> {
     let mut access = None;
     loop {
         (access, modes) = match modes {
@@ -74,26 +89,8 @@ fn access(mut modes: &[&str]) -> Result<Option<Access>, Failure> {
             | ["work" | "transaction" | "," | "not" | "deferrable", rest @ ..] => (access, rest),
             _ => {
                 let modes = modes.join(" ").to_uppercase();
-                return Err(Failure::unsupported(format!("{modes} is not supported; use REPEATABLE READ")));
+                return Err(Report::unsupported(format!("{modes} is not supported; use REPEATABLE READ")));
             }
         };
     }
-}
-
-fn set(sql: &str) -> Result<Local, Failure> {
-    let is_filler = |token: &Token| token.is_any(&["set", "session", "local", "to", "=", ";"]);
-    let tokens: Vec<Token> = Tokens::new(sql).filter(|token| !is_filler(token)).take(8).collect();
-    let (name, value) = match &tokens[..] {
-        [time, zone, value] if time.is("time") && zone.is("zone") => ("timezone", value.unquoted()),
-        [name, value] => (name.unquoted(), value.unquoted()),
-        _ => ("", ""),
-    };
-    let is_same = |(known, fixed): &(&str, &str)| {
-        known.eq_ignore_ascii_case(name)
-            && fixed.split(", ").take(1).chain([*fixed]).any(|fixed| fixed.eq_ignore_ascii_case(value))
-    };
-    if SETTINGS.iter().any(is_same) || IGNORED.iter().any(|ignored| ignored.eq_ignore_ascii_case(name)) {
-        return Ok(Local::Nothing("SET"));
-    }
-    Err(Failure::unsupported("settings are the same for all connections and cannot be changed; leave this SET out"))
 }

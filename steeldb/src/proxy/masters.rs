@@ -11,6 +11,8 @@ const FAILURES_MAX: u32 = 20;
 const SHUNNED_MIN: Duration = Duration::from_secs(60);
 const DOUBLINGS_MAX: u32 = 10;
 
+const LATE_PAUSE: Duration = Duration::from_secs(10);
+
 /// The members that run statements.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Masters {
@@ -34,6 +36,8 @@ struct Record {
     failures: Option<(u32, Instant)>,
     shunned_until: Option<Instant>,
     offences: u32,
+    /// When it last left a check unanswered for long.
+    late_at: Option<Instant>,
 }
 
 impl Records {
@@ -52,6 +56,18 @@ impl Records {
 
     pub fn leave(&mut self, member: u32) {
         self.members.entry(member).and_modify(|record| record.open -= 1);
+    }
+
+    pub fn on_late(&mut self, member: u32, now: Instant) {
+        self.members.entry(member).or_default().late_at = Some(now);
+    }
+
+    /// Whether checks should go to others first.
+    pub fn is_doubted(&self, member: u32, now: Instant) -> bool {
+        self.members.get(&member).is_some_and(|record| {
+            record.shunned_until.is_some_and(|until| until > now)
+                || record.late_at.is_some_and(|at| now - at < LATE_PAUSE)
+        })
     }
 
     pub fn on_write(&mut self, member: u32) {

@@ -1,17 +1,22 @@
 //! The ordered operations of a proxy, and how it makes them few.
 //!
-//! Aborts travel with the next operation. And while BEGINs follow closely, each operation opens some spare transactions.
-//! A BEGIN takes one only if it is as good as its own would be: the operation was sent after the BEGIN came, or a
-//! linearizable query says that nothing has been written since. The rest of this file only makes that likely.
+//! Aborts travel with the next operation. And while BEGINs follow closely, each operation opens some spare
+//! transactions. A BEGIN takes one only if it is as good as its own would be: the operation was sent after the BEGIN
+//! came, or a linearizable query says that nothing has been written since. The rest of this file only makes that
+//! likely.
 
-use std::sync::Arc;
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
+use futures::stream::{FuturesUnordered, StreamExt};
 use prost::Message;
 use replicated_service::Client;
 use tokio::sync::watch;
 
-use crate::messages::{Action, Failure, IsFresh, Operation, Outcome, Verdict};
+use crate::limits::RENEWAL_PAUSE;
+use crate::messages::{IsFresh, Outcome, Verdict};
+use crate::protocol::{Action, Operation, Reply, Report, Request, Status, marked};
 
 /// How long spares, and aborted transactions without locks, wait for the next operation to end them.
 pub const LINGER: Duration = Duration::from_millis(250);
@@ -28,6 +33,8 @@ const SPOILT_PAUSE: Duration = Duration::from_secs(1);
 #[derive(Clone)]
 pub struct Order {
     pub client: Client,
+    /// How long a member may be silent.
+    pub patience: Duration,
     state: Arc<watch::Sender<State>>,
 }
 
@@ -37,6 +44,8 @@ pub struct Begun {
     pub transaction: u64,
     pub master: u32,
     pub term: u64,
+    /// How many transactions had written.
+    pub commits: u64,
     /// The number of the membership when it was asked for.
     pub membership: u64,
 }
@@ -52,7 +61,12 @@ struct State {
     sent: u64,
     ended: u64,
     under_way: usize,
-    spares: Vec<Begun>,
+    /// In the order of their times.
+    spares: VecDeque<Begun>,
+    /// The transactions that are in use, and since when.
+    live: BTreeMap<u64, Instant>,
+    /// Whether the replicas are known to take this release's operations.
+    is_understood: bool,
     /// Transactions whose end the replicas have not been told of.
     aborted: Vec<u64>,
     commits: u64,
@@ -76,7 +90,7 @@ impl State {
 struct UnderWay<'a> {
     order: &'a Order,
     number: u64,
-    spares: Vec<Begun>,
+    spares: VecDeque<Begun>,
 }
 
 impl Drop for UnderWay<'_> {
@@ -94,8 +108,53 @@ impl Drop for UnderWay<'_> {
 }
 
 impl Order {
-    pub fn new(client: Client) -> Self {
-        Self { client, state: Arc::default() }
+    pub fn new(client: Client, patience: Duration) -> Self {
+        let state = Arc::default();
+        tokio::spawn(keep_renewing(client.clone(), patience, Arc::downgrade(&state)));
+        Self { client, patience, state }
+    }
+
+    /// Keeps a transaction open until `leave`.
+    pub fn enter(&self, transaction: u64) {
+        self.update(|state| state.live.insert(transaction, Instant::now()));
+    }
+
+    /// The replicas hear of it within the delay, unless it has ended there.
+    pub fn leave(&self, transaction: u64, abort_within: Option<Duration>) {
+        self.update(|state| state.live.remove(&transaction));
+        if let Some(delay) = abort_within {
+            self.update(|state| state.aborted.push(transaction));
+            self.clean_up_after(delay);
+        }
+    }
+
+    /// A replica of release 23865a62 would take the first operation for a malformed one, and differ from then on.
+    async fn check_release(&self) -> Result<(), String> {
+        let membership = self.client.membership();
+        let ping = |(replica, member): (_, u32)| async move {
+            let reply = tokio::time::timeout(self.patience, self.client.ask(member, marked(&Request::default()))).await;
+            (replica, member, reply.ok().and_then(Result::ok).and_then(|reply| Reply::decode(reply).ok()))
+        };
+        let (view, members) = (membership.view(), membership.members().iter().map(|member| member.id));
+        let mut replies: FuturesUnordered<_> = view.replicas().zip(members).map(ping).collect();
+        let (mut current, mut willing, mut former) = (Vec::new(), Vec::new(), Vec::new());
+        while let Some((replica, member, reply)) = replies.next().await {
+            match reply.map(|reply| reply.status()) {
+                Some(Status::Done) => current.push(replica),
+                Some(Status::Waiting) => willing.push(replica),
+                Some(_) => former.push(member),
+                None => {}
+            }
+            if view.is_believable(current.iter().copied().collect()) {
+                return Ok(());
+            }
+        }
+        if !former.is_empty() {
+            former.sort_unstable();
+            return Err(format!("the members {former:?} run release 23865a62; upgrade all replicas before a proxy"));
+        }
+        let is_enough = view.is_quorum(current.into_iter().chain(willing).collect());
+        if is_enough { Ok(()) } else { Err("too few replicas answer; start those that are down".to_owned()) }
     }
 
     /// How many transactions are known to have written.
@@ -108,21 +167,28 @@ impl Order {
     }
 
     async fn send(&self, action: Option<Action>) -> Result<Outcome, String> {
+        if !self.state.borrow().is_understood {
+            self.check_release().await?;
+            self.update(|state| state.is_understood = true);
+        }
         let membership = self.client.membership().number();
         let (number, operation) = self.update(|state| {
-            let wants_spares = action.is_some() && state.has_use_for_spares();
+            let wants_spares =
+                matches!(action, Some(Action::Begin(()) | Action::Commit(_))) && state.has_use_for_spares();
+            let renewed = if action.is_none() { state.live.keys().copied().collect() } else { Vec::new() };
             state.abort_spares();
             (state.sent, state.under_way) = (state.sent + 1, state.under_way + 1);
-            (state.sent, Operation { action, aborted: std::mem::take(&mut state.aborted), wants_spares })
+            (state.sent, Operation { action, aborted: std::mem::take(&mut state.aborted), renewed, wants_spares })
         });
-        let mut under_way = UnderWay { order: self, number, spares: Vec::new() };
-        let result = self.client.invoke(operation.encode_to_vec()).await.map_err(|error| error.to_string())?;
+        let mut under_way = UnderWay { order: self, number, spares: VecDeque::new() };
+        let result = self.client.invoke(marked(&operation)).await.map_err(|error| error.to_string())?;
         let outcome = Outcome::decode(result).map_err(|_| "the group is not a steeldb".to_owned())?;
         let Outcome { master, term, commits, .. } = outcome;
         under_way.spares.extend(outcome.spares.iter().map(|&transaction| Begun {
             transaction,
             master,
             term,
+            commits,
             membership,
         }));
         self.update(|state| state.commits = state.commits.max(commits));
@@ -130,13 +196,14 @@ impl Order {
     }
 
     /// Opens a transaction by an operation of its own.
-    pub async fn begin(&self) -> Result<Begun, Failure> {
+    pub async fn begin(&self) -> Result<Begun, Report> {
         let membership = self.client.membership().number();
-        let outcome = self.invoke(Action::Begin(())).await.map_err(|why| Failure::new("08006", why))?;
+        let outcome = self.invoke(Action::Begin(())).await.map_err(|why| Report::new("08006", why))?;
         if outcome.verdict() != Verdict::Done {
-            return Err(Failure::new(&outcome.code, "too many transactions are open; try again when some have ended"));
+            return Err(Report::new(&outcome.code, "too many transactions are open; try again when some have ended"));
         }
-        Ok(Begun { transaction: outcome.transaction, master: outcome.master, term: outcome.term, membership })
+        let Outcome { transaction, master, term, commits, .. } = outcome;
+        Ok(Begun { transaction, master, term, commits, membership })
     }
 
     /// A transaction that is open already. With a doubt, it is of use only if `is_fresh` says so.
@@ -149,7 +216,8 @@ impl Order {
         self.state.subscribe().wait_for(|state| state.under_way == 0 || state.ended > came_after).await.ok()?;
         let membership = self.client.membership().number();
         self.update(|state| {
-            let spare = state.spares.pop_if(|spare| spare.membership == membership)?;
+            state.spares.front().filter(|spare| spare.membership == membership)?;
+            let spare = state.spares.pop_front()?;
             Some((spare, (state.ended <= came_after).then_some(Doubt { opened_by: state.ended })))
         })
     }
@@ -161,11 +229,6 @@ impl Order {
             self.update(|state| state.spoilt_at = Some(Instant::now()));
         }
         is_fresh
-    }
-
-    pub fn abort(&self, transaction: u64, delay: Duration) {
-        self.update(|state| state.aborted.push(transaction));
-        self.clean_up_after(delay);
     }
 
     /// Ends the spare and aborted transactions, unless another operation does so first.
@@ -189,5 +252,16 @@ impl Order {
             false
         });
         result
+    }
+}
+
+/// Replicas abort the transactions of a proxy that has gone silent.
+async fn keep_renewing(client: Client, patience: Duration, state: Weak<watch::Sender<State>>) {
+    loop {
+        tokio::time::sleep(RENEWAL_PAUSE).await;
+        let Some(state) = state.upgrade() else { return };
+        if state.borrow().live.values().any(|since| since.elapsed() >= RENEWAL_PAUSE) {
+            let _ = Order { client: client.clone(), patience, state }.send(None).await;
+        }
     }
 }

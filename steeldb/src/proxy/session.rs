@@ -1,36 +1,63 @@
 //! The messages of one connection, in the simple and the extended protocol. Prepared statements and portals live here.
 
+mod statements;
+
 use std::collections::HashMap;
+use std::io;
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes, BytesMut};
 use prost::Message;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
-use super::block::{self, Block};
-use super::local::{self, Local};
-use super::transaction::Group;
-use crate::messages::{Answer, Failure, Mode, Step};
-use crate::sql;
+use super::block::Block;
+use super::cursors::Cursors;
+use super::group::{Group, random};
+use super::startup::{self, Settings, Startup};
+use crate::messages::{Mode, Step};
+use crate::protocol::{Answer, Report};
+use crate::sql::{self, literal};
 use crate::wire::{self, Frame};
 
 /// How often statements outside a transaction block are run before the application hears of a conflict.
 const ATTEMPTS_MAX: u32 = 10;
 
-/// The bytes of a connection's prepared statements, of its portals, and of the answers that wait for a Sync.
+/// The bytes of a connection's prepared statements, of its portals, of its cursors, and of the answers that wait for a
+/// Sync.
 const HELD_BYTES_MAX: usize = 64 << 20;
 
-pub struct Session {
+const MESSAGE_BYTES_MAX: usize = 16 << 20;
+
+/// Messages that wait for a Sync are answered at this size, as if a Flush had come.
+const BATCH_BYTES_MAX: usize = 1 << 20;
+
+pub struct Session<S> {
+    group: Arc<Group>,
+    /// With it another connection may cancel a statement.
+    key: u64,
+    stream: S,
+    input: BytesMut,
+    output: BytesMut,
     block: Block,
+    /// The settings of the first message, to which RESET goes back, and those that the application was last told of.
+    startup: Settings,
+    reported: Settings,
     /// Shared with the copy from which a second attempt starts.
     prepared: Arc<HashMap<String, Step>>,
+    /// The text of each PREPARE, by its name.
+    preparations: HashMap<String, String>,
     portals: HashMap<String, Portal>,
+    cursors: Cursors,
     /// After an error, the extended protocol ignores everything up to a Sync.
     is_skipping: bool,
     /// Whether running the present messages again would do no more than running them once.
     is_repeatable: bool,
+    /// Whether the replicas may choose freely among rows, since the proxy can try again if they differ.
+    leaves_ties: bool,
+    /// Whether the application has sent data for a COPY, before which a Sync does not count.
+    has_copied_in: bool,
     /// Where the output of the present transaction begins.
     unconfirmed: usize,
-    pub output: BytesMut,
 }
 
 struct Portal {
@@ -39,56 +66,168 @@ struct Portal {
     answer: Option<Answer>,
 }
 
-impl Session {
-    pub fn new(group: Arc<Group>) -> Self {
-        let (prepared, portals, output) = Default::default();
-        let block = Block::new(group);
-        Self { block, prepared, portals, is_skipping: false, is_repeatable: false, unconfirmed: 0, output }
+impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
+    pub fn new(group: Arc<Group>, stream: S) -> Self {
+        let (input, output, startup, reported, prepared, preparations, portals, cursors) = Default::default();
+        let key = u64::from_be_bytes(random());
+        Self {
+            block: Block::new(Arc::clone(&group), key),
+            group,
+            key,
+            stream,
+            input,
+            output,
+            startup,
+            reported,
+            prepared,
+            preparations,
+            portals,
+            cursors,
+            is_skipping: false,
+            is_repeatable: false,
+            leaves_ties: false,
+            has_copied_in: false,
+            unconfirmed: 0,
+        }
+    }
+
+    pub async fn serve(mut self) -> io::Result<()> {
+        let result = self.converse().await;
+        if let Err(error) = &result {
+            Report::new("08P01", error.to_string()).put_error("FATAL", &mut self.output);
+        }
+        let _ = self.flush().await;
+        let Self { stream, mut block, .. } = self;
+        drop(stream);
+        block.roll_back().await;
+        result
+    }
+
+    async fn converse(&mut self) -> io::Result<()> {
+        let settings = match startup::read(&mut self.stream, &mut self.output).await? {
+            Startup::Cancel(key) => {
+                self.group.cancel(key).await;
+                return Ok(());
+            }
+            Startup::Connect(settings) => settings,
+        };
+        if let Err(refusal) = self.start(settings).await {
+            refusal.put_error("FATAL", &mut self.output);
+            return Ok(());
+        }
+        self.flush().await?;
+        let (mut frames, mut bytes) = (Vec::new(), 0);
+        while let Some(frame) = self.next_frame().await?.filter(|frame| frame.kind != b'X') {
+            let kind = frame.kind;
+            bytes += frame.body.len() + size_of_val(&frame);
+            // What is left of a COPY that has failed.
+            frames.extend((!matches!(kind, b'd' | b'c' | b'f')).then_some(frame));
+            let is_copy = kind == b'E' && self.input.first() == Some(&b'd');
+            if matches!(kind, b'Q' | b'S' | b'H' | b'F')
+                || is_copy
+                || (kind == b'E' && bytes > BATCH_BYTES_MAX)
+                || bytes > 2 * MESSAGE_BYTES_MAX
+            {
+                self.answer(&frames).await;
+                self.flush().await?;
+                (frames, bytes) = (Vec::new(), 0);
+            }
+        }
+        Ok(())
+    }
+
+    /// Takes the settings of the first message, or refuses them as a SET would be.
+    async fn start(&mut self, settings: Result<Settings, Report>) -> Result<(), Report> {
+        let (doubtful, plain): (Settings, Settings) =
+            settings?.into_iter().partition(|(name, value)| startup::needs_check(name, value));
+        self.block.session.settings = plain;
+        let calls = doubtful
+            .iter()
+            .map(|(name, value)| format!("pg_catalog.set_config({}, {}, false)", literal(name), literal(value)));
+        let step = Step::run(&format!("SELECT {}", calls.collect::<Vec<_>>().join(", ")));
+        for attempt in (1..=ATTEMPTS_MAX).take_while(|_| !doubtful.is_empty()) {
+            let set = self.send(step.clone()).await.inspect_err(|_| self.block.fail());
+            match self.block.end_implicit().await.and(set) {
+                Err(error) if error.is_conflict() && attempt < ATTEMPTS_MAX => {}
+                Err(error) => return Err(error),
+                Ok(_) => break,
+            }
+        }
+        (self.startup, self.reported) = (self.block.session.settings.clone(), self.block.session.settings.clone());
+        wire::put(&mut self.output, b'R', &[&[0; 4]]);
+        startup::report(&self.startup, None, &mut self.output);
+        wire::put(&mut self.output, b'K', &[&self.key.to_be_bytes()]);
+        wire::put(&mut self.output, b'Z', &[b"I"]);
+        Ok(())
+    }
+
+    /// `None` when the application has closed the connection.
+    async fn next_frame(&mut self) -> io::Result<Option<Frame>> {
+        loop {
+            if let Some(frame) = wire::take(&mut self.input, MESSAGE_BYTES_MAX)? {
+                return Ok(Some(frame));
+            }
+            wire::reserve(&mut self.input);
+            if self.stream.read_buf(&mut self.input).await? == 0 {
+                return Ok(None);
+            }
+        }
+    }
+
+    /// What is sent cannot be taken back.
+    async fn flush(&mut self) -> io::Result<()> {
+        (self.is_repeatable, self.unconfirmed) = (false, 0);
+        self.stream.write_all_buf(&mut self.output).await
     }
 
     /// Answers the messages up to a Query, Sync or Flush into the output, which is empty before.
-    pub async fn answer(&mut self, frames: &[Frame]) {
-        let is_whole = frames.last().is_some_and(|frame| matches!(frame.kind, b'Q' | b'S' | b'F'));
-        let is_fresh = is_whole && self.block.is_idle() && !self.is_skipping && self.portals.is_empty();
+    async fn answer(&mut self, frames: &[Frame]) {
+        let last = frames.last().map_or(0, |frame| frame.kind);
+        let is_fresh =
+            matches!(last, b'Q' | b'S' | b'F') && self.block.is_idle() && !self.is_skipping && self.portals.is_empty();
         let prepared = is_fresh.then(|| self.prepared.clone());
+        let mut is_whole = false;
         for attempt in 1.. {
-            (self.is_repeatable, self.unconfirmed) = (true, 0);
+            (self.is_repeatable, self.leaves_ties, self.has_copied_in, self.unconfirmed) =
+                (true, is_fresh && attempt == 1, false, 0);
             let mut failure = self.dispatch_all(frames).await.err();
             if failure.is_some() {
                 self.block.fail();
                 self.is_skipping = true;
             }
-            if is_whole && let Err(refusal) = self.block.end_implicit().await {
-                self.output.truncate(self.unconfirmed);
-                failure = Some(refusal);
-            }
-            if is_whole && self.block.is_idle() {
+            is_whole = matches!(last, b'Q' | b'F') || (last == b'S' && !self.has_copied_in);
+            if is_whole && !self.block.is_explicit() {
+                if let Err(refusal) = self.block.end_implicit().await {
+                    self.output.truncate(self.unconfirmed);
+                    failure = Some(refusal);
+                }
                 self.portals.clear();
+                self.cursors.on_end(failure.is_none());
             }
             self.is_skipping &= !is_whole;
-            let Some(failure) = failure else { break };
-            match &prepared {
-                Some(prepared) if failure.is_conflict() && self.is_repeatable && attempt < ATTEMPTS_MAX => {
+            match (failure, &prepared) {
+                (Some(failure), Some(prepared))
+                    if failure.is_conflict() && self.is_repeatable && attempt < ATTEMPTS_MAX =>
+                {
                     self.prepared = prepared.clone();
                     self.output.clear();
                 }
-                _ => {
-                    put_failure(&mut self.output, "ERROR", &failure);
+                (failure, _) => {
+                    failure.iter().for_each(|failure| failure.put_error("ERROR", &mut self.output));
                     break;
                 }
             }
+        }
+        if self.reported != self.block.session.settings {
+            startup::report(&self.block.session.settings, Some(&self.reported), &mut self.output);
+            self.reported.clone_from(&self.block.session.settings);
         }
         if is_whole {
             wire::put(&mut self.output, b'Z', &[&[self.block.status()]]);
         }
     }
 
-    /// Rolls back what is open, with its check: else a master that makes an application give up is never found out.
-    pub async fn close(mut self) {
-        let _ = self.block.run_local(&Local::Rollback).await;
-    }
-
-    async fn dispatch_all(&mut self, frames: &[Frame]) -> Result<(), Failure> {
+    async fn dispatch_all(&mut self, frames: &[Frame]) -> Result<(), Report> {
         if self.is_skipping {
             return Ok(());
         }
@@ -98,15 +237,13 @@ impl Session {
         Ok(())
     }
 
-    async fn dispatch(&mut self, Frame { kind, mut body }: Frame, next: Option<&Frame>) -> Result<(), Failure> {
+    async fn dispatch(&mut self, Frame { kind, mut body }: Frame, next: Option<&Frame>) -> Result<(), Report> {
         match kind {
             b'Q' => self.query(&text(&mut body)?).await?,
             b'P' => {
                 let (name, sql) = (text(&mut body)?, text(&mut body)?);
-                let step = Step { sql, types: body.into(), ..Step::default() };
-                let held = self.prepared.iter().map(|(name, step)| name.len() + step.encoded_len() + 128);
-                check_held(held.sum(), "prepared statements")?;
-                Arc::make_mut(&mut self.prepared).insert(name, step);
+                self.check_new_statement(&name)?;
+                Arc::make_mut(&mut self.prepared).insert(name, Step { sql, types: body.into(), ..Step::default() });
                 wire::put(&mut self.output, b'1', &[]);
             }
             b'B' => {
@@ -132,16 +269,17 @@ impl Session {
                 wire::put(&mut self.output, b'3', &[]);
             }
             b'S' | b'H' => {}
-            _ => return Err(Failure::unsupported(format!("messages of type {:?} are not supported", kind as char))),
+            _ => return Err(Report::unsupported(format!("messages of type {:?} are not supported", kind as char))),
         }
         Ok(())
     }
 
-    async fn query(&mut self, sql: &str) -> Result<(), Failure> {
+    async fn query(&mut self, sql: &str) -> Result<(), Report> {
         let statements = sql::split(sql);
         if statements.is_empty() {
             wire::put(&mut self.output, b'I', &[]);
         }
+        self.leaves_ties &= statements.len() == 1;
         for sql in statements {
             let answer = self.run(Step::run(sql)).await?;
             if let Some(columns) = &answer.columns {
@@ -153,7 +291,7 @@ impl Session {
         Ok(())
     }
 
-    async fn describe_statement(&mut self, name: &str) -> Result<(), Failure> {
+    async fn describe_statement(&mut self, name: &str) -> Result<(), Report> {
         let answer = self.run(Step { mode: Mode::DescribeStatement.into(), ..self.statement(name)? }).await?;
         wire::put(&mut self.output, b't', &[answer.parameters.as_deref().unwrap_or(&[0; 2])]);
         put_columns(&mut self.output, answer.columns);
@@ -161,21 +299,27 @@ impl Session {
     }
 
     /// Drivers describe a portal and execute it at once. Then one step serves both.
-    async fn describe_portal(&mut self, name: &str, next: Option<&Frame>) -> Result<(), Failure> {
+    async fn describe_portal(&mut self, name: &str, next: Option<&Frame>) -> Result<(), Report> {
         self.check_output()?;
         let is_executed =
             next.is_some_and(|next| next.kind == b'E' && text(&mut next.body.clone()).is_ok_and(|it| it == name));
-        let portal = self.portals.get(name).ok_or_else(|| no_portal(name))?;
-        let columns = if is_executed || portal.answer.is_some() {
-            self.answer_of(name).await?.columns.clone()
-        } else {
-            self.run(Step { mode: Mode::DescribePortal.into(), ..portal.step.clone() }).await?.columns
+        let is_copy = |step: &Step| sql::first_words(&step.sql, 1) == ["copy"];
+        let described = |step| Step { mode: Mode::DescribePortal.into(), ..step };
+        let columns = match self.portals.get(name) {
+            Some(portal) if is_copy(&portal.step) => None,
+            Some(portal) if is_executed || portal.answer.is_some() => self.answer_of(name).await?.columns.clone(),
+            Some(portal) => self.run(described(portal.step.clone())).await?.columns,
+            // A cursor is a portal too.
+            None => {
+                let fetch = Step::run(&format!("FETCH \"{}\"", name.replace('"', "\"\"")));
+                Some(self.run(described(fetch)).await?.columns.ok_or_else(|| no_portal(name))?)
+            }
         };
         put_columns(&mut self.output, columns);
         Ok(())
     }
 
-    async fn execute(&mut self, name: &str, rows_max: i32) -> Result<(), Failure> {
+    async fn execute(&mut self, name: &str, rows_max: i32) -> Result<(), Report> {
         let answer = self.answer_of(name).await?;
         let wanted = usize::try_from(rows_max).ok().filter(|count| *count > 0).unwrap_or(usize::MAX);
         let rows: Vec<Bytes> = answer.rows.drain(..wanted.min(answer.rows.len())).collect();
@@ -189,77 +333,37 @@ impl Session {
     }
 
     /// Runs the portal, unless it has run.
-    async fn answer_of(&mut self, name: &str) -> Result<&mut Answer, Failure> {
+    async fn answer_of(&mut self, name: &str) -> Result<&mut Answer, Report> {
         self.check_portals()?;
         let mut portal = self.portals.remove(name).ok_or_else(|| no_portal(name))?;
         let answer = match portal.answer.take() {
-            Some(_) if self.block.has_failed() => return Err(block::aborted()),
-            Some(answer) => answer,
+            Some(answer) => self.block.check_sound().map(|()| answer)?,
             None => self.run(std::mem::take(&mut portal.step)).await?,
         };
         Ok(self.portals.entry(name.to_owned()).or_insert(portal).answer.insert(answer))
     }
 
-    async fn run(&mut self, step: Step) -> Result<Answer, Failure> {
-        self.check_output()?;
-        if self.block.is_idle() {
-            self.unconfirmed = self.output.len();
-        }
-        let is_implicit = !self.block.is_explicit();
-        let result = self.route(step).await;
-        // The transaction is gone, and nothing will confirm its earlier answers.
-        if result.is_err() && is_implicit && self.block.is_idle() {
-            self.output.truncate(self.unconfirmed);
-        }
-        result
+    fn statement(&self, name: &str) -> Result<Step, Report> {
+        self.prepared.get(name).cloned().ok_or_else(|| no_statement(name))
     }
 
-    async fn route(&mut self, step: Step) -> Result<Answer, Failure> {
-        let Some(local) = local::parse(&step.sql)? else { return self.block.run(step).await };
-        if step.mode() != Mode::Run {
-            return Ok(Answer::default());
+    fn check_new_statement(&self, name: &str) -> Result<(), Report> {
+        if !name.is_empty() && (self.prepared.contains_key(name) || self.preparations.contains_key(name)) {
+            return Err(Report::new("42P05", format!("prepared statement \"{name}\" already exists")));
         }
-        self.is_repeatable = false;
-        // Their rows must not pass for answers of the next transaction, whose COMMIT would not check them.
-        if matches!(local, Local::Commit | Local::Rollback) {
-            self.portals.clear();
-        }
-        let tag = self.block.run_local(&local).await?;
-        if let Local::Deallocate(name) = local {
-            let is_kept = |other: &String| name.as_ref().is_some_and(|name| !name.eq_ignore_ascii_case(other));
-            Arc::make_mut(&mut self.prepared).retain(|other, _| is_kept(other));
-        }
-        if let Some(warning) = self.block.warning.take() {
-            put_failure(&mut self.output, "WARNING", &warning);
-        }
-        Ok(Answer { tag: tag.to_owned(), ..Answer::default() })
+        let prepared = self.prepared.iter().map(|(name, step)| name.len() + step.encoded_len());
+        let preparations = self.preparations.iter().map(|(name, sql)| name.len() + sql.len());
+        check_held(prepared.chain(preparations).map(|bytes| bytes + 128).sum(), "prepared statements")
     }
 
-    fn statement(&self, name: &str) -> Result<Step, Failure> {
-        let unknown = || Failure::new("26000", format!("prepared statement \"{name}\" does not exist"));
-        self.prepared.get(name).cloned().ok_or_else(unknown)
-    }
-
-    fn check_output(&self) -> Result<(), Failure> {
+    fn check_output(&self) -> Result<(), Report> {
         check_held(self.output.len(), "answers before a Sync")
     }
 
-    fn check_portals(&self) -> Result<(), Failure> {
+    fn check_portals(&self) -> Result<(), Report> {
         let bytes = |portal: &Portal| portal.step.encoded_len() + portal.answer.as_ref().map_or(0, Answer::encoded_len);
         check_held(self.portals.iter().map(|(name, portal)| name.len() + bytes(portal) + 256).sum(), "portals")
     }
-}
-
-/// Appends an ErrorResponse, or a NoticeResponse for a warning.
-pub fn put_failure(output: &mut BytesMut, severity: &str, failure: &Failure) {
-    let fields =
-        [('S', severity), ('V', severity), ('C', &failure.code), ('M', &failure.message), ('D', &failure.detail)];
-    let mut body = String::new();
-    for (name, value) in fields.into_iter().filter(|(_, value)| !value.is_empty()) {
-        // A zero byte from the master would begin a field of its choice, such as another code.
-        body.extend([name].into_iter().chain(value.chars().filter(|it| *it != '\0')).chain(['\0']));
-    }
-    wire::put(output, if severity == "WARNING" { b'N' } else { b'E' }, &[body.as_bytes(), b"\0"]);
 }
 
 fn put_columns(output: &mut BytesMut, columns: Option<Bytes>) {
@@ -273,24 +377,28 @@ fn put_tag(output: &mut BytesMut, tag: &str) {
     if tag.is_empty() { wire::put(output, b'I', &[]) } else { wire::put(output, b'C', &[tag.as_bytes(), b"\0"]) }
 }
 
-fn check_held(bytes: usize, what: &str) -> Result<(), Failure> {
+fn check_held(bytes: usize, what: &str) -> Result<(), Report> {
     if bytes > HELD_BYTES_MAX {
-        return Err(Failure::new(
+        return Err(Report::new(
             "53400",
-            format!("a connection has at most {HELD_BYTES_MAX} bytes of {what}; use fewer"),
+            format!("a connection has at most {} MiB of {what}; use fewer", HELD_BYTES_MAX >> 20),
         ));
     }
     Ok(())
 }
 
-fn text(body: &mut Bytes) -> Result<String, Failure> {
+fn text(body: &mut Bytes) -> Result<String, Report> {
     wire::text(body).ok_or_else(malformed)
 }
 
-fn malformed() -> Failure {
-    Failure::new("08P01", "a message is malformed, or its text is not UTF-8")
+fn malformed() -> Report {
+    Report::new("08P01", "a message is malformed, or its text is not UTF-8")
 }
 
-fn no_portal(name: &str) -> Failure {
-    Failure::new("34000", format!("portal \"{name}\" does not exist"))
+fn no_portal(name: &str) -> Report {
+    Report::new("34000", format!("portal \"{name}\" does not exist"))
+}
+
+fn no_statement(name: &str) -> Report {
+    Report::new("26000", format!("prepared statement \"{name}\" does not exist"))
 }

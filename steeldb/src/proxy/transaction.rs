@@ -1,228 +1,307 @@
-//! The client's part of the protocol: a BEGIN at a place in the order, statements to a master, an ordered end.
+//! The client's part of the protocol: a BEGIN at a place in the order, and statements to a master.
+//!
+//! It keeps the statements and the fingerprints of their answers. So it can have any replica run them again: for the
+//! check at its end, and to go on where a master has lost the transaction, or has failed.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+mod ending;
+
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use prost::Message;
-use replicated_service::Client;
-use tokio::time::{sleep, timeout};
 
-use super::checks;
-use super::claims::{Claimant, Claims};
-use super::masters::{Masters, Records};
-use super::order::{ABORT_DELAY, Begun, LINGER, Order};
+use super::claims::Claimant;
+use super::group::{Group, random};
+use super::masters::Masters;
+use super::order::{ABORT_DELAY, Begun};
 use crate::limits::{SCRIPT_BYTES_MAX, STATEMENT_TIME_MAX};
-use crate::messages::{Action, Answer, Failure, Finish, Mode, Question, RowOrder, Step, Transcript, Verdict};
+use crate::messages::Mode;
+use crate::protocol::{Action, Answer, Fingerprint, Reply, Report, Request, Script, Session, Status, Step, Wish};
 use crate::sql;
 
-const SIGN_OF_LIFE_PAUSE: Duration = Duration::from_secs(1);
-
-/// The replicas, as all connections of a proxy share them.
-pub struct Group {
-    order: Order,
-    /// How long a master may be silent, or behind the BEGIN that it is asked about.
-    patience: Duration,
-    masters: Masters,
-    records: Mutex<Records>,
-    claims: Claims,
-}
-
-impl Group {
-    pub fn new(client: Client, patience: Duration, masters: Masters) -> Self {
-        Self { order: Order::new(client), patience, masters, records: Mutex::default(), claims: Claims::default() }
-    }
-
-    fn records(&self) -> MutexGuard<'_, Records> {
-        self.records.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn choose_master(&self, among: Masters, begun: Begun) -> u32 {
-        let membership = self.order.client.membership();
-        let candidates = if among == Masters::All { membership.members() } else { &[] };
-        self.records().enter(candidates.iter().map(|member| member.id), begun.master, Instant::now())
-    }
-}
-
-/// How the application ends a transaction.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum End {
-    Commit,
-    Rollback,
-}
+/// How often one statement is sent, and how often a transaction begins for its first.
+const ATTEMPTS_MAX: u32 = 20;
+const BEGINNINGS_MAX: u32 = 5;
 
 /// An open transaction. Dropping it aborts it.
 pub struct Transaction {
     group: Arc<Group>,
     begun: Begun,
-    /// The member that runs its statements. A change of the group's master does not move it.
+    /// The secret key of its connection.
+    connection: u64,
+    session: Session,
+    /// The member that runs its statements, and how many of them it has run.
     master: u32,
+    done: u64,
+    /// The members that could not go on with it.
+    tried: Vec<u32>,
     claimant: Claimant,
+    /// The steps that a check runs, and the fingerprints of their answers.
     script: Vec<Step>,
+    fingerprints: Vec<Bytes>,
+    /// The first of them whose answer a later commit can have made untrue, as far as the proxy can tell.
+    first_unstable: Option<usize>,
+    /// The step whose answer is not whole yet.
+    answering: Option<(Step, Fingerprint)>,
+    steps: u64,
     bytes: usize,
-    transcript: Transcript,
-    /// Whether an answer is an error that a commit since may have made untrue. The replicas see only the hash.
-    may_be_outdated: bool,
+    /// The commits that the master has seen, and the time that it has taken.
+    commits: u64,
+    busy: Duration,
+    has_written: bool,
     /// How soon the replicas must hear of it if it is dropped, unless it has ended.
     abort_within: Option<Duration>,
-    pub has_written: bool,
+}
+
+/// Why a transaction cannot go on.
+enum Stop {
+    /// It would do no harm to begin again, if it has had no answer yet.
+    Closed(&'static str),
+    Failed(Report),
+}
+
+impl From<Stop> for Report {
+    fn from(stop: Stop) -> Self {
+        match stop {
+            Stop::Closed(why) => Self::retry(why),
+            Stop::Failed(report) => report,
+        }
+    }
 }
 
 impl Transaction {
     /// Begins on a snapshot with all that was committed before this call, and runs the first statement as `run` does.
-    pub async fn begin(group: &Arc<Group>, step: Step, order: RowOrder) -> Result<(Self, Answer), Failure> {
-        let begun = match group.order.spare().await {
-            None => group.order.begin().await?,
-            Some((spare, None)) => spare,
-            Some((spare, Some(doubt))) => {
-                let mut transaction = Self::new(group.clone(), spare);
-                match tokio::join!(group.order.is_fresh(spare, doubt), transaction.run(step.clone(), order)) {
-                    (true, answer) => return Ok((transaction, answer?)),
-                    (false, _) => drop(transaction),
-                }
-                group.order.begin().await?
+    pub async fn begin(
+        group: &Arc<Group>,
+        connection: u64,
+        session: &Session,
+        step: Step,
+    ) -> Result<(Self, Answer), Report> {
+        let mut beginning = 0;
+        loop {
+            beginning += 1;
+            let spare = if beginning == 1 { group.order.spare().await } else { None };
+            let (begun, doubt) = match spare {
+                Some(spare) => spare,
+                None => (group.order.begin().await?, None),
+            };
+            let mut transaction = Self::new(Arc::clone(group), begun, connection, session.clone());
+            let is_fresh =
+                async { if let Some(doubt) = doubt { group.order.is_fresh(begun, doubt).await } else { true } };
+            match tokio::join!(is_fresh, transaction.answer(step.clone())) {
+                (false, _) => {}
+                (true, Err(Stop::Closed(_))) if beginning < BEGINNINGS_MAX => {}
+                (true, answer) => return Ok((transaction, answer?)),
             }
-        };
-        let mut transaction = Self::new(group.clone(), begun);
-        let answer = transaction.run(step, order).await?;
-        Ok((transaction, answer))
+        }
     }
 
-    fn new(group: Arc<Group>, begun: Begun) -> Self {
+    fn new(group: Arc<Group>, begun: Begun, connection: u64, session: Session) -> Self {
+        let candidates = if group.masters() == Masters::All { group.members() } else { Vec::new() };
+        let master = group.records().enter(candidates.into_iter(), begun.master, Instant::now());
+        group.order.enter(begun.transaction);
         Self {
             begun,
-            master: group.choose_master(group.masters, begun),
+            connection,
+            session,
+            master,
+            done: 0,
+            tried: Vec::new(),
             claimant: group.claims.claimant(),
             script: Vec::new(),
+            fingerprints: Vec::new(),
+            first_unstable: None,
+            answering: None,
+            steps: 0,
             bytes: 0,
-            transcript: Transcript::default(),
-            may_be_outdated: false,
-            abort_within: Some(ABORT_DELAY),
+            commits: 0,
+            busy: Duration::ZERO,
             has_written: false,
+            abort_within: Some(ABORT_DELAY),
             group,
         }
     }
 
-    /// Gives the master's answer, which is unconfirmed until the end. After an `Err` the transaction is of no use.
-    pub async fn run(&mut self, step: Step, order: RowOrder) -> Result<Answer, Failure> {
-        self.bytes += step.encoded_len();
-        if self.bytes > SCRIPT_BYTES_MAX {
-            let message = format!("the statements of a transaction have at most {SCRIPT_BYTES_MAX} bytes; split it");
-            return Err(Failure::new("53400", message));
-        }
-        let target = (self.group.masters == Masters::All && step.mode() == Mode::Run).then(|| sql::target(&step));
+    /// Gives the first piece of the master's answer, which is unconfirmed. After an `Err` the transaction is of no use.
+    pub async fn run(&mut self, step: Step) -> Result<Answer, Report> {
+        Ok(self.answer(step).await?)
+    }
+
+    async fn answer(&mut self, mut step: Step) -> Result<Answer, Stop> {
+        (step.number, self.steps) = (self.steps, self.steps + 1);
+        self.charge(step.encoded_len() + 256)?;
+        let is_claiming = self.group.masters() == Masters::All && step.statement.mode() == Mode::Run;
         // If the other transaction has committed, the master must know, or this one would take its rows.
-        let commits = match target.flatten() {
-            Some(target) if self.claimant.claim(target).await => self.group.order.commits(),
-            _ => 0,
-        };
-        let question = Question { transaction: self.begun.transaction, step: Some(step), commits, check: 0 };
-        let answer = loop {
-            let reply = self.ask(&question).await.filter(|reply| !reply.is_empty());
-            if let Some(answer) = reply.and_then(|reply| Answer::decode(reply).ok()) {
-                break answer;
-            }
-            // The client has dropped its links, and the master may be none of the members any more.
-            if self.group.order.client.membership().number() != self.begun.membership {
-                return Err(Failure::retry("the members of the group have changed"));
-            }
-            let failure = self.depose("does not answer").await;
-            if !self.script.is_empty() || !self.move_on() {
-                return Err(failure);
-            }
-        };
-        if let Some(failure) = answer.failure.as_ref().filter(|failure| failure.is_circumstantial()) {
-            if failure.is_conflict() {
-                self.abort_within = Some(LINGER);
-            }
-            return Err(self.count(failure.clone()).await);
+        if let Some(target) = is_claiming.then(|| sql::target(&step.statement)).flatten()
+            && self.claimant.claim(target).await
+        {
+            self.commits = self.commits.max(self.group.order.commits());
         }
-        self.transcript.add(&answer, order);
-        self.may_be_outdated |= answer.failure.as_ref().is_some_and(Failure::sees_later_commits);
-        self.script.extend(question.step);
-        Ok(answer)
-    }
-
-    /// Before the first answer any other replica will do, if one is left.
-    fn move_on(&mut self) -> bool {
-        let next = self.group.choose_master(Masters::All, self.begun);
-        let before = std::mem::replace(&mut self.master, next);
-        self.group.records().leave(before);
-        next != before
-    }
-
-    /// A statement may take long, as long as the master shows signs of life.
-    async fn ask(&self, question: &Question) -> Option<Bytes> {
-        let (client, patience, master) = (&self.group.order.client, self.group.patience, self.master);
-        let silence = async {
-            let deadline = Instant::now() + STATEMENT_TIME_MAX + 2 * patience;
-            while Instant::now() < deadline {
-                sleep(SIGN_OF_LIFE_PAUSE).await;
-                let probe = Question { step: None, ..*question }.encode_to_vec();
-                if !matches!(timeout(patience, client.ask(master, probe)).await, Ok(Ok(_))) {
-                    return;
+        for _ in 0..ATTEMPTS_MAX {
+            let reply = match self.resume().await? {
+                Status::Done => {
+                    self.ask_master(Wish::Answer, self.script_of(self.done, std::slice::from_ref(&step))).await
                 }
+                status => status.into(),
+            };
+            match (reply.status(), reply.answer) {
+                (Status::Done, Some(piece)) => {
+                    step.key = Bytes::copy_from_slice(&random::<16>());
+                    let fingerprint = Fingerprint::new(&step);
+                    (self.done, self.answering) = (self.done + 1, Some((step, fingerprint)));
+                    return self.note(piece).await;
+                }
+                (status, _) => self.recover(status).await?,
             }
-        };
-        tokio::select! {
-            biased;
-            reply = client.ask(master, question.encode_to_vec()) => reply.ok(),
-            () = silence => None,
         }
+        Err(Stop::Failed(self.count(Report::retry("the transaction was in the way of others again and again")).await))
     }
 
-    /// Has the replicas confirm all answers, and commit if so asked.
-    pub async fn finish(mut self, end: End) -> Result<(), Failure> {
-        let (transaction, script) = (self.begun.transaction, std::mem::take(&mut self.script));
-        let finish = Finish { transaction, script, digest: self.transcript.digest(), commit: end == End::Commit };
-        let unknown = |why| Failure::new("08007", format!("{why}; the transaction may or may not commit"));
-        let outcome = self.group.order.invoke(Action::Finish(finish)).await.map_err(unknown)?;
-        self.abort_within = None;
-        let verdict = match outcome.verdict() {
-            Verdict::Checked => checks::verdict(&self.group.order.client, outcome.check).await,
-            verdict => Some(verdict),
-        };
-        match verdict.ok_or_else(|| Failure::retry("too few replicas give the same verdict on the answers"))? {
-            Verdict::Done if self.has_written && end == End::Commit => {
-                self.group.records().on_write(self.master);
-                Ok(())
-            }
-            Verdict::Done => Ok(()),
-            Verdict::Refuted if !self.may_be_outdated => {
-                Err(self.depose("gave answers that the other replicas do not confirm").await)
-            }
-            Verdict::Conflict | Verdict::Refuted | Verdict::Checked => {
-                Err(self.count(Failure::retry("the transaction was too old, or its answers no longer hold")).await)
-            }
-            Verdict::Failed => {
-                let why = if outcome.code == "53100" { "the database is full" } else { "a deferred constraint fails" };
-                Err(Failure::new(&outcome.code, format!("the transaction is rolled back: {why}")))
+    /// The next piece of the last answer.
+    pub async fn more(&mut self) -> Result<Answer, Report> {
+        let reply = self.ask_master(Wish::More, self.script_of(self.done, &[])).await;
+        match (reply.status(), reply.answer) {
+            (Status::Done, Some(piece)) => Ok(self.note(piece).await?),
+            (status, _) => {
+                self.recover(status).await?;
+                Err(self.count(Report::retry("the master has lost the transaction in the middle of an answer")).await)
             }
         }
     }
 
-    async fn count(&self, failure: Failure) -> Failure {
-        let is_starving = self.group.records().is_starving(self.master, self.group.patience, Instant::now());
-        if is_starving { self.depose("lets no write commit").await } else { failure }
+    async fn note(&mut self, mut piece: Answer) -> Result<Answer, Stop> {
+        self.charge(piece.draws.len() * size_of::<i64>())?;
+        let Some((mut step, mut fingerprint)) = self.answering.take() else { return Ok(piece) };
+        fingerprint.add(&piece);
+        self.has_written |= piece.has_written;
+        if !piece.draws.is_empty() {
+            self.group.on_draw();
+            step.draws.append(&mut piece.draws);
+        }
+        match piece.error.take() {
+            _ if piece.has_more => self.answering = Some((step, fingerprint)),
+            // No other replica would meet it. The step has no effect, so a check does without it.
+            Some(error) if error.is_circumstantial() => piece.error = Some(self.count(error).await),
+            error => {
+                let is_unstable = error.as_ref().is_some_and(Report::sees_later_commits)
+                    || sql::sees_later_commits(&step.statement.sql);
+                self.first_unstable = self.first_unstable.or(is_unstable.then_some(self.script.len()));
+                self.script.push(step);
+                self.fingerprints.push(fingerprint.finish());
+                piece.error = error;
+            }
+        }
+        Ok(piece)
     }
 
-    async fn depose(&self, why: &str) -> Failure {
+    fn charge(&mut self, bytes: usize) -> Result<(), Stop> {
+        self.bytes += bytes;
+        if self.bytes > SCRIPT_BYTES_MAX {
+            let message = format!(
+                "the statements of a transaction have at most {} MiB with their data; split it",
+                SCRIPT_BYTES_MAX >> 20
+            );
+            return Err(Stop::Failed(Report::new("54000", message)));
+        }
+        Ok(())
+    }
+
+    /// Has the master run all earlier steps, unless it has.
+    async fn resume(&mut self) -> Result<Status, Stop> {
+        if self.done > 0 || self.script.is_empty() {
+            return Ok(Status::Done);
+        }
+        let reply = self.ask_master(Wish::Resume, self.script_of(0, &self.script)).await;
+        if reply.status() == Status::Done && reply.fingerprints != self.fingerprints {
+            return Err(Stop::Failed(self.count(Report::retry("the answers of the transaction no longer hold")).await));
+        }
+        self.done = if reply.status() == Status::Done { self.script.len() as u64 } else { 0 };
+        Ok(reply.status())
+    }
+
+    /// Gets ready to begin again at a master, after this one has given no answer.
+    async fn recover(&mut self, status: Status) -> Result<(), Stop> {
+        self.done = 0;
+        // The client has dropped its links, and the master may be none of the members any more.
+        if self.group.order.client.membership().number() != self.begun.membership {
+            return Err(Stop::Closed("the members of the group have changed"));
+        }
+        let failure = match status {
+            Status::Lost => return Ok(()),
+            Status::Closed => {
+                return Err(Stop::Closed(
+                    "a change of the schema, or a long pause of the group, has ended the transaction",
+                ));
+            }
+            Status::Unable => self.count(Report::retry("too few replicas have the snapshot of the transaction")).await,
+            _ => self.depose("does not answer").await,
+        };
+        self.tried.push(self.master);
+        let mut untried = self.group.members();
+        untried.retain(|member| !self.tried.contains(member));
+        // Transactions wait for each other only at one master.
+        if self.group.masters() == Masters::One && untried.contains(&self.begun.master) {
+            untried = vec![self.begun.master];
+        }
+        let first = *untried.first().ok_or(Stop::Failed(failure))?;
+        let mut records = self.group.records();
+        records.leave(self.master);
+        self.master = records.enter(untried.into_iter(), first, Instant::now());
+        Ok(())
+    }
+
+    fn script_of(&self, done: u64, steps: &[Step]) -> Bytes {
+        Script { done, session: (done == 0).then(|| self.session.clone()), steps: steps.to_vec() }
+            .encode_to_vec()
+            .into()
+    }
+
+    fn request(&self, wish: Wish, script: Bytes) -> Request {
+        Request { wish: wish.into(), transaction: self.begun.transaction, commits: self.commits, offset: 0, script }
+    }
+
+    /// How long a replica may take to run all steps again.
+    fn replay_time_max(&self) -> Duration {
+        STATEMENT_TIME_MAX + 2 * self.group.order.patience + 2 * self.busy
+    }
+
+    async fn ask_master(&mut self, wish: Wish, script: Bytes) -> Reply {
+        self.group.locate(self.connection, Some((self.master, self.begun.transaction)));
+        let (is_live, began) = (wish != Wish::Resume, Instant::now());
+        let time_max =
+            if is_live { STATEMENT_TIME_MAX + 2 * self.group.order.patience } else { self.replay_time_max() };
+        let reply = self.group.ask(self.master, self.request(wish, script), time_max).await;
+        self.commits = self.commits.max(reply.commits);
+        if is_live && reply.status() == Status::Done {
+            self.busy += began.elapsed();
+        }
+        reply
+    }
+
+    async fn count(&mut self, failure: Report) -> Report {
+        let is_starving = self.group.records().is_starving(self.master, self.group.order.patience, Instant::now());
+        if is_starving && failure.is_conflict() { self.depose("lets no write commit").await } else { failure }
+    }
+
+    async fn depose(&mut self, why: &str) -> Report {
         let complaint = format!("the master, member {}, {why}", self.master);
         tracing::warn!("{complaint}");
         self.group.records().shun(self.master, Instant::now());
-        if self.master == self.begun.master {
-            // If this fails, the next transaction meets the same master and asks again.
-            let _ = self.group.order.invoke(Action::Depose(self.begun.term)).await;
+        // If this fails, the next transaction meets the same master and asks again.
+        if self.master == self.begun.master
+            && let Ok(outcome) = self.group.order.invoke(Action::Depose(self.begun.term)).await
+        {
+            (self.begun.master, self.begun.term) = (outcome.master, outcome.term);
         }
-        Failure::retry(&complaint)
+        Report::retry(&complaint)
     }
 }
 
 impl Drop for Transaction {
     fn drop(&mut self) {
         self.group.records().leave(self.master);
-        if let Some(delay) = self.abort_within {
-            self.group.order.abort(self.begun.transaction, delay);
-        }
+        self.group.locate(self.connection, None);
+        self.group.order.leave(self.begun.transaction, self.abort_within);
     }
 }

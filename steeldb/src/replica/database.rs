@@ -1,301 +1,339 @@
-//! What ordered operations do in PostgreSQL: hold snapshots, run transactions again, commit, dump and load.
+//! The only way in which a replica's tables change: it applies effects, and logs them in the same transaction.
+//!
+//! Whether effects apply depends on the rows that the tables hold, never on where they are stored.
 
-use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::collections::{HashMap, VecDeque};
+use std::path::Path;
 
 use anyhow::{Context, Result, bail};
-use bytes::Bytes;
+use bytes::{BufMut, Bytes};
+use prost::Message;
+use serde_json::{Map, Value};
 
-use super::DATABASE;
-use super::history::{History, Record, Rows};
-use super::master::{Master, Remains, Speculation};
-use crate::limits::BASE_BYTES_MAX;
-use crate::messages::{Failure, Step, Transcript};
+use crate::effects::{Effects, Segment, Sequence, Statement, Table};
+use crate::limits::LOG_BYTES_MIN;
 use crate::postgres::{Connection, Role};
-use crate::sql::{self, Kind, Statement};
+use crate::protocol::Report;
+use crate::sql::Scope;
 
-const ROWS_BYTES: usize = 1 << 20;
+/// The rows of one statement.
+const BATCH_BYTES: usize = 16 << 20;
 
-/// PostgreSQL keeps the syntax trees of all statements of one query in memory.
-const JOINED_BYTES_MAX: usize = 256 << 10;
+/// What an entry of the log takes besides its effects.
+const ENTRY_BYTES: u64 = 128;
 
-/// How soon ordered work is suspected of waiting for a lock, at a master and at any other replica.
-const PAUSE_MIN: Duration = Duration::from_millis(5);
-const PAUSE_MAX: Duration = Duration::from_millis(200);
+/// The two parameters of a table's statements are of the type `text[]`.
+const ARRAY_TYPES: &[u8] = &[0, 2, 0, 0, 3, 241, 0, 0, 3, 241];
+const TEXT: u32 = 25;
 
-/// How long what is in the way may take to give way. Terminating it costs a new process, with cold caches.
-const GRACE: Duration = Duration::from_millis(50);
+/// A start may go back this many checkpoints: the newest may be unsaved, and the one before it damaged.
+const CHECKPOINTS_KEPT: usize = 3;
 
 pub struct Database {
-    socket: PathBuf,
-    ordered: Connection,
-    precedence: Precedence,
-    /// By the count of commits: the name of the exported snapshot, and the connection that keeps it alive.
-    snapshots: BTreeMap<u64, (String, Connection)>,
-    /// Connections that held a snapshot. The answer to their ROLLBACK is still to be read.
-    holders: Vec<Connection>,
-    /// One whose snapshot is released. Its ROLLBACK waits for `settle`, or travels with a `hold` before that.
-    released: Option<Connection>,
+    pub connection: Connection,
+    /// For each table, the names of its prepared statements.
+    plans: HashMap<String, Plan>,
+    /// The position of the last entry, and the one after which the log has all.
+    pub version: u64,
+    pub pruned: u64,
+    logged_bytes: u64,
+    /// The versions at the last checkpoints.
+    checkpoints: VecDeque<u64>,
 }
 
-/// The answers of a transaction that was run again.
-pub enum Replayed {
-    /// They are not stable if one is an error that may come of a commit after the snapshot.
-    Answers {
-        digest: Bytes,
-        is_stable: bool,
-    },
-    Conflict,
+/// An operation that the database has stored.
+#[derive(Clone, PartialEq, Message)]
+pub struct Entry {
+    #[prost(uint64, tag = "1")]
+    pub position: u64,
+    /// The agreed random bytes of the operation, which no other history has.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub stamp: Bytes,
+    /// Empty for a commit. Otherwise the outcome of a refusal that could not be worked out again.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub outcome: Bytes,
+    /// `None` if they came as a part of a copy.
+    #[prost(bytes = "bytes", optional, tag = "4")]
+    pub effects: Option<Bytes>,
+}
+
+/// Whether others have committed since the snapshot. If not, PostgreSQL has checked the foreign keys already.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Rivals {
+    None,
+    Some,
+}
+
+/// See `steeldb.plan`.
+struct Plan {
+    deletion: String,
+    updating: Option<String>,
+    insertion: String,
+    orphans_added: Option<String>,
+    orphans_left: Option<String>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Updates {
+    InPlace,
+    /// Deletions, and then insertions. No key is ever there twice, so this fails only if the result breaks a
+    /// constraint.
+    Split,
 }
 
 impl Database {
-    /// Begins with an empty database, in place of any earlier one.
-    pub async fn create(socket: &Path, master: Master) -> Result<Self> {
-        let mut owner = Connection::open(socket, Role::Owner, "postgres").await?;
-        owner.run(&format!("DROP DATABASE IF EXISTS {DATABASE} WITH (FORCE)")).await?;
-        owner.run(&format!("CREATE DATABASE {DATABASE}")).await?;
-        owner.run(&format!("REVOKE TEMPORARY ON DATABASE {DATABASE} FROM PUBLIC")).await?;
-        Ok(Self {
-            socket: socket.to_owned(),
-            ordered: Connection::open(socket, Role::Ordered, DATABASE).await?,
-            precedence: Precedence { owner, master },
-            snapshots: BTreeMap::new(),
-            holders: Vec::new(),
-            released: None,
+    pub async fn open(socket: &Path, name: &str) -> Result<Self> {
+        let mut connection = Connection::open(socket, Role::Apply, name).await?;
+        let found = connection
+            .text(
+                "SELECT concat_ws(' ', greatest(p.position, l.position), p.position, coalesce(l.bytes, 0), steeldb.align_counters()) \
+                 FROM steeldb.pruned p LEFT JOIN (SELECT * FROM steeldb.log ORDER BY position DESC LIMIT 1) l ON true",
+            )
+            .await?;
+        let numbers = found.split_whitespace().map(str::parse).collect::<Result<Vec<u64>, _>>()?;
+        let [version, pruned, logged_bytes] = numbers[..] else { bail!("the database does not tell its position") };
+        Ok(Self { connection, plans: HashMap::new(), version, pruned, logged_bytes, checkpoints: VecDeque::new() })
+    }
+
+    /// The entry at this position, without its effects.
+    pub async fn recall(&mut self, position: u64) -> Result<Option<Entry>> {
+        let sql = "SELECT stamp, outcome FROM steeldb.log WHERE position = $1::int8";
+        Ok(match self.connection.call(sql, &[&position.to_be_bytes()]).await?.pop().as_deref() {
+            Some([Some(stamp), Some(outcome)]) => {
+                Some(Entry { position, stamp: stamp.clone(), outcome: outcome.clone(), effects: None })
+            }
+            _ => None,
         })
     }
 
-    /// Keeps the present state as the snapshot of this number, unless there is one, and gives its name.
-    pub async fn hold(&mut self, snapshot: u64) -> Result<String> {
-        if let Some((name, _)) = self.snapshots.get(&snapshot) {
-            return Ok(name.clone());
+    /// Gives the reason if the effects do not apply, and then changes nothing.
+    pub async fn commit(&mut self, entry: &Entry, effects: &Effects, rivals: Rivals) -> Result<Option<Report>> {
+        let has_pairs = effects.segments.iter().flat_map(|segment| &segment.tables).any(|table| table.pairs > 0);
+        if has_pairs && self.try_commit(entry, effects, rivals, Updates::InPlace).await?.is_none() {
+            return Ok(None);
         }
-        let (mut holder, end) = match self.released.take() {
-            Some(holder) => (holder, "ROLLBACK;"),
-            None => match self.holders.pop() {
-                Some(mut holder) => (holder.ready().await.map(|_| holder)?, ""),
-                None => (Connection::open(&self.socket, Role::Owner, DATABASE).await?, ""),
-            },
-        };
-        let name = holder.run(&format!("{end} BEGIN; SELECT pg_export_snapshot()")).await?.pop();
-        let name = name.context("no snapshot was exported")?;
-        let name = String::from_utf8(name.into())?;
-        self.snapshots.insert(snapshot, (name.clone(), holder));
-        Ok(name)
+        self.try_commit(entry, effects, rivals, Updates::Split).await
     }
 
-    pub async fn release(&mut self, snapshot: u64) -> Result<()> {
-        if let Some((_, holder)) = self.snapshots.remove(&snapshot) {
-            self.settle().await?;
-            self.released = Some(holder);
-        }
-        Ok(())
-    }
-
-    /// Lets go of the snapshot that was released last, which keeps old rows from being vacuumed.
-    pub async fn settle(&mut self) -> Result<()> {
-        if let Some(mut holder) = self.released.take() {
-            holder.queue_query("ROLLBACK");
-            holder.flush().await?;
-            self.holders.push(holder);
-        }
-        Ok(())
-    }
-
-    /// Runs a script in one pipeline, on a held snapshot or the present. `commit` or `roll_back` must follow.
-    pub async fn replay(
+    async fn try_commit(
         &mut self,
-        snapshot: Option<u64>,
-        time_ms: u64,
-        script: &[(&Step, Statement<'_>)],
-    ) -> Result<Replayed> {
-        let held = snapshot.map(|number| self.snapshots.get(&number).context("a snapshot is not held")).transpose()?;
-        let (name, connection) = (held.map(|(name, _)| &name[..]), &mut self.ordered);
-        let process = connection.process;
-        if let Some(texts) = joinable(script) {
-            let mut transcript = Transcript::default();
-            let work = connection.run_joined((name, time_ms), &texts, |at, it| transcript.add(it, script[at].1.order));
-            match self.precedence.enforce(process, work).await? {
-                None => return Ok(Replayed::Answers { digest: transcript.digest(), is_stable: true }),
-                Some(failure) if failure.is_conflict() => return Ok(Replayed::Conflict),
-                // Only a run step by step tells whose error it is.
-                Some(failure) => check_health(&failure)?,
+        entry: &Entry,
+        effects: &Effects,
+        rivals: Rivals,
+        updates: Updates,
+    ) -> Result<Option<Report>> {
+        let applying = async {
+            self.connection.run("BEGIN; SET CONSTRAINTS ALL IMMEDIATE").await?;
+            for segment in &effects.segments {
+                self.apply(segment, rivals, updates).await?;
             }
-            connection.run("ROLLBACK").await?;
-        }
-        // Only a ROLLBACK TO goes on after an error.
-        let is_synced = |at: usize| script.get(at + 1).is_none_or(|(_, next)| next.kind == Kind::Savepoint);
-        connection.queue_begin(name, time_ms);
-        for (at, (step, statement)) in script.iter().enumerate() {
-            connection.queue_step(step, &statement.sql);
-            if is_synced(at) {
-                connection.queue_sync();
-            }
-        }
-        let work = async {
-            connection.ready().await?;
-            let (mut transcript, mut has_conflict, mut is_skipping) = (Transcript::default(), false, false);
-            let mut is_stable = true;
-            for (at, (step, statement)) in script.iter().enumerate() {
-                if !is_skipping {
-                    let answer = connection.answer(step.mode()).await?;
-                    transcript.add(&answer, statement.order);
-                    if let Some(failure) = &answer.failure {
-                        check_health(failure)?;
-                        has_conflict |= failure.is_conflict();
-                        is_stable &= !failure.sees_later_commits();
-                        is_skipping = failure.code != Failure::OVERSIZED;
-                    }
-                }
-                if is_synced(at) {
-                    connection.ready().await?;
-                    is_skipping = false;
-                }
-            }
-            Ok(if has_conflict {
-                Replayed::Conflict
-            } else {
-                Replayed::Answers { digest: transcript.digest(), is_stable }
-            })
+            let logged_bytes = self.queue_entry(entry);
+            self.connection.queue_call("COMMIT", &[]);
+            self.connection.queue_sync();
+            self.connection.tags().await?;
+            (self.version, self.logged_bytes) = (entry.position, logged_bytes);
+            anyhow::Ok(())
         };
-        self.precedence.enforce(process, work).await
-    }
-
-    /// Gives the error if a deferred constraint or an earlier error made it roll back.
-    pub async fn commit(&mut self) -> Result<Option<Failure>> {
-        let failure = self.precedence.enforce(self.ordered.process, self.ordered.commit()).await?;
-        failure.iter().try_for_each(check_health)?;
-        Ok(failure)
-    }
-
-    pub async fn roll_back(&mut self) -> Result<()> {
-        self.ordered.run("ROLLBACK").await.map(drop)
-    }
-
-    /// Commits what the master has run. False if it rolled back instead.
-    pub async fn adopt(&mut self, mut speculation: Speculation) -> Result<bool> {
-        let connection = &mut speculation.connection;
-        let failure = self.precedence.enforce(connection.process, connection.commit()).await?;
-        self.precedence.master.recycle(speculation.connection);
-        Ok(failure.is_none())
-    }
-
-    /// Rolls back what the master has run.
-    pub async fn discard(&mut self, remains: Remains) -> Result<()> {
-        match remains {
-            Remains::Nothing => {}
-            Remains::Waiting(speculation) => self.precedence.master.roll_back(*speculation).await,
-            Remains::Running(process) => self.precedence.terminate(&format!("ARRAY[{process}]")).await?,
-        }
-        Ok(())
-    }
-
-    /// Appends all rows, in an order that depends only on their values. False if they are too many for a base.
-    pub async fn dump(&mut self, base: &mut History) -> Result<bool> {
-        let connection = &mut self.ordered;
-        let process = connection.process;
-        let work = async {
-            let tables = "SELECT format('public.%I', relname) FROM pg_class \
-                          WHERE relkind = 'r' AND relnamespace = 'public'::regnamespace ORDER BY relname";
-            for table in connection.run(tables).await? {
-                let table = String::from_utf8(table.into())?;
-                connection.queue_query(&format!("COPY {table} TO STDOUT"));
-                let (mut rows, mut bytes) = (Vec::new(), base.bytes());
-                while let Some(row) = connection.value().await? {
-                    bytes += row.len() as u64;
-                    rows.extend((bytes <= BASE_BYTES_MAX).then_some(row));
-                }
-                if bytes > BASE_BYTES_MAX {
-                    return Ok(false);
-                }
-                rows.sort_unstable();
-                let mut lines = Vec::new();
-                for (count, row) in (1..).zip(&rows) {
-                    lines.extend_from_slice(row);
-                    if lines.len() >= ROWS_BYTES || count == rows.len() {
-                        base.push(Record::Rows(Rows { table: table.clone(), lines: std::mem::take(&mut lines) }));
-                    }
-                }
+        match applying.await.map_err(anyhow::Error::downcast::<Report>) {
+            Ok(()) => Ok(None),
+            // A full disk or memory is this replica's own. It must stop, because its verdict would differ.
+            Err(Ok(report)) if report.is_own_trouble() || report.code == "40P01" => Err(report.into()),
+            Err(Ok(report)) => {
+                self.connection.run("ROLLBACK").await.and(self.forget_plans().await).map(|()| Some(report))
             }
-            Ok(true)
-        };
-        self.precedence.enforce(process, work).await
-    }
-
-    /// Foreign keys are not checked, because the rows that they name may come later.
-    pub async fn load(&mut self, rows: &Rows) -> Result<()> {
-        let copy =
-            format!("BEGIN; SET LOCAL session_replication_role = replica; COPY {} FROM STDIN; COMMIT", rows.table);
-        self.ordered.queue_query(&copy);
-        self.ordered.queue_rows(&rows.lines);
-        self.ordered.ready().await.map(drop)
-    }
-}
-
-/// The texts of a script that may go to PostgreSQL as one query.
-fn joinable<'a>(script: &'a [(&Step, Statement<'_>)]) -> Option<Vec<&'a str>> {
-    let mut bytes = 0;
-    let text = |(step, statement): &'a (&Step, Statement<'_>)| {
-        bytes += statement.sql.len();
-        let is_simple = step.is_plain() && matches!(statement.kind, Kind::Read | Kind::Write);
-        (is_simple && bytes <= JOINED_BYTES_MAX && sql::is_self_contained(&statement.sql)).then_some(&*statement.sql)
-    };
-    script.iter().map(text).collect()
-}
-
-/// Lets ordered work go before speculative transactions, which only this replica has.
-struct Precedence {
-    owner: Connection,
-    master: Master,
-}
-
-impl Precedence {
-    /// Waits for the work of this process, and ends every transaction or autovacuum that blocks it.
-    async fn enforce<T>(&mut self, process: u32, work: impl Future<Output = Result<T>>) -> Result<T> {
-        let mut work = std::pin::pin!(work);
-        let mut pause = if self.master.is_busy() { PAUSE_MIN } else { PAUSE_MAX };
-        let mut blocked_since = None;
-        loop {
-            if let Ok(result) = tokio::time::timeout(pause, &mut work).await {
-                return result;
-            }
-            if is_running(process) {
-                blocked_since = None;
-            } else if blocked_since.get_or_insert_with(Instant::now).elapsed() > GRACE {
-                self.terminate(&format!("pg_blocking_pids({process})")).await?;
-            } else {
-                for blocker in self.owner.run(&format!("SELECT unnest(pg_blocking_pids({process}))")).await? {
-                    self.master.evict(std::str::from_utf8(&blocker)?.parse()?).await;
-                }
-            }
-            pause = PAUSE_MAX.min(pause + PAUSE_MIN);
+            Err(Err(error)) => Err(error),
         }
     }
 
-    async fn terminate(&mut self, processes: &str) -> Result<()> {
-        let sql = format!(
-            "SELECT pid FROM unnest({processes}) pid WHERE CASE \
-             WHEN (SELECT usesysid FROM pg_stat_get_activity(pid)) = 'owner'::regrole THEN false \
-             ELSE pg_terminate_backend(pid) END"
+    /// Adds an entry of a copy.
+    pub async fn log(&mut self, entry: &Entry) -> Result<()> {
+        self.logged_bytes = self.queue_entry(entry);
+        self.connection.queue_sync();
+        self.connection.tags().await.map(drop)
+    }
+
+    /// Gives the bytes of the log with it.
+    fn queue_entry(&mut self, entry: &Entry) -> u64 {
+        let effects = entry.effects.as_deref();
+        let bytes = self.logged_bytes + ENTRY_BYTES + effects.map_or(0, <[u8]>::len) as u64;
+        let (position, has_effects) = (entry.position.to_be_bytes(), [u8::from(effects.is_some())]);
+        self.connection.queue_call(
+            "INSERT INTO steeldb.log VALUES ($1, $2, $3, CASE WHEN $4 THEN $5::bytea END, $6)",
+            &[&position, &entry.stamp, &entry.outcome, &has_effects, effects.unwrap_or_default(), &bytes.to_be_bytes()],
         );
-        for process in self.owner.run(&sql).await? {
-            self.master.forget(std::str::from_utf8(&process)?.parse()?);
+        bytes
+    }
+
+    /// Adds rows and values of sequences of a copy.
+    pub async fn load(&mut self, segment: &Segment) -> Result<()> {
+        self.apply(segment, Rivals::None, Updates::Split).await
+    }
+
+    async fn apply(&mut self, segment: &Segment, rivals: Rivals, updates: Updates) -> Result<()> {
+        for table in &segment.tables {
+            self.plan(&table.name).await?;
         }
+        let mut expected = Vec::new();
+        for table in &segment.tables {
+            queue_rows(&mut self.connection, &self.plans[&table.name], table, updates, &mut expected);
+        }
+        for table in segment.tables.iter().filter(|_| rivals == Rivals::Some) {
+            queue_checks(&mut self.connection, &self.plans[&table.name], table, &mut expected);
+        }
+        for Sequence { name, value, is_called, is_set } in &segment.sequences {
+            let parameters: [&[u8]; 4] =
+                [name.as_bytes(), &value.to_be_bytes(), &[u8::from(*is_called)], &[u8::from(*is_set)]];
+            self.connection.queue_call("SELECT steeldb.advance($1, $2, $3, $4)", &parameters);
+            expected.push("SELECT 1".to_owned());
+        }
+        if !expected.is_empty() {
+            self.connection.queue_sync();
+            if self.connection.tags().await? != expected {
+                bail!(Report::retry("a row is gone, or a foreign key is violated"));
+            }
+        }
+        let Some(statement) = &segment.statement else { return Ok(()) };
+        let scope =
+            Scope::of(&statement.step.sql).ok_or_else(|| Report::unsupported("the statement is none of the schema"))?;
+        self.run_statement(statement, scope).await
+    }
+
+    /// Runs a statement within a transaction, with the settings of its client.
+    pub async fn run_statement(&mut self, statement: &Statement, scope: Scope) -> Result<()> {
+        let settings = serde_json::from_str(&statement.settings);
+        let mut settings: Map<String, Value> =
+            settings.map_err(|_| Report::new("08P01", "the settings are malformed"))?;
+        let time = statement.time_us.to_string();
+        let own = [("steeldb.now", &time[..]), ("steeldb.schema", "statement"), ("enable_seqscan", "on")];
+        settings.extend(own.map(|(name, value)| (name.to_owned(), value.into())));
+        let resets: Map<_, _> = settings.keys().map(|name| (name.clone(), Value::Null)).collect();
+        let mut step = statement.step.clone();
+        (step.sql, step.mode) = (scope.committed(&step.sql), 0);
+        let (connection, set_all) =
+            (&mut self.connection, "SELECT steeldb.set_all($1::pg_catalog.text::pg_catalog.jsonb)");
+        if scope != Scope::Analyze {
+            connection.queue_call("SELECT steeldb.align_counters()", &[]);
+        }
+        connection.queue_call(set_all, &[Value::from(settings).to_string().as_bytes()]);
+        connection.queue_step(&step);
+        connection.queue_call("SELECT steeldb.settle()", &[]);
+        connection.queue_call(set_all, &[Value::from(resets).to_string().as_bytes()]);
+        if matches!(scope, Scope::Schema | Scope::TableAs) {
+            let sql = "INSERT INTO steeldb.history SELECT coalesce(max(number), 0) + 1, $1::bytea FROM steeldb.history";
+            connection.queue_call(sql, &[&Statement { step, ..statement.clone() }.encode_to_vec()]);
+        }
+        connection.queue_sync();
+        connection.tags().await?;
+        self.forget_plans().await
+    }
+
+    async fn plan(&mut self, table: &str) -> Result<()> {
+        if self.plans.contains_key(table) {
+            return Ok(());
+        }
+        let texts = self.connection.call("SELECT * FROM steeldb.plan($1)", &[table.as_bytes()]).await?.pop();
+        let mut names = Vec::new();
+        for text in texts.unwrap_or_default() {
+            let name = format!("{} {}", self.plans.len(), names.len());
+            text.iter()
+                .for_each(|sql| self.connection.queue_prepare(&name, &String::from_utf8_lossy(sql), ARRAY_TYPES));
+            names.push(text.map(|_| name));
+        }
+        let Ok([Some(deletion), updating, Some(insertion), orphans_added, orphans_left]) = <[_; 5]>::try_from(names)
+        else {
+            bail!("PostgreSQL has no statements for {table}");
+        };
+        self.connection.queue_sync();
+        self.connection.tags().await?;
+        self.plans.insert(table.to_owned(), Plan { deletion, updating, insertion, orphans_added, orphans_left });
+        Ok(())
+    }
+
+    async fn forget_plans(&mut self) -> Result<()> {
+        self.plans.clear();
+        self.connection.run("DEALLOCATE ALL").await.map(drop)
+    }
+
+    /// Makes all durable for a checkpoint at this version, and prunes the log.
+    pub async fn sync(&mut self, version: u64) -> Result<()> {
+        if self.checkpoints.back() == Some(&version) {
+            return Ok(());
+        }
+        self.checkpoints.push_back(version);
+        let needed = if self.checkpoints.len() < CHECKPOINTS_KEPT { None } else { self.checkpoints.pop_front() };
+        let mut kept = LOG_BYTES_MIN;
+        if self.logged_bytes > kept {
+            kept = kept.max(self.connection.text("SELECT pg_database_size(current_database()) / 4").await?.parse()?);
+        }
+        let (needed, oldest) = (needed.unwrap_or(0), self.logged_bytes.saturating_sub(kept));
+        self.prune(
+            &format!("(SELECT min(position) FROM steeldb.log WHERE position >= {needed} OR bytes > {oldest})"),
+            0,
+        )
+        .await
+    }
+
+    /// Deletes the entries before a position, and notes that those up to `pruned` are missing. It waits for the disk.
+    pub async fn prune(&mut self, position: &str, pruned: u64) -> Result<()> {
+        let sql = format!(
+            "BEGIN; SET LOCAL synchronous_commit = on; \
+             WITH gone AS (DELETE FROM steeldb.log WHERE position < {position} RETURNING position) \
+             UPDATE steeldb.pruned SET position = greatest(position, {pruned}, (SELECT max(position) FROM gone)) RETURNING position; \
+             COMMIT"
+        );
+        self.pruned = self.connection.text(&sql).await.context("cannot write to the disk")?.parse()?;
         Ok(())
     }
 }
 
-/// Whether the kernel says that it waits for nothing but a processor. That is far cheaper to ask than PostgreSQL.
-fn is_running(process: u32) -> bool {
-    let status = std::fs::read_to_string(format!("/proc/{process}/stat")).unwrap_or_default();
-    status.rsplit_once(") ").is_some_and(|(_, fields)| fields.starts_with('R'))
+/// Queues the statements for a table, and notes the tags that they must give.
+fn queue_rows(connection: &mut Connection, plan: &Plan, table: &Table, updates: Updates, expected: &mut Vec<String>) {
+    let updating = plan.updating.as_ref().filter(|_| updates == Updates::InPlace);
+    let pairs = updating.map_or(0, |_| (table.pairs as usize).min(table.old.len()).min(table.new.len()));
+    let ((mut updated, deleted), (replacing, inserted)) = (table.old.split_at(pairs), table.new.split_at(pairs));
+    for old in batches(deleted) {
+        connection.queue_execute(&plan.deletion, &[&array(old), &array(&[])]);
+        expected.push(format!("DELETE {}", old.len()));
+    }
+    for new in batches(replacing) {
+        let old = updated.split_off(..new.len()).unwrap_or_default();
+        connection.queue_execute(updating.map_or("", |name| name), &[&array(old), &array(new)]);
+        expected.push(format!("UPDATE {}", new.len()));
+    }
+    for new in batches(inserted) {
+        connection.queue_execute(&plan.insertion, &[&array(&[]), &array(new)]);
+        expected.push(format!("INSERT 0 {}", new.len()));
+    }
 }
 
-/// A full disk or memory is this replica's own trouble. It must stop, because its verdict would differ.
-fn check_health(failure: &Failure) -> Result<()> {
-    if ["53", "57", "58", "XX001", "XX002"].iter().any(|class| failure.code.starts_with(class)) {
-        bail!("PostgreSQL says: {}", failure.message);
+fn queue_checks(connection: &mut Connection, plan: &Plan, table: &Table, expected: &mut Vec<String>) {
+    let added = plan.orphans_added.iter().flat_map(|name| batches(&table.new).map(move |new| (name, &[][..], new)));
+    let left = plan.orphans_left.iter().flat_map(|name| batches(&table.old).map(move |old| (name, old, &[][..])));
+    for (name, old, new) in added.chain(left) {
+        connection.queue_execute(name, &[&array(old), &array(new)]);
+        expected.push("SELECT 0".to_owned());
     }
-    Ok(())
+}
+
+fn batches(mut rows: &[Bytes]) -> impl Iterator<Item = &[Bytes]> {
+    std::iter::from_fn(move || {
+        let mut bytes = 0;
+        let fits = |row: &&Bytes| {
+            bytes += row.len() + 16;
+            bytes <= BATCH_BYTES
+        };
+        let count = rows.iter().take_while(fits).count();
+        rows.split_off(..count.max(1))
+    })
+}
+
+/// A `text[]` in the binary format: one dimension, no nulls, the type, the length, the first index, and the values.
+fn array(rows: &[Bytes]) -> Vec<u8> {
+    let mut array = Vec::with_capacity(20 + rows.iter().map(|row| 4 + row.len()).sum::<usize>());
+    [1, 0, TEXT, rows.len() as u32, 1].into_iter().for_each(|word| array.put_u32(word));
+    for row in rows {
+        array.put_u32(row.len() as u32);
+        array.put_slice(row);
+    }
+    array
 }

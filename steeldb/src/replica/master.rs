@@ -1,179 +1,77 @@
-//! The master's part: it runs statements as they come, ahead of the order, and never commits on its own.
+//! What a replica does outside the order: it runs statements as the master, or checks those that another has run.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use prost::Message;
 use replicated_service::{Caller, Direct, PublicKey};
-use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
 
-use super::DATABASE;
-use super::register::{Open, Owner, Register, owner};
-use crate::limits::{CHECKS_MAX, SCRIPT_BYTES_MAX, STATEMENT_TIME_MAX};
-use crate::messages::{Answer, Failure, Outcome, Question, Step, Transcript, Verdict};
-use crate::postgres::{Connection, Role};
-use crate::sql::{self, Statement};
+use super::former;
+use super::precedence::{GRACE, Precedence};
+use super::register::{Owner, owner};
+use super::run::{Dialect, Run};
+use super::runs::{Applying, Rank, Runs, Seen, Turn};
+use crate::limits::former::CHECKS_MAX;
+use crate::limits::{LOCK_WAIT_MAX, PART_BYTES, STATEMENT_TIME_MAX};
+use crate::messages::{self, Failure, Outcome, Question, Verdict};
+use crate::protocol::{Answer, Fingerprint, Reply, Report, Request, Script, Status, Step, Wish, unmarked};
+use crate::sql::{self, Kind, Scope};
 
-const LOCK_TIMEOUT: &str = "55P03";
+/// How long a request waits for commits that its proxy has heard of, maybe from a liar.
+const COMMITS_WAIT_MAX: Duration = Duration::from_secs(2);
+
+/// How long an answer waits for a commit that may end its run, and a new run for a change of the schema.
+const HOLD_MAX: Duration = Duration::from_secs(1);
 
 /// Answers the statements of the transactions that take this replica for their master. Give it to `NodeConfig::direct`.
 #[derive(Clone)]
 pub struct Master(Arc<Shared>);
 
 struct Shared {
-    socket: PathBuf,
-    seen: watch::Sender<Seen>,
-    /// This replica's verdicts of the last checks, by their numbers.
+    runs: Arc<Runs>,
+    precedence: Precedence,
+    /// When a change of the schema began to wait for its locks. Each commit takes them from it, so it would starve if
+    /// new transactions kept coming.
+    schema_waits_since: Mutex<Option<Instant>>,
+    /// This replica's verdicts of the last checks for proxies of release 23865a62, by their numbers.
     verdicts: Mutex<BTreeMap<u64, Verdict>>,
-    transactions: Mutex<BTreeMap<u64, Slot>>,
-    idle: Mutex<Vec<Connection>>,
-}
-
-/// How far this replica has come, by the counts of the register.
-#[derive(Default)]
-struct Seen {
-    begun: u64,
-    commits: u64,
-    checks: u64,
-}
-
-struct Slot {
-    open: Open,
-    snapshot_name: String,
-    /// The server's process, once there is one.
-    process: Option<u32>,
-    /// Absent before the first statement and during each.
-    speculation: Option<Speculation>,
-    has_started: bool,
-}
-
-/// A transaction that has run so far, and holds its locks.
-pub(super) struct Speculation {
-    pub connection: Connection,
-    pub script: Vec<Step>,
-    pub transcript: Transcript,
-    /// Whether running it again at its COMMIT is sure to give the same answers.
-    pub is_stable: bool,
-    bytes: usize,
-}
-
-/// What was left of a transaction when it ended.
-pub(super) enum Remains {
-    Nothing,
-    Waiting(Box<Speculation>),
-    /// This process may be in the middle of a statement.
-    Running(u32),
 }
 
 impl Direct for Master {
     fn answer(&self, client: PublicKey, caller: Caller, question: Bytes) -> BoxFuture<'static, Bytes> {
-        let master = self.clone();
+        let (shared, owner) = (Arc::clone(&self.0), owner(client, caller));
         Box::pin(async move {
-            let Ok(question) = Question::decode(question) else { return Bytes::new() };
-            // A master that lags gives no sign of life either. An empty reply to a statement says that it is unfit.
-            if !master.catches_up_with(&question).await {
-                return Bytes::new();
-            }
-            if let Some(&verdict) = lock(&master.0.verdicts).get(&question.check) {
-                return Outcome::of(verdict).encode_to_vec().into();
-            }
-            let Some(step) = question.step else { return Bytes::new() };
-            master
-                .speculate(question.transaction, owner(client, caller), step)
-                .await
-                .unwrap_or_else(Answer::from)
-                .encode_to_vec()
-                .into()
+            let Some(request) = unmarked(&question) else {
+                return shared.answer_former(question, &owner).await.unwrap_or_default();
+            };
+            let reply = match Request::decode(request) {
+                Ok(request) => shared.reply(request, &owner).await.unwrap_or_else(Reply::from),
+                Err(_) => Status::Unfit.into(),
+            };
+            Reply { commits: shared.runs.seen.borrow().commits, ..reply }.encode_to_vec().into()
         })
+    }
+
+    fn on_disconnected(&self, client: PublicKey, caller: Caller) {
+        self.0.runs.abandon(&owner(client, caller));
     }
 }
 
 impl Master {
     pub(super) fn new(socket: PathBuf) -> Self {
-        let (verdicts, transactions, idle) = Default::default();
-        Self(Arc::new(Shared { socket, seen: watch::Sender::default(), verdicts, transactions, idle }))
+        let (runs, (schema_waits_since, verdicts)) = (Arc::new(Runs::new(socket)), Default::default());
+        Self(Arc::new(Shared { precedence: Precedence::new(Arc::clone(&runs)), runs, schema_waits_since, verdicts }))
     }
 
-    /// The client may have heard of its operation from faster replicas.
-    async fn catches_up_with(&self, asked: &Question) -> bool {
-        let mut seen = self.0.seen.subscribe();
-        let caught_up = seen.wait_for(|seen| {
-            seen.begun >= asked.transaction && seen.commits >= asked.commits && seen.checks >= asked.check
-        });
-        tokio::time::timeout(STATEMENT_TIME_MAX, caught_up).await.is_ok()
-    }
-
-    async fn speculate(&self, transaction: u64, owner: Owner, step: Step) -> Result<Answer, Failure> {
-        let gone = || Failure::retry("the transaction was too old, or in the way of another");
-        let statement = sql::inspect(&step.sql)?;
-        let (speculation, snapshot_name, time_ms) = {
-            let mut transactions = lock(&self.0.transactions);
-            let slot = transactions.get_mut(&transaction).filter(|slot| slot.open.owner == owner).ok_or_else(gone)?;
-            if std::mem::replace(&mut slot.has_started, true) && slot.speculation.is_none() {
-                return Err(gone());
-            }
-            (slot.speculation.take(), slot.snapshot_name.clone(), slot.open.time_ms)
-        };
-        let is_first = speculation.is_none();
-        let mut speculation = match speculation {
-            Some(speculation) => speculation,
-            None => self.start(&snapshot_name, time_ms).await.map_err(|_| gone())?,
-        };
-        lock(&self.0.transactions).get_mut(&transaction).ok_or_else(gone)?.process =
-            Some(speculation.connection.process);
-        speculation.bytes += step.encoded_len();
-        if speculation.bytes > SCRIPT_BYTES_MAX {
-            return Err(Failure::new("53400", "the statements of the transaction are too long; split it"));
-        }
-        speculation.connection.queue_single(&step, &statement.sql);
-        if is_first {
-            speculation.connection.ready().await.map_err(|_| gone())?;
-        }
-        let mut answer = speculation.read(&step, &statement).await.map_err(|_| gone())?;
-        if answer.failure.as_ref().is_some_and(|failure| failure.code == LOCK_TIMEOUT) {
-            answer = Failure::retry("another transaction held a lock for too long").into();
-        }
-        speculation.script.push(step);
-        if answer.failure.as_ref().is_some_and(Failure::is_circumstantial) {
-            // The proxy gives it up, and counts on its locks being free.
-            self.withdraw(transaction);
-        } else if let Some(slot) = lock(&self.0.transactions).get_mut(&transaction) {
-            slot.speculation = Some(speculation);
-            return Ok(answer);
-        } else {
-            answer = gone().into();
-        }
-        self.roll_back(speculation).await;
-        Ok(answer)
-    }
-
-    pub(super) async fn roll_back(&self, mut speculation: Speculation) {
-        if speculation.connection.run("ROLLBACK").await.is_ok() {
-            self.recycle(speculation.connection);
-        }
-    }
-
-    async fn start(&self, snapshot_name: &str, time_ms: u64) -> Result<Speculation> {
-        let idle = lock(&self.0.idle).pop();
-        let mut connection = match idle {
-            Some(connection) => connection,
-            None => Connection::open(&self.0.socket, Role::Speculative, DATABASE).await?,
-        };
-        connection.queue_begin(Some(snapshot_name), time_ms);
-        Ok(Speculation { connection, script: Vec::new(), transcript: Transcript::default(), is_stable: true, bytes: 0 })
-    }
-
-    pub(super) fn admit(&self, transaction: u64, open: Open, snapshot_name: String) {
-        let slot = Slot { open, snapshot_name, process: None, speculation: None, has_started: false };
-        lock(&self.0.transactions).insert(transaction, slot);
-    }
-
-    pub(super) fn announce(&self, register: &Register) {
-        self.0.seen.send_replace(Seen { begun: register.begun, commits: register.commits, checks: register.checks });
+    pub(super) fn runs(&self) -> &Arc<Runs> {
+        &self.0.runs
     }
 
     pub(super) fn remember(&self, check: u64, verdict: Verdict) {
@@ -183,54 +81,238 @@ impl Master {
             verdicts.pop_first();
         }
     }
+}
 
-    pub(super) fn is_busy(&self) -> bool {
-        lock(&self.0.transactions).values().any(|slot| slot.has_started)
-    }
-
-    /// Takes no more statements of the transaction of this process. One that is in a statement rolls back after it.
-    pub(super) async fn evict(&self, process: u32) {
-        let found = lock(&self.0.transactions).iter().find(|(_, it)| it.process == Some(process)).map(|(key, _)| *key);
-        if let Some(Remains::Waiting(speculation)) = found.map(|transaction| self.withdraw(transaction)) {
-            self.roll_back(*speculation).await;
+impl Shared {
+    async fn reply(&self, request: Request, owner: &Owner) -> Result<Reply, Status> {
+        let (wish, Request { transaction, commits, offset, script, .. }) = (request.wish(), request);
+        // The client may have heard of its operation from faster replicas. One that lags gives no sign of life either.
+        if !self.sees(STATEMENT_TIME_MAX, |seen| seen.begun >= transaction).await {
+            return Err(Status::Unfit);
         }
-    }
-
-    /// Takes no more statements of this transaction.
-    pub(super) fn withdraw(&self, transaction: u64) -> Remains {
-        match lock(&self.0.transactions).remove(&transaction) {
-            Some(Slot { speculation: Some(speculation), .. }) => Remains::Waiting(Box::new(speculation)),
-            Some(Slot { process: Some(process), .. }) => Remains::Running(process),
-            _ => Remains::Nothing,
+        if !self.runs.seen.borrow().is_current {
+            return Err(Status::Waiting);
         }
+        let mut reply = Reply::from(Status::Done);
+        match wish {
+            Wish::Ping => {}
+            Wish::Upload => self.runs.upload(transaction, owner, offset, &script)?,
+            Wish::Download => reply.effects = part(&self.runs.effects(transaction, owner)?, offset),
+            Wish::Release => self.runs.release(transaction, owner).await?,
+            Wish::Cancel => {
+                if let Some(process) = self.runs.busy_process(transaction, owner) {
+                    self.precedence.cancel(process).await.map_err(|_| Status::Unable)?;
+                }
+            }
+            _ => {
+                let (script, _charge) = if offset == 0 {
+                    (script, None)
+                } else {
+                    self.runs.upload(transaction, owner, offset, &script)?;
+                    self.runs.uploaded(transaction, owner).map(|(script, charge)| (script.into(), Some(charge)))?
+                };
+                let script = Script::decode(script).map_err(|_| Status::Unfit)?;
+                self.sees(COMMITS_WAIT_MAX, |seen| seen.commits >= commits).await;
+                self.sees(STATEMENT_TIME_MAX, |seen| seen.applying != Some(Applying::Schema)).await;
+                reply = self.run(transaction, owner, wish, &script).await?;
+            }
+        }
+        Ok(reply)
     }
 
-    /// Forgets a process that was terminated, with its transaction.
-    pub(super) fn forget(&self, process: u32) {
-        lock(&self.0.idle).retain(|connection| connection.process != process);
-        lock(&self.0.transactions).retain(|_, slot| slot.process != Some(process));
+    async fn sees(&self, patience: Duration, holds: impl Fn(&Seen) -> bool) -> bool {
+        timeout(patience, self.runs.seen.subscribe().wait_for(holds)).await.is_ok()
     }
 
-    /// Takes back a connection that is outside any transaction.
-    pub(super) fn recycle(&self, connection: Connection) {
-        lock(&self.0.idle).push(connection);
+    async fn run(&self, transaction: u64, owner: &Owner, wish: Wish, script: &Script) -> Result<Reply, Status> {
+        let is_live = matches!(wish, Wish::Answer | Wish::More);
+        let takes_tables = wish == Wish::Answer && script.steps.iter().any(takes_tables);
+        if takes_tables {
+            *lock(&self.schema_waits_since) = Some(Instant::now());
+        } else if wish == Wish::Answer && script.done == 0 {
+            while lock(&self.schema_waits_since).is_some_and(|since| since.elapsed() < HOLD_MAX)
+                && self.runs.is_open(transaction)
+            {
+                sleep(Duration::from_millis(10)).await;
+            }
+        }
+        let rank = if is_live || wish == Wish::Resume { Rank::Speculation } else { Rank::Check };
+        let (turn, kept) = self.runs.take(transaction, owner, rank)?;
+        let working = async {
+            let mut run = match kept {
+                Some(run)
+                    if script.done > 0 && run.steps == script.done && run.is_reading() == (wish == Wish::More) =>
+                {
+                    run
+                }
+                other => {
+                    self.runs.roll_back(other).await;
+                    let session = script.session.as_ref().filter(|_| script.done == 0).ok_or(Status::Lost)?;
+                    self.runs.begin(transaction, &turn, Dialect::Current, session).await?
+                }
+            };
+            let (reply, effects) = self.perform(&mut run, wish, rank, &script.steps).await.map_err(|error| {
+                tracing::debug!(transaction, "a run has ended: {error:#}");
+                Status::Lost
+            })?;
+            Ok((run, reply, effects))
+        };
+        let (run, reply, effects) = self.during(transaction, &turn, working).await?;
+        let run = if rank == Rank::Check && effects.is_empty() {
+            self.runs.roll_back(Some(run)).await;
+            None
+        } else {
+            Some(run)
+        };
+        let is_kept = self.runs.give_back(transaction, &turn, run, effects).await;
+        // The statement may have got a lock that the effects of its holder are about to take back.
+        let may_lose = is_live && turn.overlaps_commit.load(Ordering::Relaxed);
+        if may_lose {
+            self.sees(HOLD_MAX, |seen| seen.applying.is_none()).await;
+        }
+        if !is_kept || (may_lose && !self.runs.is_kept(transaction)) {
+            return Err(Status::Lost);
+        }
+        if takes_tables {
+            *lock(&self.schema_waits_since) = None;
+        }
+        Ok(reply)
     }
 
-    pub(super) fn clear(&self) {
-        self.0.seen.send_replace(Seen::default());
-        lock(&self.0.transactions).clear();
-        lock(&self.0.idle).clear();
+    /// Gives the work up soon after it has lost its turn. Its connection then closes, which ends its statement.
+    async fn during<T>(
+        &self,
+        transaction: u64,
+        turn: &Arc<Turn>,
+        work: impl Future<Output = Result<T, Status>>,
+    ) -> Result<T, Status> {
+        let evicted = async {
+            _ = turn.is_evicted.subscribe().wait_for(|is_evicted| *is_evicted).await;
+            sleep(4 * GRACE).await;
+        };
+        let result = tokio::select! {
+            biased;
+            result = work => result,
+            () = evicted => Err(Status::Lost),
+        };
+        if result.is_err() {
+            self.runs.give_back(transaction, turn, None, Bytes::new()).await;
+        }
+        result
+    }
+
+    /// Gives the reply, and the effects that the replica endorses.
+    async fn perform(&self, run: &mut Run, wish: Wish, rank: Rank, steps: &[Step]) -> Result<(Reply, Bytes)> {
+        let (mut reply, process) = (Reply::from(Status::Done), run.connection.process);
+        if let Wish::Answer | Wish::More = wish {
+            if let (Wish::Answer, [step]) = (wish, steps) {
+                run.queue(step).await?;
+            }
+            reply.answer = Some(self.next_piece(run).await?);
+            return Ok((reply, Bytes::new()));
+        }
+        let work = async {
+            let mut fingerprint = None;
+            let on_piece = |at: usize, piece: Answer| {
+                fingerprint.get_or_insert_with(|| Fingerprint::new(&steps[at])).add(&piece);
+                reply.fingerprints.extend(fingerprint.take_if(|_| !piece.has_more).map(Fingerprint::finish));
+                if piece.error.is_some_and(|error| error.is_circumstantial() || error.sees_later_commits()) {
+                    reply.outdated.push(at as u32);
+                }
+            };
+            run.replay(steps, on_piece).await?;
+            if !matches!(wish, Wish::Endorse | Wish::EndorseAndSend) {
+                return Ok(Bytes::new());
+            }
+            let (endorsement, effects) = run.endorse().await?;
+            reply.endorsement = Some(endorsement);
+            reply.effects = if wish == Wish::EndorseAndSend { part(&effects, 0) } else { Bytes::new() };
+            Ok(effects)
+        };
+        let effects =
+            if rank == Rank::Check { self.precedence.enforce(process, rank, work).await? } else { work.await? };
+        Ok((reply, effects))
+    }
+
+    async fn next_piece(&self, run: &mut Run) -> Result<Answer> {
+        let (process, began) = (run.connection.process, Instant::now());
+        let mut reading = std::pin::pin!(run.read());
+        let Ok(piece) = timeout(STATEMENT_TIME_MAX, &mut reading).await else {
+            self.precedence.cancel(process).await?;
+            let (mut piece, seconds) = (reading.await?, STATEMENT_TIME_MAX.as_secs());
+            let hint =
+                format!("steeldb cancels a statement that is silent for {seconds} seconds. Do its work in parts.");
+            piece.error = piece.error.map(|error| error.with_hint(&hint));
+            return Ok(piece);
+        };
+        let mut piece = piece?;
+        if piece.error.as_ref().is_some_and(|error| error.code == "55P03") && began.elapsed() >= LOCK_WAIT_MAX {
+            piece.error = Some(Report::retry("another transaction held a lock for too long"));
+        }
+        Ok(piece)
+    }
+
+    /// Serves a proxy of release 23865a62. No reply to a statement says that this replica is unfit.
+    async fn answer_former(&self, question: Bytes, owner: &Owner) -> Option<Bytes> {
+        let Question { transaction, step, commits, check } = Question::decode(question).ok()?;
+        let has_caught_up = |seen: &Seen| seen.begun >= transaction && seen.commits >= commits && seen.checks >= check;
+        self.sees(STATEMENT_TIME_MAX, has_caught_up).await.then_some(())?;
+        if let Some(&verdict) = lock(&self.verdicts).get(&check) {
+            return Some(Outcome::of(verdict).encode_to_vec().into());
+        }
+        let answer = self.speculate_former(transaction, owner, &step?).await.unwrap_or_else(messages::Answer::from);
+        Some(answer.encode_to_vec().into())
+    }
+
+    async fn speculate_former(
+        &self,
+        transaction: u64,
+        owner: &Owner,
+        step: &messages::Step,
+    ) -> Result<messages::Answer, Failure> {
+        let gone = |_| Failure::from(Report::retry("the transaction was too old, or in the way of another"));
+        let dialect = if self.runs.seen.borrow().is_current { Dialect::WithoutHints } else { Dialect::Former };
+        let step = former::step(step, &former::rules::inspect(&step.sql)?, dialect);
+        let is_first = self.runs.begins(transaction, owner).map_err(gone)?;
+        let (turn, kept) = self.runs.take(transaction, owner, Rank::Speculation).map_err(gone)?;
+        let working = async {
+            let mut run = match kept {
+                None if is_first => self.runs.begin(transaction, &turn, dialect, &Default::default()).await?,
+                kept => kept.ok_or(Status::Lost)?,
+            };
+            run.queue(&step).await.map_err(|_| Status::Lost)?;
+            let mut whole = former::Whole::default();
+            while !whole.add(self.next_piece(&mut run).await.map_err(|_| Status::Lost)?) {}
+            Ok((run, whole))
+        };
+        let (run, whole) = self.during(transaction, &turn, working).await.map_err(gone)?;
+        // The proxy gives it up after such an error, and counts on its locks being free.
+        let run = if whole.error().is_some_and(Report::is_circumstantial) {
+            self.runs.roll_back(Some(run)).await;
+            None
+        } else {
+            Some(run)
+        };
+        if self.runs.give_back(transaction, &turn, run, Bytes::new()).await {
+            Ok(whole.into())
+        } else {
+            Err(gone(Status::Lost))
+        }
     }
 }
 
-impl Speculation {
-    async fn read(&mut self, step: &Step, statement: &Statement<'_>) -> Result<Answer> {
-        let answer = self.connection.answer(step.mode()).await?;
-        self.connection.ready().await?;
-        self.transcript.add(&answer, statement.order);
-        self.is_stable &= statement.is_stable && answer.failure.is_none();
-        Ok(answer)
-    }
+/// Whether it may need a table to itself.
+fn takes_tables(step: &Step) -> bool {
+    let sql = &step.statement.sql;
+    let is_candidate = sql::Tokens::new(sql)
+        .next()
+        .is_some_and(|first| first.is_any(&["create", "alter", "drop", "truncate", "lock"]));
+    is_candidate && sql::kind(sql).is_ok_and(|kind| kind != Kind::Replicated(Scope::TableAs))
+}
+
+fn part(effects: &Bytes, offset: u64) -> Bytes {
+    let start = effects.len().min(offset as usize);
+    effects.slice(start..effects.len().min(start + PART_BYTES))
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

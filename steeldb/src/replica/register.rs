@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 
 use prost::Message;
-use replicated_service::{Caller, PublicKey};
+use replicated_service::{At, Caller, PublicKey};
 
-use crate::limits::{AGE_MAX_MS, DEPOSAL_BURST, DEPOSAL_PAUSE_MS, DEPOSERS_MAX, OPEN_MAX, OPEN_PER_CLIENT_MAX};
-use crate::messages::IsFresh;
+use crate::limits::former::AGE_MAX_MS;
+use crate::limits::{DEPOSAL_BURST, DEPOSAL_PAUSE_MS, DEPOSERS_MAX, OPEN_MAX, OPEN_PER_CLIENT_MAX};
+use crate::messages::{IsFresh, Outcome, Verdict};
 
 #[derive(Clone, PartialEq, Message)]
 pub struct Register {
@@ -37,6 +38,15 @@ pub struct Open {
     pub snapshot: u64,
     #[prost(uint64, tag = "4")]
     pub time_ms: u64,
+    /// Release 23865a62 has none of the following, and zeros take no bytes. No two transactions have the same time.
+    #[prost(uint64, tag = "5")]
+    pub time_us: u64,
+    /// For its random numbers.
+    #[prost(bytes = "vec", tag = "6")]
+    pub seed: Vec<u8>,
+    /// When it is aborted, unless it is renewed.
+    #[prost(uint64, tag = "7")]
+    pub until_ms: u64,
 }
 
 /// The only one who may use or end a transaction.
@@ -51,6 +61,11 @@ pub struct Owner {
 
 pub fn owner(client: PublicKey, caller: Caller) -> Owner {
     Owner { client: client.0.to_vec(), caller: caller.0.to_vec() }
+}
+
+/// The agreed time in microseconds since 1970.
+pub fn micros(at: &At<'_>) -> u64 {
+    at.time().duration_since(std::time::UNIX_EPOCH).unwrap_or_default().as_micros() as u64
 }
 
 impl Register {
@@ -83,12 +98,32 @@ impl Register {
     }
 
     pub fn expired(&self, now_ms: u64) -> Vec<u64> {
-        let old = self.open.iter().take_while(|(_, open)| now_ms.saturating_sub(open.time_ms) > AGE_MAX_MS);
-        old.map(|(transaction, _)| *transaction).collect()
+        let until_ms = |open: &Open| if open.until_ms == 0 { open.time_ms + AGE_MAX_MS } else { open.until_ms };
+        self.open.iter().filter(|(_, open)| now_ms > until_ms(open)).map(|(transaction, _)| *transaction).collect()
+    }
+
+    /// The member that is master.
+    pub fn master(&self, at: &At<'_>) -> u32 {
+        let members = at.membership().members();
+        members[(self.term % members.len() as u64) as usize].id
+    }
+
+    /// The verdict on a client's wish to end this term.
+    pub fn judge_deposal(&mut self, term: u64, at: &At<'_>) -> Verdict {
+        if !self.depose(term, at.client().to_string(), micros(at) / 1000) {
+            return Verdict::Conflict;
+        }
+        tracing::warn!("member {} is master now, at the request of {}", self.master(at), at.client());
+        Verdict::Done
+    }
+
+    /// Adds what every outcome tells.
+    pub fn complete(&self, outcome: Outcome, at: &At<'_>) -> Outcome {
+        Outcome { master: self.master(at), term: self.term, commits: self.commits, ..outcome }
     }
 
     /// Ends this term, if it is the current one and the client has not used up its allowance.
-    pub fn depose(&mut self, term: u64, client: String, now_ms: u64) -> bool {
+    fn depose(&mut self, term: u64, client: String, now_ms: u64) -> bool {
         self.deposers.retain(|_, until_ms| *until_ms > now_ms);
         let until_ms = self.deposers.get(&client).unwrap_or(&now_ms) + DEPOSAL_PAUSE_MS;
         let is_allowed = until_ms <= now_ms + DEPOSAL_BURST * DEPOSAL_PAUSE_MS && self.deposers.len() < DEPOSERS_MAX;

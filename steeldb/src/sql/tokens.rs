@@ -29,6 +29,18 @@ impl Token<'_> {
     pub fn unquoted(&self) -> &str {
         self.text.trim_matches(['"', '\''])
     }
+
+    /// The name that it stands for.
+    pub fn name(&self) -> String {
+        match self.text.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')) {
+            Some(quoted) => quoted.replace("\"\"", "\""),
+            None => self.text.to_ascii_lowercase(),
+        }
+    }
+
+    pub const fn end(&self) -> usize {
+        self.start + self.text.len()
+    }
 }
 
 pub struct Tokens<'a> {

@@ -4,14 +4,31 @@ use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
 use std::path::Path;
 
-pub struct Driver(UnixStream);
+pub struct Driver {
+    stream: UnixStream,
+    /// The answers to its first message, and the key to cancel its statements.
+    pub greeting: String,
+    key: Vec<u8>,
+    /// The body of the last error.
+    pub error: String,
+}
 
 impl Driver {
-    pub fn connect(socket: &Path) -> Self {
-        let mut driver = Self(UnixStream::connect(socket).unwrap());
-        driver.0.write_all(b"\0\0\0\x09\0\x03\0\0\0").unwrap();
-        driver.answers();
+    /// Each name and value of the settings ends in a zero byte.
+    pub fn connect(socket: &Path, settings: &str) -> Self {
+        let stream = UnixStream::connect(socket).unwrap();
+        let mut driver = Self { stream, greeting: String::new(), key: Vec::new(), error: String::new() };
+        let length = (settings.len() as u32 + 9).to_be_bytes();
+        driver.stream.write_all(&[&length[..], b"\0\x03\0\0", settings.as_bytes(), b"\0"].concat()).unwrap();
+        driver.greeting = driver.answers();
         driver
+    }
+
+    pub fn cancel(&self, socket: &Path) {
+        UnixStream::connect(socket)
+            .unwrap()
+            .write_all(&[&[0, 0, 0, 16, 4, 210, 22, 46][..], &self.key].concat())
+            .unwrap();
     }
 
     pub fn query(&mut self, sql: &str) -> String {
@@ -39,23 +56,31 @@ impl Driver {
         self.send(b'S', "").answers()
     }
 
-    fn send(&mut self, kind: u8, body: &str) -> &mut Self {
-        self.0.write_all(&[&[kind][..], &(body.len() as u32 + 4).to_be_bytes(), body.as_bytes()].concat()).unwrap();
+    pub fn send(&mut self, kind: u8, body: &str) -> &mut Self {
+        self.stream
+            .write_all(&[&[kind][..], &(body.len() as u32 + 4).to_be_bytes(), body.as_bytes()].concat())
+            .unwrap();
         self
     }
 
-    /// The types of the messages before ReadyForQuery, with its SQLSTATE for an error.
-    fn answers(&mut self) -> String {
+    /// The types of the messages before ReadyForQuery or the end, with its SQLSTATE for an error.
+    pub fn answers(&mut self) -> String {
         let mut answers = Vec::new();
         loop {
             let mut head = [0; 5];
-            self.0.read_exact(&mut head).unwrap();
+            if self.stream.read_exact(&mut head).is_err() {
+                return String::from_utf8(answers.join(&b' ')).unwrap();
+            }
             let [kind, length @ ..] = head;
             let mut body = vec![0; u32::from_be_bytes(length) as usize - 4];
-            self.0.read_exact(&mut body).unwrap();
+            self.stream.read_exact(&mut body).unwrap();
             match kind {
                 b'Z' => return String::from_utf8(answers.join(&b' ')).unwrap(),
-                b'E' => answers.extend(body.split(|it| *it == 0).find_map(|it| it.strip_prefix(b"C")).map(Vec::from)),
+                b'K' => self.key = body,
+                b'E' => {
+                    answers.extend(body.split(|it| *it == 0).find_map(|it| it.strip_prefix(b"C")).map(Vec::from));
+                    self.error = String::from_utf8(body).unwrap();
+                }
                 _ => answers.push(vec![kind]),
             }
         }

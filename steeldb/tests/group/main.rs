@@ -1,15 +1,13 @@
 //! Four replicas with a real PostgreSQL each, used through the proxy with PostgreSQL's own programs.
 #![allow(clippy::unwrap_used)]
 
+mod applications;
 mod driver;
+mod former;
+mod history;
 mod released;
 mod support;
 
-use bytes::Bytes;
-use prost::Message;
-use steeldb::messages::{
-    Action, Answer, Finish, IsFresh, Operation, Outcome, Question, RowOrder, Step, Transcript, Verdict,
-};
 use support::{Group, PROXY, PROXY_TO_ALL};
 
 /// One group serves all cases, because starting one takes most of the time.
@@ -26,44 +24,48 @@ fn replicas_keep_equal_tables_through_conflicts_lies_and_crashes() {
     transactions_at_different_masters_exclude_each_other(&group);
     a_race_for_a_key_is_a_conflict_and_no_lie(&group);
     the_master_does_not_commit_an_answer_that_has_gone_stale(&group);
-    a_faulty_client_gets_one_verdict_from_all(&group);
-    the_verdict_on_a_query_stays_out_of_the_ordered_result(&group);
+    former::a_spare_transaction_is_fresh_until_a_commit(&group);
+    former::a_faulty_client_gets_one_verdict_from_all(&group);
+    former::the_verdict_on_a_query_stays_out_of_the_ordered_result(&group);
     group.await_equal_tables();
     assert_eq!(group.master_changes(), 0);
 
-    // A new base, and after it a log whose transactions overlap.
-    for key in 0..5 {
-        group.connect().ok(&format!("INSERT INTO notes (k, note) VALUES ({key} + 100, '{}')", "x".repeat(1 << 20)));
-    }
-    group.connect().ok("UPDATE notes SET note = length(note) WHERE k >= 100");
+    // A statement and effects that travel in parts.
+    group.connect().ok(&format!("INSERT INTO notes (k, note) VALUES (100, '{}')", "x".repeat(5 << 20)));
+    assert_eq!(
+        group.connect().ok("UPDATE notes SET note = length(note) WHERE k = 100 RETURNING note"),
+        (5 << 20).to_string()
+    );
     concurrent_transfers_lose_nothing(&group);
-    group.await_that("member 3 makes a base", || group.log(3).contains("a new base"));
 
     a_liar_among_all_masters_is_shunned(&group);
     a_lying_master_is_replaced_and_its_lie_never_commits(&group);
     group.kill(1);
-    group.wipe(1);
+    group.wipe(1, "member");
     group.start_replica(1);
-    // A replica without a disk votes again only when the group has passed all that it may have voted on.
-    group.await_that("member 1 votes", || {
-        group.connect().ok("UPDATE accounts SET balance = balance + 1 WHERE k = 4");
-        group.log(1).contains("this replica speaks")
-    });
+    group.await_health();
     group.await_equal_tables();
+    assert!(group.log(1).contains("replaced by a copy"));
 
     // Member 2 is master now. Without it, nothing commits unless member 1 is back.
     let mut open = group.connect();
-    open.ok("BEGIN; DELETE FROM accounts");
+    open.ok("BEGIN; UPDATE accounts SET balance = 6 WHERE k = 1");
     group.kill(2);
-    assert_eq!(open.code("SELECT 1"), "40001");
-    assert_eq!(group.connect().ok("UPDATE accounts SET balance = 7 WHERE k = 1 RETURNING balance"), "7");
+    assert_eq!(open.ok("UPDATE accounts SET balance = balance + 1 WHERE k = 1 RETURNING balance; COMMIT"), "7");
     let mut to_all = group.connect_to(PROXY_TO_ALL);
     for _ in 0..4 {
         assert_eq!(to_all.ok("BEGIN; SELECT balance FROM accounts WHERE k = 1; COMMIT"), "7");
     }
+    let decisions = || {
+        group.http(1, "/metrics")?.split("\nreplicated_service_decisions ").nth(1)?.lines().next()?.parse::<u64>().ok()
+    };
+    let before = decisions().unwrap();
+    group.await_that("the journals no longer have that commit", || decisions() > Some(before + 80));
     group.start_replica(2);
     group.await_equal_tables();
-    group.await_that("member 2 starts from a base", || group.log(2).contains("rebuilt from a base"));
+    group
+        .await_that("member 2 gets only what it lacks", || group.log(2).contains("caught up with the others' commits"));
+    group.await_health();
 
     the_master_is_replaced_by_a_new_replica_while_a_proxy_goes_on(&mut group);
 }
@@ -95,7 +97,8 @@ fn the_master_is_replaced_by_a_new_replica_while_a_proxy_goes_on(group: &mut Gro
     assert_eq!(writer.ok("SELECT balance - 7 FROM accounts WHERE k = 1"), written.to_string());
     group.await_equal_tables();
     let changes = group.master_changes();
-    assert_eq!(open.code("SELECT 1"), "40001");
+    assert!(["00000", "40001"].contains(&&open.code("SELECT 1")[..]));
+    open.ok("ROLLBACK");
     assert_eq!(group.master_changes(), changes, "the next master is not blamed");
     group.kill(3);
     writer.ok("UPDATE notes SET note = 'after the change'");
@@ -131,17 +134,6 @@ fn a_transaction_sees_what_another_proxy_has_just_committed(group: &Group) {
         let written = write();
         assert_eq!(reader.ok("SELECT balance FROM accounts WHERE k = 4"), written);
     }
-    tokio::runtime::Runtime::new().unwrap().block_on(async {
-        let client = group.connect_directly().await;
-        let order = async |it: Operation| Outcome::decode(client.invoke(it.encode_to_vec()).await.unwrap()).unwrap();
-        let Outcome { spares, term, .. } = order(Operation { wants_spares: true, ..Operation::default() }).await;
-        let query = IsFresh { transaction: spares[0], term }.encode_to_vec();
-        let is_fresh = async || bool::decode(client.query(query.clone()).await.unwrap()).unwrap();
-        assert!(is_fresh().await);
-        write();
-        assert!(!is_fresh().await);
-        order(Operation { aborted: spares, ..Operation::default() }).await;
-    });
 }
 
 fn transactions_at_different_masters_exclude_each_other(group: &Group) {
@@ -230,16 +222,24 @@ fn statements_behave_as_on_one_database(group: &Group) {
 fn what_could_differ_or_escape_is_refused(group: &Group) {
     let mut psql = group.connect();
     for (sql, code) in [
-        ("SELECT random()", "42501"),
-        ("SELECT pg_catalog.now()", "42501"),
-        ("SELECT set_config('timezone', 'CET', false)", "42501"),
+        ("SELECT txid_current()", "42501"),
+        ("SELECT 'now'::timestamp", "0A000"),
+        ("INSERT INTO notes (k, at) VALUES (7, 'now')", "0A000"),
+        ("ALTER TABLE notes ADD later text DEFAULT ('no' || 'w')::timestamp", "0A000"),
+        ("ALTER TABLE notes ALTER note TYPE text USING ('no' || 'w')::timestamp", "0A000"),
+        ("ALTER TABLE notes ADD later uuid DEFAULT gen_random_uuid()", "0A000"),
+        ("ALTER TABLE notes ADD later int GENERATED ALWAYS AS IDENTITY", "0A000"),
         ("CREATE TABLE pg_temp.t ()", "42501"),
-        ("CREATE TABLE t (k serial)", "0A000"),
-        ("SELECT 1 INTO t", "0A000"),
         ("ALTER TABLE accounts ADD CHECK (k < 0) NOT VALID", "0A000"),
-        ("DO 'BEGIN COMMIT; END'", "0A000"),
+        ("ALTER TABLE accounts ADD CHECK (now() IS NOT NULL)", "0A000"),
+        ("ALTER TABLE notes SET UNLOGGED", "0A000"),
+        ("DROP TRIGGER \" steeldb rows\" ON notes", "0A000"),
+        ("SELECT 1 INTO t", "0A000"),
+        ("DO 'BEGIN TRUNCATE notes; END'", "0A000"),
+        ("DO 'BEGIN COMMIT; END'", "2D000"),
         ("BEGIN ISOLATION LEVEL SERIALIZABLE", "0A000"),
-        ("SET timezone = 'CET'", "0A000"),
+        ("SET default_transaction_isolation = serializable", "0A000"),
+        ("SELECT set_config('session_replication_role', 'replica', true)", "0A000"),
         ("BEGIN READ ONLY; DELETE FROM notes", "25006"),
     ] {
         assert_eq!(psql.code(sql), code, "{sql}");
@@ -269,58 +269,6 @@ fn the_master_does_not_commit_an_answer_that_has_gone_stale(group: &Group) {
     assert_eq!(early.code("COMMIT"), "40001");
 }
 
-fn a_faulty_client_gets_one_verdict_from_all(group: &Group) {
-    let mut holder = group.connect();
-    holder.ok("BEGIN; UPDATE accounts SET balance = 0 WHERE k = 2");
-    tokio::runtime::Runtime::new().unwrap().block_on(async {
-        let client = group.connect_directly().await;
-        let order =
-            async |action: Action| Outcome::decode(client.invoke(action.into_operation()).await.unwrap()).unwrap();
-        let update = "UPDATE accounts SET balance = 55 WHERE k = 2";
-        let mut transcript = Transcript::default();
-        transcript.add(&Answer { tag: "UPDATE 1".into(), ..Answer::default() }, RowOrder::Any);
-        // The master has run none of these, and another transaction has locked the row there.
-        for (script, digest, verdict) in [
-            (&["DELETE FROM notes; COMMIT"][..], Bytes::new(), Verdict::Refuted),
-            (&["DELETE FROM notes", "COMMIT"], Bytes::new(), Verdict::Failed),
-            (&["DELETE FROM notes WHERE k < 0"], transcript.digest(), Verdict::Refuted),
-            (&[update], transcript.digest(), Verdict::Done),
-        ] {
-            let transaction = order(Action::Begin(())).await.transaction;
-            // Nor does the master commit when it is asked to directly.
-            if verdict != Verdict::Done {
-                for sql in ["DELETE FROM notes; COMMIT", "COMMIT"] {
-                    let question =
-                        Question { transaction, step: Some(Step::run(sql)), ..Question::default() }.encode_to_vec();
-                    assert!(Answer::decode(client.ask(1, question).await.unwrap()).unwrap().failure.is_some());
-                }
-            }
-            let finish =
-                Finish { transaction, script: script.iter().copied().map(Step::run).collect(), digest, commit: true };
-            let foreign = Finish { transaction: transaction - 1, ..finish.clone() };
-            assert_eq!(order(Action::Finish(foreign)).await.verdict(), Verdict::Conflict);
-            assert_eq!(order(Action::Finish(finish)).await.verdict(), verdict, "{script:?}");
-        }
-    });
-    assert_eq!(holder.code("COMMIT"), "40001");
-    assert_eq!(holder.ok("SELECT balance, (SELECT count(*) FROM notes) FROM accounts WHERE k = 2"), "55|1");
-}
-
-/// Results are in checkpoints, so a replica whose result differs would stop.
-fn the_verdict_on_a_query_stays_out_of_the_ordered_result(group: &Group) {
-    tokio::runtime::Runtime::new().unwrap().block_on(async {
-        let client = group.connect_directly().await;
-        let order =
-            async |action: Action| Outcome::decode(client.invoke(action.into_operation()).await.unwrap()).unwrap();
-        let transaction = order(Action::Begin(())).await.transaction;
-        let finish = Finish { transaction, script: vec![Step::run("SELECT 1")], digest: Bytes::new(), commit: true };
-        let outcome = order(Action::Finish(finish)).await;
-        assert_eq!(outcome.verdict(), Verdict::Checked);
-        let question = Question { check: outcome.check, ..Question::default() }.encode_to_vec();
-        assert_eq!(Outcome::decode(client.ask(2, question).await.unwrap()).unwrap().verdict(), Verdict::Refuted);
-    });
-}
-
 fn concurrent_transfers_lose_nothing(group: &Group) {
     let script = "\\set from random(1, 4)\n BEGIN;\n SELECT balance FROM accounts WHERE k = :from \\gset\n \
                   UPDATE accounts SET balance = :balance + 1 WHERE k = :from;\n COMMIT;\n";
@@ -342,9 +290,9 @@ fn a_lying_master_is_replaced_and_its_lie_never_commits(group: &Group) {
     let truth = psql.ok(read);
     group.await_equal_tables();
     tamper(group, 1, "1000000");
-    // Outside a block the lie is not shown, also if its transaction ends unchecked: here for being too long.
-    let (rows, code, _) = psql.run(&format!("{read} \\; SELECT '{}'", "x".repeat(12 << 20)));
-    assert_eq!((&rows[..], &code[..]), ("", "53400"));
+    // Outside a block the lie is not shown, also if its transaction ends unchecked: here for a long answer.
+    let (rows, code, _) = psql.run(&format!("{read} \\; SELECT repeat('x', 1 << 20) FROM generate_series(1, 70)"));
+    assert_eq!((&rows[..], &code[..]), ("", "54000"));
     psql.ok("BEGIN");
     assert_eq!(psql.ok(read), "1000000");
     psql.ok("INSERT INTO notes (k, note) VALUES (9, 'a millionaire')");

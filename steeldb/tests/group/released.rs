@@ -2,21 +2,28 @@
 
 use std::process::Command;
 
+use crate::former::transact;
 use crate::support::{Group, STEELDB};
 
 /// The replicas were stopped by SIGTERM. The archive lacks PostgreSQL's folders, which a start makes anew.
 #[test]
 fn replicas_go_on_from_the_folder_of_a_release() {
-    let Some(group) = Group::start_from(include_bytes!("../data/released/steeldb.tar.xz")) else {
+    let Some(mut group) = Group::start_from(include_bytes!("../data/released/steeldb.tar.xz")) else {
         return skips::missing("steeldb's released data: PostgreSQL 15 or later is not installed");
     };
     let keys = "SELECT count(DISTINCT k), min(k), max(k) FROM t AS t(k)";
-    assert_eq!(group.connect().ok(keys), "60|1|60");
-    group.connect().ok("INSERT INTO t VALUES (61)");
-    for member in 1..=4 {
-        let has_all = || group.behind_the_protocol(member, keys).is_some_and(|found| found.trim() == "61|1|61");
-        group.await_that(&format!("member {member} has every row"), has_all);
-    }
+    // Before the first statement of today's proxy, the group is one of that release.
+    let undone =
+        ["SAVEPOINT s", "CREATE TABLE u (k no_type)", "ROLLBACK TO s", "CREATE TABLE u (at timestamptz DEFAULT now())"];
+    transact(&group, &undone);
+    transact(&group, &["INSERT INTO t VALUES (61)", "INSERT INTO u DEFAULT VALUES"]);
+    assert_eq!(group.connect().ok(keys), "61|1|61");
+    group.connect().ok("INSERT INTO t VALUES (62); INSERT INTO u DEFAULT VALUES");
+    let times = "SELECT count(DISTINCT at) FROM u WHERE at > '2020-01-01'";
+    assert_eq!(transact(&group, &["INSERT INTO t VALUES (63)", times]), "2");
+    group.restart_all();
+    assert_eq!(group.connect().ok(keys), "63|1|63");
+    group.await_equal(keys);
 }
 
 #[test]

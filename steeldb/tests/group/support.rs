@@ -2,13 +2,15 @@
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
-use std::io::{BufRead, BufReader, Write};
-use std::net::TcpListener;
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::{TcpListener, TcpStream};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 use replicated_service::{Client, LocalGroup};
 use tempfile::TempDir;
 
@@ -78,7 +80,23 @@ impl Group {
     }
 
     pub fn start_replica(&mut self, member: u32) {
-        self.spawn(member, "replica", &[&member.to_string()]);
+        self.spawn(member, "replica", &[&member.to_string(), "--metrics=127.0.0.1:0"]);
+    }
+
+    /// The answer of a replica's HTTP server, with its head.
+    pub fn http(&self, member: u32, path: &str) -> Option<String> {
+        let log = self.log(member);
+        let mut stream = TcpStream::connect(log.split("metrics are on ").nth(1)?.lines().next()?).ok()?;
+        write!(stream, "GET {path} HTTP/1.0\r\n\r\n").ok()?;
+        let mut answer = String::new();
+        stream.read_to_string(&mut answer).ok().map(|_| answer)
+    }
+
+    pub fn await_health(&self) {
+        for member in self.members() {
+            let is_healthy = || self.http(member, "/healthz").is_some_and(|answer| answer.ends_with("\nok\n"));
+            self.await_that(&format!("member {member} is healthy"), is_healthy);
+        }
     }
 
     /// Starts a replica that waits to be added, and gives the argument that adds it.
@@ -88,7 +106,7 @@ impl Group {
         let ports = 20_000 + (std::process::id() % 10_000) as u16..32_000;
         let mut addresses = ports.map(|port| format!("127.0.0.1:{port}"));
         let address = addresses.find(|address| TcpListener::bind(address).is_ok()).unwrap();
-        self.spawn(member, "replica", &[&member.to_string(), "--listen", &address]);
+        self.spawn(member, "replica", &[&member.to_string(), "--listen", &address, "--metrics=127.0.0.1:0"]);
         self.await_that("the newcomer listens", || self.log(member).contains("is ready"));
         format!("{member},{address},{}", key.trim())
     }
@@ -114,15 +132,24 @@ impl Group {
 
     /// Its PostgreSQL must follow by itself.
     pub fn kill(&mut self, member: u32) {
+        self.end(member, Signal::SIGKILL);
+    }
+
+    pub fn restart_all(&mut self) {
+        self.members().into_iter().for_each(|member| self.end(member, Signal::SIGTERM));
+        self.members().into_iter().for_each(|member| self.start_replica(member));
+    }
+
+    fn end(&mut self, member: u32, signal: Signal) {
         let mut child = self.processes.remove(&member).unwrap();
-        child.kill().unwrap();
+        kill(Pid::from_raw(child.id() as i32), signal).unwrap();
         child.wait().unwrap();
         self.await_that("PostgreSQL stops", || !self.postgres(member).join("data/postmaster.pid").exists());
     }
 
-    pub fn wipe(&self, member: u32) {
-        fs::remove_dir_all(self.postgres(member)).unwrap();
-        fs::remove_dir_all(self.folder().join(format!("member-{member}"))).unwrap();
+    /// Deletes a member's folder `member` or `postgres`.
+    pub fn wipe(&self, member: u32, folder: &str) {
+        fs::remove_dir_all(self.folder().join(format!("{folder}-{member}"))).unwrap();
     }
 
     fn postgres(&self, member: u32) -> PathBuf {
@@ -131,6 +158,23 @@ impl Group {
 
     pub fn log(&self, process: u32) -> String {
         fs::read_to_string(self.work.path().join(format!("{process}.log"))).unwrap_or_default()
+    }
+
+    /// Waits until a statement waits for this kind of event at the first master.
+    pub fn await_waiting(&self, event: &str) {
+        let sql =
+            format!("SELECT count(*) FROM pg_stat_activity WHERE wait_event_type = '{event}' AND usename = 'client'");
+        self.await_that("a statement waits", || {
+            self.behind_the_protocol(1, &sql).is_some_and(|count| count.trim() != "0")
+        });
+    }
+
+    /// The master, by the outcome of an empty operation.
+    pub fn master(&self) -> u32 {
+        let ask = async { self.connect_directly().await.invoke(Vec::new()).await.unwrap() };
+        <steeldb::messages::Outcome as prost::Message>::decode(tokio::runtime::Runtime::new().unwrap().block_on(ask))
+            .unwrap()
+            .master
     }
 
     pub fn master_changes(&self) -> usize {
@@ -148,7 +192,11 @@ impl Group {
     }
 
     pub fn driver(&self) -> Driver {
-        Driver::connect(&self.work.path().join(format!(".s.PGSQL.{PROXY}")))
+        Driver::connect(&self.socket(), "")
+    }
+
+    pub fn socket(&self) -> PathBuf {
+        self.work.path().join(format!(".s.PGSQL.{PROXY}"))
     }
 
     pub fn connect_to(&self, proxy: u32) -> Psql {
@@ -164,6 +212,16 @@ impl Group {
         // It waits for the members beyond a quorum.
         steeldb::Proxy::start(client.clone(), PATIENCE, steeldb::Masters::One).await;
         client
+    }
+
+    /// Runs one of PostgreSQL's programs through the proxy, and gives its output or its complaint.
+    pub fn tool(&self, program: &str, arguments: &[&str], input: &str) -> Result<String, String> {
+        let file = self.work.path().join("input");
+        fs::write(&file, input).unwrap();
+        let output =
+            self.client(program, self.work.path()).args(arguments).stdin(File::open(file).unwrap()).output().unwrap();
+        let text = |bytes| String::from_utf8(bytes).unwrap();
+        if output.status.success() { Ok(text(output.stdout)) } else { Err(text(output.stderr)) }
     }
 
     pub fn pgbench(&self, script: &str, arguments: &[&str]) {
@@ -182,6 +240,11 @@ impl Group {
     pub fn await_equal_tables(&self) {
         let sql = "SELECT md5((SELECT string_agg(a::text, '' ORDER BY k) FROM accounts a) \
                    || (SELECT string_agg(n::text, '' ORDER BY k) FROM notes n) || (to_regclass('undone') IS NULL))";
+        self.await_equal(sql);
+    }
+
+    /// Waits until each member's own PostgreSQL gives the value that the group gives.
+    pub fn await_equal(&self, sql: &str) {
         let expected = self.connect().ok(sql);
         for member in self.members() {
             let is_equal = || self.behind_the_protocol(member, sql).is_some_and(|found| found.trim() == expected);
@@ -229,7 +292,15 @@ impl Psql {
 
     /// The rows, the SQLSTATE and the last error.
     pub fn run(&mut self, sql: &str) -> (String, String, String) {
+        self.send(sql);
+        self.receive()
+    }
+
+    pub fn send(&mut self, sql: &str) {
         writeln!(self.0.stdin.as_mut().unwrap(), "{sql};\n\\echo @:SQLSTATE :LAST_ERROR_MESSAGE").unwrap();
+    }
+
+    pub fn receive(&mut self) -> (String, String, String) {
         let mut rows = Vec::new();
         for line in BufReader::new(self.0.stdout.as_mut().unwrap()).lines().map(Result::unwrap) {
             match line.strip_prefix('@') {
@@ -237,7 +308,7 @@ impl Psql {
                 None => rows.push(line),
             }
         }
-        panic!("psql has ended at: {sql:.200}");
+        panic!("psql has ended");
     }
 }
 

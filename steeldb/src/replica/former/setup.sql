@@ -1,9 +1,6 @@
--- Run once in template1: the role of clients, and what keeps its statements deterministic.
+-- The database of release 23865a62. Its verdicts depend on all of this, so it must not change.
 
-CREATE ROLE client LOGIN;
 GRANT CREATE ON SCHEMA public TO client;
--- For the replica's own use on this role's connections. Clients can neither SET nor call set_config.
-GRANT SET ON PARAMETER session_replication_role, deadlock_timeout TO client;
 
 DO $$
 DECLARE

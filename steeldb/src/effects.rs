@@ -1,0 +1,221 @@
+//! What a transaction does to the database: rows, values of sequences, and changes of the schema. It does no I/O.
+//!
+//! A row is its text, and a table a multiset of rows. So no table needs a key, and equal effects do not depend on the
+//! order in which a replica has met the rows.
+
+use std::collections::{BTreeMap, HashMap};
+
+use bytes::Bytes;
+use prost::Message;
+use sha2::{Digest, Sha256};
+
+use crate::messages;
+
+#[derive(Clone, PartialEq, Message)]
+pub struct Effects {
+    #[prost(message, repeated, tag = "1")]
+    pub segments: Vec<Segment>,
+    /// Hashes of the rows that it has changed, also to the same values, and of the values that it has drawn. Of two
+    /// concurrent transactions with a common key only the first commits.
+    #[prost(fixed64, repeated, tag = "2")]
+    pub keys: Vec<u64>,
+}
+
+/// What happens up to a change of the schema, and that change.
+#[derive(Clone, PartialEq, Message)]
+pub struct Segment {
+    #[prost(message, repeated, tag = "1")]
+    pub tables: Vec<Table>,
+    #[prost(message, repeated, tag = "2")]
+    pub sequences: Vec<Sequence>,
+    #[prost(message, optional, tag = "3")]
+    pub statement: Option<Statement>,
+}
+
+/// No row is both old and new. Their order, and which of them are pairs, is advice on how to store them.
+#[derive(Clone, PartialEq, Message)]
+pub struct Table {
+    /// Quoted, and with its schema.
+    #[prost(string, tag = "1")]
+    pub name: String,
+    #[prost(bytes = "bytes", repeated, tag = "2")]
+    pub old: Vec<Bytes>,
+    #[prost(bytes = "bytes", repeated, tag = "3")]
+    pub new: Vec<Bytes>,
+    /// How many of the first old rows were updated to the first new ones.
+    #[prost(uint64, tag = "4")]
+    pub pairs: u64,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub struct Sequence {
+    #[prost(string, tag = "1")]
+    pub name: String,
+    #[prost(sint64, tag = "2")]
+    pub value: i64,
+    #[prost(bool, tag = "3")]
+    pub is_called: bool,
+    /// Otherwise it has only advanced, and stays where it is if it is further already.
+    #[prost(bool, tag = "4")]
+    pub is_set: bool,
+}
+
+/// A change of the schema, TRUNCATE or ANALYZE.
+#[derive(Clone, PartialEq, Message)]
+pub struct Statement {
+    #[prost(message, required, tag = "1")]
+    pub step: messages::Step,
+    /// As a JSON object.
+    #[prost(string, tag = "2")]
+    pub settings: String,
+    #[prost(uint64, tag = "3")]
+    pub time_us: u64,
+}
+
+/// One thing that PostgreSQL has reported.
+pub enum Change {
+    Row { table: String, old: Option<Bytes>, new: Option<Bytes> },
+    Sequence { state: Sequence, is_drawn: bool },
+    Statement(Box<Statement>),
+}
+
+impl Effects {
+    pub fn of(changes: Vec<Change>) -> Self {
+        let mut effects = Self::default();
+        let (mut tables, mut sequences) = (BTreeMap::<String, Rows>::new(), BTreeMap::new());
+        for change in changes.into_iter().map(Some).chain([None]) {
+            let statement = match change {
+                Some(Change::Row { table, old, new }) => {
+                    effects.keys.extend(old.as_ref().map(|old| key(&table, old)));
+                    tables.entry(table).or_default().push(old, new);
+                    continue;
+                }
+                Some(Change::Sequence { state, is_drawn }) => {
+                    effects.keys.extend(is_drawn.then(|| key(&state.name, &state.value.to_be_bytes())));
+                    sequences.insert(state.name.clone(), state);
+                    continue;
+                }
+                Some(Change::Statement(statement)) => Some(*statement),
+                None => None,
+            };
+            let tables =
+                std::mem::take(&mut tables).into_iter().filter_map(|(name, rows)| rows.into_table(name)).collect();
+            let segment =
+                Segment { tables, sequences: std::mem::take(&mut sequences).into_values().collect(), statement };
+            effects.segments.extend((segment != Segment::default()).then_some(segment));
+        }
+        effects.keys.sort_unstable();
+        effects.keys.dedup();
+        effects
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.segments.is_empty() && self.keys.is_empty()
+    }
+
+    pub fn statements(&self) -> impl Iterator<Item = &Statement> {
+        self.segments.iter().filter_map(|segment| segment.statement.as_ref())
+    }
+
+    /// It covers all but the advice.
+    pub fn digest(&self) -> Bytes {
+        let mut canonical = self.clone();
+        for table in canonical.segments.iter_mut().flat_map(|segment| &mut segment.tables) {
+            table.old.sort_unstable();
+            table.new.sort_unstable();
+            table.pairs = 0;
+        }
+        Bytes::copy_from_slice(&Sha256::digest(canonical.encode_to_vec()))
+    }
+}
+
+fn key(name: &str, value: &[u8]) -> u64 {
+    let hash: [u8; 32] = Sha256::new().chain_update(name).chain_update([0]).chain_update(value).finalize().into();
+    hash.first_chunk().copied().map_or(0, u64::from_be_bytes)
+}
+
+/// The changes of one table.
+#[derive(Default)]
+struct Rows {
+    changes: Vec<(Option<Bytes>, Option<Bytes>)>,
+    /// Where each new row stands among them.
+    written: HashMap<Bytes, Vec<usize>>,
+}
+
+impl Rows {
+    /// A row that is changed again keeps what it was at first.
+    fn push(&mut self, old: Option<Bytes>, new: Option<Bytes>) {
+        let old = match old.as_ref().and_then(|old| self.written.get_mut(old)?.pop()) {
+            Some(earlier) => std::mem::take(&mut self.changes[earlier]).0,
+            None => old,
+        };
+        new.iter().for_each(|new| self.written.entry(new.clone()).or_default().push(self.changes.len()));
+        self.changes.push((old, new));
+    }
+
+    fn into_table(mut self, name: String) -> Option<Table> {
+        for index in 0..self.changes.len() {
+            if let Some(later) = self.changes[index].0.as_ref().and_then(|old| self.written.get_mut(old)?.pop()) {
+                (self.changes[index].0, self.changes[later].1) = (None, None);
+            }
+        }
+        let (pairs, others): (Vec<_>, Vec<_>) =
+            self.changes.into_iter().partition(|(old, new)| old.is_some() && new.is_some());
+        let mut table = Table { name, pairs: pairs.len() as u64, ..Table::default() };
+        for (old, new) in pairs.into_iter().chain(others) {
+            table.old.extend(old);
+            table.new.extend(new);
+        }
+        (!table.old.is_empty() || !table.new.is_empty()).then_some(table)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn of(changes: &[(Option<u8>, Option<u8>)]) -> Effects {
+        let text = |row: Option<u8>| row.map(|row| Bytes::from(vec![row]));
+        Effects::of(
+            changes
+                .iter()
+                .map(|(old, new)| Change::Row { table: "t".into(), old: text(*old), new: text(*new) })
+                .collect(),
+        )
+    }
+
+    #[test]
+    fn effects_lead_to_the_same_table_and_digest_in_whichever_order_the_rows_were_met() {
+        let mut random = fastrand::Rng::with_seed(1);
+        for _ in 0..2000 {
+            let before: Vec<u8> = (0..random.usize(..6)).map(|_| random.u8(..4)).collect();
+            let (mut after, mut changes) = (before.clone(), Vec::new());
+            for _ in 0..random.usize(..8) {
+                let old = (!after.is_empty() && random.bool()).then(|| after.swap_remove(random.usize(..after.len())));
+                let new = (old.is_none() || random.bool()).then(|| random.u8(..4));
+                after.extend(new);
+                changes.push((old, new));
+            }
+            let (effects, mut applied) = (of(&changes), before);
+            for table in effects.segments.iter().flat_map(|segment| &segment.tables) {
+                for old in &table.old {
+                    let found = applied.iter().position(|row| *row == old[0]).expect("an old row was there before");
+                    applied.swap_remove(found);
+                }
+                applied.extend(table.new.iter().map(|new| new[0]));
+            }
+            applied.sort_unstable();
+            after.sort_unstable();
+            assert_eq!(applied, after, "{changes:?}");
+            random.shuffle(&mut changes);
+            assert_eq!(of(&changes).digest(), effects.digest(), "{changes:?}");
+        }
+    }
+
+    #[test]
+    fn an_update_to_the_same_values_still_has_the_key_of_its_row() {
+        let (idle, real) = (of(&[(Some(1), Some(1))]), of(&[(Some(1), Some(2))]));
+        assert!(idle.segments.is_empty() && !idle.is_empty());
+        assert_eq!(idle.keys, real.keys);
+    }
+}

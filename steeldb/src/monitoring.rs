@@ -1,0 +1,67 @@
+//! Tells how a replica is: in its log when that changes, and over HTTP.
+
+use std::convert::Infallible;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use axum::Router;
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::routing::get;
+use replicated_service::{Node, NodeStatus};
+use tokio::net::TcpListener;
+use tokio::sync::watch;
+
+const LOOK_PAUSE: Duration = Duration::from_millis(250);
+
+/// The log leaves out a trouble that ends within so many looks, as those of a start do.
+const LOOKS_MIN: u32 = 40;
+
+/// The newest status, once the node has started.
+type Shown = watch::Receiver<Option<NodeStatus>>;
+
+pub struct Monitor(watch::Sender<Option<NodeStatus>>);
+
+impl Monitor {
+    pub async fn bind(address: Option<SocketAddr>) -> Result<Self> {
+        let (status, shown) = watch::channel(None);
+        if let Some(address) = address {
+            let listener = TcpListener::bind(address).await;
+            let listener =
+                listener.with_context(|| format!("cannot listen on {address}; choose another with --metrics"))?;
+            tracing::info!("health and metrics are on {}", listener.local_addr()?);
+            let routes = Router::new().route("/healthz", get(health)).route("/metrics", get(metrics)).with_state(shown);
+            tokio::spawn(axum::serve(listener, routes).into_future());
+        }
+        Ok(Self(status))
+    }
+
+    pub async fn watch(&self, node: &Node) -> Infallible {
+        let (mut seen, mut looks, mut told) = (None, 0_u32, None);
+        loop {
+            let status = node.status();
+            looks = if std::mem::replace(&mut seen, status.trouble()) == seen { looks.saturating_add(1) } else { 0 };
+            if seen != told && (seen.is_none() || looks >= LOOKS_MIN) {
+                told = seen;
+                match seen {
+                    Some(trouble) => tracing::warn!("this replica is not well: {trouble}"),
+                    None => tracing::info!("this replica is well again"),
+                }
+            }
+            self.0.send_replace(Some(status));
+            tokio::time::sleep(LOOK_PAUSE).await;
+        }
+    }
+}
+
+async fn health(State(shown): State<Shown>) -> (StatusCode, String) {
+    match shown.borrow().as_ref().map_or(Some("it is starting"), NodeStatus::trouble) {
+        None => (StatusCode::OK, "ok\n".to_owned()),
+        Some(trouble) => (StatusCode::SERVICE_UNAVAILABLE, format!("{trouble}\n")),
+    }
+}
+
+async fn metrics(State(shown): State<Shown>) -> Result<String, StatusCode> {
+    shown.borrow().as_ref().map(NodeStatus::metrics).ok_or(StatusCode::SERVICE_UNAVAILABLE)
+}

@@ -1,0 +1,61 @@
+-- How a replica learns what a transaction changes.
+--
+-- Each change is a message of the level INFO, which no setting holds back. Its text is its number in the transaction.
+-- That count is a setting, so it goes back with a savepoint or a caught exception, and the numbers tell which changes
+-- are void.
+
+CREATE FUNCTION steeldb.count_change() RETURNS text
+    RETURN local_set_config('steeldb.changes', (current_setting('steeldb.changes')::int8 + 1)::text, true);
+
+CREATE FUNCTION steeldb.report_row() RETURNS trigger LANGUAGE plpgsql AS $$
+BEGIN
+    IF current_setting('steeldb.schema') <> '' THEN
+        PERFORM steeldb.refuse_within_schema_change();
+    END IF;
+    RAISE INFO USING ERRCODE = 'SD001', MESSAGE = steeldb.count_change(), TABLE = tg_relid::regclass::text,
+        DETAIL = coalesce(old::text, ''), HINT = coalesce(new::text, '');
+    RETURN NULL;
+END $$;
+
+-- The rows with which CREATE TABLE AS has filled a table before it had its trigger.
+CREATE FUNCTION steeldb.report_rows(relation regclass) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    new text;
+BEGIN
+    FOR new IN EXECUTE format('SELECT ROW(t.*)::text FROM ONLY %s t', relation) LOOP
+        RAISE INFO USING ERRCODE = 'SD001', MESSAGE = steeldb.count_change(), TABLE = relation::text, HINT = new;
+    END LOOP;
+END $$;
+
+-- A row has one text, whatever the client has set. These are the values of the cluster's own settings.
+DO $$
+DECLARE
+    name text;
+BEGIN
+    FOREACH name IN ARRAY '{steeldb.report_row, steeldb.report_rows}'::text[] LOOP
+        EXECUTE format(
+            'ALTER FUNCTION %s SET search_path = pg_catalog SET timezone = UTC SET datestyle = iso, mdy '
+            'SET intervalstyle = postgres SET extra_float_digits = 1 SET bytea_output = hex SET lc_monetary = "C" '
+            'SET quote_all_identifiers = off', name);
+    END LOOP;
+END $$;
+
+-- The count of the changes that stand, and the settings that outlast the transaction.
+CREATE FUNCTION steeldb.finish(OUT changes text, OUT session text) STABLE BEGIN ATOMIC
+    SELECT current_setting('steeldb.changes'), current_setting('steeldb.session');
+END;
+
+-- What the replica has committed, by the position of its operation. The effects are for members that lag.
+CREATE TABLE steeldb.log (
+    position int8 PRIMARY KEY,
+    stamp bytea NOT NULL,
+    outcome bytea NOT NULL,
+    effects bytea,
+    -- The bytes of the log up to and with this entry, for pruning.
+    bytes int8 NOT NULL
+);
+ALTER TABLE steeldb.log ALTER effects SET STORAGE EXTERNAL;
+
+-- The log has every entry after this position.
+CREATE TABLE steeldb.pruned (position int8 NOT NULL);
+INSERT INTO steeldb.pruned VALUES (0);

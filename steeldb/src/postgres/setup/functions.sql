@@ -1,0 +1,152 @@
+-- The role of clients, and the functions that would differ between replicas.
+--
+-- Each of those is refused, or replaced under its own name. So it is found however a statement spells it, and a dump
+-- restores into any PostgreSQL. The original stays as local_NAME.
+
+CREATE ROLE client LOGIN;
+GRANT SET ON PARAMETER session_replication_role, deadlock_timeout TO client;
+CREATE SCHEMA steeldb;
+GRANT USAGE ON SCHEMA steeldb TO client;
+
+SET allow_system_table_mods = on;
+SELECT set_config('steeldb.pg_sequences', pg_get_viewdef('pg_sequences'), false);
+
+DO $$
+DECLARE
+    name regprocedure;
+BEGIN
+    FOR name IN
+        SELECT oid FROM pg_proc
+        WHERE (provolatile = 'v' AND prorettype <> 'trigger'::regtype
+                OR proname ~ '^(txid_|pg_current_|pg_stat_|pg_backend_|inet_(client|server)_|pg_.*_time$|mxid_age$)'
+                OR proname IN ('now', 'transaction_timestamp', 'statement_timestamp')
+                OR (proname = 'age' AND pronargs = 1))
+            AND proname !~ '^(pg_sleep|pg_advisory_xact_lock|pg_partition_)'
+            AND proname NOT IN ('nextval', 'currval', 'setval', 'set_config', 'pg_sequence_last_value')
+            AND proname NOT IN ('pg_is_in_recovery', 'pg_advisory_unlock_all')
+    LOOP
+        EXECUTE format('REVOKE EXECUTE ON FUNCTION %s FROM PUBLIC', name);
+    END LOOP;
+END $$;
+
+-- pg_dump leaves out the rights that a cluster began with.
+DELETE FROM pg_init_privs WHERE classoid = 'pg_proc'::regclass;
+INSERT INTO pg_init_privs SELECT oid, tableoid, 0, 'i', proacl FROM pg_proc WHERE proacl IS NOT NULL;
+
+UPDATE pg_proc SET proname = 'local_' || proname
+WHERE proname IN ('now', 'transaction_timestamp', 'statement_timestamp', 'clock_timestamp', 'gen_random_uuid')
+    OR proname IN ('nextval', 'currval', 'setval', 'lastval', 'pg_sequence_last_value', 'set_config')
+    OR (proname, pronargs) IN (('random', 0), ('current_setting', 2))
+    OR (proname = 'age' AND proargtypes[0] <> 'xid'::regtype AND pronargs = 1);
+
+-- The clock.
+
+CREATE FUNCTION pg_catalog.now() RETURNS timestamptz STABLE
+    RETURN timestamptz 'epoch' + current_setting('steeldb.now')::int8 * interval '1 microsecond';
+CREATE FUNCTION pg_catalog.transaction_timestamp() RETURNS timestamptz STABLE RETURN now();
+CREATE FUNCTION pg_catalog.statement_timestamp() RETURNS timestamptz STABLE RETURN now();
+CREATE FUNCTION pg_catalog.clock_timestamp() RETURNS timestamptz STABLE RETURN now();
+CREATE FUNCTION pg_catalog.age(timestamptz) RETURNS interval STABLE RETURN age(now()::date::timestamptz, $1);
+CREATE FUNCTION pg_catalog.age(timestamp) RETURNS interval STABLE RETURN age(now()::date::timestamp, $1);
+
+-- Keywords cannot be replaced, so a query calls these in their place. Its columns keep their names.
+CREATE FUNCTION steeldb.now() RETURNS timestamptz STABLE RETURN now();
+CREATE FUNCTION steeldb.current_date() RETURNS date STABLE RETURN now()::date;
+CREATE FUNCTION steeldb.current_timestamp(digits int = 6) RETURNS timestamptz STABLE
+    RETURN timestamptz(now(), least(digits, 6));
+CREATE FUNCTION steeldb.current_time(digits int = 6) RETURNS timetz STABLE
+    RETURN steeldb.current_timestamp(digits)::timetz;
+CREATE FUNCTION steeldb.localtimestamp(digits int = 6) RETURNS timestamp STABLE
+    RETURN steeldb.current_timestamp(digits)::timestamp;
+CREATE FUNCTION steeldb.localtime(digits int = 6) RETURNS time STABLE
+    RETURN steeldb.current_timestamp(digits)::time;
+
+-- Random numbers.
+
+CREATE FUNCTION steeldb.refuse(message text, hint text) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+    RAISE feature_not_supported USING MESSAGE = message, HINT = hint;
+END $$;
+
+-- Every replica runs a change of the schema again at its commit, and would meet the rows in an order of its own.
+CREATE FUNCTION steeldb.refuse_within_schema_change() RETURNS void
+    RETURN CASE WHEN current_setting('steeldb.schema') = 'statement' THEN steeldb.refuse(
+        'a change of the schema cannot write rows, or draw values for rows that exist',
+        'Add the column without its default, fill it with UPDATE, and then set the default.'
+    ) END;
+
+CREATE FUNCTION steeldb.random_hex() RETURNS text LANGUAGE plpgsql SET search_path = pg_catalog AS $$
+BEGIN
+    PERFORM steeldb.refuse_within_schema_change();
+    RETURN encode(sha256(convert_to(
+        current_setting('steeldb.seed')
+            || local_set_config('steeldb.randoms', (current_setting('steeldb.randoms')::int8 + 1)::text, true),
+        'UTF8'
+    )), 'hex');
+END $$;
+
+CREATE FUNCTION pg_catalog.random() RETURNS float8
+    RETURN ('x' || left(steeldb.random_hex(), 13))::bit(52)::int8 / 2::float8 ^ 52;
+CREATE FUNCTION pg_catalog.gen_random_uuid() RETURNS uuid BEGIN ATOMIC
+    SELECT concat(left(hex, 12), 4, substr(hex, 14, 3), translate(substr(hex, 17, 1), '01234567cdef', '89ab89ab89ab'),
+        substr(hex, 18, 15))::uuid
+    FROM steeldb.random_hex() hex;
+END;
+
+-- Settings. No transaction commits on a client's connection, so `steeldb.session` notes those that outlast it, and the
+-- proxy sends them with the next one.
+
+CREATE FUNCTION steeldb.keep(name text, is_local bool) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    key text := pg_catalog.lower(name);
+    value text := pg_catalog.current_setting(name);
+BEGIN
+    IF (key, value) = ('default_transaction_isolation', 'serializable') THEN
+        PERFORM steeldb.refuse('SERIALIZABLE is not supported', 'Use REPEATABLE READ.');
+    ELSIF key ~ '^(steeldb\.|role$|session_|seed$|exit_on_error$|deadlock_timeout$|client_connection_check_interval$)'
+        OR key ~ '^(idle_.*|transaction)_timeout$' AND value <> '0'
+        OR key = 'client_encoding' AND value NOT IN ('UTF8', 'SQL_ASCII')
+        OR key = 'standard_conforming_strings' AND value <> 'on'
+    THEN
+        PERFORM steeldb.refuse(pg_catalog.format('%s cannot be set to %L', name, value), 'Leave this setting out.');
+    ELSIF NOT is_local AND key !~ '^transaction_' THEN
+        PERFORM pg_catalog.local_set_config('steeldb.session',
+            (pg_catalog.current_setting('steeldb.session')::jsonb || pg_catalog.jsonb_build_object(key, value))::text, true);
+    END IF;
+END $$;
+
+CREATE FUNCTION pg_catalog.set_config(name text, value text, is_local bool) RETURNS text LANGUAGE plpgsql AS $$
+BEGIN
+    value := pg_catalog.local_set_config(name, value, true);
+    PERFORM steeldb.keep(name, coalesce(is_local, false));
+    RETURN value;
+END $$;
+
+-- A setting of an earlier transaction leaves an empty value behind, on whichever connection that one had.
+CREATE FUNCTION pg_catalog.current_setting(name text, missing_ok bool) RETURNS text STABLE RETURN CASE
+    WHEN missing_ok AND strpos(name, '.') > 0 THEN nullif(local_current_setting(name, true), '')
+    ELSE local_current_setting(name, missing_ok)
+END;
+
+-- RESET of one setting, or of all. `startup` has those of the connection's first message.
+CREATE FUNCTION steeldb.reset(name text, startup jsonb) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    key text;
+BEGIN
+    FOR key IN
+        SELECT name WHERE name IS NOT NULL
+        UNION SELECT pg_catalog.jsonb_object_keys(pg_catalog.current_setting('steeldb.session')::jsonb) WHERE name IS NULL
+    LOOP
+        PERFORM pg_catalog.set_config(key, startup ->> key, false);
+        IF NOT startup ? key THEN
+            PERFORM pg_catalog.local_set_config('steeldb.session',
+                (pg_catalog.current_setting('steeldb.session')::jsonb - key)::text, true);
+        END IF;
+    END LOOP;
+END $$;
+
+-- Sets each of these settings for this transaction. A null resets it.
+CREATE FUNCTION steeldb.set_all(settings jsonb) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+    PERFORM pg_catalog.local_set_config(key, value, true) FROM pg_catalog.jsonb_each_text(settings);
+END $$;

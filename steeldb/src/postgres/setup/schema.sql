@@ -1,0 +1,236 @@
+-- Changes of the schema. They are committed as statements, which every replica runs again.
+--
+-- `steeldb.schema` is set while the replica runs one: to 'query' for CREATE TABLE AS, whose rows are reported, and else
+-- to 'statement'.
+
+-- Those statements, in their order. A copy of the database begins with them, as no dump of a schema is canonical.
+CREATE TABLE steeldb.history (number int8 PRIMARY KEY, statement bytea NOT NULL);
+
+-- Each replica has object identifiers of its own, but gives them out in the same order. Clients see the rank.
+CREATE TABLE steeldb.objects (local oid PRIMARY KEY, rank int8 NOT NULL);
+
+CREATE FUNCTION steeldb.newest_object() RETURNS oid STABLE
+    RETURN coalesce((SELECT max(local) FROM steeldb.objects), 16383);
+
+CREATE FUNCTION steeldb.rank_new_objects() RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog AS $$
+DECLARE
+    newest oid := steeldb.newest_object();
+BEGIN
+    INSERT INTO steeldb.objects
+    SELECT oid, coalesce((SELECT rank FROM steeldb.objects WHERE local = newest), 0) + row_number() OVER (ORDER BY oid)
+    FROM (
+        SELECT oid FROM pg_class UNION ALL SELECT oid FROM pg_type UNION ALL SELECT oid FROM pg_constraint
+        UNION ALL SELECT oid FROM pg_attrdef UNION ALL SELECT oid FROM pg_trigger UNION ALL SELECT oid FROM pg_rewrite
+        UNION ALL SELECT oid FROM pg_proc UNION ALL SELECT oid FROM pg_namespace UNION ALL SELECT oid FROM pg_enum
+        UNION ALL SELECT oid FROM pg_operator UNION ALL SELECT oid FROM pg_cast UNION ALL SELECT oid FROM pg_statistic_ext
+        UNION ALL SELECT oid FROM pg_event_trigger
+    ) object WHERE oid > newest;
+END $$;
+
+-- What a replica must know of the schema before it runs a statement.
+CREATE FUNCTION steeldb.catalog() RETURNS json STABLE SET search_path = pg_catalog RETURN json_build_object(
+    'ranks', ARRAY(
+        SELECT ARRAY[local::int8, rank] FROM steeldb.objects
+        UNION ALL SELECT ARRAY[oid::int8, 0] FROM pg_database WHERE datname = current_database()
+    ),
+    'aggregates', ARRAY(SELECT DISTINCT proname FROM pg_proc WHERE prokind = 'a'),
+    -- By names without a schema. One that stands for several kinds of relation is left out.
+    'tables', (
+        SELECT coalesce(json_object_agg(relname, key), '{}') FROM (
+            SELECT relname, CASE count(*) WHEN 1 THEN ARRAY(
+                SELECT quote_ident(attname) FROM unnest(steeldb.primary_key(min(oid))) WITH ORDINALITY k (number, place)
+                JOIN pg_attribute ON (attrelid, attnum) = (min(pg_class.oid), number) ORDER BY place
+            ) ELSE '{}' END
+            FROM pg_class WHERE oid >= 16384 AND relnamespace <> 'steeldb'::regnamespace
+            GROUP BY relname HAVING bool_and(relkind IN ('r', 'p'))
+        ) t (relname, key)
+    ),
+    'sequences', ARRAY(SELECT relname FROM pg_class WHERE oid >= 16384 GROUP BY relname HAVING bool_and(relkind = 'S'))
+);
+
+CREATE FUNCTION steeldb.refuse_unannounced(tag text) RETURNS void
+    RETURN CASE WHEN current_setting('steeldb.schema') = '' THEN steeldb.refuse(
+        tag || ' is not supported here',
+        'Send a change of the schema as a statement of its own, outside functions. Write SELECT INTO as CREATE TABLE AS.'
+    ) END;
+
+CREATE FUNCTION steeldb.guard_schema() RETURNS event_trigger LANGUAGE plpgsql SET search_path = pg_catalog AS $$
+BEGIN
+    PERFORM steeldb.refuse_unannounced(tg_tag);
+    IF tg_event = 'table_rewrite' THEN
+        PERFORM local_set_config('steeldb.rewritten',
+            (current_setting('steeldb.rewritten')::oid[] || pg_event_trigger_table_rewrite_oid())::text, true);
+    END IF;
+END $$;
+
+CREATE FUNCTION steeldb.guard_truncation() RETURNS trigger LANGUAGE plpgsql AS $$
+BEGIN
+    PERFORM steeldb.refuse_unannounced('TRUNCATE');
+    RETURN NULL;
+END $$;
+
+-- Gives each table its triggers. They are internal, so that tools do not show them and clients cannot disable them.
+CREATE FUNCTION steeldb.add_triggers() RETURNS void LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog AS $$
+DECLARE
+    relation regclass;
+    name name;
+BEGIN
+    FOR relation IN
+        SELECT oid FROM pg_class WHERE oid > steeldb.newest_object() AND relkind = 'r'
+            AND relnamespace <> 'steeldb'::regnamespace ORDER BY oid
+    LOOP
+        EXECUTE format('CREATE TRIGGER " steeldb rows" AFTER INSERT OR UPDATE OR DELETE ON %1$s FOR EACH ROW '
+            'EXECUTE FUNCTION steeldb.report_row(); CREATE TRIGGER " steeldb truncation" BEFORE TRUNCATE ON %1$s '
+            'EXECUTE FUNCTION steeldb.guard_truncation()', relation);
+    END LOOP;
+    FOR relation IN
+        SELECT DISTINCT leaf.oid FROM pg_attribute, LATERAL (SELECT attrelid UNION SELECT relid FROM pg_partition_tree(attrelid)) t (oid)
+        JOIN pg_class leaf ON leaf.oid = t.oid AND relkind = 'r'
+        WHERE attrelid >= 16384 AND attidentity <> ''
+            AND NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = leaf.oid AND tgname = ' steeldb identity')
+        ORDER BY 1
+    LOOP
+        EXECUTE format('CREATE TRIGGER " steeldb identity" BEFORE INSERT OR UPDATE ON %s FOR EACH ROW '
+            'EXECUTE FUNCTION steeldb.draw_identity()', relation);
+    END LOOP;
+    UPDATE pg_trigger SET tgisinternal = true WHERE oid > steeldb.newest_object() AND tgname LIKE ' steeldb %';
+    -- A deferrable unique or exclusion constraint is checked by a trigger, also when rows are applied.
+    FOR relation, name IN
+        SELECT tgrelid, tgname FROM pg_trigger
+        WHERE oid > steeldb.newest_object() AND tgfoid = 'unique_key_recheck'::regproc ORDER BY oid
+    LOOP
+        EXECUTE format('ALTER TABLE ONLY %s ENABLE ALWAYS TRIGGER %I', relation, name);
+    END LOOP;
+END $$;
+
+CREATE FUNCTION steeldb.follow_sequences() RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog AS $$
+DECLARE
+    relation regclass;
+    is_new bool;
+    counter record;
+BEGIN
+    DELETE FROM steeldb.sequences WHERE sequence NOT IN (SELECT seqrelid FROM pg_sequence);
+    FOR relation, is_new IN
+        SELECT seqrelid, file IS NULL FROM pg_sequence LEFT JOIN steeldb.sequences ON sequence = seqrelid
+        WHERE file IS DISTINCT FROM pg_relation_filenode(seqrelid)
+    LOOP
+        EXECUTE format('SELECT last_value, is_called FROM %s', relation) INTO counter;
+        IF NOT counter.is_called THEN
+            INSERT INTO steeldb.sequences VALUES (relation, 0, counter.last_value, false)
+            ON CONFLICT (sequence) DO UPDATE SET value = excluded.value, is_called = false;
+            PERFORM local_set_config('steeldb.state' || relation::oid, '', true),
+                local_set_config('steeldb.counted' || relation::oid, '', true);
+            DISCARD SEQUENCES;
+        ELSIF is_new THEN
+            PERFORM steeldb.refuse('an identity column cannot be added to a table with rows',
+                'Add a plain column, fill it with UPDATE, and then ALTER it to ADD GENERATED AS IDENTITY.');
+        END IF;
+        UPDATE steeldb.sequences SET file = pg_relation_filenode(relation) WHERE sequence = relation;
+    END LOOP;
+END $$;
+
+-- Follows every change of the schema, wherever it runs.
+CREATE FUNCTION steeldb.settle() RETURNS void BEGIN ATOMIC
+    SELECT steeldb.add_triggers();
+    SELECT steeldb.follow_sequences();
+    SELECT steeldb.rank_new_objects();
+    SELECT local_set_config('steeldb.schema', '', true);
+END;
+
+-- Refuses what would make rows apply differently at a commit, or not come back from a copy.
+CREATE FUNCTION steeldb.check_schema() RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog AS $$
+DECLARE
+    newest oid := steeldb.newest_object();
+BEGIN
+    IF EXISTS (SELECT FROM pg_class WHERE relpersistence <> 'p') THEN
+        PERFORM steeldb.refuse('unlogged tables and sequences are not supported', 'Leave UNLOGGED out.');
+    ELSIF EXISTS (SELECT FROM pg_class WHERE relrowsecurity) THEN
+        PERFORM steeldb.refuse('row security is not supported', 'All clients have one role.');
+    ELSIF EXISTS (SELECT FROM pg_constraint WHERE NOT convalidated AND contype <> 'f') THEN
+        PERFORM steeldb.refuse('NOT VALID is supported only for foreign keys', 'Add the constraint without it.');
+    ELSIF EXISTS (SELECT FROM pg_trigger WHERE tgenabled IN ('A', 'R') AND NOT tgisinternal)
+        OR EXISTS (SELECT FROM pg_rewrite WHERE ev_enabled IN ('A', 'R'))
+    THEN
+        PERFORM steeldb.refuse('ENABLE ALWAYS and ENABLE REPLICA are not supported', 'Use a plain ENABLE.');
+    ELSIF EXISTS (
+        SELECT FROM pg_class t WHERE oid BETWEEN 16384 AND newest AND relkind = 'r' AND relnamespace <> 'steeldb'::regnamespace
+            AND 2 > (SELECT count(*) FROM pg_trigger WHERE tgrelid = t.oid AND tgisinternal AND tgname ~ '^ steeldb (rows|trunc)')
+    ) THEN
+        PERFORM steeldb.refuse('the triggers of steeldb cannot be changed', 'Leave them as they are.');
+    ELSIF EXISTS (
+        SELECT FROM pg_partitioned_table JOIN pg_opclass ON oid = ANY (partclass::oid[])
+        WHERE partstrat = 'h' AND opcname = 'enum_ops'
+    ) THEN
+        PERFORM steeldb.refuse('the hash of an enum differs between replicas', 'Partition by a list.');
+    ELSIF EXISTS (
+        SELECT FROM pg_depend
+        WHERE refclassid IN ('pg_proc'::regclass, 'pg_operator'::regclass) AND refobjid >= 16384 AND (
+            classid IN ('pg_constraint'::regclass, 'pg_class'::regclass) OR classid = 'pg_attrdef'::regclass AND EXISTS (
+                SELECT FROM pg_attrdef JOIN pg_attribute ON (attrelid, attnum) = (adrelid, adnum)
+                WHERE oid = objid AND attgenerated <> ''
+            )
+        )
+    ) THEN
+        PERFORM steeldb.refuse(
+            'a constraint, index or generated column cannot read the clock, or call a function of your own',
+            'Write the expression out, or keep its value in a column.');
+    END IF;
+END $$;
+
+-- A hash of the values that a change of the schema has computed for rows. Replicas compare it before they commit.
+CREATE FUNCTION steeldb.computed() RETURNS text LANGUAGE plpgsql SET search_path = pg_catalog AS $$
+DECLARE
+    relation regclass;
+    part numeric;
+    total numeric := (SELECT coalesce(sum(hashtextextended(attmissingval::text, 0)), 0) FROM pg_attribute
+        WHERE attrelid >= 16384 AND atthasmissing AND xmin::text::int8 >= steeldb.own_transaction());
+BEGIN
+    FOR relation IN SELECT oid FROM pg_class WHERE oid = ANY (current_setting('steeldb.rewritten')::oid[]) LOOP
+        EXECUTE format('SELECT coalesce(sum(hashtextextended(ROW(t.*)::text, 0)), 0) FROM ONLY %s t', relation) INTO part;
+        total := total + part;
+    END LOOP;
+    PERFORM local_set_config('steeldb.rewritten', '{}', true);
+    RETURN total;
+END $$;
+
+-- The rows that this transaction sees with this number or a later one are its own.
+CREATE FUNCTION steeldb.own_transaction() RETURNS int8 SECURITY DEFINER RETURN txid_current() % 4294967296;
+
+-- Follows a client's change of the schema, and reports it with the settings that its meaning depends on.
+CREATE FUNCTION steeldb.report_statement() RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    filled regclass[] := ARRAY(SELECT oid FROM pg_catalog.pg_class WHERE oid > steeldb.newest_object() AND relkind = 'r');
+BEGIN
+    PERFORM steeldb.check_schema();
+    PERFORM steeldb.settle();
+    RAISE INFO USING ERRCODE = 'SD003', MESSAGE = steeldb.count_change(), HINT = steeldb.computed(), DETAIL = (
+        SELECT pg_catalog.jsonb_object_agg(name, pg_catalog.current_setting(name)) FROM pg_catalog.unnest(
+            '{search_path, timezone, timezone_abbreviations, datestyle, intervalstyle, extra_float_digits, bytea_output,
+            check_function_bodies, xmloption, xmlbinary, array_nulls, transform_null_equals, default_text_search_config,
+            lc_monetary, lc_numeric, lc_time, default_toast_compression, quote_all_identifiers}'::text[]) name
+    );
+    PERFORM steeldb.report_rows(relation) FROM pg_catalog.unnest(filled) relation;
+END $$;
+
+GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA steeldb TO client;
+
+SET steeldb.schema = 'statement';
+CREATE EVENT TRIGGER steeldb_schema ON ddl_command_start EXECUTE FUNCTION steeldb.guard_schema();
+CREATE EVENT TRIGGER steeldb_rewrite ON table_rewrite EXECUTE FUNCTION steeldb.guard_schema();
+
+-- pg_dump leaves out what belongs to a built-in extension.
+DO $$
+DECLARE
+    object text;
+BEGIN
+    FOR object IN
+        SELECT 'FUNCTION ' || oid::regprocedure FROM pg_proc WHERE pronamespace = 'steeldb'::regnamespace
+        UNION ALL SELECT 'TABLE ' || oid::regclass FROM pg_class WHERE relnamespace = 'steeldb'::regnamespace AND relkind = 'r'
+        UNION ALL SELECT 'EVENT TRIGGER ' || evtname FROM pg_event_trigger
+        UNION ALL SELECT 'SCHEMA steeldb'
+    LOOP
+        EXECUTE 'ALTER EXTENSION plpgsql ADD ' || object;
+    END LOOP;
+END $$;
+
+SELECT steeldb.rank_new_objects();

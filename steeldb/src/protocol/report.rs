@@ -1,0 +1,127 @@
+//! An error or a notice of PostgreSQL, with all its fields.
+
+use std::collections::BTreeMap;
+
+use bytes::BytesMut;
+use prost::Message;
+
+use crate::messages::Failure;
+use crate::wire;
+
+#[derive(Clone, PartialEq, Message)]
+pub struct Report {
+    /// The SQLSTATE. Only this is compared: the other fields can name whichever row a replica met first.
+    #[prost(string, tag = "1")]
+    pub code: String,
+    #[prost(string, tag = "2")]
+    pub message: String,
+    /// By their letters in the protocol.
+    #[prost(btree_map = "uint32, string", tag = "3")]
+    fields: BTreeMap<u32, String>,
+}
+
+/// Severity, detail, hint, position, its like in an inner statement, that statement, context, the five names, and the
+/// routine, by which drivers tell some errors apart.
+const LETTERS: &[u8] = b"VDHPpqWstcdnR";
+
+const FIELD_CHARACTERS_MAX: usize = 4096;
+
+impl Report {
+    pub fn new(code: &str, message: impl Into<String>) -> Self {
+        Self { code: code.to_owned(), message: message.into(), fields: BTreeMap::new() }
+    }
+
+    pub fn unsupported(message: impl Into<String>) -> Self {
+        Self::new("0A000", message)
+    }
+
+    pub fn retry(why: &str) -> Self {
+        Self::new("40001", format!("{why}; run the transaction again"))
+    }
+
+    pub fn with_hint(mut self, hint: &str) -> Self {
+        self.fields.insert(b'H'.into(), hint.to_owned());
+        self
+    }
+
+    pub fn without_position(mut self) -> Self {
+        self.fields.remove(&b'P'.into());
+        self
+    }
+
+    /// From the body of an ErrorResponse or a NoticeResponse.
+    pub fn parse(body: &[u8]) -> Self {
+        let text = |letter| {
+            let value = String::from_utf8_lossy(wire::field(body, letter)?);
+            Some(value.chars().take(FIELD_CHARACTERS_MAX).collect::<String>())
+        };
+        let fields = LETTERS.iter().filter_map(|letter| Some((u32::from(*letter), text(*letter)?))).collect();
+        Self { code: text(b'C').unwrap_or_default(), message: text(b'M').unwrap_or_default(), fields }
+    }
+
+    fn field(&self, letter: u8) -> Option<&str> {
+        self.fields.get(&letter.into()).map(String::as_str)
+    }
+
+    /// Whether PostgreSQL ends the connection with it.
+    pub fn is_fatal(&self) -> bool {
+        matches!(self.field(b'V'), Some("FATAL" | "PANIC"))
+    }
+
+    pub fn is_conflict(&self) -> bool {
+        self.code.starts_with("40")
+    }
+
+    /// Whether it is of a foreign key, or of a unique or exclusion constraint. They also see rows newer than the
+    /// snapshot.
+    pub fn sees_later_commits(&self) -> bool {
+        matches!(&self.code[..], "23001" | "23503" | "23505" | "23P01")
+    }
+
+    /// Whether it comes of one replica's timing or resources, so that no other could confirm it.
+    pub fn is_circumstantial(&self) -> bool {
+        self.is_conflict() || self.is_own_trouble() || self.code == "55P03"
+    }
+
+    /// Whether it comes of a full disk or memory, of damage, or of an operator.
+    pub fn is_own_trouble(&self) -> bool {
+        ["53", "57", "58", "XX001", "XX002"].iter().any(|class| self.code.starts_with(class))
+    }
+
+    /// Appends it as an ErrorResponse.
+    pub fn put_error(&self, severity: &str, output: &mut BytesMut) {
+        self.put(b'E', severity, output);
+    }
+
+    /// Appends it as a NoticeResponse.
+    pub fn put_notice(&self, output: &mut BytesMut) {
+        let severity = self.field(b'V').filter(|it| ["NOTICE", "INFO", "LOG", "DEBUG"].contains(it));
+        self.put(b'N', severity.unwrap_or("WARNING"), output);
+    }
+
+    fn put(&self, kind: u8, severity: &str, output: &mut BytesMut) {
+        let others = LETTERS[1..].iter().filter_map(|letter| Some((*letter, self.field(*letter)?)));
+        let mut body = Vec::new();
+        for (letter, value) in
+            [(b'S', severity), (b'V', severity), (b'C', &self.code), (b'M', &self.message)].into_iter().chain(others)
+        {
+            // A zero byte from the master would begin a field of its choice, such as another code.
+            body.extend([letter].into_iter().chain(value.bytes().filter(|byte| *byte != 0)).chain([0]));
+        }
+        wire::put(output, kind, &[&body, b"\0"]);
+    }
+}
+
+impl From<Report> for Failure {
+    fn from(report: Report) -> Self {
+        Self { detail: report.field(b'D').unwrap_or_default().to_owned(), code: report.code, message: report.message }
+    }
+}
+
+impl std::fmt::Display for Report {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "PostgreSQL says: {} ({})", self.message, self.code)
+    }
+}
+
+impl std::error::Error for Report {}

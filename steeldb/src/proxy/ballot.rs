@@ -1,0 +1,138 @@
+//! Counts what replicas say of a transaction: whether enough confirm it, and if not, why. It does no I/O.
+//!
+//! Answers need `f + 1`, of which one is correct. Effects need a quorum. Each replica keeps the locks of what it has
+//! endorsed, and two quorums share a correct one. So locks exclude each other whoever the masters were.
+
+use bytes::Bytes;
+use replicated_service::{ReplicaId, View, Voters};
+
+use crate::protocol::{Endorsement, Reply, Status};
+
+pub struct Ballot<'a> {
+    view: &'a View,
+    /// The fingerprints of the answers that the application has got.
+    expected: &'a [Bytes],
+    master: Option<ReplicaId>,
+    votes: Vec<(ReplicaId, Reply)>,
+}
+
+/// Why too few confirm.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Finding {
+    /// Too few could tell, or other transactions have come between.
+    Unconfirmed,
+    /// A correct replica has another answer to this step, or else other effects.
+    Differs {
+        step: Option<usize>,
+        /// Whether `f + 1` agree with each other, and not with the master.
+        is_against_master: bool,
+    },
+}
+
+impl<'a> Ballot<'a> {
+    pub const fn new(view: &'a View, expected: &'a [Bytes], master: Option<ReplicaId>) -> Self {
+        Self { view, expected, master, votes: Vec::new() }
+    }
+
+    /// Returns whether it confirms the answers.
+    pub fn add(&mut self, replica: ReplicaId, reply: Reply) -> bool {
+        let confirms = reply.status() == Status::Done && reply.fingerprints == self.expected;
+        self.votes.extend((reply.status() == Status::Done).then_some((replica, reply)));
+        confirms
+    }
+
+    pub fn heard(&self) -> Voters {
+        self.votes.iter().map(|(replica, _)| *replica).collect()
+    }
+
+    /// The votes of enough replicas that confirm the answers, and end the transaction alike.
+    pub fn agreed(&self) -> Option<Vec<&(ReplicaId, Reply)>> {
+        let mut confirming = self.votes.iter().filter(|(_, reply)| reply.fingerprints == self.expected);
+        confirming.find_map(|(_, reply)| {
+            let alike: Vec<_> = self.votes.iter().filter(|(_, other)| are_alike(reply, other)).collect();
+            let voters = alike.iter().map(|(replica, _)| *replica).collect();
+            let has_effects = reply.endorsement.as_ref().is_some_and(|it| !it.effects.is_empty());
+            (if has_effects { self.view.is_quorum(voters) } else { self.view.is_believable(voters) }).then_some(alike)
+        })
+    }
+
+    /// `may_be_outdated` tells whether a replica that has seen this many commits may rightly differ at a step.
+    pub fn finding(&self, may_be_outdated: impl Fn(usize, u64) -> bool) -> Finding {
+        let of_master = self
+            .votes
+            .iter()
+            .find(|(replica, _)| Some(*replica) == self.master)
+            .and_then(|it| it.1.endorsement.as_ref());
+        let is_disturbed =
+            |it: &Endorsement| it.error.as_ref().is_some_and(|it| it.is_circumstantial() || it.sees_later_commits());
+        let dissent = |vote: &'_ (ReplicaId, Reply)| {
+            let (_, Reply { fingerprints, outdated, endorsement, commits, .. }) = vote;
+            let step = (0..self.expected.len()).find(|step| fingerprints.get(*step) != Some(&self.expected[*step]));
+            let differs = match (step, endorsement.as_ref().zip(of_master)) {
+                (Some(step), _) => !outdated.contains(&(step as u32)),
+                (None, Some((own, other))) => !own.is_like(other) && !is_disturbed(own) && !is_disturbed(other),
+                (None, None) => false,
+            };
+            (differs && !may_be_outdated(step.unwrap_or(self.expected.len()), *commits)).then_some(step)
+        };
+        let dissenting: Vec<_> = self.votes.iter().filter_map(|vote| Some((vote, dissent(vote)?))).collect();
+        let are_believable = |with: Option<&Reply>| {
+            let alike = dissenting.iter().filter(|((_, reply), _)| with.is_none_or(|with| are_alike(with, reply)));
+            self.view.is_believable(alike.map(|((replica, _), _)| *replica).collect())
+        };
+        if !are_believable(None) {
+            return Finding::Unconfirmed;
+        }
+        let against = dissenting.iter().find(|((_, reply), _)| are_believable(Some(reply)));
+        Finding::Differs {
+            step: against.or(dissenting.first()).and_then(|(_, step)| *step),
+            is_against_master: against.is_some(),
+        }
+    }
+}
+
+fn are_alike(one: &Reply, other: &Reply) -> bool {
+    let endorsements = one.endorsement.as_ref().zip(other.endorsement.as_ref());
+    one.fingerprints == other.fingerprints
+        && endorsements.map_or(one.endorsement == other.endorsement, |(a, b)| a.is_like(b))
+}
+
+#[cfg(test)]
+mod tests {
+    use replicated_service::testing::Circumstances;
+
+    use super::*;
+
+    /// Each vote is its fingerprints as letters, and after a colon its effects. The first is the master's. `!` is a
+    /// conflict.
+    fn count(votes: &[&'static str]) -> Result<usize, Finding> {
+        let (view, expected) = (Circumstances::new(0).at().membership().view().clone(), ["a", "b"].map(Bytes::from));
+        let mut ballot = Ballot::new(&view, &expected, Some(ReplicaId(0)));
+        for (replica, vote) in view.replicas().zip(votes) {
+            let (answers, effects) = vote.split_once(':').unwrap_or((vote, ""));
+            let fingerprints = answers.bytes().map(|letter| vec![letter].into()).collect();
+            let outdated = answers.find('!').map(|step| step as u32).into_iter().collect();
+            let endorsement = Some(Endorsement { effects: effects.into(), ..Endorsement::default() });
+            ballot.add(replica, Reply { fingerprints, outdated, endorsement, ..Status::Done.into() });
+        }
+        ballot.agreed().map(|votes| votes.len()).ok_or_else(|| ballot.finding(|_, _| false))
+    }
+
+    #[test]
+    fn answers_take_two_of_four_and_effects_three() {
+        assert_eq!(count(&["ab", "ax", "ab"]), Ok(2));
+        assert_eq!(count(&["ab:1", "ab:1"]), Err(Finding::Unconfirmed));
+        assert_eq!(count(&["ab:1", "ab:2", "ab:1", "ab:1"]), Ok(3));
+        assert_eq!(count(&["ab:lie", "ab:1", "ab:1", "ab:1"]), Ok(3), "its answers were true");
+    }
+
+    #[test]
+    fn a_master_is_blamed_only_by_two_that_agree_and_have_met_no_conflict() {
+        let differs = |step, is_against_master| Err(Finding::Differs { step, is_against_master });
+        assert_eq!(count(&["ab", "xb"]), Err(Finding::Unconfirmed));
+        assert_eq!(count(&["ab", "a!", "a!", "xb"]), Err(Finding::Unconfirmed));
+        assert_eq!(count(&["ab", "xb", "ay", "ay"]), differs(Some(1), true));
+        assert_eq!(count(&["ab", "ax", "ay", "az"]), differs(Some(1), false));
+        assert_eq!(count(&["ab:1", "ab:2", "ab:3", "ab:4"]), differs(None, false));
+    }
+}

@@ -1,0 +1,116 @@
+//! The replicas, as all connections of a proxy share them.
+
+use std::collections::HashMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use prost::Message;
+use replicated_service::Client;
+use tokio::time::{sleep, timeout};
+
+use super::claims::Claims;
+use super::masters::{Masters, Records};
+use super::order::Order;
+use crate::limits::PART_BYTES;
+use crate::protocol::{Reply, Request, Status, Wish, marked};
+
+const SIGN_OF_LIFE_PAUSE: Duration = Duration::from_secs(1);
+
+/// For so long after a value was drawn from a sequence, all transactions have one master. Several would draw the same
+/// values.
+const DRAWING_PAUSE: Duration = Duration::from_secs(60);
+
+pub struct Group {
+    pub order: Order,
+    masters: Masters,
+    records: Mutex<Records>,
+    drawn_at: Mutex<Option<Instant>>,
+    pub claims: Claims,
+    /// By the secret keys of connections: the master and the number of the transaction.
+    running: Mutex<HashMap<u64, (u32, u64)>>,
+}
+
+impl Group {
+    pub fn new(client: Client, patience: Duration, masters: Masters) -> Self {
+        let (records, drawn_at, claims, running) = Default::default();
+        Self { order: Order::new(client, patience), masters, records, drawn_at, claims, running }
+    }
+
+    pub fn records(&self) -> MutexGuard<'_, Records> {
+        lock(&self.records)
+    }
+
+    pub fn masters(&self) -> Masters {
+        if lock(&self.drawn_at).is_some_and(|at| at.elapsed() < DRAWING_PAUSE) { Masters::One } else { self.masters }
+    }
+
+    pub fn on_draw(&self) {
+        *lock(&self.drawn_at) = Some(Instant::now());
+    }
+
+    pub fn members(&self) -> Vec<u32> {
+        self.order.client.membership().members().iter().map(|member| member.id).collect()
+    }
+
+    /// Notes where the statements of a connection run, if anywhere.
+    pub fn locate(&self, connection: u64, place: Option<(u32, u64)>) {
+        match place {
+            Some(place) => lock(&self.running).insert(connection, place),
+            None => lock(&self.running).remove(&connection),
+        };
+    }
+
+    pub async fn cancel(&self, connection: u64) {
+        let Some((master, transaction)) = lock(&self.running).get(&connection).copied() else { return };
+        self.ask(master, Request { wish: Wish::Cancel.into(), transaction, ..Request::default() }, self.order.patience)
+            .await;
+    }
+
+    /// Waits this long for the reply, as long as the member shows signs of life. Silence is [`Status::Unfit`].
+    pub async fn ask(&self, member: u32, request: Request, time_max: Duration) -> Reply {
+        let ping = Request { transaction: request.transaction, ..Request::default() };
+        let silence = async {
+            loop {
+                sleep(SIGN_OF_LIFE_PAUSE).await;
+                if !timeout(self.order.patience, self.send(member, &ping))
+                    .await
+                    .is_ok_and(|it| it.status() == Status::Done)
+                {
+                    return;
+                }
+            }
+        };
+        tokio::select! {
+            biased;
+            reply = self.send_in_parts(member, request) => reply,
+            _ = timeout(time_max, silence) => Status::Unfit.into(),
+        }
+    }
+
+    async fn send_in_parts(&self, member: u32, mut request: Request) -> Reply {
+        while request.script.len() > PART_BYTES {
+            let script = request.script.split_to(PART_BYTES);
+            let reply = self.send(member, &Request { wish: Wish::Upload.into(), script, ..request }).await;
+            if reply.status() != Status::Done {
+                return reply;
+            }
+            request.offset += PART_BYTES as u64;
+        }
+        self.send(member, &request).await
+    }
+
+    async fn send(&self, member: u32, request: &Request) -> Reply {
+        let reply = self.order.client.ask(member, marked(request)).await;
+        reply.ok().and_then(|reply| Reply::decode(reply).ok()).unwrap_or_default()
+    }
+}
+
+pub fn random<const N: usize>() -> [u8; N] {
+    let mut bytes = [0; N];
+    aws_lc_rs::rand::fill(&mut bytes).expect("AWS-LC aborts before it fails to give random bytes");
+    bytes
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,261 @@
+//! Runs one statement of a connection: in the proxy, at the replicas, or as a COPY between the two.
+
+use std::sync::Arc;
+
+use bytes::BytesMut;
+use tokio::io::{AsyncRead, AsyncWrite};
+
+use super::{HELD_BYTES_MAX, Session, check_held, no_statement};
+use crate::limits::{PIECE_BYTES, SCRIPT_BYTES_MAX};
+use crate::messages::{self, Mode};
+use crate::protocol::{Answer, Report, Step};
+use crate::proxy::cursors;
+use crate::proxy::local::{self, Access, Local};
+use crate::sql::{self, Kind, Tokens, literal};
+use crate::wire::{self, Frame};
+
+impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
+    pub(super) async fn run(&mut self, statement: messages::Step) -> Result<Answer, Report> {
+        self.check_output()?;
+        if self.block.is_idle() {
+            self.unconfirmed = self.output.len();
+        }
+        let result = self.route(statement).await;
+        self.block.notices.drain(..).for_each(|notice| notice.put_notice(&mut self.output));
+        result
+    }
+
+    async fn route(&mut self, mut statement: messages::Step) -> Result<Answer, Report> {
+        let is_run = statement.mode() == Mode::Run;
+        if let Some(local) = local::parse(&statement.sql)? {
+            return if is_run { self.run_local(local).await.map(Answer::tagged) } else { Ok(Answer::default()) };
+        }
+        let first = sql::first_words(&statement.sql, 2);
+        let first: Vec<&str> = first.iter().map(String::as_str).collect();
+        if matches!(first[..], ["fetch" | "move" | "close" | "declare" | "copy" | "prepare", ..]) {
+            self.block.check_sound()?;
+        }
+        if let Some(answer) = self.cursors.answer(&statement.sql, is_run) {
+            self.is_repeatable &= !is_run;
+            return answer;
+        }
+        match first[..] {
+            ["declare", _] if is_run => {
+                let Some((name, query)) = cursors::declaration(&statement.sql)? else {
+                    if self.block.is_idle() && self.leaves_ties {
+                        return Err(Report::new("25P01", "DECLARE CURSOR can only be used in transaction blocks"));
+                    }
+                    return self.send(statement).await;
+                };
+                check_held(self.cursors.bytes(), "cursors")?;
+                statement.sql = query.to_owned();
+                let answer = self.send(statement).await?;
+                return self.cursors.declare(name, answer).map(|()| Answer::tagged("DECLARE CURSOR"));
+            }
+            ["prepare", _] if is_run => {
+                let (name, sql) = (
+                    Tokens::new(&statement.sql).nth(1).map(|name| name.name()).unwrap_or_default(),
+                    statement.sql.clone(),
+                );
+                self.check_new_statement(&name)?;
+                let answer = self.send(statement).await?;
+                (self.is_repeatable, _) = (false, self.preparations.insert(name, sql));
+                return Ok(answer);
+            }
+            ["close", "all"] if is_run => self.cursors.clear(),
+            ["copy", _] if is_run => return self.copy(statement).await,
+            _ => {}
+        }
+        self.send(statement).await
+    }
+
+    /// Gives the tag.
+    async fn run_local(&mut self, local: Local) -> Result<&'static str, Report> {
+        if !matches!(local, Local::End { .. }) {
+            self.block.check_sound()?;
+        }
+        let (instead, tag) = match local {
+            Local::End { commits, is_chained } => return self.end(commits, is_chained).await,
+            Local::Begin(tag, access) => {
+                self.is_repeatable = false;
+                self.block.begin();
+                (self.set_access(access), tag)
+            }
+            Local::SetTransaction(access) => (self.set_access(access), "SET"),
+            Local::SetSession(access) => (
+                access.map(|access| format!("SET default_transaction_read_only = {}", access == Access::ReadOnly)),
+                "SET",
+            ),
+            Local::Reset(tag, None) if self.block.is_idle() => {
+                self.block.session.settings.clone_from(&self.startup);
+                (None, tag)
+            }
+            Local::Reset(tag, name) => {
+                let (name, startup) =
+                    (name.map_or("NULL".to_owned(), |name| literal(&name)), serde_json::json!(self.startup));
+                (Some(format!("SELECT steeldb.reset({name}, {})", literal(&startup.to_string()))), tag)
+            }
+            Local::Deallocate(name) => (None, self.deallocate(name)?),
+            Local::DiscardAll if !self.block.is_idle() => {
+                return Err(Report::new("25001", "DISCARD ALL cannot run inside a transaction block"));
+            }
+            Local::DiscardAll => {
+                self.block.session = crate::protocol::Session { settings: self.startup.clone(), ..Default::default() };
+                self.cursors.clear();
+                (None, self.deallocate(None).map(|_| "DISCARD ALL")?)
+            }
+            Local::DiscardSequences => {
+                (self.block.session.currvals, self.block.session.lastval) = Default::default();
+                (None, "DISCARD SEQUENCES")
+            }
+            Local::Instead(sql, tag) => (Some(sql), tag),
+            Local::Nothing(tag) => (None, tag),
+        };
+        if let Some(sql) = instead {
+            self.send(messages::Step::run(&sql)).await?;
+        }
+        Ok(tag)
+    }
+
+    /// Gives the statement that sets it, if the transaction has begun.
+    fn set_access(&mut self, access: Option<Access>) -> Option<String> {
+        self.block.access = access.or(self.block.access);
+        let mode = if access? == Access::ReadOnly { "ONLY" } else { "WRITE" };
+        self.block.has_begun().then(|| format!("SET TRANSACTION READ {mode}"))
+    }
+
+    async fn end(&mut self, commits: bool, is_chained: bool) -> Result<&'static str, Report> {
+        let (was_explicit, access) = (self.block.is_explicit(), self.block.access);
+        if !was_explicit && is_chained {
+            return Err(Report::new("25P01", "AND CHAIN can only be used in transaction blocks"));
+        }
+        if !was_explicit {
+            self.block.notices.push(Report::new("25P01", "there is no transaction in progress"));
+        }
+        // Their rows must not pass for answers of the next transaction, whose COMMIT would not check them.
+        self.portals.clear();
+        self.is_repeatable = false;
+        let has_committed = if commits {
+            self.block.commit().await
+        } else {
+            self.block.roll_back().await;
+            Ok(false)
+        };
+        self.cursors.on_end(has_committed == Ok(true));
+        if has_committed.is_err() && !was_explicit {
+            self.output.truncate(self.unconfirmed);
+        }
+        let tag = if has_committed? { "COMMIT" } else { "ROLLBACK" };
+        if is_chained {
+            self.block.begin();
+            self.block.access = access;
+        }
+        Ok(tag)
+    }
+
+    fn deallocate(&mut self, name: Option<String>) -> Result<&'static str, Report> {
+        self.is_repeatable = false;
+        let prepared = Arc::make_mut(&mut self.prepared);
+        let Some(name) = name else {
+            prepared.retain(|name, _| name.is_empty());
+            self.preparations.clear();
+            return Ok("DEALLOCATE ALL");
+        };
+        let was_there = prepared.remove(&name).is_some() || self.preparations.remove(&name).is_some();
+        if was_there { Ok("DEALLOCATE") } else { Err(no_statement(&name)) }
+    }
+
+    /// Has the replicas run it, and gives its whole answer.
+    pub(super) async fn send(&mut self, statement: messages::Step) -> Result<Answer, Report> {
+        let (mut answer, mut bytes) = (self.block.run(self.step(statement)?).await?, 0);
+        while answer.has_more {
+            bytes += PIECE_BYTES;
+            if bytes > HELD_BYTES_MAX {
+                let message =
+                    format!("an answer has at most {} MiB; fetch it from a cursor, or use COPY", HELD_BYTES_MAX >> 20);
+                return Err(self.block.give_up(Report::new("54000", message)));
+            }
+            answer.append(self.block.more().await?);
+        }
+        Ok(answer)
+    }
+
+    fn step(&self, statement: messages::Step) -> Result<Step, Report> {
+        let is_execution =
+            Tokens::new(&statement.sql).next().is_some_and(|first| first.is_any(&["execute", "explain"]));
+        let name =
+            is_execution.then(|| sql::outer_tokens(&statement.sql).skip_while(|token| !token.is("execute")).nth(1));
+        let prepare = name
+            .flatten()
+            .map(|name| name.name())
+            .map(|name| self.preparations.get(&name).ok_or_else(|| no_statement(&name)));
+        let prepare = prepare.transpose()?.cloned().unwrap_or_default();
+        let meaning = if prepare.is_empty() || sql::first_words(&statement.sql, 1) == ["explain"] {
+            &statement.sql
+        } else {
+            &prepare
+        };
+        let (rows, reads_catalogs) = (sql::rows(meaning).into(), sql::reads_catalogs(meaning));
+        let breaks_ties = !(self.leaves_ties && self.is_repeatable && sql::may_have_ties(meaning));
+        Ok(Step { statement, prepare, rows, reads_catalogs, breaks_ties, ..Step::default() })
+    }
+
+    async fn copy(&mut self, statement: messages::Step) -> Result<Answer, Report> {
+        let broken = |error: std::io::Error| Report::new("08006", error.to_string());
+        // Rows may leave before the check.
+        self.leaves_ties = false;
+        let mut step = self.step(statement)?;
+        let sql = &step.statement.sql;
+        if sql::kind(sql)? == Kind::CopyFrom && sql::outer_tokens(sql).any(|token| token.is_any(&["stdin", "stdout"])) {
+            let is_binary = Tokens::new(sql).any(|token| token.unquoted().eq_ignore_ascii_case("binary"));
+            wire::put(&mut self.output, b'G', &[&[u8::from(is_binary), 0, 0]]);
+            self.flush().await.map_err(broken)?;
+            self.has_copied_in = true;
+            step.input = self.read_input().await?.freeze();
+        }
+        let mut piece = self.block.run(step).await?;
+        let is_out = piece.copy.take().map(|head| wire::put(&mut self.output, b'H', &[&head])).is_some();
+        loop {
+            piece.rows.drain(..).filter(|_| is_out).for_each(|row| wire::put(&mut self.output, b'd', &[&row]));
+            if !piece.has_more {
+                break;
+            }
+            if is_out && let Err(error) = self.flush().await {
+                return Err(self.block.give_up(broken(error)));
+            }
+            piece = self.block.more().await?;
+        }
+        if is_out {
+            // pg_dump never ends its transaction, and would not learn of a lie.
+            self.block.confirm().await?;
+            wire::put(&mut self.output, b'c', &[]);
+        }
+        Ok(piece)
+    }
+
+    async fn read_input(&mut self) -> Result<BytesMut, Report> {
+        let mut input = BytesMut::new();
+        loop {
+            match self.next_frame().await {
+                Ok(Some(Frame { kind: b'd', body })) if input.len() + body.len() <= SCRIPT_BYTES_MAX => {
+                    input.extend_from_slice(&body)
+                }
+                Ok(Some(Frame { kind: b'd', .. })) => {
+                    return Err(Report::new(
+                        "54000",
+                        format!("a COPY takes at most {} MiB; split it", SCRIPT_BYTES_MAX >> 20),
+                    ));
+                }
+                Ok(Some(Frame { kind: b'c', .. })) => return Ok(input),
+                Ok(Some(Frame { kind: b'f', mut body })) => {
+                    return Err(Report::new(
+                        "57014",
+                        format!("COPY from stdin failed: {}", wire::text(&mut body).unwrap_or_default()),
+                    ));
+                }
+                Ok(Some(Frame { kind: b'H' | b'S', .. })) => {}
+                _ => return Err(Report::new("08P01", "the data of a COPY ends without its last message")),
+            }
+        }
+    }
+}

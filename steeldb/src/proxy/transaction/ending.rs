@@ -1,0 +1,205 @@
+//! The end of a transaction: other replicas confirm its answers and compute its effects, and those are ordered.
+
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use futures::stream::{FuturesUnordered, StreamExt};
+use prost::Message;
+use replicated_service::{ReplicaId, Voters};
+use tokio::time::{Instant, sleep_until};
+
+use super::Transaction;
+use crate::effects::Effects;
+use crate::limits::{EFFECTS_BYTES_MAX, PART_BYTES};
+use crate::messages::Verdict;
+use crate::protocol::{Action, Endorsement, Part, Reply, Report, Request, Session, Status, Wish};
+use crate::proxy::ballot::{Ballot, Finding};
+use crate::proxy::order::LINGER;
+use crate::sql;
+
+/// A check goes to as few replicas as it needs, and to the others when those take this much longer than the master has.
+const LATE_AFTER: Duration = Duration::from_millis(250);
+
+/// What enough replicas agree on, and those members, with the first part of the effects if they have sent it.
+type Agreed = (Option<Endorsement>, Vec<(u32, Bytes)>);
+
+impl Transaction {
+    /// Gives what outlasts it.
+    pub async fn commit(mut self) -> Result<Session, Report> {
+        let (endorsement, sources) = self.check(Wish::Endorse).await?;
+        let Endorsement { error, effects, session, .. } = endorsement.unwrap_or_default();
+        if error.is_some() || effects.is_empty() {
+            self.abort_within = Some(LINGER);
+            return error.map_or(Ok(session), Err);
+        }
+        let mut effects = self.download(&effects, sources).await?;
+        let (transaction, order) = (self.begun.transaction, self.group.order.clone());
+        let outcome = loop {
+            let part = Part { transaction, bytes: effects.split_to(effects.len().min(PART_BYTES)) };
+            if effects.is_empty() {
+                let unknown = |why| Report::new("08007", format!("{why}; the transaction may or may not commit"));
+                break order.invoke(Action::Commit(part)).await.map_err(unknown)?;
+            }
+            let outcome = order.invoke(Action::Stage(part)).await.map_err(|why| Report::new("08006", why))?;
+            if outcome.verdict() != Verdict::Done {
+                break outcome;
+            }
+        };
+        self.abort_within = None;
+        match outcome.verdict() {
+            Verdict::Done => self.group.records().on_write(self.master),
+            Verdict::Failed => {
+                return Err(Report::new(&outcome.code, "too many large transactions commit at once; try again"));
+            }
+            _ => {
+                return Err(self
+                    .count(Report::retry("could not serialize access: a concurrent transaction has committed first"))
+                    .await);
+            }
+        }
+        Ok(session)
+    }
+
+    /// Rolls back, and gives an error if the answers are not confirmed.
+    pub async fn roll_back(mut self) -> Result<(), Report> {
+        let confirmed = if self.script.is_empty() { Ok(()) } else { self.check(Wish::Confirm).await.map(drop) };
+        self.abandon().await;
+        confirmed
+    }
+
+    /// Rolls back unchecked.
+    pub async fn abandon(mut self) {
+        let release = self.request(Wish::Release, Bytes::new());
+        if self.group.ask(self.master, release, Duration::from_secs(1)).await.status() == Status::Done {
+            self.abort_within = Some(LINGER);
+        }
+    }
+
+    /// Has the answers so far confirmed, if nothing is written, and forgets the statements that no later one needs.
+    pub async fn confirm(&mut self) -> Result<(), Report> {
+        if self.has_written {
+            return Ok(());
+        }
+        self.check(Wish::Confirm).await?;
+        let steps = std::mem::take(&mut self.script).into_iter().zip(std::mem::take(&mut self.fingerprints));
+        (self.script, self.fingerprints) =
+            steps.filter(|(step, _)| !sql::is_self_contained(&step.statement.sql)).unzip();
+        (self.first_unstable, self.busy) = (self.first_unstable.map(|_| 0), Duration::ZERO);
+        Ok(())
+    }
+
+    async fn check(&mut self, wish: Wish) -> Result<Agreed, Report> {
+        let finding = match self.vote(wish).await {
+            Ok(agreed) => return Ok(agreed),
+            Err(finding) => finding,
+        };
+        let Finding::Differs { step, is_against_master } = finding else {
+            let why = "too few replicas confirm the transaction: a concurrent one has come between, or they are down";
+            return Err(self.count(Report::retry(why)).await);
+        };
+        let what = match step.and_then(|step| self.script.get(step)) {
+            Some(step) => format!("the answer to {:?}", step.statement.sql.chars().take(200).collect::<String>()),
+            None => "what the transaction writes".to_owned(),
+        };
+        let hint = "A statement must not depend on the order in which rows are stored, on system columns, or on the clock of a \
+                    machine, as 'now' does. Add ORDER BY with a key.";
+        Err(if self.script.iter().any(|step| !step.breaks_ties) {
+            Report::retry(&format!("{what} differs between replicas")).with_hint(hint)
+        } else if is_against_master {
+            self.depose(&format!("gave answers that the other replicas do not confirm: {what}")).await.with_hint(hint)
+        } else {
+            Report::unsupported(format!("{what} differs between replicas, so nothing is committed")).with_hint(hint)
+        })
+    }
+
+    async fn vote(&self, wish: Wish) -> Result<Agreed, Finding> {
+        let (membership, began, script) =
+            (self.group.order.client.membership(), Instant::now(), self.script_of(0, &self.script));
+        let (view, id) = (membership.view(), |replica: ReplicaId| membership.members()[replica.index()].id);
+        let mut ballot =
+            Ballot::new(view, &self.fingerprints, view.replicas().find(|replica| id(*replica) == self.master));
+        let mut unasked: Vec<ReplicaId> = view.replicas().collect();
+        unasked.rotate_left(self.begun.transaction as usize % membership.members().len());
+        unasked.sort_by_key(|replica| {
+            (id(*replica) == self.master, !self.group.records().is_doubted(id(*replica), began.into_std()))
+        });
+        let needs_quorum = self.has_written && wish == Wish::Endorse;
+        let is_enough = |asked| if needs_quorum { view.is_quorum(asked) } else { view.is_believable(asked) };
+        let (mut asked, mut awaited, mut replies, mut asks_all) =
+            (Voters::NONE, Vec::new(), FuturesUnordered::new(), false);
+        let mut deadline = began + self.replay_time_max();
+        loop {
+            while (asks_all || !is_enough(asked))
+                && let Some(replica) = unasked.pop()
+            {
+                asked.insert(replica);
+                awaited.push(replica);
+                let reply = self.vote_of(id(replica), wish, script.clone());
+                replies.push(async move { (replica, reply.await) });
+            }
+            tokio::select! {
+                biased;
+                reply = replies.next() => {
+                    let Some((replica, reply)) = reply else { break };
+                    awaited.retain(|other| *other != replica);
+                    asks_all |= !ballot.add(replica, reply) || awaited.is_empty();
+                }
+                () = sleep_until(began + LATE_AFTER + 2 * self.busy), if !asks_all => {
+                    awaited.iter().for_each(|replica| self.group.records().on_late(id(*replica), Instant::now().into_std()));
+                    asks_all = true;
+                }
+                () = sleep_until(deadline) => break,
+            }
+            if let Some(votes) = ballot.agreed() {
+                let sources = votes.iter().map(|(replica, reply)| (id(*replica), reply.effects.clone())).collect();
+                return Ok((votes.first().and_then(|(_, reply)| reply.endorsement.clone()), sources));
+            }
+            // The others may never answer.
+            if view.is_all_correct(ballot.heard()) {
+                deadline = deadline.min(Instant::now() + began.elapsed().max(self.group.order.patience));
+            }
+        }
+        Err(ballot.finding(|step, commits| {
+            commits > self.begun.commits && self.first_unstable.is_some_and(|first| first <= step)
+        }))
+    }
+
+    async fn vote_of(&self, member: u32, wish: Wish, script: Bytes) -> Reply {
+        let ask = |wish, script| self.group.ask(member, self.request(wish, script), self.replay_time_max());
+        let as_answered = |reply| Reply { fingerprints: self.fingerprints.clone(), ..reply };
+        if member == self.master && wish == Wish::Confirm {
+            return as_answered(Status::Done.into());
+        }
+        let wish = if member == self.master { Wish::EndorseAndSend } else { wish };
+        if member == self.master && self.done > 0 {
+            let reply = ask(wish, self.script_of(self.done, &[])).await;
+            if reply.status() != Status::Lost {
+                return as_answered(reply);
+            }
+        }
+        let reply = ask(wish, script).await;
+        // A replica that leaves out its endorsement must not agree with another that does.
+        if wish != Wish::Confirm && reply.endorsement.is_none() { Status::Unfit.into() } else { reply }
+    }
+
+    /// The effects with this digest, from the first of these members that has them.
+    async fn download(&mut self, digest: &Bytes, mut sources: Vec<(u32, Bytes)>) -> Result<Bytes, Report> {
+        sources.sort_by_key(|(_, first)| first.is_empty());
+        for (member, first) in sources {
+            let mut has_more = first.len() % PART_BYTES == 0;
+            let mut bytes = BytesMut::from(first);
+            while has_more && bytes.len() <= EFFECTS_BYTES_MAX {
+                let request = Request { offset: bytes.len() as u64, ..self.request(Wish::Download, Bytes::new()) };
+                let part = self.group.ask(member, request, self.replay_time_max()).await.effects;
+                has_more = part.len() == PART_BYTES;
+                bytes.extend_from_slice(&part);
+            }
+            if let Ok(effects) = Effects::decode(bytes.freeze())
+                && effects.digest() == digest
+            {
+                return Ok(effects.encode_to_vec().into());
+            }
+        }
+        Err(self.count(Report::retry("no replica sends the effects that it has endorsed")).await)
+    }
+}

@@ -1,0 +1,22 @@
+//! Drives connections on a thread that may block.
+
+use tokio::runtime::{Builder, Runtime};
+
+pub struct Blocking(Option<Runtime>);
+
+impl Blocking {
+    pub fn new() -> std::io::Result<Self> {
+        Ok(Self(Some(Builder::new_current_thread().enable_all().build()?)))
+    }
+
+    pub fn run<T>(&self, work: impl Future<Output = T>) -> T {
+        self.0.as_ref().expect("only `drop` takes the runtime").block_on(work)
+    }
+}
+
+impl Drop for Blocking {
+    /// A plain drop of a runtime panics inside another.
+    fn drop(&mut self) {
+        self.0.take().into_iter().for_each(Runtime::shutdown_background);
+    }
+}

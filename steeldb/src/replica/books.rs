@@ -1,0 +1,220 @@
+//! The replicated state in memory, and its pages in a checkpoint. The tables are on disk. It does no I/O.
+
+use std::collections::{BTreeMap, HashMap, VecDeque};
+
+use anyhow::{Context, Result};
+use bytes::Bytes;
+use prost::Message;
+use replicated_service::{At, State};
+
+use super::database::Entry;
+use super::register::{Open, Register, micros, owner};
+use crate::limits::{EFFECTS_BYTES_MAX, KEYS_MAX, STAGED_BYTES_MAX};
+use crate::protocol::{marked, unmarked};
+
+#[derive(Default)]
+pub struct Books {
+    pub register: Register,
+    /// The position of the last operation that the database has stored, and what sets that apart from another
+    /// history's.
+    pub stored: u64,
+    pub stamp: Bytes,
+    last_time_us: u64,
+    pub certifier: Certifier,
+    /// The parts of effects, by their transactions.
+    staged: BTreeMap<u64, Vec<Bytes>>,
+}
+
+/// The first page. It is marked, so release 23865a62 refuses it. The staged parts follow as pages of their own.
+#[derive(Message)]
+struct Header {
+    #[prost(message, required, tag = "1")]
+    register: Register,
+    #[prost(uint64, tag = "2")]
+    stored: u64,
+    #[prost(bytes = "bytes", tag = "3")]
+    stamp: Bytes,
+    #[prost(uint64, tag = "4")]
+    last_time_us: u64,
+    #[prost(uint64, tag = "5")]
+    forgotten: u64,
+    #[prost(message, repeated, tag = "6")]
+    recent: Vec<Recent>,
+    /// The transaction of each further page.
+    #[prost(uint64, repeated, tag = "7")]
+    staged: Vec<u64>,
+}
+
+impl Books {
+    /// Those of a group that has just left release 23865a62, with this first entry.
+    pub fn after(register: Register, entry: Entry) -> Self {
+        Self { register, stored: entry.position, stamp: entry.stamp, ..Self::default() }
+    }
+
+    /// `None` for a state of release 23865a62.
+    pub fn read(state: &State) -> Result<Option<Self>> {
+        let Some(first) = state.pages().first().and_then(unmarked) else { return Ok(None) };
+        let Header { register, stored, stamp, last_time_us, forgotten, recent, staged } = Header::decode(first)?;
+        let certifier = Certifier { forgotten, ..Certifier::default() };
+        let mut books = Self { register, stored, stamp, last_time_us, certifier, staged: BTreeMap::new() };
+        recent.into_iter().for_each(|recent| books.certifier.record(recent.commits, recent.keys));
+        for (place, transaction) in (1..).zip(staged) {
+            books
+                .staged
+                .entry(transaction)
+                .or_default()
+                .push(state.pages().get(place).context("a page is missing")?.clone());
+        }
+        Ok(Some(books))
+    }
+
+    pub fn state(&self) -> State {
+        let header = Header {
+            register: self.register.clone(),
+            stored: self.stored,
+            stamp: self.stamp.clone(),
+            last_time_us: self.last_time_us,
+            forgotten: self.certifier.forgotten,
+            recent: self.certifier.recent.iter().cloned().collect(),
+            staged: self.staged.iter().flat_map(|(transaction, parts)| parts.iter().map(|_| *transaction)).collect(),
+        };
+        State::from_pages([marked(&header)].into_iter().chain(self.staged.values().flatten().cloned()).collect())
+    }
+
+    /// What the next transaction begins with.
+    pub fn next_open(&mut self, at: &At<'_>, lease_ms: u64) -> Open {
+        let (now_us, snapshot) = (micros(at), self.register.commits);
+        self.last_time_us = now_us.max(self.last_time_us + 1);
+        Open {
+            owner: owner(at.client(), at.caller()),
+            snapshot,
+            time_ms: now_us / 1000,
+            time_us: self.last_time_us,
+            seed: [&at.random()[..], &self.last_time_us.to_be_bytes()].concat(),
+            until_ms: now_us / 1000 + lease_ms,
+        }
+    }
+
+    /// False if it is over a bound.
+    pub fn stage(&mut self, transaction: u64, part: Bytes) -> bool {
+        // A short part counts for more, which bounds the pages.
+        let bytes = |parts: &Vec<Bytes>| parts.iter().map(|part| part.len().max(1 << 20)).sum::<usize>();
+        let all: usize = self.staged.values().map(bytes).sum();
+        let parts = self.staged.entry(transaction).or_default();
+        let fits = all + part.len() <= STAGED_BYTES_MAX && bytes(parts) + part.len() <= EFFECTS_BYTES_MAX;
+        parts.extend(fits.then_some(part));
+        fits
+    }
+
+    /// The staged parts and this last one as a whole.
+    pub fn unstage(&mut self, transaction: u64, last: Bytes) -> Bytes {
+        match self.staged.remove(&transaction) {
+            Some(parts) => parts.into_iter().chain([last]).collect::<Vec<_>>().concat().into(),
+            None => last,
+        }
+    }
+
+    /// Forgets what no open transaction needs.
+    pub fn tidy(&mut self) {
+        self.staged.retain(|transaction, _| self.register.open.contains_key(transaction));
+        let oldest = self.register.open.values().map(|open| open.snapshot).min();
+        self.certifier.forget(oldest.unwrap_or(self.register.commits));
+    }
+}
+
+/// Lets the first of two concurrent transactions with a common key commit.
+#[derive(Default)]
+pub struct Certifier {
+    /// The keys of this commit and earlier ones are not known.
+    forgotten: u64,
+    recent: VecDeque<Recent>,
+    count: usize,
+    /// The last commit with each of those keys.
+    last: HashMap<u64, u64>,
+}
+
+#[derive(Clone, Message)]
+struct Recent {
+    #[prost(uint64, tag = "1")]
+    commits: u64,
+    #[prost(fixed64, repeated, tag = "2")]
+    keys: Vec<u64>,
+}
+
+impl Certifier {
+    pub fn admits(&self, snapshot: u64, keys: &[u64]) -> bool {
+        keys.iter().all(|key| *self.last.get(key).unwrap_or(&self.forgotten) <= snapshot)
+    }
+
+    pub fn record(&mut self, commits: u64, keys: Vec<u64>) {
+        if keys.len() > KEYS_MAX {
+            return self.forget(commits);
+        }
+        self.last.extend(keys.iter().map(|key| (*key, commits)));
+        self.count += keys.len();
+        self.recent.extend((!keys.is_empty()).then_some(Recent { commits, keys }));
+        while self.count > KEYS_MAX
+            && let Some(oldest) = self.recent.front()
+        {
+            self.forget(oldest.commits);
+        }
+    }
+
+    /// A transaction with an older snapshot than this then conflicts if it has any key.
+    pub fn forget(&mut self, commits: u64) {
+        self.forgotten = self.forgotten.max(commits);
+        while self.recent.front().is_some_and(|oldest| oldest.commits <= commits)
+            && let Some(oldest) = self.recent.pop_front()
+        {
+            self.count -= oldest.keys.len();
+            for key in oldest.keys {
+                if self.last.get(&key) == Some(&oldest.commits) {
+                    self.last.remove(&key);
+                }
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use replicated_service::testing::Circumstances;
+
+    use super::*;
+
+    #[test]
+    fn only_a_common_key_with_a_later_commit_conflicts_also_after_a_restore() {
+        let mut books = Books::default();
+        books.certifier.record(1, vec![10, 11]);
+        books.certifier.record(2, vec![11]);
+        assert!(books.stage(7, "first ".into()));
+        for mut books in [Books::read(&books.state()).unwrap().unwrap(), books] {
+            let verdicts = [(0, 10), (1, 10), (1, 11), (2, 11), (0, 12)]
+                .map(|(snapshot, key)| books.certifier.admits(snapshot, &[key]));
+            assert_eq!(verdicts, [false, true, false, true, true]);
+            assert_eq!(books.unstage(7, "last".into()), "first last");
+        }
+    }
+
+    #[test]
+    fn a_transaction_older_than_the_known_keys_conflicts_unless_it_only_inserts() {
+        let mut certifier = Certifier::default();
+        (1..=3).for_each(|commits| {
+            certifier.record(commits, (0..KEYS_MAX as u64 / 2).map(|key| key * 4 + commits).collect())
+        });
+        assert!(certifier.count <= KEYS_MAX);
+        assert_eq!(
+            [certifier.admits(0, &[0]), certifier.admits(1, &[0]), certifier.admits(0, &[])],
+            [false, true, true]
+        );
+    }
+
+    #[test]
+    fn transactions_at_one_agreed_time_have_rising_times_and_seeds_of_their_own() {
+        let (mut books, mut circumstances) = (Books::default(), Circumstances::new(1));
+        let at = circumstances.at();
+        let [first, second] = [(); 2].map(|()| books.next_open(&at, 0));
+        assert!(first.time_us < second.time_us && first.seed != second.seed);
+    }
+}

@@ -1,0 +1,110 @@
+//! Collects the changes that PostgreSQL reports of a transaction, as `postgres/setup/changes.sql` describes.
+
+use bytes::Bytes;
+
+use super::budget::Charge;
+use crate::effects::{Change, Sequence, Statement};
+use crate::limits::EFFECTS_BYTES_MAX;
+use crate::protocol::{Report, Session};
+use crate::wire;
+
+/// What a change takes besides its texts, in the effects.
+const OVERHEAD_BYTES: usize = 24;
+
+pub struct Capture {
+    pub changes: Vec<Change>,
+    /// For each change of the schema, its place among them and the hash of what it has computed.
+    computed: Vec<(usize, String)>,
+    pub charge: Charge,
+    /// Once it is set, changes are missing.
+    pub overflow: Option<Report>,
+}
+
+/// What a notice was.
+pub enum Noticed {
+    Change,
+    Draw(i64),
+    Other,
+}
+
+impl Capture {
+    pub const fn new(charge: Charge) -> Self {
+        Self { changes: Vec::new(), computed: Vec::new(), charge, overflow: None }
+    }
+
+    /// `statement` is the change of the schema that runs, if one does.
+    pub fn on_notice(&mut self, body: &[u8], statement: Option<&Statement>) -> Noticed {
+        let bytes = |letter| wire::field(body, letter).filter(|value| !value.is_empty());
+        let text = |letter| std::str::from_utf8(bytes(letter)?).ok();
+        let row = |letter| bytes(letter).map(Bytes::copy_from_slice);
+        let change = match (bytes(b'C'), text(b't'), statement) {
+            (Some(b"SD001"), Some(table), _) => {
+                Some(Change::Row { table: table.to_owned(), old: row(b'D'), new: row(b'H') })
+            }
+            (Some(b"SD002"), Some(name), _) => text(b'D')
+                .and_then(|state| sequence(name, state))
+                .map(|state| Change::Sequence { state, is_drawn: bytes(b'H').is_some() }),
+            (Some(b"SD003"), _, Some(statement)) => text(b'D').map(|settings| {
+                Change::Statement(Box::new(Statement { settings: settings.to_owned(), ..statement.clone() }))
+            }),
+            _ => None,
+        };
+        let (Some(change), Some(number)) = (change, text(b'M').and_then(|number| number.parse::<usize>().ok())) else {
+            return Noticed::Other;
+        };
+        self.keep(number.saturating_sub(1));
+        let (noticed, size) = match &change {
+            Change::Row { old, new, .. } => (Noticed::Change, old.iter().chain(new).map(Bytes::len).sum()),
+            Change::Sequence { state, is_drawn: true } => (Noticed::Draw(state.value), 0),
+            Change::Sequence { .. } => (Noticed::Change, 0),
+            Change::Statement(statement) => {
+                self.computed.push((self.changes.len(), text(b'H').unwrap_or_default().to_owned()));
+                (Noticed::Change, prost::Message::encoded_len(statement))
+            }
+        };
+        self.push(change, size + OVERHEAD_BYTES);
+        noticed
+    }
+
+    fn push(&mut self, change: Change, bytes: usize) {
+        if self.overflow.is_some() {
+        } else if self.charge.bytes() + bytes > EFFECTS_BYTES_MAX {
+            let message =
+                format!("the old and new rows of a transaction have at most {} MiB as text", EFFECTS_BYTES_MAX >> 20);
+            self.overflow =
+                Some(Report::new("54000", message).with_hint("Change fewer rows at a time, or use TRUNCATE."));
+        } else if self.charge.add(bytes) {
+            self.changes.push(change);
+        } else {
+            self.overflow =
+                Some(Report::new("53200", "the open transactions hold too many rows; try again when some have ended"));
+        }
+    }
+
+    /// Voids all changes after this many.
+    pub fn keep(&mut self, count: usize) {
+        self.changes.truncate(count);
+        self.computed.truncate(self.computed.partition_point(|(place, _)| *place < count));
+    }
+
+    pub fn computed(&self) -> String {
+        self.computed.iter().map(|(_, hash)| &hash[..]).collect::<Vec<_>>().join(" ")
+    }
+
+    /// Notes the last values of sequences.
+    pub fn note_currvals(&self, session: &mut Session) {
+        for change in &self.changes {
+            if let Change::Sequence { state: Sequence { name, value, is_called: true, .. }, is_drawn } = change {
+                session.currvals.insert(name.clone(), *value);
+                session.lastval = is_drawn.then_some(*value).or(session.lastval);
+            }
+        }
+    }
+}
+
+/// From a text such as `{7,t,f}`.
+fn sequence(name: &str, state: &str) -> Option<Sequence> {
+    let mut parts = state.trim_matches(['{', '}']).split(',');
+    let (value, is_called, is_set) = (parts.next()?.parse().ok()?, parts.next()? == "t", parts.next()? == "t");
+    Some(Sequence { name: name.to_owned(), value, is_called, is_set })
+}

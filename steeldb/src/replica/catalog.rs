@@ -1,0 +1,172 @@
+//! What a replica knows of the schema, and how it shows clients object identifiers that are equal at all replicas.
+
+use std::collections::HashMap;
+
+use anyhow::Result;
+use bytes::{Buf, Bytes};
+
+use crate::sql::Names;
+use crate::wire;
+
+/// Object identifiers from here on are given out by each cluster in its own way.
+const FIRST_LOCAL: u32 = 16384;
+
+/// Clients see this plus the rank. Such numbers are rare in statements, and fit a signed `int`.
+const FIRST_SHOWN: u32 = 2_140_000_000;
+
+/// The types `oid`, `oidvector` and `oid[]`; and those that are names as text, and identifiers in the binary format.
+const OIDS: [u32; 3] = [26, 30, 1028];
+const NAMED_OIDS: [u32; 7] = [24, 2202, 2203, 2204, 2205, 2206, 4089];
+
+const XID: u32 = 28;
+
+/// `pg_class`, with its columns from `relfilenode` to `relallvisible` that tell how a table is stored.
+const STORAGE_COLUMNS: (u32, [u16; 4]) = (1259, [8, 10, 11, 12]);
+
+#[derive(Default)]
+pub struct Catalog {
+    pub names: Names,
+    shown: Numbers,
+    local: Numbers,
+}
+
+/// How the values of an answer's columns are translated.
+#[derive(Default)]
+pub struct Columns {
+    translations: Vec<Option<Translation>>,
+    /// See [`Answer::local_columns`](crate::protocol::Answer::local_columns).
+    pub local: Vec<u32>,
+}
+
+type Translation = fn(&Numbers, &[u8]) -> Option<Vec<u8>>;
+
+impl Catalog {
+    /// From the result of `steeldb.catalog()`.
+    pub fn parse(json: &str) -> Result<Self> {
+        #[derive(serde::Deserialize)]
+        struct Written {
+            ranks: Vec<(u32, u32)>,
+            #[serde(flatten)]
+            names: Names,
+        }
+        let Written { ranks, names } = serde_json::from_str(json)?;
+        let pairs = || ranks.iter().map(|(local, rank)| (*local, FIRST_SHOWN.wrapping_add(*rank)));
+        Ok(Self {
+            names,
+            shown: Numbers(pairs().collect()),
+            local: Numbers(pairs().map(|(local, shown)| (shown, local)).collect()),
+        })
+    }
+
+    /// The text of a statement that reads the catalogs.
+    pub fn local_text(&self, sql: &str) -> Option<String> {
+        String::from_utf8(self.local.in_text(sql.as_bytes())?).ok()
+    }
+
+    /// The types of a message Parse.
+    pub fn local_types(&self, types: &[u8]) -> Option<Vec<u8>> {
+        let (count, oids) = types.split_at_checked(2)?;
+        Some([count, &self.local.in_words(oids)?].concat())
+    }
+
+    /// The formats and values of a message Bind.
+    pub fn local_binding(&self, binding: &[u8], reads_catalogs: bool) -> Option<Vec<u8>> {
+        let count = usize::from((&binding[..]).try_get_u16().ok()?);
+        let (formats, values) = binding.split_at_checked(2 + 2 * count)?;
+        let is_binary = |index: usize| formats.get(3 + 2 * if count == 1 { 0 } else { index }) == Some(&1);
+        let local = |index, value: &[u8]| match (is_binary(index), reads_catalogs) {
+            (true, true) => self.local.in_words(value),
+            (true, false) => self.local.in_array_head(value),
+            (false, true) => self.local.in_text(value),
+            (false, false) => None,
+        };
+        Some([formats, &wire::map_values(&Bytes::copy_from_slice(values), local)?].concat())
+    }
+
+    /// The body of ParameterDescription.
+    pub fn shown_parameters(&self, body: &[u8]) -> Bytes {
+        let mut body = body.to_vec();
+        body.rchunks_exact_mut(4).for_each(|oid| self.show(oid));
+        body.into()
+    }
+
+    /// The body of RowDescription. Each column has a name, then table (4 bytes), number (2), type (4), size (2),
+    /// modifier (4) and format (2).
+    pub fn shown_columns(&self, body: &[u8], reads_catalogs: bool) -> Option<(Bytes, Columns)> {
+        let (mut body, mut at, mut columns) = (body.to_vec(), 2, Columns::default());
+        while at < body.len() {
+            at += body[at..].iter().position(|byte| *byte == 0)? + 1;
+            let column = body.get_mut(at..at + 18)?;
+            let mut fields = &column[..];
+            let (table, number, kind, is_binary) =
+                (fields.get_u32(), fields.get_u16(), fields.get_u32(), column[17] == 1);
+            if reads_catalogs && (kind == XID || (table == STORAGE_COLUMNS.0 && STORAGE_COLUMNS.1.contains(&number))) {
+                columns.local.push(columns.translations.len() as u32);
+            }
+            columns.translations.push(match is_binary {
+                false if reads_catalogs && OIDS.contains(&kind) => Some(Numbers::in_text),
+                true if reads_catalogs && (OIDS.contains(&kind) || NAMED_OIDS.contains(&kind)) => {
+                    Some(Numbers::in_words)
+                }
+                true if kind >= FIRST_LOCAL => Some(Numbers::in_array_head),
+                _ => None,
+            });
+            // Release 23865a62, which has no catalog, names no table.
+            if self.shown.0.is_empty() {
+                column[..6].fill(0);
+            }
+            self.show(&mut column[..4]);
+            self.show(&mut column[6..10]);
+            at += 18;
+        }
+        Some((body.into(), columns))
+    }
+
+    /// The body of DataRow.
+    pub fn shown_row(&self, columns: &Columns, body: Bytes) -> Bytes {
+        if columns.translations.iter().all(Option::is_none) {
+            return body;
+        }
+        let shown = |index: usize, value: &[u8]| columns.translations.get(index).copied()??(&self.shown, value);
+        wire::map_values(&body, shown).map_or(body, Bytes::from)
+    }
+
+    fn show(&self, oid: &mut [u8]) {
+        let local = (&*oid).get_u32();
+        if local >= FIRST_LOCAL {
+            oid.copy_from_slice(&self.shown.0.get(&local).unwrap_or(&0).to_be_bytes());
+        }
+    }
+}
+
+/// Replaces some numbers by others. Each method gives `None` if there is nothing to replace.
+#[derive(Default)]
+struct Numbers(HashMap<u32, u32>);
+
+impl Numbers {
+    fn in_text(&self, text: &[u8]) -> Option<Vec<u8>> {
+        let mut output = Vec::with_capacity(text.len());
+        for word in text.chunk_by(|a, b| a.is_ascii_alphanumeric() == b.is_ascii_alphanumeric()) {
+            match std::str::from_utf8(word).ok().and_then(|word| self.0.get(&word.parse().ok()?)) {
+                Some(number) => output.extend(number.to_string().bytes()),
+                None => output.extend(word),
+            }
+        }
+        (output != text).then_some(output)
+    }
+
+    fn in_words(&self, bytes: &[u8]) -> Option<Vec<u8>> {
+        let (words, []) = bytes.as_chunks() else { return None };
+        let replace =
+            |word: &[u8; 4]| self.0.get(&u32::from_be_bytes(*word)).map_or(*word, |number| number.to_be_bytes());
+        Some(words.iter().flat_map(replace).collect()).filter(|output: &Vec<u8>| output != bytes)
+    }
+
+    /// An array in the binary format begins with its dimensions, a flag, and the type of its elements.
+    fn in_array_head(&self, bytes: &[u8]) -> Option<Vec<u8>> {
+        let ([0, 0, 0, 0..=6, 0, 0, 0, 0 | 1, element @ ..], rest) = bytes.split_first_chunk::<12>()? else {
+            return None;
+        };
+        Some([&bytes[..8], &self.in_words(element)?, rest].concat())
+    }
+}

@@ -1,0 +1,291 @@
+//! What the ordered operations do: open transactions, commit their effects, and replace the master.
+//!
+//! After a start the database may be ahead of the operations. It then tells what became of each, and nothing is judged
+//! twice.
+
+use anyhow::{Context, Result, ensure};
+use bytes::Bytes;
+use prost::Message;
+use replicated_service::At;
+
+use super::books::Books;
+use super::budget::Budget;
+use super::database::{Database, Entry, Rivals};
+use super::former::{self, Script};
+use super::register::{Open, Register, micros, owner};
+use super::run::{Beginning, Dialect, Run};
+use super::runs::{Applying, Rank};
+use super::transactions::Transactions;
+use crate::effects::Effects;
+use crate::limits::former::AGE_MAX_MS;
+use crate::limits::{LEASE_MS, SPARES};
+use crate::messages::{self, Finish, Outcome, Verdict};
+use crate::postgres::{Connection, DATABASE, Role};
+use crate::protocol::{Action, Operation, Part, Report, Session};
+use crate::sql::Scope;
+
+/// How an operator has a replica filled from the others.
+pub const REPAIR: &str = "delete this replica's folder member-N, and start it again";
+
+pub struct Engine {
+    pub books: Books,
+    transactions: Transactions,
+    /// For the statements of proxies of release 23865a62.
+    ordered: Option<Connection>,
+}
+
+/// An operation of either kind of proxy.
+pub enum Ordered {
+    Current(Operation),
+    Former(messages::Operation),
+}
+
+impl Engine {
+    /// The database must have all that the books name.
+    pub async fn restore(books: Books, mut transactions: Transactions, database: &mut Database) -> Result<Self> {
+        ensure!(database.version >= books.stored, "the database is behind the checkpoint: {REPAIR}");
+        let last = database.recall(books.stored).await?;
+        ensure!(last.is_none_or(|entry| entry.stamp == books.stamp), "the database is another group's: {REPAIR}");
+        for (transaction, open) in &books.register.open {
+            let is_present = database.version == books.stored && open.snapshot == books.register.commits;
+            transactions.admit(*transaction, open.clone(), is_present).await?;
+        }
+        transactions.settle(&books.register).await?;
+        Ok(Self { books, transactions, ordered: None })
+    }
+
+    pub async fn execute(&mut self, database: &mut Database, ordered: Ordered, at: &At<'_>) -> Result<Outcome> {
+        let (owner, now_ms) = (owner(at.client(), at.caller()), micros(at) / 1000);
+        let (aborted, renewed, wants_spares, lease_ms) = match &ordered {
+            Ordered::Current(it) => (&it.aborted, &it.renewed[..], it.wants_spares, LEASE_MS),
+            Ordered::Former(it) => (&it.aborted, &[][..], it.wants_spares, AGE_MAX_MS),
+        };
+        let register = &mut self.books.register;
+        for transaction in renewed {
+            register
+                .open
+                .get_mut(transaction)
+                .into_iter()
+                .filter(|open| open.owner == owner)
+                .for_each(|open| open.until_ms = now_ms + LEASE_MS);
+        }
+        let own = aborted.iter().copied().filter(|transaction| register.owned(*transaction, &owner).is_some());
+        for transaction in own.chain(register.expired(now_ms)).collect::<Vec<_>>() {
+            self.transactions.close(register, transaction).await?;
+        }
+        let owned = |transaction| self.books.register.owned(transaction, &owner).cloned();
+        let mut outcome = match ordered {
+            Ordered::Current(Operation { action: Some(Action::Begin(())), .. })
+            | Ordered::Former(messages::Operation { action: Some(messages::Action::Begin(())), .. }) => {
+                match self.begin(database, Register::begin, at, lease_ms).await? {
+                    Some(transaction) => Outcome { transaction, ..Outcome::of(Verdict::Done) },
+                    None => Outcome::failed("53300"),
+                }
+            }
+            Ordered::Current(Operation { action: Some(Action::Depose(term)), .. })
+            | Ordered::Former(messages::Operation { action: Some(messages::Action::Depose(term)), .. }) => {
+                Outcome::of(self.books.register.judge_deposal(term, at))
+            }
+            Ordered::Current(Operation { action: Some(Action::Stage(Part { transaction, bytes })), .. }) => {
+                match owned(transaction) {
+                    Some(_) if self.books.stage(transaction, bytes) => Outcome::of(Verdict::Done),
+                    Some(_) => self.close(transaction).await.map(|()| Outcome::failed("53200"))?,
+                    None => Outcome::of(Verdict::Conflict),
+                }
+            }
+            Ordered::Current(Operation { action: Some(Action::Commit(part)), .. }) => match owned(part.transaction) {
+                Some(open) => self.commit(database, &open, part, at).await?,
+                None => Outcome::of(Verdict::Conflict),
+            },
+            Ordered::Former(messages::Operation { action: Some(messages::Action::Finish(finish)), .. }) => {
+                match owned(finish.transaction) {
+                    Some(open) => self.finish(database, &open, &finish, at).await?,
+                    None => Outcome::of(Verdict::Conflict),
+                }
+            }
+            Ordered::Current(_) | Ordered::Former(_) => Outcome::of(Verdict::Done),
+        };
+        for _ in 0..if wants_spares { SPARES } else { 0 } {
+            outcome.spares.extend(self.begin(database, Register::begin_spare, at, lease_ms).await?);
+        }
+        self.books.tidy();
+        self.transactions.settle(&self.books.register).await?;
+        Ok(self.books.register.complete(outcome, at))
+    }
+
+    async fn begin(
+        &mut self,
+        database: &Database,
+        enter: fn(&mut Register, Open) -> Option<u64>,
+        at: &At<'_>,
+        lease_ms: u64,
+    ) -> Result<Option<u64>> {
+        let open = self.books.next_open(at, lease_ms);
+        let Some(transaction) = enter(&mut self.books.register, open.clone()) else { return Ok(None) };
+        self.transactions.admit(transaction, open, database.version == self.books.stored).await?;
+        Ok(Some(transaction))
+    }
+
+    async fn close(&mut self, transaction: u64) -> Result<()> {
+        self.transactions.close(&mut self.books.register, transaction).await
+    }
+
+    async fn commit(&mut self, database: &mut Database, open: &Open, part: Part, at: &At<'_>) -> Result<Outcome> {
+        let encoded = self.books.unstage(part.transaction, part.bytes);
+        self.transactions.runs.make_way(Applying::Rows).await;
+        self.close(part.transaction).await?;
+        let Ok(effects) = Effects::decode(encoded.clone()) else { return Ok(Outcome::failed("08P01")) };
+        if !self.books.certifier.admits(open.snapshot, &effects.keys) {
+            return Ok(Outcome::of(Verdict::Conflict));
+        }
+        let is_committed = if at.position() <= database.version {
+            recall(database, at).await?.is_some()
+        } else {
+            let rivals = if open.snapshot == self.books.register.commits { Rivals::None } else { Rivals::Some };
+            let refusal =
+                apply(&self.transactions, database, &entry(at, Bytes::new(), encoded), &effects, rivals).await?;
+            refusal.inspect(|why| tracing::debug!("effects do not apply: {why}")).is_none()
+        };
+        if !is_committed {
+            return Ok(Outcome::of(Verdict::Conflict));
+        }
+        self.count_commit(at, shows_through_snapshots(&effects)).await?;
+        self.books.certifier.record(self.books.register.commits, effects.keys);
+        Ok(Outcome::of(Verdict::Done))
+    }
+
+    async fn count_commit(&mut self, at: &At<'_>, ends_all: bool) -> Result<()> {
+        self.note_entry(at);
+        self.books.register.commits += 1;
+        if ends_all { self.transactions.close_all(&mut self.books.register).await } else { Ok(()) }
+    }
+
+    /// The database has an entry for this operation.
+    fn note_entry(&mut self, at: &At<'_>) {
+        (self.books.stored, self.books.stamp) = (at.position(), stamp(at));
+    }
+
+    /// Ends a transaction of a proxy of release 23865a62, on this replica's own verdict.
+    ///
+    /// A replica that has started since lacks its snapshot. So one that writes runs on the present, as if it began
+    /// here.
+    async fn finish(&mut self, database: &mut Database, open: &Open, finish: &Finish, at: &At<'_>) -> Result<Outcome> {
+        self.transactions.runs.close(finish.transaction).await;
+        let outcome = match Script::of(finish) {
+            Err(failure) => Outcome::failed(&failure.code),
+            Ok(script) if !script.is_kept => {
+                self.books.register.checks += 1;
+                if let Some(snapshot) = self.transactions.snapshot(open.snapshot).map(str::to_owned) {
+                    let (run, verdict) = self.judge(open, Some(&snapshot), &script).await?;
+                    self.ordered = run.roll_back().await;
+                    self.transactions.master.remember(self.books.register.checks, verdict);
+                }
+                Outcome { check: self.books.register.checks, ..Outcome::of(Verdict::Checked) }
+            }
+            Ok(script) => {
+                let refusal = if at.position() <= database.version {
+                    recall(database, at)
+                        .await?
+                        .with_context(|| format!("the database is another group's: {REPAIR}"))?
+                        .outcome
+                } else {
+                    self.judge_and_store(database, open, &script, at).await?
+                };
+                self.note_entry(at);
+                if refusal.is_empty() {
+                    self.count_commit(at, script.ends_all()).await?;
+                    // Its keys cannot be recalled.
+                    self.books.certifier.forget(self.books.register.commits);
+                }
+                if refusal.is_empty() { Outcome::of(Verdict::Done) } else { Outcome::decode(refusal)? }
+            }
+        };
+        self.close(finish.transaction).await.map(|()| outcome)
+    }
+
+    /// Gives what it has stored as the outcome.
+    async fn judge_and_store(
+        &mut self,
+        database: &mut Database,
+        open: &Open,
+        script: &Script<'_>,
+        at: &At<'_>,
+    ) -> Result<Bytes> {
+        let (mut run, verdict) = self.judge(open, None, script).await?;
+        let process = run.connection.process;
+        let endorsed = match verdict {
+            Verdict::Done => Ok(self.transactions.precedence.enforce(process, Rank::Ordered, run.endorse()).await?),
+            Verdict::Refuted if open.snapshot == self.books.register.commits => Err(Outcome::of(verdict)),
+            _ => Err(Outcome::of(Verdict::Conflict)),
+        };
+        self.ordered = run.roll_back().await;
+        let refusal = match endorsed.map(|(endorsement, encoded)| (endorsement.error, encoded)) {
+            Ok((None, encoded)) => {
+                let (effects, entry) = (Effects::decode(encoded.clone())?, entry(at, Bytes::new(), encoded));
+                match apply(&self.transactions, database, &entry, &effects, Rivals::None).await? {
+                    None => return Ok(Bytes::new()),
+                    Some(_) => Outcome::of(Verdict::Conflict),
+                }
+            }
+            Ok((Some(error), _)) => former::check_health(&error).map(|()| Outcome::failed(&error.code))?,
+            Err(refusal) => refusal,
+        };
+        let entry = entry(at, refusal.encode_to_vec().into(), Bytes::new());
+        database.commit(&entry, &Effects::default(), Rivals::None).await?;
+        Ok(entry.outcome)
+    }
+
+    async fn judge(&mut self, open: &Open, snapshot: Option<&str>, script: &Script<'_>) -> Result<(Run, Verdict)> {
+        let runs = &self.transactions.runs;
+        let connection = match self.ordered.take() {
+            Some(connection) => connection,
+            None => Connection::open(runs.socket(), Role::Ordered, DATABASE).await?,
+        };
+        // A budget of its own, since the verdict must not depend on what else this replica runs.
+        let (dialect, session, charge) = (Dialect::WithoutHints, &Session::default(), Budget::default().charge());
+        let mut run = Run::begin(connection, Beginning { dialect, snapshot, open, session, catalog: None, charge });
+        let verdict = script.judge(&mut run, dialect, &self.transactions.precedence).await?;
+        Ok((run, verdict))
+    }
+}
+
+/// Gives the reason if the effects do not apply.
+pub async fn apply(
+    transactions: &Transactions,
+    database: &mut Database,
+    entry: &Entry,
+    effects: &Effects,
+    rivals: Rivals,
+) -> Result<Option<Report>> {
+    let process = database.connection.process;
+    if shows_through_snapshots(effects) {
+        transactions.runs.make_way(Applying::Schema).await;
+        // A run could still move the counter of a sequence, and a copy would see the change.
+        transactions
+            .precedence
+            .terminate(&format!("usename = 'client' AND state <> 'idle' AND pid <> {process}"))
+            .await?;
+    }
+    transactions.precedence.enforce(process, Rank::Ordered, database.commit(entry, effects, rivals)).await
+}
+
+/// The catalogs and the files of tables have no snapshots.
+fn shows_through_snapshots(effects: &Effects) -> bool {
+    effects.statements().any(|statement| Scope::of(&statement.step.sql) != Some(Scope::Analyze))
+}
+
+pub fn entry(at: &At<'_>, outcome: Bytes, effects: Bytes) -> Entry {
+    Entry { position: at.position(), stamp: stamp(at), outcome, effects: Some(effects) }
+}
+
+fn stamp(at: &At<'_>) -> Bytes {
+    Bytes::copy_from_slice(&at.random()[..16])
+}
+
+/// What the database, which is ahead, has stored for this operation.
+async fn recall(database: &mut Database, at: &At<'_>) -> Result<Option<Entry>> {
+    ensure!(at.position() > database.pruned, "the database is too far ahead of the checkpoint: {REPAIR}");
+    let entry = database.recall(at.position()).await?;
+    ensure!(entry.as_ref().is_none_or(|entry| entry.stamp == stamp(at)), "the database is another group's: {REPAIR}");
+    Ok(entry)
+}

@@ -1,0 +1,129 @@
+//! What is kept of release 23865a62, whose proxies order statements, and whose replicas run them again.
+//!
+//! A group begins as one of that release, and leaves it with the first operation of today's proxy. Until then its
+//! results and checkpoints are those of that release, so its replicas can be upgraded one by one, and its journals are
+//! read as they were.
+
+pub mod engine;
+mod history;
+pub mod rules;
+
+use anyhow::Result;
+use bytes::Bytes;
+use prost::Message;
+use rules::{Kind, Statement};
+
+use super::precedence::Precedence;
+use super::run::{Dialect, Run};
+use super::runs::Rank;
+use crate::limits::former::{ANSWER_BYTES_MAX, SCRIPT_BYTES_MAX};
+use crate::messages::{self, Failure, Finish, Mode, Transcript, Verdict};
+use crate::protocol::{Answer, Report, Step};
+
+/// It is built anew at each start.
+pub const DATABASE: &str = "steeldb_former";
+
+/// The statements of a transaction, and the hash of the answers that its proxy names.
+pub struct Script<'a> {
+    pub steps: Vec<(&'a messages::Step, Statement<'a>)>,
+    claimed: Bytes,
+    /// Whether it is to commit, and may write.
+    pub is_kept: bool,
+}
+
+impl<'a> Script<'a> {
+    pub fn of(finish: &'a Finish) -> Result<Self, Failure> {
+        if finish.script.iter().map(messages::Step::encoded_len).sum::<usize>() > SCRIPT_BYTES_MAX {
+            return Err(Failure::new("53400", "the script is too long"));
+        }
+        let script = Self { claimed: finish.digest.clone(), ..Self::unclaimed(&finish.script)? };
+        Ok(Self { is_kept: finish.commit && script.kinds().any(Kind::writes), ..script })
+    }
+
+    pub fn unclaimed(steps: &'a [messages::Step]) -> Result<Self, Failure> {
+        let steps = steps.iter().map(|step| Ok((step, rules::inspect(&step.sql)?))).collect::<Result<_, Failure>>()?;
+        Ok(Self { steps, claimed: Bytes::new(), is_kept: true })
+    }
+
+    fn kinds(&self) -> impl Iterator<Item = Kind> {
+        self.steps.iter().filter(|(step, _)| step.mode() == Mode::Run).map(|(_, statement)| statement.kind)
+    }
+
+    /// Whether its commit aborts all open transactions.
+    pub fn ends_all(&self) -> bool {
+        self.kinds().any(|kind| matches!(kind, Kind::Schema | Kind::Maintenance))
+    }
+
+    /// Runs it, before all other work.
+    pub async fn judge(&self, run: &mut Run, dialect: Dialect, precedence: &Precedence) -> Result<Verdict> {
+        let steps: Vec<_> = self.steps.iter().map(|(written, statement)| step(written, statement, dialect)).collect();
+        let (mut transcript, mut whole, mut errors) = (Transcript::default(), Whole::default(), Vec::new());
+        let on_piece = |at: usize, piece| {
+            if whole.add(piece) {
+                errors.extend(whole.error().cloned());
+                transcript.add(&std::mem::take(&mut whole).into(), self.steps[at].1.order);
+            }
+        };
+        precedence.enforce(run.connection.process, Rank::Ordered, run.replay(&steps, on_piece)).await?;
+        errors.iter().try_for_each(check_health)?;
+        let is_stable = !errors.iter().any(Report::sees_later_commits) && self.steps.iter().all(|(_, it)| it.is_stable);
+        Ok(match transcript.digest() == self.claimed {
+            _ if errors.iter().any(Report::is_conflict) => Verdict::Conflict,
+            true => Verdict::Done,
+            false if is_stable => Verdict::Refuted,
+            // A correct master may have given these answers at the time.
+            false => Verdict::Conflict,
+        })
+    }
+}
+
+pub fn step(written: &messages::Step, statement: &Statement, dialect: Dialect) -> Step {
+    let mut step = Step { statement: written.clone(), ..Step::default() };
+    if dialect == Dialect::Former {
+        step.statement.sql = statement.sql.to_string();
+    }
+    step
+}
+
+/// A full disk or memory is this replica's own trouble. It must stop, because its verdict would differ.
+pub fn check_health(error: &Report) -> Result<()> {
+    if error.is_own_trouble() { Err(error.clone().into()) } else { Ok(()) }
+}
+
+/// Gathers the pieces of an answer.
+#[derive(Default)]
+pub struct Whole {
+    answer: Answer,
+    bytes: usize,
+}
+
+impl Whole {
+    /// True after the last piece.
+    pub fn add(&mut self, mut piece: Answer) -> bool {
+        self.bytes += piece.rows.iter().map(|row| row.len() + 8).sum::<usize>();
+        if self.bytes > ANSWER_BYTES_MAX {
+            piece.rows.clear();
+        }
+        self.answer.append(piece);
+        !self.answer.has_more
+    }
+
+    pub const fn error(&self) -> Option<&Report> {
+        self.answer.error.as_ref()
+    }
+}
+
+impl From<Whole> for messages::Answer {
+    fn from(Whole { answer, bytes }: Whole) -> Self {
+        let Answer { parameters, columns, rows, tag, error, .. } = answer;
+        match error {
+            Some(error) => Failure::from(error).into(),
+            None if bytes > ANSWER_BYTES_MAX => Failure::new(
+                Failure::OVERSIZED,
+                format!("the answer has more than {ANSWER_BYTES_MAX} bytes; ask for it in parts"),
+            )
+            .into(),
+            None => Self { parameters, columns, rows, tag, failure: None },
+        }
+    }
+}

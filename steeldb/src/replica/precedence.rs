@@ -1,0 +1,102 @@
+//! Lets ordered work go before checks, and those before speculation, when one waits for a lock of the other.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+use bytes::Bytes;
+use tokio::sync::Mutex;
+
+use super::runs::{Rank, Runs};
+use crate::postgres::{Connection, Role};
+
+/// How soon work is suspected of waiting for a lock, if there are runs that may have it, and otherwise.
+const PAUSE_MIN: Duration = Duration::from_millis(5);
+const PAUSE_MAX: Duration = Duration::from_millis(200);
+
+/// How long what is in the way may take to give way. Terminating it costs a new process, with cold caches.
+pub const GRACE: Duration = Duration::from_millis(50);
+
+/// Two checks may wait for each other at different replicas, where no PostgreSQL sees the deadlock.
+const CHECK_WAIT_MAX: Duration = Duration::from_secs(2);
+
+/// Each runtime has its own, since a connection works only while the runtime that has opened it runs.
+pub struct Precedence {
+    runs: Arc<Runs>,
+    owner: Mutex<Option<Connection>>,
+}
+
+impl Precedence {
+    pub fn new(runs: Arc<Runs>) -> Self {
+        Self { runs, owner: Mutex::default() }
+    }
+
+    /// Waits for the work of this process, and ends what blocks it and has a lower rank.
+    pub async fn enforce<T>(&self, process: u32, rank: Rank, work: impl Future<Output = Result<T>>) -> Result<T> {
+        let mut work = std::pin::pin!(work);
+        let mut pause = if self.runs.has_runs_below(rank) { PAUSE_MIN } else { PAUSE_MAX };
+        let mut blocked = (Vec::new(), Instant::now());
+        loop {
+            if let Ok(result) = tokio::time::timeout(pause, &mut work).await {
+                return result;
+            }
+            let blocking = format!("SELECT unnest(pg_blocking_pids({process}))");
+            let blockers = if is_running(process) { Vec::new() } else { processes(self.run(&blocking).await?)? };
+            if blockers.is_empty() || blockers != blocked.0 {
+                blocked = (blockers, Instant::now());
+            }
+            for blocker in &blocked.0 {
+                self.runs.evict(*blocker, rank).await;
+            }
+            // Autovacuum is ended too, but no operator's session.
+            if rank == Rank::Ordered && blocked.1.elapsed() > GRACE {
+                self.terminate(&format!(
+                    "pid = ANY (pg_blocking_pids({process})) AND usename IS DISTINCT FROM 'owner'"
+                ))
+                .await?;
+            }
+            ensure!(rank == Rank::Ordered || blocked.1.elapsed() < CHECK_WAIT_MAX, "another check holds a lock");
+            pause = if blocked.0.is_empty() { PAUSE_MAX.min(pause + PAUSE_MIN) } else { PAUSE_MIN };
+        }
+    }
+
+    /// Ends the sessions that meet a condition on `pg_stat_activity`, and waits until they are gone.
+    pub async fn terminate(&self, condition: &str) -> Result<()> {
+        let sql =
+            format!("SELECT pid FROM pg_stat_activity WHERE CASE WHEN {condition} THEN pg_terminate_backend(pid) END");
+        let ended = processes(self.run(&sql).await?)?;
+        ended.iter().for_each(|process| self.runs.forget(*process));
+        let left = format!("SELECT pid FROM pg_stat_activity WHERE pid = ANY (ARRAY{ended:?})");
+        while !ended.is_empty() && !self.run(&left).await?.is_empty() {
+            tokio::time::sleep(PAUSE_MIN).await;
+        }
+        Ok(())
+    }
+
+    /// Cancels the statement that this process runs.
+    pub async fn cancel(&self, process: u32) -> Result<()> {
+        self.run(&format!("SELECT pg_cancel_backend({process})")).await.map(drop)
+    }
+
+    /// A caller that gives up takes the connection with it.
+    async fn run(&self, sql: &str) -> Result<Vec<Bytes>> {
+        let mut kept = self.owner.lock().await;
+        let mut owner = match kept.take() {
+            Some(owner) => owner,
+            None => Connection::open(self.runs.socket(), Role::Owner, "postgres").await?,
+        };
+        let values = owner.run(sql).await?;
+        *kept = Some(owner);
+        Ok(values)
+    }
+}
+
+fn processes(values: Vec<Bytes>) -> Result<Vec<u32>> {
+    values.iter().map(|value| Ok(std::str::from_utf8(value)?.parse()?)).collect()
+}
+
+/// Whether the kernel says that it waits for nothing but a processor. That is far cheaper to ask than PostgreSQL.
+fn is_running(process: u32) -> bool {
+    let status = std::fs::read_to_string(format!("/proc/{process}/stat")).unwrap_or_default();
+    status.rsplit_once(") ").is_some_and(|(_, fields)| fields.starts_with('R'))
+}

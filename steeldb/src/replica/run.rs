@@ -1,0 +1,393 @@
+//! One replica's run of a transaction, on a connection of its own. It gives answers and effects, and is then rolled
+//! back.
+
+use std::borrow::Cow;
+use std::collections::VecDeque;
+use std::fmt::Write as _;
+use std::sync::Arc;
+
+use anyhow::{Context, Result};
+use bytes::Bytes;
+use prost::Message;
+
+use super::budget::Charge;
+use super::capture::{Capture, Noticed};
+use super::catalog::{Catalog, Columns};
+use super::register::Open;
+use crate::effects::{Effects, Statement};
+use crate::limits::{PIECE_BYTES, ROW_BYTES_MAX};
+use crate::messages::{self, Failure, Mode};
+use crate::postgres::Connection;
+use crate::protocol::{Answer, Endorsement, Report, Session, Step};
+use crate::sql::{self, Kind, Scope, literal};
+use crate::wire::{self, Frame};
+
+const NOTICES_MAX: usize = 1000;
+
+/// The database that a run meets, and the messages that it serves.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Dialect {
+    /// That of release 23865a62. The caller has checked and rewritten the statements by its rules.
+    Former,
+    /// Today's database, for a proxy of that release, which passes no draws on.
+    WithoutHints,
+    Current,
+}
+
+pub struct Beginning<'a> {
+    pub dialect: Dialect,
+    /// The name of an exported snapshot. Without one it sees the present.
+    pub snapshot: Option<&'a str>,
+    pub open: &'a Open,
+    pub session: &'a Session,
+    /// That of the snapshot, if it is known.
+    pub catalog: Option<Arc<Catalog>>,
+    pub charge: Charge,
+}
+
+pub struct Run {
+    pub connection: Connection,
+    dialect: Dialect,
+    time_us: u64,
+    /// `None` while it must be read again.
+    catalog: Option<Arc<Catalog>>,
+    has_changed_schema: bool,
+    capture: Capture,
+    /// The queries of the beginning, and the steps, whose answers are still to be read.
+    unread_queries: usize,
+    unread: VecDeque<Unread>,
+    has_failed: bool,
+    /// How many steps it has run.
+    pub steps: u64,
+}
+
+/// A step that is queued, between queries of the replica's own.
+#[derive(Default)]
+struct Unread {
+    /// How many of them all are left, and how many come after the step.
+    queries: usize,
+    after: usize,
+    is_described: bool,
+    is_rewritten: bool,
+    reads_catalogs: bool,
+    catalog: Arc<Catalog>,
+    columns: Columns,
+    statement: Option<Statement>,
+    notices: usize,
+    error: Option<Report>,
+}
+
+impl Run {
+    pub fn begin(mut connection: Connection, beginning: Beginning) -> Self {
+        let Beginning { dialect, snapshot, open, session, mut catalog, charge } = beginning;
+        let mut sql = snapshot.map(|name| format!("SET TRANSACTION SNAPSHOT '{name}';")).unwrap_or_default();
+        if dialect == Dialect::Former {
+            _ = write!(sql, "SET LOCAL steeldb.now_ms = '{}'", open.time_ms);
+            catalog = Some(Arc::default());
+        } else {
+            _ = write!(
+                sql,
+                "DISCARD SEQUENCES; SELECT steeldb.set_all({})",
+                literal(&settings(dialect, open, session))
+            );
+        }
+        // On its own, so that nothing can keep it from running and let the steps commit.
+        connection.queue_query(if session.is_read_only { "BEGIN READ ONLY" } else { "BEGIN" });
+        connection.queue_query(&sql);
+        let (time_us, capture, unread) = (open.time_us, Capture::new(charge), VecDeque::new());
+        let (has_changed_schema, has_failed) = (false, false);
+        Self {
+            connection,
+            dialect,
+            time_us,
+            catalog,
+            has_changed_schema,
+            capture,
+            unread_queries: 2,
+            unread,
+            has_failed,
+            steps: 0,
+        }
+    }
+
+    /// The catalog of its snapshot, if it has that.
+    pub fn shared_catalog(&self) -> Option<Arc<Catalog>> {
+        self.catalog.clone().filter(|_| !self.has_changed_schema)
+    }
+
+    pub fn is_former(&self) -> bool {
+        self.dialect == Dialect::Former
+    }
+
+    /// Whether the last answer is not read to its end.
+    pub fn is_reading(&self) -> bool {
+        !self.unread.is_empty()
+    }
+
+    /// Runs steps in one pipeline, as far as none needs the catalog after an earlier one.
+    pub async fn replay(&mut self, steps: &[Step], mut on_piece: impl FnMut(usize, Answer)) -> Result<()> {
+        let mut read = 0;
+        for step in steps.iter().map(Some).chain([None]) {
+            while self.is_reading() && (step.is_none() || self.catalog.is_none()) {
+                let piece = self.read().await?;
+                let has_more = piece.has_more;
+                on_piece(read, piece);
+                read += usize::from(!has_more);
+            }
+            if let Some(step) = step {
+                self.queue(step).await?;
+            }
+        }
+        self.read_beginning().await
+    }
+
+    pub async fn queue(&mut self, step: &Step) -> Result<()> {
+        self.steps += 1;
+        let is_described = step.statement.mode() != Mode::Run;
+        let mut unread = Unread { queries: 1, is_described, reads_catalogs: step.reads_catalogs, ..Unread::default() };
+        match sql::kind(&step.statement.sql) {
+            _ if self.dialect == Dialect::Former => self.connection.queue_single(&step.statement),
+            Ok(kind) => self.queue_current(step, &kind, &mut unread).await?,
+            Err(refusal) => {
+                self.connection.queue_query("SELECT 1 / 0");
+                unread.error = Some(refusal);
+            }
+        }
+        self.unread.push_back(unread);
+        Ok(())
+    }
+
+    async fn queue_current(&mut self, step: &Step, kind: &Kind, unread: &mut Unread) -> Result<()> {
+        if self.catalog.is_none() && !self.has_failed && !matches!(kind, Kind::Replicated(_)) {
+            self.read_beginning().await?;
+            self.catalog = Some(Arc::new(Catalog::parse(&self.connection.text("SELECT steeldb.catalog()").await?)?));
+        }
+        unread.catalog = self.catalog.clone().unwrap_or_default();
+        let statement = local_statement(step, &step.statement, kind, &unread.catalog);
+        unread.is_rewritten = statement.sql != step.statement.sql;
+        let (before, after) = if unread.is_described { Default::default() } else { surroundings(step, kind) };
+        if !step.prepare.is_empty() || *kind == Kind::Prepare {
+            self.connection.queue_query("DEALLOCATE ALL");
+            unread.queries += 1;
+        }
+        if sql::kind(&step.prepare).is_ok_and(|kind| kind == Kind::Prepare) {
+            let prepare = messages::Step::run(&step.prepare);
+            self.connection.queue_single(&local_statement(step, &prepare, &Kind::Prepare, &unread.catalog));
+            unread.queries += 1;
+        }
+        if !before.is_empty() {
+            self.connection.queue_query(&before);
+            unread.queries += 1;
+        }
+        if *kind == Kind::CopyFrom && !unread.is_described {
+            self.connection.queue_step(&statement);
+            self.connection.queue_input(&step.input);
+            self.connection.queue_sync();
+        } else {
+            self.connection.queue_single(&statement);
+        }
+        if !after.is_empty() {
+            self.connection.queue_query(&after);
+            (unread.queries, unread.after) = (unread.queries + 1, 1);
+        }
+        if matches!(kind, Kind::Replicated(_)) && !unread.is_described {
+            unread.statement =
+                Some(Statement { step: statement.into_owned(), settings: String::new(), time_us: self.time_us });
+            self.has_changed_schema = true;
+        }
+        if self.has_changed_schema && matches!(kind, Kind::Replicated(_) | Kind::RollbackTo) {
+            self.catalog = None;
+        }
+        Ok(())
+    }
+
+    async fn read_beginning(&mut self) -> Result<()> {
+        while self.unread_queries > 0 {
+            self.connection.ready().await?;
+            self.unread_queries -= 1;
+        }
+        Ok(())
+    }
+
+    /// The next piece of the oldest answer.
+    pub async fn read(&mut self) -> Result<Answer> {
+        self.read_beginning().await?;
+        let mut unread = self.unread.pop_front().context("no step waits for its answer")?;
+        let (mut piece, mut bytes) = (Answer::default(), 0);
+        while unread.queries > 0 {
+            // A full piece that ends here has its tag, which must go with the last one.
+            if bytes >= PIECE_BYTES && piece.tag.is_empty() {
+                self.unread.push_front(unread);
+                return Ok(Answer { has_more: true, ..piece });
+            }
+            let frame = self.connection.next().await?;
+            bytes += self.on_frame(frame, &mut unread, &mut piece)?;
+        }
+        if unread.is_described {
+            piece.tag = "DESCRIBE".to_owned();
+        }
+        piece.has_written = !self.capture.changes.is_empty();
+        let error = unread.error.or_else(|| self.capture.overflow.clone());
+        Ok(match error.map(|error| if unread.is_rewritten { error.without_position() } else { error }) {
+            None => piece,
+            error => Answer { error, notices: piece.notices, draws: piece.draws, ..Answer::default() },
+        })
+    }
+
+    /// Gives the bytes by which the piece has grown.
+    fn on_frame(&mut self, Frame { kind, mut body }: Frame, unread: &mut Unread, piece: &mut Answer) -> Result<usize> {
+        let bytes = body.len() + 8;
+        match kind {
+            b'Z' => (unread.queries, self.has_failed) = (unread.queries - 1, body[..] == *b"E"),
+            b'E' => _ = unread.error.get_or_insert_with(|| Report::parse(&body)),
+            b'N' => match self.capture.on_notice(&body, unread.statement.as_ref()) {
+                Noticed::Draw(value) => {
+                    piece.draws.push(value);
+                    return Ok(size_of_val(&value));
+                }
+                Noticed::Other if unread.notices < NOTICES_MAX => {
+                    unread.notices += 1;
+                    piece.notices.push(Report::parse(&body));
+                    return Ok(piece.notices.last().map_or(0, Report::encoded_len));
+                }
+                Noticed::Change | Noticed::Other => {}
+            },
+            _ if unread.queries != unread.after + 1 || unread.error.is_some() => {}
+            b't' => piece.parameters = Some(unread.catalog.shown_parameters(&body)),
+            b'T' => {
+                let shown = unread.catalog.shown_columns(&body, unread.reads_catalogs);
+                let (body, mut columns) = shown.context("PostgreSQL describes no row")?;
+                (piece.columns, piece.local_columns) = (Some(body), std::mem::take(&mut columns.local));
+                unread.columns = columns;
+            }
+            b'H' => piece.copy = Some(body),
+            b'D' | b'd' if body.len() > ROW_BYTES_MAX => {
+                let message =
+                    format!("a row of an answer has at most {} MiB; ask for it in parts", ROW_BYTES_MAX >> 20);
+                unread.error = Some(Report::new(Failure::OVERSIZED, message));
+            }
+            b'D' | b'd' => {
+                piece.rows.push(unread.catalog.shown_row(&unread.columns, body));
+                return Ok(bytes);
+            }
+            b'C' => piece.tag = wire::text(&mut body).unwrap_or_default(),
+            _ => {}
+        }
+        Ok(0)
+    }
+
+    /// Checks the deferred constraints, and gives the encoded effects.
+    pub async fn endorse(&mut self) -> Result<(Endorsement, Bytes)> {
+        self.connection.queue_query("SET CONSTRAINTS ALL IMMEDIATE; SELECT * FROM steeldb.finish()");
+        self.unread.push_back(Unread { queries: 1, ..Unread::default() });
+        let mut answer = self.read().await?;
+        while answer.has_more {
+            answer.append(self.read().await?);
+        }
+        if answer.error.is_some() {
+            return Ok((Endorsement { error: answer.error, ..Endorsement::default() }, Bytes::new()));
+        }
+        let values = answer.rows.pop().and_then(|mut row| wire::take_values(&mut row)).unwrap_or_default();
+        let [Some(count), Some(settings)] = &values[..] else { anyhow::bail!("PostgreSQL does not tell the changes") };
+        self.capture.keep(std::str::from_utf8(count)?.parse()?);
+        let mut session = Session { settings: serde_json::from_slice(settings)?, ..Session::default() };
+        self.capture.note_currvals(&mut session);
+        let (computed, changes) = (self.capture.computed(), std::mem::take(&mut self.capture.changes));
+        let seal = || {
+            let effects = Effects::of(changes);
+            if effects.is_empty() { Default::default() } else { (effects.digest(), effects.encode_to_vec().into()) }
+        };
+        // This thread also carries the replica's votes.
+        let (effects, encoded) =
+            if self.capture.charge.bytes() < PIECE_BYTES { seal() } else { tokio::task::spawn_blocking(seal).await? };
+        Ok((Endorsement { error: None, effects, computed, session }, encoded))
+    }
+
+    /// Gives the connection back, unless it is in the middle of something.
+    pub async fn roll_back(mut self) -> Option<Connection> {
+        if self.is_reading() {
+            return None;
+        }
+        self.read_beginning().await.ok()?;
+        self.connection.run("ROLLBACK").await.ok().map(|_| self.connection)
+    }
+}
+
+/// All settings of a transaction, as JSON.
+fn settings(dialect: Dialect, open: &Open, session: &Session) -> String {
+    let seed: String = open.seed.iter().map(|byte| format!("{byte:02x}")).collect();
+    let own = [
+        ("now", open.time_us.to_string()),
+        ("seed", seed),
+        ("hints", if dialect == Dialect::WithoutHints { "none" } else { "" }.to_owned()),
+        ("session", serde_json::json!(session.settings).to_string()),
+        ("currvals", serde_json::json!(session.currvals).to_string()),
+        ("lastval", session.lastval.map(|value| value.to_string()).unwrap_or_default()),
+    ];
+    let mut settings = session.settings.clone();
+    settings.extend(own.map(|(name, value)| (format!("steeldb.{name}"), value)));
+    serde_json::json!(settings).to_string()
+}
+
+/// The statement as this replica's PostgreSQL gets it.
+fn local_statement<'a>(
+    step: &Step,
+    statement: &'a messages::Step,
+    kind: &Kind,
+    catalog: &Catalog,
+) -> Cow<'a, messages::Step> {
+    let mut local = Cow::Borrowed(statement);
+    let mut rewrite = |rewriting: &dyn Fn(&str) -> Cow<str>| {
+        if let Cow::Owned(sql) = rewriting(&local.sql) {
+            local.to_mut().sql = sql;
+        }
+    };
+    if matches!(kind, Kind::Replicated(_)) {
+        rewrite(&sql::in_schema_change);
+        return local;
+    }
+    if step.reads_catalogs {
+        rewrite(&|sql| catalog.local_text(sql).map_or(Cow::Borrowed(sql), Cow::Owned));
+    } else if step.breaks_ties {
+        rewrite(&|sql| sql::break_ties(sql, &catalog.names));
+    }
+    rewrite(&|sql| sql::in_query(sql, &catalog.names));
+    if let Some(types) = catalog.local_types(&statement.types) {
+        local.to_mut().types = types;
+    }
+    if let Some(binding) =
+        catalog.local_binding(&statement.binding, step.reads_catalogs).filter(|it| *it != statement.binding)
+    {
+        local.to_mut().binding = binding;
+    }
+    local
+}
+
+/// The replica's own queries before and after a step.
+fn surroundings(step: &Step, kind: &Kind) -> (String, String) {
+    let (mut before, mut after, number) = (String::new(), String::new(), step.number);
+    if !step.draws.is_empty() {
+        let draws = step.draws.iter().map(i64::to_string).collect::<Vec<_>>().join(",");
+        _ = write!(
+            before,
+            "DECLARE steeldb_{number} CURSOR FOR SELECT pg_catalog.unnest('{{{draws}}}'::pg_catalog.int8[]);"
+        );
+        _ = write!(before, "SET LOCAL steeldb.hints = steeldb_{number};");
+        _ = write!(after, "CLOSE steeldb_{number}; SET LOCAL steeldb.hints = '';");
+    }
+    match kind {
+        Kind::Replicated(scope) => {
+            _ = write!(
+                before,
+                "SET LOCAL steeldb.schema = '{}'",
+                if *scope == Scope::TableAs { "query" } else { "statement" }
+            );
+            after.push_str("SELECT steeldb.report_statement()");
+        }
+        Kind::Set { name, is_local } => _ = write!(after, "SELECT steeldb.keep({}, {is_local})", literal(name)),
+        // What it has undone must not come again: random numbers, or a value of an identity column.
+        Kind::RollbackTo => _ = write!(after, "SET LOCAL steeldb.randoms = '{}'; DISCARD SEQUENCES", number << 32),
+        _ => {}
+    }
+    (before, after)
+}

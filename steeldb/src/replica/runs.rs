@@ -1,0 +1,302 @@
+//! The open transactions as this replica has them: their runs, and who gives way to whom.
+//!
+//! A run can be ended at any time, since the proxy has all that is needed to begin it again.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use bytes::Bytes;
+use tokio::sync::watch;
+
+use super::budget::{Budget, Charge};
+use super::catalog::Catalog;
+use super::former;
+use super::register::{Open, Owner, Register};
+use super::run::{Beginning, Dialect, Run};
+use crate::limits::SCRIPT_BYTES_MAX;
+use crate::postgres::{Connection, DATABASE, Role};
+use crate::protocol::{Session, Status};
+
+pub struct Runs {
+    socket: PathBuf,
+    pub seen: watch::Sender<Seen>,
+    pub budget: Budget,
+    state: Mutex<State>,
+}
+
+/// How far this replica has come, by the counts of the register.
+#[derive(Default)]
+pub struct Seen {
+    pub begun: u64,
+    pub commits: u64,
+    pub checks: u64,
+    /// Whether the group has left the database of release 23865a62.
+    pub is_current: bool,
+    pub applying: Option<Applying>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Applying {
+    Rows,
+    /// No run may exist meanwhile.
+    Schema,
+}
+
+/// Work ends that of a lower rank if that holds a lock that it needs.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Rank {
+    Speculation,
+    Check,
+    Ordered,
+}
+
+#[derive(Default)]
+struct State {
+    slots: BTreeMap<u64, Slot>,
+    /// Connections outside any transaction.
+    idle: Vec<Connection>,
+    /// That of all open transactions, since a change of the schema ends them.
+    catalog: Option<Arc<Catalog>>,
+}
+
+struct Slot {
+    open: Open,
+    /// `None` if this replica has started after the snapshot.
+    snapshot: Option<String>,
+    rank: Rank,
+    process: Option<u32>,
+    /// A request has the run while it has the turn.
+    run: Option<Box<Run>>,
+    turn: Option<Arc<Turn>>,
+    /// A script that comes in parts, and the effects that the replica has endorsed.
+    inbox: Option<(Vec<u8>, Charge)>,
+    effects: Bytes,
+    was_asked: bool,
+}
+
+/// One request's use of a run.
+#[derive(Default)]
+pub struct Turn {
+    pub is_evicted: watch::Sender<bool>,
+    /// Whether a transaction has committed meanwhile, whose locks it may have waited for.
+    pub overlaps_commit: AtomicBool,
+}
+
+impl Slot {
+    /// Takes the run if no request has it. Otherwise that request ends it.
+    fn evict(&mut self) -> Option<Box<Run>> {
+        self.turn.take().iter().for_each(|turn| _ = turn.is_evicted.send_replace(true));
+        self.process = None;
+        self.run.take()
+    }
+}
+
+impl State {
+    fn slot(&mut self, transaction: u64, owner: &Owner) -> Result<&mut Slot, Status> {
+        self.slots.get_mut(&transaction).filter(|slot| slot.open.owner == *owner).ok_or(Status::Closed)
+    }
+
+    fn slot_of_turn(&mut self, transaction: u64, turn: &Arc<Turn>) -> Option<&mut Slot> {
+        self.slots.get_mut(&transaction).filter(|slot| slot.turn.as_ref().is_some_and(|it| Arc::ptr_eq(it, turn)))
+    }
+}
+
+impl Runs {
+    pub fn new(socket: PathBuf) -> Self {
+        Self { socket, seen: watch::Sender::default(), budget: Budget::default(), state: Mutex::default() }
+    }
+
+    pub fn socket(&self) -> &Path {
+        &self.socket
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub fn admit(&self, transaction: u64, open: Open, snapshot: Option<String>) {
+        let (rank, effects) = (Rank::Speculation, Bytes::new());
+        let slot =
+            Slot { open, snapshot, rank, process: None, run: None, turn: None, inbox: None, effects, was_asked: false };
+        self.state().slots.insert(transaction, slot);
+    }
+
+    /// Ends what it has of a transaction that is no longer open.
+    pub async fn close(&self, transaction: u64) {
+        let run = self.state().slots.remove(&transaction).and_then(|mut slot| slot.evict());
+        self.roll_back(run).await;
+    }
+
+    /// Forgets everything, because the database is replaced.
+    pub fn clear(&self, is_current: bool) {
+        self.seen.send_replace(Seen { is_current, ..Seen::default() });
+        std::mem::take(&mut *self.state()).slots.values_mut().for_each(|slot| drop(slot.evict()));
+    }
+
+    /// An operation has ended.
+    pub fn announce(&self, register: &Register) {
+        let Register { begun, commits, checks, .. } = *register;
+        self.seen
+            .send_modify(|seen| *seen = Seen { begun, commits, checks, is_current: seen.is_current, applying: None });
+    }
+
+    /// Effects are about to be applied.
+    pub async fn make_way(&self, applying: Applying) {
+        self.seen.send_modify(|seen| seen.applying = Some(applying));
+        let mut evicted = Vec::new();
+        {
+            let mut state = self.state();
+            let turns = state.slots.values().filter_map(|slot| slot.turn.as_ref());
+            turns.for_each(|turn| turn.overlaps_commit.store(true, Ordering::Relaxed));
+            if applying == Applying::Schema {
+                evicted.extend(state.slots.values_mut().filter_map(Slot::evict));
+                state.catalog = None;
+            }
+        }
+        for run in evicted {
+            self.roll_back(Some(run)).await;
+        }
+    }
+
+    /// Whether work of this rank could meet a run that must give way to it.
+    pub fn has_runs_below(&self, rank: Rank) -> bool {
+        self.state().slots.values().any(|slot| slot.process.is_some() && slot.rank < rank)
+    }
+
+    /// Ends the run of this process, if it has a lower rank.
+    pub async fn evict(&self, process: u32, by: Rank) {
+        let is_meant = |slot: &&mut Slot| slot.process == Some(process) && slot.rank < by;
+        let run = self.state().slots.values_mut().find(is_meant).and_then(Slot::evict);
+        self.roll_back(run).await;
+    }
+
+    /// Forgets a process that was terminated.
+    pub fn forget(&self, process: u32) {
+        self.state().idle.retain(|connection| connection.process != process);
+    }
+
+    /// Ends the runs of a client that has gone, and with them their locks.
+    pub fn abandon(&self, owner: &Owner) {
+        for slot in self.state().slots.values_mut().filter(|slot| slot.open.owner == *owner) {
+            (_, slot.inbox) = (slot.evict(), None);
+        }
+    }
+
+    pub async fn release(&self, transaction: u64, owner: &Owner) -> Result<(), Status> {
+        let run = self.state().slot(transaction, owner)?.evict();
+        self.roll_back(run).await;
+        Ok(())
+    }
+
+    /// The process that runs a statement of this transaction at this moment.
+    pub fn busy_process(&self, transaction: u64, owner: &Owner) -> Option<u32> {
+        self.state().slot(transaction, owner).ok().filter(|slot| slot.turn.is_some())?.process
+    }
+
+    pub fn is_open(&self, transaction: u64) -> bool {
+        self.state().slots.contains_key(&transaction)
+    }
+
+    /// Whether this is the first question about the transaction. A proxy of release 23865a62 does not say.
+    pub fn begins(&self, transaction: u64, owner: &Owner) -> Result<bool, Status> {
+        Ok(!std::mem::replace(&mut self.state().slot(transaction, owner)?.was_asked, true))
+    }
+
+    /// Whether the run waits for the next request.
+    pub fn is_kept(&self, transaction: u64) -> bool {
+        self.state().slots.get(&transaction).is_some_and(|slot| slot.run.is_some())
+    }
+
+    /// Adds a part of a script.
+    pub fn upload(&self, transaction: u64, owner: &Owner, offset: u64, part: &[u8]) -> Result<(), Status> {
+        let mut state = self.state();
+        let inbox = &mut state.slot(transaction, owner)?.inbox;
+        let (mut bytes, mut charge) =
+            inbox.take().filter(|_| offset > 0).unwrap_or_else(|| (Vec::new(), self.budget.charge()));
+        if bytes.len() as u64 != offset {
+            return Err(Status::Lost);
+        }
+        if bytes.len() + part.len() > 2 * SCRIPT_BYTES_MAX || !charge.add(part.len()) {
+            return Err(Status::Unable);
+        }
+        bytes.extend_from_slice(part);
+        *inbox = Some((bytes, charge));
+        Ok(())
+    }
+
+    pub fn uploaded(&self, transaction: u64, owner: &Owner) -> Result<(Vec<u8>, Charge), Status> {
+        self.state().slot(transaction, owner)?.inbox.take().ok_or(Status::Lost)
+    }
+
+    pub fn effects(&self, transaction: u64, owner: &Owner) -> Result<Bytes, Status> {
+        Ok(self.state().slot(transaction, owner)?.effects.clone())
+    }
+
+    /// Gives a request the turn, and the run if there is one. An earlier request loses both.
+    pub fn take(&self, transaction: u64, owner: &Owner, rank: Rank) -> Result<(Arc<Turn>, Option<Box<Run>>), Status> {
+        let mut state = self.state();
+        let slot = state.slot(transaction, owner)?;
+        if self.seen.borrow().applying == Some(Applying::Schema) {
+            return Err(Status::Lost);
+        }
+        let (turn, run) = (Arc::new(Turn::default()), slot.evict());
+        (slot.turn, slot.rank, slot.process) =
+            (Some(Arc::clone(&turn)), rank, run.as_ref().map(|run| run.connection.process));
+        Ok((turn, run))
+    }
+
+    /// Begins a run for a request that has the turn.
+    pub async fn begin(
+        &self,
+        transaction: u64,
+        turn: &Arc<Turn>,
+        dialect: Dialect,
+        session: &Session,
+    ) -> Result<Box<Run>, Status> {
+        let idle = self.state().idle.pop();
+        let database = if dialect == Dialect::Former { former::DATABASE } else { DATABASE };
+        let connection = match idle {
+            Some(connection) => connection,
+            None => Connection::open(&self.socket, Role::Speculative, database).await.map_err(|error| {
+                tracing::warn!("cannot run a transaction: {error:#}");
+                Status::Unable
+            })?,
+        };
+        let mut state = self.state();
+        let catalog = state.catalog.clone();
+        let slot = state.slot_of_turn(transaction, turn).ok_or(Status::Lost)?;
+        let snapshot = Some(slot.snapshot.as_deref().ok_or(Status::Unable)?);
+        slot.process = Some(connection.process);
+        let beginning =
+            Beginning { dialect, snapshot, open: &slot.open, session, catalog, charge: self.budget.charge() };
+        Ok(Box::new(Run::begin(connection, beginning)))
+    }
+
+    /// Ends a turn, and keeps the run with its effects. False if the run had to give way meanwhile.
+    pub async fn give_back(&self, transaction: u64, turn: &Arc<Turn>, run: Option<Box<Run>>, effects: Bytes) -> bool {
+        {
+            let mut state = self.state();
+            if let Some(slot) = state.slot_of_turn(transaction, turn) {
+                let catalog = run.as_ref().and_then(|run| run.shared_catalog());
+                (slot.turn, slot.process, slot.effects) =
+                    (None, run.as_ref().map(|run| run.connection.process), effects);
+                slot.run = run;
+                state.catalog = state.catalog.take().or(catalog);
+                return true;
+            }
+        }
+        self.roll_back(run).await;
+        false
+    }
+
+    pub async fn roll_back(&self, run: Option<Box<Run>>) {
+        let Some(run) = run else { return };
+        // The database of release 23865a62 is about to go, and so are its connections.
+        let is_former = run.is_former();
+        if let Some(connection) = run.roll_back().await.filter(|_| self.seen.borrow().is_current != is_former) {
+            self.state().idle.push(connection);
+        }
+    }
+}

@@ -1,0 +1,108 @@
+//! Opens and closes transactions in the order, and holds the snapshots on which they run.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use anyhow::Result;
+
+use super::master::Master;
+use super::precedence::Precedence;
+use super::register::{Open, Register};
+use super::runs::Runs;
+use crate::postgres::{Connection, Role};
+
+pub struct Transactions {
+    pub master: Master,
+    pub runs: Arc<Runs>,
+    pub precedence: Precedence,
+    database: &'static str,
+    /// By the count of commits: the name of the exported snapshot, and the connection that keeps it alive.
+    snapshots: BTreeMap<u64, (String, Connection)>,
+    /// Connections that held a snapshot. The answer to their ROLLBACK is still to be read.
+    holders: Vec<Connection>,
+    /// One whose snapshot is released. Its ROLLBACK waits for `settle`, or travels with a `hold` before that.
+    released: Option<Connection>,
+}
+
+impl Transactions {
+    /// Begins with none, and ends all runs.
+    pub fn new(master: &Master, database: &'static str) -> Self {
+        let runs = Arc::clone(master.runs());
+        runs.clear(database == crate::postgres::DATABASE);
+        let (precedence, (snapshots, holders, released)) = (Precedence::new(Arc::clone(&runs)), Default::default());
+        Self { master: master.clone(), runs, precedence, database, snapshots, holders, released }
+    }
+
+    /// Gets ready to run the statements of a transaction. `is_present` says that the database is at its snapshot.
+    pub async fn admit(&mut self, transaction: u64, open: Open, is_present: bool) -> Result<()> {
+        if is_present {
+            self.hold(open.snapshot).await?;
+        }
+        let snapshot = self.snapshot(open.snapshot).map(str::to_owned);
+        self.runs.admit(transaction, open, snapshot);
+        Ok(())
+    }
+
+    pub async fn close(&mut self, register: &mut Register, transaction: u64) -> Result<()> {
+        self.runs.close(transaction).await;
+        match register.open.remove(&transaction) {
+            Some(Open { snapshot, .. }) if register.open.values().all(|open| open.snapshot != snapshot) => {
+                self.release(snapshot).await
+            }
+            _ => Ok(()),
+        }
+    }
+
+    pub async fn close_all(&mut self, register: &mut Register) -> Result<()> {
+        while let Some(&transaction) = register.open.keys().next() {
+            self.close(register, transaction).await?;
+        }
+        Ok(())
+    }
+
+    /// The name of a snapshot that is held.
+    pub fn snapshot(&self, snapshot: u64) -> Option<&str> {
+        self.snapshots.get(&snapshot).map(|(name, _)| &name[..])
+    }
+
+    /// Keeps the present state as the snapshot of this number, unless there is one.
+    pub async fn hold(&mut self, snapshot: u64) -> Result<()> {
+        if self.snapshots.contains_key(&snapshot) {
+            return Ok(());
+        }
+        let (mut holder, end) = match self.released.take() {
+            Some(holder) => (holder, "ROLLBACK;"),
+            None => match self.holders.pop() {
+                Some(mut holder) => (holder.ready().await.map(|_| holder)?, ""),
+                None => (Connection::open(self.runs.socket(), Role::Owner, self.database).await?, ""),
+            },
+        };
+        let name = holder.text(&format!("{end} BEGIN; SELECT pg_export_snapshot()")).await?;
+        self.snapshots.insert(snapshot, (name, holder));
+        Ok(())
+    }
+
+    pub async fn release(&mut self, snapshot: u64) -> Result<()> {
+        if let Some((_, holder)) = self.snapshots.remove(&snapshot) {
+            self.let_go().await?;
+            self.released = Some(holder);
+        }
+        Ok(())
+    }
+
+    /// Ends an operation.
+    pub async fn settle(&mut self, register: &Register) -> Result<()> {
+        self.runs.announce(register);
+        self.let_go().await
+    }
+
+    /// A snapshot keeps old rows from being vacuumed.
+    async fn let_go(&mut self) -> Result<()> {
+        if let Some(mut holder) = self.released.take() {
+            holder.queue_query("ROLLBACK");
+            holder.flush().await?;
+            self.holders.push(holder);
+        }
+        Ok(())
+    }
+}

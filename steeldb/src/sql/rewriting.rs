@@ -1,0 +1,150 @@
+//! Replaces what PostgreSQL evaluates without a function that could be replaced: the keywords of the clock, and the row
+//! of a sequence.
+
+use std::borrow::Cow;
+use std::collections::{HashMap, HashSet};
+use std::ops::Range;
+
+use super::{Class, Kind, Scope, Token, Tokens, kind, literal};
+
+/// What the names in a statement stand for, without their schemas.
+#[derive(Default, serde::Deserialize)]
+pub struct Names {
+    /// The quoted columns of each table's primary key, if it has one.
+    pub tables: HashMap<String, Vec<String>>,
+    pub sequences: HashSet<String>,
+    pub aggregates: HashSet<String>,
+}
+
+/// The keywords of the clock, with their types.
+const CLOCKS: [(&str, &str); 5] = [
+    ("current_timestamp", "timestamptz"),
+    ("current_date", "date"),
+    ("current_time", "timetz"),
+    ("localtimestamp", "timestamp"),
+    ("localtime", "time"),
+];
+
+/// Ranges of a text in rising order, and what takes their place.
+pub(super) type Edits = Vec<(Range<usize>, String)>;
+
+pub(super) fn edited(sql: &str, edits: Edits) -> Cow<'_, str> {
+    let (mut text, mut copied) = (String::new(), 0);
+    for (range, replacement) in edits {
+        text.extend([&sql[copied..range.start], &replacement]);
+        copied = range.end;
+    }
+    if text.is_empty() { Cow::Borrowed(sql) } else { Cow::Owned(text + &sql[copied..]) }
+}
+
+pub fn in_query<'a>(sql: &'a str, names: &Names) -> Cow<'a, str> {
+    if Tokens::new(sql).next().is_some_and(|first| first.is("do")) {
+        return in_schema_change(sql);
+    }
+    let (mut edits, mut tokens, mut previous) = (Edits::new(), Tokens::new(sql).peekable(), None);
+    while let Some(token) = tokens.next() {
+        if clock(token, previous).is_some() {
+            let call = if tokens.peek().is_some_and(|next| next.is("(")) { "" } else { "()" };
+            edits.push((token.start..token.end(), format!(" steeldb.{}{call}", token.text)));
+        } else if !names.sequences.is_empty() && previous.is_some_and(|it| it.is("from")) {
+            let last = tokens.next_if(|next| next.is(".")).and_then(|_| tokens.next()).unwrap_or(token);
+            if names.sequences.contains(&last.name()) {
+                let range = token.start..last.end();
+                edits.push((range.clone(), format!("steeldb.sequence_row({})", literal(&sql[range]))));
+            }
+        }
+        previous = Some(token);
+    }
+    edited(sql, edits)
+}
+
+/// What is stored must not name the schema `steeldb`, which a dump leaves out. The bodies of functions are included.
+pub fn in_schema_change(sql: &str) -> Cow<'_, str> {
+    let has_body = Tokens::new(sql).take(4).any(|token| token.is_any(&["do", "function", "procedure"]));
+    edited(sql, clocks_as_casts(sql, 0, has_body && !Tokens::new(sql).next().is_some_and(|first| first.is("comment"))))
+}
+
+fn clocks_as_casts(sql: &str, offset: usize, has_body: bool) -> Edits {
+    let (mut edits, mut tokens, mut previous) = (Edits::new(), Tokens::new(sql).peekable(), None);
+    while let Some(token) = tokens.next() {
+        if let Some(kind) = clock(token, previous) {
+            let end =
+                tokens.next_if(|next| next.is("(")).and_then(|_| tokens.nth(1)).map_or(token.end(), |it| it.end());
+            let digits = &sql[token.end()..end];
+            let is_plain = kind == "timestamptz" && digits.is_empty();
+            let cast = if is_plain { " now()".to_owned() } else { format!(" CAST(now() AS {kind}{digits})") };
+            edits.push((offset + token.start..offset + end, cast));
+        } else if has_body && let Some((start, body)) = body(token) {
+            edits.extend(clocks_as_casts(body, offset + start, false));
+        }
+        previous = Some(token);
+    }
+    edits
+}
+
+/// The text between two `$tag$`, and where it starts.
+fn body(token: Token<'_>) -> Option<(usize, &str)> {
+    let tag = &token.text[..token.text.strip_prefix('$')?.find('$')? + 2];
+    Some((token.start + tag.len(), token.text[tag.len()..].strip_suffix(tag)?))
+}
+
+/// The type, if the token reads the clock.
+fn clock(token: Token, previous: Option<Token>) -> Option<&'static str> {
+    let is_keyword = token.class == Class::Word && !previous.is_some_and(|it| it.is_any(&[".", "as"]));
+    CLOCKS.iter().find(|(keyword, _)| is_keyword && token.is(keyword)).map(|(_, kind)| *kind)
+}
+
+impl Scope {
+    /// The text that is committed for a statement of this scope.
+    pub fn committed(self, sql: &str) -> String {
+        if self != Self::TableAs {
+            return sql.to_owned();
+        }
+        let tokens: Vec<Token> = Tokens::new(sql).filter(|token| !token.is(";")).collect();
+        let kept = match &tokens[..] {
+            [kept @ .., with, no, data] if with.is("with") && no.is("no") && data.is("data") => kept,
+            [kept @ .., with, data] if with.is("with") && data.is("data") => kept,
+            all => all,
+        };
+        format!("{} WITH NO DATA", &sql[..kept.last().map_or(0, Token::end)])
+    }
+
+    /// `None` if the statement is not one that is committed as such.
+    pub fn of(sql: &str) -> Option<Self> {
+        if let Ok(Kind::Replicated(scope)) = kind(sql) { Some(scope) } else { None }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_keywords_of_the_clock_and_sequences_are_replaced() {
+        let names = Names { sequences: ["S".to_owned()].into(), ..Names::default() };
+        assert_eq!(
+            in_query(
+                "select current_date, localtime(0), 'localtime', t.localtime, 1 as localtime from a.\"S\", s",
+                &names
+            ),
+            "select  steeldb.current_date(),  steeldb.localtime(0), 'localtime', t.localtime, 1 as localtime \
+             from steeldb.sequence_row(E'a.\"S\"'), s"
+        );
+        assert_eq!(
+            in_schema_change(
+                "create function f(a date = current_date) as $b$ select current_timestamp, localtime (2), $$localtime$$ $b$"
+            ),
+            "create function f(a date =  CAST(now() AS date)) as $b$ select  now(),  CAST(now() AS time (2)), $$localtime$$ $b$"
+        );
+    }
+
+    #[test]
+    fn a_table_from_a_query_is_committed_without_its_rows() {
+        for end in ["", " with data;", " WITH NO DATA", " -- with data"] {
+            assert_eq!(
+                Scope::TableAs.committed(&format!("create table t as table u{end}")),
+                "create table t as table u WITH NO DATA"
+            );
+        }
+    }
+}

@@ -1,0 +1,266 @@
+//! Gives rows a total order where a statement leaves a choice, so that all replicas make the same one.
+//!
+//! It only adds sort keys after those that the statement has, so every result is one that the statement allows. What it
+//! leaves alone is still safe: replicas that choose differently do not confirm each other.
+
+use std::borrow::Cow;
+
+use postgresql_cst_parser::ResolvedNode as Node;
+use postgresql_cst_parser::syntax_kind::SyntaxKind as Syntax;
+
+use super::rewriting::{Edits, Names, edited};
+use super::{Token, Tokens};
+
+/// The parser recurses once for each element of a list, and must not exhaust the stack.
+const TOKENS_MAX: usize = 2000;
+
+/// Aggregates and window functions that depend on the order of their input, and not on which rows are peers.
+const AGGREGATES: [&str; 7] =
+    ["string_agg", "array_agg", "json_agg", "jsonb_agg", "json_object_agg", "jsonb_object_agg", "xmlagg"];
+const WINDOWS: [&str; 4] = ["row_number", "lag", "lead", "ntile"];
+
+/// Whether [`break_ties`] could change it, by its words alone.
+pub fn may_have_ties(sql: &str) -> bool {
+    let is_telling = |token: Token| {
+        token.is_any(&["order", "limit", "offset", "fetch", "distinct", "over", "insert", "declare", "array"])
+            || token.is_any(&AGGREGATES)
+    };
+    Tokens::new(sql).any(is_telling) && Tokens::new(sql).any(|token| token.is("select"))
+}
+
+pub fn break_ties<'a>(sql: &'a str, names: &Names) -> Cow<'a, str> {
+    if !may_have_ties(sql) {
+        return Cow::Borrowed(sql);
+    }
+    let parse = || std::panic::catch_unwind(|| postgresql_cst_parser::parse(sql).ok()).ok()?;
+    let root = Tokens::new(sql).nth(TOKENS_MAX).is_none().then(parse).flatten();
+    let Some(root) = root.filter(|root| root.text() == sql) else { return Cow::Borrowed(sql) };
+    let ctes = root.descendants().filter(|node| node.kind() == Syntax::common_table_expr);
+    let ties = Ties { names, ctes: ctes.filter_map(|cte| last_name(cte.first_child()?)).collect() };
+    let mut edits: Edits =
+        root.descendants().filter_map(|node| ties.addition(node)).map(|(at, text)| (at..at, text)).collect();
+    edits.sort_by_key(|(range, _)| range.start);
+    edited(sql, edits)
+}
+
+struct Ties<'a> {
+    names: &'a Names,
+    ctes: Vec<String>,
+}
+
+/// The expressions that tell the rows of a FROM clause apart.
+#[derive(Default)]
+struct Keys {
+    list: Vec<String>,
+    /// A view, a subquery or a function may have an order that the statement relies on, or no end.
+    has_other_than_tables: bool,
+}
+
+impl Ties<'_> {
+    /// Where to add which text for this node.
+    fn addition(&self, node: &Node) -> Option<(usize, String)> {
+        match node.kind() {
+            Syntax::simple_select
+                if node.first_token()?.kind() == Syntax::SELECT && child(node, Syntax::select_clause).is_none() =>
+            {
+                self.for_select(node)
+            }
+            Syntax::func_application => self.for_call(node),
+            _ => None,
+        }
+    }
+
+    fn for_select(&self, select: &Node) -> Option<(usize, String)> {
+        let whole = select.ancestors().skip(1).find(|node| node.kind() != Syntax::select_clause)?;
+        let is_wrapper = |node: &&Node| {
+            matches!(node.kind(), Syntax::select_no_parens | Syntax::select_with_parens | Syntax::SelectStmt)
+        };
+        let user = whole.ancestors().find(|node| !is_wrapper(node))?;
+        let first = user.first_token()?.kind();
+        // An operand of UNION has no clauses of its own, and a select between parentheses shares them.
+        if whole.kind() != Syntax::select_no_parens || user.kind() == Syntax::select_clause || first == Syntax::EXISTS {
+            return None;
+        }
+        let sort = part(whole, &[Syntax::sort_clause, Syntax::opt_sort_clause]);
+        let limit = part(whole, &[Syntax::select_limit, Syntax::opt_select_limit]);
+        let distinct = child(select, Syntax::distinct_clause);
+        let distinct_on = distinct.and_then(|clause| child(clause, Syntax::expr_list));
+        let is_consumed_in_order =
+            matches!(user.kind(), Syntax::insert_rest | Syntax::DeclareCursorStmt) || first == Syntax::ARRAY;
+        let targets = part(select, &[Syntax::target_list, Syntax::opt_target_list])?;
+        let has_columns = has(targets, Syntax::columnref) || has(targets, Syntax::Star);
+        let has_choice =
+            sort.is_some() || distinct_on.is_some() || (has_columns && (limit.is_some() || is_consumed_in_order));
+        if !has_choice || limit.is_some_and(|limit| has(limit, Syntax::TIES)) {
+            return None;
+        }
+        let from = self.keys_of(select)?;
+        if from.has_other_than_tables && sort.is_none() && distinct_on.is_none() {
+            return None;
+        }
+        let keys = if distinct.is_some() && distinct_on.is_none() {
+            let count = if has(targets, Syntax::Star) { 0 } else { elements(targets, Syntax::target_el).len() };
+            (1..=count).map(|place| place.to_string()).collect()
+        } else if let Some(group) = child(select, Syntax::group_clause) {
+            let items = elements(group, Syntax::group_by_item).into_iter();
+            let plain = |item: &Node| child(item, Syntax::a_expr).filter(|it| !has(it, Syntax::implicit_row)).map(text);
+            items.map(plain).collect::<Option<_>>()?
+        } else if self.aggregates(select, sort) {
+            return None;
+        } else {
+            from.list
+        };
+        let keys: Vec<String> = distinct_on.map(text).into_iter().chain(keys).collect();
+        let lead = if sort.is_some() { "," } else { " ORDER BY" };
+        (!keys.is_empty()).then(|| (end(sort.unwrap_or(select)), format!("{lead} {} ", keys.join(", "))))
+    }
+
+    fn for_call(&self, call: &Node) -> Option<(usize, String)> {
+        let (name, expression) = (last_name(child(call, Syntax::func_name)?)?, call.parent()?);
+        let select = call.ancestors().find(|node| node.kind() == Syntax::simple_select)?;
+        let is_in_targets = part(select, &[Syntax::target_list, Syntax::opt_target_list])?
+            .text_range()
+            .contains_range(call.text_range());
+        let holder = match child(expression, Syntax::over_clause) {
+            None if AGGREGATES.contains(&&name[..]) && !has(call, Syntax::DISTINCT) => call,
+            Some(over) if WINDOWS.contains(&&name[..]) && !self.aggregates(select, None) => {
+                let is_plain =
+                    |it: &&Node| part(it, &[Syntax::opt_existing_window_name, Syntax::opt_frame_clause]).is_none();
+                child(over, Syntax::window_specification).filter(is_plain)?
+            }
+            _ => return None,
+        };
+        let (keys, sort) = (self.keys_of(select)?, part(holder, &[Syntax::sort_clause, Syntax::opt_sort_clause]));
+        let lead = if sort.is_some() { "," } else { " ORDER BY" };
+        let is_wanted = is_in_targets && !keys.list.is_empty() && (sort.is_some() || !keys.has_other_than_tables);
+        is_wanted.then(|| (end(holder) - 1, format!("{lead} {}", keys.list.join(", "))))
+    }
+
+    /// Whether the select may have groups, so that it cannot name the columns of a row.
+    fn aggregates(&self, select: &Node, sort: Option<&Node>) -> bool {
+        let is_aggregate = |node: &Node| {
+            let name =
+                child(node, Syntax::func_application).and_then(|call| last_name(child(call, Syntax::func_name)?));
+            let is_known = name.is_some_and(|name| self.names.aggregates.contains(&name));
+            (is_known || node.kind() == Syntax::json_aggregate_func) && child(node, Syntax::over_clause).is_none()
+        };
+        let clauses =
+            select.children().filter(|node| !matches!(node.kind(), Syntax::from_clause | Syntax::where_clause));
+        part(select, &[Syntax::group_clause, Syntax::having_clause]).is_some()
+            || clauses.chain(sort).flat_map(|clause| clause.descendants()).any(is_aggregate)
+    }
+
+    fn keys_of(&self, select: &Node) -> Option<Keys> {
+        let mut keys = Keys::default();
+        let mut items = elements(child(select, Syntax::from_clause)?, Syntax::table_ref);
+        items.reverse();
+        while let Some(item) = items.pop() {
+            let alias = part(item, &[Syntax::opt_alias_clause, Syntax::alias_clause]);
+            if let (Some(join), None) = (child(item, Syntax::joined_table), alias) {
+                items.extend(elements(join, Syntax::table_ref).into_iter().rev());
+                continue;
+            }
+            let relation = child(item, Syntax::relation_expr).and_then(|it| elements(it, Syntax::qualified_name).pop());
+            let table = relation.and_then(last_name).filter(|name| !self.ctes.contains(name));
+            let columns = table.and_then(|name| self.names.tables.get(&name));
+            keys.has_other_than_tables |= columns.is_none();
+            let Some(name) = alias.map_or(relation, |alias| elements(alias, Syntax::ColId).first().copied()).map(text)
+            else {
+                continue;
+            };
+            match columns
+                .filter(|columns| !columns.is_empty() && !alias.is_some_and(|alias| has(alias, Syntax::name_list)))
+            {
+                Some(columns) => keys.list.extend(columns.iter().map(|column| format!("{name}.{column}"))),
+                None => keys.list.push(format!("ROW({name}.*)::text")),
+            }
+        }
+        Some(keys)
+    }
+}
+
+fn child(node: &Node, kind: Syntax) -> Option<&Node> {
+    part(node, &[kind])
+}
+
+fn part<'a>(node: &'a Node, kinds: &[Syntax]) -> Option<&'a Node> {
+    node.children().find(|child| kinds.contains(&child.kind()))
+}
+
+fn has(node: &Node, kind: Syntax) -> bool {
+    node.descendants_with_tokens().any(|it| it.kind() == kind)
+}
+
+/// The outermost nodes of this kind below a node, except within the condition of a join.
+fn elements(node: &Node, kind: Syntax) -> Vec<&Node> {
+    let (mut found, mut open) = (Vec::new(), node.children().collect::<Vec<_>>());
+    while let Some(node) = open.pop() {
+        if node.kind() == kind {
+            found.push(node);
+        } else if node.kind() != Syntax::join_qual {
+            open.extend(node.children());
+        }
+    }
+    found.reverse();
+    found
+}
+
+fn text(node: &Node) -> String {
+    node.text().to_string()
+}
+
+fn last_name(node: &Node) -> Option<String> {
+    Tokens::new(&text(node)).last().map(|token| token.name())
+}
+
+fn end(node: &Node) -> usize {
+    node.text_range().end().into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// What is to be added stands between `<` and `>`.
+    #[test]
+    fn keys_are_added_where_there_is_a_choice_and_where_they_are_allowed() {
+        let tables = [("t".to_owned(), vec!["k".to_owned()]), ("u".to_owned(), Vec::new())].into();
+        let names = Names { tables, aggregates: ["count", "string_agg"].map(str::to_owned).into(), ..Names::default() };
+        for marked in [
+            "select a from t< ORDER BY t.k > limit 1",
+            "select 'é', e'a\n' from s.T x join u on a in (select b from v) order by b desc<, x.k, ROW(u.*)::text > -- end",
+            "update t set a = 1 where k = (select k from t< ORDER BY t.k > limit 1 for update)",
+            "select distinct on (a) b from t< ORDER BY a, t.k >",
+            "select distinct a, b from t order by b<, 1, 2 >",
+            "select a, count(*) from t group by a order by 2<, a >",
+            "select string_agg(a, ','< ORDER BY t.k>), count(*) from t limit 1",
+            "select row_number() over (partition by a< ORDER BY t.k>), rank() over () from t",
+            "insert into u select * from t< ORDER BY t.k >",
+            "declare c cursor for select a from t as x (a)< ORDER BY ROW(x.*)::text >",
+            "select a from v order by a<, ROW(v.*)::text >",
+            "select a from v limit 1",
+            "select a from t",
+            "select 1 from t limit 1",
+            "select count(*) from t order by 1",
+            "select a from t group by rollup (a) order by a",
+            "select a from t order by a fetch first 1 row with ties",
+            "select a from t union select a from u order by 1",
+            "select 1 where exists (select a from t limit 1)",
+            "with recursive t as (select 1 a union all select a from t) select a from t limit 5",
+            "select a from from t limit 1",
+        ] {
+            let plain: String = marked.split(['<', '>']).step_by(2).collect();
+            assert_eq!(break_ties(&plain, &names), marked.replace(['<', '>'], ""));
+        }
+    }
+
+    #[test]
+    fn no_statement_exhausts_the_stack() {
+        for count in [TOKENS_MAX - 10, 100 * TOKENS_MAX] {
+            for sql in ["- ".repeat(count) + "1", "(".repeat(count / 2) + "1" + &")".repeat(count / 2)] {
+                let sql = format!("select {sql} from v limit 1");
+                assert_eq!(break_ties(&sql, &Names::default()), sql);
+            }
+        }
+    }
+}

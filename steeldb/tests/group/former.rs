@@ -1,0 +1,96 @@
+//! Programs that speak the messages of release 23865a62.
+
+use bytes::Bytes;
+use prost::Message;
+use steeldb::messages::{
+    Action, Answer, Finish, IsFresh, Operation, Outcome, Question, RowOrder, Step, Transcript, Verdict,
+};
+
+use crate::support::Group;
+
+/// Runs a transaction as a proxy of that release does, and gives the first value of its last answer.
+pub fn transact(group: &Group, script: &[&str]) -> String {
+    tokio::runtime::Runtime::new().unwrap().block_on(async {
+        let client = group.connect_directly().await;
+        let order =
+            async |action: Action| Outcome::decode(client.invoke(action.into_operation()).await.unwrap()).unwrap();
+        let Outcome { transaction, master, .. } = order(Action::Begin(())).await;
+        let (script, mut transcript, mut last) =
+            (script.iter().copied().map(Step::run).collect::<Vec<_>>(), Transcript::default(), None);
+        for step in &script {
+            let question = Question { transaction, step: Some(step.clone()), ..Question::default() };
+            let answer = Answer::decode(client.ask(master, question.encode_to_vec()).await.unwrap()).unwrap();
+            transcript.add(&answer, RowOrder::Any);
+            last = answer.rows.into_iter().next();
+        }
+        let finish = Finish { transaction, script, digest: transcript.digest(), commit: true };
+        assert_eq!(order(Action::Finish(finish)).await.verdict(), Verdict::Done);
+        last.map(|row| String::from_utf8(row[6..].to_vec()).unwrap()).unwrap_or_default()
+    })
+}
+
+pub fn a_spare_transaction_is_fresh_until_a_commit(group: &Group) {
+    tokio::runtime::Runtime::new().unwrap().block_on(async {
+        let client = group.connect_directly().await;
+        let order = async |it: Operation| Outcome::decode(client.invoke(it.encode_to_vec()).await.unwrap()).unwrap();
+        let Outcome { spares, term, .. } = order(Operation { wants_spares: true, ..Operation::default() }).await;
+        let query = IsFresh { transaction: spares[0], term }.encode_to_vec();
+        let is_fresh = async || bool::decode(client.query(query.clone()).await.unwrap()).unwrap();
+        assert!(is_fresh().await);
+        group.connect().ok("UPDATE accounts SET balance = balance + 1 WHERE k = 4");
+        assert!(!is_fresh().await);
+        order(Operation { aborted: spares, ..Operation::default() }).await;
+    });
+}
+
+pub fn a_faulty_client_gets_one_verdict_from_all(group: &Group) {
+    let mut holder = group.connect();
+    holder.ok("BEGIN; UPDATE accounts SET balance = 0 WHERE k = 2");
+    tokio::runtime::Runtime::new().unwrap().block_on(async {
+        let client = group.connect_directly().await;
+        let order =
+            async |action: Action| Outcome::decode(client.invoke(action.into_operation()).await.unwrap()).unwrap();
+        let update = "UPDATE accounts SET balance = 55 WHERE k = 2";
+        let mut transcript = Transcript::default();
+        transcript.add(&Answer { tag: "UPDATE 1".into(), ..Answer::default() }, RowOrder::Any);
+        // The master has run none of these, and another transaction has locked the row there.
+        for (script, digest, verdict) in [
+            (&["DELETE FROM notes; COMMIT"][..], Bytes::new(), Verdict::Refuted),
+            (&["DELETE FROM notes", "COMMIT"], Bytes::new(), Verdict::Failed),
+            (&["DELETE FROM notes WHERE k < 0"], transcript.digest(), Verdict::Refuted),
+            (&[update], transcript.digest(), Verdict::Done),
+        ] {
+            let transaction = order(Action::Begin(())).await.transaction;
+            // Nor does the master commit when it is asked to directly.
+            if verdict != Verdict::Done {
+                for sql in ["DELETE FROM notes; COMMIT", "COMMIT"] {
+                    let question =
+                        Question { transaction, step: Some(Step::run(sql)), ..Question::default() }.encode_to_vec();
+                    assert!(Answer::decode(client.ask(1, question).await.unwrap()).unwrap().failure.is_some());
+                }
+            }
+            let finish =
+                Finish { transaction, script: script.iter().copied().map(Step::run).collect(), digest, commit: true };
+            let foreign = Finish { transaction: transaction - 1, ..finish.clone() };
+            assert_eq!(order(Action::Finish(foreign)).await.verdict(), Verdict::Conflict);
+            assert_eq!(order(Action::Finish(finish)).await.verdict(), verdict, "{script:?}");
+        }
+    });
+    assert_eq!(holder.code("COMMIT"), "40001");
+    assert_eq!(holder.ok("SELECT balance, (SELECT count(*) FROM notes) FROM accounts WHERE k = 2"), "55|1");
+}
+
+/// Results are in checkpoints, so a replica whose result differs would stop.
+pub fn the_verdict_on_a_query_stays_out_of_the_ordered_result(group: &Group) {
+    tokio::runtime::Runtime::new().unwrap().block_on(async {
+        let client = group.connect_directly().await;
+        let order =
+            async |action: Action| Outcome::decode(client.invoke(action.into_operation()).await.unwrap()).unwrap();
+        let transaction = order(Action::Begin(())).await.transaction;
+        let finish = Finish { transaction, script: vec![Step::run("SELECT 1")], digest: Bytes::new(), commit: true };
+        let outcome = order(Action::Finish(finish)).await;
+        assert_eq!(outcome.verdict(), Verdict::Checked);
+        let question = Question { check: outcome.check, ..Question::default() }.encode_to_vec();
+        assert_eq!(Outcome::decode(client.ask(2, question).await.unwrap()).unwrap().verdict(), Verdict::Refuted);
+    });
+}
