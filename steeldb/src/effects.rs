@@ -70,6 +70,9 @@ pub struct Statement {
     pub settings: String,
     #[prost(uint64, tag = "3")]
     pub time_us: u64,
+    /// Only in a copy: the states that it has met, if its success can depend on them.
+    #[prost(message, repeated, tag = "4")]
+    pub sequences: Vec<Sequence>,
 }
 
 /// One thing that PostgreSQL has reported.
@@ -117,15 +120,16 @@ impl Effects {
         self.segments.iter().filter_map(|segment| segment.statement.as_ref())
     }
 
-    /// It covers all but the advice.
-    pub fn digest(&self) -> Bytes {
+    /// The digest and the length of all but the advice.
+    pub fn digest(&self) -> (Bytes, u64) {
         let mut canonical = self.clone();
         for table in canonical.segments.iter_mut().flat_map(|segment| &mut segment.tables) {
             table.old.sort_unstable();
             table.new.sort_unstable();
             table.pairs = 0;
         }
-        Bytes::copy_from_slice(&Sha256::digest(canonical.encode_to_vec()))
+        let encoded = canonical.encode_to_vec();
+        (Bytes::copy_from_slice(&Sha256::digest(&encoded)), encoded.len() as u64)
     }
 }
 

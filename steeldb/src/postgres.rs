@@ -11,7 +11,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-pub use connection::{Connection, Role};
+pub use connection::{Connection, EXPORT, Role};
 use nix::unistd::{User, geteuid};
 
 use crate::limits::OPEN_MAX;

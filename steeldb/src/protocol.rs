@@ -258,6 +258,15 @@ impl Answer {
         Self { tag: tag.to_owned(), ..Self::default() }
     }
 
+    pub fn has_head(&self) -> bool {
+        self.parameters.is_some() || self.columns.is_some() || self.copy.is_some() || !self.local_columns.is_empty()
+    }
+
+    /// What its rows take in memory.
+    pub fn bytes(&self) -> usize {
+        self.rows.iter().map(|row| row.len() + size_of::<Bytes>()).sum()
+    }
+
     /// Adds the next piece.
     pub fn append(&mut self, mut piece: Self) {
         self.rows.append(&mut piece.rows);
@@ -283,11 +292,14 @@ pub struct Endorsement {
     /// The settings that outlast it, and the last values that it has drawn.
     #[prost(message, required, tag = "4")]
     pub session: Session,
+    /// The length of the effects without their advice. The proxy takes little more from any replica.
+    #[prost(uint64, tag = "5")]
+    pub bytes: u64,
 }
 
 impl Endorsement {
     pub fn is_like(&self, other: &Self) -> bool {
-        let code = |it: &Self| it.error.as_ref().map(|error| error.code.clone());
+        let code = |it: &Self| (it.error.as_ref().map(|error| error.code.clone()), it.bytes);
         (code(self), &self.effects, &self.computed, &self.session)
             == (code(other), &other.effects, &other.computed, &other.session)
     }

@@ -170,7 +170,7 @@ impl Core {
                 former
                     .hand_over(&mut import.database)
                     .await
-                    .context("cannot take over the tables of release 23865a62")?;
+                    .context("cannot take over the tables of release 23865a62; stop the new proxies, and start the replicas of that release again")?;
                 import.add(Record::Entry(database::Entry { effects: None, ..entry })).await?;
                 *database = import.finish(&socket).await?;
                 tracing::info!("the tables of release 23865a62 are taken over");

@@ -9,7 +9,8 @@ mod target;
 mod ties;
 mod tokens;
 
-pub use rewriting::{Names, in_query, in_schema_change};
+use postgresql_cst_parser::{ParserError, ResolvedNode};
+pub use rewriting::{Names, in_former_schema_change, in_query, in_schema_change};
 pub use target::target;
 pub use ties::{break_ties, may_have_ties};
 pub use tokens::{Class, Token, Tokens};
@@ -63,8 +64,21 @@ const OBJECTS: [&str; 15] = [
     "statistics",
 ];
 
-/// PostgreSQL reads these as times of its own clock.
-const TIMES: [&str; 4] = ["'now'", "'today'", "'tomorrow'", "'yesterday'"];
+/// The parser recurses once for each element of a list, and must not exhaust the stack.
+const TOKENS_MAX: usize = 2000;
+
+/// How the functions begin that take or give object identifiers.
+const CATALOG_FUNCTIONS: [&str; 9] = [
+    "pg_get_",
+    "pg_table_is",
+    "pg_type_is",
+    "pg_function_is",
+    "pg_partition_",
+    "pg_relation_is",
+    "format_type",
+    "obj_desc",
+    "col_desc",
+];
 
 pub fn kind(sql: &str) -> Result<Kind, Report> {
     if sql.contains('\0') {
@@ -98,6 +112,7 @@ pub fn kind(sql: &str) -> Result<Kind, Report> {
         {
             Kind::Replicated(Scope::Schema)
         }
+        _ if parse(sql).is_some_and(|tree| tree.is_err()) => return Err(Report::new("42601", "syntax error")),
         _ => return Err(refusal(&words)),
     };
     let defines_function = || matches!(object(&words[1..]), Some("function" | "procedure"));
@@ -107,7 +122,7 @@ pub fn kind(sql: &str) -> Result<Kind, Report> {
         if token.is("nowait") || (token.is("locked") && previous.is_some_and(|it: Token| it.is("skip"))) {
             return Err(Report::unsupported("NOWAIT and SKIP LOCKED differ between replicas; wait for the lock"));
         }
-        if kind == Kind::Replicated(Scope::Schema) && token.is_any(&TIMES) && !has("enum") && !defines_function() {
+        if kind == Kind::Replicated(Scope::Schema) && is_relative_time(token) && !has("enum") && !defines_function() {
             let message =
                 format!("{} in a change of the schema can be the time of each replica's own clock", token.text);
             return Err(Report::unsupported(message).with_hint("Write now() for a time, and E'..' for a text."));
@@ -115,6 +130,21 @@ pub fn kind(sql: &str) -> Result<Kind, Report> {
         previous = Some(token);
     }
     Ok(kind)
+}
+
+/// Whether PostgreSQL would read it as a time of its own clock, as it does `'now'` and `'today 10:00'`.
+fn is_relative_time(token: Token) -> bool {
+    let mut words = token.text.split(|it: char| !it.is_alphabetic()).filter(|word| !word.is_empty());
+    let is_time = |word: &str| ["now", "today", "tomorrow", "yesterday"].iter().any(|it| it.eq_ignore_ascii_case(word));
+    token.text.starts_with('\'') && words.next().is_some_and(is_time) && words.next().is_none()
+}
+
+/// The syntax tree by PostgreSQL's grammar, or an error. `None` if the parser cannot tell.
+fn parse(sql: &str) -> Option<Result<ResolvedNode, ParserError>> {
+    Tokens::new(sql)
+        .nth(TOKENS_MAX)
+        .is_none()
+        .then(|| std::panic::catch_unwind(|| postgresql_cst_parser::parse(sql)).ok())?
 }
 
 fn object<'a>(words: &[&'a str]) -> Option<&'a str> {
@@ -146,28 +176,46 @@ pub fn setting(sql: &str) -> Option<(String, bool)> {
     Some((name.to_owned(), is_local))
 }
 
-/// Whether it names the catalogs, whose object identifiers differ between replicas.
+/// Whether it only reads, and names the catalogs or their functions. Its numbers may then be object identifiers.
 pub fn reads_catalogs(sql: &str) -> bool {
-    let is_catalog = |name: &str| {
-        name.get(..3).is_some_and(|start| start.eq_ignore_ascii_case("pg_"))
-            || [
-                "information_schema",
-                "oid",
-                "tableoid",
-                "regclass",
-                "regtype",
-                "format_type",
-                "obj_description",
-                "col_description",
-            ]
-            .iter()
-            .any(|known| known.eq_ignore_ascii_case(name))
-    };
-    let mut names = Tokens::new(sql).filter(|token| matches!(token.class, Class::Word | Class::QuotedName));
-    Tokens::new(sql)
-        .next()
-        .is_some_and(|first| first.is_any(&["select", "with", "table", "values", "(", "prepare", "copy"]))
-        && names.any(|token| is_catalog(token.unquoted()))
+    let (mut tokens, mut names_catalog, mut casts) = (Tokens::new(sql).peekable(), false, [false; 2]);
+    if !tokens.peek().is_some_and(|first| first.is_any(&["select", "with", "table", "values", "(", "prepare", "copy"]))
+    {
+        return false;
+    }
+    while let Some(token) = tokens.next() {
+        if token.is_any(&["insert", "update", "delete", "merge"]) {
+            return false;
+        }
+        let name = if matches!(token.class, Class::Word | Class::QuotedName) { token.unquoted() } else { "" };
+        let starts = |start: &str| name.get(..start.len()).is_some_and(|found| found.eq_ignore_ascii_case(start));
+        names_catalog |= match tokens.peek().map(|next| next.text) {
+            Some("(") => CATALOG_FUNCTIONS.iter().any(|start| starts(start)),
+            Some(".") => starts("information_schema"),
+            _ => starts("pg_"),
+        };
+        casts = [casts[0] || token.is("oid"), casts[1] || token.is_any(&["regclass", "regtype"])];
+    }
+    names_catalog || casts == [true; 2]
+}
+
+/// The functions that a change of the schema would call for rows that exist, or for a constant.
+pub fn evaluated_calls(sql: &str) -> Vec<String> {
+    let has = |word| outer_tokens(sql).any(|token| token.is(word));
+    let first = first_words(sql, 2);
+    if !((has("partition") && has("values"))
+        || (first == ["alter", "table"] && (has("using") || (has("add") && has("default")))))
+    {
+        return Vec::new();
+    }
+    let pairs = Tokens::new(sql).zip(Tokens::new(sql).skip(1));
+    pairs.filter(|(name, next)| name.class != Class::Sign && next.is("(")).map(|(name, _)| name.name()).collect()
+}
+
+/// Whether it fails unless the value of some sequence is within bounds that it sets.
+pub fn may_bound_sequence(sql: &str) -> bool {
+    first_words(sql, 1) == ["alter"]
+        && Tokens::new(sql).any(|token| token.is_any(&["minvalue", "maxvalue", "as", "type"]))
 }
 
 /// Whether its answer can depend on rows that were committed after its snapshot, even without an error.
@@ -175,11 +223,10 @@ pub fn sees_later_commits(sql: &str) -> bool {
     Tokens::new(sql).any(|token| token.is_any(&["conflict", "alter", "create", "do", "call"]))
 }
 
-/// Whether it is a plain query, which no later statement depends on unless it has written.
-pub fn is_self_contained(sql: &str) -> bool {
-    let has_state =
-        |token: Token| token.is_any(&["for", "do", "call", "set_config", "steeldb", "random", "gen_random_uuid"]);
-    kind(sql).is_ok_and(|kind| matches!(kind, Kind::Query | Kind::Prepare)) && !Tokens::new(sql).any(has_state)
+/// Whether no later statement can depend on it: it copies a table, or only reads the catalogs.
+pub fn is_self_contained(sql: &str, reads_catalogs: bool) -> bool {
+    let copies_table = matches!(&first_words(sql, 2)[..], [verb, next] if verb == "copy" && next != "(");
+    copies_table || (reads_catalogs && !Tokens::new(sql).any(|token| token.is("set_config")))
 }
 
 /// What replicas compare of its rows.
@@ -295,11 +342,30 @@ mod tests {
             "alter role client set timezone = 'CET'",
             "explain analyze create table t as select 1",
             "explain (analyze) select 1 into t",
-            "create table t (a date default 'Today')",
+            "create table t (a timestamp default 'Today 10:00')",
             "table t for share skip /**/ locked",
             "select 1\0",
         ] {
             assert!(kind(sql).is_err(), "{sql}");
+        }
+    }
+
+    #[test]
+    fn only_a_reader_of_the_catalogs_has_object_identifiers() {
+        for sql in [
+            "table pg_class",
+            "select pg_catalog.pg_get_viewdef(1)",
+            "select 't'::regclass::oid",
+            "table information_schema.t",
+        ] {
+            assert!(reads_catalogs(sql), "{sql}");
+        }
+        for sql in [
+            "select pg_catalog.count(*), pg_sleep(0), nextval('s'::regclass) from t",
+            "select 'pg_class' from t where oid = 1",
+            "with i as (insert into t select oid from pg_class) select 1",
+        ] {
+            assert!(!reads_catalogs(sql), "{sql}");
         }
     }
 

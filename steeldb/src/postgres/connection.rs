@@ -12,6 +12,9 @@ use crate::messages::{Mode, Step};
 use crate::protocol::Report;
 use crate::wire::{self, Frame};
 
+/// How the connections of [`Role::Export`] are found.
+pub const EXPORT: &str = "steeldb export";
+
 #[derive(Clone, Copy)]
 pub enum Role {
     /// The superuser. It never runs a client's text.
@@ -42,9 +45,8 @@ impl Connection {
         let settings: &[[&str; 2]] = match role {
             Role::Owner => &[["user", "owner"]],
             Role::Apply => &[
-                ["user", "client"],
+                ["user", "applier"],
                 ["deadlock_timeout", "20d"],
-                ["session_replication_role", "replica"],
                 ["search_path", "pg_catalog"],
                 // A plan is made once, maybe while its table is still empty.
                 ["plan_cache_mode", "force_generic_plan"],
@@ -52,7 +54,7 @@ impl Connection {
             ],
             Role::Ordered => &[["user", "client"], ["deadlock_timeout", "20d"]],
             Role::Speculative => &[["user", "client"], ["lock_timeout", &lock_timeout]],
-            Role::Export => &[["user", "client"], ["search_path", "pg_catalog"]],
+            Role::Export => &[["user", "client"], ["search_path", "pg_catalog"], ["application_name", EXPORT]],
         };
         let startup = format!("\0\x03\0\0database\0{database}\0{}\0\0", settings.concat().join("\0"));
         let mut connection = Self { stream, input: BytesMut::new(), output: BytesMut::new(), process: 0 };

@@ -19,8 +19,8 @@ pub enum Local {
     Deallocate(Option<String>),
     DiscardAll,
     DiscardSequences,
-    /// Another statement in its place, and its own tag.
-    Instead(String, &'static str),
+    /// With the ANALYZE that it includes.
+    Vacuum(Option<String>),
     /// Nothing but this tag.
     Nothing(&'static str),
 }
@@ -70,8 +70,8 @@ pub fn parse(sql: &str) -> Result<Option<Local>, Report> {
         // LISTEN is refused, so there is nothing to end.
         ["unlisten", _] => Local::Nothing("UNLISTEN"),
         // Each replica vacuums on its own.
-        ["vacuum", "analyze", ..] => Local::Instead(sql[tokens[1].start..].to_owned(), "VACUUM"),
-        ["vacuum", ..] => Local::Nothing("VACUUM"),
+        ["vacuum", "analyze", ..] => Local::Vacuum(Some(sql[tokens[1].start..].to_owned())),
+        ["vacuum", ..] => Local::Vacuum(None),
         _ => return Ok(None),
     }))
 }

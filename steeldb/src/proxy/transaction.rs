@@ -15,7 +15,7 @@ use super::claims::Claimant;
 use super::group::{Group, random};
 use super::masters::Masters;
 use super::order::{ABORT_DELAY, Begun};
-use crate::limits::{SCRIPT_BYTES_MAX, STATEMENT_TIME_MAX};
+use crate::limits::{PIECE_BYTES, SCRIPT_BYTES_MAX, STATEMENT_TIME_MAX};
 use crate::messages::Mode;
 use crate::protocol::{Action, Answer, Fingerprint, Reply, Report, Request, Script, Session, Status, Step, Wish};
 use crate::sql;
@@ -162,6 +162,9 @@ impl Transaction {
     pub async fn more(&mut self) -> Result<Answer, Report> {
         let reply = self.ask_master(Wish::More, self.script_of(self.done, &[])).await;
         match (reply.status(), reply.answer) {
+            (Status::Done, Some(piece)) if piece.has_head() => {
+                Err(self.depose("describes an answer in its middle").await)
+            }
             (Status::Done, Some(piece)) => Ok(self.note(piece).await?),
             (status, _) => {
                 self.recover(status).await?;
@@ -171,7 +174,12 @@ impl Transaction {
     }
 
     async fn note(&mut self, mut piece: Answer) -> Result<Answer, Stop> {
-        self.charge(piece.draws.len() * size_of::<i64>())?;
+        // What is not a row must come to an end too. The proxy bounds the rows, or passes them on.
+        let notices = piece.notices.iter().map(|notice| notice.encoded_len() + size_of::<Report>());
+        let is_short = piece.has_more && piece.bytes() < PIECE_BYTES / 2;
+        self.charge(
+            piece.draws.len() * size_of::<i64>() + notices.sum::<usize>() + usize::from(is_short) * PIECE_BYTES,
+        )?;
         let Some((mut step, mut fingerprint)) = self.answering.take() else { return Ok(piece) };
         fingerprint.add(&piece);
         self.has_written |= piece.has_written;

@@ -13,8 +13,8 @@ use bytes::{Buf, Bytes};
 use prost::{Message, Oneof};
 
 use super::blocking::Blocking;
-use super::database::{Database, Entry};
-use crate::effects::{Segment, Sequence, Statement, Table};
+use super::database::{Database, Entry, SEQUENCES, sequence};
+use crate::effects::{Segment, Statement, Table};
 use crate::postgres::{Connection, DATABASE, Role, create_database, drop_database};
 use crate::sql::Scope;
 
@@ -83,9 +83,8 @@ impl Export {
                 let [Some(name), Some(query)] = &row[..] else { bail!("a table has no query") };
                 parts.push((Part::Rows(String::from_utf8(name.to_vec())?), String::from_utf8(query.to_vec())?));
             }
-            let sequences = "SELECT sequence::regclass::text, value, is_called FROM steeldb.sequences ORDER BY 1";
             parts.extend([
-                (Part::Sequences, sequences.to_owned()),
+                (Part::Sequences, SEQUENCES.to_owned()),
                 (Part::Entries, entries("NULL", since, i64::MAX as u64)),
             ]);
             Ok(parts)
@@ -154,10 +153,8 @@ impl Source {
                 (Part::Statements, Some([Some(statement)])) => {
                     Some(Record::Statement(Statement::decode(statement.clone())?))
                 }
-                (Part::Sequences, Some([Some(name), Some(value), Some(is_called)])) => {
-                    let (name, value) = (String::from_utf8(name.to_vec())?, value.clone().try_get_i64()?);
-                    let sequences = vec![Sequence { name, value, is_called: is_called[..] == [1], is_set: true }];
-                    Some(Record::Segment(Segment { sequences, ..Segment::default() }))
+                (Part::Sequences, Some(row)) => {
+                    Some(Record::Segment(Segment { sequences: vec![sequence(row)?], ..Segment::default() }))
                 }
                 (Part::Entries, Some([Some(position), Some(stamp), Some(outcome), effects])) => {
                     let position = position.clone().try_get_u64()?;
@@ -200,6 +197,7 @@ impl Import {
         match record {
             Record::Statement(statement) => {
                 self.database.connection.run("BEGIN").await?;
+                self.database.load(&Segment { sequences: statement.sequences.clone(), ..Segment::default() }).await?;
                 self.database
                     .run_statement(&statement, Scope::Schema)
                     .await

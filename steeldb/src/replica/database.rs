@@ -6,7 +6,7 @@ use std::collections::{HashMap, VecDeque};
 use std::path::Path;
 
 use anyhow::{Context, Result, bail};
-use bytes::{BufMut, Bytes};
+use bytes::{Buf, BufMut, Bytes};
 use prost::Message;
 use serde_json::{Map, Value};
 
@@ -14,7 +14,7 @@ use crate::effects::{Effects, Segment, Sequence, Statement, Table};
 use crate::limits::LOG_BYTES_MIN;
 use crate::postgres::{Connection, Role};
 use crate::protocol::Report;
-use crate::sql::Scope;
+use crate::sql::{self, Scope};
 
 /// The rows of one statement.
 const BATCH_BYTES: usize = 16 << 20;
@@ -28,6 +28,9 @@ const TEXT: u32 = 25;
 
 /// A start may go back this many checkpoints: the newest may be unsaved, and the one before it damaged.
 const CHECKPOINTS_KEPT: usize = 3;
+
+/// The query for all sequences. [`sequence`] reads its rows.
+pub const SEQUENCES: &str = "SELECT sequence::regclass::text, value, is_called FROM steeldb.sequences ORDER BY 1";
 
 pub struct Database {
     pub connection: Connection,
@@ -211,6 +214,11 @@ impl Database {
         (step.sql, step.mode) = (scope.committed(&step.sql), 0);
         let (connection, set_all) =
             (&mut self.connection, "SELECT steeldb.set_all($1::pg_catalog.text::pg_catalog.jsonb)");
+        let mut sequences = Vec::new();
+        if sql::may_bound_sequence(&step.sql) {
+            sequences =
+                connection.call(SEQUENCES, &[]).await?.iter().map(|row| sequence(row)).collect::<Result<_>>()?;
+        }
         if scope != Scope::Analyze {
             connection.queue_call("SELECT steeldb.align_counters()", &[]);
         }
@@ -220,7 +228,7 @@ impl Database {
         connection.queue_call(set_all, &[Value::from(resets).to_string().as_bytes()]);
         if matches!(scope, Scope::Schema | Scope::TableAs) {
             let sql = "INSERT INTO steeldb.history SELECT coalesce(max(number), 0) + 1, $1::bytea FROM steeldb.history";
-            connection.queue_call(sql, &[&Statement { step, ..statement.clone() }.encode_to_vec()]);
+            connection.queue_call(sql, &[&Statement { step, sequences, ..statement.clone() }.encode_to_vec()]);
         }
         connection.queue_sync();
         connection.tags().await?;
@@ -284,6 +292,12 @@ impl Database {
         self.pruned = self.connection.text(&sql).await.context("cannot write to the disk")?.parse()?;
         Ok(())
     }
+}
+
+pub fn sequence(row: &[Option<Bytes>]) -> Result<Sequence> {
+    let [Some(name), Some(value), Some(is_called)] = row else { bail!("a sequence has no state") };
+    let (name, value) = (String::from_utf8(name.to_vec())?, value.clone().try_get_i64()?);
+    Ok(Sequence { name, value, is_called: is_called[..] == [1], is_set: true })
 }
 
 /// Queues the statements for a table, and notes the tags that they must give.

@@ -144,7 +144,9 @@ impl Engine {
             let rivals = if open.snapshot == self.books.register.commits { Rivals::None } else { Rivals::Some };
             let refusal =
                 apply(&self.transactions, database, &entry(at, Bytes::new(), encoded), &effects, rivals).await?;
-            refusal.inspect(|why| tracing::debug!("effects do not apply: {why}")).is_none()
+            let unexpected = refusal.as_ref().filter(|_| rivals == Rivals::None);
+            unexpected.inspect(|why| tracing::warn!("effects that a quorum has computed do not apply: {why}"));
+            refusal.is_none()
         };
         if !is_committed {
             return Ok(Outcome::of(Verdict::Conflict));
@@ -261,10 +263,7 @@ pub async fn apply(
     if shows_through_snapshots(effects) {
         transactions.runs.make_way(Applying::Schema).await;
         // A run could still move the counter of a sequence, and a copy would see the change.
-        transactions
-            .precedence
-            .terminate(&format!("usename = 'client' AND state <> 'idle' AND pid <> {process}"))
-            .await?;
+        transactions.precedence.terminate("usename = 'client' AND state <> 'idle'").await?;
     }
     transactions.precedence.enforce(process, Rank::Ordered, database.commit(entry, effects, rivals)).await
 }

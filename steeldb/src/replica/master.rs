@@ -21,8 +21,9 @@ use super::runs::{Applying, Rank, Runs, Seen, Turn};
 use crate::limits::former::CHECKS_MAX;
 use crate::limits::{LOCK_WAIT_MAX, PART_BYTES, STATEMENT_TIME_MAX};
 use crate::messages::{self, Failure, Outcome, Question, Verdict};
+use crate::postgres::EXPORT;
 use crate::protocol::{Answer, Fingerprint, Reply, Report, Request, Script, Status, Step, Wish, unmarked};
-use crate::sql::{self, Kind, Scope};
+use crate::sql::Tokens;
 
 /// How long a request waits for commits that its proxy has heard of, maybe from a liar.
 const COMMITS_WAIT_MAX: Duration = Duration::from_secs(2);
@@ -135,6 +136,10 @@ impl Shared {
             {
                 sleep(Duration::from_millis(10)).await;
             }
+        }
+        // A copy for another member would keep its locks for as long as that one likes, and end at the commit anyway.
+        if script.steps.iter().any(changes_tables) {
+            self.precedence.terminate(&format!("application_name = '{EXPORT}'")).await.map_err(|_| Status::Unable)?;
         }
         let rank = if is_live || wish == Wish::Resume { Rank::Speculation } else { Rank::Check };
         let (turn, kept) = self.runs.take(transaction, owner, rank)?;
@@ -303,11 +308,15 @@ impl Shared {
 
 /// Whether it may need a table to itself.
 fn takes_tables(step: &Step) -> bool {
-    let sql = &step.statement.sql;
-    let is_candidate = sql::Tokens::new(sql)
-        .next()
-        .is_some_and(|first| first.is_any(&["create", "alter", "drop", "truncate", "lock"]));
-    is_candidate && sql::kind(sql).is_ok_and(|kind| kind != Kind::Replicated(Scope::TableAs))
+    changes_tables(step) || begins_with(step, &["lock"])
+}
+
+fn changes_tables(step: &Step) -> bool {
+    begins_with(step, &["create", "alter", "drop", "truncate"])
+}
+
+fn begins_with(step: &Step, verbs: &[&str]) -> bool {
+    Tokens::new(&step.statement.sql).next().is_some_and(|first| first.is_any(verbs))
 }
 
 fn part(effects: &Bytes, offset: u64) -> Bytes {

@@ -192,7 +192,7 @@ impl Run {
         }
         if matches!(kind, Kind::Replicated(_)) && !unread.is_described {
             unread.statement =
-                Some(Statement { step: statement.into_owned(), settings: String::new(), time_us: self.time_us });
+                Some(Statement { step: statement.into_owned(), time_us: self.time_us, ..Statement::default() });
             self.has_changed_schema = true;
         }
         if self.has_changed_schema && matches!(kind, Kind::Replicated(_) | Kind::RollbackTo) {
@@ -278,7 +278,9 @@ impl Run {
 
     /// Checks the deferred constraints, and gives the encoded effects.
     pub async fn endorse(&mut self) -> Result<(Endorsement, Bytes)> {
-        self.connection.queue_query("SET CONSTRAINTS ALL IMMEDIATE; SELECT * FROM steeldb.finish()");
+        // All replicas do this at once, so the draws of deferred triggers can have no hints.
+        let sql = "SET LOCAL steeldb.hints = 'none'; SET CONSTRAINTS ALL IMMEDIATE; SELECT * FROM steeldb.finish()";
+        self.connection.queue_query(sql);
         self.unread.push_back(Unread { queries: 1, ..Unread::default() });
         let mut answer = self.read().await?;
         while answer.has_more {
@@ -298,9 +300,9 @@ impl Run {
             if effects.is_empty() { Default::default() } else { (effects.digest(), effects.encode_to_vec().into()) }
         };
         // This thread also carries the replica's votes.
-        let (effects, encoded) =
+        let ((effects, bytes), encoded) =
             if self.capture.charge.bytes() < PIECE_BYTES { seal() } else { tokio::task::spawn_blocking(seal).await? };
-        Ok((Endorsement { error: None, effects, computed, session }, encoded))
+        Ok((Endorsement { error: None, effects, computed, session, bytes }, encoded))
     }
 
     /// Gives the connection back, unless it is in the middle of something.
@@ -382,6 +384,11 @@ fn surroundings(step: &Step, kind: &Kind) -> (String, String) {
                 "SET LOCAL steeldb.schema = '{}'",
                 if *scope == Scope::TableAs { "query" } else { "statement" }
             );
+            let calls: Vec<String> =
+                sql::evaluated_calls(&step.statement.sql).iter().map(|name| literal(name)).collect();
+            if *scope == Scope::Schema && !calls.is_empty() {
+                _ = write!(before, "; SELECT steeldb.refuse_calls(ARRAY[{}])", calls.join(", "));
+            }
             after.push_str("SELECT steeldb.report_statement()");
         }
         Kind::Set { name, is_local } => _ = write!(after, "SELECT steeldb.keep({}, {is_local})", literal(name)),

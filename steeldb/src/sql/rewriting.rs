@@ -42,14 +42,28 @@ pub fn in_query<'a>(sql: &'a str, names: &Names) -> Cow<'a, str> {
         return in_schema_change(sql);
     }
     let (mut edits, mut tokens, mut previous) = (Edits::new(), Tokens::new(sql).peekable(), None);
+    // For each open parenthesis, whether a FROM would begin a clause, as that of `extract` does not.
+    let mut selects = vec![false];
     while let Some(token) = tokens.next() {
+        match (token.text, selects.last_mut()) {
+            ("(", _) => selects.push(false),
+            (")", _) => drop(selects.pop()),
+            (_, Some(is_select)) if token.is("select") => *is_select = true,
+            _ => {}
+        }
         if clock(token, previous).is_some() {
             let call = if tokens.peek().is_some_and(|next| next.is("(")) { "" } else { "()" };
             edits.push((token.start..token.end(), format!(" steeldb.{}{call}", token.text)));
-        } else if !names.sequences.is_empty() && previous.is_some_and(|it| it.is("from")) {
-            let last = tokens.next_if(|next| next.is(".")).and_then(|_| tokens.next()).unwrap_or(token);
+        } else if token.is("from")
+            && !names.sequences.is_empty()
+            && selects.last() == Some(&true)
+            && !previous.is_some_and(|it| it.is("distinct"))
+            && let Some(first) = tokens
+                .next_if(|next| matches!(next.class, Class::Word | Class::QuotedName) && clock(*next, None).is_none())
+        {
+            let last = tokens.next_if(|next| next.is(".")).and_then(|_| tokens.next()).unwrap_or(first);
             if names.sequences.contains(&last.name()) {
-                let range = token.start..last.end();
+                let range = first.start..last.end();
                 edits.push((range.clone(), format!("steeldb.sequence_row({})", literal(&sql[range]))));
             }
         }
@@ -62,6 +76,21 @@ pub fn in_query<'a>(sql: &'a str, names: &Names) -> Cow<'a, str> {
 pub fn in_schema_change(sql: &str) -> Cow<'_, str> {
     let has_body = Tokens::new(sql).take(4).any(|token| token.is_any(&["do", "function", "procedure"]));
     edited(sql, clocks_as_casts(sql, 0, has_body && !Tokens::new(sql).next().is_some_and(|first| first.is("comment"))))
+}
+
+/// Release 23865a62 has taken two things that tables can no longer have: no log, and no triggers of their own.
+pub fn in_former_schema_change(sql: &str) -> Cow<'_, str> {
+    let tokens: Vec<Token> = Tokens::new(sql).collect();
+    let edit = |words: &[Token]| match words {
+        [verb, what, all] if verb.is_any(&["enable", "disable"]) && what.is("trigger") && all.is("all") => {
+            Some((all.start..all.end(), "USER".to_owned()))
+        }
+        [_, set, unlogged] if set.is("set") && unlogged.is("unlogged") => {
+            Some((unlogged.start..unlogged.end(), "LOGGED".to_owned()))
+        }
+        _ => None,
+    };
+    edited(sql, tokens.windows(3).filter_map(edit).collect())
 }
 
 fn clocks_as_casts(sql: &str, offset: usize, has_body: bool) -> Edits {
@@ -136,6 +165,13 @@ mod tests {
             ),
             "create function f(a date =  CAST(now() AS date)) as $b$ select  now(),  CAST(now() AS time (2)), $$localtime$$ $b$"
         );
+    }
+
+    #[test]
+    fn a_column_with_the_name_of_a_sequence_stays() {
+        let names = Names { sequences: ["s".to_owned()].into(), ..Names::default() };
+        let sql = "select extract(year from s), a is distinct from s from t";
+        assert_eq!(in_query(sql, &names), sql);
     }
 
     #[test]

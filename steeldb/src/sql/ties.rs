@@ -9,10 +9,7 @@ use postgresql_cst_parser::ResolvedNode as Node;
 use postgresql_cst_parser::syntax_kind::SyntaxKind as Syntax;
 
 use super::rewriting::{Edits, Names, edited};
-use super::{Token, Tokens};
-
-/// The parser recurses once for each element of a list, and must not exhaust the stack.
-const TOKENS_MAX: usize = 2000;
+use super::{Token, Tokens, parse};
 
 /// Aggregates and window functions that depend on the order of their input, and not on which rows are peers.
 const AGGREGATES: [&str; 7] =
@@ -32,9 +29,9 @@ pub fn break_ties<'a>(sql: &'a str, names: &Names) -> Cow<'a, str> {
     if !may_have_ties(sql) {
         return Cow::Borrowed(sql);
     }
-    let parse = || std::panic::catch_unwind(|| postgresql_cst_parser::parse(sql).ok()).ok()?;
-    let root = Tokens::new(sql).nth(TOKENS_MAX).is_none().then(parse).flatten();
-    let Some(root) = root.filter(|root| root.text() == sql) else { return Cow::Borrowed(sql) };
+    let Some(root) = parse(sql).and_then(Result::ok).filter(|root| root.text() == sql) else {
+        return Cow::Borrowed(sql);
+    };
     let ctes = root.descendants().filter(|node| node.kind() == Syntax::common_table_expr);
     let ties = Ties { names, ctes: ctes.filter_map(|cte| last_name(cte.first_child()?)).collect() };
     let mut edits: Edits =
@@ -220,6 +217,7 @@ fn end(node: &Node) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::sql::TOKENS_MAX;
 
     /// What is to be added stands between `<` and `>`.
     #[test]

@@ -19,6 +19,7 @@ fn applications_meet_what_postgres_gives_them() {
     cursors_and_prepared_statements_work(&group);
     the_locks_of_a_killed_proxy_end_with_it(&mut group);
     replicas_that_store_rows_in_other_orders_choose_alike(&mut group);
+    what_would_be_lost_or_break_a_copy_is_kept_or_refused(&mut group);
     a_dump_restores_to_the_same_dump(&group);
     assert_eq!(group.master_changes(), 0);
 }
@@ -230,6 +231,44 @@ fn replicas_that_store_rows_in_other_orders_choose_alike(group: &mut Group) {
     group.await_health();
     assert_eq!(psql.ok("SELECT min(k), sum(due), sum(place) FROM jobs"), "2|0|65");
     group.await_equal("SELECT string_agg(j::text, '' ORDER BY k) FROM jobs j");
+}
+
+fn what_would_be_lost_or_break_a_copy_is_kept_or_refused(group: &mut Group) {
+    let mut psql = group.connect();
+    psql.ok(
+        "CREATE SCHEMA odd; SET search_path = odd; CREATE TABLE t (oid serial, amount int8, note text, at timestamptz)",
+    );
+    psql.ok("CREATE FUNCTION enter() RETURNS text RETURN set_config('app.tenant', 'acme', true)");
+    psql.ok("CREATE FUNCTION drain() RETURNS int LANGUAGE plpgsql AS 'BEGIN TRUNCATE t; RETURN 1; END'");
+    psql.ok("CREATE FUNCTION any_note() RETURNS text STABLE RETURN (SELECT note FROM t LIMIT 1)");
+    let insert = "WITH i AS (INSERT INTO t (oid, amount, note) VALUES (0, 2140000001, current_setting('app.tenant', true))) SELECT";
+    psql.ok(&format!("BEGIN; SELECT enter(); COPY t TO STDOUT; {insert}; COMMIT"));
+    assert_eq!(psql.ok("SELECT note FROM t WHERE oid = 0 AND amount = 2140000001"), "acme");
+    for (sql, code) in [
+        ("DO 'BEGIN SET LOCAL session_replication_role = replica; DELETE FROM t; END'", "42501"),
+        ("DO 'BEGIN DELETE FROM t; RESET ALL; END'", "0A000"),
+        ("CREATE TABLE drained AS SELECT drain()", "0A000"),
+        ("ALTER TABLE t ADD copied text DEFAULT any_note()", "0A000"),
+        ("ALTER TABLE t ADD CHECK (date_trunc('day', at) = at)", "0A000"),
+        ("ALTER TABLE t ALTER at SET DEFAULT E'now'", "0A000"),
+    ] {
+        assert_eq!(psql.code(sql), code, "{sql}");
+    }
+    psql.ok(
+        "CREATE DOMAIN feeling AS public.mood; CREATE TABLE f (k feeling PRIMARY KEY); INSERT INTO f VALUES ('sad')",
+    );
+    psql.ok("CREATE FUNCTION log() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN INSERT INTO t DEFAULT VALUES; RETURN NULL; END'");
+    psql.ok("CREATE CONSTRAINT TRIGGER log AFTER UPDATE ON f INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION log()");
+    psql.ok("SELECT setval('t_oid_seq', 500); ALTER SEQUENCE t_oid_seq MINVALUE 100 START 100");
+    psql.ok("BEGIN; SELECT nextval('t_oid_seq'); ROLLBACK");
+    group.kill(4);
+    psql.ok("UPDATE f SET k = 'glad'");
+    group.wipe(4, "member");
+    group.start_replica(4);
+    group.await_health();
+    group.await_equal("SELECT string_agg(t::text, '' ORDER BY oid), (TABLE odd.f) FROM odd.t");
+    assert!(group.log(4).contains("replaced by a copy"));
+    psql.ok("DROP SCHEMA odd CASCADE");
 }
 
 fn a_dump_restores_to_the_same_dump(group: &Group) {

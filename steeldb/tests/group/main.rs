@@ -235,11 +235,13 @@ fn what_could_differ_or_escape_is_refused(group: &Group) {
         ("ALTER TABLE notes SET UNLOGGED", "0A000"),
         ("DROP TRIGGER \" steeldb rows\" ON notes", "0A000"),
         ("SELECT 1 INTO t", "0A000"),
+        ("LISTEN here", "0A000"),
+        ("LISTEN here and there", "42601"),
         ("DO 'BEGIN TRUNCATE notes; END'", "0A000"),
         ("DO 'BEGIN COMMIT; END'", "2D000"),
         ("BEGIN ISOLATION LEVEL SERIALIZABLE", "0A000"),
         ("SET default_transaction_isolation = serializable", "0A000"),
-        ("SELECT set_config('session_replication_role', 'replica', true)", "0A000"),
+        ("SELECT set_config('standard_conforming_strings', 'off', true)", "0A000"),
         ("BEGIN READ ONLY; DELETE FROM notes", "25006"),
     ] {
         assert_eq!(psql.code(sql), code, "{sql}");

@@ -16,11 +16,13 @@ fn replicas_go_on_from_the_folder_of_a_release() {
     let undone =
         ["SAVEPOINT s", "CREATE TABLE u (k no_type)", "ROLLBACK TO s", "CREATE TABLE u (at timestamptz DEFAULT now())"];
     transact(&group, &undone);
+    transact(&group, &["ALTER TABLE u DISABLE TRIGGER ALL, SET UNLOGGED"]);
     transact(&group, &["INSERT INTO t VALUES (61)", "INSERT INTO u DEFAULT VALUES"]);
     assert_eq!(group.connect().ok(keys), "61|1|61");
     group.connect().ok("INSERT INTO t VALUES (62); INSERT INTO u DEFAULT VALUES");
     let times = "SELECT count(DISTINCT at) FROM u WHERE at > '2020-01-01'";
     assert_eq!(transact(&group, &["INSERT INTO t VALUES (63)", times]), "2");
+    group.connect().ok("CREATE TABLE v ()");
     group.restart_all();
     assert_eq!(group.connect().ok(keys), "63|1|63");
     group.await_equal(keys);

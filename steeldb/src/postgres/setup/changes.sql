@@ -41,7 +41,9 @@ BEGIN
 END $$;
 
 -- The count of the changes that stand, and the settings that outlast the transaction.
-CREATE FUNCTION steeldb.finish(OUT changes text, OUT session text) STABLE BEGIN ATOMIC
+CREATE FUNCTION steeldb.finish(OUT changes text, OUT session text) BEGIN ATOMIC
+    SELECT steeldb.refuse('RESET ALL is not supported within a function', 'Send it as a statement of its own.')
+    WHERE current_setting('steeldb.seed') = '';
     SELECT current_setting('steeldb.changes'), current_setting('steeldb.session');
 END;
 

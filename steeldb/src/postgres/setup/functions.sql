@@ -4,7 +4,11 @@
 -- restores into any PostgreSQL. The original stays as local_NAME.
 
 CREATE ROLE client LOGIN;
-GRANT SET ON PARAMETER session_replication_role, deadlock_timeout TO client;
+GRANT SET ON PARAMETER deadlock_timeout TO client;
+-- It applies effects in the client's name. Only its triggers are off: a client's changes would go unreported.
+CREATE ROLE applier LOGIN IN ROLE client;
+ALTER ROLE applier SET session_replication_role = replica;
+ALTER ROLE applier SET role = client;
 CREATE SCHEMA steeldb;
 GRANT USAGE ON SCHEMA steeldb TO client;
 

@@ -45,7 +45,11 @@ BEGIN
     SELECT (indkey::int2[])[:indnkeyatts - 1], indisunique INTO key, is_unique
     FROM pg_index JOIN pg_class ON oid = indexrelid
     WHERE indrelid = relation AND indpred IS NULL AND relam = (SELECT oid FROM pg_am WHERE amname = 'btree')
-        AND (indkey::int2[])[:indnkeyatts - 1] <@ ARRAY(SELECT attnum FROM pg_attribute WHERE attrelid = relation AND attnotnull)
+        AND (indkey::int2[])[:indnkeyatts - 1] <@ ARRAY(
+            -- A domain over an enum has no operator `=`.
+            SELECT attnum FROM pg_attribute JOIN pg_type ON oid = atttypid
+            WHERE attrelid = relation AND attnotnull AND (typtype, typcategory) <> ('d', 'E')
+        )
     ORDER BY indisprimary DESC, indisunique DESC, relname LIMIT 1;
     SELECT array_agg(attnum ORDER BY attnum), array_agg(attnum) FILTER (WHERE attidentity = 'a'),
         array_agg(attnum) FILTER (WHERE attidentity <> 'a')

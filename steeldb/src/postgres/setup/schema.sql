@@ -1,7 +1,7 @@
 -- Changes of the schema. They are committed as statements, which every replica runs again.
 --
--- `steeldb.schema` is set while the replica runs one: to 'query' for CREATE TABLE AS, whose rows are reported, and else
--- to 'statement'.
+-- `steeldb.schema` is 'statement' while the replica runs one. For CREATE TABLE AS, whose rows are reported, it is
+-- 'query', and then 'filling'.
 
 -- Those statements, in their order. A copy of the database begins with them, as no dump of a schema is canonical.
 CREATE TABLE steeldb.history (number int8 PRIMARY KEY, statement bytea NOT NULL);
@@ -48,16 +48,19 @@ CREATE FUNCTION steeldb.catalog() RETURNS json STABLE SET search_path = pg_catal
     'sequences', ARRAY(SELECT relname FROM pg_class WHERE oid >= 16384 GROUP BY relname HAVING bool_and(relkind = 'S'))
 );
 
-CREATE FUNCTION steeldb.refuse_unannounced(tag text) RETURNS void
-    RETURN CASE WHEN current_setting('steeldb.schema') = '' THEN steeldb.refuse(
+-- Only the statement itself is run again, not what its functions and triggers do.
+CREATE FUNCTION steeldb.refuse_unannounced(tag text, triggers int) RETURNS void
+    RETURN CASE WHEN current_setting('steeldb.schema') IN ('', 'filling') OR pg_trigger_depth() > triggers THEN steeldb.refuse(
         tag || ' is not supported here',
         'Send a change of the schema as a statement of its own, outside functions. Write SELECT INTO as CREATE TABLE AS.'
     ) END;
 
 CREATE FUNCTION steeldb.guard_schema() RETURNS event_trigger LANGUAGE plpgsql SET search_path = pg_catalog AS $$
 BEGIN
-    PERFORM steeldb.refuse_unannounced(tg_tag);
-    IF tg_event = 'table_rewrite' THEN
+    PERFORM steeldb.refuse_unannounced(tg_tag, 0);
+    IF current_setting('steeldb.schema') = 'query' THEN
+        PERFORM local_set_config('steeldb.schema', 'filling', true);
+    ELSIF tg_event = 'table_rewrite' THEN
         PERFORM local_set_config('steeldb.rewritten',
             (current_setting('steeldb.rewritten')::oid[] || pg_event_trigger_table_rewrite_oid())::text, true);
     END IF;
@@ -65,9 +68,17 @@ END $$;
 
 CREATE FUNCTION steeldb.guard_truncation() RETURNS trigger LANGUAGE plpgsql AS $$
 BEGIN
-    PERFORM steeldb.refuse_unannounced('TRUNCATE');
+    PERFORM steeldb.refuse_unannounced('TRUNCATE', 1);
     RETURN NULL;
 END $$;
+
+-- Each replica would call it again at the commit, on rows in its own order, and a copy on empty tables.
+CREATE FUNCTION steeldb.refuse_calls(names text[]) RETURNS void BEGIN ATOMIC
+    SELECT steeldb.refuse(format('a change of the schema cannot call %s, which is not IMMUTABLE', proname),
+        'Add a plain column, fill it with UPDATE, and then set its default.')
+    FROM pg_proc WHERE proname = ANY (names) AND provolatile <> 'i'
+        AND pronamespace NOT IN ('pg_catalog'::regnamespace, 'steeldb'::regnamespace);
+END;
 
 -- Gives each table its triggers. They are internal, so that tools do not show them and clients cannot disable them.
 CREATE FUNCTION steeldb.add_triggers() RETURNS void LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog AS $$
@@ -148,6 +159,13 @@ BEGIN
         PERFORM steeldb.refuse('row security is not supported', 'All clients have one role.');
     ELSIF EXISTS (SELECT FROM pg_constraint WHERE NOT convalidated AND contype <> 'f') THEN
         PERFORM steeldb.refuse('NOT VALID is supported only for foreign keys', 'Add the constraint without it.');
+    ELSIF EXISTS (
+        SELECT FROM pg_constraint c, regexp_matches(conbin::text, 'funcid (\d+)', 'g') called
+        JOIN pg_proc p ON p.oid = called[1]::oid
+        WHERE c.oid > newest AND provolatile <> 'i' AND 'timestamptz'::regtype = ANY (proargtypes::oid[] || prorettype)
+    ) THEN
+        PERFORM steeldb.refuse('a constraint cannot depend on the clock, or on the time zone of a session',
+            'Name the zone with AT TIME ZONE.');
     ELSIF EXISTS (SELECT FROM pg_trigger WHERE tgenabled IN ('A', 'R') AND NOT tgisinternal)
         OR EXISTS (SELECT FROM pg_rewrite WHERE ev_enabled IN ('A', 'R'))
     THEN
@@ -177,14 +195,21 @@ BEGIN
     END IF;
 END $$;
 
--- A hash of the values that a change of the schema has computed for rows. Replicas compare it before they commit.
-CREATE FUNCTION steeldb.computed() RETURNS text LANGUAGE plpgsql SET search_path = pg_catalog AS $$
+-- A hash of the values and constants that a change of the schema has computed. Replicas compare it before they commit.
+CREATE FUNCTION steeldb.computed(newest oid) RETURNS text LANGUAGE plpgsql SET search_path = pg_catalog AS $$
 DECLARE
     relation regclass;
     part numeric;
-    total numeric := (SELECT coalesce(sum(hashtextextended(attmissingval::text, 0)), 0) FROM pg_attribute
-        WHERE attrelid >= 16384 AND atthasmissing AND xmin::text::int8 >= steeldb.own_transaction());
+    total numeric;
+    own int8 := steeldb.own_transaction();
 BEGIN
+    SELECT coalesce(sum(hashtextextended(text, 0)), 0) INTO total FROM (
+        SELECT attmissingval::text FROM pg_attribute WHERE attrelid >= 16384 AND atthasmissing AND xmin::text::int8 >= own
+        UNION ALL SELECT pg_get_expr(adbin, adrelid) FROM pg_attrdef WHERE oid > newest
+        UNION ALL SELECT pg_get_constraintdef(oid) FROM pg_constraint WHERE oid > newest AND contype = 'c'
+        UNION ALL SELECT pg_get_expr(relpartbound, oid) FROM pg_class WHERE relispartition AND xmin::text::int8 >= own
+        UNION ALL SELECT pg_get_ruledef(oid) FROM pg_rewrite WHERE ev_class >= 16384 AND xmin::text::int8 >= own
+    ) computed (text);
     FOR relation IN SELECT oid FROM pg_class WHERE oid = ANY (current_setting('steeldb.rewritten')::oid[]) LOOP
         EXECUTE format('SELECT coalesce(sum(hashtextextended(ROW(t.*)::text, 0)), 0) FROM ONLY %s t', relation) INTO part;
         total := total + part;
@@ -199,11 +224,13 @@ CREATE FUNCTION steeldb.own_transaction() RETURNS int8 SECURITY DEFINER RETURN t
 -- Follows a client's change of the schema, and reports it with the settings that its meaning depends on.
 CREATE FUNCTION steeldb.report_statement() RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
-    filled regclass[] := ARRAY(SELECT oid FROM pg_catalog.pg_class WHERE oid > steeldb.newest_object() AND relkind = 'r');
+    newest oid := steeldb.newest_object();
+    filled regclass[] := ARRAY(SELECT oid FROM pg_catalog.pg_class WHERE oid > newest AND relkind = 'r');
 BEGIN
+    SET LOCAL steeldb.schema = 'statement';
     PERFORM steeldb.check_schema();
     PERFORM steeldb.settle();
-    RAISE INFO USING ERRCODE = 'SD003', MESSAGE = steeldb.count_change(), HINT = steeldb.computed(), DETAIL = (
+    RAISE INFO USING ERRCODE = 'SD003', MESSAGE = steeldb.count_change(), HINT = steeldb.computed(newest), DETAIL = (
         SELECT pg_catalog.jsonb_object_agg(name, pg_catalog.current_setting(name)) FROM pg_catalog.unnest(
             '{search_path, timezone, timezone_abbreviations, datestyle, intervalstyle, extra_float_digits, bytea_output,
             check_function_bodies, xmloption, xmlbinary, array_nulls, transform_null_equals, default_text_search_config,

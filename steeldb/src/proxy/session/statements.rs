@@ -6,7 +6,7 @@ use bytes::BytesMut;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::{HELD_BYTES_MAX, Session, check_held, no_statement};
-use crate::limits::{PIECE_BYTES, SCRIPT_BYTES_MAX};
+use crate::limits::SCRIPT_BYTES_MAX;
 use crate::messages::{self, Mode};
 use crate::protocol::{Answer, Report, Step};
 use crate::proxy::cursors;
@@ -96,8 +96,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
                 (Some(format!("SELECT steeldb.reset({name}, {})", literal(&startup.to_string()))), tag)
             }
             Local::Deallocate(name) => (None, self.deallocate(name)?),
-            Local::DiscardAll if !self.block.is_idle() => {
-                return Err(Report::new("25001", "DISCARD ALL cannot run inside a transaction block"));
+            Local::DiscardAll | Local::Vacuum(_) if !self.block.is_idle() => {
+                return Err(Report::new("25001", "this statement cannot run inside a transaction block"));
             }
             Local::DiscardAll => {
                 self.block.session = crate::protocol::Session { settings: self.startup.clone(), ..Default::default() };
@@ -108,7 +108,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
                 (self.block.session.currvals, self.block.session.lastval) = Default::default();
                 (None, "DISCARD SEQUENCES")
             }
-            Local::Instead(sql, tag) => (Some(sql), tag),
+            Local::Vacuum(analysis) => (analysis, "VACUUM"),
             Local::Nothing(tag) => (None, tag),
         };
         if let Some(sql) = instead {
@@ -167,15 +167,21 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
 
     /// Has the replicas run it, and gives its whole answer.
     pub(super) async fn send(&mut self, statement: messages::Step) -> Result<Answer, Report> {
-        let (mut answer, mut bytes) = (self.block.run(self.step(statement)?).await?, 0);
+        let first = self.block.run(self.step(statement)?).await?;
+        self.gather(first).await
+    }
+
+    async fn gather(&mut self, mut answer: Answer) -> Result<Answer, Report> {
+        let mut bytes = answer.bytes();
         while answer.has_more {
-            bytes += PIECE_BYTES;
             if bytes > HELD_BYTES_MAX {
                 let message =
                     format!("an answer has at most {} MiB; fetch it from a cursor, or use COPY", HELD_BYTES_MAX >> 20);
                 return Err(self.block.give_up(Report::new("54000", message)));
             }
-            answer.append(self.block.more().await?);
+            let piece = self.block.more().await?;
+            bytes += piece.bytes();
+            answer.append(piece);
         }
         Ok(answer)
     }
@@ -214,22 +220,21 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
             step.input = self.read_input().await?.freeze();
         }
         let mut piece = self.block.run(step).await?;
-        let is_out = piece.copy.take().map(|head| wire::put(&mut self.output, b'H', &[&head])).is_some();
+        let Some(head) = piece.copy.take() else { return self.gather(piece).await };
+        wire::put(&mut self.output, b'H', &[&head]);
         loop {
-            piece.rows.drain(..).filter(|_| is_out).for_each(|row| wire::put(&mut self.output, b'd', &[&row]));
+            piece.rows.drain(..).for_each(|row| wire::put(&mut self.output, b'd', &[&row]));
             if !piece.has_more {
                 break;
             }
-            if is_out && let Err(error) = self.flush().await {
+            if let Err(error) = self.flush().await {
                 return Err(self.block.give_up(broken(error)));
             }
             piece = self.block.more().await?;
         }
-        if is_out {
-            // pg_dump never ends its transaction, and would not learn of a lie.
-            self.block.confirm().await?;
-            wire::put(&mut self.output, b'c', &[]);
-        }
+        // pg_dump never ends its transaction, and would not learn of a lie.
+        self.block.confirm().await?;
+        wire::put(&mut self.output, b'c', &[]);
         Ok(piece)
     }
 

@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::Transaction;
 use crate::effects::Effects;
-use crate::limits::{EFFECTS_BYTES_MAX, PART_BYTES};
+use crate::limits::PART_BYTES;
 use crate::messages::Verdict;
 use crate::protocol::{Action, Endorsement, Part, Reply, Report, Request, Session, Status, Wish};
 use crate::proxy::ballot::{Ballot, Finding};
@@ -27,12 +27,12 @@ impl Transaction {
     /// Gives what outlasts it.
     pub async fn commit(mut self) -> Result<Session, Report> {
         let (endorsement, sources) = self.check(Wish::Endorse).await?;
-        let Endorsement { error, effects, session, .. } = endorsement.unwrap_or_default();
+        let Endorsement { error, effects, session, bytes, .. } = endorsement.unwrap_or_default();
         if error.is_some() || effects.is_empty() {
             self.abort_within = Some(LINGER);
             return error.map_or(Ok(session), Err);
         }
-        let mut effects = self.download(&effects, sources).await?;
+        let mut effects = self.download((effects, bytes), sources).await?;
         let (transaction, order) = (self.begun.transaction, self.group.order.clone());
         let outcome = loop {
             let part = Part { transaction, bytes: effects.split_to(effects.len().min(PART_BYTES)) };
@@ -75,15 +75,15 @@ impl Transaction {
         }
     }
 
-    /// Has the answers so far confirmed, if nothing is written, and forgets the statements that no later one needs.
+    /// Has the answers so far confirmed if it cannot write, and forgets the statements that no later one needs.
     pub async fn confirm(&mut self) -> Result<(), Report> {
-        if self.has_written {
+        if !self.session.is_read_only {
             return Ok(());
         }
         self.check(Wish::Confirm).await?;
         let steps = std::mem::take(&mut self.script).into_iter().zip(std::mem::take(&mut self.fingerprints));
         (self.script, self.fingerprints) =
-            steps.filter(|(step, _)| !sql::is_self_contained(&step.statement.sql)).unzip();
+            steps.filter(|(step, _)| !sql::is_self_contained(&step.statement.sql, step.reads_catalogs)).unzip();
         (self.first_unstable, self.busy) = (self.first_unstable.map(|_| 0), Duration::ZERO);
         Ok(())
     }
@@ -183,18 +183,20 @@ impl Transaction {
     }
 
     /// The effects with this digest, from the first of these members that has them.
-    async fn download(&mut self, digest: &Bytes, mut sources: Vec<(u32, Bytes)>) -> Result<Bytes, Report> {
+    async fn download(&mut self, digest: (Bytes, u64), mut sources: Vec<(u32, Bytes)>) -> Result<Bytes, Report> {
+        let bytes_max = 2 * digest.1 as usize;
         sources.sort_by_key(|(_, first)| first.is_empty());
         for (member, first) in sources {
             let mut has_more = first.len() % PART_BYTES == 0;
             let mut bytes = BytesMut::from(first);
-            while has_more && bytes.len() <= EFFECTS_BYTES_MAX {
+            while has_more && bytes.len() <= bytes_max {
                 let request = Request { offset: bytes.len() as u64, ..self.request(Wish::Download, Bytes::new()) };
                 let part = self.group.ask(member, request, self.replay_time_max()).await.effects;
                 has_more = part.len() == PART_BYTES;
                 bytes.extend_from_slice(&part);
             }
-            if let Ok(effects) = Effects::decode(bytes.freeze())
+            if bytes.len() <= bytes_max
+                && let Ok(effects) = Effects::decode(bytes.freeze())
                 && effects.digest() == digest
             {
                 return Ok(effects.encode_to_vec().into());

@@ -222,10 +222,16 @@ impl Engine {
         }
         let mut commits =
             self.register.commits.checked_sub(logged).context("the log has more commits than were made")?;
+        let mut loader = Connection::open(self.transactions.runs.socket(), Role::Apply, DATABASE).await?;
         for record in history.records() {
             match record? {
                 Record::Schema(change) => self.redo(None, &change).await?,
-                Record::Rows(rows) => self.load(&rows).await?,
+                // Foreign keys are not checked, because the rows that they name may come later.
+                Record::Rows(Rows { table, lines }) => {
+                    loader.queue_query(&format!("COPY {table} FROM STDIN"));
+                    loader.queue_input(&lines);
+                    loader.ready().await?;
+                }
                 Record::Commit(committed) => {
                     if readers.contains_key(&commits) {
                         self.transactions.hold(commits).await?;
@@ -251,17 +257,6 @@ impl Engine {
         Ok(())
     }
 
-    /// Foreign keys are not checked, because the rows that they name may come later.
-    async fn load(&mut self, rows: &Rows) -> Result<()> {
-        let connection = self.connection()?;
-        connection.queue_query(&format!(
-            "BEGIN; SET LOCAL session_replication_role = replica; COPY {} FROM STDIN; COMMIT",
-            rows.table
-        ));
-        connection.queue_input(&rows.lines);
-        connection.ready().await.map(drop)
-    }
-
     /// Fills an empty database of today's kind with its schema and rows.
     pub async fn hand_over(&mut self, database: &mut Database) -> Result<()> {
         self.transactions.close_all(&mut self.register).await?;
@@ -269,10 +264,15 @@ impl Engine {
             database.connection.run("BEGIN").await?;
             for (written, statement) in Script::unclaimed(script).map_err(|failure| anyhow!(failure.message))?.steps {
                 let mut step = written.clone();
-                step.sql = sql::in_schema_change(&written.sql).into_owned();
+                step.sql = sql::in_schema_change(&sql::in_former_schema_change(&written.sql)).into_owned();
                 let result = if statement.kind == Kind::Schema {
                     let settings = r#"{"search_path": "public"}"#.to_owned();
-                    database.run_statement(&Statement { step, settings, time_us: time_ms * 1000 }, Scope::Schema).await
+                    database
+                        .run_statement(
+                            &Statement { step, settings, time_us: time_ms * 1000, sequences: Vec::new() },
+                            Scope::Schema,
+                        )
+                        .await
                 } else {
                     database.connection.queue_single(&step);
                     database.connection.tags().await.map(drop)
