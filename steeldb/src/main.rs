@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, anyhow, ensure};
 use clap::Parser;
 use replicated_service::{Client, LocalGroup, Node};
 use steeldb::{Masters, Proxy, Replica, Server};
@@ -133,17 +133,22 @@ async fn replica(folder: &Path, member: u32, listen: Option<SocketAddr>, metrics
     }
     let monitor = monitoring::Monitor::bind(metrics).await?;
     // Deleting the member's folder is how an operator has its tables replaced.
-    let (cluster, has_past) =
-        (folder.join(format!("postgres-{member}")), folder.join(format!("member-{member}")).exists());
-    let replica =
-        Replica::new(if has_past { Server::start(&cluster).await? } else { Server::start_anew(&cluster).await? })?;
+    let (cluster, past) = (folder.join(format!("postgres-{member}")), folder.join(format!("member-{member}")));
+    let replica = Replica::new(if past.exists() {
+        Server::start(&cluster).await?
+    } else {
+        Server::start_anew(&cluster).await?
+    })?;
     let node = tokio::select! {
         node = Node::start(config.direct(replica.master()), replica) => node?,
         () = &mut stopped => return Ok(()),
     };
     tracing::info!("member {member} is ready");
     let result = tokio::select! {
-        error = node.failed() => Err(error.into()),
+        error = node.failed() => Err(anyhow!(
+            "{error}. Start it again. If it stops again although its disk has room, its tables may be damaged: delete {}, at this replica only",
+            past.display()
+        )),
         never = monitor.watch(&node) => match never {},
         () = stopped => Ok(()),
     };

@@ -19,6 +19,9 @@ use crate::limits::OPEN_MAX;
 /// The database of the clients.
 pub const DATABASE: &str = "steeldb";
 
+/// That of a group that is still one of release 23865a62. It is built anew at each start.
+pub const FORMER_DATABASE: &str = "steeldb_former";
+
 /// A commit need not wait for the disk, since the replica's journal has it. The rest keeps replicas alike.
 const SETTINGS: &str = "
 listen_addresses = ''
@@ -61,8 +64,11 @@ const SETUP: [&str; 5] = [
 const FORMAT_FILE: &str = "data/steeldb-format";
 const FORMAT: &str = "1\n";
 
-/// Where a cluster waits until the one that replaces it is filled.
-const REPLACED: &str = "data.replaced";
+/// How the name of a cluster begins that waits until the one that replaces it is filled.
+const REPLACED: &str = "data.replaced-";
+
+/// The file that names the history of which these tables are. It outlasts a cluster that is replaced.
+const HISTORY_FILE: &str = "history";
 
 /// How long the PostgreSQL of a replica that was killed may take to stop.
 const STOP_TIME_MAX: Duration = Duration::from_secs(10);
@@ -77,6 +83,8 @@ pub struct Server {
     lock: File,
     /// A shell that stops the server when its input ends, which it does with this process.
     watcher: Option<Child>,
+    /// The cluster that this start has set aside.
+    replaced: Option<PathBuf>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -119,13 +127,27 @@ impl Server {
     }
 
     /// Deletes the cluster that this one has replaced, if there is one.
-    pub(crate) fn forget_replaced(&self) {
-        let replaced = self.folder.join(REPLACED);
-        if replaced.exists()
+    pub(crate) fn forget_replaced(&mut self) {
+        if let Some(replaced) = self.replaced.take()
             && let Err(error) = fs::remove_dir_all(&replaced)
         {
             tracing::warn!("cannot delete {}, which is no longer needed: {error}", replaced.display());
         }
+    }
+
+    /// Members that have all lost their folders begin a new history, and would serve an empty database as if all were
+    /// well.
+    pub(crate) fn check_history(&self, history: &[u8]) -> Result<()> {
+        let path = self.folder.join(HISTORY_FILE);
+        match fs::read(&path) {
+            Ok(known) if !known.is_empty() => ensure!(
+                known == history,
+                "the group has begun anew, and {} has tables of the earlier one. Dump them as steeldb's README says, or delete that folder",
+                self.folder.display()
+            ),
+            _ => fs::write(&path, history).with_context(|| format!("cannot write {}", path.display()))?,
+        }
+        Ok(())
     }
 
     pub(crate) fn socket(&self) -> PathBuf {
@@ -144,7 +166,7 @@ impl Server {
             ensure!(Instant::now() < deadline, "another replica uses {}; stop it first", folder.display());
             std::thread::sleep(Duration::from_millis(50));
         }
-        let mut server = Self { folder, programs, user, lock, watcher: None };
+        let mut server = Self { folder, programs, user, lock, watcher: None, replaced: None };
         let (folder, data) = (&server.folder, server.folder.join("data"));
         ensure!(server.socket().as_os_str().len() < 104, "{} is too long for a socket: move it", folder.display());
         server.stop();
@@ -164,8 +186,14 @@ impl Server {
             data.display()
         );
         if format.is_none() || cluster == Cluster::Replaced {
-            if format.is_some() && !folder.join(REPLACED).exists() {
-                fs::rename(&data, folder.join(REPLACED))?;
+            let aside = (1..).map(|number| folder.join(format!("{REPLACED}{number}"))).find(|path| !path.exists());
+            if let Some(aside) = aside.filter(|_| format.is_some()) {
+                fs::rename(&data, &aside)?;
+                tracing::warn!(
+                    "the member has no folder, so its tables wait in {} until the others have filled new ones",
+                    aside.display()
+                );
+                server.replaced = Some(aside);
             } else if data.exists() {
                 fs::remove_dir_all(&data).with_context(|| format!("cannot delete {}", data.display()))?;
             }

@@ -34,7 +34,7 @@ use transactions::Transactions;
 
 use crate::effects::Effects;
 use crate::messages::{self, IsFresh, Outcome};
-use crate::postgres::{Connection, DATABASE, Role, Server, drop_database};
+use crate::postgres::{Connection, DATABASE, FORMER_DATABASE, Role, Server, drop_database};
 use crate::protocol::{Operation, unmarked};
 
 /// The service of one member. It panics, which stops its node, if its PostgreSQL fails.
@@ -84,7 +84,7 @@ impl Replica {
 }
 
 fn or_stop<T>(result: Result<T>) -> T {
-    result.unwrap_or_else(|error| panic!("{error:#}"))
+    result.unwrap_or_else(|error| panic!("the replica cannot go on with its PostgreSQL: {error:#}"))
 }
 
 impl Service for Replica {
@@ -203,10 +203,11 @@ impl Core {
     }
 
     async fn go_on_from(&mut self, books: Books) -> Result<()> {
+        self.server.check_history(&books.history)?;
         let (transactions, database) =
             (Transactions::new(&self.master, DATABASE), open(&mut self.database, &self.server).await?);
         self.stage = Stage::Current(Box::new(Engine::restore(books, transactions, database).await?));
-        drop_database(&mut Connection::open(&self.server.socket(), Role::Owner, "postgres").await?, former::DATABASE)
+        drop_database(&mut Connection::open(&self.server.socket(), Role::Owner, "postgres").await?, FORMER_DATABASE)
             .await
     }
 }

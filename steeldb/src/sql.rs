@@ -67,6 +67,9 @@ const OBJECTS: [&str; 15] = [
 /// The parser recurses once for each element of a list, and must not exhaust the stack.
 const TOKENS_MAX: usize = 2000;
 
+/// They tell how one replica stores a table.
+const SIZES: [&str; 4] = ["pg_table_size", "pg_indexes_size", "pg_relation_size", "pg_total_relation_size"];
+
 /// How the functions begin that take or give object identifiers.
 const CATALOG_FUNCTIONS: [&str; 9] = [
     "pg_get_",
@@ -234,6 +237,7 @@ pub fn rows(sql: &str) -> Rows {
     let has = |word| Tokens::new(sql).any(|token| token.is(word));
     match Tokens::new(sql).next() {
         Some(first) if first.is("explain") => Rows::Nothing,
+        _ if Tokens::new(sql).any(|token| token.is_any(&SIZES)) && reads_catalogs(sql) => Rows::Nothing,
         Some(first) if first.is("fetch") => Rows::Sequence,
         Some(first) if first.is("copy") && has("order") => Rows::Sequence,
         Some(first) if first.is("copy") && has("header") && !has("false") => Rows::Headed,

@@ -65,10 +65,10 @@ impl NodeStatus {
             "it is no member; an administrator adds it"
         } else if self.is_filling {
             "its storage is being filled from the other members; keep those running"
-        } else if is_late(self.since_decision) && is_late(self.lag) {
-            "it has had no decision for five seconds; check that a quorum runs, and can reach each other"
         } else if !self.is_voting {
-            "it does not vote until the others have readmitted it; stop no other member meanwhile"
+            "it does not vote until a quorum of the others has readmitted it; stop no other member meanwhile"
+        } else if is_late(self.since_decision) && is_late(self.lag) {
+            "it has had no decision for five seconds; check that a quorum runs, votes, and can reach each other"
         } else if is_late(self.lag) || is_late(self.since_decision) {
             "its service is more than five seconds behind; wait until it has caught up"
         } else if self.unconfirmed_checkpoints >= UNCONFIRMED_MAX {

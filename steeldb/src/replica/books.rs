@@ -19,6 +19,8 @@ pub struct Books {
     /// history's.
     pub stored: u64,
     pub stamp: Bytes,
+    /// The stamp of the first such operation.
+    pub history: Bytes,
     last_time_us: u64,
     pub certifier: Certifier,
     /// The parts of effects, by their transactions.
@@ -43,20 +45,23 @@ struct Header {
     /// The transaction of each further page.
     #[prost(uint64, repeated, tag = "7")]
     staged: Vec<u64>,
+    #[prost(bytes = "bytes", tag = "8")]
+    history: Bytes,
 }
 
 impl Books {
     /// Those of a group that has just left release 23865a62, with this first entry.
     pub fn after(register: Register, entry: Entry) -> Self {
-        Self { register, stored: entry.position, stamp: entry.stamp, ..Self::default() }
+        Self { register, stored: entry.position, stamp: entry.stamp.clone(), history: entry.stamp, ..Self::default() }
     }
 
     /// `None` for a state of release 23865a62.
     pub fn read(state: &State) -> Result<Option<Self>> {
         let Some(first) = state.pages().first().and_then(unmarked) else { return Ok(None) };
-        let Header { register, stored, stamp, last_time_us, forgotten, recent, staged } = Header::decode(first)?;
+        let Header { register, stored, stamp, last_time_us, forgotten, recent, staged, history } =
+            Header::decode(first)?;
         let certifier = Certifier { forgotten, ..Certifier::default() };
-        let mut books = Self { register, stored, stamp, last_time_us, certifier, staged: BTreeMap::new() };
+        let mut books = Self { register, stored, stamp, history, last_time_us, certifier, staged: BTreeMap::new() };
         recent.into_iter().for_each(|recent| books.certifier.record(recent.commits, recent.keys));
         for (place, transaction) in (1..).zip(staged) {
             books
@@ -73,6 +78,7 @@ impl Books {
             register: self.register.clone(),
             stored: self.stored,
             stamp: self.stamp.clone(),
+            history: self.history.clone(),
             last_time_us: self.last_time_us,
             forgotten: self.certifier.forgotten,
             recent: self.certifier.recent.iter().cloned().collect(),

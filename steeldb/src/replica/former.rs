@@ -20,9 +20,6 @@ use crate::limits::former::{ANSWER_BYTES_MAX, SCRIPT_BYTES_MAX};
 use crate::messages::{self, Failure, Finish, Mode, Transcript, Verdict};
 use crate::protocol::{Answer, Report, Step};
 
-/// It is built anew at each start.
-pub const DATABASE: &str = "steeldb_former";
-
 /// The statements of a transaction, and the hash of the answers that its proxy names.
 pub struct Script<'a> {
     pub steps: Vec<(&'a messages::Step, Statement<'a>)>,

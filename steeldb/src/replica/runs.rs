@@ -12,11 +12,10 @@ use tokio::sync::watch;
 
 use super::budget::{Budget, Charge};
 use super::catalog::Catalog;
-use super::former;
 use super::register::{Open, Owner, Register};
 use super::run::{Beginning, Dialect, Run};
 use crate::limits::SCRIPT_BYTES_MAX;
-use crate::postgres::{Connection, DATABASE, Role};
+use crate::postgres::{Connection, DATABASE, FORMER_DATABASE, Role};
 use crate::protocol::{Session, Status};
 
 pub struct Runs {
@@ -256,7 +255,7 @@ impl Runs {
         session: &Session,
     ) -> Result<Box<Run>, Status> {
         let idle = self.state().idle.pop();
-        let database = if dialect == Dialect::Former { former::DATABASE } else { DATABASE };
+        let database = if dialect == Dialect::Former { FORMER_DATABASE } else { DATABASE };
         let connection = match idle {
             Some(connection) => connection,
             None => Connection::open(&self.socket, Role::Speculative, database).await.map_err(|error| {

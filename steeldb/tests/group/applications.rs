@@ -22,6 +22,18 @@ fn applications_meet_what_postgres_gives_them() {
     what_would_be_lost_or_break_a_copy_is_kept_or_refused(&mut group);
     a_dump_restores_to_the_same_dump(&group);
     assert_eq!(group.master_changes(), 0);
+    replicas_that_have_all_lost_their_folders_serve_no_empty_database(&mut group);
+}
+
+fn replicas_that_have_all_lost_their_folders_serve_no_empty_database(group: &mut Group) {
+    (1..=4).for_each(|member| group.kill(member));
+    (1..=4).for_each(|member| group.wipe(member, "member"));
+    (1..=4).for_each(|member| group.start_replica(member));
+    group.await_health();
+    let mut psql = group.connect();
+    psql.send("SELECT 1");
+    group
+        .await_that("all refuse", || (1..=4).all(|member| group.log(member).contains("has tables of the earlier one")));
 }
 
 fn sequences_give_each_value_once(group: &Group) {
@@ -276,6 +288,7 @@ fn a_dump_restores_to_the_same_dump(group: &Group) {
     group.connect().ok("INSERT INTO events (k) SELECT generate_series(1, 20000)");
     let described = group.tool("psql", &["-Xc", "\\d pgbench_accounts"], "").unwrap();
     assert!(described.contains("Referenced by") && !described.contains("steeldb"), "{described}");
+    assert!(group.tool("psql", &["-Xc", "\\d+"], "").unwrap().contains("bytes"));
     let dump = || {
         let dump = group.tool("pg_dump", &["--no-owner"], "").unwrap();
         dump.lines().filter(|line| !line.contains("restrict ")).map(|line| format!("{line}\n")).collect::<Vec<_>>()

@@ -25,7 +25,7 @@ BEGIN
                 OR proname ~ '^(txid_|pg_current_|pg_stat_|pg_backend_|inet_(client|server)_|pg_.*_time$|mxid_age$)'
                 OR proname IN ('now', 'transaction_timestamp', 'statement_timestamp')
                 OR (proname = 'age' AND pronargs = 1))
-            AND proname !~ '^(pg_sleep|pg_advisory_xact_lock|pg_partition_)'
+            AND proname !~ '^(pg_sleep|pg_advisory_xact_lock|pg_partition_|pg_(table|indexes|relation|total_relation)_size$)'
             AND proname NOT IN ('nextval', 'currval', 'setval', 'set_config', 'pg_sequence_last_value')
             AND proname NOT IN ('pg_is_in_recovery', 'pg_advisory_unlock_all')
     LOOP

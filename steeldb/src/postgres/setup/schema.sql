@@ -77,7 +77,7 @@ CREATE FUNCTION steeldb.refuse_calls(names text[]) RETURNS void BEGIN ATOMIC
     SELECT steeldb.refuse(format('a change of the schema cannot call %s, which is not IMMUTABLE', proname),
         'Add a plain column, fill it with UPDATE, and then set its default.')
     FROM pg_proc WHERE proname = ANY (names) AND provolatile <> 'i'
-        AND pronamespace NOT IN ('pg_catalog'::regnamespace, 'steeldb'::regnamespace);
+        AND (pronamespace NOT IN ('pg_catalog'::regnamespace, 'steeldb'::regnamespace) OR proname ~ '^pg_.*_size$');
 END;
 
 -- Gives each table its triggers. They are internal, so that tools do not show them and clients cannot disable them.

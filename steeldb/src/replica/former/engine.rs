@@ -9,12 +9,12 @@ use replicated_service::{At, State};
 
 use super::history::{Committed, History, Record, Rows};
 use super::rules::Kind;
-use super::{DATABASE, Script, check_health};
+use super::{Script, check_health};
 use crate::effects::{Segment, Statement, Table};
 use crate::limits::SPARES;
 use crate::limits::former::{BASE_BYTES_MAX, HISTORY_BYTES_MAX, LOG_BYTES_MIN};
 use crate::messages::{Action, Finish, Mode, Operation, Outcome, Verdict};
-use crate::postgres::{Connection, Role, create_database};
+use crate::postgres::{Connection, FORMER_DATABASE, Role, create_database};
 use crate::protocol::{Report, Session};
 use crate::replica::database::Database;
 use crate::replica::master::Master;
@@ -196,12 +196,16 @@ impl Engine {
     pub async fn rebuild(master: &Master, mut pages: Vec<Bytes>) -> Result<Self> {
         let history = History::from_pages(pages.split_off(pages.len().min(1)));
         let Header { register, base_bytes } = Header::decode(pages.pop().unwrap_or_default())?;
-        let transactions = Transactions::new(master, DATABASE);
+        let transactions = Transactions::new(master, FORMER_DATABASE);
         let socket = transactions.runs.socket();
-        create_database(&mut Connection::open(socket, Role::Owner, "postgres").await?, DATABASE, "TEMPLATE template0")
-            .await?;
-        Connection::open(socket, Role::Owner, DATABASE).await?.run(include_str!("setup.sql")).await?;
-        let ordered = Some(Connection::open(socket, Role::Ordered, DATABASE).await?);
+        create_database(
+            &mut Connection::open(socket, Role::Owner, "postgres").await?,
+            FORMER_DATABASE,
+            "TEMPLATE template0",
+        )
+        .await?;
+        Connection::open(socket, Role::Owner, FORMER_DATABASE).await?.run(include_str!("setup.sql")).await?;
+        let ordered = Some(Connection::open(socket, Role::Ordered, FORMER_DATABASE).await?);
         let mut engine =
             Self { register, transactions, ordered, history: History::default(), base_bytes, schema: Vec::new() };
         engine.redo_all(&history).await?;
@@ -222,7 +226,7 @@ impl Engine {
         }
         let mut commits =
             self.register.commits.checked_sub(logged).context("the log has more commits than were made")?;
-        let mut loader = Connection::open(self.transactions.runs.socket(), Role::Apply, DATABASE).await?;
+        let mut loader = Connection::open(self.transactions.runs.socket(), Role::Apply, FORMER_DATABASE).await?;
         for record in history.records() {
             match record? {
                 Record::Schema(change) => self.redo(None, &change).await?,
