@@ -13,7 +13,7 @@ use p256::ecdsa::Signature;
 use p256::pkcs8::SecretDocument;
 
 use super::NODES;
-use super::chain::Block;
+use super::chain::{Block, Era};
 use crate::queue::Place;
 
 impl Block {
@@ -38,6 +38,27 @@ impl Block {
         VerifiedChain::after(self.tip, self.era.number, (*self.era.config).clone())
     }
 }
+
+impl Era {
+    pub(super) fn has_second_authority(&self) -> bool {
+        self.encoded.windows(SECOND_AUTHORITY.len()).any(|bytes| bytes == SECOND_AUTHORITY.as_bytes())
+    }
+
+    pub(super) fn names_renewed_certificate(&self, place: Place) -> bool {
+        let mut identities = self.config.consenters().iter().filter_map(|consenter| consenter.identity.as_ref());
+        identities.any(|identity| identity.pem == RENEWED[place])
+    }
+}
+
+pub(super) const SECOND_AUTHORITY: &str = include_str!("../../../integration/tests/data/crypto/renewed/ca.pem");
+
+/// Its certificates for the orderers' keys.
+pub(super) const RENEWED: [&str; NODES] = [
+    include_str!("../../../integration/tests/data/crypto/renewed/o1.pem"),
+    include_str!("../../../integration/tests/data/crypto/renewed/o2.pem"),
+    include_str!("../../../integration/tests/data/crypto/renewed/o3.pem"),
+    include_str!("../../../integration/tests/data/crypto/renewed/o4.pem"),
+];
 
 macro_rules! key_of {
     ($orderer:literal) => {

@@ -35,7 +35,7 @@ pub(super) struct Era {
     pub config: Arc<ChannelConfig>,
     /// The number of its config block.
     pub number: u64,
-    encoded: Bytes,
+    pub encoded: Bytes,
     /// The block after which its group began to order.
     pub founded_at: Tip,
     pub group: OrderingGroup,

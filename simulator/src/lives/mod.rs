@@ -53,7 +53,7 @@ pub const WORLDS: Worlds = Worlds { flag: "--lives", run };
 fn run(seed: u64, tells_story: bool) -> Outcome {
     let mut random = fastrand::Rng::with_seed(seed);
     let mut world = World {
-        level: if random.u8(..4) == 0 { Level(4) } else { Level::HIGHEST },
+        consents: [if random.u8(..4) == 0 { Level(4) } else { Level::HIGHEST }; NODES],
         rest_time: Duration::from_secs(random.u64(5..15)),
         delay_max_us: if random.bool() { 1_500 } else { 10_000 },
         random,
@@ -94,8 +94,8 @@ struct World {
     began: Instant,
     queue: Queue<Happening>,
     trace: Trace,
-    /// What every node consents to.
-    level: Level,
+    /// The level to which the operator of each node consents.
+    consents: [Level; NODES],
     rest_time: Duration,
     /// Frontends forward only in a group that is near.
     delay_max_us: u64,
@@ -187,6 +187,16 @@ impl World {
             self.random.u64(200..self.delay_max_us)
         };
         self.queue.after(self.now, pause + Duration::from_micros(micros), happening);
+    }
+
+    /// The level that a group of these nodes rises to.
+    fn agreed_level(&self, places: impl IntoIterator<Item = Place>) -> Level {
+        places.into_iter().filter_map(|place| self.consents.get(place).copied()).min().unwrap_or(Level::FIRST)
+    }
+
+    /// Whether some node still keeps to the rules of an earlier release.
+    fn is_below_guard(&self) -> bool {
+        self.agreed_level(0..NODES) < Level::GUARDED
     }
 
     fn instant(&self) -> Instant {

@@ -162,7 +162,7 @@ impl World {
     }
 
     pub(super) fn survey(&mut self, place: Place, id: &ChannelId) -> Survey {
-        let (may_close, disk) = (self.level >= Level::GUARDED, &mut self.nodes[place].disk);
+        let (may_close, disk) = (self.agreed_level([place]) >= Level::GUARDED, &mut self.nodes[place].disk);
         let (Some(join), ledger) = (disk.joined.get(id), disk.ledgers.entry(id.clone()).or_default()) else {
             return Survey::default();
         };

@@ -2,15 +2,16 @@
 
 mod disaster;
 mod frontends;
+mod levels;
 mod migration;
 mod outages;
+mod renewal;
 mod updates;
 
 use std::num::NonZeroU32;
 use std::rc::Rc;
 use std::time::Duration;
 
-use blockcutter::Level;
 use channel_life::incarnation;
 use channel_life::life::{Input, Refusal};
 use channel_life::notes::Notes;
@@ -50,62 +51,81 @@ impl World {
         // Not in every world: a channel whose only config block is its genesis block has cases of its own.
         let procedures_per_update = if self.random.u8(..5) == 0 { 1 } else { 8 };
         for _ in 0..self.random.u32(8..18) {
-            let (name, place) = (["a", "a", "b", "b", "c"][self.random.usize(..5)], self.random.usize(..NODES));
-            let id = ChannelId::new(name).map_err(mishap)?;
-            let (exists, procedure) = (self.peers.contains_key(&id), self.random.u8(..23));
-            // A name is used again only with the vote of every member.
-            let tolerates_a_fault =
-                if exists { matches!(procedure, 0..4 | 12..14 | 17 | 20..) } else { drawer.removals(&id) == 0 };
-            if tolerates_a_fault && self.random.u8(..3) == 0 {
-                self.corrupt_a_node();
-            }
-            if has_frontends {
-                self.disturb_frontends(&id);
-            }
-            match (exists, procedure) {
-                (false, _) => self.create(&id, &drawer)?,
-                (true, 0..4) => self.raise_incarnation(&id)?,
-                (true, 4..6) => self.change_consenters(&id, place)?,
-                (true, 6..8) => {
-                    let places = self.in_some_order().into_iter().take(self.random.usize(1..=2));
-                    places.into_iter().try_for_each(|place| self.restore(place, &mut drawer))?;
-                }
-                (true, 8..10) => self.delete_former_group()?,
-                (true, 10..12) => self.remove_everywhere(&id, &mut drawer)?,
-                (true, 12..14) => self.join_again(place, &id)?,
-                (true, 14) => (0..NODES).for_each(|place| self.crash(place)),
-                (true, 15) => self.remove_at_two(&id)?,
-                (true, 16) => self.hang(place)?,
-                (true, 17) => self.update_carelessly(&id)?,
-                (true, 18) => self.restore_another_history(place, &id)?,
-                (true, 19) => self.recover_from_disaster(&mut drawer)?,
-                (true, 20..22) => self.prune_some(&id)?,
-                (true, _) => _ = self.run_until(3 * self.rest_time, |_| false),
-            }
-            self.settle()?;
-            if self.peers.contains_key(&id) && self.random.u8(..procedures_per_update) == 0 {
-                self.check_update(&id)?;
-            }
-            if has_frontends {
-                self.look_after_frontends()?;
-            }
-            if self.faulty.take().is_some() {
-                self.settle()?;
-            }
-            drawer.routes.extend(self.any_route(&id).map(|route| (route, drawer.removals(&id))));
-            if let Some((route, removals)) = self.random.choice(&drawer.routes) {
-                self.count("envelopes of frontends that were cut off");
-                self.send_envelope(route, *removals == drawer.removals(route.era.channel()));
-                self.run_until(Duration::from_secs(11), |_| false);
-                self.settle()?;
-            }
-            if self.random.bool() {
-                drawer.backups[place] = self.nodes[place].disk.backup();
-            }
+            self.take_a_procedure(&mut drawer, has_frontends, procedures_per_update)?;
         }
         FRONTENDS.filter(|_| has_frontends).try_for_each(|place| self.mend_frontend(place))?;
         self.check_rest()?;
-        self.end_badly()
+        if self.end_badly()?.is_break() {
+            return Ok(());
+        }
+        // Maintenance meets whatever state the other procedures have left, and they meet what it leaves.
+        for _ in 0..self.random.u32(1..4) {
+            let place = self.random.usize(..NODES);
+            if self.is_below_guard() && self.random.bool() {
+                self.raise_level()
+            } else {
+                self.renew_certificate(place)
+            }?;
+            self.settle()?;
+            self.take_a_procedure(&mut drawer, has_frontends, procedures_per_update)?;
+        }
+        Ok(())
+    }
+
+    fn take_a_procedure(&mut self, drawer: &mut Drawer, has_frontends: bool, procedures_per_update: u8) -> Done {
+        let (name, place) = (["a", "a", "b", "b", "c"][self.random.usize(..5)], self.random.usize(..NODES));
+        let id = ChannelId::new(name).map_err(mishap)?;
+        let (exists, procedure) = (self.peers.contains_key(&id), self.random.u8(..23));
+        // A name is used again only with the vote of every member.
+        let tolerates_a_fault =
+            if exists { matches!(procedure, 0..4 | 12..14 | 17 | 20..) } else { drawer.removals(&id) == 0 };
+        if tolerates_a_fault && self.random.u8(..3) == 0 {
+            self.corrupt_a_node();
+        }
+        if has_frontends {
+            self.disturb_frontends(&id);
+        }
+        match (exists, procedure) {
+            (false, _) => self.create(&id, drawer)?,
+            (true, 0..4) => self.raise_incarnation(&id)?,
+            (true, 4..6) => self.change_consenters(&id, place)?,
+            (true, 6..8) => {
+                let places = self.in_some_order().into_iter().take(self.random.usize(1..=2));
+                places.into_iter().try_for_each(|place| self.restore(place, drawer))?;
+            }
+            (true, 8..10) => self.delete_former_group()?,
+            (true, 10..12) => self.remove_everywhere(&id, drawer)?,
+            (true, 12..14) => self.join_again(place, &id)?,
+            (true, 14) => (0..NODES).for_each(|place| self.crash(place)),
+            (true, 15) => self.remove_at_two(&id)?,
+            (true, 16) => self.hang(place)?,
+            (true, 17) => self.update_carelessly(&id)?,
+            (true, 18) => self.restore_another_history(place, &id)?,
+            (true, 19) => self.recover_from_disaster(drawer)?,
+            (true, 20..22) => self.prune_some(&id)?,
+            (true, _) => _ = self.run_until(3 * self.rest_time, |_| false),
+        }
+        self.settle()?;
+        if self.peers.contains_key(&id) && self.random.u8(..procedures_per_update) == 0 {
+            self.check_update(&id)?;
+        }
+        if has_frontends {
+            self.look_after_frontends()?;
+        }
+        if self.faulty.take().is_some() {
+            self.settle()?;
+        }
+        drawer.routes.extend(self.any_route(&id).map(|route| (route, drawer.removals(&id))));
+        if let Some((route, removals)) = self.random.choice(&drawer.routes) {
+            self.count("envelopes of frontends that were cut off");
+            self.send_envelope(route, *removals == drawer.removals(route.era.channel()));
+            self.run_until(Duration::from_secs(11), |_| false);
+            self.settle()?;
+        }
+        if self.random.bool() {
+            drawer.backups[place] = self.nodes[place].disk.backup();
+        }
+        Ok(())
     }
 
     fn announce(&mut self, procedure: &'static str) {
@@ -127,7 +147,7 @@ impl World {
 
     fn create(&mut self, id: &ChannelId, drawer: &Drawer) -> Done {
         let earlier = drawer.removed.iter().enumerate().rfind(|(_, last)| last.era.channel() == id);
-        if earlier.is_some() && self.level < Level::GUARDED {
+        if earlier.is_some() && self.is_below_guard() {
             return Ok(());
         }
         self.begin(if earlier.is_none() { "channels created" } else { "names used again" });
@@ -270,7 +290,7 @@ impl World {
         let Some(group) = self.random.choice(groups) else { return Ok(()) };
         self.count("former groups deleted");
         self.note(|| format!("== group {group} is deleted"));
-        let (is_at_once, is_earlier_release) = (self.random.bool(), self.level < Level::GUARDED);
+        let (is_at_once, is_earlier_release) = (self.random.bool(), self.is_below_guard());
         let places: Vec<Place> = self.in_some_order().into_iter().take(self.random.usize(1..=NODES)).collect();
         for &place in &places {
             self.stop(place);

@@ -219,7 +219,8 @@ impl World {
             None => Holders::Unknown,
         };
         let holders = self.hosted(seat)?.members.iter().copied().filter(|other| *other != place).map(holds).max()?;
-        let (base, may_close) = (rules.closings().base(id), self.level >= Level::GUARDED);
+        let level = self.agreed_level(self.hosted(seat)?.members.iter().copied());
+        let (base, may_close) = (rules.closings().base(id), level >= Level::GUARDED);
         Some(Input::Name(id.clone(), NameState { occupant, base, holders, may_close }))
     }
 

@@ -59,7 +59,8 @@ impl World {
         let closed = hosted.channels.iter().filter(|(id, _)| state.tip(id).is_none());
         let mut votes: Vec<Command> = closed.filter_map(|(_, channel)| channel.vote.clone()).collect();
         let members = hosted.members.clone();
-        if state.rules.level() < self.level && members.iter().all(|it| self.run_of((*it, group)).is_some()) {
+        let agreed = self.agreed_level(members.iter().copied());
+        if state.rules.level() < agreed && members.iter().all(|it| self.run_of((*it, group)).is_some()) {
             votes.push(Command::RaiseLevel { level: Level(state.rules.level().0 + 1), consents: Vec::new() });
         }
         votes.into_iter().for_each(|vote| self.ask(seat, command::encode(&[vote]), Duration::from_secs(20)));

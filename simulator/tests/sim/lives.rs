@@ -9,6 +9,7 @@ fn channels_go_on_whatever_their_operator_does_by_the_manual() {
     let rare = [
         "blocks fetched without a certificate",
         "careless updates refused",
+        "certificates renewed",
         "chains closed",
         "channels taken over",
         "channels that no node claimed to serve",
@@ -23,6 +24,7 @@ fn channels_go_on_whatever_their_operator_does_by_the_manual() {
         "joins refused",
         "late starts",
         "late starts of frontends",
+        "levels raised",
         "moves that frontends followed",
         "moves that others had to prove",
         "nodes started behind their fence",

@@ -1,14 +1,15 @@
 //! Mistakes and faults after which some nodes cannot serve, and must say so.
 
+use std::ops::ControlFlow;
 use std::rc::Rc;
 use std::time::Duration;
 
-use blockcutter::Level;
 use channel_life::notes::Notes;
 use channel_life::serving::Verdict;
 use fabric_proto::ChannelId;
 
 use super::Done;
+use crate::checkers::Violation;
 use crate::lives::{NODES, World};
 use crate::queue::Place;
 
@@ -51,31 +52,32 @@ impl World {
         Ok(())
     }
 
-    /// Ends a world with a mistake that no procedure here undoes.
-    pub(super) fn end_badly(&mut self) -> Done {
+    /// Perhaps ends a world with a mistake that no procedure here undoes.
+    pub(super) fn end_badly(&mut self) -> Result<ControlFlow<()>, Violation> {
         let unmoved = self.peers.values().filter(|peer| peer.newest.era.group.moves() == 0);
         let genesis = unmoved.filter_map(|peer| peer.newest.at(0)).next().map(Rc::clone);
-        match genesis.filter(|_| self.level < Level::GUARDED && self.random.bool()) {
+        match genesis.filter(|_| self.is_below_guard() && self.random.bool()) {
             Some(genesis) => {
                 self.announce("channels removed everywhere and joined again below level 5");
                 (0..NODES).try_for_each(|place| self.remove(place, genesis.era.channel()))?;
                 (0..NODES).try_for_each(|place| self.join(place, &genesis).map(drop))?;
                 self.check_serving(AT_ONCE)?;
-                self.check_others_are_served(genesis.era.channel())
+                self.check_others_are_served(genesis.era.channel()).map(ControlFlow::Break)
             }
             None if self.random.u8(..3) == 0 => {
                 self.announce("sites restored without their journals");
                 (0..NODES).for_each(|place| self.stop(place));
+                let keeps_no_notes = self.is_below_guard();
                 for node in &mut self.nodes {
                     node.disk.groups.clear();
-                    if self.level < Level::GUARDED {
+                    if keeps_no_notes {
                         node.disk.notes = Notes::default();
                     }
                 }
                 (0..NODES).for_each(|place| self.start(place));
-                self.check_serving(PROMISED)
+                self.check_serving(PROMISED).map(ControlFlow::Break)
             }
-            None => Ok(()),
+            None => Ok(ControlFlow::Continue(())),
         }
     }
 

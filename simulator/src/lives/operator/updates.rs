@@ -10,7 +10,7 @@ use bytes::Bytes;
 use channel_life::Signers;
 use channel_life::guard::{self, Known};
 use fabric_channel::authoring::UpdateDraft;
-use fabric_channel::authoring::edit::{self, BatchEdit, ConsenterSelector, NewConsenter};
+use fabric_channel::authoring::edit::{self, BatchEdit, ConsenterEdit, ConsenterSelector, NewConsenter};
 use fabric_channel::config_tree::ConfigTree;
 use fabric_channel::{ChannelConfig, config_transaction, consenter_set};
 use fabric_proto::msp::{FabricMspConfig, MspConfig};
@@ -21,6 +21,7 @@ use prost::Message as _;
 use super::{ATTEMPTS, Done, mishap, number_after, refused};
 use crate::channel::updates;
 use crate::checkers::Violation;
+use crate::lives::certificates::{RENEWED, SECOND_AUTHORITY};
 use crate::lives::chain::Era;
 use crate::lives::{NODES, World};
 use crate::queue::Place;
@@ -34,6 +35,10 @@ pub(super) enum Change {
         of_orderers: bool,
         number: u64,
     },
+    /// The orderers' organisation gets a second authority.
+    Authority,
+    /// A consenter gets a certificate of that authority, for the key that it has.
+    Certificate(Place),
     /// One node leaves, or returns, or takes the place of another.
     Consenters {
         leaves: Option<Place>,
@@ -110,7 +115,7 @@ impl World {
     }
 
     /// Sends an update while clients send envelopes. Returns the refusal, or waits for the config block.
-    fn update(&mut self, id: &ChannelId, change: Change) -> Result<Result<(), String>, Violation> {
+    pub(super) fn update(&mut self, id: &ChannelId, change: Change) -> Result<Result<(), String>, Violation> {
         let Some(route) = self.any_route(id) else { return Ok(Err("no node takes it".to_owned())) };
         let (era, number) = (Rc::clone(&route.era), self.next_number());
         let (envelope, next) = self.config_envelope(&era, change, number).map_err(mishap)?;
@@ -166,7 +171,13 @@ impl World {
                 .apply(&mut tree)
                 .map(|_| (None, None))?,
             Change::Unit { of_orderers, number } => {
-                rename_unit(&mut tree, of_orderers, number).map(|()| (None, None)).context("no node OUs")?
+                edit_orderer_msp(&mut tree, |msp| rename_unit(msp, of_orderers, number)).map(|()| (None, None))?
+            }
+            Change::Authority => edit_orderer_msp(&mut tree, add_authority).map(|()| (None, None))?,
+            Change::Certificate(place) => {
+                let renewed = ConsenterEdit { identity_pem: Some(RENEWED[place].into()), ..ConsenterEdit::default() };
+                edit::replace_consenter(&mut tree, &ConsenterSelector::Id(place as u32 + 1), &renewed)?;
+                (None, None)
             }
             Change::Consenters { leaves, comes } => (leaves, comes),
         };
@@ -190,14 +201,29 @@ impl World {
     }
 }
 
-fn rename_unit(tree: &mut ConfigTree, of_orderers: bool, number: u64) -> Option<()> {
-    let organisation = tree.root.as_mut()?.groups.get_mut("Orderer")?.groups.values_mut().next()?;
-    let value = &mut organisation.values.get_mut("MSP")?.value;
-    let outer = MspConfig::decode(value.clone()).ok()?;
-    let mut msp = FabricMspConfig::decode(outer.config.clone()).ok()?;
+fn edit_orderer_msp(
+    tree: &mut ConfigTree,
+    edit: impl FnOnce(&mut FabricMspConfig) -> Option<()>,
+) -> anyhow::Result<()> {
+    let organisation = tree.root.as_mut().and_then(|root| root.groups.get_mut("Orderer")?.groups.values_mut().next());
+    let value = &mut organisation.and_then(|it| it.values.get_mut("MSP")).context("no orderer MSP")?.value;
+    let outer = MspConfig::decode(value.clone())?;
+    let mut msp = FabricMspConfig::decode(outer.config.clone())?;
+    edit(&mut msp).context("no node OUs")?;
+    *value = MspConfig { config: msp.encode_to_vec().into(), ..outer }.encode_to_vec().into();
+    Ok(())
+}
+
+fn rename_unit(msp: &mut FabricMspConfig, of_orderers: bool, number: u64) -> Option<()> {
     let units = msp.fabric_node_ous.as_mut()?;
     let unit = if of_orderers { &mut units.orderer_ou_identifier } else { &mut units.peer_ou_identifier };
     unit.as_mut()?.organizational_unit_identifier = format!("unit{number}");
-    *value = MspConfig { config: msp.encode_to_vec().into(), ..outer }.encode_to_vec().into();
+    Some(())
+}
+
+/// An OU that names the first authority would not count in certificates of the second.
+fn add_authority(msp: &mut FabricMspConfig) -> Option<()> {
+    msp.root_certs.push(SECOND_AUTHORITY.into());
+    msp.fabric_node_ous.as_mut()?.orderer_ou_identifier.as_mut()?.certificate.clear();
     Some(())
 }
