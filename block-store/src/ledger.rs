@@ -2,7 +2,7 @@
 //!
 //! The ledger is append-only. A new block must have the next number and name the header hash of the block before it.
 //! Appending a stored block again changes nothing; another block under a used number is a fork and is refused
-//! (docs/fabric-contract.md#ledger).
+//! (fabric-channel/CONTRACT.md#ledger).
 //!
 //! Certificates (the content of metadata slot 0) may come later and in any order, but clients see only the certified
 //! prefix. The ledger's host appends, a collector certifies, and streams read. Reading never waits for a sync.
@@ -159,8 +159,8 @@ impl Ledger {
         })
     }
 
-    /// Stores further blocks with their repeated certificates as numbers. A release that lacks this form cannot open the
-    /// ledger afterwards.
+    /// Stores further blocks with their repeated certificates as numbers. A release that lacks this form cannot open
+    /// the ledger afterwards.
     #[must_use]
     pub fn with_packing(self) -> Self {
         self.state().files.is_packing = true;

@@ -1,7 +1,7 @@
 //! Verifies a chain from outside block by block, as a peer does.
 //!
 //! It checks number, link, form, data hash, and a signature set that satisfies BlockValidation under the configuration
-//! in force (docs/fabric-contract.md#onboarding).
+//! in force (fabric-channel/CONTRACT.md#onboarding).
 
 use bytes::Bytes;
 use fabric_channel::{BlockVerifier, ChannelConfig};

@@ -10,8 +10,8 @@
 //! The ordering application validates each envelope again when it executes it: an ordered envelope must be well formed
 //! even if another node admitted it.
 //!
-//! Sources: canonical form, `docs/fabric-contract.md#envelope-encoding`; header types and filters,
-//! `docs/fabric-contract.md#filters`; CONFIG, `docs/fabric-contract.md#validation-at-ordering`.
+//! Sources: canonical form, `fabric-channel/CONTRACT.md#envelope-encoding`; header types and filters,
+//! `fabric-channel/CONTRACT.md#filters`; CONFIG, `fabric-channel/CONTRACT.md#validation-at-ordering`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -92,9 +92,10 @@ impl Rules {
         &self.closings
     }
 
-    /// Can the group order the envelopes of a command, or this node pass them on? Otherwise their frontend has missed that
-    /// the chain has left, and must get no acknowledgement. A group keeps a channel that has moved for as long as the node
-    /// orders it in a later one. `has_left` is what the node knows besides this state, which never tells of a recovery.
+    /// Can the group order the envelopes of a command, or this node pass them on? Otherwise their frontend has missed
+    /// that the chain has left, and must get no acknowledgement. A group keeps a channel that has moved for as long as
+    /// the node orders it in a later one. `has_left` is what the node knows besides this state, which never tells of a
+    /// recovery.
     #[doc(hidden)]
     #[must_use]
     pub fn can_carry(

@@ -4,8 +4,8 @@
 //! and only for its number. Every envelope is added to the de-duplication memory when it enters a cut. A config block
 //! is the last block cut under the previous configuration, and the first to name itself as last config.
 //!
-//! Sources: `docs/fabric-contract.md#block-hashes`, `docs/fabric-contract.md#block-metadata`,
-//! `docs/fabric-contract.md#block-signatures`, `docs/fabric-contract.md#block-cutting`; cuts by time,
+//! Sources: `fabric-channel/CONTRACT.md#block-hashes`, `fabric-channel/CONTRACT.md#block-metadata`,
+//! `fabric-channel/CONTRACT.md#block-signatures`, `fabric-channel/CONTRACT.md#block-cutting`; cuts by time,
 //! `docs/internals/protocol.md#cuts-by-time`.
 
 use std::sync::Arc;

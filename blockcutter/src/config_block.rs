@@ -177,7 +177,7 @@ pub(crate) fn check_length(encoded: &Bytes) -> Result<(), ConfigBlockReject> {
 /// How long a cut may stay open under this configuration.
 ///
 /// On a channel of type BFT, Fabric uses `RequestBatchMaxInterval` and ignores `BatchTimeout`. An operator may have set
-/// either as the longest wait, so the shorter one applies there (`docs/fabric-contract.md#block-cutting`).
+/// either as the longest wait, so the shorter one applies there (`fabric-channel/CONTRACT.md#block-cutting`).
 #[must_use]
 pub fn cut_timeout(config: &ChannelConfig) -> Duration {
     let timeout = config.batch_timeout();

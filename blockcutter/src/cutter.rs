@@ -1,8 +1,8 @@
 //! Fabric's block cutting rules as one decision table.
 //!
-//! The table is [`row`]. It follows `docs/fabric-contract.md#block-cutting`. The cutter has no clock: a cut by time is
-//! an event like any other. Fabric's batch timer needs no state here, because it runs exactly while a cut is open: it
-//! starts when a cut opens, and an overflow leaves the next cut open and the timer running.
+//! The table is [`row`]. It follows `fabric-channel/CONTRACT.md#block-cutting`. The cutter has no clock: a cut by time
+//! is an event like any other. Fabric's batch timer needs no state here, because it runs exactly while a cut is open:
+//! it starts when a cut opens, and an overflow leaves the next cut open and the timer running.
 //!
 //! `max_message_count` entries complete a cut (zero acts as one). A cut of more than one entry stays within
 //! `preferred_max_bytes`. `absolute_max_bytes` applies at admission, not here.

@@ -1,8 +1,8 @@
 //! Which source a follower asks for blocks, for how long, and what it concludes from the answers.
 //!
-//! Nothing anchors a pulled chain before the join block, so it is valid only once it contains exactly that block. Until then
-//! a source can only waste time: when `f + 1` sources send a block that does not fit, the pulled chain is discarded
-//! (docs/fabric-contract.md#onboarding).
+//! Nothing anchors a pulled chain before the join block, so it is valid only once it contains exactly that block. Until
+//! then a source can only waste time: when `f + 1` sources send a block that does not fit, the pulled chain is
+//! discarded (fabric-channel/CONTRACT.md#onboarding).
 
 use std::collections::BTreeSet;
 use std::time::Duration;

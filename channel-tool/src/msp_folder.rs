@@ -1,4 +1,4 @@
-//! Reading of MSP folders (docs/fabric-contract.md#local-msp).
+//! Reading of MSP folders (fabric-channel/CONTRACT.md#local-msp).
 
 mod node_ous;
 mod private_key;

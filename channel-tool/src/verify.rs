@@ -3,7 +3,7 @@
 //! Each block has to follow from the last, and to satisfy the BlockValidation policy of the configuration in force. A
 //! configuration block is recomputed from the update in it, and its configuration is in force from the next block on.
 //! Beyond what peers refuse, a block has to name the latest configuration block, by which nodes that join find their
-//! configuration. See docs/fabric-contract.md#config-transactions and docs/fabric-contract.md#block-verification.
+//! configuration. See fabric-channel/CONTRACT.md#config-transactions and fabric-channel/CONTRACT.md#block-verification.
 
 mod chain;
 mod evidence;

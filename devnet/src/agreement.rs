@@ -1,7 +1,7 @@
 //! Checks that all nodes deliver the same chain.
 //!
 //! New blocks are verified as a peer verifies them: numbers, links, data hashes, and signatures against the channel's
-//! BlockValidation policy (docs/fabric-contract.md#block-verification). Of blocks from earlier runs only the headers
+//! BlockValidation policy (fabric-channel/CONTRACT.md#block-verification). Of blocks from earlier runs only the headers
 //! are compared, because those runs verified them.
 
 use std::time::Duration;

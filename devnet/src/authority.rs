@@ -2,7 +2,7 @@
 //! Subjects, extensions and key type are the same.
 //!
 //! Keys are P-256, stored as PKCS#8 in PEM. Signatures on certificates are low-S: Fabric compares identities by their
-//! bytes after normalising high S (docs/fabric-contract.md#identity-validation), so a low-S certificate has only one
+//! bytes after normalising high S (fabric-channel/CONTRACT.md#identity-validation), so a low-S certificate has only one
 //! form. Unlike cryptogen's, a leaf also carries a subject key identifier, which is harmless.
 
 use std::time::{Duration, SystemTime};

@@ -1,4 +1,4 @@
-//! Generates the keys of a small network in the layout of Fabric's cryptogen (docs/fabric-contract.md#local-msp).
+//! Generates the keys of a small network in the layout of Fabric's cryptogen (fabric-channel/CONTRACT.md#local-msp).
 //!
 //! There is one orderer organisation with an orderer per node, and one peer organisation with a peer and a user. Each
 //! has an enrolment CA and a TLS CA, and assigns roles by organisational unit (NodeOUs). Existing keys are never

@@ -10,7 +10,7 @@
 //!
 //! This is the counterpart of [`crate::update`]: once its signatures satisfy the `mod_policy` of each changed element,
 //! an update made here leads exactly to the desired tree. Unknown fields survive every edit. See
-//! docs/fabric-contract.md#config-updates and docs/fabric-contract.md#bft-consenters.
+//! fabric-channel/CONTRACT.md#config-updates and fabric-channel/CONTRACT.md#bft-consenters.
 
 mod compute;
 mod difference;

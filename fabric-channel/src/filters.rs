@@ -9,7 +9,7 @@
 //!
 //! The first failure is the result. A frontend passes the current time at admission. A replica passes none, because
 //! replicas whose clocks differ must reach the same verdict. The filters ignore the type and the data of the envelope.
-//! See docs/fabric-contract.md#filters. [`check_reader`] applies the Readers policy in the same way.
+//! See fabric-channel/CONTRACT.md#filters. [`check_reader`] applies the Readers policy in the same way.
 
 mod readers;
 
@@ -104,8 +104,8 @@ fn end_of_certificate(identity: Option<&Identity>, creator: &[u8]) -> Option<i64
 }
 
 /// Checks an envelope (ordinary, CONFIG_UPDATE or CONFIG) against a configuration with the filters of
-/// docs/fabric-contract.md#filters, in Fabric's order: size, expiry, Writers. `now` is in seconds since 1970; without
-/// it expiry is not checked. Every process reaches the same verdict, whatever it has verified before.
+/// fabric-channel/CONTRACT.md#filters, in Fabric's order: size, expiry, Writers. `now` is in seconds since 1970;
+/// without it expiry is not checked. Every process reaches the same verdict, whatever it has verified before.
 ///
 /// # Errors
 /// [`FilterReject`], the first filter that refuses.

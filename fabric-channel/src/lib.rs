@@ -1,7 +1,7 @@
 //! The rules of a Fabric channel.
 //!
 //! Pure: no I/O, no clock, no thread, no randomness, no map of random order. Every function is total on untrusted
-//! input; errors name the element at fault. All rules follow Fabric's own behaviour (docs/fabric-contract.md:
+//! input; errors name the element at fault. All rules follow Fabric's own behaviour (fabric-channel/CONTRACT.md:
 //! #valid-configurations, #policies, #block-verification, #channel-msps, #identity-validation, #bft-consenters),
 //! because peers evaluate the same configuration and stop if they come to another result.
 //!

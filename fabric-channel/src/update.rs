@@ -12,8 +12,8 @@
 //!
 //! Every orderer and every peer runs this and has to come to the same result, so it follows Fabric's algorithm to the
 //! letter, also where that is odd. Nothing here depends on the clock: certificates that have expired still sign. See
-//! docs/fabric-contract.md#config-transactions, docs/fabric-contract.md#config-updates and
-//! docs/fabric-contract.md#policies.
+//! fabric-channel/CONTRACT.md#config-transactions, fabric-channel/CONTRACT.md#config-updates and
+//! fabric-channel/CONTRACT.md#policies.
 //!
 //! [`propose`] does not check that the result is a valid channel ([`crate::Bundle`]) or that it can be ordered.
 //! [`config_change`] adds the orderer's rules, [`consenter_set`] those for another set of consenters, and
@@ -61,8 +61,8 @@ pub fn propose(current: &Bundle, envelope: &Envelope) -> Result<ProposedConfig, 
     Ok(ProposedConfig::new(current, root, update, envelope))
 }
 
-/// As [`propose`], but an update without effect gives only the first element that it adds. Any writer can send one, so it
-/// must not cost a copy of the configuration.
+/// As [`propose`], but an update without effect gives only the first element that it adds. Any writer can send one, so
+/// it must not cost a copy of the configuration.
 fn propose_effective(current: &Bundle, envelope: &Envelope) -> Result<Result<ProposedConfig, ElementKey>, UpdateError> {
     let update = Update::read(envelope)?;
     let overlay = algorithm::authorise(current, &update)?;

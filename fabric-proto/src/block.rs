@@ -1,7 +1,7 @@
 //! The format of a block, as peers check it.
 //!
 //! A header is hashed and signed as the DER of `SEQUENCE { INTEGER number, OCTET STRING previous_hash, OCTET STRING
-//! data_hash }`, never as protobuf (docs/fabric-contract.md#block-hashes). Data is hashed flat.
+//! data_hash }`, never as protobuf (fabric-channel/CONTRACT.md#block-hashes). Data is hashed flat.
 
 use bytes::Bytes;
 use sha2::{Digest, Sha256};
@@ -20,7 +20,7 @@ pub struct Tip {
     pub header_hash: [u8; 32],
 }
 
-/// Position of a metadata entry in a block (docs/fabric-contract.md#block-metadata).
+/// Position of a metadata entry in a block (fabric-channel/CONTRACT.md#block-metadata).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Slot {
     /// The signed value and its signatures.
@@ -72,7 +72,7 @@ pub fn data_hash<E: AsRef<[u8]>>(entries: impl IntoIterator<Item = E>) -> [u8; 3
 }
 
 /// Checks the entries of a block that we produce, so that every peer accepts them
-/// (docs/fabric-contract.md#envelope-encoding). There must be at least one. Each must be canonical, unless the block
+/// (fabric-channel/CONTRACT.md#envelope-encoding). There must be at least one. Each must be canonical, unless the block
 /// holds exactly one CONFIG envelope, whose encoding is not checked.
 ///
 /// Never accepts what a peer refuses. Peers are more lenient: they accept unknown fields at the end of an envelope, and
@@ -131,7 +131,8 @@ impl common::BlockHeader {
         self.number == 0 && self.data_hash.is_empty()
     }
 
-    /// Can these be its entries? Only for a block from a trusted place: any fit an [unhashed](Self::is_unhashed_genesis) one.
+    /// Can these be its entries? Only for a block from a trusted place: any fit an
+    /// [unhashed](Self::is_unhashed_genesis) one.
     #[doc(hidden)]
     pub fn fits_trusted(&self, entries: &[Bytes]) -> bool {
         self.is_unhashed_genesis() || self.data_hash == data_hash(entries)[..]
@@ -162,7 +163,8 @@ impl common::Block {
         self.header.as_ref().is_some_and(common::BlockHeader::is_unhashed_genesis)
     }
 
-    /// A copy for readers of its configuration that demand a data hash. That of an unhashed genesis block is in no chain.
+    /// A copy for readers of its configuration that demand a data hash. That of an unhashed genesis block is in no
+    /// chain.
     #[doc(hidden)]
     #[must_use]
     pub fn with_data_hash(&self) -> Self {

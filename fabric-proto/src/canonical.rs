@@ -1,9 +1,9 @@
 //! The canonical form of an envelope: the one encoding that peers accept inside a block.
 //!
 //! A peer refuses a whole block if one of its envelopes lacks a payload or a signature, or differs from the re-encoding
-//! of its parsed self (docs/fabric-contract.md#envelope-encoding). Exactly one byte sequence per (payload, signature)
-//! is canonical here: field 1, then field 2, shortest lengths, nothing else. Go tolerates unknown fields at the end in
-//! some versions; they are not canonical.
+//! of its parsed self (fabric-channel/CONTRACT.md#envelope-encoding). Exactly one byte sequence per (payload,
+//! signature) is canonical here: field 1, then field 2, shortest lengths, nothing else. Go tolerates unknown fields at
+//! the end in some versions; they are not canonical.
 //!
 //! The frontend canonicalizes what it receives; every replica checks what it is asked to order.
 

@@ -1,7 +1,7 @@
 //! The name of a channel, checked once.
 //!
-//! A `ChannelId` always satisfies Fabric's rule (docs/fabric-contract.md#names), so it may be used as a key or as part
-//! of a path without further checks. Copies share one allocation.
+//! A `ChannelId` always satisfies Fabric's rule (fabric-channel/CONTRACT.md#names), so it may be used as a key or as
+//! part of a path without further checks. Copies share one allocation.
 
 use std::borrow::Borrow;
 use std::fmt;

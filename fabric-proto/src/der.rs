@@ -3,8 +3,8 @@
 //! Block headers, ECDSA signatures and X.509 certificates use it.
 //!
 //! Writers produce the shortest form. Readers accept a length only in its shortest form and never beyond the input.
-//! [`Elements`] reads consecutive elements by the rules of Go's parsers. See docs/fabric-contract.md#block-hashes and
-//! docs/fabric-contract.md#signing.
+//! [`Elements`] reads consecutive elements by the rules of Go's parsers. See fabric-channel/CONTRACT.md#block-hashes
+//! and fabric-channel/CONTRACT.md#signing.
 
 mod elements;
 

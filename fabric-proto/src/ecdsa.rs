@@ -1,8 +1,8 @@
 //! ECDSA signatures as Fabric accepts them: in DER, with an `s` no greater than `n - s` (low-S).
 //!
 //! Lenient parsing follows Go's `encoding/asn1` as Fabric uses it: it ignores bytes after the structure and elements
-//! after `s`, and Fabric verifies the re-encoding of `(r, s)`. See docs/fabric-contract.md#signing and
-//! docs/fabric-contract.md#identity-validation, steps 2 and 7.
+//! after `s`, and Fabric verifies the re-encoding of `(r, s)`. See fabric-channel/CONTRACT.md#signing and
+//! fabric-channel/CONTRACT.md#identity-validation, steps 2 and 7.
 
 use crate::der;
 

@@ -2,10 +2,10 @@
 //!
 //! The fields that the ordering service needs are in four nested messages. `Envelope::decode` decodes them once and
 //! keeps slices of the received buffer, so hashing and relaying need no copy and no re-encoding. The checks have the
-//! order and the error texts of Fabric's Broadcast (docs/fabric-contract.md#broadcast).
+//! order and the error texts of Fabric's Broadcast (fabric-channel/CONTRACT.md#broadcast).
 //!
 //! The signature header is parsed too, but an error in it is reported later: Broadcast looks up the channel first and
-//! treats a bad signature header as a failure of the signature filter (docs/fabric-contract.md#filters).
+//! treats a bad signature header as a failure of the signature filter (fabric-channel/CONTRACT.md#filters).
 
 use bytes::Bytes;
 use prost::DecodeError;

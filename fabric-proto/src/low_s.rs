@@ -1,9 +1,9 @@
 //! Low-S normalisation of the ECDSA signatures that our own keys produce.
 //!
 //! For each signature `(r, s)` the pair `(r, n - s)` verifies as well; Fabric accepts only the one with `s <= n / 2`
-//! (docs/fabric-contract.md#signing). Signing libraries do not apply that rule, so every signature is normalised here
-//! before it is sent. Parsing is strict DER. Signatures of others, in which Go allows trailing bytes, are parsed by
-//! [`EcdsaSignature::parse_lenient`].
+//! (fabric-channel/CONTRACT.md#signing). Signing libraries do not apply that rule, so every signature is normalised
+//! here before it is sent. Parsing is strict DER. Signatures of others, in which Go allows trailing bytes, are parsed
+//! by [`EcdsaSignature::parse_lenient`].
 
 use crate::ecdsa::{self, EcdsaSignature};
 

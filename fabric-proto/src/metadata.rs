@@ -2,7 +2,7 @@
 //!
 //! Every signature of a block covers the same value bytes, so replicas must build them identically; the set of
 //! signatures may differ between replicas because metadata is not part of the header hash
-//! (docs/fabric-contract.md#block-metadata, docs/fabric-contract.md#block-signatures). The value always contains
+//! (fabric-channel/CONTRACT.md#block-metadata, fabric-channel/CONTRACT.md#block-signatures). The value always contains
 //! `last_config`, even for index 0: Fabric crashes on a value without it.
 
 use bytes::Bytes;

@@ -1,8 +1,8 @@
 //! Protobuf's wire format as Go's decoder reads it.
 //!
 //! The generated messages drop unknown fields. Where those matter, because peers keep and compare them, messages are
-//! read field by field with this module. See docs/fabric-contract.md#unknown-fields and
-//! docs/fabric-contract.md#envelope-encoding.
+//! read field by field with this module. See fabric-channel/CONTRACT.md#unknown-fields and
+//! fabric-channel/CONTRACT.md#envelope-encoding.
 
 /// One encoded field.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -73,7 +73,7 @@ pub const UNDER_WAY_MAX: usize = 1024;
 pub const REQUESTS_UNHELD_MAX: usize = 16;
 
 /// How long after the arrival of a small envelope its client is told that no acknowledgement came. A gateway waits 10 s
-/// for an orderer unless it is configured otherwise (docs/fabric-contract.md#gateway).
+/// for an orderer unless it is configured otherwise (fabric-channel/CONTRACT.md#gateway).
 pub const SUBMIT_TIMEOUT: Duration = Duration::from_secs(7);
 
 /// The same for the largest envelopes.

@@ -4,9 +4,9 @@
 //! again, and verifies signatures with another library. It is stricter than a peer: every signature of a block must be
 //! valid and belong to an identity of the channel, whereas a peer skips the others.
 //!
-//! See docs/fabric-contract.md#block-hashes, docs/fabric-contract.md#block-metadata,
-//! docs/fabric-contract.md#block-signatures, docs/fabric-contract.md#block-verification and
-//! docs/fabric-contract.md#envelope-encoding.
+//! See fabric-channel/CONTRACT.md#block-hashes, fabric-channel/CONTRACT.md#block-metadata,
+//! fabric-channel/CONTRACT.md#block-signatures, fabric-channel/CONTRACT.md#block-verification and
+//! fabric-channel/CONTRACT.md#envelope-encoding.
 
 mod channel;
 mod identity;
@@ -228,7 +228,7 @@ impl Opened {
 }
 
 /// Each entry must be an envelope with both parts, in the one encoding that re-encoding gives
-/// (docs/fabric-contract.md#envelope-encoding).
+/// (fabric-channel/CONTRACT.md#envelope-encoding).
 fn check_entries(data: &[Vec<u8>]) -> Result<(), Flaw> {
     if data.is_empty() {
         return Err(Flaw::Missing("entry in the block's data"));

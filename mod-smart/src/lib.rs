@@ -8,11 +8,9 @@
 //! (algorithms 5 and 6). Deviations and their reasons are listed in
 //! `docs/internals/thesis.md#deviations-from-the-thesis`.
 //!
-//! The [glossary](#glossary) below (`GLOSSARY.md`) maps the terms of this crate to those of PBFT and Raft.
+//! `docs/glossary.md` maps the terms of this crate to those of PBFT and Raft.
 //!
 //! Read in this order: [`id`], [`quorum`], [`request`], [`message`], [`seal`], [`event`], [`action`], [`replica`].
-//!
-#![doc = include_str!("../GLOSSARY.md")]
 #![forbid(unsafe_code)]
 
 pub mod action;

@@ -1,4 +1,4 @@
-//! Decides whether envelopes may be ordered (docs/fabric-contract.md#broadcast, docs/fabric-contract.md#filters).
+//! Decides whether envelopes may be ordered (fabric-channel/CONTRACT.md#broadcast, fabric-channel/CONTRACT.md#filters).
 //!
 //! The order of the checks and the texts are those of Fabric v3, since tools match on them:
 //!

@@ -117,7 +117,7 @@ pub enum ChannelState {
     /// Blocks are served and envelopes are taken.
     Open,
     /// The channel's ordering or storage has failed, so its newest blocks may be missing here. Only readers that ask
-    /// for the best effort are served (docs/fabric-contract.md#deliver).
+    /// for the best effort are served (fabric-channel/CONTRACT.md#deliver).
     Errored,
     /// The channel was removed: every stream ends.
     Closed,

@@ -8,7 +8,7 @@ use std::time::Duration;
 pub use block_store::limits::*;
 
 /// Longest gRPC message in either direction: Fabric's default, and that of every Fabric client
-/// (docs/fabric-contract.md#transport).
+/// (fabric-channel/CONTRACT.md#transport).
 pub const MESSAGE_BYTES_MAX: usize = 100 * 1024 * 1024;
 
 /// Envelopes up to this length are taken whatever the channels allow, so that their clients get the usual error texts.
@@ -134,7 +134,7 @@ pub const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(2 * 60 * 60);
 pub const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Greatest distance of a Deliver request's timestamp from the clock here, unless the operator says otherwise
-/// (docs/fabric-contract.md#deliver).
+/// (fabric-channel/CONTRACT.md#deliver).
 pub const TIMESTAMP_WINDOW: Duration = Duration::from_secs(15 * 60);
 
 /// Channels of one process.

@@ -114,7 +114,7 @@ pub struct CertificateFiles {
     pub key: PathBuf,
 }
 
-/// TLS of the listener for clients (docs/fabric-contract.md#transport).
+/// TLS of the listener for clients (fabric-channel/CONTRACT.md#transport).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TlsFiles {
     /// What the server shows.
@@ -137,7 +137,7 @@ pub struct ClusterListen {
 /// The local MSP.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LocalMspFiles {
-    /// The folder, laid out as in docs/fabric-contract.md#local-msp.
+    /// The folder, laid out as in fabric-channel/CONTRACT.md#local-msp.
     pub dir: PathBuf,
     /// Where the private key is looked for; `keystore/` in that folder unless the configuration says otherwise.
     pub keystore: PathBuf,

@@ -3,7 +3,8 @@
 //! One private key identifies a node on a channel: the enrolment key of its local MSP (type BFT), or the key of its
 //! server TLS certificate (type etcdraft). The channel configuration pins it, and the vote key is derived from it
 //! ([`replica_host::keys`]). [`NodeKeyring`] adds which frontends are admitted and which levels the members consent to.
-//! See docs/fabric-contract.md#local-msp, docs/fabric-contract.md#signing and docs/fabric-contract.md#bft-consenters.
+//! See fabric-channel/CONTRACT.md#local-msp, fabric-channel/CONTRACT.md#signing and
+//! fabric-channel/CONTRACT.md#bft-consenters.
 
 mod frontend_admission;
 mod frontends;

@@ -3,7 +3,7 @@
 //!
 //! Every answer comes from one [`Snapshot`], taken on request, so an unused endpoint costs nothing. `/healthz`,
 //! `/readyz` and `/version` need no client certificate, because probes have none; with TLS all other paths do. See
-//! docs/fabric-contract.md#operations-endpoint.
+//! fabric-channel/CONTRACT.md#operations-endpoint.
 
 pub(crate) mod certificate_expiry;
 pub mod disk_space;

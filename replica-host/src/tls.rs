@@ -2,12 +2,13 @@
 //!
 //! The listener tells its peers apart by ALPN: gRPC clients (`h2`, or nothing), other replicas ([`ALPN_MESH`]) and
 //! frontends ([`ALPN_FRONTEND`]). It requests a certificate from all of them. Some clients always present one and
-//! expect it to be verified only if the operator says so (Fabric's, for example: docs/fabric-contract.md#transport). So
-//! the handshake checks only possession of the key, and the server of a private protocol then checks the key from
+//! expect it to be verified only if the operator says so (Fabric's, for example: fabric-channel/CONTRACT.md#transport).
+//! So the handshake checks only possession of the key, and the server of a private protocol then checks the key from
 //! [`peer_spki`].
 //!
-//! Members are identified by the public keys that the group's configuration pins, or by delegates of those, and not by an
-//! authority. The cryptographic provider is passed explicitly everywhere, because a library must not own a process-wide default.
+//! Members are identified by the public keys that the group's configuration pins, or by delegates of those, and not by
+//! an authority. The cryptographic provider is passed explicitly everywhere, because a library must not own a
+//! process-wide default.
 
 mod delegation;
 mod error;

@@ -3,7 +3,7 @@
 //! The data of a block is never re-encoded. An encoded block is `header ++ data ++ metadata`, each field at most once
 //! and in this order, as every Fabric tool and our own nodes write it; certifying replaces the metadata behind a prefix
 //! that stays byte for byte what it was (the header hash does not cover metadata,
-//! docs/fabric-contract.md#block-metadata).
+//! fabric-channel/CONTRACT.md#block-metadata).
 
 use std::ops::Range;
 use std::sync::{Arc, OnceLock};
@@ -153,7 +153,7 @@ impl StoredBlock {
         self.appended.clone()
     }
 
-    /// The encoded block without its data: header and metadata (HEADER_WITH_SIG in docs/fabric-contract.md#deliver).
+    /// The encoded block without its data: header and metadata (HEADER_WITH_SIG in fabric-channel/CONTRACT.md#deliver).
     #[must_use]
     pub fn header_only(&self) -> Bytes {
         let message = self.header_message();

@@ -1,7 +1,7 @@
 //! Builds the index when a ledger is opened. It reads only the segments that have no summary.
 //!
 //! A torn tail of the last segment is cut off and reported. Anything else that is wrong stops the opening with the name
-//! of the file and the offset: continuing would lose blocks that were durable (docs/fabric-contract.md#ledger).
+//! of the file and the offset: continuing would lose blocks that were durable (fabric-channel/CONTRACT.md#ledger).
 //!
 //! Bytes that no sync is known to have covered are written again before they count, see [`write_again`].
 

@@ -1,7 +1,7 @@
 //! The message in which a block leaves: a gRPC frame around `DeliverResponse{block}`.
 //!
 //! The head of the message directly precedes the block in one buffer, so all streams send the same bytes and no block
-//! is encoded twice. `block` is field 2 of `DeliverResponse` (docs/fabric-contract.md#field-numbers).
+//! is encoded twice. `block` is field 2 of `DeliverResponse` (fabric-channel/CONTRACT.md#field-numbers).
 
 use bytes::{BufMut, Bytes, BytesMut};
 use prost::encoding::{encode_varint, encoded_len_varint};

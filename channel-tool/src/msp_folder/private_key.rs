@@ -1,4 +1,4 @@
-//! The private key of an administrator, which signs as Fabric signs (docs/fabric-contract.md#signing).
+//! The private key of an administrator, which signs as Fabric signs (fabric-channel/CONTRACT.md#signing).
 
 use aws_lc_rs::digest::{Digest, SHA256, SHA384};
 use aws_lc_rs::encoding::AsDer as _;

@@ -1,6 +1,6 @@
 //! A Broadcast stream with many envelopes in flight.
 //!
-//! Answers arrive in the order of the envelopes (docs/fabric-contract.md#broadcast).
+//! Answers arrive in the order of the envelopes (fabric-channel/CONTRACT.md#broadcast).
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError};

@@ -4,7 +4,7 @@
 //! them before they sign: a changed leaf appears in the write set only, with the next version; a group whose list of
 //! members changes is rewritten with the next version and lists the members that stay by their versions, in both sets;
 //! a group on the way to a change appears in both sets with its version. Versions in the desired tree are ignored. See
-//! docs/fabric-contract.md#config-updates.
+//! fabric-channel/CONTRACT.md#config-updates.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! The checks on a join block that need nothing but the block (docs/fabric-contract.md#joining-a-channel).
+//! The checks on a join block that need nothing but the block (fabric-channel/CONTRACT.md#joining-a-channel).
 //!
 //! The block is not verified: the operator vouches for it, and the fetched chain must match it later. The checks only
 //! establish that it describes an application channel. The error texts are those that Fabric's tools and tests expect.

@@ -2,13 +2,13 @@
 //!
 //! One verifier belongs to one configuration: the block after a configuration block needs the verifier of that
 //! configuration, while the configuration block itself is verified under the old one
-//! (docs/fabric-contract.md#block-validation-policy). A verifier is a value without state, so it may be shared by
+//! (fabric-channel/CONTRACT.md#block-validation-policy). A verifier is a value without state, so it may be shared by
 //! threads.
 //!
 //! A *collector* gets signatures one by one: [`BlockVerifier::verify_signature`] for each, then
 //! [`crate::BlockPolicy::is_satisfied`]. A *receiver* of whole blocks uses [`BlockVerifier::verify_block`]. Both end in
-//! the same policy evaluation. See docs/fabric-contract.md#block-signatures, docs/fabric-contract.md#block-verification
-//! and docs/fabric-contract.md#envelope-encoding.
+//! the same policy evaluation. See fabric-channel/CONTRACT.md#block-signatures,
+//! fabric-channel/CONTRACT.md#block-verification and fabric-channel/CONTRACT.md#envelope-encoding.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -2,7 +2,7 @@
 //!
 //! This is the verifier's view, for blocks that exist already, wherever they come from. What may be *ordered* is
 //! narrower and decided by [`fabric_proto::canonical`]: unknown fields at the end pass here because peers let them
-//! pass, but are never put into a block. See docs/fabric-contract.md#envelope-encoding.
+//! pass, but are never put into a block. See fabric-channel/CONTRACT.md#envelope-encoding.
 
 use bytes::Bytes;
 use fabric_proto::wire;

@@ -2,7 +2,7 @@
 //!
 //! They are written for Fabric's own BFT library; an ordering service may map the timeouts to its own, but has to
 //! understand and keep them. Durations that do not parse, or are not positive, are refused here because they halt a
-//! Fabric chain. See docs/fabric-contract.md#bft-options.
+//! Fabric chain. See fabric-channel/CONTRACT.md#bft-options.
 
 use std::time::Duration;
 

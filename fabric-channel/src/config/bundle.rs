@@ -3,8 +3,8 @@
 //! The rules here are those by which Fabric builds its configuration bundle, no more and no fewer: a configuration that
 //! peers accept has to be accepted, and one that they refuse must never be ordered. What an *orderer* needs beyond that
 //! (known capabilities, a consenter set, options that parse) is in `channel_config.rs`, and which configuration may
-//! follow which in `update/config_change.rs`. See docs/fabric-contract.md#valid-configurations and
-//! docs/fabric-contract.md#channel-msps.
+//! follow which in `update/config_change.rs`. See fabric-channel/CONTRACT.md#valid-configurations and
+//! fabric-channel/CONTRACT.md#channel-msps.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};

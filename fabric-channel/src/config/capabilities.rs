@@ -1,7 +1,7 @@
 //! Capabilities: names that say which behaviour a channel's members have agreed on.
 //!
 //! An unknown name means that members may rely on rules that this service does not implement, so an orderer refuses the
-//! channel (docs/fabric-contract.md#valid-configurations). The validity of a *bundle* does not depend on it, because
+//! channel (fabric-channel/CONTRACT.md#valid-configurations). The validity of a *bundle* does not depend on it, because
 //! Fabric separates the two.
 //!
 //! Peers ignore the capabilities of the orderer group, and every Fabric tool preserves them. So the *group marks* of
@@ -88,8 +88,8 @@ impl ChannelCapabilities {
 }
 
 impl OrdererCapabilities {
-    /// Earlier releases accept any policy, and members must agree on which configurations are valid. So a policy is no mark
-    /// if it is malformed, or if a capability or an earlier policy is a mark of its kind.
+    /// Earlier releases accept any policy, and members must agree on which configurations are valid. So a policy is no
+    /// mark if it is malformed, or if a capability or an earlier policy is a mark of its kind.
     pub(crate) fn new<'a>(message: CapabilitiesMessage, policies: impl Iterator<Item = &'a String>) -> Self {
         let mut all = Self { names: message.capabilities.into_keys().collect(), portable: BTreeSet::new() };
         let lacks = |kind: &&str| !all.names().any(|name| name.starts_with(kind));

@@ -2,8 +2,8 @@
 //!
 //! Adds to [`Bundle`] the conditions under which this service can order a channel: capabilities it knows, a consensus
 //! type it supports, options that parse, a consenter set without ambiguity, a BlockValidation policy. See
-//! docs/fabric-contract.md#valid-configurations, docs/fabric-contract.md#bft-options and
-//! docs/fabric-contract.md#bft-consenters.
+//! fabric-channel/CONTRACT.md#valid-configurations, fabric-channel/CONTRACT.md#bft-options and
+//! fabric-channel/CONTRACT.md#bft-consenters.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
@@ -132,8 +132,8 @@ impl ChannelConfig {
         Self::from_bundle(bundle_of(block)?)
     }
 
-    /// Like [`Self::from_block`], for a block of a chain's history. A configuration of type `solo` or `kafka` serves only to
-    /// verify its blocks, and is read as one of type `etcdraft` without consenters.
+    /// Like [`Self::from_block`], for a block of a chain's history. A configuration of type `solo` or `kafka` serves
+    /// only to verify its blocks, and is read as one of type `etcdraft` without consenters.
     #[doc(hidden)]
     pub fn from_past_block(block: &Block) -> Result<Self, ConfigError> {
         let bundle = Arc::new(bundle_of(block)?);
@@ -357,7 +357,7 @@ impl ChannelConfig {
     }
 
     /// True if BlockValidation is exactly the policy derived from the consenter mapping, which Fabric requires of every
-    /// update of a BFT channel (docs/fabric-contract.md#block-validation-policy). False on other types.
+    /// update of a BFT channel (fabric-channel/CONTRACT.md#block-validation-policy). False on other types.
     #[must_use]
     pub fn has_derived_block_policy(&self) -> bool {
         let Some(mapping) = &self.orderer.consenter_mapping else {

@@ -3,7 +3,7 @@
 //! The generated messages drop fields that they do not know. A configuration update may carry such fields, peers keep
 //! them, and peers compare them when they recompute the update: a service that lost one field would order a
 //! configuration on which every peer stops. So updates work on this tree, which knows the fields of its messages, keeps
-//! all others, and tells an absent policy from an empty one. See docs/fabric-contract.md#unknown-fields.
+//! all others, and tells an absent policy from an empty one. See fabric-channel/CONTRACT.md#unknown-fields.
 //!
 //! Encoding is canonical: equal trees with the same history give equal bytes on every replica. It is the deterministic
 //! form of Go's encoder (fields by number, maps sorted by key, unknown fields last).

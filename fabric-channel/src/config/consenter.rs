@@ -2,8 +2,8 @@
 //!
 //! They come from one of two sources: the `Orderers` mapping of type BFT, which carries ids and identities, and the
 //! metadata of type etcdraft, which carries TLS certificates only and whose members are numbered from 1 in order. The
-//! list is sorted by id; ids are unique and not zero. See docs/fabric-contract.md#bft-consenters and
-//! docs/fabric-contract.md#channel-types.
+//! list is sorted by id; ids are unique and not zero. See fabric-channel/CONTRACT.md#bft-consenters and
+//! fabric-channel/CONTRACT.md#channel-types.
 
 use std::collections::BTreeMap;
 

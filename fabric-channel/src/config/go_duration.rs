@@ -1,9 +1,9 @@
 //! Durations as the channel configuration writes them: the text form of Go's standard library (`"2s"`, `"500ms"`,
 //! `"1h2m"`, `"1.5s"`).
 //!
-//! BatchTimeout (docs/fabric-contract.md#valid-configurations) and the SmartBFT options
-//! (docs/fabric-contract.md#bft-options) use this form. The value is kept in whole nanoseconds, as Go keeps it, so that
-//! a text that Go refuses as too large is refused here too.
+//! BatchTimeout (fabric-channel/CONTRACT.md#valid-configurations) and the SmartBFT options
+//! (fabric-channel/CONTRACT.md#bft-options) use this form. The value is kept in whole nanoseconds, as Go keeps it, so
+//! that a text that Go refuses as too large is refused here too.
 
 use std::fmt::Write as _;
 use std::time::Duration;

@@ -2,7 +2,7 @@
 //!
 //! A group may hold only the keys its place in the tree allows, and each value is a message of a type fixed by its key.
 //! An absent value reads as the empty message, as in Fabric; whether that is acceptable is decided where the value is
-//! used. See docs/fabric-contract.md#valid-configurations.
+//! used. See fabric-channel/CONTRACT.md#valid-configurations.
 
 use bytes::Bytes;
 use fabric_proto::common::OrdererAddresses;
@@ -51,8 +51,8 @@ impl<'a> GroupValues<'a> {
         self.decode(key, value.value.clone())
     }
 
-    /// Checks that the message under `key` parses, without keeping it. The fields of a message parse together if each does
-    /// alone, so a long list never stands in memory.
+    /// Checks that the message under `key` parses, without keeping it. The fields of a message parse together if each
+    /// does alone, so a long list never stands in memory.
     pub(crate) fn check<M: Message + Default + Name>(&self, key: &str) -> Result<(), BundleError> {
         let mut rest = self.bytes(key);
         while !rest.is_empty() {

@@ -1,7 +1,7 @@
 //! The group `/Channel/Orderer` as all of Fabric's nodes accept it.
 //!
 //! Consensus type and consenter mapping are kept unvalidated, as in Fabric's bundle. See
-//! docs/fabric-contract.md#valid-configurations.
+//! fabric-channel/CONTRACT.md#valid-configurations.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -18,7 +18,7 @@ pub enum ReaderReject {
 }
 
 /// Checks the signature of a Deliver request against `/Channel/Readers`, or `/Channel/Orderer/Readers` in maintenance.
-/// Expiry is not checked; see [`super::expires_at`]. See docs/fabric-contract.md#deliver.
+/// Expiry is not checked; see [`super::expires_at`]. See fabric-channel/CONTRACT.md#deliver.
 ///
 /// # Errors
 /// [`ReaderReject`].

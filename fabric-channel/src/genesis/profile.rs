@@ -2,9 +2,9 @@
 //!
 //! Everything is an argument, time and nonce included, so equal arguments give equal blocks. The builder reads its own
 //! result back through [`ChannelConfig::from_block`]: what it returns is a channel that this service orders and peers
-//! join. See docs/fabric-contract.md#block-validation-policy, docs/fabric-contract.md#quorum,
-//! docs/fabric-contract.md#block-metadata, docs/fabric-contract.md#bft-options and
-//! docs/fabric-contract.md#bft-consenters.
+//! join. See fabric-channel/CONTRACT.md#block-validation-policy, fabric-channel/CONTRACT.md#quorum,
+//! fabric-channel/CONTRACT.md#block-metadata, fabric-channel/CONTRACT.md#bft-options and
+//! fabric-channel/CONTRACT.md#bft-consenters.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -3,7 +3,7 @@
 //! Follows Go's chain builder as Fabric calls it: the time of verification is one second after the start of validity of
 //! the certificate in question, so expiry never decides; extended key usage, if present anywhere in the chain, must
 //! allow server authentication; and there has to be *exactly one* chain, since with two the certifying authorities
-//! would be ambiguous. See docs/fabric-contract.md#identity-validation, step 3.
+//! would be ambiguous. See fabric-channel/CONTRACT.md#identity-validation, step 3.
 
 mod policies;
 

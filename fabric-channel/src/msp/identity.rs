@@ -2,7 +2,7 @@
 //!
 //! Validation happens once, when the identity is deserialised; verifying signatures and matching principals only use
 //! the result. Invariant: the certificate is sanitised, so equal identities have equal identifiers. See
-//! docs/fabric-contract.md#identity-validation.
+//! fabric-channel/CONTRACT.md#identity-validation.
 
 use std::fmt;
 use std::sync::Arc;

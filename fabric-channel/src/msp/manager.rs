@@ -3,7 +3,7 @@
 //! Every organization of the channel has one; the same ID may appear in several groups if the definitions are equal. A
 //! valid identity is cached by its serialised bytes, so a repeated signer needs no certificate parsing and no chain
 //! building. Clones share the cache; a new configuration has new MSPs with an empty cache. See
-//! docs/fabric-contract.md#valid-configurations and docs/fabric-contract.md#channel-msps.
+//! fabric-channel/CONTRACT.md#valid-configurations and fabric-channel/CONTRACT.md#channel-msps.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -201,9 +201,9 @@ impl Msps {
 
     /// The identities with a valid signature, each once, in the order of their first valid signatures.
     ///
-    /// This is the first half of every policy evaluation (docs/fabric-contract.md#policies): unreadable identities are
-    /// skipped, an identity that has already been accepted is not verified again, and a bad signature does not shadow a
-    /// later good one of the same identity.
+    /// This is the first half of every policy evaluation (fabric-channel/CONTRACT.md#policies): unreadable identities
+    /// are skipped, an identity that has already been accepted is not verified again, and a bad signature does not
+    /// shadow a later good one of the same identity.
     #[must_use]
     pub fn distinct_signers(&self, signed: &[SignedData<'_>]) -> Vec<Identity> {
         let claims = signed.iter().map(|entry| (entry.identity, entry));

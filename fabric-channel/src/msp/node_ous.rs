@@ -1,7 +1,7 @@
 //! Node OUs: the organizational units that mark the role of an identity.
 //!
 //! With node OUs enabled, every identity of the MSP has exactly one such unit, certified by the configured chain. See
-//! docs/fabric-contract.md#identity-validation, step 5.
+//! fabric-channel/CONTRACT.md#identity-validation, step 5.
 
 use bytes::Bytes;
 

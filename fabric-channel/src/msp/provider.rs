@@ -1,8 +1,8 @@
 //! The membership service provider of one organization.
 //!
 //! Validates one certificate: whether it is an identity of the organization, and in which roles. Behaviour differs by
-//! [`MspVersion`], which follows from the channel capabilities. See docs/fabric-contract.md#channel-msps and
-//! docs/fabric-contract.md#identity-validation.
+//! [`MspVersion`], which follows from the channel capabilities. See fabric-channel/CONTRACT.md#channel-msps and
+//! fabric-channel/CONTRACT.md#identity-validation.
 //!
 //! Covered: chains, revocation lists, MSP-level organizational units, node OUs, admin certificates, TLS authorities.
 //! Not supported, and therefore refused: Idemix, private keys inside the configuration.
@@ -128,7 +128,7 @@ impl Msp {
         ))
     }
 
-    /// Applies the rules of docs/fabric-contract.md#identity-validation.
+    /// Applies the rules of fabric-channel/CONTRACT.md#identity-validation.
     pub(crate) fn validate(&self, certificate: &Certificate) -> Result<(), InvalidIdentity> {
         let chain = self.identity_chain(certificate);
         let units = self.units_under(certificate, chain.as_deref().unwrap_or_default());

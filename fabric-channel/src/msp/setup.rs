@@ -1,7 +1,7 @@
 //! Setting up an MSP from its definition in a channel configuration.
 //!
 //! Applies the checks by which Fabric refuses a definition, in Fabric's order: certificate authorities, revocation
-//! lists, TLS authorities, organizational units, node OUs, admins. See docs/fabric-contract.md#channel-msps.
+//! lists, TLS authorities, organizational units, node OUs, admins. See fabric-channel/CONTRACT.md#channel-msps.
 
 use std::collections::{BTreeMap, BTreeSet};
 

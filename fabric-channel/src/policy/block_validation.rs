@@ -2,7 +2,7 @@
 //!
 //! On type BFT it is derived from the consenters: the protocol's quorum of them, each named by its exact identity.
 //! Elsewhere it is what the administrators wrote, by default one signature of a writer. See
-//! docs/fabric-contract.md#block-validation-policy and docs/fabric-contract.md#quorum.
+//! fabric-channel/CONTRACT.md#block-validation-policy and fabric-channel/CONTRACT.md#quorum.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -5,7 +5,7 @@
 //! collector that verifies signatures as they arrive ([`crate::BlockPolicy`]).
 //!
 //! Signature policies are greedy and never backtrack, exactly as in Fabric: a cleverer evaluation would accept
-//! configurations that peers refuse. See docs/fabric-contract.md#policies.
+//! configurations that peers refuse. See fabric-channel/CONTRACT.md#policies.
 
 mod encoded;
 
@@ -224,8 +224,8 @@ pub struct ImplicitMetaPolicy {
     children: Children,
 }
 
-/// The child groups with their sub-policies of one name. The policies of a group share both lists, or many policies over
-/// many children would take the product of their numbers.
+/// The child groups with their sub-policies of one name. The policies of a group share both lists, or many policies
+/// over many children would take the product of their numbers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Children {
     pub(crate) names: Arc<[String]>,

@@ -2,7 +2,8 @@
 //!
 //! A principal is compiled once against the MSPs of the channel, after which matching an identity is only a comparison.
 //! A principal that can never be satisfied (malformed, unknown role, unknown at this MSP version) is not an error,
-//! because Fabric accepts such policies. See docs/fabric-contract.md#policies and docs/fabric-contract.md#principals.
+//! because Fabric accepts such policies. See fabric-channel/CONTRACT.md#policies and
+//! fabric-channel/CONTRACT.md#principals.
 
 use std::collections::BTreeSet;
 use std::fmt;

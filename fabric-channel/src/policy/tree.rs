@@ -1,7 +1,7 @@
 //! All policies of a channel, in the shape of its group tree.
 //!
 //! A group knows its own policies and, under relative paths such as `Org1/Admins`, those of its descendants. Implicit
-//! meta policies are resolved after all children. See docs/fabric-contract.md#policies.
+//! meta policies are resolved after all children. See fabric-channel/CONTRACT.md#policies.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -2,7 +2,7 @@
 //!
 //! The policy BlockValidation must be exactly the one derived from the consenter mapping, and leader rotation must be
 //! off. Peers do not check this, but a Fabric orderer refuses to order anything else. See
-//! docs/fabric-contract.md#bft-consenters.
+//! fabric-channel/CONTRACT.md#bft-consenters.
 
 use fabric_proto::common::Orderers;
 use fabric_proto::go;

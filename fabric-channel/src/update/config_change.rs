@@ -13,8 +13,8 @@
 //! A frontend runs this when it admits an update, a replica before it votes for the result, each against the
 //! configuration in force; with [`ExpiryCheck::Skip`] the outcome depends on nothing else.
 //! [`ConfigChange::check_orderable`] also refuses configurations that Fabric accepts and its orderers then halt on. See
-//! docs/fabric-contract.md#config-transactions, docs/fabric-contract.md#config-transitions and
-//! docs/fabric-contract.md#validation-at-ordering.
+//! fabric-channel/CONTRACT.md#config-transactions, fabric-channel/CONTRACT.md#config-transitions and
+//! fabric-channel/CONTRACT.md#validation-at-ordering.
 
 use std::sync::Arc;
 
@@ -146,8 +146,8 @@ impl ConfigChange {
         Self::check(current, update::propose(current, envelope)?, expiry)
     }
 
-    /// As [`Self::evaluate`], for an orderer. An update without effect gives the verdict of [`Self::check_orderable`] at
-    /// once, before anything is built.
+    /// As [`Self::evaluate`], for an orderer. An update without effect gives the verdict of [`Self::check_orderable`]
+    /// at once, before anything is built.
     ///
     /// # Errors
     /// [`ChangeError`].

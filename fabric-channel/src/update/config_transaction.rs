@@ -8,8 +8,8 @@
 //!
 //! Only one encoding is ordered, so a faulty frontend or leader can vary nothing but nonce, time, creator and
 //! signature. Verification is deterministic: two replicas with the same configuration reach the same verdict, whatever
-//! their clocks say. See docs/fabric-contract.md#config-transactions and
-//! docs/fabric-contract.md#validation-at-ordering.
+//! their clocks say. See fabric-channel/CONTRACT.md#config-transactions and
+//! fabric-channel/CONTRACT.md#validation-at-ordering.
 
 use std::sync::Arc;
 
@@ -90,8 +90,8 @@ pub enum ConfigTransactionReject {
     Move(#[from] MoveError),
 }
 
-/// Wraps the result of an update in a canonical CONFIG envelope (docs/fabric-contract.md#config-transactions). `nonce`
-/// has to be random; `seconds` is the time since 1970.
+/// Wraps the result of an update in a canonical CONFIG envelope (fabric-channel/CONTRACT.md#config-transactions).
+/// `nonce` has to be random; `seconds` is the time since 1970.
 ///
 /// # Errors
 /// [`SignError`] of the signer.

@@ -2,7 +2,7 @@
 //!
 //! Entering and leaving may change nothing but the state; the type changes only in between, and only from etcdraft to
 //! BFT, consenter by consenter. What counts as a change is what the *write set* of the update mentions, but policies
-//! are ignored. See docs/fabric-contract.md#maintenance-mode.
+//! are ignored. See fabric-channel/CONTRACT.md#maintenance-mode.
 
 use fabric_proto::common::Consenter as BftConsenter;
 use fabric_proto::etcdraft::{ConfigMetadata, Consenter as RaftConsenter};

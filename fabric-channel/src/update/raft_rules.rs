@@ -3,7 +3,7 @@
 //! They cover options and consenters, of which only one may change at a time. Two differ from Fabric's. Whether enough
 //! consenters are running is not checked, because that does not follow from the configuration. And Fabric accepts an
 //! expired certificate of any issuer for a consenter that stays, whereas here its issuer must still be known. See
-//! docs/fabric-contract.md#raft-consenters.
+//! fabric-channel/CONTRACT.md#raft-consenters.
 
 use std::collections::BTreeSet;
 

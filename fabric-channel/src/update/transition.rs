@@ -2,7 +2,7 @@
 //!
 //! One rule of Fabric's is not repeated: that every orderer organization has endpoints when capability V3_0 comes. A
 //! configuration with V3_0 and without them is not valid in the first place. See
-//! docs/fabric-contract.md#config-transitions.
+//! fabric-channel/CONTRACT.md#config-transitions.
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,7 @@
 //! An X.509 certificate, parsed once.
 //!
-//! Parses PEM and DER and keeps the fields that MSP rules need (docs/fabric-contract.md#identity-validation, steps 1 to
-//! 3). Parsing includes the check that the public key is usable. It establishes no trust: `msp/chain.rs` builds the
+//! Parses PEM and DER and keeps the fields that MSP rules need (fabric-channel/CONTRACT.md#identity-validation, steps 1
+//! to 3). Parsing includes the check that the public key is usable. It establishes no trust: `msp/chain.rs` builds the
 //! chains.
 //!
 //! What counts as malformed follows Go's parser where peers would notice: trailing bytes, a negative serial number,
@@ -172,7 +172,7 @@ impl Certificate {
     }
 
     /// End of validity in seconds since the Unix epoch. Expiry never decides about a block
-    /// (docs/fabric-contract.md#validation-at-ordering).
+    /// (fabric-channel/CONTRACT.md#validation-at-ordering).
     #[must_use]
     pub fn not_after_unix_s(&self) -> i64 {
         self.0.not_after_unix_s

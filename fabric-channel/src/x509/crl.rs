@@ -2,7 +2,7 @@
 //!
 //! A list counts against a certificate if its authority key identifier names the certificate's issuer *and* that issuer
 //! has signed it; a list with a wrong signature is skipped, not an error. Dates in the list are ignored. See
-//! docs/fabric-contract.md#channel-msps and docs/fabric-contract.md#identity-validation, step 4.
+//! fabric-channel/CONTRACT.md#channel-msps and fabric-channel/CONTRACT.md#identity-validation, step 4.
 
 use std::collections::BTreeSet;
 

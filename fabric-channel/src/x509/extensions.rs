@@ -2,7 +2,7 @@
 //!
 //! Follows Go's reading: an extension that Go knows and cannot parse makes the certificate malformed; a *critical*
 //! extension that Go does not evaluate makes every chain through the certificate invalid. See
-//! docs/fabric-contract.md#identity-validation, step 3.
+//! fabric-channel/CONTRACT.md#identity-validation, step 3.
 
 use std::collections::BTreeSet;
 

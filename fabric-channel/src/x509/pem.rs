@@ -3,7 +3,7 @@
 //! Every peer decodes `SerializedIdentity.id_bytes` with the decoder of Go's standard library, so what counts as "the"
 //! first block decides whose signature is counted: a signature that we count and peers do not count would order a
 //! configuration that peers refuse. Off-the-shelf decoders are more lenient (text directly before `-----BEGIN`, several
-//! blocks), hence this one. See docs/fabric-contract.md#identity-validation, step 1.
+//! blocks), hence this one. See fabric-channel/CONTRACT.md#identity-validation, step 1.
 
 use base64::Engine as _;
 use base64::alphabet;

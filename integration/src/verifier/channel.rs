@@ -3,7 +3,7 @@
 //! It uses the consenters and the BlockValidation policy, of which it understands three forms. Any other is an error.
 //!
 //! - What configtxgen writes for type BFT: `n` of the exact identities of all consenters
-//!   (docs/fabric-contract.md#block-validation-policy, docs/fabric-contract.md#quorum).
+//!   (fabric-channel/CONTRACT.md#block-validation-policy, fabric-channel/CONTRACT.md#quorum).
 //! - What it writes for type etcdraft: ANY Writers, taken as one signature of a member of an orderer organisation.
 //! - What makes a channel of type etcdraft tolerate Byzantine nodes: a quorum of an organisation's members.
 
@@ -153,9 +153,9 @@ fn block_validation(
     }
 }
 
-/// The policy must require a quorum (docs/fabric-contract.md#quorum) of its principals. They must name every consenter
-/// once or, without a consenter mapping, the members or orderers of one organisation. The verifier does not distinguish
-/// these two roles.
+/// The policy must require a quorum (fabric-channel/CONTRACT.md#quorum) of its principals. They must name every
+/// consenter once or, without a consenter mapping, the members or orderers of one organisation. The verifier does not
+/// distinguish these two roles.
 fn n_out_of(policy: &Policy, consenters: &BTreeMap<u32, SerializedIdentity>) -> Result<BlockValidation, Flaw> {
     let envelope = SignaturePolicyEnvelope::decode(&policy.value[..])?;
     let Some(SignaturePolicyRule::NOutOf(rule)) = envelope.rule.and_then(|rule| rule.rule) else {

@@ -1,4 +1,4 @@
-//! The messages of a block, declared again from docs/fabric-contract.md#field-numbers.
+//! The messages of a block, declared again from fabric-channel/CONTRACT.md#field-numbers.
 //!
 //! The verifier must not repeat a mistake in the messages of the program under test, so it shares none. Only the fields
 //! that it reads are declared; a message whose bytes are compared is declared in full.

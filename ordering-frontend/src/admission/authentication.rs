@@ -1,5 +1,5 @@
-//! The time checks on client messages: Fabric's `General.Authentication` (docs/fabric-contract.md#deliver,
-//! docs/fabric-contract.md#filters).
+//! The time checks on client messages: Fabric's `General.Authentication` (fabric-channel/CONTRACT.md#deliver,
+//! fabric-channel/CONTRACT.md#filters).
 //!
 //! The client side reads the time only through a [`Clock`], so that a test can let a certificate expire between two
 //! blocks.

@@ -1,10 +1,10 @@
 //! Turns a valid configuration update into the CONFIG envelope that is ordered in its place
-//! (docs/fabric-contract.md#config-transactions).
+//! (fabric-channel/CONTRACT.md#config-transactions).
 //!
 //! ```text
 //! initial checks      the filters, on the envelope as it came
-//! the update          authorised, its result valid, one that orderers can go on with, enough of the present ones among them
-//! wrapping            the result, signed with this process's identity
+//! the update          authorised, its result valid, one that orderers can go on with, enough of the present ones among
+//! them wrapping            the result, signed with this process's identity
 //! final checks        the filters, on the CONFIG envelope: our identity may write, and it is not too large
 //! its effect          blocks can be certified after it, and the channel can be changed again
 //! ```

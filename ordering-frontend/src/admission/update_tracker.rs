@@ -3,7 +3,7 @@
 //! A CONFIG envelope applies to exactly one config sequence. If another configuration comes into force first, the nodes
 //! skip the envelope, although its submitter was told SUCCESS. So the frontend that wrapped it tracks it, and validates
 //! the original update again under each new configuration. A valid update is resubmitted; an invalid one is dropped,
-//! with a log line that names submitter, changes and reason (docs/fabric-contract.md#validation-at-ordering).
+//! with a log line that names submitter, changes and reason (fabric-channel/CONTRACT.md#validation-at-ordering).
 //!
 //! Tracking is bounded in updates, bytes and time. Nothing is stored on disk: after a restart the submitter must check
 //! whether the update is in force, as with any orderer.

@@ -1,4 +1,4 @@
-//! One Broadcast stream: envelopes in, one answer for each, in order (docs/fabric-contract.md#broadcast).
+//! One Broadcast stream: envelopes in, one answer for each, in order (fabric-channel/CONTRACT.md#broadcast).
 //!
 //! ```text
 //! read -> wait for room -> validated by a pool, in batches -> submitted in their order -> answered in their order

@@ -1,4 +1,4 @@
-//! Serves the requests of one Deliver stream, one after the other (docs/fabric-contract.md#deliver).
+//! Serves the requests of one Deliver stream, one after the other (fabric-channel/CONTRACT.md#deliver).
 //!
 //! ```text
 //! request    readable, timestamp, TLS binding 400 -> channel 404, 503 -> seek info 400

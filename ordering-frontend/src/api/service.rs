@@ -1,7 +1,7 @@
 //! Serves Fabric's gRPC services over any byte stream.
 //!
-//! They are `orderer.AtomicBroadcast` and `grpc.health.v1.Health` (docs/fabric-contract.md#services,
-//! docs/fabric-contract.md#transport).
+//! They are `orderer.AtomicBroadcast` and `grpc.health.v1.Health` (fabric-channel/CONTRACT.md#services,
+//! fabric-channel/CONTRACT.md#transport).
 //!
 //! Requests are taken apart into the bytes of their messages and no further, so an envelope keeps the bytes its
 //! client signed; the memory for all of them is bounded.
@@ -239,7 +239,8 @@ impl Service {
                 };
                 let answers = Arc::clone(&self.broadcast).answer_received(messages, authorisation);
                 let mut answers = Box::new(answers.called_by(self.caller.clone()).traced_by(tracer));
-                // The headers leave with the first answer, as from Fabric, if an envelope has come and is answered soon.
+                // The headers leave with the first answer, as from Fabric, if an envelope has come and is answered
+                // soon.
                 let first = poll_fn(|cx| match answers.poll_next_unpin(cx) {
                     Poll::Pending if !answers.owes_answer() => Poll::Ready(None),
                     first => first,

@@ -1,7 +1,7 @@
 //! The TLS listener of a standalone frontend.
 //!
-//! With mutual TLS a Deliver request must name the certificate it came with (docs/fabric-contract.md#deliver), so the
-//! certificate's hash goes along with the connection.
+//! With mutual TLS a Deliver request must name the certificate it came with (fabric-channel/CONTRACT.md#deliver), so
+//! the certificate's hash goes along with the connection.
 
 use std::sync::Arc;
 use std::time::Duration;

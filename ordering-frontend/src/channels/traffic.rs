@@ -1,4 +1,4 @@
-//! Fabric's client metrics for each channel (docs/fabric-contract.md#metrics).
+//! Fabric's client metrics for each channel (fabric-channel/CONTRACT.md#metrics).
 //!
 //! Each channel has its own counts. Requests that name no channel of this process are counted together as [`UNKNOWN`],
 //! so clients cannot create labels. Counting is a few atomic additions and decides nothing. [`Counters::traffic`]

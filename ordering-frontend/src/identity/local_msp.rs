@@ -7,7 +7,7 @@
 //!
 //! Files that hold something else are skipped, as in Fabric. The key is found by its public key, of which an SKI is the
 //! hash, whatever its file is called. `config.yaml` is not read: the channel's definition of the MSP decides on roles
-//! (docs/fabric-contract.md#local-msp).
+//! (fabric-channel/CONTRACT.md#local-msp).
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -122,8 +122,8 @@ impl LocalMsp {
         Self::load_with_token(dir, keystore, None, msp_id)
     }
 
-    /// As [`LocalMsp::load_with_keystore`], with the private key in a token if one is given. The keystore need not exist
-    /// then; see [`SigningKey::in_token`] for what it is read for. Blocks until the token has answered.
+    /// As [`LocalMsp::load_with_keystore`], with the private key in a token if one is given. The keystore need not
+    /// exist then; see [`SigningKey::in_token`] for what it is read for. Blocks until the token has answered.
     ///
     /// # Errors
     /// See [`KeyError`]; the text names the file, folder or token.

@@ -1,4 +1,4 @@
-//! Private keys that sign as Fabric signs (docs/fabric-contract.md#signing).
+//! Private keys that sign as Fabric signs (fabric-channel/CONTRACT.md#signing).
 //!
 //! ECDSA signs the SHA-256 digest on every curve, whatever Fabric's security level is, in DER and with the smaller of
 //! the two `s` values. Ed25519 signs the message. RSA is no key of an identity: it is the TLS key by which a channel of

@@ -1,8 +1,8 @@
 //! Takes channels of type etcdraft out of service while no quorum of their nodes answers.
 //!
 //! Peers of such channels read from one orderer and notice no stall. They rely on it to end their streams when it has
-//! had no leader for the channel's election timeout (docs/fabric-contract.md#deliver). Here that is when the nodes that
-//! were in reach within this time are too few. `f` nodes cannot cause an outage: the others are a quorum.
+//! had no leader for the channel's election timeout (fabric-channel/CONTRACT.md#deliver). Here that is when the nodes
+//! that were in reach within this time are too few. `f` nodes cannot cause an outage: the others are a quorum.
 //!
 //! A node is in reach while its connections stand, unless it has begun to send heartbeats and not a byte comes. Those
 //! wait neither for requests nor for a disk, so load, idleness and changes of leader do not matter. A node that sends

@@ -1,6 +1,6 @@
 //! The channel participation API, by which `osnadmin` or any HTTP client manages a node's channels.
 //!
-//! This module knows paths, forms, statuses and texts (docs/fabric-contract.md#participation-api); a [`Registrar`]
+//! This module knows paths, forms, statuses and texts (fabric-channel/CONTRACT.md#participation-api); a [`Registrar`]
 //! knows the channels. Requests are validated in the same order as by Fabric's orderer: method and content type,
 //! `Accept`, names, body, and last the channel itself.
 

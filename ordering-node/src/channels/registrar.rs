@@ -1,8 +1,8 @@
 //! The registry of this node's channels, which `osnadmin` changes at run time
-//! (docs/fabric-contract.md#joining-a-channel).
+//! (fabric-channel/CONTRACT.md#joining-a-channel).
 //!
-//! Its [`Life`] decides what becomes of each channel, and the module `performer` does it. Changes are serialised; reads do
-//! not wait for them.
+//! Its [`Life`] decides what becomes of each channel, and the module `performer` does it. Changes are serialised; reads
+//! do not wait for them.
 
 mod destinations;
 mod fitness;

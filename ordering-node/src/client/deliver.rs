@@ -1,4 +1,4 @@
-//! A Deliver stream (docs/fabric-contract.md#deliver).
+//! A Deliver stream (fabric-channel/CONTRACT.md#deliver).
 
 use bytes::Bytes;
 use fabric_channel::bounds;

@@ -1,7 +1,7 @@
 //! Signs envelopes as a client of the channel.
 //!
 //! Each has a fresh nonce, the transaction id derived from it, and an ECDSA P-256 signature with low S
-//! (docs/fabric-contract.md#field-numbers, docs/fabric-contract.md#signing).
+//! (fabric-channel/CONTRACT.md#field-numbers, fabric-channel/CONTRACT.md#signing).
 
 use std::path::Path;
 use std::sync::Arc;
@@ -42,7 +42,7 @@ impl EnvelopeFactory {
     }
 
     /// Binds the envelopes to connections that present this certificate. A listener with mutual TLS requires that of
-    /// Deliver requests (docs/fabric-contract.md#deliver).
+    /// Deliver requests (fabric-channel/CONTRACT.md#deliver).
     #[must_use]
     pub fn bound_to(self, certificate: &CertificateDer<'_>) -> Self {
         Self { tls_cert_hash: Bytes::copy_from_slice(&Sha256::digest(certificate)), ..self }

@@ -1,4 +1,4 @@
-//! Reads Fabric's `orderer.yaml`, overridden by `ORDERER_*` variables (docs/fabric-contract.md#orderer-settings).
+//! Reads Fabric's `orderer.yaml`, overridden by `ORDERER_*` variables (fabric-channel/CONTRACT.md#orderer-settings).
 //!
 //! The operator of a stock orderer can start this node on the existing files. They yield the same [`Resolved`] as the
 //! TOML form; settings of this implementation are in one added section, `BFT`. The environment is an argument and is

@@ -1,6 +1,6 @@
 //! The settings of the services around ordering: administration, operations, metrics, gRPC.
 //!
-//! They are plain data with Fabric's defaults (docs/fabric-contract.md#orderer-settings).
+//! They are plain data with Fabric's defaults (fabric-channel/CONTRACT.md#orderer-settings).
 
 use std::time::Duration;
 
@@ -9,7 +9,8 @@ pub use ordering_frontend::admission::authentication::Authentication;
 
 use super::{ListenAddress, TlsFiles};
 
-/// An HTTP listener, for docs/fabric-contract.md#participation-api or docs/fabric-contract.md#operations-endpoint.
+/// An HTTP listener, for fabric-channel/CONTRACT.md#participation-api or
+/// fabric-channel/CONTRACT.md#operations-endpoint.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HttpListener {
     /// Where it listens.
@@ -67,7 +68,7 @@ impl Default for Participation {
     }
 }
 
-/// Bounds of the gRPC listener (docs/fabric-contract.md#transport).
+/// Bounds of the gRPC listener (fabric-channel/CONTRACT.md#transport).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct GrpcLimits {
     /// Bytes in one message from a client.

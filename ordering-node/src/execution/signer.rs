@@ -2,7 +2,7 @@
 //!
 //! Blocks of a channel leave the cutter in order, are signed by a pool in any order, and reach the ledger in order
 //! again. What a signature covers is a function of the decided sequence and the signer's header alone
-//! (docs/fabric-contract.md#block-signatures).
+//! (fabric-channel/CONTRACT.md#block-signatures).
 //!
 //! While a token does not sign, blocks wait here. When the queue is full the group's execution waits too, as it does
 //! for a slow disk, and the other members go on without this one.

@@ -53,7 +53,7 @@ impl Default for HttpLimits {
     }
 }
 
-/// How long a request may take to arrive (docs/fabric-contract.md#participation-api).
+/// How long a request may take to arrive (fabric-channel/CONTRACT.md#participation-api).
 const READ_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// Why a server cannot start.

@@ -72,7 +72,7 @@ impl Listener {
     }
 }
 
-/// Required certificates may be of any organization of the channels (docs/fabric-contract.md#transport).
+/// Required certificates may be of any organization of the channels (fabric-channel/CONTRACT.md#transport).
 fn security(tls: ServerTls, channels: &Channels) -> Result<(Arc<rustls::ServerConfig>, CertificateBinding), TlsError> {
     let (client_auth, binding) = match tls.client_authorities {
         None => (ClientAuth::Requested, CertificateBinding::NotRequired),

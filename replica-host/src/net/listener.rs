@@ -4,7 +4,7 @@
 //! connection arrives as an authenticated byte stream in the bounded queue of its [`Acceptor`], with the peer's address
 //! and the certificates whose key it has proved to hold. The private protocols require a certificate, but the consumer
 //! decides whether it is the right one. For Fabric's requirements, as an example, see
-//! docs/fabric-contract.md#transport.
+//! fabric-channel/CONTRACT.md#transport.
 //!
 //! Each acceptor has its own bound on open connections, so that clients cannot crowd out other nodes. A classifying
 //! acceptor looks at the certificate before it grants a place, and every acceptor evicts from the peer with the most

@@ -2,7 +2,7 @@
 //!
 //! It accepts chains to an authority that the operator or the [`TrustSource`] names, and the source's pinned keys. In
 //! Fabric, for example, these are the TLS roots and intermediates of every organization of every channel, and the
-//! consenters' keys (docs/fabric-contract.md#transport). Each handshake checks whether the source has changed, so an
+//! consenters' keys (fabric-channel/CONTRACT.md#transport). Each handshake checks whether the source has changed, so an
 //! added or removed authority takes effect with the next one. Open connections are not affected; the application
 //! decides what they may do.
 

@@ -1,7 +1,7 @@
 //! Verification of an issuer's signature over a certificate or a revocation list.
 //!
 //! The signed object names the hash, and a high S is allowed. As in Go, MD5 is refused, and SHA-1 counts in revocation
-//! lists only. See docs/fabric-contract.md#identity-validation, step 3.
+//! lists only. See fabric-channel/CONTRACT.md#identity-validation, step 3.
 
 use aws_lc_rs::digest::{self, Digest};
 use aws_lc_rs::signature::{self, UnparsedPublicKey, VerificationAlgorithm};

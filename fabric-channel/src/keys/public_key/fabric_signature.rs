@@ -1,8 +1,8 @@
 //! Verification of the signatures that Fabric's identities make.
 //!
 //! ECDSA signs the SHA-256 digest on every curve, or the SHA3-256 digest if the MSP says so, and must have a low S.
-//! Ed25519 signs the message itself. See docs/fabric-contract.md#signing and
-//! docs/fabric-contract.md#identity-validation, step 7.
+//! Ed25519 signs the message itself. See fabric-channel/CONTRACT.md#signing and
+//! fabric-channel/CONTRACT.md#identity-validation, step 7.
 
 use std::mem;
 
@@ -323,8 +323,8 @@ mod tests {
         }
     }
 
-    /// With `r = s =` the digest both factors are 1, which leaves most lanes of the vector arithmetic empty. Anybody can
-    /// make such a signature.
+    /// With `r = s =` the digest both factors are 1, which leaves most lanes of the vector arithmetic empty. Anybody
+    /// can make such a signature.
     #[test]
     fn a_signature_on_which_the_tables_have_no_verdict_goes_to_the_library() {
         let ((key, sign), hash) = (frequent_key("no verdict"), SigningHash::Sha256);

@@ -1,7 +1,7 @@
 //! Sanitising: rewriting the ECDSA signature of a certificate to its low-S form.
 //!
 //! Identities are compared and hashed by their bytes, and anyone can replace `s` by `n - s`. See
-//! docs/fabric-contract.md#identity-validation, step 2.
+//! fabric-channel/CONTRACT.md#identity-validation, step 2.
 
 use fabric_proto::der::{self, Bits, Elements};
 use fabric_proto::ecdsa::EcdsaSignature;

@@ -1,5 +1,5 @@
 //! A listener that requires client certificates follows the channels' configurations
-//! (docs/fabric-contract.md#transport).
+//! (fabric-channel/CONTRACT.md#transport).
 
 use std::net::SocketAddr;
 use std::sync::Arc;

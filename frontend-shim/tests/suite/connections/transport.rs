@@ -1,5 +1,5 @@
-//! The limits of the connection (docs/fabric-contract.md#transport): very many streams, large messages, pings, storms,
-//! readers that stop.
+//! The limits of the connection (fabric-channel/CONTRACT.md#transport): very many streams, large messages, pings,
+//! storms, readers that stop.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -1,4 +1,4 @@
-//! Checks before each block that a request's creator may read it (docs/fabric-contract.md#deliver).
+//! Checks before each block that a request's creator may read it (fabric-channel/CONTRACT.md#deliver).
 
 use fabric_channel::filters::{self, ReaderReject};
 use fabric_proto::Envelope;

@@ -1,4 +1,4 @@
-//! The checks of a Deliver request that precede its positions, in Fabric's order (docs/fabric-contract.md#deliver).
+//! The checks of a Deliver request that precede its positions, in Fabric's order (fabric-channel/CONTRACT.md#deliver).
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -47,7 +47,7 @@ impl ClientConnection {
     }
 }
 
-/// Whether requests must name the client's TLS certificate (only with mutual TLS, docs/fabric-contract.md#deliver).
+/// Whether requests must name the client's TLS certificate (only with mutual TLS, fabric-channel/CONTRACT.md#deliver).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TlsBinding {
     /// No TLS, or the listener does not require client certificates.

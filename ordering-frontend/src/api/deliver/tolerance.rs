@@ -1,4 +1,4 @@
-//! Decides which troubles of a channel end a Deliver request (docs/fabric-contract.md#deliver).
+//! Decides which troubles of a channel end a Deliver request (fabric-channel/CONTRACT.md#deliver).
 
 use bytes::Bytes;
 use fabric_channel::{Certificate, ChannelConfig};

@@ -1,4 +1,4 @@
-//! Serves client connections with HTTP/2 (docs/fabric-contract.md#transport).
+//! Serves client connections with HTTP/2 (fabric-channel/CONTRACT.md#transport).
 
 use std::future::{Future, poll_fn};
 use std::io;

@@ -1,7 +1,7 @@
 //! The operator's limits for client connections.
 //!
 //! They are Fabric's `General.MaxRecvMsgSize`, `MaxSendMsgSize`, `ConnectionTimeout` and `Keepalive`
-//! (docs/fabric-contract.md#transport).
+//! (fabric-channel/CONTRACT.md#transport).
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,8 +1,8 @@
 //! The HTTP server of the status socket.
 //!
 //! `/status` returns the report as JSON. `/healthz` returns 200, or 503 with the reasons
-//! (docs/fabric-contract.md#operations-endpoint). The socket is for the machine's operator: only the permissions of its
-//! path protect it.
+//! (fabric-channel/CONTRACT.md#operations-endpoint). The socket is for the machine's operator: only the permissions of
+//! its path protect it.
 
 use std::io;
 use std::sync::Arc;

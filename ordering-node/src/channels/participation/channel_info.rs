@@ -33,7 +33,7 @@ pub enum ConsensusRelation {
 }
 
 impl ConsensusRelation {
-    /// The value of `participation_consensus_relation` (docs/fabric-contract.md#metrics).
+    /// The value of `participation_consensus_relation` (fabric-channel/CONTRACT.md#metrics).
     #[must_use]
     pub const fn metric(self) -> u8 {
         match self {
@@ -60,7 +60,7 @@ pub enum ChannelStatus {
 }
 
 impl ChannelStatus {
-    /// The value of `participation_status` (docs/fabric-contract.md#metrics).
+    /// The value of `participation_status` (fabric-channel/CONTRACT.md#metrics).
     #[must_use]
     pub const fn metric(self) -> u8 {
         match self {

@@ -1,7 +1,7 @@
 //! The table of the keys of `orderer.yaml`, with the reason for each that this node ignores.
 //!
-//! Names and meanings are Fabric's (docs/fabric-contract.md#orderer-settings), of v3 and what v1.4 to v2.5 had besides;
-//! `BFT` is our own section.
+//! Names and meanings are Fabric's (fabric-channel/CONTRACT.md#orderer-settings), of v3 and what v1.4 to v2.5 had
+//! besides; `BFT` is our own section.
 
 use std::collections::BTreeSet;
 use std::sync::LazyLock;

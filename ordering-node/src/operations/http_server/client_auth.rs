@@ -24,7 +24,7 @@ pub struct Visitor {
 pub(crate) struct ClientCertificate(pub(crate) Arc<[u8]>);
 
 /// A layer for paths that want a client certificate where there is TLS: 401 without one. On a server without TLS every
-/// client is served (docs/fabric-contract.md#operations-endpoint).
+/// client is served (fabric-channel/CONTRACT.md#operations-endpoint).
 pub async fn require_certificate(request: Request, next: Next) -> Response {
     let visitor = request.extensions().get::<Visitor>();
     if visitor.is_some_and(|visitor| visitor.is_tls && !visitor.has_certificate) {

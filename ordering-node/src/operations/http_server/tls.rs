@@ -1,5 +1,5 @@
 //! TLS of an HTTP server, as `Admin.TLS` or `Operations.TLS` of `orderer.yaml` describes it.
-//! See docs/fabric-contract.md#orderer-settings.
+//! See fabric-channel/CONTRACT.md#orderer-settings.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

@@ -1,6 +1,6 @@
 //! Edits of the consenter mapping of type BFT.
 //!
-//! The BlockValidation policy must change with it in the same update. See docs/fabric-contract.md#bft-consenters.
+//! The BlockValidation policy must change with it in the same update. See fabric-channel/CONTRACT.md#bft-consenters.
 
 use bytes::Bytes;
 use fabric_proto::common::Consenter;

@@ -1,4 +1,4 @@
-//! The state of a channel as its administrator sees it (docs/fabric-contract.md#participation-api).
+//! The state of a channel as its administrator sees it (fabric-channel/CONTRACT.md#participation-api).
 
 use std::sync::atomic::Ordering;
 
