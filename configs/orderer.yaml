@@ -1,6 +1,6 @@
 # An ordering node, configured as a Fabric orderer is. An orderer.yaml of Fabric 2 or 3 works as it is. This one shows
 # the keys that have an effect here. Values are the defaults, unless a comment names another default.
-# docs/configuration.md is the reference.
+# docs/reference/settings.md is generated from these comments and values.
 #
 # `orderer` looks for the file in $FABRIC_CFG_PATH, then in the working directory, then in /etc/hyperledger/fabric.
 # Relative paths start at the folder of this file. A variable overrides a key: ORDERER_GENERAL_TLS_ENABLED sets
@@ -14,14 +14,16 @@ General:
   ListenPort: 7050
 
   TLS:
-    # Nodes always use TLS with each other, so this may be false only if Cluster has its own listener.
-    # Default: false, with no certificate and no key.
+    # TLS for clients. Nodes always use TLS with each other, so this may be false only if Cluster has its own listener.
+    # Default: false.
     Enabled: true
+    # The server's certificate and key (docs/keys.md). TLS needs both. Default: none.
     Certificate: tls/server.crt
     PrivateKey: tls/server.key
     # true: a client needs a certificate under an authority of a channel's organisation or of ClientRootCAs.
     # false: a client certificate is requested but not verified.
     ClientAuthRequired: false
+    # The authorities of clients, besides those of the channels.
     ClientRootCAs: []
     # Also accept client certificates that were valid this long ago, so that expired ones can be replaced.
     TLSHandshakeTimeShift: 0s
@@ -31,34 +33,38 @@ General:
     ServerInterval: 7200s
     ServerTimeout: 20s
 
-  # Time in which a connection must have finished its handshake, 5 s at most.
+  # Time in which a connection must have finished its handshake. TLS never gets more than 5 s.
   ConnectionTimeout: 5s
 
-  # Bytes in one message, 104857600 at most. Blocks and envelopes of the largest allowed size must fit.
+  # Bytes in one gRPC message. Blocks and envelopes of the largest allowed size must fit. More than the default has
+  # no effect.
   MaxRecvMsgSize: 104857600
   MaxSendMsgSize: 104857600
 
   Throttling:
     # Envelopes a second of all clients together; 0 is no limit. Clients that show a TLS certificate get equal shares,
-    # and so do their organisations. Without TLS.ClientAuthRequired, a client can evade it.
+    # and so do their organisations. It delays them, and refuses nothing. Without TLS.ClientAuthRequired, a client can
+    # evade it.
     Rate: 0
     # A client that is idle this long loses its share.
     InactivityTimeout: 5s
 
   Cluster:
-    # A listener for the other nodes alone: all four of these, or none.
+    # A separate listener for other nodes and frontends. The channel configuration must name the key of its certificate.
+    # orderer.yaml needs all four of these, or none. Without them, the clients' listener and certificate are used.
     ListenAddress:
     ListenPort:
     ServerCertificate:
     ServerPrivateKey:
-    # The certificate with which this node dials the others; the channel configuration must name its key. Without
-    # these two, the server certificate is used.
+    # The certificate with which this process dials nodes and pulls blocks. The channel configuration must name a node's
+    # key. Without these two, a node uses its server certificate.
     ClientCertificate:
     ClientPrivateKey:
     # How early the log warns that a certificate of this node expires.
     CertExpirationWarningThreshold: 168h
 
-  # Channels are joined with osnadmin; a system channel (file) is not supported.
+  # Channels are joined with osnadmin; any other value asks for a system channel, and is refused. The older
+  # GenesisMethod is read only if BootstrapMethod is not set.
   BootstrapMethod: none
 
   # The local MSP folder, and the organisation that owns the node. The certificate in signcerts/ is the one that the channel
@@ -70,19 +76,23 @@ General:
     # SW: the signing key is in a file. PKCS11: it is in a token (docs/keys.md#use-an-hsm).
     Default: SW
     SW:
+      # SHA3 and 384 are accepted too. They have no effect: the key decides the curve, and the channel's MSP the hash.
       Hash: SHA2
       Security: 256
       FileKeyStore:
-        # Another folder for the private key than keystore/ of the local MSP.
+        # Another folder for the private key than keystore/ of the local MSP. Fabric reads only KeyStorePath, so a
+        # KeyStore that does not exist is ignored with a warning.
         KeyStore:
-    # The vendor's library, the token's label and the user's PIN. The key is found by its SKI, or by the CKA_ID that AltID or an
-    # entry of KeyIDs ({SKI: hex, ID: text}) gives.
     PKCS11:
+      # The vendor's library, the token's label and the user's PIN. A token needs all three.
       Library:
       Label:
       Pin:
+      # Like those of SW, these have no effect.
       Hash: SHA2
       Security: 256
+      # The key's CKA_ID, if that is not its SKI: one id, or a list of entries {SKI: hex, ID: text}. No variable can set
+      # the list.
       AltID:
       KeyIDs: []
 
@@ -93,56 +103,64 @@ General:
     NoExpirationChecks: false
 
 FileLedger:
-  # Ledgers, checkpoints and (unless Consensus.WALDir is set) journals live below this folder.
+  # The data folder. It holds ledgers, checkpoints and (unless Consensus.WALDir is set) journals.
   Location: /var/hyperledger/production/orderer
 
 # Health, metrics, log levels and version, over HTTP. With TLS, /metrics and /logspec need a client certificate.
 # /healthz, /readyz and /version need one only with ClientAuthRequired.
 Operations:
-  # Default: not served.
+  # Where probes and Prometheus connect. Default: not served.
   ListenAddress: 127.0.0.1:8443
   TLS:
+    # TLS for this listener, with its certificate and key.
     Enabled: false
     Certificate:
     PrivateKey:
+    # Require a client certificate for all paths, health checks included.
     ClientAuthRequired: false
+    # The authorities of its clients.
     ClientRootCAs: []
+    # Also accept client certificates that were valid this long ago.
     TLSHandshakeTimeShift: 0s
 
 Metrics:
-  # prometheus (served at the operations listener), statsd (sent to a server), or disabled.
+  # prometheus (served at the operations listener), statsd (sent to a server; only in orderer.yaml), or disabled.
   Provider: disabled
   Statsd:
-    # udp or tcp
+    # udp or tcp.
     Network: udp
-    # No default: statsd needs it.
+    # The StatsD server. The provider statsd needs it. Default: none.
     Address: 127.0.0.1:8125
+    # The time between two reports.
     WriteInterval: 30s
     # What every name begins with.
     Prefix:
 
 # The channel participation API, which osnadmin uses. Without TLS it accepts everybody.
 Admin:
-  # Default: not served.
+  # Where osnadmin connects. Default: not served.
   ListenAddress: 127.0.0.1:9443
   TLS:
+    # TLS for this listener, with its certificate and key.
     Enabled: false
     Certificate:
     PrivateKey:
     # Must be true with TLS. Default: false.
     ClientAuthRequired: true
+    # The authorities of administrators.
     ClientRootCAs: []
+    # Also accept client certificates that were valid this long ago.
     TLSHandshakeTimeShift: 0s
 
 ChannelParticipation:
-  # Always true, as in Fabric v3. To close the API, leave Admin.ListenAddress empty.
+  # false is taken as true, as in Fabric v3. To close the API, leave Admin.ListenAddress empty.
   Enabled: true
-  # Bytes in the body of one request.
+  # The largest join block or update from osnadmin.
   MaxRequestBodySize: 1 MB
 
 Consensus:
   # Where journals live: on another disk than the ledgers, for example. Existing journals stay where they are, and
-  # Fabric's own folder is avoided (docs/backup-and-recovery.md#where-the-journals-are).
+  # Fabric's own folder is avoided (docs/backup-and-recovery.md#where-the-journals-are). Default: in the data folder.
   WALDir:
 
 # Settings that Fabric's orderer does not have. The whole section is optional.
@@ -159,7 +177,7 @@ BFT:
   EmbeddedFrontend: true
 
   # Verify the signatures of busy clients and frontends with this project's own, faster curve arithmetic. false leaves
-  # them to AWS-LC, like votes and block signatures (docs/security.md#cryptography).
+  # them to AWS-LC, like votes and block signatures (docs/security.md#cryptography). Nodes may differ in it.
   SignatureTables: true
 
   # Measure the processor time of each stage of the pipeline (docs/monitoring.md#processor-time-by-stage).
@@ -168,60 +186,69 @@ BFT:
   # Time every stage entry instead of one in 16. This costs more processor time.
   StageTimesExact: false
 
-  # The most client connections that are open at a time.
+  # The most client connections that are open at a time (docs/reference/limits.md#clients).
   ConnectionsMax: 8192
 
-  # Genesis blocks of channels to join at start, besides those joined with osnadmin.
+  # Genesis blocks, or later config blocks, of channels to join at start, besides those joined with osnadmin.
   Channels: []
 
-  # The audit log (docs/audit.md): its folder, or empty for none, and the bound on all its files together.
   Audit:
+    # The folder of the audit log (docs/audit.md). Setting it turns the log on.
     Dir:
+    # The bound on all its files together: at least 10 MiB, and less than 4 GiB.
     MaxSize: 100 MB
 
-  # The protocol between the nodes.
   Ordering:
     # A request that waits this long is forwarded to all nodes. After twice as long, this node asks for a leader
     # change. Slow decisions raise the timeout, up to the maximum.
     RequestTimeout: 400ms
     RequestTimeoutMax: 10s
     # For distant nodes: four times the longest one-way delay between two of them (docs/wide-area.md). 0 for nodes
-    # that are near each other.
+    # that are near each other. Without it, each distant node is replaced once as a slow leader after the group starts.
     DecisionTime: 0s
-    # Decisions between two checkpoints. Keep it equal on all nodes of a group.
+    # Decisions between two checkpoints, unless the channel sets it. Keep it equal on all nodes of a group, or few
+    # checkpoints become stable and journals grow. The log and the status name a member that differs. A node that lost
+    # its disk votes again only after the next checkpoint, and journals hold up to three intervals.
+    # A channel can name at most 100,000.
     CheckpointInterval: 150
-    # The most requests (bundles of envelopes) that this node proposes at once.
+    # The most requests (bundles of envelopes) that this node proposes at once, from 1 to 4,096.
     BatchRequestsMax: 400
     # The level that this node consents to. Raising it cannot be undone. Without it, a new network begins at the
-    # highest level, and an existing one keeps its own (docs/levels.md).
+    # highest level, and an existing one keeps its own (docs/upgrading.md#raise-the-level).
     Level:
-    # How long a group without channels must be quiet before it ends. Keep it equal on all nodes.
+    # How long a group without channels must be quiet before it ends, at least 3 s. Keep it equal on all nodes.
     RestTime: 5m
-    # Drop the oldest blocks of a channel whose ledger has more MiB than this. 0 keeps all (docs/pruning.md).
+    # Drop the oldest blocks of a channel whose ledger has more MiB than this, at least 128. 0 keeps all. Dropped
+    # blocks are not archived (docs/pruning.md).
     LedgerMiBMax: 0
-    # The pace at which all ledgers are read to find damage. 0 turns that off (docs/backup-and-recovery.md#damaged-files).
+    # The pace at which ledgers, journals and checkpoints are read to find damage. 0 turns that off
+    # (docs/backup-and-recovery.md#damaged-files).
     ScrubMiBPerSecond: 2
     # Also serve the clients of channels that this node only follows (docs/frontends.md#a-follower-as-a-frontend).
     ServeFollowed: false
 
-    # The next six settings must be equal on all nodes and standalone frontends of a group. A channel can name
+    # This and the next five must be equal on all nodes and standalone frontends of a group. A channel can name
     # its own, and only those can change once it is joined (docs/configuration.md#shared-settings).
     #
-    # byzantine: up to f nodes may be malicious. crash: nodes may only stop; one malicious node can break the group.
+    # byzantine: up to f nodes may be malicious. crash: 2f + 1 nodes tolerate f that stop, but one malicious node can
+    # break the group.
     FaultModel: byzantine
     # Spare nodes, and the ids of the consenters with more weight. This needs 3f + 1 + delta consenters, of which 2f
-    # are heavy. With 0 and none, all weigh the same.
+    # are heavy, or 2f + 1 + delta with f heavy ones if the group is crash-only. Choose heavy nodes that are near each
+    # other. With 0 and none, all weigh the same.
     Delta: 0
     Heavy: []
     # The ids of the consenters that lead first, in this order; the others follow by id.
     Leaders: []
-    # How many instances may be open at once.
+    # How many instances may be open at once, at most 32. The simulator tests values up to 16.
     Window: 1
-    # Sign blocks one round before the decision, on channels whose BlockValidation policy allows it.
+    # Sign blocks one round before the decision, on channels whose BlockValidation policy needs a quorum by weight. Each
+    # start names the other channels.
     Tentative: false
 
-  # Unix sockets: Broadcast and Deliver for programs on this machine, and `orderer status`.
-  # Empty for none, and for status.sock in the data folder.
   Sockets:
+    # A Unix socket that serves Broadcast and Deliver to programs on this machine.
     Broadcast:
+    # The Unix socket for `orderer status` and the other commands for a running node (docs/monitoring.md#status).
+    # Default: status.sock in the data folder of a node, and none at a standalone frontend.
     Status:

@@ -1,4 +1,5 @@
-# Alerts for ordering nodes. Each is something that a person must look at; docs/troubleshooting.md says what to do.
+# Alerts for ordering nodes. Each is something that a person must look at; its description says what to do.
+# docs/reference/alerts.md is generated from this file.
 # The job that scrapes the operations endpoints of the nodes is expected to be called "orderer".
 groups:
   - name: ordering-service
@@ -9,110 +10,177 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} does not answer"
+          description: >-
+            Prometheus cannot reach the node, which may be waiting for disk space. Check the process and its last log
+            line. A fatal fault begins with `this node stops`.
+          manual: docs/backup-and-recovery.md#a-full-disk
       - alert: OrdererNotHealthy
         expr: ordering_healthy == 0
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} is not healthy; /healthz says why"
+          description: >-
+            `/healthz` names a fault that needs a restart. Keep the log and restart the node. If the fault returns,
+            treat the disk as lost.
+          manual: docs/backup-and-recovery.md#restore-a-node
       - alert: OrdererNotReady
         expr: ordering_ready == 0
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.component }} of {{ $labels.instance }} is not ready; /readyz?all says why"
+          description: >-
+            A disk, the token, a group or a channel has not been ready for five minutes. `/readyz?all` gives the reason.
+            With one such node the service goes on.
+          manual: docs/monitoring.md#serving
       - alert: OrdererChannelFailed
         expr: min by (instance, channel) (ordering_channel_serving{state="stuck"}) == 0
         for: 30s
         labels: {severity: critical}
         annotations:
           summary: "channel {{ $labels.channel }} is stuck on {{ $labels.instance }}; /readyz?all gives cause and remedy"
+          description: >-
+            The channel is stuck at this node, and somebody must act. `/readyz?all` gives the cause and the remedy.
+          manual: docs/troubleshooting.md#a-channel-is-stuck
       - alert: OrderingNoQuorum
         expr: min by (instance, channel) (ordering_channel_serving{reason=~"no_quorum|too_few_vote|journals_lost"}) == 0
         for: 30s
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} hears too few voting consenters of channel {{ $labels.channel }}"
+          description: >-
+            Too few consenters are linked, or too few of them vote. If one node has this alert, check its network. If
+            all nodes have it, nothing is ordered until a quorum votes.
+          manual: docs/troubleshooting.md#a-network-partition
       - alert: OrderingStandstill
         expr: min by (instance, channel) (ordering_channel_serving{reason="standstill"}) == 0
         for: 30s
         labels: {severity: critical}
         annotations:
           summary: "requests wait on {{ $labels.instance }}, and channel {{ $labels.channel }} orders nothing"
+          description: >-
+            Requests wait and nothing is ordered, although a quorum seems to vote. Look for hung nodes and full disks,
+            and compare the regency in `status` on each node.
       - alert: OrderingLeaderKeepsChanging
         expr: sum by (instance, group) (increase(ordering_regency_changes[10m])) > 5
         labels: {severity: warning}
         annotations:
           summary: "more than five changes of leader in ten minutes in group {{ $labels.group }}"
+          description: >-
+            A node or a link is slower than the rest. `status` gives the reason for the last change.
+          manual: docs/troubleshooting.md#the-leader-keeps-changing
       - alert: OrderingNodeMisbehaves
         expr: increase(ordering_misbehaviour[10m]) > 0 or (ordering_misbehaviour unless ordering_misbehaviour offset 10m)
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} saw node {{ $labels.node }} do what no correct node does: {{ $labels.what }}"
+          description: >-
+            The named node violated the protocol. If it is yours, stop it, keep its data folder, and restore it with an
+            empty one. Otherwise keep the log and tell its operator.
+          manual: docs/backup-and-recovery.md#restore-a-node
       - alert: OrderingNodeSendsBadBlocks
         expr: increase(ordering_frontend_faults{kind=~"bad_signature|mismatching_block|wrong_body|garbage"}[10m]) > 0
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} got {{ $labels.kind }} from {{ $labels.node }}"
+          description: >-
+            The named node sent wrong blocks or signatures, which were ignored. If it is yours, stop it, keep its data
+            folder, and restore it with an empty one. Otherwise keep the log and tell its operator.
+          manual: docs/backup-and-recovery.md#restore-a-node
       - alert: OrderingNodeNotLinked
         expr: ordering_mesh_connected == 0 or ordering_mesh_heard == 0
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "no link between {{ $labels.instance }} and node {{ $labels.node }}"
+          description: >-
+            The named node is down or unreachable, and counts towards the `f` faults that the group tolerates. Check its
+            address in the channel configuration, its certificate and the firewall.
       - alert: OrderingNodeLate
         expr: ordering_frontend_late == 1
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.node }} does not take what {{ $labels.instance }} sends it"
+          description: >-
+            The named node reads too slowly. It is overloaded, or its link is slow.
       - alert: OrderingNodeSilent
         expr: ordering_silent == 1
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} does not vote in group {{ $labels.group }}: it is new to the group, or has no journal of it"
+          description: >-
+            The node does not vote, because its group is new and lacks members, or because it has not been readmitted
+            after a lost disk. Check that a quorum of the others runs. If the group is not new and no disk was lost,
+            stop the node and mount its data folder.
+          manual: docs/backup-and-recovery.md#restore-a-node
       - alert: OrdererBehind
         expr: min by (instance, channel) (ordering_channel_serving{reason=~"behind|fetching|pulling"}) == 0
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} is behind in channel {{ $labels.channel }}"
+          description: >-
+            The node has been catching up for five minutes. If the gap does not shrink, look for a slow disk, and check
+            in its log which source it asks.
       - alert: OrdererBlocksNotCertified
         expr: min by (instance, channel) (ordering_channel_serving{reason=~"too_few_sign|policy|not_certified"}) == 0
         for: 30s
         labels: {severity: critical}
         annotations:
           summary: "blocks of channel {{ $labels.channel }} lack signatures on {{ $labels.instance }}: peers do not get them"
+          description: >-
+            Blocks lack signatures, so peers do not get them. Too few nodes sign, or the running nodes cannot satisfy
+            BlockValidation.
       - alert: OrdererRefusesClients
         expr: rate(ordering_frontend_overloaded[5m]) + rate(ordering_frontend_timed_out[5m]) > 0
         for: 2m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} turns envelopes away under load, or gets no acknowledgement for them"
+          description: >-
+            More arrives than is ordered. If `ordering_requests_waiting` is high too, the group is slow. Otherwise the
+            clients exceed the limits.
+          manual: docs/reference/limits.md#clients
       - alert: OrdererDiskLow
         expr: ordering_disk_free_bytes < 5 * 1024 * 1024 * 1024 or ordering_disk_free_bytes / ordering_disk_total_bytes < 0.05 or ordering_journal_disk_free_bytes < 1024 * 1024 * 1024
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} has little room on its disk"
+          summary: "{{ $labels.instance }} has little free disk space"
+          description: >-
+            Free disk space before the node stops taking envelopes. The manual says what you may delete.
+          manual: docs/backup-and-recovery.md#a-full-disk
       - alert: OrdererDiskSlow
         expr: rate(ordering_journal_sync_seconds_sum[5m]) / rate(ordering_journal_sync_seconds_count[5m]) > 0.1
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "the journal of {{ $labels.instance }} waits {{ $value }} s for each sync"
+          description: >-
+            Every decision waits for the disk. Give the journal a disk without other writers.
       - alert: OrdererDiskDamaged
         expr: ordering_ledger_damaged > 0 or ordering_journal_damaged > 0 or increase(ordering_ledger_repairs[1h]) > 0 or increase(ordering_journal_damage[1h]) > 0 or ((ordering_ledger_repairs > 0 or ordering_journal_damage > 0) and on (instance) (time() - process_start_time_seconds < 3600))
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} has found damage on its disk"
+          description: >-
+            The node has damage on its disk, or has repaired some in the last hour.
+          manual: docs/backup-and-recovery.md#damaged-files
       - alert: OrdererCertificateEnds
         expr: ordering_certificate_expiry_seconds < 30 * 86400
         labels: {severity: warning}
         annotations:
           summary: "certificate {{ $labels.certificate }} of {{ $labels.instance }} ends in {{ $value | humanizeDuration }}"
+          description: >-
+            Renew the certificate. If you keep its key, no channel configuration has to change.
+          manual: docs/consenters.md#renew-a-certificate
       - alert: OrdererConsenterCertificateEnds
         expr: min by (channel, consenter, certificate) (ordering_consenter_certificate_expiry_seconds) < 30 * 86400
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.certificate }} of consenter {{ $labels.consenter }} in channel {{ $labels.channel }} ends in {{ $value | humanizeDuration }}"
+          description: >-
+            A certificate in a channel configuration expires soon. Replace it with `orderer renew`.
+          manual: docs/consenters.md#renew-a-certificate

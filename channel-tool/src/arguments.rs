@@ -8,6 +8,7 @@ use input_files::value;
 /// Reads, verifies, explains and updates the configuration of a channel, offline.
 #[derive(Debug, Parser)]
 #[command(name = "channel", version = env!("BUILT_VERSION"), about, propagate_version = true)]
+#[command(after_help = "Exit code: 0 on success, 1 if something is invalid or would be refused, 2 on a usage error.")]
 pub struct Arguments {
     /// The subcommand to run.
     #[command(subcommand)]
@@ -18,12 +19,34 @@ pub struct Arguments {
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// Show a block, an envelope, a configuration or an update.
+    ///
+    /// `[v1]` is an element's version. Its modification policy is Admins unless another one is shown. Expired certificates
+    /// are marked EXPIRED. No signature is verified, so whoever wrote the file can have chosen a block's time.
     Inspect(InspectArgs),
     /// Verify a chain of blocks, from its genesis block or from a trusted block; or evidence that a consenter voted twice.
+    ///
+    /// Blocks are verified in the order of their numbers, as a Fabric 3 peer does: number, previous hash, data hash,
+    /// encoding and BlockValidation. Each config block is also recomputed from its update. The report names the first
+    /// fault, and says how far the chain is valid.
+    ///
+    /// The time of the last valid block is shown if 2f + 1 consenters have validly signed their clocks, or one in a
+    /// crash-only group. Unless the channel names its shared settings, f is taken as (n - 1) / 3, so the smallest
+    /// certificates of a weighted or crash-only group may have too few clocks. On an etcdraft channel an organisation can
+    /// issue itself any number of signers, so each orderer organisation counts as one clock. The span of the clocks is no
+    /// bound on the error, because one malicious node can set it.
     Verify(VerifyArgs),
     /// Say what an update would change, who has signed it and who still has to.
+    ///
+    /// It also says why a signature does not count, and names faults that no signature can repair, such as an outdated
+    /// version. It cannot see whether new consenters are reachable, or as whom the nodes of an etcdraft channel sign.
     Explain(ExplainArgs),
     /// Make, sign and wrap updates.
+    ///
+    /// An update is written only if it leads to a valid configuration under which the channel can go on. The report shows
+    /// the changes, a WARNING for each loss of fault tolerance, and who has to sign.
+    ///
+    /// An address is HOST:PORT, with an IPv6 address in brackets. A certificate file that Fabric can read goes into the
+    /// configuration unchanged, and any other as plain PEM. A private key in the file is left out.
     Update {
         /// The subcommand of `update`.
         #[command(subcommand)]
@@ -36,7 +59,7 @@ pub enum Command {
 pub struct InspectArgs {
     /// A file in Fabric's binary form.
     pub file: PathBuf,
-    /// Print JSON as `configtxlator proto_decode` does.
+    /// Print JSON as `configtxlator proto_decode` does, but peers' transactions stay in Base64.
     #[arg(long)]
     pub json: bool,
     /// Take the file for this, instead of recognising it.
@@ -101,6 +124,9 @@ pub enum UpdateCommand {
         command: OrgCommand,
     },
     /// Add, remove or replace an ordering node.
+    ///
+    /// On a BFT channel, this also updates BlockValidation. On an etcdraft channel, consenters have no id, MSP or
+    /// identity, and only one may change at a time.
     Consenter {
         /// The subcommand of `update consenter`.
         #[command(subcommand)]
@@ -183,6 +209,8 @@ pub struct AclArgs {
 #[derive(Debug, Subcommand)]
 pub enum OrgCommand {
     /// Add an organisation.
+    ///
+    /// One that is made from an MSP folder gets the policies of Fabric's sample profiles. A JSON definition brings its own.
     Add(OrgAddArgs),
     /// Remove an organisation.
     Remove(OrgRemoveArgs),
@@ -295,7 +323,7 @@ pub struct ConsenterRemoveArgs {
     /// The ordering node to remove.
     #[command(flatten)]
     pub name: ConsenterName,
-    /// Remove also an address for clients: ORG=host:port.
+    /// Remove also an address for clients: ORG=host:port. Any text is taken, so that a bad address can be removed.
     #[arg(long, value_name = "ORG=HOST:PORT")]
     pub endpoint: Option<String>,
 }

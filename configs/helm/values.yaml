@@ -31,7 +31,7 @@ image:
   tag: ""
 imagePullSecrets: []
 
-# Variables of all nodes, over those of the chart. Quote the values. docs/configuration.md has them all.
+# Variables of all nodes, over those of the chart. Quote the values. docs/reference/settings.md has them all.
 env: {}
 
 # There is no limit of processors, because a node that is throttled votes late.

@@ -6,7 +6,7 @@
 //! for ordered commands from the level that has them. Stored blocks are not checked.
 //!
 //! Malformed input passes if its legible part does: the parser refuses it with the better reason.
-//! See docs/security.md#memory-and-hashing-for-one-input.
+//! See docs/reference/limits.md#memory-and-hashing-for-one-input.
 
 mod estimate;
 

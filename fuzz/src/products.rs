@@ -1,9 +1,30 @@
 //! Inputs in which bounds could multiply: one thing many times, or many things beside a large one.
 //!
 //! The targets of the corpus do much more than a node, to compare results, and their inputs are small. A *door* does only
-//! what a node does with an input, so it is held to the bound that docs/security.md#memory-and-hashing-for-one-input
+//! what a node does with an input, so it is held to the bound that docs/reference/limits.md#memory-and-hashing-for-one-input
 //! promises. Its inputs are too large to keep. They are generated: the known products, and ordinary inputs that are
 //! inflated at random places.
+//!
+//! The section below becomes a part of that page.
+//!
+//! # Inputs that can take more
+//!
+//! Below level 5, a command of a malicious frontend or member is read although it is past these limits, because earlier
+//! releases accept it. At level 5 it is skipped unread. Stored blocks, config blocks with valid signatures from other
+//! orderers, and the files of the `channel` tool are read too, so that every chain stays readable. The same parsers read
+//! them all, and keep the bound for long lists: the worst known command has 3.7 MiB and takes 77 MiB. Each verifying
+//! thread may hold one.
+//!
+//! `cargo run -p fuzz -- products` prints what the worst known inputs take. The figures here are its counts of allocated
+//! and hashed bytes. These cases can take more than the bound:
+//!
+//! | input | from | takes |
+//! |---|---|---|
+//! | past the limits, and read as just described: thousands of groups with one member each | a malicious member or frontend | For 0.2 MiB it takes 23 MiB as a block, 26 MiB as an update, and 49 MiB if that is authorised. The limit on the elements of a tree keeps it below 20 times the size plus 56 MiB. |
+//! | past the limits, below level 5: too many signatures | a malicious member. From a frontend it is refused unless all but 16 are each by another valid identity | It takes little memory, but hashes 547 MiB for 1.2 MiB, and by calculation 3.3 GiB for 4 MiB. |
+//! | past the limits, and read as just described: many certificates under a long authority | a malicious member, or whoever may change a part of the channel | It takes little memory, but hashes the authority once for each certificate: by calculation several GiB for 4 MiB. |
+//! | an authorised update | whoever may change a part of the channel | It counts with the configuration that it leads to, which its block holds. With 4 MiB of organisations, that is 5 MiB if the result is invalid and 15 MiB if it is valid. One that lacks signatures takes 1.4 MiB there, and one without effect 6 KiB. |
+//! | past the limits, in `channel inspect` | the file that it is given, also a block that holds such an update | The tool decodes each list of a configuration or an update whole, which by calculation takes up to 230 times the size of that list. |
 
 mod certificates;
 mod codecs;

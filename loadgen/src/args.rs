@@ -15,7 +15,7 @@ use super::metrics::process::NamedProcess;
 use super::metrics::timeline::Event;
 use super::mix::Mix;
 
-/// The whole command line: a load, or something else.
+/// Measures an ordering service under load.
 #[derive(Clone, Debug, Parser)]
 #[command(name = "loadgen", version, args_conflicts_with_subcommands = true, after_help = EARLIER_NAMES)]
 pub struct Cli {

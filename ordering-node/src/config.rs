@@ -9,8 +9,6 @@
 mod common;
 mod group_life;
 mod listen_address;
-#[cfg(test)]
-mod manual;
 mod needed_files;
 pub mod orderer_yaml;
 pub mod sections;

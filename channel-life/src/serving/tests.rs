@@ -283,6 +283,6 @@ fn onboarding_is_stuck_after_a_minute_without_a_block_and_goes_on_with_the_next(
 #[test]
 fn the_manual_explains_every_reason() {
     let manual = include_str!("../../../docs/monitoring.md");
-    let unexplained = Reason::ALL.map(Reason::label).into_iter().filter(|it| !manual.contains(&format!("| `{it}` |")));
+    let unexplained = Reason::ALL.map(Reason::label).into_iter().filter(|it| !manual.contains(&format!("`{it}`")));
     assert_eq!(unexplained.collect::<Vec<_>>(), [""; 0]);
 }

@@ -3,6 +3,7 @@
 //! and against the program that they start.
 
 mod agreement;
+mod alerts_reference;
 mod containerfile;
 mod images;
 mod kubernetes;

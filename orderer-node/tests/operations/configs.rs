@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use orderer_node::operations::render;
-use replica_host::stages::{OTHER, Stage};
 
 use super::exposition::Exposition;
 use super::node::well;
@@ -110,35 +109,5 @@ fn under_prometheus_every_alert_fires_for_an_ill_node_and_not_for_a_well_one() {
 fn the_dashboard_takes_the_range_of_each_rate_from_the_scrape_interval() {
     for query in dashboard_queries() {
         assert_eq!(query.matches("rate(").count(), query.matches("[$__rate_interval])").count(), "{query}");
-    }
-}
-
-/// The text below a heading of the page on monitoring.
-fn monitoring(heading: &str) -> String {
-    let page = std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/monitoring.md")).unwrap();
-    let (_, rest) = page.split_once(&format!("\n## {heading}\n")).unwrap();
-    rest.split("\n## ").next().unwrap().to_owned()
-}
-
-#[test]
-fn the_manual_lists_exactly_the_exported_metrics() {
-    let section = monitoring("Metrics");
-    // The table of labels stands before the first subheading.
-    let (_, tables) = section.split_once("\n### ").unwrap();
-    let rows = tables.lines().filter(|line| line.starts_with("| `"));
-    let rows: Vec<Vec<&str>> = rows.map(|row| row.split('|').skip(1).map(str::trim).collect()).collect();
-    let exposition = Exposition::parse(&render(&well()));
-    let listed: BTreeSet<_> = rows.iter().map(|row| (row[0].trim_matches('`'), row[1])).collect();
-    let exported: BTreeSet<_> = exposition.families.iter().map(|(name, kind)| (&name[..], &kind[..])).collect();
-    let (missing, stale) = (&exported - &listed, &listed - &exported);
-    assert!(missing.is_empty() && stale.is_empty(), "docs/monitoring.md: add {missing:?}, remove {stale:?}");
-    assert_eq!(rows.len(), listed.len(), "a metric is listed twice");
-}
-
-#[test]
-fn every_stage_is_explained_to_the_operator() {
-    let section = monitoring("Processor time by stage");
-    for name in Stage::ALL.map(Stage::name).into_iter().chain([OTHER]) {
-        assert!(section.contains(&format!("| `{name}` |")), "docs/monitoring.md lacks the stage {name}");
     }
 }

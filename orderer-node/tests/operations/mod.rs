@@ -5,6 +5,7 @@ mod endpoint;
 mod exposition;
 mod fabric_metrics;
 mod metrics;
+mod metrics_reference;
 mod node;
 mod readiness;
 mod statsd;

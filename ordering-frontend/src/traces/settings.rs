@@ -1,4 +1,29 @@
-//! The standard variables `OTEL_*`: what was written, and what it means (docs/traces.md#settings).
+//! The standard variables `OTEL_*`: what was written, and what it means.
+//!
+//! The section below becomes a part of docs/reference/settings.md.
+//!
+//! # Traces
+//!
+//! These variables are read at the start, and the files have no keys for them. Each `OTEL_EXPORTER_OTLP_X` can also be
+//! given as `OTEL_EXPORTER_OTLP_TRACES_X`, which takes precedence.
+//!
+//! | variable | default | meaning |
+//! |---|---|---|
+//! | `OTEL_EXPORTER_OTLP_ENDPOINT` | none: no traces | The collector's URL. Over HTTP, `/v1/traces` is appended, except to the variable for traces alone. |
+//! | `OTEL_EXPORTER_OTLP_PROTOCOL` | `http/protobuf` | The other choice is `grpc`. |
+//! | `OTEL_EXPORTER_OTLP_HEADERS` | none | `name=value,...` for each request, with percent-encoded values. |
+//! | `OTEL_EXPORTER_OTLP_CERTIFICATE` | `SSL_CERT_FILE`, or the system's bundle | A PEM file with the authorities of an `https` collector, or with its own certificate. |
+//! | `OTEL_EXPORTER_OTLP_CLIENT_CERTIFICATE`, `OTEL_EXPORTER_OTLP_CLIENT_KEY` | none | PEM files for mutual TLS. |
+//! | `OTEL_EXPORTER_OTLP_INSECURE` | `false` | `true` turns TLS off for a `grpc` endpoint that is written as `host:port`. |
+//! | `OTEL_EXPORTER_OTLP_TIMEOUT` | `10000` | Milliseconds for one export, with its retries. |
+//! | `OTEL_TRACES_SAMPLER` | `parentbased_always_on` | `always_on`, `always_off` or `traceidratio`. With the prefix `parentbased_`, the flag in a client's `traceparent` decides instead. |
+//! | `OTEL_TRACES_SAMPLER_ARG` | `1` | The ratio, from 0 to 1. |
+//! | `OTEL_SERVICE_NAME` | `fabric-orderer` | The attribute `service.name`. |
+//! | `OTEL_RESOURCE_ATTRIBUTES` | `host.name`, `process.executable.name`, `service.version` | `key=value,...` to add or replace attributes. |
+//! | `OTEL_SDK_DISABLED`, `OTEL_TRACES_EXPORTER` | `false`, `otlp` | `true` or `none` turns traces off. |
+//!
+//! With an unusable value the process starts without traces, and logs `traces are off` with the variable. Other variables
+//! are ignored, including those for compression and proxies.
 
 use std::collections::BTreeMap;
 use std::fmt;

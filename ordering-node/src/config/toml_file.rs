@@ -3,7 +3,7 @@
 mod http;
 mod ordering;
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;
 
 use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};

@@ -213,7 +213,7 @@ const VIEW: &str = "consensus_smartbft_view_number";
 const DECISIONS: &str = "consensus_smartbft_view_decisions";
 const STREAMS: &str = "cluster_comm_egress_stream_count";
 
-/// What has no meaning here, by the beginning of its name. docs/monitoring.md gives the reasons.
+/// What has no meaning here, by the beginning of its name. docs/reference/metrics.md gives the reasons.
 const NOT_GIVEN: [&str; 12] = [
     "etcd_",
     "go_",

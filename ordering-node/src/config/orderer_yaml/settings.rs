@@ -1,4 +1,26 @@
 //! Typed access, by key, to the collected settings.
+//!
+//! The section below becomes a part of docs/reference/settings.md.
+//!
+//! # Forms of values
+//!
+//! The keys of `orderer.yaml` ignore case. The file and the variables take these forms:
+//!
+//! | value | forms |
+//! |---|---|
+//! | number | `7050`, `7_050`, `7050.0`, `1.048576e+08`, `0x1b8a` |
+//! | size | a number, `10 KB`, `1.5 MB`, `100Mi`. All units are powers of 1,024 |
+//! | duration | `500ms`, `5 s`, `1h2m`, or a number of nanoseconds from 1 ms up |
+//! | boolean | `true`, `yes`, `on`, `y` and their opposites, in any case |
+//! | list | `[a, b]`, `["a", "b"]`, `a, b` or one value |
+//! | name, path, PIN | as written. Quotes or spaces around a variable's value are part of it; around the other kinds they are dropped |
+//!
+//! A relative path starts at the folder of the file. Fabric starts those of `Admin.TLS`, `Operations.TLS`,
+//! `General.Cluster.Server*`, `Consensus.WALDir` and the keystore at the working directory. `orderer` looks there if
+//! nothing is beside the file, and warns if both exist.
+//!
+//! In the TOML files, numbers and booleans take no quotes. A key that ends in `_ms` or `_s` also takes a duration such as
+//! `"1.5s"`.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

@@ -2,8 +2,8 @@
 #![allow(clippy::unwrap_used)]
 
 mod deployers;
-mod manual;
 mod on_disk;
+mod reference;
 mod refusals;
 mod saved_forms;
 

@@ -1,27 +1,24 @@
-//! The manual lists exactly the keys that the readers of `node.toml` and `frontend.toml` know.
+//! The keys that the readers of `node.toml` and `frontend.toml` know, for the reference of settings.
 #![allow(clippy::unwrap_used)]
 
 use std::collections::BTreeSet;
 
 use super::Written;
-use crate::config::manual::{assert_same_keys, documented_keys};
 use crate::standalone::config::Settings;
 
-#[test]
-fn the_manual_lists_every_key_of_a_node() {
+pub(in crate::config) fn keys_of_a_node() -> BTreeSet<String> {
     let refusal = |text: &str| toml::from_str::<Written>(text).unwrap_err().to_string();
-    assert_same_keys(&keys_in("", "", &refusal).unwrap(), &documented_keys("## All settings", 1));
+    keys_in("", "", &refusal).unwrap()
 }
 
-#[test]
-fn the_manual_lists_every_key_of_a_frontend() {
+pub(in crate::config) fn keys_of_a_frontend() -> BTreeSet<String> {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("frontend.toml");
     let refusal = |text: &str| {
         std::fs::write(&file, text).unwrap();
         Settings::load(&file).map(drop).unwrap_err().to_string()
     };
-    assert_same_keys(&keys_in("", "", &refusal).unwrap(), &documented_keys("## All settings", 2));
+    keys_in("", "", &refusal).unwrap()
 }
 
 /// All keys in the section that `headers` open, or `None` if they open no section. `prefix` is its dotted name.

@@ -1,4 +1,35 @@
 //! The names of loggers: Fabric's for what has one of the same meaning, our own below Fabric's prefixes for the rest.
+//!
+//! The section below becomes a part of docs/reference/settings.md.
+//!
+//! # Logging
+//!
+//! `orderer` reads Fabric's two variables. `FABRIC_LOGGING_SPEC` has the form `[logger[,logger...]=]level[:...]`, for
+//! example `warn:orderer.consensus=debug`. The default is `info`.
+//!
+//! - The levels are `payload`, `debug`, `info`, `warn`, `error`, `dpanic`, `panic` and `fatal`. `notice`, `warning` and
+//!   `critical` mean `info`, `warn` and `error`.
+//! - A logger includes all loggers below it, unless its name ends in a dot. The longest matching name wins.
+//! - Names of Fabric's loggers that do not exist here are accepted.
+//!
+//! | logger | subject |
+//! |---|---|
+//! | `orderer.common.server`, `localconfig`, `msp` | start and stop, settings, the local MSP |
+//! | `orderer.common.multichannel` | channels that are joined, moved and removed |
+//! | `orderer.common.channelparticipation`, `fabhttp` | the API of `osnadmin` |
+//! | `orderer.common.broadcast`, `common.deliver` | clients' calls |
+//! | `orderer.common.api.refusals` | why a client was refused |
+//! | `comm.grpc.server`, `comm.tls` | clients' connections |
+//! | `orderer.common.cluster` | links between nodes |
+//! | `orderer.common.onboarding` | fetching blocks from other nodes |
+//! | `orderer.consensus.bft` | the protocol, its journal and its checkpoints |
+//! | `blkstorage` | ledgers |
+//!
+//! `FABRIC_LOGGING_FORMAT` is `json`, `logfmt`, or a text with `%{time}`, `%{id}`, `%{level}`, `%{module}`,
+//! `%{shortfunc}`, `%{message}` and `%{color}`, each with Fabric's options. By default, lines look like Fabric's. Times
+//! are in UTC, `%{shortfunc}` is the last part of the module's name, and colours appear only on terminals.
+//!
+//! `frontend-shim` reads the variable `RUST_LOG` instead, which has the form of `log` in `node.toml`.
 
 use std::borrow::Cow;
 

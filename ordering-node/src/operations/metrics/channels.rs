@@ -26,7 +26,7 @@ pub(super) fn render(families: &mut Families, snapshot: &Snapshot) {
     );
     families.gauge(
         "ordering_certified_height",
-        "Blocks with enough signatures: what peers can have.",
+        "Blocks with enough signatures. Peers get only these.",
         served().map(|channel| Sample::new(channel.certified_height).label("channel", &channel.id)),
     );
     families.gauge(
@@ -37,7 +37,7 @@ pub(super) fn render(families: &mut Families, snapshot: &Snapshot) {
     let services = ServiceReport::all_in(&snapshot.node.client_side).unwrap_or_default();
     families.gauge(
         "ordering_channel_serving",
-        "1 if this node serves the channel. The labels tell its state, and the reason if it does not.",
+        "1 if this node serves the channel. The reason is none if it serves or follows the channel.",
         services.iter().map(|service| {
             let sample = Sample::holds(service.is_serving()).label("channel", &service.channel);
             sample.label("state", &service.state).label("reason", service.reason.as_deref().unwrap_or("none"))
@@ -71,7 +71,7 @@ fn blocks(families: &mut Families, channels: &[ChannelMeasurements]) {
     );
     families.distribution(
         "ledger_blockstorage_commit_time",
-        "Seconds to write a block to the ledger, without the sync that follows later.",
+        "Seconds to write a block. Unlike Fabric's, without a sync: see ordering_journal_sync_seconds for the disk.",
         STORE_BUCKETS,
         labelled().map(|(sample, it)| (sample, it.store_time)),
     );

@@ -9,8 +9,16 @@ use super::ordered::{Ordered, samples};
 
 pub(super) fn render(families: &mut Families, channels: &[Ordered<'_>]) {
     let connected = || samples(channels, |it| it.report.mesh.iter().filter(|peer| peer.connected).count() as u64);
-    families.gauge("cluster_comm_egress_stream_count", "Links to other consenters of the channel.", connected());
-    families.gauge("cluster_comm_egress_queue_workers", "Tasks that write to them: one for each.", connected());
+    families.gauge(
+        "cluster_comm_egress_stream_count",
+        "Links to other consenters of the channel. Per group.",
+        connected(),
+    );
+    families.gauge(
+        "cluster_comm_egress_queue_workers",
+        "Tasks that write to links, one for each. Per group.",
+        connected(),
+    );
 
     let links = || channels.iter().flat_map(|it| by_host(it).into_iter().map(move |(host, peer)| (it, host, peer)));
     // Frontends send envelopes to every node themselves, so there is no queue of type `transaction`.
@@ -20,22 +28,22 @@ pub(super) fn render(families: &mut Families, channels: &[Ordered<'_>]) {
     };
     families.gauge(
         "cluster_comm_egress_queue_length",
-        "Messages that wait to be sent to the node.",
+        "Messages that wait to be sent to the node. Per group.",
         queues(|peer| peer.queued_frames),
     );
     families.gauge(
         "cluster_comm_egress_queue_capacity",
-        "Messages that may wait for the node.",
+        "Messages that may wait for the node. The bound on their bytes may be reached first. Per group.",
         queues(|peer| peer.queued_frames_max),
     );
     families.counter(
         "cluster_comm_msg_dropped_count",
-        "Messages for the node that were dropped.",
+        "Messages for the node that were dropped. Per group.",
         links().map(|(it, host, peer)| it.label(Sample::new(peer.dropped).label("host", host))),
     );
     families.distribution(
         "cluster_comm_msg_send_time",
-        "Seconds to write the waiting messages to the link.",
+        "Seconds of each write to the link. One write may carry several messages. Per group.",
         DEFAULT_BUCKETS,
         links().map(|(it, host, peer)| (it.label(Sample::new("").label("host", host)), peer.write_time)),
     );

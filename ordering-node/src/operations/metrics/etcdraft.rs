@@ -18,20 +18,24 @@ fn leadership(families: &mut Families, channels: &[Ordered<'_>]) {
     let each = |value: fn(&OrderingReport) -> u64| samples(channels, |it| value(&it.report.ordering));
     families.gauge(
         "consensus_etcdraft_is_leader",
-        "1 if this node leads a regency that has begun, and is linked with a quorum.",
+        "1 if this node leads. 0 on every node during a leader change or without a quorum. Per group.",
         each(|it| u64::from(has_leader(it) && it.leader == it.replica)),
     );
-    families.gauge("consensus_etcdraft_cluster_size", "Nodes that order the channel.", each(|it| it.replicas as u64));
+    families.gauge(
+        "consensus_etcdraft_cluster_size",
+        "Nodes that order the channel. Per group.",
+        each(|it| it.replicas as u64),
+    );
     families.gauge(
         "consensus_etcdraft_active_nodes",
-        "This node and those that are linked with it; 0 without a leader.",
+        "This node and those linked with it, or 0 without a leader. The quorum is 4 of 5, not Raft's 3. Per group.",
         each(|it| {
             it.members.iter().filter(|member| has_leader(it) && (member.is_us || member.is_linked)).count() as u64
         }),
     );
     families.counter(
         "consensus_etcdraft_leader_changes",
-        "Regencies that began since the node started.",
+        "Leader changes since the node started. Per group.",
         each(|it| it.regency_changes.values().sum()),
     );
 }
@@ -47,17 +51,17 @@ fn proposals(families: &mut Families, channels: &[Ordered<'_>]) {
     };
     families.counter(
         "consensus_etcdraft_normal_proposals_received",
-        "Ordinary envelopes that clients proposed at this node.",
+        "Ordinary envelopes that this node offered to the group, or answered with 503.",
         each(|answers| answers.message_type != HeaderType::ConfigUpdate.as_str_name()),
     );
     families.counter(
         "consensus_etcdraft_config_proposals_received",
-        "Config updates that clients proposed at this node.",
+        "Config updates that this node offered to the group, or answered with 503.",
         each(|answers| answers.message_type == HeaderType::ConfigUpdate.as_str_name()),
     );
     families.counter(
         "consensus_etcdraft_proposal_failures",
-        "Proposals that were not acknowledged.",
+        "Proposals of both kinds that did not get SUCCESS.",
         each(|answers| answers.status != Status::Success.as_str_name()),
     );
 }
@@ -82,7 +86,7 @@ fn storage(families: &mut Families, channels: &[Ordered<'_>]) {
     );
     families.distribution(
         "consensus_etcdraft_data_persist_duration",
-        "Seconds that a commit of the journal waited for the disk.",
+        "Seconds of each sync of the journal. Per group.",
         DEFAULT_BUCKETS,
         distributions(channels, |it| it.group.journal.sync_time),
     );

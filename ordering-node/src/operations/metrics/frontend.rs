@@ -38,7 +38,7 @@ fn broadcast(families: &mut Families, traffic: &[TrafficSnapshot]) {
     );
     families.histogram(
         "broadcast_validate_duration",
-        "Seconds until an envelope was judged.",
+        "Seconds to validate an envelope.",
         each().map(|(it, of_kind)| (labelled(0, (it, of_kind)), &of_kind.validate_duration)),
     );
     families.histogram(
@@ -89,7 +89,8 @@ fn envelopes(families: &mut Families, frontends: &[FrontendCounters]) {
     );
     families.counter(
         "ordering_frontend_overdue",
-        "Times that an envelope waited for another frontend's request in vain.",
+        "Times that an envelope waited for another frontend's request in vain. It rises if the leader is slow or \
+         clients cannot reach it.",
         total(|it| it.envelopes_overdue),
     );
     families.counter(
@@ -119,7 +120,7 @@ fn nodes(families: &mut Families, frontends: &[FrontendCounters]) {
     );
     families.gauge(
         "ordering_frontend_late",
-        "1 if more waits for the node than it reads.",
+        "1 if the node reads more slowly than the frontend sends.",
         each(&|node| Sample::holds(node.lagging)),
     );
     families.counter(
@@ -130,11 +131,7 @@ fn nodes(families: &mut Families, frontends: &[FrontendCounters]) {
     let faults = numbered().flat_map(|(at, node)| {
         misbehaviour_counts(node).map(|(kind, count)| named(Sample::new(count), at, node).label("kind", kind))
     });
-    families.counter(
-        "ordering_frontend_faults",
-        "What the node did that a correct one does not, or not often, by kind.",
-        faults,
-    );
+    families.counter("ordering_frontend_faults", "Faults that the frontend has seen of the node.", faults);
 }
 
 /// A node's misbehaviour counts, each with its label.

@@ -21,7 +21,7 @@ fn replica_status(families: &mut Families, groups: &[GroupReport]) {
     families.gauge("ordering_replicas", "Nodes in the group.", each(&|it| Sample::new(it.replicas)));
     families.gauge(
         "ordering_window",
-        "Decisions that may be under way at once.",
+        "Instances that may be open at once.",
         each(&|it| Sample::new(it.settings.window())),
     );
     families.gauge(
@@ -37,13 +37,13 @@ fn replica_status(families: &mut Families, groups: &[GroupReport]) {
     families.gauge("ordering_regency", "The regency this node is in.", each(&|it| Sample::new(it.regency)));
     families.gauge(
         "ordering_regency_begun",
-        "0 while the leader of the regency has not begun it.",
+        "0 during a leader change, until the new leader has begun its regency.",
         each(&|it| Sample::holds(it.is_synced)),
     );
     families.gauge("ordering_is_leader", "1 if this node leads.", each(&|it| Sample::holds(it.leader == it.replica)));
     families.counter(
         "ordering_regency_changes",
-        "Regencies that began, by the reason this node had to leave the one before.",
+        "Leader changes, by the reason that this node had to leave the regency before.",
         groups.iter().flat_map(|group| {
             let ordering = &group.ordering;
             let reasons = ordering.regency_changes.iter();
@@ -55,15 +55,11 @@ fn replica_status(families: &mut Families, groups: &[GroupReport]) {
         "1 while this node does not vote: it is new to the group, or has no journal of it.",
         each(&|it| Sample::holds(it.is_silent)),
     );
-    families.gauge(
-        "ordering_transferring",
-        "1 while this node takes over the state of the others.",
-        each(&|it| Sample::holds(it.is_transferring)),
-    );
+    families.gauge("ordering_transferring", "1 during state transfer.", each(&|it| Sample::holds(it.is_transferring)));
     families.gauge("ordering_instance", "The last instance delivered here.", each(&|it| Sample::new(it.delivered)));
     families.gauge(
         "ordering_instance_claimed",
-        "The highest instance that another node claims to have delivered.",
+        "The highest instance that another node claims to have delivered, without proof.",
         each(&|it| Sample::new(it.highest_claimed)),
     );
     families.gauge(
@@ -73,7 +69,7 @@ fn replica_status(families: &mut Families, groups: &[GroupReport]) {
     );
     families.gauge(
         "ordering_progress_age_seconds",
-        "Seconds since something was delivered here; an idle group is old and well.",
+        "Seconds since the last delivery. It also grows in an idle group.",
         some(&|it| it.progress_age_ms.map(seconds)),
     );
 }
@@ -106,7 +102,7 @@ fn waiting(families: &mut Families, groups: &[GroupReport]) {
 fn faults(families: &mut Families, groups: &[GroupReport]) {
     families.counter(
         "ordering_misbehaviour",
-        "What no correct node does, by the consenter id of the node that did it.",
+        "Protocol violations, by the consenter id of the node that committed them.",
         groups.iter().flat_map(|group| {
             let ordering = &group.ordering;
             ordering.misbehaviour.iter().map(|seen| {
@@ -136,7 +132,7 @@ fn votes(families: &mut Families, groups: &[GroupReport]) {
 fn execution(families: &mut Families, groups: &[GroupReport]) {
     let each = |value: &dyn Fn(&GroupReport) -> u64| by_group(groups, &|group| Some(Sample::new(value(group))));
     families.counter("ordering_decisions", "Decisions executed.", each(&|it| it.execution.decisions));
-    families.counter("ordering_requests_ordered", "Requests in them.", each(&|it| it.execution.requests));
+    families.counter("ordering_requests_ordered", "Requests in executed decisions.", each(&|it| it.execution.requests));
     families.counter("ordering_blocks_cut", "Blocks cut.", each(&|it| it.execution.blocks));
     families.counter("ordering_envelopes_ordered", "Envelopes in blocks.", each(&|it| it.execution.envelopes));
     families.counter(
@@ -170,12 +166,12 @@ fn journal(families: &mut Families, groups: &[GroupReport]) {
     );
     families.gauge(
         "ordering_journal_sync_last_seconds",
-        "How long the last wait was.",
+        "Duration of the last sync of the journal.",
         by_group(groups, &|group| Some(Sample::new(group.journal.sync_last_us as f64 / 1e6))),
     );
     families.counter("ordering_journal_commits", "Commits of the journal.", each(&|it| it.commits));
-    families.counter("ordering_journal_records", "Records in the journal.", each(&|it| it.records));
-    families.counter("ordering_journal_bytes", "Bytes in the journal.", each(&|it| it.bytes));
+    families.counter("ordering_journal_records", "Records written to the journal.", each(&|it| it.records));
+    families.counter("ordering_journal_bytes", "Bytes written to the journal.", each(&|it| it.bytes));
     families.counter(
         "ordering_journal_damage",
         "Damage in the journal and the checkpoints that a start or a read has found.",

@@ -30,12 +30,12 @@ fn by_peer(families: &mut Families, report: &NodeReport) {
     };
     families.gauge(
         "ordering_mesh_connected",
-        "1 if the link to the node stands.",
+        "1 if the link to the node is up.",
         each(&|peer| Sample::holds(peer.connected)),
     );
     families.gauge(
         "ordering_mesh_heard",
-        "1 if the link from the node stands.",
+        "1 if the link from the node is up.",
         each(&|peer| Sample::holds(peer.heard)),
     );
     families.gauge(
@@ -43,11 +43,7 @@ fn by_peer(families: &mut Families, report: &NodeReport) {
         "Bytes that wait to be sent to the node.",
         each(&|peer| Sample::new(peer.queued_bytes)),
     );
-    families.counter(
-        "ordering_mesh_links",
-        "Links to the node that came to stand.",
-        each(&|peer| Sample::new(peer.links)),
-    );
+    families.counter("ordering_mesh_links", "Links established to the node.", each(&|peer| Sample::new(peer.links)));
     families.counter(
         "ordering_mesh_dial_failures",
         "Attempts to dial the node that failed.",
@@ -71,7 +67,7 @@ fn by_peer(families: &mut Families, report: &NodeReport) {
     );
     families.counter(
         "ordering_mesh_frames_dropped",
-        "Frames for the node that gave way to newer ones.",
+        "Queued frames for the node that were dropped in favour of newer ones.",
         each(&|peer| Sample::new(peer.dropped)),
     );
     let rejected = report.groups.iter().flat_map(|group| {
@@ -82,7 +78,7 @@ fn by_peer(families: &mut Families, report: &NodeReport) {
             node(sample, &group.ordering, peer.replica).label("reason", reason)
         })
     });
-    families.counter("ordering_mesh_rejects", "What was not accepted from the node, by reason.", rejected);
+    families.counter("ordering_mesh_rejects", "Messages from the node that were rejected, by reason.", rejected);
 }
 
 fn acceptors(families: &mut Families, report: &NodeReport) {

@@ -19,28 +19,28 @@ pub(super) fn render(families: &mut Families, ordered: &[Ordered<'_>]) {
     );
     families.gauge(
         "consensus_smartbft_wal_count_of_files",
-        "Files of the journal.",
+        "Files of the journal. Per group.",
         samples(&channels, |it| it.group.journal.segments),
     );
 }
 
 fn views(families: &mut Families, channels: &[Ordered<'_>]) {
     let begun = || samples(channels, |it| it.group.regency_begun);
-    families.gauge("consensus_smartbft_view_number", "The last regency that has begun.", begun());
-    families.gauge("consensus_smartbft_viewchange_real_view", "The last regency that has begun.", begun());
+    families.gauge("consensus_smartbft_view_number", "The last regency that has begun. Per group.", begun());
+    families.gauge("consensus_smartbft_viewchange_real_view", "The last regency that has begun. Per group.", begun());
     families.gauge(
         "consensus_smartbft_viewchange_current_view",
-        "The regency this node is in, whether it has begun or not.",
+        "The regency this node is in, whether it has begun or not. Per group.",
         samples(channels, |it| it.report.ordering.regency),
     );
     families.gauge(
         "consensus_smartbft_viewchange_next_view",
-        "The regency this node asks for, or else the one it is in.",
+        "The regency this node asks for, or else the one it is in. Per group.",
         samples(channels, |it| it.group.protocol.regency_asked.0.max(it.report.ordering.regency)),
     );
     families.gauge(
         "consensus_smartbft_view_leader_id",
-        "Consenter id of the leader.",
+        "Consenter id of the leader. Per group.",
         channels.iter().filter_map(|it| Some(it.label(Sample::new(it.report.ordering.leader_id()?)))),
     );
     families.gauge(
@@ -81,7 +81,7 @@ fn batches(families: &mut Families, channels: &[Ordered<'_>]) {
     );
     families.distribution(
         "consensus_smartbft_view_latency_batch_processing",
-        "Seconds from this node's first vote on a proposal to its delivery.",
+        "Seconds from this node's first vote on a proposal to its delivery. Per group.",
         STORE_BUCKETS,
         distributions(channels, |it| it.group.protocol.decision_latency),
     );
@@ -96,17 +96,17 @@ fn batches(families: &mut Families, channels: &[Ordered<'_>]) {
 fn pool(families: &mut Families, channels: &[Ordered<'_>]) {
     families.gauge(
         "consensus_smartbft_pool_count_of_elements",
-        "Requests that wait to be ordered; each holds one or more envelopes.",
+        "Requests that wait to be ordered; each holds one or more envelopes. Per group.",
         samples(channels, |it| it.report.ordering.pending_requests as u64),
     );
     families.counter(
         "consensus_smartbft_pool_count_of_elements_all",
-        "Requests that this node has acknowledged.",
+        "Requests that this node has acknowledged. Per group.",
         samples(channels, |it| it.group.protocol.requests_held),
     );
     families.distribution(
         "consensus_smartbft_pool_latency_of_elements",
-        "Seconds from the acknowledgement of a request to its delivery.",
+        "Seconds from the acknowledgement of a request to its delivery. Per group.",
         STORE_BUCKETS,
         distributions(channels, |it| it.group.protocol.request_latency),
     );

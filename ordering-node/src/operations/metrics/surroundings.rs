@@ -7,7 +7,11 @@ use crate::operations::{DiskSpace, Snapshot, health, readiness};
 
 pub(super) fn render(families: &mut Families, snapshot: &Snapshot) {
     let version = &snapshot.node.client_side.version;
-    families.gauge("fabric_version", "The version of this program.", [Sample::new(1).label("version", version)]);
+    families.gauge(
+        "fabric_version",
+        "Always 1. The label gives the release.",
+        [Sample::new(1).label("version", version)],
+    );
     let started = snapshot.started.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64();
     families.gauge(
         "process_start_time_seconds",
@@ -16,7 +20,7 @@ pub(super) fn render(families: &mut Families, snapshot: &Snapshot) {
     );
     families.gauge(
         "process_resident_memory_bytes",
-        "Memory in use.",
+        "Resident memory.",
         snapshot.process.map(|process| Sample::new(process.resident_bytes)),
     );
     families.gauge(
@@ -35,7 +39,7 @@ pub(super) fn render(families: &mut Families, snapshot: &Snapshot) {
         snapshot.process.map(|process| Sample::new(process.virtual_bytes)),
     );
     // Fabric's own checks of an endpoint look for these two.
-    let never = "Always 0: this program has no garbage collector.";
+    let never = "Always 0, for scripts that look for it: this program has no garbage collector.";
     families.summary("go_gc_duration_seconds", never, [(Sample::new(0), Sample::new(0))]);
     families.gauge("go_mem_gc_completed_count", never, [Sample::new(0)]);
     families.gauge("ordering_healthy", "1 if /healthz answers 200.", [Sample::holds(health(snapshot).is_empty())]);
@@ -48,12 +52,12 @@ pub(super) fn render(families: &mut Families, snapshot: &Snapshot) {
     let left = |end| Sample::new(snapshot.seconds_until(end));
     families.gauge(
         "ordering_certificate_expiry_seconds",
-        "Seconds until a certificate of this node ends; negative if it has ended.",
+        "Seconds until a certificate of this node expires; negative afterwards.",
         snapshot.certificates.iter().map(|it| left(it.not_after_unix_s).label("certificate", &it.name)),
     );
     families.gauge(
         "ordering_consenter_certificate_expiry_seconds",
-        "Seconds until a certificate in a channel configuration ends.",
+        "Seconds until a certificate in a channel configuration expires; negative afterwards.",
         snapshot.consenter_certificates.iter().map(|it| {
             let sample = left(it.not_after_unix_s).label("channel", &it.channel);
             sample.label("consenter", it.consenter).label("certificate", it.kind)
@@ -73,23 +77,23 @@ pub(super) fn render(families: &mut Families, snapshot: &Snapshot) {
     let traces = snapshot.node.client_side.traces();
     families.counter(
         "ordering_trace_spans_exported",
-        "Spans that the collector of traces has taken.",
+        "Spans that the collector of traces has taken. Absent while traces are off.",
         traces.iter().map(|it| Sample::new(it.exported)),
     );
     families.counter(
         "ordering_trace_spans_dropped",
-        "Spans that found no room, or that the collector did not take.",
+        "Spans that did not fit the buffer, or that the collector did not take.",
         traces.iter().map(|it| Sample::new(it.dropped)),
     );
     let audit = snapshot.node.client_side.audit();
     families.counter(
         "ordering_audit_entries_written",
-        "Entries written to the audit log.",
+        "Entries written to the audit log of administrators, or to that of others.",
         audit.iter().map(|it| Sample::new(it.written).label("log", &it.log)),
     );
     families.counter(
         "ordering_audit_entries_lost",
-        "Entries that the audit log had no room for.",
+        "Entries that did not fit the queue of the audit log.",
         audit.iter().map(|it| Sample::new(it.lost).label("log", &it.log)),
     );
     families.gauge(
@@ -99,7 +103,7 @@ pub(super) fn render(families: &mut Families, snapshot: &Snapshot) {
     );
     let mut disk = |names: [&str; 2], what: &str, room: Option<DiskSpace>| {
         let (free, total) =
-            (format!("Bytes free on the disk of the {what}."), format!("Size of the disk of the {what} in bytes."));
+            (format!("Bytes free on the disk of the {what}."), format!("Size in bytes of the disk of the {what}."));
         families.gauge(names[0], &free, room.map(|room| Sample::new(room.free_bytes)));
         families.gauge(names[1], &total, room.map(|room| Sample::new(room.total_bytes)));
     };
