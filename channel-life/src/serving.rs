@@ -6,8 +6,9 @@
 //! 2. The linked members that vote are a quorum, and those that sign the channel's blocks can certify one.
 //! 3. Nothing is overdue.
 //!
-//! The second rests on what members [report](crate::report). A false report of `f` members cannot take a working channel
-//! out of service, because the others suffice. If it keeps a stopped one in service, the third condition ends that.
+//! The second rests on what members [report](crate::report). A false report of `f` members cannot take a working
+//! channel out of service, because the others suffice. If it keeps a stopped one in service, the third condition ends
+//! that.
 //!
 //! The module `relay` has the conditions for a process without a vote.
 //!
@@ -209,7 +210,7 @@ impl Judge {
         // A node that does not vote gets blocks all the same.
         let since =
             if reason == Reason::NotVoting { self.reason_since } else { self.reason_since.max(self.advanced_at) };
-        reason.patience().is_some_and(|patience| now.saturating_sub(since) >= patience)
+        reason.grace_period().is_some_and(|grace_period| now.saturating_sub(since) >= grace_period)
     }
 }
 

@@ -81,7 +81,7 @@ impl<'a> Scenario<'a> {
         let mut underway = self.begin(since);
         self.watch(&underway, fleet, display, failures).await?;
         let counts = match underway.load.take() {
-            Some(load) => Some(load.stop(ANSWER_PATIENCE).await),
+            Some(load) => Some(load.stop(ANSWER_TIMEOUT).await),
             None => None,
         };
         let height = self.wait_for_quiet(&underway.recorder, fleet).await?;
@@ -178,10 +178,10 @@ impl<'a> Scenario<'a> {
             if statuses != last {
                 (last, last_change) = (statuses, Instant::now());
             }
-            let patience = if recorder.outstanding() == 0 { quiet } else { quiet * OUTSTANDING_PATIENCE };
+            let time_limit = if recorder.outstanding() == 0 { quiet } else { quiet * OUTSTANDING_TIMEOUT_FACTOR };
             let heights: Vec<u64> = last.iter().map(|status| status.height).collect();
             let is_equal = heights.windows(2).all(|pair| pair[0] == pair[1]);
-            if let (true, Some(height)) = (is_equal && last_change.elapsed() >= patience, heights.first()) {
+            if let (true, Some(height)) = (is_equal && last_change.elapsed() >= time_limit, heights.first()) {
                 return Ok(*height);
             }
             if Instant::now() > deadline {
@@ -302,12 +302,12 @@ fn millis(duration: Duration) -> String {
 const DATA_BYTES: usize = 200;
 const STATUS_INTERVAL: Duration = Duration::from_secs(1);
 /// Longer than a frontend waits before it gives up.
-const ANSWER_PATIENCE: Duration = Duration::from_secs(30);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 const QUIET_MIN: Duration = Duration::from_secs(1);
 const QUIET_POLL_INTERVAL: Duration = Duration::from_millis(100);
 const QUIET_TIMEOUT: Duration = Duration::from_secs(60);
 /// Multiplies the quiet period while envelopes are still in flight.
-const OUTSTANDING_PATIENCE: u32 = 5;
+const OUTSTANDING_TIMEOUT_FACTOR: u32 = 5;
 
 #[cfg(test)]
 mod tests {

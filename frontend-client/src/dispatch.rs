@@ -359,7 +359,8 @@ impl<E: Envelope> Dispatcher<E> {
         self.submit_gathered_if_due(None, now, outlet);
     }
 
-    /// The group's state has this base for a name. It rises when a chain is closed, and what that has ordered is new to the next.
+    /// The group's state has this base for a name. It rises when a chain is closed, and what that has ordered is new to
+    /// the next.
     #[doc(hidden)]
     pub fn on_base(&mut self, channel: &ChannelId, base: u64) {
         if self.bases.insert(channel.clone(), base).unwrap_or(0) != base {
@@ -401,14 +402,14 @@ impl<E: Envelope> Dispatcher<E> {
 
     /// Followers give up in turn, so that the request of the first spares the others theirs.
     fn overdue_at(&self, waiting: &Waiting<E>) -> Instant {
-        let patience = (PATIENCE_MIN + self.traffic.decisions.usual() * DECISIONS_PER_PATIENCE).min(PATIENCE_MAX);
+        let timeout = (PATIENCE_MIN + self.traffic.decisions.usual() * DECISIONS_PER_PATIENCE).min(PATIENCE_MAX);
         let turn = match self.leader {
             Leader::Other { replica, .. } => (self.me.index() + self.members - replica.index() - 1) % self.members,
             Leader::Own | Leader::Unknown => 0,
         };
         let mib = u32::try_from(waiting.envelope.bytes() >> 20).unwrap_or(u32::MAX);
         let for_size = PATIENCE_PER_MIB.saturating_mul(mib).min(PATIENCE_FOR_SIZE_MAX);
-        waiting.since + patience + patience * (turn as u32).min(TURNS) / TURNS + for_size
+        waiting.since + timeout + timeout * (turn as u32).min(TURNS) / TURNS + for_size
     }
 
     fn wait(&mut self, envelope: E, (digest, source): (EnvelopeDigest, Source), reason: Reason, now: Instant) {

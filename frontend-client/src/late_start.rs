@@ -80,7 +80,7 @@ impl LateStart {
         if !is_reached(lowest) {
             return Err(format!("they count for at most {} consenters, who may be faulty", witnesses.faults()));
         }
-        let is_overdue = now.duration_since(*self.pruned_since.insert(since.unwrap_or(now))) >= PATIENCE;
+        let is_overdue = now.duration_since(*self.pruned_since.insert(since.unwrap_or(now))) >= TIMEOUT;
         if !is_overdue && !others.is_empty() {
             return Err(format!("it waits for {}, which may have the block", others.join(", ")));
         }
@@ -120,4 +120,4 @@ const PAUSE_MIN: Duration = Duration::from_secs(2);
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 
 /// How long a source that may have the block, or has the lowest start, is waited for.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);

@@ -115,22 +115,22 @@ impl Process {
     ///
     /// # Errors
     /// It does not end in time.
-    pub fn stop(mut self, signal: Signal, patience: Duration) -> anyhow::Result<ExitStatus> {
+    pub fn stop(mut self, signal: Signal, timeout: Duration) -> anyhow::Result<ExitStatus> {
         self.signal(signal)?;
-        self.wait(patience)
+        self.wait(timeout)
     }
 
     /// Waits for the end.
     ///
     /// # Errors
     /// It does not come in time.
-    pub fn wait(&mut self, patience: Duration) -> anyhow::Result<ExitStatus> {
+    pub fn wait(&mut self, timeout: Duration) -> anyhow::Result<ExitStatus> {
         let since = Instant::now();
         loop {
             if let Some(status) = self.child.try_wait()? {
                 return Ok(status);
             }
-            if since.elapsed() > patience {
+            if since.elapsed() > timeout {
                 bail!("{} does not end", self.name);
             }
             std::thread::sleep(Duration::from_millis(20));

@@ -28,13 +28,13 @@ pub(crate) const COOL_DOWN_USUAL: Duration = Duration::from_secs(1);
 
 /// How long to wait, after the load, for the next envelope to be delivered or answered. Longer than a frontend waits
 /// before it gives up.
-pub(crate) const DRAIN_PATIENCE: Duration = Duration::from_secs(30);
+pub(crate) const DRAIN_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A load under which nothing is delivered for so long is given up.
-pub(crate) const STALL_PATIENCE: Duration = Duration::from_secs(60);
+pub(crate) const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How long the receivers that are not measured may take for what the measured one has.
-pub(crate) const RECEIVERS_PATIENCE: Duration = Duration::from_secs(10);
+pub(crate) const RECEIVERS_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How often the progress is looked at.
 pub(crate) const WATCH_INTERVAL: Duration = Duration::from_millis(20);
@@ -58,7 +58,7 @@ pub(crate) const REPLAYED_ENVELOPE_BYTES_MAX: usize = 100 << 20;
 pub(crate) const DIRECT_LEDGER_CACHE_BYTES_MAX: usize = 8 << 20;
 
 /// How long the nodes may take to let a frontend of this process in.
-pub(crate) const OPENING_PATIENCE: Duration = Duration::from_secs(30);
+pub(crate) const OPENING_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A chain that has not grown for so long has been collected to its end.
 pub(crate) const CAUGHT_UP_AFTER: Duration = Duration::from_millis(500);

@@ -24,7 +24,7 @@ use super::envelopes::replay::Replay;
 use super::envelopes::source::{Source, Sources};
 use super::envelopes::stock::{Maker, Stock};
 use super::limits::{
-    COOL_DOWN_MAX, COOL_DOWN_USUAL, DRAIN_PATIENCE, SETTLE_MAX, SETTLE_USUAL, STALL_PATIENCE, WATCH_INTERVAL,
+    COOL_DOWN_MAX, COOL_DOWN_USUAL, DRAIN_TIMEOUT, SETTLE_MAX, SETTLE_USUAL, STALL_TIMEOUT, WATCH_INTERVAL,
 };
 use super::metrics::matching::Tally;
 use super::metrics::stages::StageSnapshot;
@@ -155,7 +155,7 @@ impl Load {
                 return None;
             }
             let is_all_done = tally.underway == 0 && lanes.iter().all(|lane| lane.is_finished());
-            if is_all_done || tally.quiet_for(since, Instant::now()) > STALL_PATIENCE {
+            if is_all_done || tally.quiet_for(since, Instant::now()) > STALL_TIMEOUT {
                 return Some(format!("the warm-up ended after {} of {count} envelopes", tally.delivered));
             }
             sleep(WATCH_INTERVAL).await;
@@ -207,8 +207,8 @@ impl Load {
             if is_over {
                 break None;
             }
-            if tally.quiet_for(from.at, Instant::now()) > STALL_PATIENCE {
-                break Some(format!("nothing was delivered for {} s", STALL_PATIENCE.as_secs()));
+            if tally.quiet_for(from.at, Instant::now()) > STALL_TIMEOUT {
+                break Some(format!("nothing was delivered for {} s", STALL_TIMEOUT.as_secs()));
             }
         };
         bar.finish_and_clear();
@@ -230,7 +230,7 @@ impl Load {
         loop {
             let tally = self.shared.matching().tally();
             let is_over = tally.underway == 0 && lanes.iter().all(|lane| lane.is_finished());
-            if is_over || tally.quiet_for(since, Instant::now()) > DRAIN_PATIENCE {
+            if is_over || tally.quiet_for(since, Instant::now()) > DRAIN_TIMEOUT {
                 return;
             }
             sleep(WATCH_INTERVAL).await;

@@ -31,9 +31,9 @@ pub struct Proxy(Arc<Group>);
 impl Proxy {
     /// A proxy for the group of this client, whose timeout must exceed the 60 seconds that a statement may take.
     ///
-    /// It replaces a master that is silent for longer than the patience. It first waits as long for all members to
+    /// It replaces a master that is silent for longer than the timeout. It first waits as long for all members to
     /// serve, so that no master is replaced for starting last.
-    pub async fn start(client: Client, patience: Duration, masters: Masters) -> Self {
+    pub async fn start(client: Client, timeout: Duration, masters: Masters) -> Self {
         let all_serve = async {
             for member in client.membership().members() {
                 while client.ask(member.id, Bytes::new()).await.is_err() {
@@ -41,8 +41,8 @@ impl Proxy {
                 }
             }
         };
-        let _ = tokio::time::timeout(patience, all_serve).await;
-        Self(Arc::new(Group::new(client, patience, masters)))
+        let _ = tokio::time::timeout(timeout, all_serve).await;
+        Self(Arc::new(Group::new(client, timeout, masters)))
     }
 
     /// Speaks PostgreSQL's protocol on the stream until the application leaves. It asks for no password.

@@ -141,8 +141,9 @@ impl Reason {
         }
     }
 
-    /// How long it may last, while the channel does not advance, before the node is stuck. None if it may last for ever.
-    pub(super) const fn patience(self) -> Option<Duration> {
+    /// How long it may last, while the channel does not advance, before the node is stuck. None if it may last for
+    /// ever.
+    pub(super) const fn grace_period(self) -> Option<Duration> {
         match self {
             Self::Policy | Self::NoRoom | Self::Identity | Self::Storage | Self::Fenced | Self::Failed => {
                 Some(Duration::ZERO)

@@ -105,8 +105,8 @@ impl OpenLoop {
         self.pacer.is_finished() && self.lanes.iter().all(AbortOnDropHandle::is_finished)
     }
 
-    /// Stops sending new envelopes and waits up to `patience` for the remaining answers.
-    pub async fn stop(self, patience: Duration) -> LoadCounts {
+    /// Stops sending new envelopes and waits up to `timeout` for the remaining answers.
+    pub async fn stop(self, timeout: Duration) -> LoadCounts {
         // The pacer owns the senders of the queues, so dropping it tells the lanes to finish.
         drop(self.pacer);
         let answered = async {
@@ -114,7 +114,7 @@ impl OpenLoop {
                 let _ = lane.await;
             }
         };
-        let _ = tokio::time::timeout(patience, answered).await;
+        let _ = tokio::time::timeout(timeout, answered).await;
         self.shared.counts()
     }
 }

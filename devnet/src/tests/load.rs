@@ -19,12 +19,12 @@ use crate::client::{
     Seek, Unaccounted,
 };
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 async fn wait_until(what: &str, is_so: impl Fn() -> bool) {
     let since = Instant::now();
     while !is_so() {
-        assert!(since.elapsed() < PATIENCE, "waited in vain until {what}");
+        assert!(since.elapsed() < TIMEOUT, "waited in vain until {what}");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }
@@ -76,7 +76,7 @@ async fn answers_belong_to_their_envelopes() {
     if let Ok(behind) = behind {
         behind.answer().await.unwrap_err();
     }
-    let error = timeout(PATIENCE, async {
+    let error = timeout(TIMEOUT, async {
         loop {
             if let Err(error) = client.submit(Bytes::new()).await {
                 return error.to_string();
@@ -129,7 +129,7 @@ async fn a_load_is_delivered_once_each_and_measured() {
     wait_until("300 envelopes are due", || load.counts().due >= 300).await;
     let (due, took) = (load.counts().due, since.elapsed());
     assert!(u128::from(due) <= took.as_millis() * 300 / 1000 + 2, "{due} envelopes in {took:?} exceed the rate");
-    let counts = load.stop(PATIENCE).await;
+    let counts = load.stop(TIMEOUT).await;
     wait_until("all are delivered", || recorder.outstanding() == 0).await;
     assert_eq!((counts.acknowledged, counts.refused, counts.left_out), (counts.due, 0, 0), "{counts:?}");
     assert!(counts.resent >= 3 && counts.trouble.is_some(), "{counts:?}");

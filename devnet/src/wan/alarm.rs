@@ -140,12 +140,12 @@ mod tests {
             alarm.set(at(ms), waker);
             rings
         });
-        let patience = Duration::from_secs(60);
-        tokio::time::timeout(patience, third).await.unwrap().unwrap();
+        let timeout = Duration::from_secs(60);
+        tokio::time::timeout(timeout, third).await.unwrap().unwrap();
         assert!(Instant::now() >= at(30));
         assert_eq!((first.try_recv(), second.try_recv()), (Ok(()), Ok(())));
         // The thread now sleeps until the distant moment, and must be woken for a nearer one.
-        tokio::time::timeout(patience, alarm.wait(at(35))).await.unwrap();
+        tokio::time::timeout(timeout, alarm.wait(at(35))).await.unwrap();
         assert!(Instant::now() >= at(35));
         assert_eq!(distant.try_recv(), Err(oneshot::error::TryRecvError::Empty));
         alarm.wait(now).await;

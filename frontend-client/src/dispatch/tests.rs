@@ -385,7 +385,7 @@ fn a_member_that_announces_other_envelopes_holds_the_leader_up_ever_more_rarely(
 }
 
 #[test]
-fn late_requests_of_another_frontend_stretch_the_patience_only_so_far() {
+fn late_requests_of_another_frontend_stretch_the_timeout_only_so_far() {
     let mut group = with_gateway(10);
     for number in 0..30 {
         let copy = Copy { number: 1000 + number, channel: ChannelId::new("ch").unwrap(), bytes: 1, sent: None };

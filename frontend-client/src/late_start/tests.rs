@@ -55,9 +55,9 @@ fn lying_sources_neither_make_a_node_skip_blocks_nor_hold_it_back_for_good() {
             for (first, _) in &starts {
                 assert!(pruned.iter().any(|own| own >= first), "seed {seed}: beyond every correct start");
                 let is_dropped_by_all = correct.iter().all(|own| own.is_some_and(|own| own >= *first));
-                assert!(waited >= PATIENCE || is_dropped_by_all, "seed {seed}: a correct source may have more");
+                assert!(waited >= TIMEOUT || is_dropped_by_all, "seed {seed}: a correct source may have more");
             }
-            if waited >= PATIENCE && pruned.len() > faults {
+            if waited >= TIMEOUT && pruned.len() > faults {
                 let of_correct = starts.iter().find(|(_, source)| !liars.contains(source));
                 assert_eq!(of_correct.map(|(first, _)| first), pruned.iter().min(), "seed {seed}");
                 begun += 1;
@@ -80,7 +80,7 @@ fn a_node_begins_at_the_lowest_start_at_once_if_all_have_pruned_and_is_silent_if
 fn an_outage_does_not_use_up_the_wait_for_a_source_that_may_have_the_block() {
     let (mut late, began) = (LateStart::new(NEXT), Instant::now());
     let mut begins =
-        |minutes, firsts: [Option<u64>; 3]| !tried(&mut late, began + PATIENCE * minutes, &firsts).0.is_empty();
+        |minutes, firsts: [Option<u64>; 3]| !tried(&mut late, began + TIMEOUT * minutes, &firsts).0.is_empty();
     let (down, pruned) = ([None; 3], [Some(50), None, Some(50)]);
     assert!(!begins(0, pruned) && !begins(1, down) && !begins(9, pruned));
     assert!(begins(10, pruned));

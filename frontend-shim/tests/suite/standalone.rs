@@ -27,7 +27,7 @@ use tokio_rustls::server::TlsStream;
 use tonic::transport::Endpoint;
 
 use crate::support::chain;
-use crate::support::network::{FakeNode, Network, PATIENCE, Unsigned, channel_id, eventually, flat};
+use crate::support::network::{FakeNode, Network, TIMEOUT, Unsigned, channel_id, eventually, flat};
 
 struct World {
     network: Network,
@@ -66,7 +66,7 @@ impl World {
 
     /// Starts after an earlier one has ended, whose ledgers may be busy with their last sync for a moment.
     async fn start_again(&self) -> Result<Standalone, StandaloneError> {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             match self.start().await {
                 Err(StandaloneError::Ledger { source: LedgerError::InUse { .. }, .. }) if Instant::now() < deadline => {
@@ -149,7 +149,7 @@ async fn an_envelope_goes_in_and_its_block_comes_out() {
         nodes.push((replica, world.accept(replica).await));
     }
     let status_socket = world.dir.path().join("status.sock");
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while status::fetch(&status_socket).await.unwrap().channels[0].state != "open" {
         assert!(Instant::now() < deadline, "the channel does not open");
         tokio::time::sleep(Duration::from_millis(10)).await;

@@ -157,7 +157,7 @@ fn code_name(code: i32) -> String {
 /// Calls a method over HTTP/2 with these bytes as the body. Gives the gRPC status and the messages that came back; a
 /// stream that waits for more blocks is ended after a moment, unless more is owed than the bytes received so far.
 fn call(path: &str, body: &[u8], is_more_owed: impl Fn(&[u8]) -> bool) -> (String, Vec<Bytes>) {
-    let patience = |received: &[u8]| if is_more_owed(received) { RUN_TIME_MAX } else { PATIENCE };
+    let time_limit = |received: &[u8]| if is_more_owed(received) { RUN_TIME_MAX } else { TIMEOUT };
     let body = Bytes::copy_from_slice(body);
     SITE.runtime.block_on(async {
         let (near, far) = tokio::io::duplex(256 << 10);
@@ -181,7 +181,7 @@ fn call(path: &str, body: &[u8], is_more_owed: impl Fn(&[u8]) -> bool) -> (Strin
             let named = response.headers().get("grpc-status").cloned();
             let mut body = response.into_body();
             let mut received: Vec<u8> = Vec::new();
-            while let Ok(Some(Ok(frame))) = tokio::time::timeout(patience(&received), body.frame()).await {
+            while let Ok(Some(Ok(frame))) = tokio::time::timeout(time_limit(&received), body.frame()).await {
                 match frame.into_data() {
                     Ok(data) => received.extend_from_slice(&data),
                     Err(frame) => status = grpc_status(frame.trailers_ref().and_then(|all| all.get("grpc-status"))),
@@ -295,4 +295,4 @@ const SUCCESS: i32 = fabric_proto::common::Status::Success as i32;
 /// When the client of the real envelope is valid: August 2026.
 const NOW_UNIX_S: u64 = 1_786_000_000;
 /// A stream that waits for blocks that never come is left after this time.
-const PATIENCE: Duration = Duration::from_millis(20);
+const TIMEOUT: Duration = Duration::from_millis(20);

@@ -190,10 +190,10 @@ impl LoadPlan {
         arguments
     }
 
-    fn patience(&self) -> Duration {
+    fn timeout(&self) -> Duration {
         match self.extent {
-            Extent::Seconds(seconds) if self.warmup_count.is_none() => Duration::from_secs(seconds) + PATIENCE,
-            Extent::Seconds(_) | Extent::Count(_) => COUNT_PATIENCE,
+            Extent::Seconds(seconds) if self.warmup_count.is_none() => Duration::from_secs(seconds) + TIMEOUT,
+            Extent::Seconds(_) | Extent::Count(_) => COUNT_TIMEOUT,
         }
     }
 }
@@ -253,7 +253,7 @@ impl Outcome {
 /// # Errors
 /// The load could not be made. What became of the envelopes is in the report.
 pub(super) async fn run(target: &Target, plan: &LoadPlan, folder: &Path) -> anyhow::Result<Outcome> {
-    let json: Value = ChildLoad::start("report", &plan.arguments(target), folder, plan.patience())?.finish_as().await?;
+    let json: Value = ChildLoad::start("report", &plan.arguments(target), folder, plan.timeout())?.finish_as().await?;
     let report = serde_json::from_value(json.clone()).context("not a report of this version of loadgen")?;
     Ok(Outcome { report, json })
 }
@@ -265,8 +265,8 @@ const SHORT_S: u64 = 3;
 /// A load finds duplicates while it runs, so there is little to wait for afterwards.
 const SETTLE_MS: u64 = 50;
 /// Signing beforehand and waiting for the last envelopes take as long as the machine is slow.
-const PATIENCE: Duration = Duration::from_secs(300);
-const COUNT_PATIENCE: Duration = Duration::from_secs(3 * 3600);
+const TIMEOUT: Duration = Duration::from_secs(300);
+const COUNT_TIMEOUT: Duration = Duration::from_secs(3 * 3600);
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]

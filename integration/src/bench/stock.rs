@@ -127,7 +127,7 @@ impl StockOrderers {
         for orderer in &mut self.orderers {
             while !orderer.log().contains(SERVING) {
                 orderer.ensure_running()?;
-                ensure!(since.elapsed() < PATIENCE, "{} does not serve\n{}", orderer.name(), orderer.log_tail());
+                ensure!(since.elapsed() < TIMEOUT, "{} does not serve\n{}", orderer.name(), orderer.log_tail());
                 sleep(POLL).await;
             }
         }
@@ -142,11 +142,11 @@ impl StockOrderers {
         for address in endpoints {
             let endpoint = Endpoint::tls(address, tls_ca, None)?;
             loop {
-                let tried = timeout(ANSWER_PATIENCE, broadcast(&endpoint, [user.transaction_of_size(10)])).await;
+                let tried = timeout(ANSWER_TIMEOUT, broadcast(&endpoint, [user.transaction_of_size(10)])).await;
                 if let Ok(Ok(())) = tried {
                     break;
                 }
-                ensure!(since.elapsed() < PATIENCE, "{address} takes no envelopes: {tried:?}");
+                ensure!(since.elapsed() < TIMEOUT, "{address} takes no envelopes: {tried:?}");
                 sleep(POLL).await;
             }
         }
@@ -250,8 +250,8 @@ const FORWARD_TIMEOUT: Duration = Duration::from_secs(5);
 const CHANNEL: &str = "benchchannel";
 const SERVING: &str = "Beginning to serve requests";
 const POLL: Duration = Duration::from_millis(100);
-const PATIENCE: Duration = Duration::from_secs(60);
-const ANSWER_PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(60);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[cfg(test)]
 mod tests {

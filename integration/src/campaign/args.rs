@@ -253,12 +253,12 @@ impl CatchUpArgs {
             message_count_max: self.block_envelopes,
             load: self.load.plan(),
             resident_bytes_max: self.memory << 20,
-            patience: PATIENCE,
+            patience: TIMEOUT,
         }
     }
 }
 
-const PATIENCE: Duration = Duration::from_secs(600);
+const TIMEOUT: Duration = Duration::from_secs(600);
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]

@@ -86,7 +86,7 @@ impl Audit {
         }
         let mut stream = DeliverClient::open(&connection, site.user(), Seek::range(1, height - 1)).await?;
         while let Some(block) =
-            tokio::time::timeout(BLOCK_PATIENCE, stream.next()).await.context("Deliver gives no block")??
+            tokio::time::timeout(BLOCK_TIMEOUT, stream.next()).await.context("Deliver gives no block")??
         {
             let encoded = block.encode_to_vec();
             // Signatures take a while: the other nodes' chains are verified meanwhile.
@@ -110,4 +110,4 @@ impl Audit {
 }
 
 /// How long Deliver may take for the next block, all of which are there.
-const BLOCK_PATIENCE: Duration = Duration::from_secs(60);
+const BLOCK_TIMEOUT: Duration = Duration::from_secs(60);

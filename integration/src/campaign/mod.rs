@@ -1,9 +1,9 @@
 //! Fault campaigns on four real nodes, checked from a client's view.
 //!
-//! Nodes are killed, stopped, wiped or starved, or one is malicious. Each campaign is one function with a plan: the tests
-//! run most with a small plan, the `campaign` program with a large one, and both print their measurements. At the end of
-//! every campaign all correct nodes must have one chain of verified blocks. It must hold every acknowledged envelope,
-//! none twice, and every block that a client received.
+//! Nodes are killed, stopped, wiped or starved, or one is malicious. Each campaign is one function with a plan: the
+//! tests run most with a small plan, the `campaign` program with a large one, and both print their measurements. At the
+//! end of every campaign all correct nodes must have one chain of verified blocks. It must hold every acknowledged
+//! envelope, none twice, and every block that a client received.
 
 mod absent;
 mod args;
@@ -48,10 +48,10 @@ async fn conduct(
     conduct_with(cutting, &WrittenSettings::default(), drive).await
 }
 
-/// Runs a campaign with nodes that put up with decisions of this length. On a busy machine they would replace leaders as too slow.
-/// It holds for the campaigns that start their network with the default timeouts.
+/// Runs a campaign with nodes that put up with decisions of this length. On a busy machine they would replace leaders
+/// as too slow. It holds for the campaigns that start their network with the default timeouts.
 #[doc(hidden)]
-pub async fn patiently<T>(decision_time_ms: i64, campaign: impl Future<Output = T>) -> T {
+pub async fn with_decision_time<T>(decision_time_ms: i64, campaign: impl Future<Output = T>) -> T {
     DECISION_TIME_MS.scope(decision_time_ms, campaign).await
 }
 

@@ -253,5 +253,5 @@ const CHECKPOINT_INTERVAL: i64 = 20;
 /// Envelopes so large that followers announce each one to the leader.
 const LARGE: LoadPlan = LoadPlan { rate_per_s: 2, data_bytes: 70 << 10 };
 
-/// Long enough for the others to replace a leader, unless they are patient.
+/// Long enough for the others to replace a leader, unless their timeouts are long.
 const INSTALLED_IN: Duration = Duration::from_secs(1);

@@ -130,7 +130,7 @@ impl Course<'_> {
             site.is_open(id).await && site.height(id).await.is_ok_and(|height| height >= missed)
         };
         while !is_back().await {
-            ensure!(at.elapsed() < PATIENCE, "node {id} does not come back");
+            ensure!(at.elapsed() < TIMEOUT, "node {id} does not come back");
             tokio::time::sleep(POLL).await;
         }
         let rejoined = at.elapsed();
@@ -218,4 +218,4 @@ const PAYLOAD_BYTES: u32 = 1024;
 const TICK_MS: u64 = 500;
 const POLL: Duration = Duration::from_millis(50);
 /// A node that comes back has little to catch up with.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);

@@ -38,9 +38,9 @@ impl LoadPlan {
             (pace.0, pace.1.to_string().into()),
         ];
         let arguments: Vec<OsString> = options.into_iter().flat_map(|(name, value)| [name.into(), value]).collect();
-        ChildLoad::start(&client.name, &arguments, folder, Duration::from_secs(self.seconds + self.warmup_s) + PATIENCE)
+        ChildLoad::start(&client.name, &arguments, folder, Duration::from_secs(self.seconds + self.warmup_s) + TIMEOUT)
     }
 }
 
 /// To sign beforehand, and for what is on its way in the end.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use integration::campaign::{
     AbsentPlan, FullDiskPlan, HandOverPlan, KillingsPlan, LeaderFault, LeaderPlan, WipedPlan, absent, full_disk,
-    hand_over, killings, leader, patiently, wiped,
+    hand_over, killings, leader, wiped, with_decision_time,
 };
 use integration::client::{Load, LoadPlan};
 use integration::dev_network::DevNetwork;
@@ -26,13 +26,13 @@ use super::chains::chain_after;
 async fn a_killed_leader_is_replaced_comes_back_and_votes_again() {
     let plan =
         LeaderPlan { rounds: 2, gap_max: PATIENCE, gap_median_max: PATIENCE, ..three_leaders(LeaderFault::Kill) };
-    print!("{}", patiently(2_000, leader(&plan)).await.unwrap());
+    print!("{}", with_decision_time(2_000, leader(&plan)).await.unwrap());
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long tier: slow"]
 async fn a_stopped_leader_is_replaced_in_time_and_corrected_without_another_regency_change_when_it_goes_on() {
-    print!("{}", patiently(400, leader(&three_leaders(LeaderFault::Stop))).await.unwrap());
+    print!("{}", with_decision_time(400, leader(&three_leaders(LeaderFault::Stop))).await.unwrap());
 }
 
 /// A node counts each regency that begins by its reason, which is `stalled` if the leader before it timed out.
@@ -85,13 +85,16 @@ async fn seven_nodes_pass_over_the_dead_successor_of_a_dead_leader_without_a_sec
 #[tokio::test(flavor = "multi_thread")]
 async fn the_lead_is_handed_over_by_name_without_a_timeout_or_an_accusation() {
     let gap_max = Duration::from_secs(20);
-    print!("{}", patiently(20_000, hand_over(&HandOverPlan { rounds: 3, load: LOAD, gap_max })).await.unwrap());
+    print!(
+        "{}",
+        with_decision_time(20_000, hand_over(&HandOverPlan { rounds: 3, load: LOAD, gap_max })).await.unwrap()
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_lost_its_disk_catches_up_and_votes_again_for_one_regency_change() {
     let plan = WipedPlan { rounds: 1, blocks_before: 50, load: LoadPlan { rate_per_s: 25, ..LOAD } };
-    print!("{}", patiently(5_000, wiped(&plan)).await.unwrap());
+    print!("{}", with_decision_time(5_000, wiped(&plan)).await.unwrap());
 }
 
 /// Both ways in which a disk can be full, once each; `campaign full-disk` does it twenty times.

@@ -1,6 +1,6 @@
 //! The final checks of a load: no envelope is lost or ordered twice, no two chains differ.
 
-use crate::limits::RECEIVERS_PATIENCE;
+use crate::limits::RECEIVERS_TIMEOUT;
 use crate::report::Counts;
 use crate::streams::receiver::Receiver;
 
@@ -20,7 +20,7 @@ pub(crate) async fn check_receivers(receivers: &mut [Receiver]) -> Vec<String> {
     let [first, others @ ..] = receivers else { return failures };
     let first = first.position();
     for (index, other) in others.iter_mut().enumerate() {
-        let reached = tokio::time::timeout(RECEIVERS_PATIENCE, other.reach(first.next)).await;
+        let reached = tokio::time::timeout(RECEIVERS_TIMEOUT, other.reach(first.next)).await;
         let position = reached.unwrap_or_else(|_| other.position());
         let name = format!("receiver {}", index + 2);
         if position.next < first.next {

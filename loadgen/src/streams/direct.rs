@@ -25,7 +25,7 @@ use tempfile::TempDir;
 use tokio::time::{sleep, timeout};
 
 use crate::chain::Cutting;
-use crate::limits::{CAUGHT_UP_AFTER, DIRECT_LEDGER_CACHE_BYTES_MAX, OPENING_PATIENCE, WATCH_INTERVAL};
+use crate::limits::{CAUGHT_UP_AFTER, DIRECT_LEDGER_CACHE_BYTES_MAX, OPENING_TIMEOUT, WATCH_INTERVAL};
 use crate::target::Inside;
 
 /// Some frontends, which serve the same channels.
@@ -79,9 +79,9 @@ impl DirectFrontend {
     async fn wait_until_ready(&mut self) -> anyhow::Result<()> {
         for channel in &self.channels {
             let id = channel.id();
-            let opened = timeout(OPENING_PATIENCE, self.handle.is_taking(id)).await;
+            let opened = timeout(OPENING_TIMEOUT, self.handle.is_taking(id)).await;
             opened.with_context(|| {
-                let seconds = OPENING_PATIENCE.as_secs();
+                let seconds = OPENING_TIMEOUT.as_secs();
                 format!("channel {id}: not enough nodes let a frontend of this process in within {seconds} s")
             })?;
         }

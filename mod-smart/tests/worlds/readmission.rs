@@ -292,8 +292,8 @@ fn a_liar_that_plays_a_wiped_replica_gets_one_regency_change_in_a_long_while() {
     }
     assert!(changes.len() >= 2, "it is granted something");
     assert!(regency(&world, 0) < Regency(100), "but no numbers are used up");
-    // Each of the three others grants it one in 600 seconds, all at the same time or one after the other. A regency that
-    // the liar leads ends only with a timeout, and grants wait for that.
+    // Each of the three others grants it one in 600 seconds, all at the same time or one after the other. A regency
+    // that the liar leads ends only with a timeout, and grants wait for that.
     assert!(changes.iter().all(|second| second % 600 < 30) && changes.len() <= 9, "{changes:?}");
     load(&mut world, 21..=40);
     world.run(5 * SECOND);
@@ -353,10 +353,10 @@ fn readmit(world: &mut World, wiped: u16, sequence: &mut u64) {
 /// Unless a replica fetches what it had acknowledged before it votes again, the next lost disk takes the last copy.
 #[test]
 fn what_was_promised_outlives_the_disks_that_held_it_if_they_are_lost_one_after_the_other() {
-    // So patient that nobody offers a request because it waits.
-    let patient = Limits { request_timeout: 100 * SECOND, request_timeout_max: 100 * SECOND, ..limits() };
+    // The timeouts are so long that nobody offers a request because it waits.
+    let long_timeouts = Limits { request_timeout: 100 * SECOND, request_timeout_max: 100 * SECOND, ..limits() };
     for seed in 1..=10 {
-        let mut world = World::new(View::flat(GROUP, 4).unwrap(), patient.clone(), seed);
+        let mut world = World::new(View::flat(GROUP, 4).unwrap(), long_timeouts.clone(), seed);
         let mut sequence = 30;
         load(&mut world, 1..=sequence);
         // The leader never gets this one, and two replicas promise to see to it.

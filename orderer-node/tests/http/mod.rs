@@ -15,7 +15,7 @@ use tokio::time::timeout;
 use self::authority::Authority;
 
 /// Whoever waits longer than this waits for ever.
-pub const PATIENCE: Duration = Duration::from_secs(20);
+pub const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// An answer.
 #[derive(Debug)]
@@ -119,14 +119,14 @@ impl Ask {
         let mut stream = tls::dial(&format!("localhost:{}", address.port()), Arc::clone(&config)).await?;
         stream.write_all(&self.bytes()).await?;
         let mut received = Vec::new();
-        timeout(PATIENCE, stream.read_to_end(&mut received)).await.unwrap()?;
+        timeout(TIMEOUT, stream.read_to_end(&mut received)).await.unwrap()?;
         Ok(parse(&received))
     }
 
     async fn send_on(&self, mut stream: impl AsyncRead + AsyncWrite + Unpin) -> Answer {
         stream.write_all(&self.bytes()).await.unwrap();
         let mut received = Vec::new();
-        timeout(PATIENCE, stream.read_to_end(&mut received)).await.expect("no answer in time").unwrap();
+        timeout(TIMEOUT, stream.read_to_end(&mut received)).await.expect("no answer in time").unwrap();
         parse(&received)
     }
 }

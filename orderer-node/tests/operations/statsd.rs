@@ -11,7 +11,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::node::{Told, operations};
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A node that sends there until the guard is dropped.
 fn sending(network: StatsdNetwork, address: std::net::SocketAddr, prefix: &str) -> (std::sync::Arc<Told>, DropGuard) {
@@ -31,7 +31,7 @@ fn values(lines: &[String]) -> BTreeMap<String, String> {
 
 async fn next_datagram(socket: &UdpSocket) -> Vec<String> {
     let mut buffer = [0; 65_536];
-    let received = tokio::time::timeout(PATIENCE, socket.recv(&mut buffer)).await.expect("a report").unwrap();
+    let received = tokio::time::timeout(TIMEOUT, socket.recv(&mut buffer)).await.expect("a report").unwrap();
     assert!(received <= 1432);
     String::from_utf8(buffer[..received].to_vec()).unwrap().lines().map(str::to_owned).collect()
 }
@@ -86,11 +86,11 @@ async fn a_server_over_tcp_that_goes_away_is_found_again() {
     let address = listener.local_addr().unwrap();
     let (_, _sending) = sending(StatsdNetwork::Tcp, address, "");
     let accept = async |listener: &TcpListener| -> Lines<BufReader<TcpStream>> {
-        let (stream, _) = tokio::time::timeout(PATIENCE, listener.accept()).await.expect("a connection").unwrap();
+        let (stream, _) = tokio::time::timeout(TIMEOUT, listener.accept()).await.expect("a connection").unwrap();
         BufReader::new(stream).lines()
     };
     let height = async |lines: &mut Lines<BufReader<TcpStream>>| {
-        while let Some(line) = tokio::time::timeout(PATIENCE, lines.next_line()).await.expect("a line").unwrap() {
+        while let Some(line) = tokio::time::timeout(TIMEOUT, lines.next_line()).await.expect("a line").unwrap() {
             if line == "ledger.blockchain_height.mychannel:42|g" {
                 return;
             }
@@ -110,6 +110,6 @@ async fn a_server_over_tcp_that_goes_away_is_found_again() {
             }
         }
     };
-    let listener = tokio::time::timeout(PATIENCE, bind_again).await.expect("the port");
+    let listener = tokio::time::timeout(TIMEOUT, bind_again).await.expect("the port");
     height(&mut accept(&listener).await).await;
 }

@@ -11,7 +11,7 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use super::registrar::serve;
-use crate::http::{PATIENCE, get};
+use crate::http::{TIMEOUT, get};
 
 /// More than a connection holds that nobody reads.
 const MUCH: usize = 64 << 20;
@@ -34,7 +34,7 @@ async fn start(limits: HttpLimits, stop: &CancellationToken) -> HttpHandle {
 async fn closed(stream: &mut TcpStream) -> Vec<u8> {
     let mut rest = Vec::new();
     // A reset is an end as well.
-    let _ = timeout(PATIENCE, stream.read_to_end(&mut rest)).await.expect("the connection stands for ever");
+    let _ = timeout(TIMEOUT, stream.read_to_end(&mut rest)).await.expect("the connection stands for ever");
     rest
 }
 
@@ -109,7 +109,7 @@ async fn several_requests_share_a_connection() {
         let mut received = Vec::new();
         while !received.ends_with(b"}\n") {
             let mut buffer = [0; 512];
-            let count = timeout(PATIENCE, stream.read(&mut buffer)).await.unwrap().unwrap();
+            let count = timeout(TIMEOUT, stream.read(&mut buffer)).await.unwrap().unwrap();
             assert!(count > 0, "the connection ended");
             received.extend_from_slice(&buffer[..count]);
         }
@@ -127,7 +127,7 @@ async fn a_server_that_stops_ends_busy_connections_and_accepts_no_more() {
     busy.write_all(b"GET /never HTTP/1.1\r\nHost: x\r\n\r\n").await.unwrap();
     assert_eq!(get("/").send(address).await.status, 200);
     stop.cancel();
-    timeout(PATIENCE, server.stopped()).await.expect("it does not stop");
+    timeout(TIMEOUT, server.stopped()).await.expect("it does not stop");
     assert!(closed(&mut busy).await.is_empty());
     // A child process of another test has the socket until its exec.
     let refused = async {
@@ -135,5 +135,5 @@ async fn a_server_that_stops_ends_busy_connections_and_accepts_no_more() {
             tokio::time::sleep(SHORT).await;
         }
     };
-    timeout(PATIENCE, refused).await.expect("it still accepts");
+    timeout(TIMEOUT, refused).await.expect("it still accepts");
 }

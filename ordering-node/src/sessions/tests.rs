@@ -109,7 +109,7 @@ impl Connection {
     }
 
     async fn frame(&mut self) -> Frame {
-        timeout(PATIENCE, self.reader.read_frame()).await.expect("an answer in time").unwrap().expect("an answer")
+        timeout(TIMEOUT, self.reader.read_frame()).await.expect("an answer in time").unwrap().expect("an answer")
     }
 
     async fn subscribe(&mut self, channel: &ChannelId) {
@@ -353,7 +353,7 @@ async fn heartbeats_come_on_request_and_go_on_while_a_frame_is_incomplete() {
     }
 }
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// So long nothing comes where nothing should.
 const QUIET: Duration = Duration::from_millis(300);

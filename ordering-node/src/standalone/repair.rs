@@ -1,8 +1,8 @@
 //! Repairs the ledger of a standalone frontend from pushed blocks, at its start (docs/internals/damage.md).
 //!
-//! The registrar repairs by pulling, which needs an MSP and another orderer with certificates. This needs neither: a ledger
-//! in memory begins before the lost blocks and collects them as any other. The nodes give a key one session, so it cannot run
-//! later.
+//! The registrar repairs by pulling, which needs an MSP and another orderer with certificates. This needs neither: a
+//! ledger in memory begins before the lost blocks and collects them as any other. The nodes give a key one session, so
+//! it cannot run later.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -55,7 +55,7 @@ async fn collect(
                 relays.attach(Arc::clone(&channel), group)?;
             }
         }
-        let arrival = timeout(PATIENCE, async { certified.wait_for(|height| *height > number).await.is_ok() });
+        let arrival = timeout(TIMEOUT, async { certified.wait_for(|height| *height > number).await.is_ok() });
         arrival.await.map_err(|_| format!("the nodes do not give block {number}"))?;
         if scratch.bytes() > COLLECTED_BYTES_MAX {
             return Err(format!("more than {} MiB are lost in one piece", COLLECTED_BYTES_MAX >> 20).into());
@@ -78,7 +78,7 @@ async fn collect(
 }
 
 /// How long the start waits for one block.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Bounds the ledger in memory.
 const COLLECTED_BYTES_MAX: u64 = 4 * LEDGER_SEGMENT_BYTES;

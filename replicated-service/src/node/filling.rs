@@ -130,7 +130,7 @@ impl Sources {
         parts.send(Part::Opened(export)).await.ok()?;
         for index in 0.. {
             let is_of_version = |answer: &Bytes| version_in(answer) == Some(version);
-            let answer = self.agreed(Question::Chunk(number, index), CHUNK_PATIENCE, is_of_version).await.ok()?;
+            let answer = self.agreed(Question::Chunk(number, index), CHUNK_TIMEOUT, is_of_version).await.ok()?;
             let chunk = answer.slice(size_of::<u64>()..);
             let is_last = chunk.len() < CHUNK_BYTES;
             parts.send(Part::Chunk(chunk)).await.ok()?;
@@ -139,7 +139,7 @@ impl Sources {
             }
         }
         _ = parts.send(Part::End).await;
-        _ = self.agreed(Question::Close, OPEN_PATIENCE, |_| false).await;
+        _ = self.agreed(Question::Close, OPEN_TIMEOUT, |_| false).await;
         Some(())
     }
 
@@ -152,7 +152,7 @@ impl Sources {
                 if round % 4 == 0 { Export::Changes { from, to: needed } } else { Export::Copy { since: needed, at } };
             let number = fastrand::u64(..);
             let is_enough = |answer: &Bytes| version_in(answer) >= Some(needed);
-            match self.agreed(Question::Open(number, export), OPEN_PATIENCE, is_enough).await {
+            match self.agreed(Question::Open(number, export), OPEN_TIMEOUT, is_enough).await {
                 Ok(answer) => return (number, export, version_in(&answer).unwrap_or(needed)),
                 // Ahead of the busy members, by more with each round. A liar can only make them copy the present
                 // version.
@@ -184,11 +184,11 @@ impl Sources {
     async fn agreed(
         &mut self,
         question: Question,
-        patience: Duration,
+        time_limit: Duration,
         is_valid: impl Fn(&Bytes) -> bool,
     ) -> Result<Bytes, BTreeMap<PublicKey, Option<Bytes>>> {
         self.question.send_replace(question);
-        let (deadline, mut answers) = (Instant::now() + patience, BTreeMap::new());
+        let (deadline, mut answers) = (Instant::now() + time_limit, BTreeMap::new());
         while answers.len() < self.count
             && let Ok(Some((member, asked, answer))) = timeout_at(deadline, self.answers.recv()).await
         {
@@ -257,10 +257,10 @@ async fn ask(
     Ok(answer)
 }
 
-const OPEN_PATIENCE: Duration = Duration::from_secs(5);
+const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A member may sort a large table before its next chunk.
-const CHUNK_PATIENCE: Duration = Duration::from_secs(1800);
+const CHUNK_TIMEOUT: Duration = Duration::from_secs(1800);
 
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
 const WARNING_PAUSE: Duration = Duration::from_secs(20);

@@ -202,10 +202,10 @@ impl Replica {
 /// The host's tasks end one after the other, and only the locks on their folders show when the last has.
 pub(super) async fn wait_until_released(dir: &Path) {
     let is_held = |folder: &&str| dir.join(folder).exists() && DirDisk::open(dir.join(folder)).is_err();
-    let deadline = Instant::now() + RELEASE_PATIENCE;
+    let deadline = Instant::now() + RELEASE_TIMEOUT;
     while [JOURNAL, CHECKPOINTS].iter().any(is_held) && Instant::now() < deadline {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }
 
-const RELEASE_PATIENCE: Duration = Duration::from_secs(30);
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(30);

@@ -59,7 +59,7 @@ impl Offers {
                 }
                 Question::Chunk(number, index) => {
                     let offer = offer.as_mut().filter(|offer| offer.number == number)?;
-                    timeout(ANSWER_PATIENCE, offer.chunk(index, &asker.thread)).await.unwrap_or(Some(Bytes::new()))
+                    timeout(ANSWER_TIMEOUT, offer.chunk(index, &asker.thread)).await.unwrap_or(Some(Bytes::new()))
                 }
                 Question::Close => offer.take().map(|_| Bytes::new()),
                 Question::Checkpoint(instance) => {
@@ -84,7 +84,7 @@ async fn open(execution: &Execution, export: Export) -> Option<Opened> {
     let ask = async |export| {
         let (answer, answered) = oneshot::channel();
         execution.send(Job::Export(export, answer));
-        timeout(ANSWER_PATIENCE, answered).await.ok()
+        timeout(ANSWER_TIMEOUT, answered).await.ok()
     };
     match (ask(export).await, export) {
         (None, Export::Copy { since, .. }) => ask(Export::Copy { since, at: 0 }).await?.ok(),
@@ -129,7 +129,7 @@ fn read_chunks(Opened { version, mut reader }: Opened, chunks: &mpsc::Sender<Byt
     }
 }
 
-const ANSWER_PATIENCE: Duration = Duration::from_secs(2);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The asker is silent while its own disk takes in what it has got.
 const LEASE: Duration = Duration::from_secs(600);

@@ -57,7 +57,7 @@ impl Question {
         let _own_room = tokio::select! {
             biased;
             result = &mut self.answering => return result,
-            own_room = timeout(ROOM_PATIENCE, share.room(self.bytes)) => own_room.ok()??,
+            own_room = timeout(QUOTA_TIMEOUT, share.room(self.bytes)) => own_room.ok()??,
         };
         drop(self.room);
         self.answering.await
@@ -65,4 +65,4 @@ impl Question {
 }
 
 /// A question that has had neither an answer nor room for so long is declined.
-const ROOM_PATIENCE: Duration = Duration::from_secs(1);
+const QUOTA_TIMEOUT: Duration = Duration::from_secs(1);

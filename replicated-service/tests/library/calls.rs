@@ -10,7 +10,7 @@ use replicated_service::{
     OPERATION_BYTES_MAX, PublicKey, SecretKey, Service, State, WrittenSettings,
 };
 
-use crate::world::{Log, PATIENCE, World, number, until};
+use crate::world::{Log, TIMEOUT, World, number, until};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn operations_under_way_together_are_executed_once_and_in_order_and_survive_every_restart() {
@@ -52,7 +52,7 @@ async fn members_agree_on_time_random_bytes_and_client_and_serve_only_whom_they_
     let client = Client::connect(config(&user)).await.unwrap();
     let time = number(&client.invoke("time").await.unwrap());
     assert!((began..=micros(SystemTime::now())).contains(&time));
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while number(&client.invoke("time").await.unwrap()) == time {
         assert!(Instant::now() < deadline, "the time stands still");
         tokio::time::sleep(Duration::from_millis(100)).await;
@@ -121,7 +121,7 @@ async fn a_member_whose_snapshot_differs_stops_and_says_what_to_do() {
     world.stop(4).await;
     std::fs::remove_dir_all(world.group.data_dir(4)).unwrap();
     let node = Node::start(world.group.node(4).unwrap(), Stubborn).await.unwrap();
-    let failure = tokio::time::timeout(PATIENCE, node.failed()).await.unwrap().to_string();
+    let failure = tokio::time::timeout(TIMEOUT, node.failed()).await.unwrap().to_string();
     assert!(failure.contains("differs from the quorum's") && failure.contains("empty its folder"), "{failure}");
     assert_eq!(world.client().await.invoke("x").await.unwrap(), "1");
     world.end().await;

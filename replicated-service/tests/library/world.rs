@@ -76,7 +76,7 @@ impl World {
     }
 
     pub(crate) async fn client(&self) -> Client {
-        Client::connect(self.group.client().unwrap().timeout(PATIENCE)).await.unwrap()
+        Client::connect(self.group.client().unwrap().timeout(TIMEOUT)).await.unwrap()
     }
 
     /// A client waits only for a quorum, which may need the very member that a test is about to stop.
@@ -101,7 +101,7 @@ pub(crate) async fn until(what: &str, mut holds: impl FnMut() -> bool) {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, waiting).await.unwrap_or_else(|_| panic!("it never came to hold that {what}"));
+    tokio::time::timeout(TIMEOUT, waiting).await.unwrap_or_else(|_| panic!("it never came to hold that {what}"));
 }
 
-pub(crate) const PATIENCE: Duration = Duration::from_secs(120);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(120);

@@ -145,7 +145,7 @@ impl Calls {
             };
             let request = Request { id, body: flight.call.encode() }.seal(membership.view().group(), &**key);
             // A busy group must not get each request twice.
-            let pause = self.responders.patience().max(RESEND_PAUSE_MIN);
+            let pause = self.responders.timeout().max(RESEND_PAUSE_MIN);
             (flight.request, flight.pause) = (Some(request.bytes().clone()), pause);
         } else if now >= flight.resend_at {
             flight.pause = (flight.pause * 2).min(RESEND_PAUSE_MAX);

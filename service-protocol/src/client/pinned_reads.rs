@@ -64,7 +64,7 @@ impl PinnedReads {
 
     pub(super) fn on_call_ended(&mut self, now: Time) {
         let of_that_call = self.open.values_mut().rev().take_while(|read| read.deadline.is_none());
-        of_that_call.for_each(|read| read.deadline = Some(now.after(PATIENCE)));
+        of_that_call.for_each(|read| read.deadline = Some(now.after(TIMEOUT)));
     }
 
     pub(super) fn on_answer(&mut self, view: &View, member: ReplicaId, id: u64, answer: Option<Bytes>) -> Option<End> {
@@ -102,4 +102,4 @@ impl PinnedReads {
 }
 
 /// How long answers may take after the replies to their call.
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);

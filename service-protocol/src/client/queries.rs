@@ -42,7 +42,7 @@ impl Queries {
         operation: Bytes,
     ) -> Voters {
         let round = self.responders.begin(now, serving, |members| view.is_quorum(members));
-        let deadline = round.widens_at.unwrap_or(now.after(PATIENCE));
+        let deadline = round.widens_at.unwrap_or(now.after(TIMEOUT));
         self.deadlines.insert((deadline, ticket));
         self.open.insert(ticket, Query { operation, round, answers: Tally::default(), deadline });
         round.asked
@@ -121,7 +121,7 @@ impl Query {
             // The others may never answer. They get as long again, or a quick liar would have every read pinned.
             now.after(self.round.taken(now).max(GRACE_MIN))
         } else {
-            now.after(PATIENCE)
+            now.after(TIMEOUT)
         }
     }
 
@@ -137,6 +137,6 @@ impl Query {
 }
 
 /// How long a query waits for a quorum at most, once all members are asked.
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 
 const GRACE_MIN: Duration = Duration::from_millis(2);

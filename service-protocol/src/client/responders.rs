@@ -50,14 +50,13 @@ impl Responders {
         }
         let is_survey = !self.is_measured || self.narrow_rounds >= NARROW_ROUNDS_MAX || preferred == serving;
         self.narrow_rounds = if is_survey { 0 } else { self.narrow_rounds + 1 };
-        let (asked, widens_at) =
-            if is_survey { (serving, None) } else { (preferred, Some(now.after(self.patience()))) };
+        let (asked, widens_at) = if is_survey { (serving, None) } else { (preferred, Some(now.after(self.timeout()))) };
         Round { began: now, asked, widens_at, preferred, is_survey }
     }
 
     /// After how long a result is late.
-    pub(super) fn patience(&self) -> Duration {
-        self.latency * PATIENCE_LATENCIES + NEGLIGIBLE
+    pub(super) fn timeout(&self) -> Duration {
+        self.latency * TIMEOUT_LATENCIES + NEGLIGIBLE
     }
 
     /// Lets a round ask these members too, and returns those that it had not asked. Later rounds ask all, until
@@ -68,11 +67,12 @@ impl Responders {
         members.iter().filter(|member| round.asked.insert(*member)).collect()
     }
 
-    /// The answers of `agreeing` have made the result. They go to the front, and the chosen that had no part in it to the end.
+    /// The answers of `agreeing` have made the result. They go to the front, and the chosen that had no part in it to
+    /// the end.
     pub(super) fn on_result(&mut self, now: Time, round: &Round, agreeing: Voters) {
         let taken = round.taken(now).min(LATENCY_MAX);
         if round.is_survey {
-            let was_late = taken > self.patience();
+            let was_late = taken > self.timeout();
             self.latency = taken.max((self.latency + taken) / 2);
             // One pause of the group must not let a chosen member be as slow for hundreds of rounds.
             self.is_measured = !was_late && self.latency <= taken * 2 + NEGLIGIBLE;
@@ -95,7 +95,7 @@ impl Round {
 const NARROW_ROUNDS_MAX: u32 = 64;
 
 /// The chosen are late after so many times the latency, and [`NEGLIGIBLE`].
-const PATIENCE_LATENCIES: u32 = 3;
+const TIMEOUT_LATENCIES: u32 = 3;
 
 /// A result that took longer has met an outage, and says nothing about the next.
 const LATENCY_MAX: Duration = Duration::from_secs(1);

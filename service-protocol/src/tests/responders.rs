@@ -148,7 +148,7 @@ fn where_latency_is_high_the_first_result_shows_whom_to_prefer() {
 }
 
 #[test]
-fn one_slow_measurement_does_not_make_a_client_patient_for_long() {
+fn one_slow_measurement_does_not_stretch_the_timeout_of_a_client_for_long() {
     for is_query in [true, false] {
         let mut world = World::new(0, is_query);
         world.manners = [Manner::Slow; 4];

@@ -96,7 +96,8 @@ impl World {
         }
     }
 
-    /// Whether a node is well and says so: it follows, or has the channel open and votes, also in the former groups that can work.
+    /// Whether a node is well and says so: it follows, or has the channel open and votes, also in the former groups
+    /// that can work.
     fn is_ready(&self, place: Place, id: &ChannelId) -> bool {
         if self.late == Some((place, id.clone())) || self.is_faulty(place) {
             return true;
@@ -120,7 +121,8 @@ impl World {
         self.wait_for("liveness", "every node runs", |world| (0..NODES).all(|place| world.process(place).is_some()))
     }
 
-    /// Ends all faults, and waits until every node is ready and nothing is owed. Then each channel must order an envelope.
+    /// Ends all faults, and waits until every node is ready and nothing is owed. Then each channel must order an
+    /// envelope.
     pub(super) fn settle(&mut self) -> Result<(), Violation> {
         self.end_faults()?;
         let ids: Vec<ChannelId> = self.peers.keys().cloned().collect();
@@ -186,7 +188,7 @@ impl World {
         what: &str,
         is_so: impl FnMut(&mut Self) -> bool,
     ) -> Result<(), Violation> {
-        if self.run_until(PATIENCE, is_so) {
+        if self.run_until(TIMEOUT, is_so) {
             return Ok(());
         }
         let state = self.describe();
@@ -218,4 +220,4 @@ impl World {
     }
 }
 
-const PATIENCE: Duration = Duration::from_secs(180);
+const TIMEOUT: Duration = Duration::from_secs(180);

@@ -31,9 +31,9 @@ pub struct Group {
 }
 
 impl Group {
-    pub fn new(client: Client, patience: Duration, masters: Masters) -> Self {
+    pub fn new(client: Client, time_limit: Duration, masters: Masters) -> Self {
         let (records, drawn_at, claims, running) = Default::default();
-        Self { order: Order::new(client, patience), masters, records, drawn_at, claims, running }
+        Self { order: Order::new(client, time_limit), masters, records, drawn_at, claims, running }
     }
 
     pub fn records(&self) -> MutexGuard<'_, Records> {
@@ -62,7 +62,7 @@ impl Group {
 
     pub async fn cancel(&self, connection: u64) {
         let Some((master, transaction)) = lock(&self.running).get(&connection).copied() else { return };
-        self.ask(master, Request { wish: Wish::Cancel.into(), transaction, ..Request::default() }, self.order.patience)
+        self.ask(master, Request { wish: Wish::Cancel.into(), transaction, ..Request::default() }, self.order.timeout)
             .await;
     }
 
@@ -72,7 +72,7 @@ impl Group {
         let silence = async {
             loop {
                 sleep(SIGN_OF_LIFE_PAUSE).await;
-                if !timeout(self.order.patience, self.send(member, &ping))
+                if !timeout(self.order.timeout, self.send(member, &ping))
                     .await
                     .is_ok_and(|it| it.status() == Status::Done)
                 {

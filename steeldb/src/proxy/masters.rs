@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 /// No replica can confirm a conflict at a master. So a master is given up when this many transactions fail in a row,
-/// for longer than the patience, with no write committed between them.
+/// for longer than the timeout, with no write committed between them.
 const FAILURES_MAX: u32 = 20;
 
 /// How long a member that has failed gets no transaction. It doubles with each time, to about 17 hours.
@@ -75,10 +75,10 @@ impl Records {
     }
 
     /// Counts a failure, and says whether they are too many.
-    pub fn is_starving(&mut self, member: u32, patience: Duration, now: Instant) -> bool {
+    pub fn is_starving(&mut self, member: u32, timeout: Duration, now: Instant) -> bool {
         let failures = &mut self.members.entry(member).or_default().failures;
         failures.get_or_insert((0, now)).0 += 1;
-        failures.take_if(|(count, since)| *count >= FAILURES_MAX && now - *since > patience).is_some()
+        failures.take_if(|(count, since)| *count >= FAILURES_MAX && now - *since > timeout).is_some()
     }
 
     /// All transactions that meet one fault count as one offence.
@@ -111,11 +111,11 @@ mod tests {
 
     #[test]
     fn a_write_at_one_master_does_not_excuse_another() {
-        let (mut records, start, patience) = (Records::default(), Instant::now(), Duration::from_secs(5));
+        let (mut records, start, timeout) = (Records::default(), Instant::now(), Duration::from_secs(5));
         for _ in 0..FAILURES_MAX {
-            assert!(!records.is_starving(1, patience, start) && !records.is_starving(2, patience, start));
+            assert!(!records.is_starving(1, timeout, start) && !records.is_starving(2, timeout, start));
         }
         records.on_write(1);
-        assert_eq!([1, 2].map(|member| records.is_starving(member, patience, start + 2 * patience)), [false, true]);
+        assert_eq!([1, 2].map(|member| records.is_starving(member, timeout, start + 2 * timeout)), [false, true]);
     }
 }

@@ -34,7 +34,7 @@ const SPOILT_PAUSE: Duration = Duration::from_secs(1);
 pub struct Order {
     pub client: Client,
     /// How long a member may be silent.
-    pub patience: Duration,
+    pub timeout: Duration,
     state: Arc<watch::Sender<State>>,
 }
 
@@ -108,10 +108,10 @@ impl Drop for UnderWay<'_> {
 }
 
 impl Order {
-    pub fn new(client: Client, patience: Duration) -> Self {
+    pub fn new(client: Client, timeout: Duration) -> Self {
         let state = Arc::default();
-        tokio::spawn(keep_renewing(client.clone(), patience, Arc::downgrade(&state)));
-        Self { client, patience, state }
+        tokio::spawn(keep_renewing(client.clone(), timeout, Arc::downgrade(&state)));
+        Self { client, timeout, state }
     }
 
     /// Keeps a transaction open until `leave`.
@@ -132,7 +132,7 @@ impl Order {
     async fn check_release(&self) -> Result<(), String> {
         let membership = self.client.membership();
         let ping = |(replica, member): (_, u32)| async move {
-            let reply = tokio::time::timeout(self.patience, self.client.ask(member, marked(&Request::default()))).await;
+            let reply = tokio::time::timeout(self.timeout, self.client.ask(member, marked(&Request::default()))).await;
             (replica, member, reply.ok().and_then(Result::ok).and_then(|reply| Reply::decode(reply).ok()))
         };
         let (view, members) = (membership.view(), membership.members().iter().map(|member| member.id));
@@ -256,12 +256,12 @@ impl Order {
 }
 
 /// Replicas abort the transactions of a proxy that has gone silent.
-async fn keep_renewing(client: Client, patience: Duration, state: Weak<watch::Sender<State>>) {
+async fn keep_renewing(client: Client, timeout: Duration, state: Weak<watch::Sender<State>>) {
     loop {
         tokio::time::sleep(RENEWAL_PAUSE).await;
         let Some(state) = state.upgrade() else { return };
         if state.borrow().live.values().any(|since| since.elapsed() >= RENEWAL_PAUSE) {
-            let _ = Order { client: client.clone(), patience, state }.send(None).await;
+            let _ = Order { client: client.clone(), timeout, state }.send(None).await;
         }
     }
 }

@@ -271,14 +271,13 @@ impl Transaction {
 
     /// How long a replica may take to run all steps again.
     fn replay_time_max(&self) -> Duration {
-        STATEMENT_TIME_MAX + 2 * self.group.order.patience + 2 * self.busy
+        STATEMENT_TIME_MAX + 2 * self.group.order.timeout + 2 * self.busy
     }
 
     async fn ask_master(&mut self, wish: Wish, script: Bytes) -> Reply {
         self.group.locate(self.connection, Some((self.master, self.begun.transaction)));
         let (is_live, began) = (wish != Wish::Resume, Instant::now());
-        let time_max =
-            if is_live { STATEMENT_TIME_MAX + 2 * self.group.order.patience } else { self.replay_time_max() };
+        let time_max = if is_live { STATEMENT_TIME_MAX + 2 * self.group.order.timeout } else { self.replay_time_max() };
         let reply = self.group.ask(self.master, self.request(wish, script), time_max).await;
         self.commits = self.commits.max(reply.commits);
         if is_live && reply.status() == Status::Done {
@@ -288,7 +287,7 @@ impl Transaction {
     }
 
     async fn count(&mut self, failure: Report) -> Report {
-        let is_starving = self.group.records().is_starving(self.master, self.group.order.patience, Instant::now());
+        let is_starving = self.group.records().is_starving(self.master, self.group.order.timeout, Instant::now());
         if is_starving && failure.is_conflict() { self.depose("lets no write commit").await } else { failure }
     }
 

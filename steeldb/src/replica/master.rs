@@ -121,8 +121,8 @@ impl Shared {
         Ok(reply)
     }
 
-    async fn sees(&self, patience: Duration, holds: impl Fn(&Seen) -> bool) -> bool {
-        timeout(patience, self.runs.seen.subscribe().wait_for(holds)).await.is_ok()
+    async fn sees(&self, time_limit: Duration, holds: impl Fn(&Seen) -> bool) -> bool {
+        timeout(time_limit, self.runs.seen.subscribe().wait_for(holds)).await.is_ok()
     }
 
     async fn run(&self, transaction: u64, owner: &Owner, wish: Wish, script: &Script) -> Result<Reply, Status> {

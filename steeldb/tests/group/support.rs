@@ -19,7 +19,7 @@ use crate::driver::Driver;
 pub const STEELDB: &str = env!("CARGO_BIN_EXE_steeldb");
 
 /// Enough for a very busy machine.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The proxies, by their numbers among the processes, which are their ports too.
 pub const PROXY: u32 = 5432;
@@ -208,9 +208,9 @@ impl Group {
     /// A client beside the proxy.
     pub async fn connect_directly(&self) -> Client {
         let config = LocalGroup::open(self.folder()).unwrap().client().unwrap();
-        let client = Client::connect(config.timeout(PATIENCE)).await.unwrap();
+        let client = Client::connect(config.timeout(TIMEOUT)).await.unwrap();
         // It waits for the members beyond a quorum.
-        steeldb::Proxy::start(client.clone(), PATIENCE, steeldb::Masters::One).await;
+        steeldb::Proxy::start(client.clone(), TIMEOUT, steeldb::Masters::One).await;
         client
     }
 
@@ -253,7 +253,7 @@ impl Group {
     }
 
     pub fn await_that(&self, what: &str, holds: impl Fn() -> bool) {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         while !holds() {
             assert!(Instant::now() < deadline, "not in time: {what}");
             std::thread::sleep(Duration::from_millis(250));

@@ -26,7 +26,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Code, Streaming};
 
 use crate::support::chain::{self, CHANNEL, creator, envelope, signed, writer};
-use crate::support::server::{Accepting, PATIENCE, SILENCE, Scripted, Server, envelopes};
+use crate::support::server::{Accepting, SILENCE, Scripted, Server, TIMEOUT, envelopes};
 
 pub(super) fn normal(data: &[u8]) -> Bytes {
     envelope(CHANNEL, HeaderType::EndorserTransaction, data)
@@ -38,7 +38,7 @@ pub(super) async fn open(client: &AtomicBroadcastClient, sent: Vec<Bytes>) -> St
 
 /// The next answer; `None` is the end of the stream with gRPC status OK.
 pub(super) async fn next(answers: &mut Streaming<Bytes>) -> Option<(Status, String)> {
-    let item = tokio::time::timeout(PATIENCE, answers.next()).await.expect("an answer comes");
+    let item = tokio::time::timeout(TIMEOUT, answers.next()).await.expect("an answer comes");
     let answer = broadcast_response(item?.unwrap()).unwrap();
     Some((Status::try_from(answer.status).unwrap(), answer.info))
 }

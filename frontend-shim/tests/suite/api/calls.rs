@@ -9,7 +9,7 @@ use frontend_shim::channels::traffic::Method;
 use tokio::time::{sleep, timeout};
 
 use crate::support::chain::{CHANNEL, envelope};
-use crate::support::server::{Accepting, PATIENCE, Reader, Said, Server, seek};
+use crate::support::server::{Accepting, Reader, Said, Server, TIMEOUT, seek};
 
 /// Calls begun, messages received, messages sent; and calls ended by code.
 fn counted(server: &Server, method: Method) -> ([u64; 3], Vec<(&'static str, u64)>) {
@@ -24,7 +24,7 @@ async fn calls_are_counted_with_their_messages_and_their_status_code() {
     let mut client = server.tcp_client().await;
     let sent = vec![envelope(CHANNEL, HeaderType::EndorserTransaction, b"data"); 20];
     let mut answers = client.broadcast(futures::stream::iter(sent)).await.unwrap();
-    while timeout(PATIENCE, answers.message()).await.unwrap().unwrap().is_some() {}
+    while timeout(TIMEOUT, answers.message()).await.unwrap().unwrap().is_some() {}
     assert_eq!(counted(&server, Method::Broadcast), ([1, 20, 20], vec![("OK", 1)]));
 
     client.check_health(Bytes::new()).await.unwrap();
@@ -39,9 +39,9 @@ async fn a_stream_that_its_client_leaves_ends_as_cancelled() {
     let server = Server::new(5, Arc::new(Accepting));
     let client = server.tcp_client().await;
     let mut reader = Reader::seek(&client, &seek("1", "3")).await;
-    assert_eq!(reader.rest(PATIENCE).await, (vec![1, 2, 3], Said::Status(Status::Success)));
+    assert_eq!(reader.rest(TIMEOUT).await, (vec![1, 2, 3], Said::Status(Status::Success)));
     reader.send(crate::support::server::request(&seek("4", "5")));
-    assert!(matches!(reader.next(PATIENCE).await, Said::Block { number: 4, .. }));
+    assert!(matches!(reader.next(TIMEOUT).await, Said::Block { number: 4, .. }));
     assert_eq!(counted(&server, Method::Deliver), ([1, 2, 5], vec![]));
     drop(reader);
     let left = async {
@@ -49,6 +49,6 @@ async fn a_stream_that_its_client_leaves_ends_as_cancelled() {
             sleep(Duration::from_millis(5)).await;
         }
     };
-    timeout(PATIENCE, left).await.unwrap();
+    timeout(TIMEOUT, left).await.unwrap();
     assert_eq!(counted(&server, Method::Deliver).1, [("Canceled", 1)]);
 }

@@ -23,7 +23,7 @@ use prost::Message;
 use crate::support::chain::{CHANNEL, header_of, orderer, signed, writer};
 use crate::support::network::eventually;
 use crate::support::sequencer::Sequencer;
-use crate::support::server::{Accepting, PATIENCE, Server, envelopes};
+use crate::support::server::{Accepting, Server, TIMEOUT, envelopes};
 
 /// A channel whose elements every writer may change, with a cluster of one behind it.
 async fn world() -> (Server, Arc<Sequencer>) {
@@ -92,7 +92,7 @@ fn timeout(text: &str) -> BatchTimeout {
 async fn send(server: &Server, envelope: Bytes) -> (Status, String) {
     let mut client = server.unix_client();
     let mut answers = client.broadcast(envelopes(vec![envelope])).await.unwrap();
-    let answer = tokio::time::timeout(PATIENCE, answers.next()).await.unwrap().unwrap().unwrap();
+    let answer = tokio::time::timeout(TIMEOUT, answers.next()).await.unwrap().unwrap().unwrap();
     let answer = broadcast_response(answer).unwrap();
     (answer.status(), answer.info)
 }
@@ -104,7 +104,7 @@ async fn taken(server: &Server, envelope: Bytes) {
 async fn sequence(channel: &Channel, wanted: u64) {
     let mut sequences = channel.watch_sequence();
     let reached = sequences.wait_for(|sequence| *sequence >= wanted);
-    tokio::time::timeout(PATIENCE, reached).await.expect("the update comes into force").unwrap();
+    tokio::time::timeout(TIMEOUT, reached).await.expect("the update comes into force").unwrap();
 }
 
 fn size(max_message_count: u32) -> BatchSize {
@@ -200,7 +200,7 @@ async fn updates_that_are_under_way_are_bounded_in_bytes() {
     sequencer.release();
     sequence(&server.channel, 1).await;
     let next = || update(&server.channel.config(), "BatchTimeout", &timeout("8s"));
-    let deadline = tokio::time::Instant::now() + PATIENCE;
+    let deadline = tokio::time::Instant::now() + TIMEOUT;
     while send(&server, next()).await.0 != Status::Success {
         assert!(tokio::time::Instant::now() < deadline, "what is in force makes room");
         tokio::time::sleep(Duration::from_millis(20)).await;

@@ -34,7 +34,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use tonic::transport::Endpoint;
 
 use crate::folder;
-use crate::support::server::{Accepting, PATIENCE, Reader, SILENCE, position};
+use crate::support::server::{Accepting, Reader, SILENCE, TIMEOUT, position};
 use crate::support::wire::{self, Corpus, Tally, packed, parsed};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -136,7 +136,7 @@ impl Net {
             }
             let expected = self.expected(request, &case["messages"][number]);
             for wanted in expected {
-                let said = next(&mut stream, PATIENCE).await;
+                let said = next(&mut stream, TIMEOUT).await;
                 if said != wanted {
                     return Err(format!("request {number}: {wanted:?} expected, not {said:?}"));
                 }
@@ -144,7 +144,7 @@ impl Net {
             let wanted = finals[number];
             let end = match wanted {
                 "waiting" => (next(&mut stream, SILENCE).await, Said::Nothing),
-                "eof" => (next(&mut stream, PATIENCE).await, Said::End),
+                "eof" => (next(&mut stream, TIMEOUT).await, Said::End),
                 // It was the last of the messages.
                 _ => continue,
             };
@@ -156,7 +156,7 @@ impl Net {
         let end = match case["stream_end"].as_str().unwrap() {
             "open" if is_waiting => return Ok(None),
             "open" => (next(&mut stream, SILENCE).await, Said::Nothing),
-            "eof" => (next(&mut stream, PATIENCE).await, Said::End),
+            "eof" => (next(&mut stream, TIMEOUT).await, Said::End),
             other => return Err(format!("an end {other:?} is not known")),
         };
         if end.0 == end.1 { Ok(None) } else { Err(format!("{:?} expected at the end, not {:?}", end.1, end.0)) }
@@ -189,8 +189,8 @@ enum Said {
     Nothing,
 }
 
-async fn next(stream: &mut Reader, patience: Duration) -> Said {
-    let Ok(item) = tokio::time::timeout(patience, stream.responses.next()).await else { return Said::Nothing };
+async fn next(stream: &mut Reader, timeout: Duration) -> Said {
+    let Ok(item) = tokio::time::timeout(timeout, stream.responses.next()).await else { return Said::Nothing };
     let message = match item {
         None => return Said::End,
         Some(Err(status)) => return Said::Broken(status.code()),

@@ -21,7 +21,7 @@ use prost::Message;
 use crate::support::chain::{
     self, CHANNEL, bare, creator, envelope_with, follow, grow, made_slot0, real, signed, slot0, writer,
 };
-use crate::support::server::{Accepting, PATIENCE, Reader, SILENCE, Said, Server, request, request_header, seek};
+use crate::support::server::{Accepting, Reader, SILENCE, Said, Server, TIMEOUT, request, request_header, seek};
 
 const FOREVER: &str = "18446744073709551615";
 
@@ -43,7 +43,7 @@ async fn until(what: &str, condition: impl Fn() -> bool) {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, fulfilled).await.unwrap_or_else(|_| panic!("{what}"));
+    tokio::time::timeout(TIMEOUT, fulfilled).await.unwrap_or_else(|_| panic!("{what}"));
 }
 
 #[tokio::test]
@@ -63,7 +63,7 @@ async fn the_seek_matrix_is_that_of_real_orderers() {
                 let count = blocks.split_once("..").map_or(0, |(from, to)| number(to) - number(from) + 1);
                 (reader.blocks_then_silence(count).await, reader.next(Duration::from_millis(1500)).await)
             } else {
-                reader.rest(PATIENCE).await
+                reader.rest(TIMEOUT).await
             };
             let range = match (numbers.first(), numbers.last()) {
                 (Some(first), Some(last)) => format!("{first}..{last}"),
@@ -79,7 +79,7 @@ async fn the_seek_matrix_is_that_of_real_orderers() {
             // After SUCCESS the stream goes on; after any other status it has ended well.
             match last {
                 "SUCCESS" | "waiting" => assert_eq!(reader.next(SILENCE).await, Said::Nothing, "{line}"),
-                _ => assert_eq!(reader.next(PATIENCE).await, Said::End, "{line}"),
+                _ => assert_eq!(reader.next(TIMEOUT).await, Said::End, "{line}"),
             }
         }
     });
@@ -96,7 +96,7 @@ async fn blocks_arrive_as_they_were_made() {
         for number in 0..5 {
             assert_eq!(reader.next_block().await, Block::decode(real(number)).unwrap());
         }
-        assert_eq!(reader.next(PATIENCE).await, Said::Status(Status::Success));
+        assert_eq!(reader.next(TIMEOUT).await, Said::Status(Status::Success));
     }
 }
 
@@ -105,15 +105,15 @@ async fn one_stream_serves_several_requests() {
     let server = server(8);
     let client = server.tcp_client().await;
     let mut reader = Reader::seek(&client, &seek("newest", "newest")).await;
-    assert_eq!(reader.rest(PATIENCE).await, (vec![7], Said::Status(Status::Success)));
+    assert_eq!(reader.rest(TIMEOUT).await, (vec![7], Said::Status(Status::Success)));
     reader.send(request(&seek("0", "2")));
     reader.send(request(&seek("4", "4")));
-    assert_eq!(reader.rest(PATIENCE).await, (vec![0, 1, 2], Said::Status(Status::Success)));
-    assert_eq!(reader.rest(PATIENCE).await, (vec![4], Said::Status(Status::Success)));
+    assert_eq!(reader.rest(TIMEOUT).await, (vec![0, 1, 2], Said::Status(Status::Success)));
+    assert_eq!(reader.rest(TIMEOUT).await, (vec![4], Said::Status(Status::Success)));
     reader.send(request(&seek("9", "9")));
-    assert_eq!(reader.rest(PATIENCE).await, (vec![], Said::Status(Status::NotFound)));
+    assert_eq!(reader.rest(TIMEOUT).await, (vec![], Said::Status(Status::NotFound)));
     reader.send(request(&seek("1", "1")));
-    assert_eq!(reader.next(PATIENCE).await, Said::End);
+    assert_eq!(reader.next(TIMEOUT).await, Said::End);
 }
 
 #[tokio::test]
@@ -123,11 +123,11 @@ async fn a_client_that_closes_its_side_is_served_to_the_stop_block() {
     let mut reader = Reader::seek(&client, &seek("0", "3")).await;
     reader.send(request(&seek("5", "9")));
     reader.half_close();
-    assert_eq!(reader.rest(PATIENCE).await, (vec![0, 1, 2, 3], Said::Status(Status::Success)));
+    assert_eq!(reader.rest(TIMEOUT).await, (vec![0, 1, 2, 3], Said::Status(Status::Success)));
     assert_eq!(reader.blocks_then_silence(3).await, [5, 6, 7]);
     grow(server.ledger(), 10, 100);
-    assert_eq!(reader.rest(PATIENCE).await, (vec![8, 9], Said::Status(Status::Success)));
-    assert_eq!(reader.next(PATIENCE).await, Said::End);
+    assert_eq!(reader.rest(TIMEOUT).await, (vec![8, 9], Said::Status(Status::Success)));
+    assert_eq!(reader.next(TIMEOUT).await, Said::End);
     until("the stream is counted as closed", || server.counters.report().deliver_streams_closed == 1).await;
 }
 
@@ -145,9 +145,9 @@ async fn an_endless_stream_sees_blocks_when_they_are_certified_and_not_before() 
     assert_eq!(reader.next(SILENCE).await, Said::Nothing);
     // What is not certified is not there, for any position.
     let mut other = Reader::seek(&client, &fail_if_not_ready(seek("oldest", "newest"))).await;
-    assert_eq!(other.rest(PATIENCE).await, (vec![0, 1, 2], Said::Status(Status::Success)));
+    assert_eq!(other.rest(TIMEOUT).await, (vec![0, 1, 2], Said::Status(Status::Success)));
     let mut too_high = Reader::seek(&client, &seek("4", "4")).await;
-    assert_eq!(too_high.next(PATIENCE).await, Said::Status(Status::NotFound));
+    assert_eq!(too_high.next(TIMEOUT).await, Said::Status(Status::NotFound));
     server.ledger().certify(3, slot0(&real(3))).unwrap();
     for number in 3..5 {
         let expected = Block::decode(real(number)).unwrap();
@@ -165,7 +165,7 @@ async fn header_streams_carry_config_blocks_whole() {
     let entries = async |content_type: i32| {
         let mut reader = Reader::seek(&client, &SeekInfo { content_type, ..seek("oldest", "4") }).await;
         let mut entries = Vec::new();
-        while let Said::Block { entries: count, .. } = reader.next(PATIENCE).await {
+        while let Said::Block { entries: count, .. } = reader.next(TIMEOUT).await {
             entries.push(count);
         }
         entries
@@ -261,9 +261,9 @@ async fn malformed_requests_are_told_apart_as_fabric_does() {
     for (name, request, expected) in cases {
         let mut reader = Reader::open(&client).await;
         reader.send(request);
-        assert_eq!(reader.rest(PATIENCE).await.1, Said::Status(expected), "{name}");
+        assert_eq!(reader.rest(TIMEOUT).await.1, Said::Status(expected), "{name}");
         if expected != Status::Success {
-            assert_eq!(reader.next(PATIENCE).await, Said::End, "{name}");
+            assert_eq!(reader.next(TIMEOUT).await, Said::End, "{name}");
         }
     }
 }
@@ -285,13 +285,13 @@ async fn requests_are_bound_to_the_certificate_where_that_is_required() {
         let header = ChannelHeader { tls_cert_hash: Bytes::from_static(hash), ..request_header(CHANNEL) };
         let mut reader = Reader::open(&client).await;
         reader.send(signed(&writer(), header, &seek("1", "1").encode_to_vec()));
-        assert_eq!(reader.rest(PATIENCE).await.1, Said::Status(expected), "{hash:?}");
+        assert_eq!(reader.rest(TIMEOUT).await.1, Said::Status(expected), "{hash:?}");
     }
     // Where it is not required, a wrong hash is as good as none.
     let header = ChannelHeader { tls_cert_hash: Bytes::from_static(b"wrong"), ..request_header(CHANNEL) };
     let mut reader = Reader::open(&server.tcp_client().await).await;
     reader.send(signed(&writer(), header, &seek("1", "1").encode_to_vec()));
-    assert_eq!(reader.rest(PATIENCE).await.1, Said::Status(Status::Success));
+    assert_eq!(reader.rest(TIMEOUT).await.1, Said::Status(Status::Success));
 }
 
 #[tokio::test]
@@ -304,23 +304,23 @@ async fn a_channel_in_error_serves_only_the_best_effort() {
     assert_eq!(strict_before.blocks_then_silence(1).await, [4]);
     assert_eq!(lenient.blocks_then_silence(1).await, [4]);
     server.channel.enter_state(ChannelState::Errored);
-    assert_eq!(strict_before.next(PATIENCE).await, Said::Status(Status::ServiceUnavailable));
-    assert_eq!(strict_before.next(PATIENCE).await, Said::End);
+    assert_eq!(strict_before.next(TIMEOUT).await, Said::Status(Status::ServiceUnavailable));
+    assert_eq!(strict_before.next(TIMEOUT).await, Said::End);
     let mut strict_after = Reader::seek(&client, &strict).await;
-    assert_eq!(strict_after.next(PATIENCE).await, Said::Status(Status::ServiceUnavailable));
+    assert_eq!(strict_after.next(TIMEOUT).await, Said::Status(Status::ServiceUnavailable));
     // A number that is neither is strict.
     let mut unknown = Reader::seek(&client, &SeekInfo { error_response: 5, ..seek("1", "1") }).await;
-    assert_eq!(unknown.next(PATIENCE).await, Said::Status(Status::ServiceUnavailable));
+    assert_eq!(unknown.next(TIMEOUT).await, Said::Status(Status::ServiceUnavailable));
     grow(server.ledger(), 6, 100);
-    assert_eq!(lenient.next(PATIENCE).await, Said::Block { number: 5, entries: 1 });
+    assert_eq!(lenient.next(TIMEOUT).await, Said::Block { number: 5, entries: 1 });
     server.channel.enter_state(ChannelState::Opening);
     let mut again = Reader::seek(&client, &strict).await;
     assert_eq!(again.blocks_then_silence(2).await, [4, 5]);
     server.channels.remove(server.channel.id()).unwrap();
-    assert_eq!(lenient.next(PATIENCE).await, Said::Status(Status::ServiceUnavailable));
-    assert_eq!(again.next(PATIENCE).await, Said::Status(Status::ServiceUnavailable));
+    assert_eq!(lenient.next(TIMEOUT).await, Said::Status(Status::ServiceUnavailable));
+    assert_eq!(again.next(TIMEOUT).await, Said::Status(Status::ServiceUnavailable));
     let mut gone = Reader::seek(&client, &best_effort(seek("0", "0"))).await;
-    assert_eq!(gone.next(PATIENCE).await, Said::Status(Status::NotFound));
+    assert_eq!(gone.next(TIMEOUT).await, Said::Status(Status::NotFound));
 }
 
 /// A new consenter of the first release asks strictly, and names no TLS certificate if its listener has no TLS.
@@ -330,10 +330,10 @@ async fn an_outage_ends_no_request_of_an_orderer() {
     let client = server.tcp_client().await;
     server.channel.set_outage(frontend_shim::channels::Outage::CutOff, true);
     let mut of_user = Reader::seek(&client, &seek("1", "1")).await;
-    assert_eq!(of_user.next(PATIENCE).await, Said::Status(Status::ServiceUnavailable));
+    assert_eq!(of_user.next(TIMEOUT).await, Said::Status(Status::ServiceUnavailable));
     let mut of_orderer = Reader::open(&client).await;
     of_orderer.send(signed(&chain::orderer(), request_header(CHANNEL), &seek("1", "1").encode_to_vec()));
-    assert_eq!(of_orderer.rest(PATIENCE).await, (vec![1], Said::Status(Status::Success)));
+    assert_eq!(of_orderer.rest(TIMEOUT).await, (vec![1], Said::Status(Status::Success)));
 }
 
 #[tokio::test]
@@ -344,7 +344,7 @@ async fn without_roles_an_outage_ends_the_requests_of_an_organisation_that_also_
         server.channel.set_outage(frontend_shim::channels::Outage::CutOff, true);
         let mut reader = Reader::open(&server.tcp_client().await).await;
         reader.send(signed(&chain::orderer(), request_header(CHANNEL), &seek("1", "1").encode_to_vec()));
-        assert_eq!(reader.rest(PATIENCE).await.1, Said::Status(status), "has peers: {has_peers}");
+        assert_eq!(reader.rest(TIMEOUT).await.1, Said::Status(status), "has peers: {has_peers}");
     }
 }
 
@@ -394,7 +394,7 @@ async fn a_client_that_stops_reading_costs_one_block_and_disturbs_nobody() {
         let (client, valve) = server.memory_client(ClientConnection::unbound("stuck"), wide());
         // A first request brings the connection up; then its client stops reading, and asks for the rest.
         let mut reader = Reader::seek(&client, &seek("0", "0")).await;
-        assert_eq!(reader.rest(PATIENCE).await, (vec![0], Said::Status(Status::Success)));
+        assert_eq!(reader.rest(TIMEOUT).await, (vec![0], Said::Status(Status::Success)));
         valve.shut();
         reader.send(request(&seek("1", &(BLOCKS - 1).to_string())));
         stuck.push((reader, valve));
@@ -407,11 +407,11 @@ async fn a_client_that_stops_reading_costs_one_block_and_disturbs_nobody() {
     let kept: Vec<_> = (1..BLOCKS - 3).filter(|number| server.ledger().cached(*number).is_some()).collect();
     assert_eq!(kept, [1]);
     let mut reader = Reader::seek(&server.tcp_client().await, &seek("oldest", "newest")).await;
-    assert_eq!(reader.rest(PATIENCE).await, ((0..BLOCKS).collect(), Said::Status(Status::Success)));
+    assert_eq!(reader.rest(TIMEOUT).await, ((0..BLOCKS).collect(), Said::Status(Status::Success)));
     assert!(server.counters.report().blocks_sent - STUCK - BLOCKS <= STUCK);
     for (reader, valve) in &mut stuck {
         valve.open();
-        assert_eq!(reader.rest(PATIENCE).await, ((1..BLOCKS).collect(), Said::Status(Status::Success)));
+        assert_eq!(reader.rest(TIMEOUT).await, ((1..BLOCKS).collect(), Said::Status(Status::Success)));
     }
     drop(stuck);
     until("old blocks are released", || (1..BLOCKS - 3).all(|number| server.ledger().cached(number).is_none())).await;
@@ -429,7 +429,7 @@ async fn an_unread_stream_does_not_hold_up_the_others_of_its_connection() {
         unread.push(Reader::seek(&client, &seek("oldest", FOREVER)).await);
     }
     let mut reader = Reader::seek(&client, &seek("oldest", "newest")).await;
-    assert_eq!(reader.rest(PATIENCE).await, ((0..40).collect(), Said::Status(Status::Success)));
+    assert_eq!(reader.rest(TIMEOUT).await, ((0..40).collect(), Said::Status(Status::Success)));
     let sent = server.counters.report().blocks_sent;
     assert!(sent <= 40 + 50 * 2, "{sent} blocks for one reader and 50 unread streams");
 }
@@ -441,11 +441,11 @@ async fn thousands_of_streams_share_a_connection() {
     let client = server.tcp_client().await;
     let mut readers = join_all((0..STREAMS).map(|_| async { Reader::seek(&client, &seek("4", FOREVER)).await })).await;
     // All are read at the same time: what one does not read would use up the connection's window of this client.
-    let said = join_all(readers.iter_mut().map(|reader| reader.next(PATIENCE))).await;
+    let said = join_all(readers.iter_mut().map(|reader| reader.next(TIMEOUT))).await;
     assert!(said.iter().all(|said| *said == Said::Block { number: 4, entries: 10 }));
     server.ledger().append(5, follow(server.ledger(), 1_000)).unwrap();
     server.ledger().certify(5, made_slot0("signature")).unwrap();
-    let said = join_all(readers.iter_mut().map(|reader| reader.next(PATIENCE))).await;
+    let said = join_all(readers.iter_mut().map(|reader| reader.next(TIMEOUT))).await;
     assert!(said.iter().all(|said| *said == Said::Block { number: 5, entries: 1 }));
     let report = server.counters.report();
     assert_eq!((report.connections_opened, report.deliver_streams_opened), (1, STREAMS as u64));
@@ -453,7 +453,7 @@ async fn thousands_of_streams_share_a_connection() {
     let closed = || server.counters.report().deliver_streams_closed == STREAMS as u64;
     until("cancelled streams are closed", closed).await;
     let mut reader = Reader::seek(&client, &seek("newest", "newest")).await;
-    assert_eq!(reader.next(PATIENCE).await, Said::Block { number: 5, entries: 1 });
+    assert_eq!(reader.next(TIMEOUT).await, Said::Block { number: 5, entries: 1 });
     assert_eq!(server.counters.report().connections_opened, 1, "the connection survived");
 }
 
@@ -467,7 +467,7 @@ async fn streams_and_connections_beyond_the_bounds_are_refused() {
     for client in [&first, &first, &second] {
         // A block shows that the connection is authorised. Until then it may have to give way to others.
         let mut reader = Reader::seek(client, &waiting).await;
-        assert_eq!(reader.next(PATIENCE).await, Said::Block { number: 0, entries: 1 });
+        assert_eq!(reader.next(TIMEOUT).await, Said::Block { number: 0, entries: 1 });
         held.push(reader);
     }
     let refused = second.clone().deliver(futures::stream::pending()).await.unwrap_err();
@@ -476,7 +476,7 @@ async fn streams_and_connections_beyond_the_bounds_are_refused() {
     held.pop();
     until("a place becomes free", || server.counters.report().deliver_streams_closed == 1).await;
     let mut reader = Reader::seek(&second, &seek("0", "0")).await;
-    assert_eq!(reader.next(PATIENCE).await, Said::Block { number: 0, entries: 1 });
+    assert_eq!(reader.next(TIMEOUT).await, Said::Block { number: 0, entries: 1 });
     assert_eq!(server.counters.report().connections_opened, 2);
 }
 
@@ -487,6 +487,6 @@ async fn a_shutdown_ends_waiting_streams() {
     let mut reader = Reader::seek(&client, &seek("5", FOREVER)).await;
     assert_eq!(reader.next(SILENCE).await, Said::Nothing);
     server.shutdown.cancel();
-    assert!(matches!(reader.next(PATIENCE).await, Said::Broken(_)));
+    assert!(matches!(reader.next(TIMEOUT).await, Said::Broken(_)));
     until("the connection is closed", || server.counters.report().connections_closed == 1).await;
 }

@@ -9,7 +9,7 @@ use frontend_shim::limits::HEALTH_WATCHERS_PER_CONNECTION_MAX;
 use tokio::time::{sleep, timeout};
 use tonic::{Code, Streaming};
 
-use crate::support::server::{Accepting, PATIENCE, SILENCE, Server};
+use crate::support::server::{Accepting, SILENCE, Server, TIMEOUT};
 
 const SERVING: &[u8] = b"\x08\x01";
 const SERVICE_UNKNOWN: &[u8] = b"\x08\x03";
@@ -17,7 +17,7 @@ const SERVICE_UNKNOWN: &[u8] = b"\x08\x03";
 /// A watch, with its first message.
 async fn watch(client: &AtomicBroadcastClient, request: &'static [u8]) -> Result<(Bytes, Streaming<Bytes>), Code> {
     let mut statuses = client.clone().watch_health(Bytes::from_static(request)).await.map_err(|it| it.code())?;
-    let first = timeout(PATIENCE, statuses.message()).await.unwrap().map_err(|it| it.code())?;
+    let first = timeout(TIMEOUT, statuses.message()).await.unwrap().map_err(|it| it.code())?;
     Ok((first.unwrap(), statuses))
 }
 
@@ -50,7 +50,7 @@ async fn a_connection_has_a_bounded_number_of_watches_and_gets_back_those_that_i
             sleep(Duration::from_millis(5)).await;
         }
     };
-    timeout(PATIENCE, again).await.expect("the place is free again");
+    timeout(TIMEOUT, again).await.expect("the place is free again");
 }
 
 #[tokio::test]

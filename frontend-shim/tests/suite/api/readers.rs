@@ -21,7 +21,7 @@ use frontend_shim::identity::signing::SigningIdentity;
 use prost::Message;
 
 use crate::support::chain::{self, CHANNEL, grow, orderer, signed, writer};
-use crate::support::server::{self, Accepting, PATIENCE, Reader, SILENCE, Said, Server, request_header, seek};
+use crate::support::server::{self, Accepting, Reader, SILENCE, Said, Server, TIMEOUT, request_header, seek};
 
 const FOREVER: &str = "18446744073709551615";
 
@@ -34,7 +34,7 @@ async fn seek_as(client: &AtomicBroadcastClient, reader: &SigningIdentity, range
 
 /// What a stream of this identity begins with.
 async fn first(client: &AtomicBroadcastClient, reader: &SigningIdentity) -> Said {
-    seek_as(client, reader, &seek("1", "1")).await.next(PATIENCE).await
+    seek_as(client, reader, &seek("1", "1")).await.next(TIMEOUT).await
 }
 
 fn given(number: u64) -> Said {
@@ -117,7 +117,7 @@ async fn an_organization_that_block_n_removes_gets_neither_it_nor_what_follows()
     let mut streams =
         [seek_as(&client, &removed, &seek("4", FOREVER)).await, seek_as(&client, &stays, &seek("4", FOREVER)).await];
     for stream in &mut streams {
-        assert_eq!(stream.next(PATIENCE).await, given(4));
+        assert_eq!(stream.next(TIMEOUT).await, given(4));
     }
     let [mut removed_stream, mut other] = streams;
     let config = next_config(&server.channel, without_org1);
@@ -126,9 +126,9 @@ async fn an_organization_that_block_n_removes_gets_neither_it_nor_what_follows()
     assert_eq!(removed_stream.next(SILENCE).await, Said::Nothing);
     append(&server, 5, config_envelope(config.bundle().tree()));
     append(&server, 5, Bytes::from_static(b"entry"));
-    assert_eq!(removed_stream.next(PATIENCE).await, FORBIDDEN);
-    assert_eq!(removed_stream.next(PATIENCE).await, Said::End);
-    assert_eq!((other.next(PATIENCE).await, other.next(PATIENCE).await), (given(5), given(6)));
+    assert_eq!(removed_stream.next(TIMEOUT).await, FORBIDDEN);
+    assert_eq!(removed_stream.next(TIMEOUT).await, Said::End);
+    assert_eq!((other.next(TIMEOUT).await, other.next(TIMEOUT).await), (given(5), given(6)));
     // Nor what it might have had before.
     assert_eq!((first(&client, &removed).await, first(&client, &stays).await), (FORBIDDEN, given(1)));
 
@@ -146,7 +146,7 @@ async fn blocks_wait_for_the_configuration_that_governs_them() {
     let range = seek("4", FOREVER);
     let (mut removed_stream, mut other) =
         (seek_as(&client, &removed, &range).await, seek_as(&client, &stays, &range).await);
-    assert_eq!((removed_stream.next(PATIENCE).await, other.next(PATIENCE).await), (given(4), given(4)));
+    assert_eq!((removed_stream.next(TIMEOUT).await, other.next(TIMEOUT).await), (given(4), given(4)));
     // As after a restart: the ledger is ahead of the configuration.
     let config = next_config(&server.channel, without_org1);
     append(&server, 5, config_envelope(config.bundle().tree()));
@@ -156,10 +156,10 @@ async fn blocks_wait_for_the_configuration_that_governs_them() {
         assert_eq!(stream.next(SILENCE).await, Said::Nothing);
     }
     server.channel.install_config(config);
-    assert_eq!((removed_stream.next(PATIENCE).await, late.next(PATIENCE).await), (FORBIDDEN, FORBIDDEN));
-    assert_eq!((other.next(PATIENCE).await, other.next(PATIENCE).await), (given(5), given(6)));
+    assert_eq!((removed_stream.next(TIMEOUT).await, late.next(TIMEOUT).await), (FORBIDDEN, FORBIDDEN));
+    assert_eq!((other.next(TIMEOUT).await, other.next(TIMEOUT).await), (given(5), given(6)));
     let mut again = seek_as(&client, &stays, &seek("6", "6")).await;
-    assert_eq!(again.rest(PATIENCE).await, (vec![6], Said::Status(Status::Success)));
+    assert_eq!(again.rest(TIMEOUT).await, (vec![6], Said::Status(Status::Success)));
 }
 
 #[tokio::test]
@@ -171,7 +171,7 @@ async fn a_stream_that_waits_for_a_configuration_ends_with_its_channel() {
     server.wait_for_requests(1).await;
     assert_eq!(stream.next(SILENCE).await, Said::Nothing);
     server.channels.remove(server.channel.id()).unwrap();
-    assert_eq!(stream.next(PATIENCE).await, Said::Status(Status::ServiceUnavailable));
+    assert_eq!(stream.next(TIMEOUT).await, Said::Status(Status::ServiceUnavailable));
 }
 
 #[tokio::test]
@@ -182,7 +182,7 @@ async fn in_maintenance_only_orderer_organizations_read() {
     assert_eq!(stream.next(SILENCE).await, Said::Nothing);
     server.channel.install_config(next_config(&server.channel, in_state(State::Maintenance)));
     grow(server.ledger(), 6, 100);
-    assert_eq!(stream.next(PATIENCE).await, FORBIDDEN);
+    assert_eq!(stream.next(TIMEOUT).await, FORBIDDEN);
     assert_eq!((first(&client, &writer()).await, first(&client, &orderer()).await), (FORBIDDEN, given(1)));
     server.channel.install_config(next_config(&server.channel, in_state(State::Normal)));
     assert_eq!(first(&client, &writer()).await, given(1));
@@ -193,13 +193,13 @@ async fn the_policy_is_evaluated_again_for_a_newer_configuration_and_no_other() 
     let server = Server::new(5, Arc::new(Accepting));
     let client = server.tcp_client().await;
     let mut stream = seek_as(&client, &writer(), &seek("4", FOREVER)).await;
-    assert_eq!(stream.next(PATIENCE).await, given(4));
+    assert_eq!(stream.next(TIMEOUT).await, given(4));
     let mut same = next_config(&server.channel, without_org1).bundle().tree().clone();
     same.sequence -= 1;
     let same = ChannelConfig::from_bundle(Bundle::from_tree(CHANNEL, same).unwrap()).unwrap();
     server.channel.install_config(same);
     grow(server.ledger(), 6, 100);
-    assert_eq!(stream.next(PATIENCE).await, given(5), "judged once for this sequence");
+    assert_eq!(stream.next(TIMEOUT).await, given(5), "judged once for this sequence");
     assert_eq!(first(&client, &writer()).await, FORBIDDEN);
 }
 
@@ -211,14 +211,14 @@ async fn a_certificate_that_expires_ends_its_stream_at_the_next_block() {
     let client = server.tcp_client().await;
     let (reader, end) = (writer(), time_left(&writer()));
     let mut stream = seek_as(&client, &reader, &seek("4", FOREVER)).await;
-    assert_eq!(stream.next(PATIENCE).await, given(4));
+    assert_eq!(stream.next(TIMEOUT).await, given(4));
     ahead.store(end - 100, Ordering::SeqCst);
     grow(server.ledger(), 6, 100);
-    assert_eq!(stream.next(PATIENCE).await, given(5));
+    assert_eq!(stream.next(TIMEOUT).await, given(5));
     ahead.store(end + 100, Ordering::SeqCst);
     assert_eq!(stream.next(SILENCE).await, Said::Nothing, "no timer looks at it");
     grow(server.ledger(), 7, 100);
-    assert_eq!(stream.next(PATIENCE).await, FORBIDDEN);
+    assert_eq!(stream.next(TIMEOUT).await, FORBIDDEN);
 
     let late = |seconds: i64| {
         let mut header = request_header(CHANNEL);
@@ -227,12 +227,12 @@ async fn a_certificate_that_expires_ends_its_stream_at_the_next_block() {
     };
     let mut expired = Reader::open(&client).await;
     expired.send(late(end + 100));
-    assert_eq!(expired.next(PATIENCE).await, FORBIDDEN, "nor does it begin");
+    assert_eq!(expired.next(TIMEOUT).await, FORBIDDEN, "nor does it begin");
     let lenient = Authentication { no_expiration_checks: true, ..Authentication::default() };
     server.service = server.service.clone().authenticating(lenient);
     let mut lenient = Reader::open(&server.tcp_client().await).await;
     lenient.send(late(end + 100));
-    assert_eq!(lenient.next(PATIENCE).await, given(1), "unless the operator takes expired certificates");
+    assert_eq!(lenient.next(TIMEOUT).await, given(1), "unless the operator takes expired certificates");
 }
 
 #[tokio::test]
@@ -248,7 +248,7 @@ async fn the_time_window_is_the_operators() {
         header.timestamp.as_mut().unwrap().seconds -= age;
         let mut stream = Reader::open(&client).await;
         stream.send(signed(&writer(), header, &seek("1", "1").encode_to_vec()));
-        assert_eq!(stream.next(PATIENCE).await, expected, "{age} s old");
+        assert_eq!(stream.next(TIMEOUT).await, expected, "{age} s old");
     }
 }
 
@@ -280,14 +280,14 @@ async fn many_streams_are_judged_again_while_others_are_served() {
     let (mut streams, reader) = (Vec::new(), orderer());
     for _ in 0..1_000 {
         let mut stream = seek_as(&client, &reader, &seek("4", FOREVER)).await;
-        assert_eq!(stream.next(PATIENCE).await, given(4));
+        assert_eq!(stream.next(TIMEOUT).await, given(4));
         streams.push(stream);
     }
     for height in 6..9 {
         server.channel.install_config(next_config(&server.channel, |_| {}));
         grow(server.ledger(), height, 100);
         for stream in &mut streams {
-            assert_eq!(stream.next(PATIENCE).await, given(height - 1));
+            assert_eq!(stream.next(TIMEOUT).await, given(height - 1));
         }
     }
 }

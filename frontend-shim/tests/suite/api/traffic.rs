@@ -9,7 +9,7 @@ use frontend_shim::channels::traffic::{TrafficSnapshot, UNKNOWN};
 use prost::Message as _;
 
 use crate::support::chain::{self, CHANNEL, envelope, envelope_with, signed, writer};
-use crate::support::server::{Accepting, PATIENCE, Reader, Said, Server, envelopes, request, request_header, seek};
+use crate::support::server::{Accepting, Reader, Said, Server, TIMEOUT, envelopes, request, request_header, seek};
 
 /// The counts of the channel, and those of what names none.
 fn traffic(server: &Server) -> (TrafficSnapshot, TrafficSnapshot) {
@@ -37,7 +37,7 @@ async fn envelopes_are_counted_by_channel_type_and_status_and_made_up_channels_t
     sent.extend((0..50).map(|number| envelope(&format!("made-up-{number}"), HeaderType::Message, b"data")));
     for envelope in sent {
         let mut answers = client.clone().broadcast(envelopes(vec![envelope])).await.unwrap();
-        tokio::time::timeout(PATIENCE, answers.message()).await.unwrap().unwrap().unwrap();
+        tokio::time::timeout(TIMEOUT, answers.message()).await.unwrap().unwrap().unwrap();
     }
     let (channel, unknown) = traffic(&server);
     let expected = [
@@ -59,14 +59,14 @@ async fn deliver_requests_are_counted_when_they_come_and_when_they_end() {
     let server = Server::new(5, Arc::new(Accepting));
     let client = server.tcp_client().await;
     let mut served = Reader::seek(&client, &seek("1", "3")).await;
-    assert_eq!(served.rest(PATIENCE).await, (vec![1, 2, 3], Said::Status(Status::Success)));
+    assert_eq!(served.rest(TIMEOUT).await, (vec![1, 2, 3], Said::Status(Status::Success)));
     served.send(request(&seek("9", "9")));
-    assert_eq!(served.next(PATIENCE).await, Said::Status(Status::NotFound));
+    assert_eq!(served.next(TIMEOUT).await, Said::Status(Status::NotFound));
     let mut elsewhere = Reader::open(&client).await;
     elsewhere.send(signed(&writer(), request_header("made-up"), &seek("1", "1").encode_to_vec()));
-    assert_eq!(elsewhere.next(PATIENCE).await, Said::Status(Status::NotFound));
+    assert_eq!(elsewhere.next(TIMEOUT).await, Said::Status(Status::NotFound));
     let mut waiting = Reader::seek(&client, &seek("4", "5")).await;
-    assert!(matches!(waiting.next(PATIENCE).await, Said::Block { number: 4, .. }));
+    assert!(matches!(waiting.next(TIMEOUT).await, Said::Block { number: 4, .. }));
 
     let counts = |it: &TrafficSnapshot| {
         [
@@ -84,5 +84,5 @@ async fn deliver_requests_are_counted_when_they_come_and_when_they_end() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, left).await.expect("who leaves before the last block has not been served");
+    tokio::time::timeout(TIMEOUT, left).await.expect("who leaves before the last block has not been served");
 }

@@ -23,7 +23,7 @@ use tonic::Streaming;
 use crate::api::broadcast::change_orderer_value;
 use crate::support::chain::{CHANNEL, envelope, grow};
 use crate::support::network::eventually;
-use crate::support::server::{Accepting, PATIENCE, Reader, Said, Server, envelopes, seek};
+use crate::support::server::{Accepting, Reader, Said, Server, TIMEOUT, envelopes, seek};
 
 const MIB: usize = 1024 * 1024;
 
@@ -36,7 +36,7 @@ async fn open(client: &AtomicBroadcastClient, sent: Vec<Bytes>) -> Streaming<Byt
 }
 
 async fn answer(stream: &mut Streaming<Bytes>) -> Status {
-    let message = tokio::time::timeout(PATIENCE, stream.message()).await.expect("an answer comes");
+    let message = tokio::time::timeout(TIMEOUT, stream.message()).await.expect("an answer comes");
     broadcast_response(message.unwrap().unwrap()).unwrap().status()
 }
 
@@ -237,6 +237,6 @@ async fn idle_connections_give_way_to_new_ones_and_come_back_when_they_are_used(
     }
     tokio::time::sleep(Duration::from_millis(1200)).await;
     grow(server.ledger(), 2, 100);
-    assert!(matches!(reader.next(PATIENCE).await, Said::Block { number: 1, .. }), "one that is in use stays");
+    assert!(matches!(reader.next(TIMEOUT).await, Said::Block { number: 1, .. }), "one that is in use stays");
     idle[0].check_health(Bytes::new()).await.unwrap();
 }

@@ -15,7 +15,7 @@ use tonic::Code;
 use crate::support::chain::{CHANNEL, envelope, grow};
 use crate::support::clock::{with_clock_held, within_real_time};
 use crate::support::network::eventually;
-use crate::support::server::{Accepting, PATIENCE, Reader, SILENCE, Said, Server, envelopes, seek};
+use crate::support::server::{Accepting, Reader, SILENCE, Said, Server, TIMEOUT, envelopes, seek};
 
 fn normal(bytes: usize) -> Bytes {
     envelope(CHANNEL, HeaderType::EndorserTransaction, &vec![7; bytes])
@@ -31,7 +31,7 @@ fn server_with(transport: TransportLimits) -> Server {
 async fn send(client: &AtomicBroadcastClient, count: usize) {
     let mut answers = client.clone().broadcast(envelopes(vec![normal(10); count])).await.unwrap();
     for _ in 0..count {
-        let answer = tokio::time::timeout(PATIENCE, answers.message()).await.expect("an answer comes");
+        let answer = tokio::time::timeout(TIMEOUT, answers.message()).await.expect("an answer comes");
         assert_eq!(broadcast_response(answer.unwrap().unwrap()).unwrap().status(), Status::Success);
     }
 }
@@ -46,40 +46,40 @@ async fn messages_over_the_operators_bounds_end_their_stream_in_fabrics_words_an
     let client = server.tcp_client().await;
     for (bytes, expected) in [(15_000, Ok(Status::Success)), (25_000, Err(Code::ResourceExhausted))] {
         let mut answers = client.clone().broadcast(envelopes(vec![normal(bytes)])).await.unwrap();
-        let answer = tokio::time::timeout(PATIENCE, answers.message()).await.expect("an answer comes");
+        let answer = tokio::time::timeout(TIMEOUT, answers.message()).await.expect("an answer comes");
         let answer = answer.map(|message| broadcast_response(message.unwrap()).unwrap().status());
         assert_eq!(answer.map_err(|status| status.code()), expected, "{bytes}");
     }
     grow(server.ledger(), 2, 25_000);
     grow(server.ledger(), 3, 35_000);
     let mut reader = Reader::seek(&client, &seek("1", "2")).await;
-    assert_eq!(reader.next(PATIENCE).await, Said::Block { number: 1, entries: 1 });
-    assert_eq!(reader.next(PATIENCE).await, Said::Broken(Code::ResourceExhausted));
+    assert_eq!(reader.next(TIMEOUT).await, Said::Block { number: 1, entries: 1 });
+    assert_eq!(reader.next(TIMEOUT).await, Said::Broken(Code::ResourceExhausted));
 }
 
 #[tokio::test]
-async fn who_connects_and_says_nothing_is_let_go_after_the_operators_patience() {
+async fn who_connects_and_says_nothing_is_let_go_after_the_operators_timeout() {
     let server =
         server_with(TransportLimits { preface_timeout: Duration::from_millis(50), ..TransportLimits::default() });
     let (_silent, theirs) = tokio::io::duplex(1024);
     let connection = ClientConnection::unbound("silent");
     let served = server.service.serve_connection(theirs, connection, server.shutdown.clone());
-    tokio::time::timeout(PATIENCE, served).await.expect("it is let go");
+    tokio::time::timeout(TIMEOUT, served).await.expect("it is let go");
     assert_eq!(server.counters.report().connections_opened, 0);
 }
 
 /// A stream that has got the first block.
 async fn served(client: &AtomicBroadcastClient) -> Reader {
     let mut reader = Reader::seek(client, &seek("0", "0")).await;
-    assert!(matches!(reader.next(PATIENCE).await, Said::Block { number: 0, .. }));
+    assert!(matches!(reader.next(TIMEOUT).await, Said::Block { number: 0, .. }));
     reader
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_client_that_does_not_answer_pings_is_let_go_and_one_that_does_stays() {
-    let (interval, patience) = (Duration::from_millis(50), Duration::from_millis(200));
+    let (interval, timeout) = (Duration::from_millis(50), Duration::from_millis(200));
     let limits =
-        TransportLimits { keepalive_interval: interval, keepalive_timeout: patience, ..TransportLimits::default() };
+        TransportLimits { keepalive_interval: interval, keepalive_timeout: timeout, ..TransportLimits::default() };
     let server = server_with(limits);
     let memory = || server.memory_client(ClientConnection::unbound("idle"), Server::memory_endpoint());
     let ((living, _open), (dead, valve)) = (memory(), memory());

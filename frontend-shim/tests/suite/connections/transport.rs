@@ -18,7 +18,7 @@ use futures::future::{BoxFuture, join_all};
 use tonic::Streaming;
 
 use crate::support::chain::{self, CHANNEL, envelope, grow, made_slot0};
-use crate::support::server::{Accepting, PATIENCE, Reader, Said, Scripted, Server, envelopes, request, seek};
+use crate::support::server::{Accepting, Reader, Said, Scripted, Server, TIMEOUT, envelopes, request, seek};
 
 const FOREVER: &str = "18446744073709551615";
 
@@ -31,7 +31,7 @@ async fn open(client: &AtomicBroadcastClient, envelope: Bytes) -> Streaming<Byte
 }
 
 async fn answer(stream: &mut Streaming<Bytes>) -> Status {
-    let message = tokio::time::timeout(PATIENCE, stream.message()).await.expect("an answer comes");
+    let message = tokio::time::timeout(TIMEOUT, stream.message()).await.expect("an answer comes");
     broadcast_response(message.unwrap().unwrap()).unwrap().status()
 }
 
@@ -41,7 +41,7 @@ pub async fn until(what: &str, condition: impl Fn() -> bool) {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, fulfilled).await.unwrap_or_else(|_| panic!("{what}"));
+    tokio::time::timeout(TIMEOUT, fulfilled).await.unwrap_or_else(|_| panic!("{what}"));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -90,14 +90,14 @@ async fn fifty_readers_that_stop_cost_a_block_each_and_harm_nobody() {
         let (client, valve) = server.memory_client(ClientConnection::unbound("stuck"), wide());
         // A first request brings the connection up; then its client stops reading, and asks for the rest.
         let mut reader = Reader::seek(&client, &seek("0", "0")).await;
-        assert_eq!(reader.rest(PATIENCE).await, (vec![0], Said::Status(Status::Success)));
+        assert_eq!(reader.rest(TIMEOUT).await, (vec![0], Said::Status(Status::Success)));
         valve.shut();
         reader.send(request(&seek(&number.to_string(), &(BLOCKS - 1).to_string())));
         stuck.push((number as u64, reader, valve));
     }
     until("every stream has begun", || server.counters.report().blocks_sent >= 2 * STUCK as u64).await;
     let mut reader = Reader::seek(&server.tcp_client().await, &seek("oldest", "newest")).await;
-    assert_eq!(reader.rest(PATIENCE).await, ((0..BLOCKS).collect(), Said::Status(Status::Success)));
+    assert_eq!(reader.rest(TIMEOUT).await, ((0..BLOCKS).collect(), Said::Status(Status::Success)));
     until("what was read is let go", || {
         server.counters.report().deliver_bytes_in_flight <= (STUCK * (BLOCK_BYTES + 1_000)) as u64
     })
@@ -109,7 +109,7 @@ async fn fifty_readers_that_stop_cost_a_block_each_and_harm_nobody() {
     until("what they hold is counted", || server.counters.report().deliver_bytes_in_flight >= least).await;
     for (number, reader, valve) in &mut stuck {
         valve.open();
-        assert_eq!(reader.rest(PATIENCE).await, ((*number..BLOCKS).collect(), Said::Status(Status::Success)));
+        assert_eq!(reader.rest(TIMEOUT).await, ((*number..BLOCKS).collect(), Said::Status(Status::Success)));
     }
     drop(stuck);
     until("nothing is held", || server.counters.report().deliver_bytes_in_flight == 0).await;
@@ -131,7 +131,7 @@ async fn a_storm_of_cancelled_streams_leaves_none_open() {
                 if let Ok(mut reader) = tokio::time::timeout(Duration::from_micros(number * 20), opened).await
                     && number % 3 == 0
                 {
-                    reader.next(PATIENCE).await;
+                    reader.next(TIMEOUT).await;
                 }
             }
         });
@@ -146,7 +146,7 @@ async fn a_storm_of_cancelled_streams_leaves_none_open() {
     let waiting = seek("4", FOREVER);
     let mut readers = join_all((0..STREAMS).map(|_| Reader::seek(&client, &waiting))).await;
     for reader in &mut readers {
-        assert_eq!(reader.next(PATIENCE).await, Said::Block { number: 4, entries: 1 });
+        assert_eq!(reader.next(TIMEOUT).await, Said::Block { number: 4, entries: 1 });
     }
     assert_eq!(server.counters.report().connections_opened, 1, "the connection survived");
 }
@@ -157,16 +157,16 @@ async fn a_client_that_pings_all_the_time_is_not_told_to_be_calm() {
     let server = Server::new(2, Arc::new(Accepting));
     let endpoint = Server::memory_endpoint()
         .http2_keep_alive_interval(Duration::from_millis(1))
-        .keep_alive_timeout(PATIENCE)
+        .keep_alive_timeout(TIMEOUT)
         .keep_alive_while_idle(true);
     let (client, valve) = server.memory_client(ClientConnection::unbound("pinging"), endpoint);
     let mut reader = Reader::seek(&client, &seek("1", FOREVER)).await;
-    assert!(matches!(reader.next(PATIENCE).await, Said::Block { number: 1, .. }));
+    assert!(matches!(reader.next(TIMEOUT).await, Said::Block { number: 1, .. }));
     // A ping has 17 bytes.
     let enough = valve.written.load(Ordering::SeqCst) + 17 * 30;
     until("thirty pings are sent", || valve.written.load(Ordering::SeqCst) >= enough).await;
     grow(server.ledger(), 3, 100);
-    assert!(matches!(reader.next(PATIENCE).await, Said::Block { number: 2, .. }));
+    assert!(matches!(reader.next(TIMEOUT).await, Said::Block { number: 2, .. }));
 }
 
 #[tokio::test]
@@ -180,7 +180,7 @@ async fn a_block_of_almost_100_mib_is_delivered() {
     let mut reader = Reader::seek(&server.tcp_client().await, &seek("1", "1")).await;
     let block = reader.next_block().await;
     assert_eq!(block.entries()[0].len(), entry);
-    assert_eq!(reader.next(PATIENCE).await, Said::Status(Status::Success));
+    assert_eq!(reader.next(TIMEOUT).await, Said::Status(Status::Success));
 }
 
 /// Panics at the second envelope.
@@ -211,7 +211,7 @@ async fn a_panic_in_a_handler_ends_its_stream_and_nothing_else() {
     let mut waiting = open(&client, normal(b"first")).await;
     cluster.0.wait_for(1).await;
     let mut reader = Reader::seek(&client, &seek("1", FOREVER)).await;
-    assert!(matches!(reader.next(PATIENCE).await, Said::Block { number: 1, .. }));
+    assert!(matches!(reader.next(TIMEOUT).await, Said::Block { number: 1, .. }));
 
     let panicking = client.clone().broadcast(envelopes(vec![normal(b"second")])).await;
     let ended = async {
@@ -220,12 +220,12 @@ async fn a_panic_in_a_handler_ends_its_stream_and_nothing_else() {
             Err(_) => true,
         }
     };
-    assert!(tokio::time::timeout(PATIENCE, ended).await.unwrap(), "the stream is broken off");
+    assert!(tokio::time::timeout(TIMEOUT, ended).await.unwrap(), "the stream is broken off");
 
     let (_, done) = cluster.0.submitted.lock().unwrap().remove(0);
     done.send(Ok(())).unwrap();
     assert_eq!(answer(&mut waiting).await, Status::Success);
     grow(server.ledger(), 3, 100);
-    assert!(matches!(reader.next(PATIENCE).await, Said::Block { number: 2, .. }));
+    assert!(matches!(reader.next(TIMEOUT).await, Said::Block { number: 2, .. }));
     assert_eq!(server.counters.report().connections_opened, 1);
 }

@@ -73,7 +73,7 @@ async fn a_configuration_is_in_force_once_its_block_is_certified_and_after_a_res
     assert_eq!(*sequences.borrow(), 0);
     world.push_all(&[0, 1, 2, 3], &block).await;
     let in_force = sequences.wait_for(|sequence| *sequence == 1);
-    tokio::time::timeout(network::PATIENCE, in_force).await.expect("it comes into force").unwrap();
+    tokio::time::timeout(network::TIMEOUT, in_force).await.expect("it comes into force").unwrap();
     assert_eq!(world.local.channel.config().batch_timeout(), Duration::from_secs(7));
     // An older one that comes late changes nothing.
     world.local.channel.install_config(world.network.config.clone());

@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use tokio::task::spawn_blocking;
 
-use crate::support::server::PATIENCE;
+use crate::support::server::TIMEOUT;
 
 /// Runs `work` while the paused clock moves only by `advance`. An idle runtime would otherwise jump to its next timer,
 /// which it does not while a blocking task runs.
 pub async fn with_clock_held<T>(work: impl Future<Output = T>) -> T {
     let (_working, ended) = std::sync::mpsc::channel::<()>();
-    let holding = spawn_blocking(move || ended.recv_timeout(PATIENCE));
+    let holding = spawn_blocking(move || ended.recv_timeout(TIMEOUT));
     tokio::select! {
         result = work => result,
         _ = holding => panic!("it does not end while the clock stands still"),

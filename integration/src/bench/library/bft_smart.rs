@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
 
-use super::measure::{Clients, PATIENCE};
+use super::measure::{Clients, TIMEOUT};
 use super::{Load, MEMBERS, Row};
 use crate::bench::args::LibraryArgs;
 use crate::bench::network::FOLDER_PREFIX;
@@ -117,7 +117,7 @@ impl BftSmart {
             servers.push(Process::start(&format!("BFT-SMaRt's server {id}"), &mut command, log)?);
         }
         let are_ready = || std::future::ready(logs.iter().all(|log| read_log(log).contains(READY)));
-        let is_ready = wait_until_ready(&mut servers, Instant::now() + PATIENCE, are_ready).await?;
+        let is_ready = wait_until_ready(&mut servers, Instant::now() + TIMEOUT, are_ready).await?;
         ensure!(is_ready, "BFT-SMaRt's servers do not get ready\n{}", servers[0].log_tail());
         Ok(servers)
     }

@@ -88,7 +88,7 @@ impl Clients {
             if is_enough(&records) {
                 return Ok(records);
             }
-            ensure!(since.elapsed() < PATIENCE, "the clients get no results\n{}", self.process.log_tail());
+            ensure!(since.elapsed() < TIMEOUT, "the clients get no results\n{}", self.process.log_tail());
             sleep(POLL).await;
         }
     }
@@ -151,7 +151,7 @@ pub(super) fn now_ms() -> u64 {
 /// BFT-SMaRt's client sleeps after each of its first operations.
 const RAMP_OPERATIONS: usize = 10;
 
-pub(super) const PATIENCE: Duration = Duration::from_secs(120);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(120);
 const POLL: Duration = Duration::from_millis(200);
 
 #[cfg(test)]

@@ -29,10 +29,10 @@ use self::collector::{Collector, Span};
 async fn each_stage_of_an_envelope_is_a_span_of_its_clients_trace_and_no_collector_holds_up_ordering() {
     let (mut network, collector) = (Network::prepare(&Cutting::default()).await.unwrap(), Collector::start().await);
     let authority = material::tls_authority();
-    let http = [(ENDPOINT, collector.http.as_str()), HEADERS, PATIENT];
+    let http = [(ENDPOINT, collector.http.as_str()), HEADERS, LONG_TIMEOUT];
     let grpc = [(ENDPOINT, &*collector.grpc), (PROTOCOL, "grpc"), (CERTIFICATE, authority.to_str().unwrap()), HEADERS];
     network.set_variables(1, &[&http[..], &[(NAME, "node 1")]].concat());
-    network.set_variables(2, &[&grpc[..], &[(NAME, "node 2"), ONLY_IF_ASKED, PATIENT]].concat());
+    network.set_variables(2, &[&grpc[..], &[(NAME, "node 2"), ONLY_IF_ASKED, LONG_TIMEOUT]].concat());
     network.set_variables(3, &[&http[..], &[(NAME, "node 3"), (PROTOCOL, "http/json")]].concat());
     network.set_variables(4, &[(NAME, "node 4")]);
     network.start_all().unwrap();
@@ -187,6 +187,6 @@ const CERTIFICATE: &str = "OTEL_EXPORTER_OTLP_CERTIFICATE";
 const NAME: &str = "OTEL_SERVICE_NAME";
 const TIMEOUT: &str = "OTEL_EXPORTER_OTLP_TIMEOUT";
 /// An export that times out is not repeated.
-const PATIENT: (&str, &str) = (TIMEOUT, "60000");
+const LONG_TIMEOUT: (&str, &str) = (TIMEOUT, "60000");
 const HEADERS: (&str, &str) = ("OTEL_EXPORTER_OTLP_HEADERS", "authorization=Bearer%20token");
 const ONLY_IF_ASKED: (&str, &str) = ("OTEL_TRACES_SAMPLER", "parentbased_always_off");

@@ -237,7 +237,7 @@ mod tests {
     use crate::channels::catch_up::tests::world::channel;
     use crate::keys::test_token::{failing_once, in_file};
 
-    const PATIENCE: Duration = Duration::from_secs(60);
+    const TIMEOUT: Duration = Duration::from_secs(60);
 
     /// Takes connections and says nothing.
     async fn silent() -> (TcpListener, Endpoint) {
@@ -266,7 +266,7 @@ mod tests {
     async fn the_error_of_each_way_is_reported() {
         let folder = tempfile::tempdir().unwrap();
         let ways = ["first.sock", "second.sock"].map(|name| Endpoint::unix(&folder.path().join(name)));
-        let error = error_of(ways.to_vec(), in_file(), PATIENCE).await.to_string();
+        let error = error_of(ways.to_vec(), in_file(), TIMEOUT).await.to_string();
         assert!(error.contains("first.sock") && error.contains("second.sock"), "{error}");
     }
 
@@ -278,10 +278,10 @@ mod tests {
         let token = failing_once(move || {
             let (hold, held) = std::sync::mpsc::channel::<()>();
             calls.send(hold).unwrap();
-            let _ = held.recv_timeout(PATIENCE);
+            let _ = held.recv_timeout(TIMEOUT);
         });
-        let opening = tokio::spawn(error_of(vec![way], token, PATIENCE));
-        let hold = timeout(PATIENCE, called.recv()).await.unwrap().expect("the token is asked");
+        let opening = tokio::spawn(error_of(vec![way], token, TIMEOUT));
+        let hold = timeout(TIMEOUT, called.recv()).await.unwrap().expect("the token is asked");
         assert!(!opening.is_finished());
         drop(hold);
         let error = opening.await.unwrap().to_string();

@@ -91,7 +91,7 @@ impl Node {
     }
 
     async fn next_request(&mut self) -> Sealed<Request> {
-        match timeout(PATIENCE, self.inbox.recv()).await.expect("a request in time") {
+        match timeout(TIMEOUT, self.inbox.recv()).await.expect("a request in time") {
             Some(Event::Request(request)) => request,
             other => panic!("{other:?} in the place of a request"),
         }
@@ -103,7 +103,7 @@ impl Node {
         let mut request = self.next_request().await;
         // Nobody answers the earlier ones, so the frontend may repeat them.
         while (1..count).any(|earlier| request.value().id.sequence == Sequence(earlier)) {
-            assert!(began.elapsed() < PATIENCE, "request {count} does not come");
+            assert!(began.elapsed() < TIMEOUT, "request {count} does not come");
             request = self.next_request().await;
         }
         let Request { id, body } = request.value();
@@ -126,7 +126,7 @@ impl Session {
         self.send(ToNode::Ping(7).encode()).await;
         let mut answers = Vec::new();
         loop {
-            let frame = timeout(PATIENCE, self.reader.read_frame()).await.unwrap().unwrap().expect("the session lasts");
+            let frame = timeout(TIMEOUT, self.reader.read_frame()).await.unwrap().unwrap().expect("the session lasts");
             self.cooperates |= frame.kind == COOPERATES;
             match (frame.kind < FIRST_NOTICE).then(|| ToFrontend::decode(frame).unwrap()) {
                 Some(ToFrontend::Pong(7)) => return answers,
@@ -250,4 +250,4 @@ const ME: ReplicaId = ReplicaId(1);
 /// The config sequence at the node.
 const IN_FORCE: u64 = 1;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);

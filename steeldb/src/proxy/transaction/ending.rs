@@ -156,7 +156,7 @@ impl Transaction {
             }
             // The others may never answer.
             if view.is_all_correct(ballot.heard()) {
-                deadline = deadline.min(Instant::now() + began.elapsed().max(self.group.order.patience));
+                deadline = deadline.min(Instant::now() + began.elapsed().max(self.group.order.timeout));
             }
         }
         Err(ballot.finding(|step, commits| {

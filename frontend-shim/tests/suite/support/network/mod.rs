@@ -302,7 +302,7 @@ impl<IO: AsyncRead + AsyncWrite> FakeNode<IO> {
 
     /// The next message; the test fails if none comes.
     pub async fn next(&mut self) -> ToNode {
-        let reading = tokio::time::timeout(PATIENCE, self.reader.read_frame());
+        let reading = tokio::time::timeout(TIMEOUT, self.reader.read_frame());
         let frame = reading.await.expect("a message should come").unwrap().expect("the session should stand");
         ToNode::decode(frame).unwrap()
     }
@@ -380,7 +380,7 @@ pub async fn eventually(what: &str, is_so: impl Fn() -> bool) {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, waiting).await.unwrap_or_else(|_| panic!("never happened: {what}"));
+    tokio::time::timeout(TIMEOUT, waiting).await.unwrap_or_else(|_| panic!("never happened: {what}"));
 }
 
 /// A certificate authority, and what issues in its name.
@@ -403,4 +403,4 @@ pub fn leaf(key: &KeyPair, issuer: &Issuer<'_, KeyPair>, unit: &str) -> String {
     params.signed_by(key, issuer).unwrap().pem()
 }
 
-pub const PATIENCE: Duration = Duration::from_secs(60);
+pub const TIMEOUT: Duration = Duration::from_secs(60);

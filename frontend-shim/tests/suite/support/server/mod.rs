@@ -205,7 +205,7 @@ impl Scripted {
                 tokio::time::sleep(Duration::from_millis(2)).await;
             }
         };
-        tokio::time::timeout(PATIENCE, arrived).await.expect("envelopes arrive");
+        tokio::time::timeout(TIMEOUT, arrived).await.expect("envelopes arrive");
     }
 }
 
@@ -347,15 +347,15 @@ impl Reader {
 
     /// The next message as it came.
     pub async fn next_block(&mut self) -> Block {
-        let message = tokio::time::timeout(PATIENCE, self.responses.next()).await.unwrap().unwrap().unwrap();
+        let message = tokio::time::timeout(TIMEOUT, self.responses.next()).await.unwrap().unwrap().unwrap();
         match deliver_response(message).unwrap().r#type.unwrap() {
             Type::Block(block) => block,
             Type::Status(status) => panic!("status {status}"),
         }
     }
 
-    pub async fn next(&mut self, patience: Duration) -> Said {
-        let Ok(item) = tokio::time::timeout(patience, self.responses.next()).await else {
+    pub async fn next(&mut self, timeout: Duration) -> Said {
+        let Ok(item) = tokio::time::timeout(timeout, self.responses.next()).await else {
             return Said::Nothing;
         };
         match item {
@@ -374,7 +374,7 @@ impl Reader {
     pub async fn blocks_then_silence(&mut self, count: usize) -> Vec<u64> {
         let mut numbers = Vec::new();
         while numbers.len() < count {
-            match self.next(PATIENCE).await {
+            match self.next(TIMEOUT).await {
                 Said::Block { number, .. } => numbers.push(number),
                 other => panic!("{other:?} after {numbers:?}"),
             }
@@ -384,10 +384,10 @@ impl Reader {
     }
 
     /// Everything up to the first thing that is no block.
-    pub async fn rest(&mut self, patience: Duration) -> (Vec<u64>, Said) {
+    pub async fn rest(&mut self, timeout: Duration) -> (Vec<u64>, Said) {
         let mut blocks = Vec::new();
         loop {
-            match self.next(patience).await {
+            match self.next(timeout).await {
                 Said::Block { number, .. } => blocks.push(number),
                 other => return (blocks, other),
             }
@@ -401,6 +401,6 @@ pub fn envelopes(envelopes: Vec<Bytes>) -> impl Stream<Item = Bytes> + Send + 's
 }
 
 /// How long a test waits for what must come.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+pub const TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a test waits to see that nothing comes.
 pub const SILENCE: Duration = Duration::from_millis(300);

@@ -19,7 +19,7 @@ use prost::Message as _;
 use rustls_pki_types::CertificateDer;
 
 use self::sources::{InFlight, Manners};
-use self::world::{ENTRY_BYTES, NEVER, PATIENCE, World, channel, entry, impatient, patient, style, until};
+use self::world::{ENTRY_BYTES, NEVER, TIMEOUT, World, channel, entry, long_timeouts, short_timeouts, style, until};
 use super::limits::{ASKS_AHEAD_MAX, CatchUpLimits};
 use crate::fault::Fault;
 use crate::sessions::Caller;
@@ -183,7 +183,7 @@ async fn with_liar(
     world.grow(&truth, 300, 300);
     world.grow(&ledger, 1, 1);
     let sources = vec![world.source(1, &truth, manners.clone()), world.source(2, &truth, Manners::Honest)];
-    let limits = if matches!(manners, Manners::Silent) { impatient() } else { patient() };
+    let limits = if matches!(manners, Manners::Silent) { short_timeouts() } else { long_timeouts() };
     let node = world.node_with(Arc::clone(&ledger), sources, limits);
     assert!(node.start(truth.tip().unwrap()));
     node.has_all(300).await;
@@ -263,7 +263,8 @@ async fn slow_sources_and_broken_connections_cost_time_and_nothing_else() {
         world.grow(&truth, 200, 200);
         let count = InFlight::new(&ledger);
         let honest = world.source(2, &truth, Manners::Counted(Arc::clone(&count)));
-        let node = world.node_with(Arc::clone(&ledger), vec![world.source(1, &truth, manners), honest], impatient());
+        let node =
+            world.node_with(Arc::clone(&ledger), vec![world.source(1, &truth, manners), honest], short_timeouts());
         assert!(node.start(truth.tip().unwrap()));
         until("the honest one has given most blocks", || count.read() > 100 * ENTRY_BYTES as u64).await;
         node.has_all(200).await;
@@ -449,7 +450,7 @@ async fn a_ledger_of_another_history_is_a_fault_of_this_node() {
     world.append(&ledger, 0, vec![entry(77, 10)]);
     let mut node = world.node(Arc::clone(&ledger), vec![world.source(1, &truth, Manners::Honest)]);
     assert!(node.start(truth.tip().unwrap()));
-    let fault = tokio::time::timeout(PATIENCE, node.fault.recv()).await.unwrap().unwrap();
+    let fault = tokio::time::timeout(TIMEOUT, node.fault.recv()).await.unwrap().unwrap();
     assert!(matches!(fault, Fault::Diverged { number: 1, .. }), "{fault}");
     let first = Tip { number: 1, header_hash: truth.read(1).unwrap().unwrap().header.hash() };
     let refused = node.catch_up.start(&channel(), &ledger, style(0), (0, first));
@@ -471,7 +472,7 @@ async fn a_channel_of_another_history_can_be_given_up_alone() {
     };
     let span = (0, truth.tip().unwrap());
     assert!(node.catch_up.start_or_refuse(&channel(), &ledger, style(0), span, refuse).unwrap());
-    let fault = tokio::time::timeout(PATIENCE, refusal.recv()).await.unwrap().unwrap();
+    let fault = tokio::time::timeout(TIMEOUT, refusal.recv()).await.unwrap().unwrap();
     assert!(matches!(fault, Fault::Diverged { number: 1, .. }), "{fault}");
     until("the fetch ends", || node.catch_up.report().channels.is_empty()).await;
     assert!(node.fault.try_recv().is_err(), "the node goes on");
@@ -485,7 +486,7 @@ async fn only_consenters_may_read() {
     let stranger = rcgen::generate_simple_self_signed(vec!["stranger".to_owned()]).unwrap();
     let caller = Caller::Tls(CertificateDer::from(stranger.cert.der().to_vec()));
     let refusing = sources::source(1, world.host(1, &truth), caller, Manners::Honest);
-    let limits = CatchUpLimits { silent_avoided: NEVER, ..patient() };
+    let limits = CatchUpLimits { silent_avoided: NEVER, ..long_timeouts() };
     let node = world.node_with(Arc::clone(&ledger), vec![refusing, world.source(2, &truth, Manners::Honest)], limits);
     assert!(node.start(truth.tip().unwrap()));
     node.has_all(20).await;
@@ -505,7 +506,7 @@ async fn later_blocks_are_taken_from_whoever_has_them_if_a_peer_would_take_them_
         world.source(2, &truth, Manners::Silent),
         world.source(3, &truth, Manners::Honest),
     ];
-    let node = world.node_with(Arc::clone(&ledger), sources, impatient());
+    let node = world.node_with(Arc::clone(&ledger), sources, short_timeouts());
     let heard = node.catch_up.level(&channel(), &ledger).await;
     assert_eq!(heights(&ledger), Heights { height: 150, certified: 150 });
     world.check(&ledger, &truth, 150);

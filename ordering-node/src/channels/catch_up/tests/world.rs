@@ -216,7 +216,7 @@ impl World {
 
     /// Our node over this ledger, with these replicas to read from. None of them times out.
     pub(super) fn node(&self, ledger: Arc<Ledger>, sources: Vec<BlockSource>) -> Node {
-        self.node_with(ledger, sources, patient())
+        self.node_with(ledger, sources, long_timeouts())
     }
 
     pub(super) fn node_with(&self, ledger: Arc<Ledger>, sources: Vec<BlockSource>, limits: CatchUpLimits) -> Node {
@@ -310,7 +310,7 @@ impl Node {
     pub(super) async fn reaches(&self, height: u64) {
         let mut heights = self.ledger.watch();
         while heights.borrow_and_update().height < height {
-            let grown = tokio::time::timeout(PATIENCE, heights.changed()).await;
+            let grown = tokio::time::timeout(TIMEOUT, heights.changed()).await;
             assert!(
                 matches!(grown, Ok(Ok(()))),
                 "only {} of {height} blocks, {:?}",
@@ -328,7 +328,7 @@ impl Node {
 }
 
 /// No answer is late and no liar is forgiven, so a slow machine adds no retry.
-pub(super) fn patient() -> CatchUpLimits {
+pub(super) fn long_timeouts() -> CatchUpLimits {
     CatchUpLimits {
         patience_min: NEVER,
         patience_max: NEVER,
@@ -340,12 +340,12 @@ pub(super) fn patient() -> CatchUpLimits {
 }
 
 /// For sources that must time out. On the real clock, honest ones may do so too.
-pub(super) fn impatient() -> CatchUpLimits {
-    CatchUpLimits { patience_min: Duration::from_millis(300), patience_max: Duration::from_secs(10), ..patient() }
+pub(super) fn short_timeouts() -> CatchUpLimits {
+    CatchUpLimits { patience_min: Duration::from_millis(300), patience_max: Duration::from_secs(10), ..long_timeouts() }
 }
 
 pub(super) async fn until(what: &str, holds: impl Fn() -> bool) {
-    let deadline = tokio::time::Instant::now() + PATIENCE;
+    let deadline = tokio::time::Instant::now() + TIMEOUT;
     while !holds() {
         assert!(tokio::time::Instant::now() < deadline, "waited in vain until {what}");
         tokio::time::sleep(Duration::from_millis(1)).await;
@@ -438,7 +438,7 @@ fn leaf(key: &KeyPair, issuer: &Issuer<'_, KeyPair>, unit: impl Into<rcgen::DnVa
 
 const MSP_ID: &str = "OrdererMSP";
 pub(super) const ENTRY_BYTES: usize = 4000;
-pub(super) const PATIENCE: Duration = Duration::from_secs(60);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(60);
 pub(super) const NEVER: Duration = Duration::from_secs(3600);
 
 /// Takes what it is sent, and does nothing. Sessions end when their replica does.
