@@ -19,7 +19,7 @@ pub const LEDGER_SYNC_INTERVAL: Duration = Duration::from_millis(200);
 /// Size at which a ledger begins a new segment file. A single record may be larger.
 pub const LEDGER_SEGMENT_BYTES: u64 = 64 * 1024 * 1024;
 
-/// Longest record of a ledger: a block that still fits Fabric's longest gRPC message, with room for the record's own
+/// Longest record of a ledger: a block that still fits Fabric's longest gRPC message, with space for the record's own
 /// fields.
 pub const LEDGER_RECORD_BYTES_MAX: usize = 100 * 1024 * 1024 + 64 * 1024;
 

@@ -42,8 +42,8 @@ impl TentativeBlocks {
     pub fn put(&self, block: TentativeBlock) {
         let mut blocks = self.lock();
         let bytes: usize = blocks.values().map(|block| block.data.len()).sum();
-        let is_room = blocks.len() < BLOCKS_MAX && (blocks.is_empty() || bytes + block.data.len() <= BYTES_MAX);
-        if is_room || blocks.contains_key(&block.header.number) {
+        let fits = blocks.len() < BLOCKS_MAX && (blocks.is_empty() || bytes + block.data.len() <= BYTES_MAX);
+        if fits || blocks.contains_key(&block.header.number) {
             blocks.insert(block.header.number, Arc::new(block));
             drop(blocks);
             self.changes.send_replace(());

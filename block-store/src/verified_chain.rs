@@ -205,7 +205,7 @@ pub fn good_signatures(verifier: &BlockVerifier, header: &BlockHeader, mut slot0
     slot0
 }
 
-/// The bound on a block's metadata. A source could otherwise pad it until the ledger has no room for the certificate.
+/// The bound on a block's metadata. A source could otherwise pad it until the ledger has no space for the certificate.
 /// The signatures of a hundred consenters, with their identities, take a fifth of it.
 const SIGNATURES_BYTES_MAX: usize = 1 << 20;
 

@@ -6,7 +6,7 @@
 #[allow(deprecated)]
 pub use crate::deprecated::ASKS_PER_REPLICA_MAX;
 
-/// Most bytes of one request body. Leaves room for the largest envelope that Fabric's own 100 MiB messages can carry.
+/// Most bytes of one request body. Leaves space for the largest envelope that Fabric's own 100 MiB messages can carry.
 pub const BODY_BYTES_MAX: usize = 104 << 20;
 
 /// Most commands in one request body.

@@ -67,7 +67,7 @@ impl OpeningVotes {
 
     /// Drops all votes of a replica that has reached its limit. The replica repeats those that its administrator has
     /// not withdrawn.
-    pub(crate) fn make_room(&mut self, replica: ReplicaId) {
+    pub(crate) fn make_space(&mut self, replica: ReplicaId) {
         if self.count_of(replica) >= OPENING_VOTES_PER_REPLICA_MAX {
             self.channels.retain(|_, votes| {
                 votes.remove(&replica);
@@ -131,7 +131,7 @@ mod tests {
             assert!(votes.on_vote(vote(&format!("ch{number}"), 0, 1)).is_some());
         }
         assert_eq!(votes.on_vote(vote("one-more", 0, 1)), None);
-        assert_eq!(votes.on_vote(vote("ch0", 0, 2)), voters(&[0]), "a replacement needs no room");
-        assert!(votes.on_vote(vote("one-more", 1, 1)).is_some(), "others have their own room");
+        assert_eq!(votes.on_vote(vote("ch0", 0, 2)), voters(&[0]), "a replacement needs no quota");
+        assert!(votes.on_vote(vote("one-more", 1, 1)).is_some(), "others have their own quota");
     }
 }

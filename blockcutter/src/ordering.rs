@@ -70,7 +70,8 @@ impl Ordering {
         Self { marks: Marks::None, ..Self::new(view) }
     }
 
-    /// The same for a group of channels that have Idemix MSPs and capability V3_0. For that reason no other group opens them.
+    /// The same for a group of channels that have Idemix MSPs and capability V3_0. For that reason no other group opens
+    /// them.
     #[doc(hidden)]
     #[must_use]
     pub fn with_idemix(view: View) -> Self {
@@ -344,7 +345,7 @@ impl Ordering {
             return Err(if is_same { SkipReason::ChannelOpen } else { SkipReason::OtherGenesis });
         }
         if self.level >= Level::FORGETTING {
-            self.opening_votes.make_room(replica);
+            self.opening_votes.make_space(replica);
         } else if self.chains.len() >= CHANNELS_MAX {
             return Err(SkipReason::TooManyChannels);
         }

@@ -35,17 +35,17 @@ impl RequestBatchBuilder {
         let is_known = self.groups.contains_key(&(channel.clone(), sequence));
         let header = if is_known { 0 } else { group_bytes(channel) };
         self.envelopes < ENVELOPES_MAX
-            && (is_known || self.has_room_for_command())
+            && (is_known || self.has_space_for_command())
             && self.bytes + header + envelope_bytes(envelope) <= BODY_BYTES_MAX
     }
 
     /// Whether the body would stay within [`crate::limits`] with this CONFIG envelope.
     #[must_use]
     pub fn has_room_for_config(&self, channel: &ChannelId, envelope: &Bytes) -> bool {
-        self.has_room_for_command() && self.bytes + config_bytes(channel, envelope) <= BODY_BYTES_MAX
+        self.has_space_for_command() && self.bytes + config_bytes(channel, envelope) <= BODY_BYTES_MAX
     }
 
-    fn has_room_for_command(&self) -> bool {
+    fn has_space_for_command(&self) -> bool {
         self.groups.len() + self.configs.len() < COMMANDS_MAX
     }
 

@@ -64,7 +64,7 @@ impl ChannelOptions {
             channels: self.channels.unwrap_or(DEFAULT_CHANNELS),
         };
         if plan.base_port.checked_add(plan.nodes - 1).is_none() {
-            bail!("--base-port {} leaves no room for {} nodes below port 65536", plan.base_port, plan.nodes);
+            bail!("--base-port {} leaves too few ports for {} nodes below port 65536", plan.base_port, plan.nodes);
         }
         Ok(plan)
     }

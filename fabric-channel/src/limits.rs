@@ -14,7 +14,7 @@ pub const POLICY_DEPTH_MAX: usize = 64;
 /// Verified identities that the MSPs of one configuration cache.
 pub const KNOWN_IDENTITIES_MAX: usize = 4096;
 
-/// Total bytes of the cached identities; unusually large ones leave room for fewer.
+/// Total bytes of the cached identities; unusually large ones leave space for fewer.
 pub const KNOWN_IDENTITIES_BYTES_MAX: usize = 24 << 20;
 
 /// Longest serialised identity that is cached; usual member certificates have a tenth of that size.

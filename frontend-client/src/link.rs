@@ -23,7 +23,7 @@ pub trait Link {
 pub enum Observation {
     /// It acknowledged one.
     Held,
-    /// It had no room for one.
+    /// It had no capacity for one.
     Overloaded,
     /// Whether requests wait that it has not taken.
     Lagging(bool),

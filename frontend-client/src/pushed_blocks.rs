@@ -138,8 +138,8 @@ impl PushedBlocks {
     fn keep_body(&mut self, number: u64, place: Place, body: Bytes) {
         let held = &mut self.body_bytes[place.0.index()];
         let Some(push) = self.pushes.get_mut(&number).and_then(|of_number| of_number.get_mut(&place)) else { return };
-        let has_room = *held == 0 || number == self.next || *held + body.len() <= BODY_BYTES_PER_NODE_MAX;
-        if push.body.is_none() && has_room {
+        let has_capacity = *held == 0 || number == self.next || *held + body.len() <= BODY_BYTES_PER_NODE_MAX;
+        if push.body.is_none() && has_capacity {
             *held += body.len();
             push.body = Some(body);
         }

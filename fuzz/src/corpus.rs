@@ -1,7 +1,7 @@
 //! The corpus: small files, one folder for each target.
 //!
-//! Files called `seed-*` (valid) and `case-*` (valid or not) are written anew by `seeds`; the others were found by a campaign and kept
-//! because they showed a behaviour that no other input had.
+//! Files called `seed-*` (valid) and `case-*` (valid or not) are written anew by `seeds`; the others were found by a
+//! campaign and kept because they showed a behaviour that no other input had.
 
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -42,7 +42,7 @@ pub fn load(target: &Target) -> io::Result<Vec<Entry>> {
     Ok(corpus)
 }
 
-/// Adds inputs that were found, the smallest first, as far as there is room. Says how many.
+/// Adds inputs that were found, the smallest first, as far as there is space. Says how many.
 ///
 /// # Errors
 /// A file cannot be written.

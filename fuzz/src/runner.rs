@@ -105,5 +105,5 @@ impl fmt::Display for Failure {
     }
 }
 
-/// Longest run of one input, with room for a busy machine.
+/// Longest run of one input, with a margin for a busy machine.
 pub const RUN_TIME_MAX: Duration = Duration::from_secs(60);

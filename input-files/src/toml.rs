@@ -41,8 +41,8 @@ fn advice(nearest: Option<&str>, known: &[String]) -> String {
 
 /// Reads settings that have no fractional numbers.
 ///
-/// A whole number may be written as a float, as templates write it. A key that ends in `_ms` or `_s` may have a duration
-/// with a unit instead of its number: `"1.5s"`.
+/// A whole number may be written as a float, as templates write it. A key that ends in `_ms` or `_s` may have a
+/// duration with a unit instead of its number: `"1.5s"`.
 ///
 /// # Errors
 /// See [`TomlError`].
@@ -66,7 +66,7 @@ pub fn read<T: DeserializeOwned>(text: &str) -> Result<T, TomlError> {
 }
 
 /// Refuses a text that would take far more memory than its size. The parser lists all tokens before it reads one, and
-/// gives each table room for eleven keys.
+/// gives each table space for eleven keys.
 fn check_cost(text: &str) -> Result<(), TomlError> {
     let mut left = MEMORY_BYTES_BASE + MEMORY_FACTOR * text.len();
     for token in Source::new(text).lex() {

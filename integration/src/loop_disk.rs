@@ -20,7 +20,7 @@ pub struct LoopDisk {
     folder: PathBuf,
 }
 
-/// Where there is no room.
+/// Where there is no space.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Full {
     /// In the file system: writes fail at once.
@@ -55,7 +55,7 @@ impl LoopDisk {
         &self.folder
     }
 
-    /// Leaves no room at all.
+    /// Leaves no space at all.
     ///
     /// # Errors
     /// The disk fails in another way.

@@ -50,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn small_answers_leave_room_for_many_and_large_ones_for_few() {
+    fn small_answers_leave_capacity_for_many_and_large_ones_for_few() {
         let mut allowance = Allowance::default();
         let mut reserve = |ms: u64, bytes: usize| {
             let now = Time(0).after(Duration::from_millis(ms));

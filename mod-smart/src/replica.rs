@@ -80,7 +80,7 @@ pub struct Replica {
     ended_at: Option<Time>,
     /// The last delivery and the regency at which unneeded bodies were last dropped. No more can be dropped until
     /// either changes.
-    made_room_at: Option<(InstanceId, Regency)>,
+    made_space_at: Option<(InstanceId, Regency)>,
     /// The last event's message, if it was dropped. Only the host reads this.
     dropped: Option<Dropped>,
 }
@@ -97,7 +97,7 @@ impl Replica {
         assert!(limits.batch_requests_max <= crate::limits::BATCH_REQUESTS_MAX);
         assert!(limits.instances_open_max <= crate::limits::INSTANCES_OPEN_MAX as u64);
         Self {
-            sessions: Sessions::with_room(limits.session_window, view.clients_max()),
+            sessions: Sessions::with_capacity(limits.session_window, view.clients_max()),
             pending: Pending::new(me, limits.instances_open_max),
             me,
             view,
@@ -122,7 +122,7 @@ impl Replica {
             hand_overs: hand_over::HandOvers::default(),
             status_due: Time(0),
             ended_at: None,
-            made_room_at: None,
+            made_space_at: None,
             dropped: None,
         }
     }
@@ -333,12 +333,12 @@ impl Replica {
                 self.promises.regain(digest);
                 // A body may be kept because a batch names it, although it will never be ordered for its client.
                 let is_open = self.sessions.state_of(id) != RequestState::Ended && self.sessions.reaches(id);
-                let has_room = !is_open || self.pending.promise_submitted(digest, sponsor, &self.limits);
+                let has_capacity = !is_open || self.pending.promise_submitted(digest, sponsor, &self.limits);
                 if is_new {
                     actions.push(Action::Persist(Record::Body(request)));
                     self.supply(now, digest, actions);
                 }
-                match (is_open, has_room) {
+                match (is_open, has_capacity) {
                     (true, true) => Answer::Held,
                     (true, false) => Answer::Overloaded,
                     (false, _) => Answer::Stale,
@@ -359,8 +359,8 @@ impl Replica {
             return admitted;
         }
         let now_open = (self.delivered, self.regencies.current);
-        if self.made_room_at.replace(now_open) != Some(now_open) {
-            self.pending.make_room(&instance::named(&self.instances));
+        if self.made_space_at.replace(now_open) != Some(now_open) {
+            self.pending.make_space(&instance::named(&self.instances));
         }
         // Each replica's pool may be full of different bodies from batches that were never decided.
         let next = self.instances.get(&self.delivered.next());

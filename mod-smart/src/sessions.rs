@@ -63,10 +63,10 @@ impl Sessions {
     /// No client yet; windows of this width.
     #[must_use]
     pub const fn new(width: u64) -> Self {
-        Self::with_room(width, CLIENTS_MAX)
+        Self::with_capacity(width, CLIENTS_MAX)
     }
 
-    pub(crate) const fn with_room(width: u64, clients_max: usize) -> Self {
+    pub(crate) const fn with_capacity(width: u64, clients_max: usize) -> Self {
         Self {
             clients: BTreeMap::new(),
             activity: BTreeSet::new(),
@@ -95,7 +95,7 @@ impl Sessions {
     }
 
     /// Whether the request's session number is plausible. An evicted client's last session becomes the floor, and a
-    /// number at the end of the range would leave no room above it. So the floor may rise only in small steps, and a
+    /// number at the end of the range would leave no space above it. So the floor may rise only in small steps, and a
     /// client that learns it finds a valid number just above.
     #[must_use]
     pub fn reaches(&self, id: RequestId) -> bool {
@@ -146,7 +146,7 @@ impl Sessions {
         if self.state_of(id) != RequestState::Fresh {
             return false;
         }
-        self.make_room(id.client);
+        self.make_space(id.client);
         self.highest = self.highest.max(id.session);
         let floor = self.floor;
         let client = self
@@ -171,7 +171,7 @@ impl Sessions {
         if sequence.0 - low.0 < self.width { RequestState::Fresh } else { RequestState::Beyond }
     }
 
-    fn make_room(&mut self, newcomer: Client) {
+    fn make_space(&mut self, newcomer: Client) {
         if self.clients.contains_key(&newcomer) || self.clients.len() < self.clients_max {
             return;
         }
@@ -211,10 +211,10 @@ impl Sessions {
     /// # Errors
     /// The bytes are not such a state.
     pub fn decode(bytes: Bytes, width: u64) -> Result<Self, CodecError> {
-        Self::decode_with_room(bytes, width, CLIENTS_MAX)
+        Self::decode_with_capacity(bytes, width, CLIENTS_MAX)
     }
 
-    pub(crate) fn decode_with_room(bytes: Bytes, width: u64, clients_max: usize) -> Result<Self, CodecError> {
+    pub(crate) fn decode_with_capacity(bytes: Bytes, width: u64, clients_max: usize) -> Result<Self, CodecError> {
         let mut reader = Reader::new(bytes);
         let floor = SessionId(reader.u64()?);
         let clients = reader.list(clients_max, 20, |reader| Ok((Client::read(reader)?, decode_client(reader)?)))?;
@@ -304,13 +304,13 @@ mod tests {
     }
 
     #[test]
-    fn a_group_with_more_room_forgets_later_also_after_a_checkpoint() {
-        let (room, mut sessions) = (CLIENTS_MAX + 2, Sessions::with_room(4, CLIENTS_MAX + 2));
+    fn a_group_with_more_capacity_forgets_later_also_after_a_checkpoint() {
+        let (capacity, mut sessions) = (CLIENTS_MAX + 2, Sessions::with_capacity(4, CLIENTS_MAX + 2));
         let client = |n: usize| RequestId { client: Client::Replica(ReplicaId(n as u16)), ..id(n as u64 + 1, 1) };
-        assert!((0..room).all(|n| sessions.order(client(n), InstanceId(n as u64 + 1))));
-        let mut sessions = Sessions::decode_with_room(sessions.encode(), 4, room).unwrap();
+        assert!((0..capacity).all(|n| sessions.order(client(n), InstanceId(n as u64 + 1))));
+        let mut sessions = Sessions::decode_with_capacity(sessions.encode(), 4, capacity).unwrap();
         assert_eq!(sessions.state_of(client(0)), RequestState::Ordered);
-        assert!(sessions.ends_another(client(room)) && sessions.order(client(room), InstanceId(9999)));
+        assert!(sessions.ends_another(client(capacity)) && sessions.order(client(capacity), InstanceId(9999)));
         assert_eq!(sessions.state_of(client(0)), RequestState::Ended);
     }
 
@@ -353,7 +353,7 @@ mod tests {
 
     #[test]
     fn the_session_that_an_evicted_client_is_told_outlasts_the_clients_before_it() {
-        let mut sessions = Sessions::with_room(4, 8);
+        let mut sessions = Sessions::with_capacity(4, 8);
         let client = |n: u16| RequestId { client: Client::Replica(ReplicaId(n)), ..id(100 * u64::from(n) + 1, 1) };
         assert!((0..9).all(|n| sessions.order(client(n), InstanceId(n.into()))));
         let renewed = RequestId { session: sessions.next_session(client(0).client), ..client(0) };

@@ -103,7 +103,7 @@ impl AuditReport {
 }
 
 impl AuditLog {
-    /// Opens the log and records the start of the process. A full disk is no error: entries wait until there is room.
+    /// Opens the log and records the start of the process. A full disk is no error: entries wait until there is space.
     ///
     /// # Errors
     /// The folder cannot be written, or another process uses it. The text names the folder.

@@ -37,16 +37,16 @@ pub const MESSAGES_BYTES_MAX: usize = 256 * 1024 * 1024;
 /// The same for messages up to [`MESSAGE_STEP_BYTES`].
 pub const MESSAGES_SHORT_BYTES_MAX: usize = 256 * 1024 * 1024;
 
-/// Room beside that for short messages that arrive in one piece. Those that are announced and never finished cannot
+/// Capacity beside that for short messages that arrive in one piece. Those that are announced and never finished cannot
 /// take it.
 pub const MESSAGES_WHOLE_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// The received bytes of messages that wait for room, at most [`STREAM_WINDOW_BYTES`] of each. Further messages are
+/// The received bytes of messages that wait for capacity, at most [`STREAM_WINDOW_BYTES`] of each. Further messages are
 /// refused.
 pub const MESSAGES_WAITING_BYTES_MAX: usize = 128 * 1024 * 1024;
 
 /// The same for one connection. What waits is not read and fills the connection's window, through which the messages
-/// that have room must still come.
+/// that have their quota must still come.
 pub const CONNECTION_WAITING_BYTES_MAX: usize = CONNECTION_WINDOW_BYTES as usize / 4 * 3;
 
 /// A message makes progress when this many bytes arrive, or a sixteenth of it if that is more.
@@ -55,7 +55,7 @@ pub const MESSAGE_STEP_BYTES: usize = 64 * 1024;
 /// How long a message may stall: 10 MB may take a quarter of an hour.
 pub const MESSAGE_STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The same when others need its room: 10 MB may take more than two minutes.
+/// The same when others need its quota: 10 MB may take more than two minutes.
 pub const MESSAGE_STALL_TIMEOUT_UNDER_PRESSURE: Duration = Duration::from_secs(10);
 
 /// HTTP/2 streams a client may have open on one connection; further ones wait at the client. A gateway opens one for
@@ -103,7 +103,7 @@ pub const VALIDATION_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Envelopes from this length on are validated apart from the others. Endorsed transactions have some thousand bytes.
 pub const VALIDATION_LONG_BYTES_MIN: usize = 1024 * 1024;
 
-/// The same as [`VALIDATION_BYTES_MAX`] for those: one of the greatest length has room, and some others beside it.
+/// The same as [`VALIDATION_BYTES_MAX`] for those: one of the greatest length fits, and some others beside it.
 pub const VALIDATION_LONG_BYTES_MAX: usize = 128 * 1024 * 1024;
 
 /// Bytes charged for each envelope besides its own, so that many tiny ones are bounded too.
@@ -140,7 +140,7 @@ pub const TIMESTAMP_WINDOW: Duration = Duration::from_secs(15 * 60);
 /// Channels of one process.
 pub const CHANNELS_MAX: usize = 1_000;
 
-// A host has room for the longest message.
+// A host has capacity for the longest message.
 const _: () = assert!(MESSAGES_BYTES_MAX / 2 > MESSAGE_BYTES_MAX + ENVELOPE_OVERHEAD_BYTES);
 // A block that was stored must be deliverable, whatever the size of its signatures: the head of its message is 16 bytes
 // at most.

@@ -4,8 +4,8 @@
 //! Broadcast stream: OpenTrace -> Table: waits for its block -> a thread: spans -> collector
 //! ```
 //!
-//! A trace is only a record of times until it is exported. It holds a part of one bounded room all the way, and an
-//! envelope that finds no room is not traced. Nobody waits for the collector, and nothing here decides anything.
+//! A trace is only a record of times until it is exported. It holds a part of one bounded quota all the way, and an
+//! envelope that finds no capacity is not traced. Nobody waits for the collector, and nothing here decides anything.
 
 mod collector;
 mod context;
@@ -50,7 +50,7 @@ pub(crate) struct Tracer(Arc<Shared>);
 struct Shared {
     sampler: Sampler,
     /// A permit for each trace.
-    room: Arc<Semaphore>,
+    quota: Arc<Semaphore>,
     table: Mutex<Table>,
     /// Has a secret key, so clients can predict no id and make no two envelopes collide.
     hasher: RandomState,
@@ -65,7 +65,7 @@ struct Shared {
 pub struct TraceReport {
     /// Spans that the collector has taken since the start.
     pub exported: u64,
-    /// Spans that it has not taken, or that found no room.
+    /// Spans that it has not taken, or that found no capacity.
     pub dropped: u64,
     /// Why the last export failed.
     pub failure: Option<String>,
@@ -97,7 +97,7 @@ impl Tracer {
     fn new(sampler: Sampler) -> Self {
         Self(Arc::new(Shared {
             sampler,
-            room: Arc::new(Semaphore::new(TRACES_MAX)),
+            quota: Arc::new(Semaphore::new(TRACES_MAX)),
             table: Mutex::default(),
             hasher: RandomState::new(),
             draws: AtomicU64::new(0),
@@ -117,7 +117,8 @@ impl Tracer {
         self.table().on_block(block, stage, now);
     }
 
-    /// Notes that a block was certified `at` that time. `marks` are those of its envelopes: see [`OpenTrace::on_admitted`].
+    /// Notes that a block was certified `at` that time. `marks` are those of its envelopes: see
+    /// [`OpenTrace::on_admitted`].
     pub(crate) fn on_certified(&self, channel: &ChannelId, number: u64, marks: &[impl AsRef<[u8]>], at: Instant) {
         let block = self.block_key(channel, number);
         // In parts, so that a huge block holds the lock no longer than a usual one.
@@ -167,7 +168,7 @@ pub(crate) struct CallTracer {
 }
 
 impl CallTracer {
-    /// The trace of an envelope that arrives now, if it is sampled and there is room.
+    /// The trace of an envelope that arrives now, if it is sampled and there is capacity.
     pub(crate) fn begin(&self) -> Option<Box<OpenTrace>> {
         let Self { tracer, parent } = self;
         let fresh = || (u128::from(tracer.random()) << 64) | u128::from(tracer.random());
@@ -175,16 +176,17 @@ impl CallTracer {
         if !tracer.0.sampler.samples(id, parent.as_ref().map(|parent| parent.is_sampled)) {
             return None;
         }
-        let Ok(room) = Arc::clone(&tracer.0.room).try_acquire_owned() else {
+        let Ok(permit) = Arc::clone(&tracer.0.quota).try_acquire_owned() else {
             tracer.counts().dropped += SPANS_MAX;
             return None;
         };
-        let trace = Box::new(Trace::begin(id, parent.clone(), room));
+        let trace = Box::new(Trace::begin(id, parent.clone(), permit));
         Some(Box::new(OpenTrace { tracer: tracer.clone(), trace: Some(trace), envelope: None }))
     }
 }
 
-/// The trace of an envelope that is not answered yet. Dropping it passes it on, so a client that hangs up leaves one too.
+/// The trace of an envelope that is not answered yet. Dropping it passes it on, so a client that hangs up leaves one
+/// too.
 pub(crate) struct OpenTrace {
     tracer: Tracer,
     /// `None` only while this is dropped.
@@ -193,7 +195,7 @@ pub(crate) struct OpenTrace {
 }
 
 impl OpenTrace {
-    /// The envelope has room to be validated. Returns where to say what it is.
+    /// There is capacity to validate the envelope. Returns where to say what it is.
     pub(crate) fn on_ready(&mut self) -> Option<SubjectSlot> {
         let trace = self.trace.as_mut()?;
         trace.reach(Stage::Ready, Instant::now());
@@ -227,7 +229,7 @@ impl Drop for OpenTrace {
 }
 
 /// All traces together, from the arrival of an envelope to the end of its export.
-const ROOM_BYTES: usize = 32 << 20;
-const TRACES_MAX: usize = ROOM_BYTES / TRACE_BYTES_MAX;
+const QUOTA_BYTES: usize = 32 << 20;
+const TRACES_MAX: usize = QUOTA_BYTES / TRACE_BYTES_MAX;
 const MARK_END_BYTES: usize = 64;
 const MARKS_AT_ONCE: usize = 512;

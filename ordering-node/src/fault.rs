@@ -78,12 +78,12 @@ pub enum Fault {
 }
 
 impl Fault {
-    /// Was there no room to write? Then the files are in order, and the node goes on once it is started with room.
+    /// Was there no space to write? Then the files are in order, and the node goes on once it is started with space.
     #[must_use]
     pub fn is_lack_of_room(&self) -> bool {
         let mut cause: Option<&(dyn Error + 'static)> = Some(self);
         while let Some(found) = cause {
-            if found.downcast_ref::<io::Error>().is_some_and(is_lack_of_room) {
+            if found.downcast_ref::<io::Error>().is_some_and(is_out_of_space) {
                 return true;
             }
             cause = found.source();
@@ -94,7 +94,7 @@ impl Fault {
     /// Logs why this node stops and what its operator can do.
     pub fn log(&self) {
         if self.is_lack_of_room() {
-            tracing::error!(fault = %self, "this node stops: there is no room on its disk; nothing is lost, and it goes on from here");
+            tracing::error!(fault = %self, "this node stops: there is no space on its disk; nothing is lost, and it goes on from here");
         } else {
             tracing::error!(fault = %self, "this node stops");
         }
@@ -113,7 +113,7 @@ pub(crate) fn is_of_later_release(error: &anyhow::Error) -> bool {
 }
 
 /// A full disk, a quota, or a limit on the size of files.
-fn is_lack_of_room(error: &io::Error) -> bool {
+fn is_out_of_space(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded | io::ErrorKind::FileTooLarge)
 }
 

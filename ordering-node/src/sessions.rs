@@ -1,8 +1,8 @@
 //! The node's side of frontend sessions.
 //! Requests come in. Answers and signed blocks go out.
 //!
-//! Every session is bounded. Its socket is not read while a request waits for room in the verify pool, its answer queue
-//! is as long as a frontend's window, and a subscription holds one block at a time.
+//! Every session is bounded. Its socket is not read while a request waits for capacity in the verify pool, its answer
+//! queue is as long as a frontend's window, and a subscription holds one block at a time.
 //!
 //! The module `rights` decides what a caller may read. A subscription that is not permitted yet waits for a
 //! configuration that permits it, because this node may lag behind others. One that loses its right ends the whole

@@ -1,8 +1,8 @@
 //! Thread pools for processor-bound work, such as verifying input before it reaches a replica, or signing.
 //!
-//! Both the jobs and the threads are bounded. A caller that waits for room stops reading its socket, which gives the
-//! sender back-pressure. Clients control how much they send, so they have their own bounds in bytes and are scheduled
-//! fairly ([`ClientWork`]).
+//! Both the jobs and the threads are bounded. A caller that waits for capacity stops reading its socket, which gives
+//! the sender back-pressure. Clients control how much they send, so they have their own bounds in bytes and are
+//! scheduled fairly ([`ClientWork`]).
 
 mod client;
 #[cfg(test)]
@@ -28,7 +28,7 @@ use crate::tls::Spki;
 #[derive(Clone)]
 pub struct WorkPool {
     threads: Arc<WorkThreads>,
-    room: Arc<Semaphore>,
+    quota: Arc<Semaphore>,
     turns: Arc<Mutex<Turns<Worker, Job>>>,
     clients: Arc<Clients>,
 }
@@ -54,8 +54,8 @@ impl WorkPool {
     pub fn start(name: &'static str, threads: usize, jobs_max: usize) -> Result<Self, PoolError> {
         let threads = WorkThreads::start(name, threads).map_err(|source| PoolError { name, source })?;
         let clients = Arc::new(Clients::new(threads.count()));
-        let (threads, room) = (Arc::new(threads), Arc::new(Semaphore::new(jobs_max)));
-        Ok(Self { threads, room, turns: Arc::default(), clients })
+        let (threads, quota) = (Arc::new(threads), Arc::new(Semaphore::new(jobs_max)));
+        Ok(Self { threads, quota, turns: Arc::default(), clients })
     }
 
     /// The owner of this key as a client of the pool.
@@ -72,7 +72,7 @@ impl WorkPool {
 
     /// Waits until one more job may be under way. The permit is held until its result has been handed on.
     pub async fn room(&self) -> Option<OwnedSemaphorePermit> {
-        Arc::clone(&self.room).acquire_owned().await.ok()
+        Arc::clone(&self.quota).acquire_owned().await.ok()
     }
 
     /// Runs a job on one of the threads. `None` if it panicked.

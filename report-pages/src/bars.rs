@@ -25,7 +25,8 @@ pub struct StackedBars {
 pub struct BarPart {
     /// In the legend.
     pub name: String,
-    /// Its length in each category. One that is missing, negative or no finite number is nothing; the figure says how many.
+    /// Its length in each category. One that is missing, negative or no finite number is nothing; the figure says how
+    /// many.
     pub values: Vec<f64>,
 }
 
@@ -131,7 +132,7 @@ impl BarPart {
 const ROW: f64 = 50.0;
 /// Height of a bar.
 const BAR: f64 = 21.0;
-/// Width of a letter in a bar, with room to spare.
+/// Width of a letter in a bar, with a margin.
 const LETTER: f64 = 9.0;
 /// A longer part is no measurement.
 const VALUE_MAX: f64 = 1e14;

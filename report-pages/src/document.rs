@@ -23,7 +23,7 @@ pub struct Section {
     pub heading: String,
     /// What to see in the parts. An empty line begins a new paragraph.
     pub text: Option<String>,
-    /// In the order in which they are read. Charts that follow each other stand side by side where there is room.
+    /// In the order in which they are read. Charts that follow each other stand side by side where there is space.
     pub parts: Vec<Part>,
 }
 

@@ -47,8 +47,8 @@ impl Span {
         }
         let (mut low, mut high) = ordered(from.unwrap_or(low), to.unwrap_or(high)).unwrap_or((low, high));
         if (high - low) <= high.abs().max(low.abs()) * 1e-9 {
-            let room = if low == 0.0 { 1.0 } else { low.abs() / 2.0 };
-            (low, high) = if low == 0.0 && fit == Fit::Round { (0.0, room) } else { (low - room, high + room) };
+            let margin = if low == 0.0 { 1.0 } else { low.abs() / 2.0 };
+            (low, high) = if low == 0.0 && fit == Fit::Round { (0.0, margin) } else { (low - margin, high + margin) };
         }
         let step = round_step((high - low) / STEPS);
         if fit == Fit::Round {
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn many_decades_get_no_more_labels_than_there_is_room_for() {
+    fn many_decades_get_no_more_labels_than_there_is_space_for() {
         let labels = labels(&Axis::log10("x", "B"), &[1e-9, 1e9], Fit::Tight);
         assert!(labels.len() <= 9, "{labels:?}");
     }

@@ -177,14 +177,14 @@ impl<S: Service> Server<S> {
     /// run.
     pub fn query(&mut self, query: Query, accepted: Option<InstanceId>, messages: &mut impl Extend<Message>) {
         let is_admitted = self.membership().admits(query.peer.client);
-        let has_room = self.waiting_bytes + query.bytes() <= WAITING_QUERIES_BYTES_MAX;
-        if pinned::unmarked(query.membership).is_some() && is_admitted && has_room {
+        let has_capacity = self.waiting_bytes + query.bytes() <= WAITING_QUERIES_BYTES_MAX;
+        if pinned::unmarked(query.membership).is_some() && is_admitted && has_capacity {
             return self.pin(query);
         }
         let may_ask = self.is_in(query.membership) && is_admitted;
         match accepted.zip(self.accepted_before).map(|(accepted, before)| accepted.max(before)) {
             Some(awaited) if may_ask && awaited <= self.executor.delivered() => messages.extend([self.answer(query)]),
-            Some(awaited) if may_ask && has_room => {
+            Some(awaited) if may_ask && has_capacity => {
                 self.waiting_bytes += query.bytes();
                 self.waiting.push_back((awaited, query));
             }

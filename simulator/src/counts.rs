@@ -24,7 +24,7 @@ pub struct Counts {
     pub requests: u64,
     /// Requests that were acknowledged.
     pub acknowledged: u64,
-    /// Requests that found no room at a frontend.
+    /// Requests that found no capacity at a frontend.
     pub refused: u64,
     /// Envelopes in requests.
     pub envelopes: u64,

@@ -97,7 +97,7 @@ pub(crate) enum Rhythm {
     Random,
     /// At equal distances.
     Steady,
-    /// Whenever the frontend has room, as far as it looks.
+    /// Whenever the frontend has capacity, as far as it looks.
     Full,
 }
 

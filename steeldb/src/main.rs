@@ -146,7 +146,7 @@ async fn replica(folder: &Path, member: u32, listen: Option<SocketAddr>, metrics
     tracing::info!("member {member} is ready");
     let result = tokio::select! {
         error = node.failed() => Err(anyhow!(
-            "{error}. Start it again. If it stops again although its disk has room, its tables may be damaged: delete {}, at this replica only",
+            "{error}. Start it again. If it stops again although its disk has space, its tables may be damaged: delete {}, at this replica only",
             past.display()
         )),
         never = monitor.watch(&node) => match never {},

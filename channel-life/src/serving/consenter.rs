@@ -82,7 +82,7 @@ impl Progress {
             .or_else(|| when(is_uncertified && quiet_for <= OVERDUE, Reason::Behind))
             .or_else(|| when(is_uncertified, Reason::NotCertified))
             .or_else(|| when(consenter.has_moved, Reason::Moving))
-            .or_else(|| given(Reason::NoRoom, &consenter.room_fault))
+            .or_else(|| given(Reason::NoSpace, &consenter.space_fault))
     }
 
     /// Have requests waited for too long while nothing was delivered?

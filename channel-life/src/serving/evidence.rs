@@ -67,8 +67,8 @@ pub struct Consenter<'a> {
     pub link_fault: Option<String>,
     /// Why this node's token does not sign.
     pub token_fault: Option<String>,
-    /// Why no envelopes are taken for lack of room.
-    pub room_fault: Option<String>,
+    /// Why no envelopes are taken for lack of space.
+    pub space_fault: Option<String>,
 }
 
 /// Numbers of blocks at the stages of their way through a node.
@@ -158,8 +158,8 @@ pub struct Relay {
     pub is_unserved: bool,
     /// Have storing or collecting its blocks ended?
     pub has_storage_failed: bool,
-    /// Why no envelopes are taken for lack of room.
-    pub room_fault: Option<String>,
+    /// Why no envelopes are taken for lack of space.
+    pub space_fault: Option<String>,
     /// Why the last attempt to pull blocks gave none.
     pub pull_fault: Option<String>,
 }

@@ -40,7 +40,7 @@ pub enum Reason {
     /// The channel is between two groups or roles.
     Moving,
     /// The disk is nearly full.
-    NoRoom,
+    NoSpace,
     /// The channel does not accept an identity or key of this node.
     Identity,
     /// The HSM does not sign.
@@ -88,7 +88,7 @@ impl Reason {
         Self::Standstill,
         Self::NotCertified,
         Self::Moving,
-        Self::NoRoom,
+        Self::NoSpace,
         Self::Identity,
         Self::Token,
         Self::Storage,
@@ -124,7 +124,7 @@ impl Reason {
             Self::Standstill => "standstill",
             Self::NotCertified => "not_certified",
             Self::Moving => "moving",
-            Self::NoRoom => "no_room",
+            Self::NoSpace => "no_space",
             Self::Identity => "identity",
             Self::Token => "token",
             Self::Storage => "storage",
@@ -145,7 +145,7 @@ impl Reason {
     /// ever.
     pub(super) const fn grace_period(self) -> Option<Duration> {
         match self {
-            Self::Policy | Self::NoRoom | Self::Identity | Self::Storage | Self::Fenced | Self::Failed => {
+            Self::Policy | Self::NoSpace | Self::Identity | Self::Storage | Self::Fenced | Self::Failed => {
                 Some(Duration::ZERO)
             }
             Self::JournalsLost
@@ -177,7 +177,7 @@ impl Reason {
             Self::Standstill => "requests wait, and nothing is ordered",
             Self::NotCertified => "its blocks wait for signatures, so peers do not get them",
             Self::Moving => "it is moving to another ordering group",
-            Self::NoRoom => "there is no room on the disk",
+            Self::NoSpace => "there is no space on the disk",
             Self::Identity => "the channel does not accept the identity of this node",
             Self::Token => "the token does not sign",
             Self::Storage => "its blocks can no longer be stored or collected",
@@ -228,7 +228,7 @@ impl Reason {
             }
             Self::Standstill => "Compare `status` on all nodes, and look for hung nodes and full disks",
             Self::NotCertified => "Look for late nodes and bad signatures in `status`, and for a slow disk here",
-            Self::NoRoom => "Free space (docs/backup-and-recovery.md#a-full-disk)",
+            Self::NoSpace => "Free space (docs/backup-and-recovery.md#a-full-disk)",
             Self::Identity => "See docs/troubleshooting.md#the-channel-does-not-accept-the-node",
             Self::Token => "Repair the token or the way to it (docs/keys.md#when-the-token-fails)",
             Self::Storage => "Keep the log, and restart the node",

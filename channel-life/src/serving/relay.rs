@@ -1,7 +1,7 @@
 //! Finds what keeps a process without a vote from serving a channel, and says when it pulls blocks.
 //!
-//! It serves while enough members for a certificate have its chain, and it keeps up with the height that they claim. `f` of them
-//! can neither raise that height nor hide one that the others have.
+//! It serves while enough members for a certificate have its chain, and it keeps up with the height that they claim.
+//! `f` of them can neither raise that height nor hide one that the others have.
 
 #[cfg(test)]
 mod tests;
@@ -74,7 +74,7 @@ impl Pace {
         };
         let is_hindered = obstacle.as_ref().is_some_and(|it| it.reason != Reason::Storage);
         self.hindered_since = is_hindered.then(|| self.hindered_since.unwrap_or(now));
-        obstacle.or_else(|| relay.room_fault.as_ref().map(|fault| Obstacle::new(Reason::NoRoom, fault)))
+        obstacle.or_else(|| relay.space_fault.as_ref().map(|fault| Obstacle::new(Reason::NoSpace, fault)))
     }
 
     fn of_group(&self, now: Duration, (height, quiet_for): (u64, Duration), relay: &Relay) -> Option<Obstacle> {
@@ -121,7 +121,7 @@ impl Relay {
     }
 
     fn explained(&self, reason: Reason, cause: String) -> Obstacle {
-        match self.room_fault.as_ref().or(self.pull_fault.as_ref()) {
+        match self.space_fault.as_ref().or(self.pull_fault.as_ref()) {
             Some(fault) => Obstacle::new(reason, format!("{cause}; {fault}")),
             None => Obstacle::new(reason, cause),
         }

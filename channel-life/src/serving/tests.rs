@@ -87,7 +87,7 @@ impl World {
             identity_fault: None,
             link_fault: None,
             token_fault: None,
-            room_fault: None,
+            space_fault: None,
         };
         (self.change)(&mut consenter);
         let evidence = Evidence { height: self.heights.certified, role: Role::Consenter(Box::new(consenter)) };
@@ -238,8 +238,8 @@ fn envelopes_wait_during_a_move_but_not_for_a_group_that_does_not_begin() {
 #[test]
 fn a_full_disk_leaves_updates_and_readers_alone() {
     let mut world = World::serving();
-    world.change = |it| it.room_fault = Some("full".to_owned());
-    assert_eq!(world.after(10), "stuck no_room");
+    world.change = |it| it.space_fault = Some("full".to_owned());
+    assert_eq!(world.after(10), "stuck no_space");
     let verdict = world.judge.verdict();
     assert!(verdict.takes_updates() && !verdict.takes_envelopes());
     assert_eq!(world.judge.keeps_readers_waiting_for(world.now), None);

@@ -81,10 +81,10 @@ impl Verdict {
         matches!(self, Self::Serving | Self::Moving)
     }
 
-    /// Does Broadcast take configuration updates? One may be what makes room on the disk.
+    /// Does Broadcast take configuration updates? One may be what makes space on the disk.
     #[must_use]
     pub const fn takes_updates(&self) -> bool {
-        self.takes_envelopes() || matches!(self.reason(), Some(Reason::NoRoom))
+        self.takes_envelopes() || matches!(self.reason(), Some(Reason::NoSpace))
     }
 
     /// What is the matter, if anything is.

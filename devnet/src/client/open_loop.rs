@@ -1,7 +1,7 @@
 //! An open-loop load: envelopes at a fixed rate, regardless of earlier ones.
 //!
 //! A slow service does not slow the load down, which avoids coordinated omission: latency counts from the moment an
-//! envelope was due, not from when there was room for it. Envelopes beyond the limits are skipped and counted.
+//! envelope was due, not from when there was capacity for it. Envelopes beyond the limits are skipped and counted.
 
 mod lane;
 
@@ -160,7 +160,7 @@ impl Pacer {
         }
     }
 
-    /// Gives an envelope to the next lane that has room.
+    /// Gives an envelope to the next lane that has capacity.
     fn on_due(&mut self, envelope: Bytes, due: Instant) {
         self.shared.due.fetch_add(1, Relaxed);
         let key = EnvelopeKey::of(&envelope);

@@ -222,5 +222,5 @@ fn ports_end_at_65535() {
     let fits = ChannelOptions { base_port: Some(65_532), nodes: Some(4), ..options() };
     assert_eq!(fits.plan().unwrap().port(4), 65_535);
     let error = reason(ChannelOptions { base_port: Some(65_533), ..fits }.plan());
-    assert_eq!(error, "--base-port 65533 leaves no room for 4 nodes below port 65536");
+    assert_eq!(error, "--base-port 65533 leaves too few ports for 4 nodes below port 65536");
 }

@@ -84,7 +84,7 @@ fn a_making_that_was_interrupted_leaves_no_channel_behind() {
 }
 
 #[test]
-fn a_name_that_leaves_no_room_for_a_number_is_refused() {
+fn a_name_that_leaves_no_space_for_a_number_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let channel = Some(ChannelId::new(&"c".repeat(249)).unwrap());
     let asked = ChannelOptions { channel, channels: Some(2), ..options() };

@@ -45,9 +45,9 @@ impl Line {
     }
 
     /// How many bytes one connection may have in flight: twice the bandwidth-delay product, within bounds.
-    pub(super) fn room(&self) -> usize {
+    pub(super) fn capacity(&self) -> usize {
         let held = self.bytes_per_s.map_or(0.0, |rate| rate * self.delay.mean.as_secs_f64() * 2.0);
-        (held as usize).clamp(ROOM_MIN, ROOM_MAX)
+        (held as usize).clamp(CAPACITY_MIN, CAPACITY_MAX)
     }
 }
 
@@ -77,8 +77,8 @@ impl Noise {
     }
 }
 
-const ROOM_MIN: usize = 4 << 20;
-const ROOM_MAX: usize = 64 << 20;
+const CAPACITY_MIN: usize = 4 << 20;
+const CAPACITY_MAX: usize = 64 << 20;
 
 #[cfg(test)]
 mod tests {
@@ -127,8 +127,8 @@ mod tests {
     }
 
     #[test]
-    fn room_is_twice_what_the_line_holds_within_bounds() {
-        assert_eq!((line(0, None).room(), line(0, Some(1e6)).room()), (ROOM_MIN, ROOM_MIN));
-        assert_eq!((line(0, Some(1e8)).room(), line(0, Some(1e10)).room()), (20_000_000, ROOM_MAX));
+    fn capacity_is_twice_what_the_line_holds_within_bounds() {
+        assert_eq!((line(0, None).capacity(), line(0, Some(1e6)).capacity()), (CAPACITY_MIN, CAPACITY_MIN));
+        assert_eq!((line(0, Some(1e8)).capacity(), line(0, Some(1e10)).capacity()), (20_000_000, CAPACITY_MAX));
     }
 }

@@ -23,7 +23,7 @@ enum Cargo {
     /// Dropping the permit frees their share of the line's buffer.
     Bytes {
         bytes: Bytes,
-        _room: OwnedSemaphorePermit,
+        _permit: OwnedSemaphorePermit,
     },
     End,
     Break,
@@ -52,7 +52,7 @@ async fn take(
     sender: UnboundedSender<(Instant, Cargo)>,
     not_before: Instant,
 ) {
-    let room = Arc::new(Semaphore::new(line.room()));
+    let quota = Arc::new(Semaphore::new(line.capacity()));
     let mut buffer = vec![0; CHUNK_BYTES];
     let mut last = not_before;
     loop {
@@ -69,8 +69,8 @@ async fn take(
             Ok(bytes) => {
                 // Tiny chunks cost more than their bytes.
                 let charge = bytes.max(CHUNK_CHARGE_MIN) as u32;
-                let Ok(permit) = Arc::clone(&room).acquire_many_owned(charge).await else { return };
-                Cargo::Bytes { bytes: Bytes::copy_from_slice(&buffer[..bytes]), _room: permit }
+                let Ok(permit) = Arc::clone(&quota).acquire_many_owned(charge).await else { return };
+                Cargo::Bytes { bytes: Bytes::copy_from_slice(&buffer[..bytes]), _permit: permit }
             }
         };
         let is_last = !matches!(cargo, Cargo::Bytes { .. });
@@ -151,12 +151,12 @@ mod tests {
         let mut taken = 0;
         let chunk = vec![1; 1 << 16];
         while taken < 4 << 20 {
-            timeout(Duration::from_secs(60), client.write_all(&chunk)).await.expect("the line has room").unwrap();
+            timeout(Duration::from_secs(60), client.write_all(&chunk)).await.expect("the line has capacity").unwrap();
             taken += chunk.len();
         }
         while timeout(Duration::from_millis(200), client.write_all(&chunk)).await.is_ok() {
             taken += chunk.len();
-            assert!(taken < 16 << 20, "more than the room of the line is held");
+            assert!(taken < 16 << 20, "more than the capacity of the line is held");
         }
         drop(server);
         assert_eq!(carrying.await.unwrap(), Err(Broken));

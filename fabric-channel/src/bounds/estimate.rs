@@ -1,8 +1,8 @@
 //! What decoding and validating configuration groups would cost, read from their bytes without any allocation.
 //!
-//! Only what can be far larger than its encoding is counted: elements, their paths, and the entries of lists. The weights
-//! are bytes at the peak of an evaluation, with all copies. They are numbers and not `size_of`, because all replicas must
-//! compute the same, whatever their compiler. So they change only with a level.
+//! Only what can be far larger than its encoding is counted: elements, their paths, and the entries of lists. The
+//! weights are bytes at the peak of an evaluation, with all copies. They are numbers and not `size_of`, because all
+//! replicas must compute the same, whatever their compiler. So they change only with a level.
 
 use fabric_proto::msp::msp_principal::Classification;
 
@@ -179,7 +179,7 @@ const UNITS: u64 = 7;
 const TLS_ROOTS: u64 = 9;
 const TLS_INTERMEDIATES: u64 = 10;
 
-/// An evaluation holds several forms of a tree, and a `BTreeMap` of one member has room for eleven.
+/// An evaluation holds several forms of a tree, and a `BTreeMap` of one member has space for eleven.
 const MAP: u64 = 6_000;
 const MAP_ENTRY: u64 = 1_200;
 const ELEMENT: u64 = 256;

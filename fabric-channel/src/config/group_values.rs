@@ -74,7 +74,7 @@ impl<'a> GroupValues<'a> {
         self.decode(key, bytes.slice(..kept.map(|field| field.raw().len()).sum::<usize>()))
     }
 
-    /// The list in an `OrdererAddresses`. It gets no room to grow, since an entry may have two bytes.
+    /// The list in an `OrdererAddresses`. It gets no space to grow, since an entry may have two bytes.
     pub(crate) fn addresses(&self, key: &str) -> Result<Vec<String>, BundleError> {
         self.check::<OrdererAddresses>(key)?;
         let bytes = self.bytes(key);

@@ -51,15 +51,15 @@ impl Explainer {
         Self { bytes_left: EXPLANATION_BYTES_MAX }
     }
 
-    pub(crate) const fn has_room(&self) -> bool {
+    pub(crate) const fn has_space(&self) -> bool {
         self.bytes_left > 0
     }
 
-    /// As [`Policy::shortfall`]. Once there is no room, groups are still named and rules are not put in words.
+    /// As [`Policy::shortfall`]. Once there is no space, groups are still named and rules are not put in words.
     pub(crate) fn explain(&mut self, policy: &Policy, signers: &[Identity]) -> Shortfall {
         match policy {
             Policy::Signature(policy) => {
-                let text = if self.has_room() { text_of(policy) } else { "…".to_owned() };
+                let text = if self.has_space() { text_of(policy) } else { "…".to_owned() };
                 self.bytes_left = self.bytes_left.saturating_sub(text.len());
                 Shortfall::Rule(text)
             }

@@ -23,7 +23,7 @@ pub struct PolicyTree {
     children: ByName<PolicyTree>,
 }
 
-/// Sorted by name. A map of one entry would have room for eleven.
+/// Sorted by name. A map of one entry would have space for eleven.
 #[derive(Debug, Clone)]
 struct ByName<T>(Vec<(String, T)>);
 

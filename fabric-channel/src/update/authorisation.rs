@@ -32,7 +32,7 @@ pub(super) fn check(current: &Bundle, delta: &Elements<'_>, signatures: &Signatu
             continue;
         }
         count += 1;
-        if elements.len() < UNAUTHORISED_SHOWN_MAX && explainer.has_room() {
+        if elements.len() < UNAUTHORISED_SHOWN_MAX && explainer.has_space() {
             let element = place.key();
             elements.push(UnauthorisedElement {
                 policy_path: absolute_path(&element, mod_policy),

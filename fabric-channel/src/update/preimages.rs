@@ -1,11 +1,11 @@
 //! What the signatures of an update cover: each its own header, then the update.
 
-/// Puts the signed bytes together for one signature at a time. All share one copy of the update, so that many signatures
-/// over a long update do not take the product of both.
+/// Puts the signed bytes together for one signature at a time. All share one copy of the update, so that many
+/// signatures over a long update do not take the product of both.
 #[derive(Debug)]
 pub struct Preimages<'a> {
     update: &'a [u8],
-    /// Room for a header, then the update. Empty until it is needed.
+    /// Space for a header, then the update. Empty until it is needed.
     buffer: Vec<u8>,
 }
 
@@ -20,7 +20,7 @@ impl<'a> Preimages<'a> {
     pub fn of(&mut self, header: &[u8]) -> &[u8] {
         let length = header.len() + self.update.len();
         if self.buffer.len() < length {
-            // Twice the room, or ever longer headers would each cost a copy of the update.
+            // Twice the space, or ever longer headers would each cost a copy of the update.
             self.buffer = vec![0; 2 * header.len()];
             self.buffer.extend_from_slice(self.update);
         }

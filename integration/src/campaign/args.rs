@@ -41,7 +41,7 @@ enum Campaign {
     IdleLeader(FaultyMemberArgs),
     /// Remove everything that a node has stored, under load
     Wipe(WipeArgs),
-    /// Fill the disk that all nodes share, make room, take its power away, again and again; needs an administrator
+    /// Fill the disk that all nodes share, make space, take its power away, again and again; needs an administrator
     FullDisk(FullDiskArgs),
     /// SIGKILL all nodes, and some of them, at random points under load
     KillAll(KillAllArgs),

@@ -1,5 +1,5 @@
 //! Four nodes survive a shared disk that keeps filling up under load.
-//! In each round the disk fills up, gets room, and loses its power.
+//! In each round the disk fills up, gets space, and loses its power.
 
 use std::time::{Duration, Instant};
 
@@ -73,14 +73,14 @@ async fn drive(
     Ok(())
 }
 
-/// Says how long after there was room envelopes were taken again.
+/// Says how long after there was space envelopes were taken again.
 async fn round(network: &mut Network, disk: &LoopDisk, full: Full, load: &Load) -> anyhow::Result<Duration> {
     disk.fill(full)?;
     tokio::time::sleep(FULL_FOR).await;
     disk.make_room(full)?;
     let since = Instant::now();
     if full == Full::Medium {
-        // Whoever met an error that does not say "no room" has ended, and is started again as service managers do.
+        // Whoever met an error that does not say "no space" has ended, and is started again as service managers do.
         network.forget_ended()?;
         network.start_all()?;
     }
@@ -98,5 +98,5 @@ async fn round(network: &mut Network, disk: &LoopDisk, full: Full, load: &Load) 
 
 const ENVELOPES_BETWEEN: usize = 100;
 
-/// How long there is no room.
+/// How long there is no space.
 const FULL_FOR: Duration = Duration::from_secs(4);

@@ -249,7 +249,7 @@ impl Lane {
     ) -> Option<impl Future<Output = bool> + Send + 'static> {
         let key = key_of(&envelope);
         lock(&self.record).sent.insert(key);
-        // A node that does not answer leaves no room for more.
+        // A node that does not answer leaves no capacity for more.
         let pending = tokio::select! {
             () = self.stop.cancelled() => None,
             pending = client.submit(envelope) => pending.ok(),

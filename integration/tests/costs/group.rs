@@ -28,7 +28,7 @@ enum Arriving {
 pub struct Group {
     view: View,
     replicas: Vec<Replica>,
-    // These have room enough from the start: what is measured are the replicas.
+    // These have enough capacity from the start: what is measured are the replicas.
     arriving: VecDeque<(ReplicaId, Arriving)>,
     /// What replicas say to themselves, which is there before anything else.
     own: VecDeque<(ReplicaId, Event)>,

@@ -250,9 +250,9 @@ async fn open_ten_thousand_streams(at_once: usize) {
     node.has_never_had(600);
 }
 
-/// Those that wait for room share the window of their connection with those that have it.
+/// Those that wait for capacity share the window of their connection with those that have it.
 #[tokio::test(flavor = "multi_thread")]
-async fn more_long_messages_of_one_gateway_than_there_is_room_for_do_not_stop_each_other() {
+async fn more_long_messages_of_one_gateway_than_there_is_capacity_for_do_not_stop_each_other() {
     let node = Node::alone().await;
     let gateway = node.client().await;
     assert_eq!(ask(&gateway, node.0.user.transaction_of_size(10)).await, Ok(Status::Success));

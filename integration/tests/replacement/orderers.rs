@@ -227,7 +227,7 @@ pub fn user_of((msp, msp_id): &Person) -> EnvelopeFactory {
     EnvelopeFactory::load(ChannelId::new(CHANNEL).unwrap(), msp, msp_id).unwrap()
 }
 
-/// How many nodes there is room for.
+/// The greatest number of nodes.
 const PLACES: u16 = 8;
 
 const POLL: Duration = Duration::from_millis(100);

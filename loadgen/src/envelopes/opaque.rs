@@ -27,7 +27,7 @@ pub(crate) struct OpaqueMaker {
     made: AtomicU64,
 }
 
-/// The channel's name leaves no room.
+/// The channel's name leaves no space.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("--opaque {asked}: an envelope of channel {channel} has {least} bytes at least")]
 pub(crate) struct TooSmall {
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_that_leaves_no_room_is_said() {
+    fn a_name_that_leaves_no_space_is_said() {
         let error = OpaqueMaker::new(&channel("devchannel"), 0, 20).unwrap_err();
         assert_eq!(error.to_string(), "--opaque 20: an envelope of channel devchannel has 33 bytes at least");
         assert_eq!(OpaqueMaker::new(&channel("devchannel"), 0, 33).unwrap().make().1.len(), 33);

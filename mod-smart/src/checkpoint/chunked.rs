@@ -123,19 +123,19 @@ impl ChunkedState {
 }
 
 fn cut<'a>(pieces: impl Iterator<Item = &'a Bytes>, chunking: Chunking) -> Vec<Vec<Bytes>> {
-    let (mut chunks, mut room) = (Vec::<Vec<Bytes>>::new(), 0);
+    let (mut chunks, mut space) = (Vec::<Vec<Bytes>>::new(), 0);
     for piece in pieces {
         if chunking == Chunking::ByPiece {
-            room = 0;
+            space = 0;
         }
         let mut rest = piece.clone();
         while !rest.is_empty() {
-            if room == 0 {
+            if space == 0 {
                 chunks.push(Vec::new());
-                room = STATE_CHUNK_BYTES;
+                space = STATE_CHUNK_BYTES;
             }
-            let (part, last) = (rest.split_to(room.min(rest.len())), chunks.len() - 1);
-            room -= part.len();
+            let (part, last) = (rest.split_to(space.min(rest.len())), chunks.len() - 1);
+            space -= part.len();
             chunks[last].push(part);
         }
     }

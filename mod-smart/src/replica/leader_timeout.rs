@@ -1,7 +1,7 @@
 //! The leader timeout, and the measurements that it adapts to.
 //!
-//! `deadlines.rs` uses it to replace a leader that orders nothing, or not what waits. [`pace`] replaces one that stays just
-//! below it. [`absence`] spares the timeout of a leader that is plainly not there.
+//! `deadlines.rs` uses it to replace a leader that orders nothing, or not what waits. [`pace`] replaces one that stays
+//! just below it. [`absence`] spares the timeout of a leader that is plainly not there.
 
 mod absence;
 mod pace;
@@ -69,8 +69,9 @@ pub(crate) struct LeaderTimeout {
     is_started: bool,
     /// Whether something was delivered in this regency.
     has_delivered: bool,
-    /// Regencies entered since a leader last delivered and owed no offer. Each but the first doubles the timeout, so that a
-    /// leader eventually has enough time. One that follows a leader that this replica reported as absent does not count.
+    /// Regencies entered since a leader last delivered and owed no offer. Each but the first doubles the timeout, so
+    /// that a leader eventually has enough time. One that follows a leader that this replica reported as absent does
+    /// not count.
     fruitless: u32,
     /// When this replica saw the WRITE certificates of open instances.
     certified: BTreeMap<InstanceId, Time>,
@@ -174,8 +175,8 @@ impl Replica {
         }
     }
 
-    /// Holds the leader to account for a batch that is about to be delivered. A leader can make requests at will, so only
-    /// promised and offered ones are a reason to propose, and during a backlog only promised ones are work.
+    /// Holds the leader to account for a batch that is about to be delivered. A leader can make requests at will, so
+    /// only promised and offered ones are a reason to propose, and during a backlog only promised ones are work.
     pub(super) fn judge_leader(&mut self, now: Time, proof: &Proof, batch: &[Sealed<Request>]) {
         if proof.epoch() == self.epoch() && !self.is_bound(proof.instance()) && self.leader() != self.me {
             self.charge_leader(now, batch);
@@ -200,7 +201,7 @@ impl Replica {
     }
 }
 
-/// A decision is three message delays, of which the accept time is one; a timeout leaves room for several decisions.
+/// A decision is three message delays, of which the accept time is one; a timeout leaves time for several decisions.
 const ACCEPT_TIMES_PER_TIMEOUT: u32 = 16;
 
 /// The timeout doubles at most this many times.

@@ -76,8 +76,8 @@ struct Waiting {
     marks: u64,
 }
 
-/// Who answers for a waiting request. Each lane has a share of the pool, and a turn in every batch. Names cost nothing, so
-/// what a member brings is in that member's lane, under whatever name.
+/// Who answers for a waiting request. Each lane has a share of the pool, and a turn in every batch. Names cost nothing,
+/// so what a member brings is in that member's lane, under whatever name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Lane {
     /// It was promised to this client.
@@ -98,7 +98,8 @@ struct Queue {
     bytes: usize,
     /// In a member's lane, how many requests wait under each name.
     names: BTreeMap<Client, usize>,
-    /// In a client's lane, all who have submitted to it. One that replays another's requests thus cannot take turns away.
+    /// In a client's lane, all who have submitted to it. One that replays another's requests thus cannot take turns
+    /// away.
     sponsors: BTreeSet<Sponsor>,
     /// The count of changes when it was opened, or a request last left it.
     served: u64,
@@ -166,7 +167,7 @@ impl Pending {
         };
         if is_kept {
             self.keep_promise(request);
-        } else if !self.has_room(lane, cost(request), entrance, limits) {
+        } else if !self.has_capacity(lane, cost(request), entrance, limits) {
             return Err(Answer::Overloaded);
         }
         let sponsor = if let Entrance::Asked(sponsor) = entrance { sponsor } else { None };
@@ -203,7 +204,8 @@ impl Pending {
         self.is_promised(digest)
     }
 
-    /// The bytes that may still be promised. A request that a batch needed may occupy the reserve, which promises must not use.
+    /// The bytes that may still be promised. A request that a batch needed may occupy the reserve, which promises must
+    /// not use.
     const fn promisable(&self, limits: &Limits) -> usize {
         let promised = self.bytes - self.unpromised_bytes + self.promised_bytes;
         limits.pending_bytes_max.saturating_sub(promised + limits.fetched_bytes_reserve)
@@ -229,7 +231,7 @@ impl Pending {
 
     /// Drops requests that are not promised and that no open instance names. Otherwise bodies of undecided batches
     /// would use up the reserve, and no other batch could be completed.
-    pub(crate) fn make_room(&mut self, named: &BTreeSet<Digest>) {
+    pub(crate) fn make_space(&mut self, named: &BTreeSet<Digest>) {
         let unpromised = self.lanes.iter().filter(|(lane, _)| !lane.is_promised());
         let unpromised = unpromised.flat_map(|(_, queue)| &queue.requests).map(|(_, digest)| *digest);
         for digest in unpromised.filter(|digest| !named.contains(digest)).collect::<Vec<_>>() {
@@ -365,7 +367,7 @@ impl Pending {
         limits.pending_bytes_max.max(self.recovered_bytes.saturating_add(limits.fetched_bytes_reserve))
     }
 
-    fn has_room(&self, lane: Lane, size: usize, entrance: Entrance, limits: &Limits) -> bool {
+    fn has_capacity(&self, lane: Lane, size: usize, entrance: Entrance, limits: &Limits) -> bool {
         let of_lane = self.lanes.get(&lane).map_or(0, |queue| queue.bytes);
         let free =
             limits.pending_bytes_max.saturating_sub(self.bytes + self.promised_bytes + limits.fetched_bytes_reserve);
@@ -376,7 +378,7 @@ impl Pending {
             Entrance::NeededNext => true,
             Entrance::Needed => fits_with_reserve,
             Entrance::Offered(_) => of_lane / 2 < of_member && fits_with_reserve,
-            // No lane outgrows the free space, so a few greedy ones leave room for all others.
+            // No lane outgrows the free space, so a few greedy ones leave capacity for all others.
             Entrance::Brought(_) => of_lane < of_member && of_lane + size <= free,
             Entrance::Asked(sponsor) => self.is_within_shares(lane, sponsor, size, free, limits),
         }

@@ -102,7 +102,7 @@ impl Recovered {
         let mut replica = Replica::new(me, view, limits);
         if let Some(Restored { instance, sessions, manifest, stable, older }) = checkpoint {
             let width = replica.limits.session_window;
-            replica.sessions = Sessions::decode_with_room(sessions, width, replica.view.clients_max())
+            replica.sessions = Sessions::decode_with_capacity(sessions, width, replica.view.clients_max())
                 .map_err(|error| RecoveryError::Checkpoint(instance, error))?;
             replica.delivered = instance;
             replica.pending.ordered.delivered(instance);
@@ -210,7 +210,8 @@ impl Recovered {
     /// Ends the replay. Returns the replica and appends the messages that it resends.
     #[must_use]
     pub fn finish(mut self, actions: &mut Vec<Action>) -> Replica {
-        // In crash-only mode the first commit has a second record. Without it the commit was torn, and nothing was sent.
+        // In crash-only mode the first commit has a second record. Without it the commit was torn, and nothing was
+        // sent.
         if let Some(silence) = self.silence.filter(|_| self.has_only_begun && !self.replica.view.has_writes()) {
             (self.has_past, self.has_only_begun) = (false, false);
             return self.finish_silent(silence.nonce, actions);

@@ -2,9 +2,9 @@
 //!
 //! It starts with the reply to a catch-up request, whose certificate proves that a quorum has that state. Every chunk
 //! is verified separately, so a faulty helper costs one chunk and is not asked again. While chunks arrive, the target
-//! state stays the same. A newer state may replace it when no more chunks arrive, or when the helpers that have not moved on
-//! may all be faulty; equal chunks are kept. Normal delivery continues meanwhile, and ends the transfer if it reaches the checkpoint
-//! first.
+//! state stays the same. A newer state may replace it when no more chunks arrive, or when the helpers that have not
+//! moved on may all be faulty; equal chunks are kept. Normal delivery continues meanwhile, and ends the transfer if it
+//! reaches the checkpoint first.
 //!
 //! A host that keeps chunks by their digests is asked first, so that only the difference is fetched.
 
@@ -195,7 +195,7 @@ impl Replica {
         }
         let Ok((sessions, pieces)) = split_chunks(chunks) else { return };
         let Ok(windows) =
-            Sessions::decode_with_room(sessions.clone(), self.limits.session_window, self.view.clients_max())
+            Sessions::decode_with_capacity(sessions.clone(), self.limits.session_window, self.view.clients_max())
         else {
             return;
         };

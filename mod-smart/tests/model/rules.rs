@@ -32,8 +32,8 @@ pub struct Rules {
     pub choice_is_recomputed: bool,
     /// Collects cover the whole window; otherwise the first open instance alone, as in the thesis.
     pub window_is_reported: bool,
-    /// A collect proves its last delivery together with those that were open beside it, and nothing is proposed up to the
-    /// highest one; otherwise it proves the last one alone, and certificates bind what lies below.
+    /// A collect proves its last delivery together with those that were open beside it, and nothing is proposed up to
+    /// the highest one; otherwise it proves the last one alone, and certificates bind what lies below.
     pub deliveries_are_proven_beside_each_other: bool,
     /// A bound batch is proposed again even when its requests were ordered in the meantime.
     pub bound_is_exempt: bool,
@@ -57,7 +57,7 @@ pub struct Rules {
     pub write_is_durable: bool,
     /// A WRITE certificate is durable before the ACCEPT that follows from it leaves.
     pub certificate_is_durable: bool,
-    /// A delivery is durable before the votes that it makes room for leave.
+    /// A delivery is durable before the votes that it makes space for leave.
     pub delivery_is_durable: bool,
     /// A PROPOSE leaves before it is durable only while the leader's resignation is durable.
     pub resignation_is_durable: bool,

@@ -26,7 +26,7 @@ struct Waiting<I, O> {
 struct Item<I, O> {
     input: I,
     /// Released when the item is done.
-    _room: OwnedSemaphorePermit,
+    _permit: OwnedSemaphorePermit,
     done: oneshot::Sender<O>,
 }
 
@@ -39,12 +39,12 @@ impl<I: Clone + Send + 'static, O: Send + 'static> BatchQueue<I, O> {
     /// keeps the order of its items. The item is processed even if the future is dropped.
     pub(crate) fn run(
         &self,
-        room: OwnedSemaphorePermit,
+        permit: OwnedSemaphorePermit,
         input: I,
         work: impl Fn(Vec<I>) -> Vec<O> + Send + 'static,
     ) -> BoxFuture<'static, Option<O>> {
         let (done, result) = oneshot::channel();
-        let item = Item { input, _room: room, done };
+        let item = Item { input, _permit: permit, done };
         if self.pool.threads() == 0 {
             run_batch(vec![item], work);
         } else if self.wait(item) {

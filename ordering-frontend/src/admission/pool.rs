@@ -2,8 +2,8 @@
 //!
 //! A signature costs ten to a hundred microseconds, which the threads that serve sockets must not spend.
 //!
-//! The pool is bounded in bytes over all streams. A stream that finds no room is not read, which gives backpressure.
-//! Long messages have their own pool, because some of them take seconds.
+//! The pool is bounded in bytes over all streams. A stream that finds no capacity is not read, which gives
+//! backpressure. Long messages have their own pool, because some of them take seconds.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ use crate::limits::{VALIDATION_BYTES_MAX, VALIDATION_LONG_BYTES_MAX, VALIDATION_
 pub(crate) struct ValidationPool {
     /// Absent if the system gives no threads: envelopes are then validated where they are read.
     threads: Option<Arc<WorkThreads>>,
-    room: Arc<Semaphore>,
+    quota: Arc<Semaphore>,
     bytes_max: usize,
 }
 
@@ -43,18 +43,18 @@ impl ValidationPool {
             .inspect_err(|error| tracing::error!("no threads to judge envelopes, which will be slow: {error}"))
             .ok()
             .map(Arc::new);
-        Self { threads, room: Arc::new(Semaphore::new(bytes_max)), bytes_max }
+        Self { threads, quota: Arc::new(Semaphore::new(bytes_max)), bytes_max }
     }
 
-    /// Reserves room for a message, if it is free now.
+    /// Reserves quota for a message, if it is free now.
     pub(crate) fn try_acquire(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
-        self.room.clone().try_acquire_many_owned(self.cost(bytes)).ok()
+        self.quota.clone().try_acquire_many_owned(self.cost(bytes)).ok()
     }
 
-    /// Waits for room for a message. Never `None`, since the semaphore is never closed. Do not keep this future across
-    /// a wait for a client: the room may be granted while it is not polled.
+    /// Waits for capacity for a message. Never `None`, since the semaphore is never closed. Do not keep this future
+    /// across a wait for a client: the quota may be granted while it is not polled.
     pub(crate) async fn acquire(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
-        self.room.clone().acquire_many_owned(self.cost(bytes)).await.ok()
+        self.quota.clone().acquire_many_owned(self.cost(bytes)).await.ok()
     }
 
     /// The permits that a message needs. One above the whole bound takes all.
@@ -76,16 +76,16 @@ impl ValidationPool {
         }
     }
 
-    /// Runs a job, and gives the room back when it is done. `None` if it panicked. The job runs even if the future is
+    /// Runs a job, and gives the quota back when it is done. `None` if it panicked. The job runs even if the future is
     /// dropped.
     pub(crate) fn run<T: Send + 'static>(
         &self,
-        room: OwnedSemaphorePermit,
+        permit: OwnedSemaphorePermit,
         job: impl FnOnce() -> T + Send + 'static,
     ) -> BoxFuture<'static, Option<T>> {
         let (done, result) = oneshot::channel();
         self.spawn(move || {
-            let _room = room;
+            let _permit = permit;
             // The client may have gone.
             let _ = done.send(job());
         });
@@ -102,15 +102,15 @@ fn processors() -> usize {
 mod tests {
     use super::*;
 
-    async fn room(pool: &ValidationPool, bytes: usize) -> OwnedSemaphorePermit {
+    async fn acquire(pool: &ValidationPool, bytes: usize) -> OwnedSemaphorePermit {
         pool.acquire(bytes).await.unwrap()
     }
 
     #[tokio::test]
-    async fn room_comes_back_when_a_job_is_done_also_by_a_panic() {
+    async fn quota_comes_back_when_a_job_is_done_also_by_a_panic() {
         let pool = ValidationPool::start();
-        assert_eq!(pool.run(room(&pool, usize::MAX).await, || 7).await, Some(7));
-        assert_eq!(pool.run(room(&pool, usize::MAX).await, || -> u8 { panic!("a bug") }).await, None);
-        drop(room(&pool, usize::MAX).await);
+        assert_eq!(pool.run(acquire(&pool, usize::MAX).await, || 7).await, Some(7));
+        assert_eq!(pool.run(acquire(&pool, usize::MAX).await, || -> u8 { panic!("a bug") }).await, None);
+        drop(acquire(&pool, usize::MAX).await);
     }
 }

@@ -34,7 +34,7 @@ use crate::limits::{
 #[derive(Clone)]
 pub(crate) struct UpdateTracker {
     submit: Arc<dyn Submit>,
-    room: Arc<Semaphore>,
+    quota: Arc<Semaphore>,
 }
 
 /// An update that is tracked until it is in force, or is not going to be.
@@ -45,7 +45,7 @@ struct Tracked {
     timing: Timing,
     update: WrappedUpdate,
     until: Instant,
-    _room: OwnedSemaphorePermit,
+    _permit: OwnedSemaphorePermit,
 }
 
 /// What has become of an update now that a newer configuration is in force.
@@ -64,7 +64,7 @@ enum Fate {
 
 impl UpdateTracker {
     pub(crate) fn new(submit: Arc<dyn Submit>) -> Self {
-        Self { submit, room: Arc::new(Semaphore::new(UPDATES_BYTES_MAX)) }
+        Self { submit, quota: Arc::new(Semaphore::new(UPDATES_BYTES_MAX)) }
     }
 
     /// Submits an update, and tracks it from then on if it is taken, whether or not its client waits for the answer.
@@ -77,12 +77,12 @@ impl UpdateTracker {
     ) -> BoxFuture<'static, Result<(), Refusal>> {
         // Both envelopes are kept, and no update is larger than the whole bound: nothing above 4 MiB is wrapped.
         let bytes = update.config.len() + update.update.bytes().len() + UPDATE_OVERHEAD_BYTES;
-        let Ok(room) = self.room.clone().try_acquire_many_owned(bytes.min(UPDATES_BYTES_MAX) as u32) else {
+        let Ok(permit) = self.quota.clone().try_acquire_many_owned(bytes.min(UPDATES_BYTES_MAX) as u32) else {
             let info = "too many config updates are under way, try again later";
             return Box::pin(std::future::ready(Err(Refusal::new(Status::ServiceUnavailable, info))));
         };
         let until = Instant::now() + UPDATE_TRACKED_MAX;
-        let tracked = Tracked { channel, submit: self.submit.clone(), signer, timing, update, until, _room: room };
+        let tracked = Tracked { channel, submit: self.submit.clone(), signer, timing, update, until, _permit: permit };
         let (done, taken) = oneshot::channel();
         tokio::spawn(async move {
             let result = tracked.submit().await;

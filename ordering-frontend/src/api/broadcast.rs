@@ -1,12 +1,12 @@
 //! One Broadcast stream: envelopes in, one answer for each, in order (fabric-channel/CONTRACT.md#broadcast).
 //!
 //! ```text
-//! read -> wait for room -> validated by a pool, in batches -> submitted in their order -> answered in their order
+//! read -> wait for capacity -> validated by a pool, in batches -> submitted in their order -> answered in their order
 //! ```
 //!
-//! The stream is not read while too many envelopes await their answer, the pool has no room, or the client does not
-//! read its answers. An envelope that waits for room is validated as soon as it gets it, even if the client reads no
-//! answers, so no client can hold room that others need.
+//! The stream is not read while too many envelopes await their answer, the pool has no capacity, or the client does not
+//! read its answers. An envelope that waits for capacity is validated as soon as it gets it, even if the client reads
+//! no answers, so no client can hold quota that others need.
 //!
 //! Each envelope has one deadline, from its arrival, for all of these steps.
 //!
@@ -172,15 +172,15 @@ impl BroadcastHandler {
         Box::pin(std::future::ready(Validated { verdict: Err(refusal), handling, entry: None }))
     }
 
-    /// Validates an envelope as soon as there is room, or refuses it while its client can still try another orderer.
-    /// Until then it counts as under way.
+    /// Validates an envelope as soon as there is capacity, or refuses it while its client can still try another
+    /// orderer. Until then it counts as under way.
     fn validate_in_turn(&self, bytes: Bytes, under_way: UnderWay, deadline: Instant, trace: Traced) -> Entering {
         let handler = self.clone();
         AbortOnDropHandle::new(tokio::spawn(async move {
-            let room = timeout_at(deadline, handler.lane(bytes.len()).pool.acquire(bytes.len())).await;
+            let permit = timeout_at(deadline, handler.lane(bytes.len()).pool.acquire(bytes.len())).await;
             drop(under_way);
-            Some(match room {
-                Ok(room) => handler.validate(room?, bytes, deadline, trace),
+            Some(match permit {
+                Ok(permit) => handler.validate(permit?, bytes, deadline, trace),
                 Err(_) => handler.refuse_unread(SubmitError::Overloaded.into(), trace),
             })
         }))
@@ -189,7 +189,7 @@ impl BroadcastHandler {
     /// Validates an envelope, even if the future is dropped.
     fn validate(
         &self,
-        room: OwnedSemaphorePermit,
+        permit: OwnedSemaphorePermit,
         bytes: Bytes,
         deadline: Instant,
         mut trace: Traced,
@@ -204,7 +204,7 @@ impl BroadcastHandler {
         let began = Instant::now();
         let (lane, subject) = (self.lane(bytes.len()), trace.as_deref_mut().and_then(OpenTrace::on_ready));
         let job = Job { bytes, subject, client: Arc::clone(&self.client) };
-        let validating = lane.validating.run(room, job, move |batch| validator.validate(batch));
+        let validating = lane.validating.run(permit, job, move |batch| validator.validate(batch));
         let counters = self.counters.clone();
         Box::pin(async move {
             let finishing = async {
@@ -279,7 +279,7 @@ struct Outcome {
     call: Option<Box<Call>>,
 }
 
-/// An envelope that waits for room; then it is being validated.
+/// An envelope that waits for capacity; then it is being validated.
 type Entering = AbortOnDropHandle<Option<BoxFuture<'static, Validated>>>;
 
 /// The answers of one Broadcast stream.
@@ -291,7 +291,7 @@ pub struct Answers<R, E> {
     tracer: Option<CallTracer>,
     /// `None` once nothing more is read.
     envelopes: Option<R>,
-    /// The last envelope that was read, if there was no room for it.
+    /// The last envelope that was read, if there was no capacity for it.
     entering: Option<Entering>,
     /// The envelopes in validation, in order of arrival.
     validated: InOrder<Validated>,
@@ -336,13 +336,13 @@ where
             };
             let deadline = Instant::now() + submit_timeout(bytes.len());
             match self.handler.lane(bytes.len()).pool.try_acquire(bytes.len()) {
-                Some(room) => self.validated.push_back(self.handler.validate(room, bytes, deadline, trace)),
+                Some(permit) => self.validated.push_back(self.handler.validate(permit, bytes, deadline, trace)),
                 None => self.entering = Some(self.handler.validate_in_turn(bytes, under_way, deadline, trace)),
             }
         }
     }
 
-    /// Ready when no envelope waits for room any more.
+    /// Ready when no envelope waits for capacity any more.
     fn poll_entering(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         if let Some(entering) = &mut self.entering {
             match std::task::ready!(entering.poll_unpin(cx)) {

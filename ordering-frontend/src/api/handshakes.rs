@@ -19,7 +19,7 @@ pub(crate) struct Handshakes {
 
 impl Handshakes {
     /// Waits until one more may begin.
-    pub(crate) async fn wait_for_room(&mut self) {
+    pub(crate) async fn wait_for_capacity(&mut self) {
         while self.tasks.try_join_next().is_some() {}
         while self.tasks.len() >= HANDSHAKES_MAX {
             self.running.retain(|(_, task)| !task.is_finished());
@@ -58,7 +58,7 @@ mod tests {
     async fn silent_clients_give_way_after_a_fair_time() {
         let (mut handshakes, since) = (Handshakes::default(), Instant::now());
         (0..HANDSHAKES_MAX).for_each(|_| handshakes.begin(std::future::pending()));
-        assert!(tokio::time::timeout(2 * FAIR_TIME, handshakes.wait_for_room()).await.is_ok());
+        assert!(tokio::time::timeout(2 * FAIR_TIME, handshakes.wait_for_capacity()).await.is_ok());
         assert!(since.elapsed() >= FAIR_TIME);
     }
 }

@@ -15,7 +15,7 @@ mod connections;
 mod deadline;
 mod health;
 mod lenient;
-mod message_room;
+mod message_quotas;
 mod messages;
 mod transport;
 
@@ -42,7 +42,7 @@ use tonic::body::Body;
 pub(crate) use self::connection::Accept;
 use self::connections::{Connection, Connections, OpenStream};
 use self::deadline::Deadline;
-use self::message_room::MessageRoom;
+use self::message_quotas::MessageQuotas;
 use self::messages::{Bounds, Messages, Useful};
 pub use self::transport::TransportLimits;
 use crate::admission::Signer;
@@ -71,7 +71,7 @@ pub struct Service {
     counters: Arc<Counters>,
     connections: Arc<Connections>,
     /// The memory for messages under way.
-    messages: Arc<MessageRoom>,
+    messages: Arc<MessageQuotas>,
     transport: TransportLimits,
     throttle: Option<Arc<Throttle>>,
     /// The other end of the connection that this clone serves, if the process has an audit log.

@@ -59,7 +59,7 @@ async fn serve(
     let mut handshakes = Handshakes::default();
     loop {
         let accepted = shutdown.run_until_cancelled(async {
-            handshakes.wait_for_room().await;
+            handshakes.wait_for_capacity().await;
             listener.accept_client().await
         });
         let Some(accepted) = accepted.await else { return };

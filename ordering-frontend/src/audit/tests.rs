@@ -91,7 +91,7 @@ fn a_flood_of_others_displaces_nothing_of_administrators_and_its_losses_are_coun
 }
 
 #[test]
-fn entries_wait_while_the_disk_fails_and_a_line_stands_for_those_that_found_no_room() {
+fn entries_wait_while_the_disk_fails_and_a_line_stands_for_those_that_found_no_space() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("a.log");
     fs::create_dir(&file).unwrap();

@@ -28,7 +28,7 @@ pub type LeaderOf = Box<dyn Fn() -> Option<ReplicaId> + Send + Sync>;
 pub struct Dispatch {
     me: ReplicaId,
     nodes: Vec<Arc<NodeHandle>>,
-    /// The room for each member's forwarded envelopes.
+    /// The quota for each member's forwarded envelopes.
     forwarded: Vec<Arc<Semaphore>>,
     queue: Queue,
     /// `None` unless the frontend runs.
@@ -107,10 +107,10 @@ impl Dispatch {
     /// Takes an envelope that a member has forwarded. Our node must have validated it under this config sequence.
     pub fn on_forwarded(&self, member: ReplicaId, channel: ChannelId, sequence: u64, envelope: Bytes) {
         let bytes = u32::try_from(envelope.len() + ENVELOPE_OVERHEAD_BYTES).unwrap_or(u32::MAX);
-        let room = self.forwarded.get(member.index()).map(|room| Arc::clone(room).try_acquire_many_owned(bytes));
-        let Some(Ok(room)) = room else { return };
+        let permit = self.forwarded.get(member.index()).map(|quota| Arc::clone(quota).try_acquire_many_owned(bytes));
+        let Some(Ok(permit)) = permit else { return };
         let digest = Envelope::digest_of(&envelope);
-        let waiting = Waiting::forwarded(channel, Order::Envelope { sequence, envelope }, room);
+        let waiting = Waiting::forwarded(channel, Order::Envelope { sequence, envelope }, permit);
         self.stay_active();
         self.with(|dispatcher, now, outlet| dispatcher.on_forwarded(waiting, (digest, member), now, outlet));
     }
@@ -279,7 +279,7 @@ mod tests {
         let fitting = FORWARDED_BYTES_MAX / FORWARDED_ENVELOPE_BYTES_MAX;
         let mut taken = forward(1, fitting + 2);
         assert_eq!(taken.len(), fitting);
-        assert_eq!(forward(2, 1).len(), 1, "another member has a room of its own");
+        assert_eq!(forward(2, 1).len(), 1, "another member has a quota of its own");
         taken.pop().unwrap().acknowledge(queue.counters());
         assert_eq!(forward(1, 2).len(), 1);
     }

@@ -45,10 +45,10 @@ pub(crate) struct Relay {
     view: View,
     nodes: Vec<Arc<NodeHandle>>,
     queue: Queue,
-    room: Arc<Semaphore>,
+    quota: Arc<Semaphore>,
 }
 
-/// The way to the relay's task, for envelopes that have their room.
+/// The way to the relay's task, for envelopes that have their quota.
 #[derive(Clone, Debug)]
 pub(crate) struct Queue {
     waiting: mpsc::UnboundedSender<Vec<Waiting>>,
@@ -110,12 +110,12 @@ pub(crate) struct Waiting {
     gathered: Option<(EnvelopeDigest, Voters)>,
 }
 
-/// A client that waits, and the room its envelope takes.
+/// A client that waits, and the quota its envelope takes.
 #[derive(Debug)]
 pub(crate) struct Waiter {
     /// `None` for a forwarded envelope, whose client waits at another frontend.
     done: Option<oneshot::Sender<()>>,
-    _room: OwnedSemaphorePermit,
+    _permit: OwnedSemaphorePermit,
 }
 
 /// Makes a relay to these nodes: the clients' side, the links' side, and the task between them.
@@ -130,7 +130,7 @@ pub(crate) fn relay(
         view: origin.view.clone(),
         nodes: nodes.clone(),
         queue: Queue { waiting: waiting_sender, counters: counters.clone(), chains: chains.clone() },
-        room: Arc::new(Semaphore::new(SUBMITTED_BYTES_MAX)),
+        quota: Arc::new(Semaphore::new(SUBMITTED_BYTES_MAX)),
     };
     let table = InFlight::new(origin, nodes, counters.requests.clone());
     let task = RelayTask {
@@ -150,9 +150,9 @@ pub(crate) fn relay(
 }
 
 impl Waiting {
-    /// An envelope that another member has forwarded, with its part of that member's room.
-    pub(crate) fn forwarded(channel: ChannelId, order: Order, room: OwnedSemaphorePermit) -> Self {
-        let (deadline, waiter) = (order.deadline().into(), Waiter { done: None, _room: room });
+    /// An envelope that another member has forwarded, with its part of that member's quota.
+    pub(crate) fn forwarded(channel: ChannelId, order: Order, permit: OwnedSemaphorePermit) -> Self {
+        let (deadline, waiter) = (order.deadline().into(), Waiter { done: None, _permit: permit });
         Self { channel, order, since: Instant::now(), deadline, waiter, gathered: None }
     }
 
@@ -219,7 +219,7 @@ impl Relay {
 
     /// Bytes of envelopes that are taken and not yet acknowledged.
     pub(crate) fn submitted_bytes(&self) -> usize {
-        SUBMITTED_BYTES_MAX - self.room.available_permits()
+        SUBMITTED_BYTES_MAX - self.quota.available_permits()
     }
 
     /// Are there sessions with so many nodes that what they hold cannot be lost?
@@ -228,7 +228,7 @@ impl Relay {
         self.view.is_any_correct(connected.map(|node| node.replica).collect())
     }
 
-    /// Gives an envelope its room and passes it to `route`, which must get it to the queue or acknowledge it.
+    /// Gives an envelope its quota and passes it to `route`, which must get it to the queue or acknowledge it.
     pub(crate) fn submit_by(
         &self,
         (channel, order): (&ChannelId, Order),
@@ -262,12 +262,12 @@ impl Relay {
         }
         // An envelope above the whole bound takes all of it: it can be sent when nothing else is.
         let bytes = (order.envelope().len() + ENVELOPE_OVERHEAD_BYTES).min(SUBMITTED_BYTES_MAX);
-        let Ok(room) = self.room.clone().try_acquire_many_owned(bytes as u32) else {
+        let Ok(permit) = self.quota.clone().try_acquire_many_owned(bytes as u32) else {
             self.queue.counters.overloaded.fetch_add(1, Ordering::Relaxed);
             return Err(SubmitError::Overloaded);
         };
         let (done, held) = oneshot::channel();
-        let waiter = Waiter { done: Some(done), _room: room };
+        let waiter = Waiter { done: Some(done), _permit: permit };
         Ok((Waiting { channel: channel.clone(), order, since: Instant::now(), deadline, waiter, gathered: None }, held))
     }
 }
@@ -384,7 +384,7 @@ impl RelayTask {
         }
     }
 
-    /// Drops unsent envelopes whose clients have timed out, which frees their room.
+    /// Drops unsent envelopes whose clients have timed out, which frees their quota.
     fn forget_given_up(&mut self, now: Instant) {
         while self.queue.front().is_some_and(|oldest| oldest.deadline <= now) {
             self.queued_bytes -= self.queue.pop_front().map_or(0, |oldest| oldest.bytes());
@@ -413,10 +413,10 @@ fn fits(batch: &RequestBatchBuilder, next: &Waiting) -> bool {
     batch.is_empty()
         || (batch.len() < BATCH_ENVELOPES_MAX
             && batch.bytes() + next.order.envelope().len() <= BATCH_BYTES_MAX
-            && has_room_for(batch, &next.channel, &next.order))
+            && has_space_for(batch, &next.channel, &next.order))
 }
 
-fn has_room_for(batch: &RequestBatchBuilder, channel: &ChannelId, order: &Order) -> bool {
+fn has_space_for(batch: &RequestBatchBuilder, channel: &ChannelId, order: &Order) -> bool {
     match order {
         Order::Envelope { sequence, envelope } => batch.has_room_for(channel, *sequence, envelope),
         Order::Config { envelope, .. } => batch.has_room_for_config(channel, envelope),

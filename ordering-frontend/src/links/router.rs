@@ -27,7 +27,7 @@ struct Shared {
     /// Grows with every change.
     revision: watch::Sender<u64>,
     /// Bytes of envelopes that may wait for a channel to arrive.
-    room: Semaphore,
+    quota: Semaphore,
 }
 
 #[derive(Clone)]
@@ -43,7 +43,7 @@ impl Default for Router {
             routes: ArcSwap::default(),
             change: Mutex::default(),
             revision: watch::Sender::default(),
-            room: Semaphore::new(SUBMITTED_BYTES_MAX),
+            quota: Semaphore::new(SUBMITTED_BYTES_MAX),
         }))
     }
 }
@@ -109,11 +109,11 @@ impl Shared {
         deadline: Instant,
     ) -> Result<(), SubmitError> {
         let bytes = (order.envelope().len() + ENVELOPE_OVERHEAD_BYTES).min(SUBMITTED_BYTES_MAX);
-        let room = self.room.try_acquire_many(u32::try_from(bytes).unwrap_or(u32::MAX));
-        let room = room.map_err(|_| SubmitError::Overloaded)?;
+        let permit = self.quota.try_acquire_many(u32::try_from(bytes).unwrap_or(u32::MAX));
+        let permit = permit.map_err(|_| SubmitError::Overloaded)?;
         let way = self.way_in_time(channel, deadline).await?;
         let submitted = way.submit_until(channel, order, deadline);
-        drop(room);
+        drop(permit);
         submitted.await
     }
 }

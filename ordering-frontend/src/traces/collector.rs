@@ -1,4 +1,5 @@
-//! The client of a collector: OTLP over HTTP/1.1 or gRPC, with or without TLS. It follows no redirect and uses no proxy.
+//! The client of a collector: OTLP over HTTP/1.1 or gRPC, with or without TLS. It follows no redirect and uses no
+//! proxy.
 
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
@@ -249,7 +250,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_connection_that_is_given_up_closes_although_the_collector_reads_nothing() {
-        // Room for the preface of HTTP/2, and not for its first frame.
+        // Space for the preface of HTTP/2, and not for its first frame.
         let (ours, mut theirs) = duplex(25);
         drop(grpc_collector().shake_hands(ours).await.unwrap());
         let closing = async {

@@ -23,7 +23,7 @@ pub(super) struct BlockKey {
 /// Traces that move between lists under the lock, and so are boxed.
 type Traces = VecDeque<Box<Trace>>;
 
-/// The traces are bounded by their room, the rest by [`BLOCKS_MAX`] and [`ENVELOPES_MAX`].
+/// The traces are bounded by their quota, the rest by [`BLOCKS_MAX`] and [`ENVELOPES_MAX`].
 #[derive(Debug, Default)]
 pub(super) struct Table {
     without_block: HashMap<EnvelopeKey, Traces>,

@@ -179,13 +179,13 @@ fn a_trace_finds_its_block_whichever_comes_first() {
 }
 
 #[test]
-fn envelopes_that_are_never_ordered_take_bounded_room_for_a_bounded_time() {
+fn envelopes_that_are_never_ordered_take_bounded_quota_for_a_bounded_time() {
     let process = Process::new();
     let send = |number: usize| process.admit(&(number / 2).to_be_bytes()).map(|mut it| it.on_answered(Status::Success));
     assert_eq!((0..TRACES_MAX + 3).filter_map(send).count(), TRACES_MAX);
     assert_eq!(process.0.report().dropped, 3 * SPANS_MAX);
     assert_eq!(process.finished(BLOCK_WAIT_MAX), vec![(Stage::Decided, None, true); TRACES_MAX]);
-    assert_eq!(process.0.0.room.available_permits(), TRACES_MAX);
+    assert_eq!(process.0.0.quota.available_permits(), TRACES_MAX);
 }
 
 #[test]

@@ -14,7 +14,7 @@ use super::context::{Parent, STATE_BYTES_MAX};
 /// What an envelope reaches, in this order. Each stage is a span, which begins where the one before it ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Stage {
-    /// There is room to validate it.
+    /// There is capacity to validate it.
     Ready,
     Admitted,
     /// Its answer is SUCCESS.
@@ -71,11 +71,11 @@ pub(super) struct Trace {
     pub(super) block: Option<u64>,
     /// Its block was certified before it arrived.
     pub(super) is_duplicate: bool,
-    _room: OwnedSemaphorePermit,
+    _permit: OwnedSemaphorePermit,
 }
 
 impl Trace {
-    pub(super) fn begin(id: u128, parent: Option<Parent>, room: OwnedSemaphorePermit) -> Self {
+    pub(super) fn begin(id: u128, parent: Option<Parent>, permit: OwnedSemaphorePermit) -> Self {
         Self {
             id,
             parent,
@@ -87,7 +87,7 @@ impl Trace {
             answer: None,
             block: None,
             is_duplicate: false,
-            _room: room,
+            _permit: permit,
         }
     }
 

@@ -31,7 +31,7 @@ pub use self::spool::Spool;
 #[derive(Clone, Debug)]
 pub struct Resubmissions {
     queue: mpsc::UnboundedSender<Resubmission>,
-    room: Arc<Semaphore>,
+    quota: Arc<Semaphore>,
     taken: watch::Sender<u64>,
     passed_on: watch::Receiver<u64>,
     /// Of the replica, once it has replayed its journal.
@@ -60,7 +60,7 @@ struct Resubmission {
     what: Envelopes,
     /// Does it come from the journal, or from the history that a restored node catches up with?
     is_replay: bool,
-    _room: OwnedSemaphorePermit,
+    _permit: OwnedSemaphorePermit,
 }
 
 /// Where a channel is ordered now, as far as this node takes part.
@@ -93,11 +93,11 @@ pub trait Destinations: Send + Sync {
 pub fn resubmissions() -> (Resubmissions, ResubmissionQueue) {
     let (queue, waiting) = mpsc::unbounded_channel();
     let (sender, passed_on) = watch::channel(0);
-    let room = Arc::new(Semaphore::new(QUEUED_BYTES_MAX));
+    let quota = Arc::new(Semaphore::new(QUEUED_BYTES_MAX));
     (
         Resubmissions {
             queue,
-            room,
+            quota,
             taken: watch::Sender::new(0),
             passed_on,
             status: Arc::default(),
@@ -114,15 +114,15 @@ impl Resubmissions {
         self.taken.send_modify(|taken| *taken += 1);
         let bytes: usize = envelopes.iter().map(Bytes::len).sum();
         let bytes = u32::try_from(bytes.clamp(1, QUEUED_BYTES_MAX)).unwrap_or(u32::MAX);
-        match Arc::clone(&self.room).try_acquire_many_owned(bytes) {
-            Ok(room) => {
+        match Arc::clone(&self.quota).try_acquire_many_owned(bytes) {
+            Ok(permit) => {
                 let what = Envelopes { channel, sequence, envelopes };
                 let is_replay = self.status.get().is_none_or(|status| status.borrow().is_silent);
-                drop(self.queue.send(Resubmission { what, is_replay, _room: room }));
+                drop(self.queue.send(Resubmission { what, is_replay, _permit: permit }));
             }
             Err(_) => {
                 // Later envelopes must not be counted in place of these.
-                self.room.close();
+                self.quota.close();
                 tracing::error!(%channel, envelopes = envelopes.len(),
                     "too much was left over by a channel that moved: this node does not pass it on before it starts again");
             }
@@ -182,7 +182,7 @@ async fn resubmit_or_spool(
     destinations: &impl Destinations,
     spool: &Arc<Spool>,
 ) {
-    let Resubmission { what, is_replay, _room } = resubmission;
+    let Resubmission { what, is_replay, _permit } = resubmission;
     let mut attempt = Attempt::new(what, is_replay);
     let mut limit = time_in_memory(spool.after, spool.waiting().contains_key(&attempt.what.channel));
     loop {

@@ -52,7 +52,7 @@ impl Frontends {
     pub(super) fn enter(&self, credential: &Credential, owner: Spki) -> bool {
         let mut table = self.lock();
         if !table.known.contains_key(&(credential.frontend, owner.clone())) {
-            table.make_room(&owner);
+            table.make_space(&owner);
         }
         table.insert(credential, owner)
     }
@@ -63,7 +63,7 @@ impl Frontends {
         Ok(table.has_place(credential.frontend, &owner)? && table.insert(credential, owner))
     }
 
-    /// Is there room for a relayed frontend? `false` means that it is entered already.
+    /// Is there capacity for a relayed frontend? `false` means that it is entered already.
     pub(super) fn has_place(&self, frontend: FrontendId, owner: &Spki) -> Result<bool, AdmitError> {
         self.lock().has_place(frontend, owner)
     }
@@ -83,8 +83,8 @@ impl Table {
         if self.known.contains_key(&(frontend, owner.clone())) {
             return Ok(false);
         }
-        let has_room = self.known.len() < FRONTENDS_MAX && self.count_of(owner) < FRONTENDS_PER_CERTIFICATE_MAX;
-        if has_room { Ok(true) } else { Err(AdmitError::Full) }
+        let has_capacity = self.known.len() < FRONTENDS_MAX && self.count_of(owner) < FRONTENDS_PER_CERTIFICATE_MAX;
+        if has_capacity { Ok(true) } else { Err(AdmitError::Full) }
     }
 
     fn insert(&mut self, credential: &Credential, owner: Spki) -> bool {
@@ -93,7 +93,7 @@ impl Table {
         self.known.insert((credential.frontend, owner), known).is_none()
     }
 
-    fn make_room(&mut self, owner: &Spki) {
+    fn make_space(&mut self, owner: &Spki) {
         if self.count_of(owner) >= FRONTENDS_PER_CERTIFICATE_MAX {
             self.forget_first_of(owner);
         } else if self.known.len() >= FRONTENDS_MAX

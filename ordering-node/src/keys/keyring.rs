@@ -111,7 +111,7 @@ impl NodeKeyring {
         self.admission.verify_certificate(certificate).is_ok()
     }
 
-    /// Announces a frontend that another replica has relayed, if there is room for it.
+    /// Announces a frontend that another replica has relayed, if there is capacity for it.
     ///
     /// # Errors
     /// See [`AdmitError`]; nothing changes then.
@@ -179,7 +179,7 @@ impl Announcements for NodeKeyring {
 
     fn on_credential(&self, credential: &Credential) -> Result<(), String> {
         match self.learn(credential) {
-            // A credential that finds no room is not passed on, which loses nothing.
+            // A credential that finds no capacity is not passed on, which loses nothing.
             Ok(_) | Err(AdmitError::Full) => Ok(()),
             Err(error) => Err(error.to_string()),
         }

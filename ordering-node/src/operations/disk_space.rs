@@ -1,6 +1,6 @@
 //! Handles a disk that fills up.
 //!
-//! While there is still room for a clean stop, the node refuses envelopes. When none is left it ends, waits for room,
+//! While there is still space for a clean stop, the node refuses envelopes. When none is left it ends, waits for space,
 //! and restarts by itself.
 //!
 //! | free space | what the node does |
@@ -47,7 +47,7 @@ impl Disks {
                 }
                 (None, Some(_)) => {
                     room.open();
-                    tracing::info!("there is room on the disk again: this node takes envelopes");
+                    tracing::info!("there is space on the disk again: this node takes envelopes");
                 }
                 (None, None) => {}
             }
@@ -55,7 +55,7 @@ impl Disks {
         }
     }
 
-    /// Waits for enough room to start. After a stop on a full disk it needs more, or the next stop would follow at
+    /// Waits for enough space to start. After a stop on a full disk it needs more, or the next stop would follow at
     /// once.
     pub async fn wait_for_room(&self) {
         let quarters = if std::env::var_os(ENDED_FULL).is_some() { CLOSED_AT } else { STARTED_AT };
@@ -71,7 +71,7 @@ impl Disks {
 
     /// Replaces this process with a new one, if a restart helps. Otherwise returns.
     ///
-    /// It helps after a full disk, because the node can see when there is room again; a quota or a file size limit
+    /// It helps after a full disk, because the node can see when there is space again; a quota or a file size limit
     /// cannot be waited out. It also helps when a replica has lost its own votes, because the next start repairs that.
     pub fn begin_again_after(&self, error: &anyhow::Error) {
         let ended_full = is_lack_of_room(error);
@@ -97,7 +97,7 @@ impl Disks {
             let wanted = least(total_bytes) / 4 * quarters;
             let missing = wanted.checked_sub(free_bytes).filter(|missing| *missing > 0)?;
             Some(format!(
-                "there is no room on the disk with {}: {} MiB are missing",
+                "there is no space on the disk with {}: {} MiB are missing",
                 dir.display(),
                 missing.div_ceil(MIB)
             ))
@@ -132,7 +132,7 @@ fn existing(dir: &Path) -> &Path {
     dir.ancestors().find(|dir| dir.exists()).unwrap_or(dir)
 }
 
-/// The minimum of free space: room for the pending envelopes, their blocks and two checkpoints, but only a small part
+/// The minimum of free space: enough for the pending envelopes, their blocks and two checkpoints, but only a small part
 /// of a small disk.
 fn least(total_bytes: u64) -> u64 {
     (total_bytes / 20).min(512 * MIB)
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn a_disk_that_lacks_room_is_named_with_how_much() {
+    fn a_disk_that_lacks_space_is_named_with_how_much() {
         let here = Disks(vec![std::env::temp_dir().join("not made yet")]);
         let DiskSpace { free_bytes, total_bytes } = DiskSpace::of(&std::env::temp_dir()).expect("a disk");
         let lack = here.lack(free_bytes / (least(total_bytes) / 4) + 2).expect("more is wanted than there is");

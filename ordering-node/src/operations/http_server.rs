@@ -157,7 +157,7 @@ impl HttpHandle {
 
 type Accepted = (tokio::sync::OwnedSemaphorePermit, tokio::net::TcpStream, SocketAddr);
 
-/// The next connection for which there is room. `None` never comes: the semaphore is not closed.
+/// The next connection for which there is capacity. `None` never comes: the semaphore is not closed.
 async fn accept(tcp: &TcpListener, slots: &Arc<Semaphore>) -> Option<Accepted> {
     let slot = Arc::clone(slots).acquire_owned().await.ok()?;
     loop {

@@ -69,7 +69,7 @@ pub struct ConsenterCertificate {
     pub not_after_unix_s: i64,
 }
 
-/// Room on a disk.
+/// Space on a disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DiskSpace {
     /// Bytes that this process may still write.
@@ -264,9 +264,9 @@ mod tests {
     #[test]
     fn the_system_tells_what_this_process_takes_and_what_the_disk_has() {
         assert!(ProcessFigures::own().is_some_and(|own| own.resident_bytes > 1 << 20 && own.open_files > 2));
-        let has_room =
+        let has_space =
             |own: ProcessFigures| own.open_files < own.open_files_max && own.resident_bytes < own.virtual_bytes;
-        assert!(ProcessFigures::own().is_some_and(has_room));
+        assert!(ProcessFigures::own().is_some_and(has_space));
         let certificates = Vec::new();
         let here = Surroundings { data_dir: ".".into(), journal_dir: None, disk_free_min_bytes: 0, certificates };
         assert!(here.disk().is_some_and(|disk| disk.total_bytes > disk.free_bytes && disk.total_bytes > 1 << 20));

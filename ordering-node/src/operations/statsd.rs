@@ -176,7 +176,7 @@ const NAMESPACES: [&str; 7] =
 
 const VERSION: &str = "fabric_version";
 
-/// What a packet of Ethernet has room for, with IPv6 and UDP in it.
+/// What a packet of Ethernet has space for, with IPv6 and UDP in it.
 const DATAGRAM_BYTES_MAX: usize = 1432;
 
 #[cfg(test)]

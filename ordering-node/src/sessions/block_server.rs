@@ -200,5 +200,5 @@ const READ_AT_ONCE_BYTES: usize = 256 << 10;
 /// An idle reader is disconnected after this long.
 const READER_IDLE_MAX: Duration = Duration::from_secs(60);
 
-/// How long a reader may take to make room for the next part of an answer.
+/// How long a reader may take to make space for the next part of an answer.
 const READER_STALLED_MAX: Duration = Duration::from_secs(60);

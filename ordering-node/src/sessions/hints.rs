@@ -63,12 +63,12 @@ impl Hints {
         if body.len() > 2 * FORWARDED_ENVELOPE_BYTES_MAX || !self.host.has_disk_space() {
             return;
         }
-        let Some(room) = work.room(body.len()).await else { return };
+        let Some(permit) = work.room(body.len()).await else { return };
         let (host, dispatch, member, frontend) =
             (Arc::clone(&self.host), Arc::clone(&self.dispatch), self.member, self.frontend);
         let previous = self.last_forward.take();
         self.last_forward = Some(tokio::spawn(Stage::Intake.follow(async move {
-            let valid = room.run(move || host.valid_envelopes(&body, frontend)).await;
+            let valid = permit.run(move || host.valid_envelopes(&body, frontend)).await;
             if let Some(previous) = previous {
                 drop(previous.await);
             }

@@ -61,7 +61,7 @@ impl Session {
         let is_late = self.host.is_deserted();
         let mut heartbeats = None;
         loop {
-            // The permit for a large frame is held until the pool has room for it.
+            // The permit for a large frame is held until the pool has capacity for it.
             let (frame, _turn) = self.work.read_frame(&mut reader).await?;
             let Some(frame) = frame else { return Ok(()) };
             let message = match frame.kind {
@@ -114,15 +114,15 @@ impl Session {
         Ok(None)
     }
 
-    /// Checks a request in the pool and hands it to the replica; while there is no room this session is not read.
+    /// Checks a request in the pool and hands it to the replica; while there is no capacity this session is not read.
     async fn submit(&self, bytes: Bytes) {
-        let Some(room) = self.work.room(bytes.len()).await else { return };
+        let Some(permit) = self.work.room(bytes.len()).await else { return };
         let (host, waiting, work) = (Arc::clone(&self.host), self.waiting.clone(), self.work.clone());
         let sender = Sender { frontend: self.frontend, is_ours: self.caller.is_ours(), sponsor: self.sponsor };
         tokio::spawn(Stage::Intake.follow(async move {
-            match host.take(&room, sender, bytes.clone()).await {
+            match host.take(&permit, sender, bytes.clone()).await {
                 Err(NotTaken::Body(Objection::Ahead { channel, sequence })) => {
-                    drop(room);
+                    drop(permit);
                     host.take_in_time(&work, sender, bytes, &waiting, (channel, sequence)).await;
                 }
                 Err(reason) => host.on_refused(sender.frontend, &reason),

@@ -28,7 +28,7 @@ pub(super) struct Sender {
 impl SessionHost {
     /// Verifies a request in the pool and hands it to the replica. If the disk is almost full, requests of external
     /// frontends are dropped; they send them again, and to the other nodes too.
-    pub(super) async fn take(&self, room: &ClientRoom, sender: Sender, bytes: Bytes) -> Result<(), NotTaken> {
+    pub(super) async fn take(&self, permit: &ClientRoom, sender: Sender, bytes: Bytes) -> Result<(), NotTaken> {
         if !sender.is_ours && !self.has_disk_space() {
             return Ok(());
         }
@@ -50,13 +50,13 @@ impl SessionHost {
             observer.on_request(&request, commands, sender.is_ours);
             Ok::<_, NotTaken>(Some(request))
         };
-        let checked = if is_cheap { Some(check()) } else { room.run(check).await };
+        let checked = if is_cheap { Some(check()) } else { permit.run(check).await };
         let Some(request) = checked.ok_or(NotTaken::Panicked)?? else { return Ok(()) };
         drop(self.inbox.send(Event::Request(request.sponsored_by(sender.sponsor))).await);
         Ok(())
     }
 
-    /// The same for a request that names a future configuration, if that comes soon and there is room to wait. A
+    /// The same for a request that names a future configuration, if that comes soon and the queue is not full. A
     /// correct frontend resends what was dropped.
     pub(super) async fn take_in_time(
         &self,
@@ -70,15 +70,15 @@ impl SessionHost {
         if !self.validator.wait_for(&channel, sequence).await {
             return tracing::debug!(frontend = %sender.frontend, %channel, sequence, "a frontend names a configuration that does not come");
         }
-        let Some(room) = work.room(bytes.len()).await else { return };
-        if let Err(reason) = self.take(&room, sender, bytes).await {
+        let Some(permit) = work.room(bytes.len()).await else { return };
+        if let Err(reason) = self.take(&permit, sender, bytes).await {
             self.on_refused(sender.frontend, &reason);
         }
     }
 
     pub(super) fn has_disk_space(&self) -> bool {
-        let has_room = |channel: &Arc<JoinedChannel>| !channel.served.room().lack().is_some_and(|lack| lack.is_urgent);
-        self.channels.list().values().all(has_room)
+        let has_space = |channel: &Arc<JoinedChannel>| !channel.served.room().lack().is_some_and(|lack| lack.is_urgent);
+        self.channels.list().values().all(has_space)
     }
 
     pub(super) fn on_refused(&self, frontend: FrontendId, reason: &NotTaken) {

@@ -89,7 +89,7 @@ impl Session {
 }
 
 #[tokio::test]
-async fn a_frontend_fills_neither_the_memory_of_a_node_nor_the_room_of_others_by_whatever_number_of_sessions() {
+async fn a_frontend_fills_neither_the_memory_of_a_node_nor_the_quota_of_others_by_whatever_number_of_sessions() {
     let world = World::of_two_organizations(&[]);
     let host = world.host(1, &world.ledger());
     // Nothing is checked meanwhile.
@@ -104,7 +104,7 @@ async fn a_frontend_fills_neither_the_memory_of_a_node_nor_the_room_of_others_by
         taken += session.flood(24 << 20).await;
         sessions.push(session);
     }
-    // One is under way, two wait for room, and the rest is in the buffers of sockets and readers.
+    // One is under way, two wait for capacity, and the rest is in the buffers of sockets and readers.
     let expected = (1 + LARGE_FRAMES_MAX) * (24 << 20);
     assert!((expected..expected + (8 << 20)).contains(&taken), "{} MiB", taken >> 20);
 

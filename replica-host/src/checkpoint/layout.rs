@@ -7,7 +7,7 @@
 //! ```
 //!
 //! `file` is the instance of the checkpoint that wrote the chunk. A file is used only while at least half of it is
-//! needed. So dead chunks at most double the room that a state takes, and moving live ones at most doubles the writes.
+//! needed. So dead chunks at most double the space that a state takes, and moving live ones at most doubles the writes.
 
 use std::collections::BTreeMap;
 

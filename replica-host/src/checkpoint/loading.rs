@@ -46,8 +46,8 @@ impl CheckpointStore {
         found
     }
 
-    /// Checks a kept state and its certificate as a start would, and returns the bytes of the state. `None` if fewer are
-    /// kept.
+    /// Checks a kept state and its certificate as a start would, and returns the bytes of the state. `None` if fewer
+    /// are kept.
     pub(crate) fn verify(&self, nth: usize) -> Option<Result<Result<u64, DamagedFile>, CheckpointError>> {
         let kept = self.kept();
         let (instance, bytes) = kept.states.iter().nth(nth).map(|(at, state)| (*at, state.layout.manifest.bytes()))?;
@@ -88,8 +88,8 @@ impl CheckpointStore {
                 self.measure_files(&mut layout)?;
                 // Reserved once, because growing would hold a large state twice. Places may overlap, so the list alone
                 // could claim any size.
-                let room = layout.manifest.bytes().min(layout.files.values().sum());
-                let mut whole = Vec::with_capacity(if loading == Loading::Whole { room as usize } else { 0 });
+                let capacity = layout.manifest.bytes().min(layout.files.values().sum());
+                let mut whole = Vec::with_capacity(if loading == Loading::Whole { capacity as usize } else { 0 });
                 let mut chunks = Vec::new();
                 for (index, place) in (0..).zip(&layout.places) {
                     let defect = || Defect::Chunk { index, file: place.file };
@@ -184,5 +184,5 @@ pub(super) fn read_verified(file: &dyn DiskFile, layout: &Layout, index: u32) ->
     Ok(layout.manifest.has(index, &chunk).then_some(chunk))
 }
 
-/// Most bytes of a certificate: a signature of every replica, and room.
+/// Most bytes of a certificate: a signature of every replica, and a margin.
 const CERTIFICATE_BYTES_MAX: u64 = 64 << 10;

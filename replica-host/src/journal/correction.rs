@@ -1,8 +1,8 @@
 //! Sets single changed bits of a journal back, for a replica that has nobody to repair it.
 //!
-//! A member of a larger group does not need this, and would risk a vote on the small chance that wider damage looks like
-//! [one bit](flipped_bit). That chance grows with the record, so large ones are left alone. So is a record that may be a
-//! torn write, which a crash leaves far more often than a disk changes a bit.
+//! A member of a larger group does not need this, and would risk a vote on the small chance that wider damage looks
+//! like [one bit](flipped_bit). That chance grows with the record, so large ones are left alone. So is a record that
+//! may be a torn write, which a crash leaves far more often than a disk changes a bit.
 
 use super::frame::{HEAD_BYTES, Head, Stamp};
 use super::segment::{self, SEGMENT_HEAD_BYTES};
@@ -49,8 +49,8 @@ fn correct(bytes: &mut [u8]) -> (Vec<usize>, usize) {
             offset += HEAD_BYTES + head.length as usize;
             continue;
         }
-        let Some(room) = frame.len().checked_sub(HEAD_BYTES) else { return (corrected, synced) };
-        let in_payload = stamp.head(frame, room.min(PAYLOAD_BYTES_MAX) as u64).ok().and_then(|head| {
+        let Some(space) = frame.len().checked_sub(HEAD_BYTES) else { return (corrected, synced) };
+        let in_payload = stamp.head(frame, space.min(PAYLOAD_BYTES_MAX) as u64).ok().and_then(|head| {
             let payload = HEAD_BYTES..HEAD_BYTES + head.length as usize;
             flipped_bit::explaining(
                 head.checksum ^ stamp.checksum(offset as u32, head, &frame[payload.clone()]),

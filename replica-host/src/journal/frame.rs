@@ -63,11 +63,11 @@ impl Stamp {
         head
     }
 
-    /// Reads a head, whose payload must fit into `room` bytes after it.
+    /// Reads a head, whose payload must fit into `space` bytes after it.
     ///
     /// # Errors
     /// Why no frame can begin like this.
-    pub(crate) fn head(self, bytes: &[u8], room: u64) -> Result<Head, &'static str> {
+    pub(crate) fn head(self, bytes: &[u8], space: u64) -> Result<Head, &'static str> {
         let Some((fields, _)) = bytes.split_first_chunk::<HEAD_BYTES>() else { return Err("a record is cut short") };
         let field = |at: usize| u32::from_be_bytes([fields[at], fields[at + 1], fields[at + 2], fields[at + 3]]);
         if fields[..4] != self.mark {
@@ -77,7 +77,7 @@ impl Stamp {
         if head.length as usize > RECORD_BYTES_MAX {
             return Err("the length of a record is out of range");
         }
-        if u64::from(head.length) > room {
+        if u64::from(head.length) > space {
             return Err("a record is cut short");
         }
         Ok(head)
@@ -107,7 +107,7 @@ mod tests {
         let mut frame = Vec::new();
         let head = stamp.push(&mut frame, 100, 1, 2, |payload| payload.extend_from_slice(b"payload"));
         assert_eq!(stamp.head(&frame, 7), Ok(head));
-        assert!(stamp.head(&frame, 6).is_err(), "no room for the payload");
+        assert!(stamp.head(&frame, 6).is_err(), "no space for the payload");
         assert!(stamp.is_intact(100, head, b"payload"));
         assert!(!stamp.is_intact(101, head, b"payload"), "another place");
         assert!(!Stamp { seed: 8, ..stamp }.is_intact(100, head, b"payload"), "another segment");

@@ -6,7 +6,7 @@ use std::time::Duration;
 /// whole segments, so this is also how much of the journal is kept beyond what is needed.
 pub const SEGMENT_BYTES: u32 = 16 << 20;
 
-/// Most bytes of one record: a request of 100 MiB with its seal, and room.
+/// Most bytes of one record: a request of 100 MiB with its seal, and a margin.
 pub const RECORD_BYTES_MAX: usize = 128 << 20;
 
 /// Bytes of records that wait in memory for the commit; more of them are written before it, and synced with it.

@@ -136,8 +136,8 @@ impl Scan {
     /// Is there a good frame at `at`, whatever it follows, that claims that the byte at `suspect` was synced before it?
     fn claims_sync_beyond(&mut self, suspect: u32, at: u32) -> Result<bool, DiskError> {
         let stamp = self.segment.stamp;
-        let room = u64::from(self.end - at) - HEAD_BYTES as u64;
-        let Ok(head) = stamp.head(self.view(at, HEAD_BYTES)?, room) else { return Ok(false) };
+        let space = u64::from(self.end - at) - HEAD_BYTES as u64;
+        let Ok(head) = stamp.head(self.view(at, HEAD_BYTES)?, space) else { return Ok(false) };
         if head.synced <= suspect {
             return Ok(false);
         }

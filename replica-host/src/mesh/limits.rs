@@ -58,7 +58,7 @@ impl MeshLimits {
         u32::try_from(bytes).unwrap_or(u32::MAX).clamp(bytes_min, self.inflight_bytes_max.max(bytes_min))
     }
 
-    /// Room for everything that the peers may have in flight, so that one of them never waits for another.
+    /// Capacity for everything that the peers may have in flight, so that one of them never waits for another.
     pub(super) fn events_max(&self, peers: usize) -> usize {
         (self.inflight_frames_max as usize + LINK_EVENTS_MAX) * peers.max(1)
     }
@@ -69,7 +69,7 @@ impl MeshLimits {
     }
 }
 
-/// Room for Connected and Disconnected beside a peer's messages.
+/// Capacity for Connected and Disconnected beside a peer's messages.
 const LINK_EVENTS_MAX: usize = 64;
 
 /// The slowest usable link.

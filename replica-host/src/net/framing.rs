@@ -86,7 +86,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
             if let Some(frame) = self.take_frame()? {
                 return Ok(Some(frame));
             }
-            let bytes = self.make_room();
+            let bytes = self.make_space();
             if self.io.read_buf(&mut (&mut self.buffer).limit(bytes)).await? == 0 {
                 return if self.buffer.is_empty() { Ok(None) } else { Err(cut_off().into()) };
             }
@@ -133,7 +133,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
 
     /// Doubles the buffer, up to the end of the frame, so that copying and a sender's cost in memory stay linear.
     /// Returns the most to read, so that little of the next frame comes along.
-    fn make_room(&mut self) -> usize {
+    fn make_space(&mut self) -> usize {
         let wanted = self.announced().map_or(0, |length| LENGTH_BYTES + length);
         let missing = wanted.saturating_sub(self.buffer.len());
         self.buffer.reserve(missing.min(self.buffer.len()).max(READ_BYTES));

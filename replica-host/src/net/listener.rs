@@ -209,7 +209,7 @@ async fn accept_all(tcp: TcpListener, shared: Arc<Shared>) {
     let mut handshakes = Handshakes::new(Arc::clone(&shared));
     let pace = LogPace::default();
     loop {
-        handshakes.wait_for_room().await;
+        handshakes.wait_for_capacity().await;
         match tcp::accept(&tcp).await {
             Ok((stream, peer)) => handshakes.enter(stream, peer),
             Err(error) => on_accept_error(&error, &pace).await,

@@ -47,7 +47,7 @@ impl Outbox {
         Self { queue: Mutex::default(), changed: Notify::new(), bytes_max, frames_max }
     }
 
-    /// Takes a frame if there is room.
+    /// Takes a frame if there is capacity.
     ///
     /// # Errors
     /// There is none, or the outbox is closed.
@@ -61,7 +61,7 @@ impl Outbox {
     /// See [`Self::push`].
     pub fn push_without_waking(&self, frame: Bytes) -> Result<(), Full> {
         let mut queue = self.lock();
-        if queue.is_closed || !self.has_room(&queue, frame.len()) {
+        if queue.is_closed || !self.has_capacity(&queue, frame.len()) {
             return Err(Full);
         }
         queue.bytes += frame.len();
@@ -74,14 +74,14 @@ impl Outbox {
         self.changed.notify_one();
     }
 
-    /// Queues a frame, evicting the oldest if there is no room. Returns how many were evicted.
+    /// Queues a frame, evicting the oldest if there is no capacity. Returns how many were evicted.
     pub fn push_over_oldest(&self, frame: Bytes) -> usize {
         let mut queue = self.lock();
         if queue.is_closed {
             return 0;
         }
         let mut dropped = 0;
-        while !self.has_room(&queue, frame.len()) {
+        while !self.has_capacity(&queue, frame.len()) {
             let oldest = queue.frames.pop_front().map_or(0, |oldest| oldest.len());
             queue.bytes -= oldest;
             dropped += 1;
@@ -140,7 +140,7 @@ impl Outbox {
         }
     }
 
-    fn has_room(&self, queue: &Queue, bytes: usize) -> bool {
+    fn has_capacity(&self, queue: &Queue, bytes: usize) -> bool {
         queue.frames.is_empty() || (queue.bytes + bytes <= self.bytes_max && queue.frames.len() < self.frames_max)
     }
 

@@ -42,7 +42,7 @@ impl DecisionBudget {
         }
     }
 
-    /// Reserves room for one message. Returns `None` if the allowance of this period is used up.
+    /// Reserves quota for one message. Returns `None` if the allowance of this period is used up.
     pub fn reserve(&self, allowance: &mut Allowance, now: Time) -> Option<Reservation> {
         let bytes = allowance.reserve(now, self.interval, self.interval_bytes_max, self.message_bytes_max)?;
         Some(Reservation { bytes, decisions_max: self.message_decisions_max })

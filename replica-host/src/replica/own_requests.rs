@@ -36,7 +36,7 @@ pub struct OwnRequests {
 /// At this many unacknowledged requests new ones are dropped: they would be refused too, and timers fire again.
 const NOT_HELD_MAX: usize = 16;
 
-/// Orphans are taken over only below this count, to leave room for the application's requests.
+/// Orphans are taken over only below this count, to leave capacity for the application's requests.
 const TAKEN_OVER_MAX: usize = 8;
 
 impl OwnRequests {
@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn what_others_cannot_ask_for_any_more_is_asked_for_in_our_own_name_while_there_is_room() {
+    fn what_others_cannot_ask_for_any_more_is_asked_for_in_our_own_name_while_there_is_capacity() {
         let mut own = OwnRequests::new(ReplicaId(2), SessionId(9));
         let of_others = OwnRequests::new(ReplicaId(3), SessionId(1)).ask(GROUP, &Key, hand_over(1));
         let mut asked = Vec::new();
@@ -205,7 +205,11 @@ mod tests {
         }
         assert_eq!(numbers(&asked), (1..=TAKEN_OVER_MAX as u64).collect::<Vec<_>>());
         assert!(asked.iter().all(|request| request.value().body == of_others[0].value().body));
-        assert_eq!(own.ask(GROUP, &Key, hand_over(1)).len(), TAKEN_OVER_MAX + 1, "there is room for its own wishes");
+        assert_eq!(
+            own.ask(GROUP, &Key, hand_over(1)).len(),
+            TAKEN_OVER_MAX + 1,
+            "there is capacity for its own wishes"
+        );
         for request in &asked[..2] {
             assert!(!own.on_answer(request.value().id, Answer::Held));
         }

@@ -32,14 +32,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_sender_has_only_so_much_room_to_wait_in() {
-        let room = WaitingRoom::default();
-        let all = room.enter(usize::MAX).unwrap();
-        assert!(room.enter(1).is_none());
+    fn a_sender_has_only_so_much_space_in_the_queue() {
+        let queue = WaitingRoom::default();
+        let all = queue.enter(usize::MAX).unwrap();
+        assert!(queue.enter(1).is_none());
         drop(all);
-        let half = room.enter(WAITING_BYTES_MAX / 2).unwrap();
-        assert!(room.enter(WAITING_BYTES_MAX).is_none());
-        assert!(room.enter(WAITING_BYTES_MAX / 2).is_some());
+        let half = queue.enter(WAITING_BYTES_MAX / 2).unwrap();
+        assert!(queue.enter(WAITING_BYTES_MAX).is_none());
+        assert!(queue.enter(WAITING_BYTES_MAX / 2).is_some());
         drop(half);
     }
 }

@@ -24,7 +24,7 @@ use crate::tls::Spki;
 pub(super) struct Clients {
     shares: Mutex<BTreeMap<Spki, Weak<Share>>>,
     /// Bytes that all of them may have under way.
-    room: Arc<Semaphore>,
+    quota: Arc<Semaphore>,
     /// Large jobs that may be worked on at a time: fewer than there are threads.
     large: Arc<Semaphore>,
     /// Permits for large frames, shared by all non-members.
@@ -34,7 +34,7 @@ pub(super) struct Clients {
 /// One client's share.
 #[derive(Debug)]
 struct Share {
-    room: Arc<Semaphore>,
+    quota: Arc<Semaphore>,
     large_frames: Arc<Semaphore>,
     seats: Mutex<BTreeMap<(GroupId, FrontendId), Arc<CancellationToken>>>,
 }
@@ -49,7 +49,7 @@ pub struct ClientWork {
     common_frames: Option<Arc<Semaphore>>,
 }
 
-/// Room for one job of a client; to be kept until its result has been handed on.
+/// Capacity for one job of a client; to be kept until its result has been handed on.
 #[derive(Debug)]
 pub struct ClientRoom {
     pool: WorkPool,
@@ -67,7 +67,7 @@ pub struct Seat {
     taken: Arc<CancellationToken>,
 }
 
-/// A frame, and the client's turn to have a large one; to be kept until there is room for it.
+/// A frame, and the client's turn to have a large one; to be kept until there is capacity for it.
 pub type ReadFrame = (Option<Frame>, Option<Vec<OwnedSemaphorePermit>>);
 
 impl Clients {
@@ -75,7 +75,7 @@ impl Clients {
     pub(super) fn new(threads: usize) -> Self {
         Self {
             shares: Mutex::default(),
-            room: Arc::new(Semaphore::new(CLIENTS_BYTES_MAX)),
+            quota: Arc::new(Semaphore::new(CLIENTS_BYTES_MAX)),
             large: Arc::new(Semaphore::new(threads.saturating_sub(1).max(1))),
             large_frames: Arc::new(Semaphore::new(COMMON_LARGE_FRAMES_MAX)),
         }
@@ -88,7 +88,7 @@ impl Clients {
         }
         shares.retain(|_, share| share.strong_count() > 0);
         let share = Arc::new(Share {
-            room: Arc::new(Semaphore::new(CLIENT_BYTES_MAX)),
+            quota: Arc::new(Semaphore::new(CLIENT_BYTES_MAX)),
             large_frames: Arc::new(Semaphore::new(LARGE_FRAMES_MAX)),
             seats: Mutex::default(),
         });
@@ -114,17 +114,17 @@ impl ClientWork {
     /// Waits until one more job with so many bytes may be under way.
     pub async fn room(&self, bytes: usize) -> Option<ClientRoom> {
         let charge = bytes.max(JOB_BYTES_MIN);
-        let wait_for = async |room: &Arc<Semaphore>, bytes_max: usize| {
-            Arc::clone(room).acquire_many_owned(charge.min(bytes_max) as u32).await.ok()
+        let wait_for = async |quota: &Arc<Semaphore>, bytes_max: usize| {
+            Arc::clone(quota).acquire_many_owned(charge.min(bytes_max) as u32).await.ok()
         };
         // Its own bound first, so that a client at its bound holds nothing of the shared one.
-        let of_client = wait_for(&self.share.room, CLIENT_BYTES_MAX).await?;
-        let of_all = wait_for(&self.pool.clients.room, CLIENTS_BYTES_MAX).await?;
+        let of_client = wait_for(&self.share.quota, CLIENT_BYTES_MAX).await?;
+        let of_all = wait_for(&self.pool.clients.quota, CLIENTS_BYTES_MAX).await?;
         let (pool, owner) = (self.pool.clone(), self.owner.clone());
         Some(ClientRoom { pool, owner, bytes, _of_client: of_client, _of_all: of_all })
     }
 
-    /// The next frame of a session. A client has few large ones in memory that wait for room, whatever number of
+    /// The next frame of a session. A client has few large ones in memory that wait for capacity, whatever number of
     /// sessions it has.
     ///
     /// # Errors
@@ -135,7 +135,7 @@ impl ClientWork {
             Err(FrameError::TooLong { .. }) => {}
             read => return Ok((read?, None)),
         }
-        // First its own, as with room.
+        // First its own, as with the quota.
         let mut turn = Vec::new();
         for turns in std::iter::once(&self.share.large_frames).chain(&self.common_frames) {
             turn.extend(Arc::clone(turns).acquire_owned().await);
@@ -208,13 +208,13 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 /// MiB on their way.
 pub const CLIENT_BYTES_MAX: usize = 32 << 20;
 
-/// Bytes that all clients may have under way: two of the largest frames, and room for others beside them.
+/// Bytes that all clients may have under way: two of the largest frames, and capacity for others beside them.
 pub const CLIENTS_BYTES_MAX: usize = 256 << 20;
 
 /// A larger frame from a correct sender holds a single large item, because request batches end at 1 MiB.
 pub const SMALL_BYTES_MAX: usize = 2 << 20;
 
-/// Large frames that a client may have in memory, unfinished or without room.
+/// Large frames that a client may have in memory, unfinished or waiting for capacity.
 pub const LARGE_FRAMES_MAX: usize = 2;
 
 /// The same for all non-members together, because an authority can issue any number of certificates.

@@ -35,11 +35,11 @@ async fn the_work_of_others_and_of_this_node_does_not_wait_for_that_of_a_busy_cl
     assert!(pool.run(move || shut.recv()).now_or_never().is_none());
     let busy = pool.client(key(1));
     for _ in 0..300 {
-        let room = busy.room(100).await.unwrap();
-        assert!(room.run(job()).now_or_never().is_none());
+        let permit = busy.room(100).await.unwrap();
+        assert!(permit.run(job()).now_or_never().is_none());
     }
-    let room = pool.client(key(2)).room(100).await.unwrap();
-    let (other, own, ()) = futures::join!(room.run(job()), pool.run(job()), async move { drop(gate) });
+    let permit = pool.client(key(2)).room(100).await.unwrap();
+    let (other, own, ()) = futures::join!(permit.run(job()), pool.run(job()), async move { drop(gate) });
     let waited_for = other.unwrap().max(own.unwrap());
     assert!(waited_for <= 4, "{waited_for} of 300 jobs of another client");
 }
@@ -50,12 +50,12 @@ async fn large_work_leaves_a_thread_to_small_work() {
     let (done, working) = std::sync::mpsc::channel::<()>();
     let working = Arc::new(Mutex::new(working));
     for client in [1, 2, 3] {
-        let (room, working) = (pool.client(key(client)).room(20 << 20).await.unwrap(), Arc::clone(&working));
-        tokio::spawn(async move { room.run(move || working.lock().unwrap().recv()).await });
+        let (permit, working) = (pool.client(key(client)).room(20 << 20).await.unwrap(), Arc::clone(&working));
+        tokio::spawn(async move { permit.run(move || working.lock().unwrap().recv()).await });
     }
     tokio::time::sleep(Duration::from_millis(50)).await;
-    let room = pool.client(key(4)).room(1 << 20).await.unwrap();
-    assert_eq!(timeout(Duration::from_secs(10), room.run(|| 7)).await.unwrap(), Some(7));
+    let permit = pool.client(key(4)).room(1 << 20).await.unwrap();
+    assert_eq!(timeout(Duration::from_secs(10), permit.run(|| 7)).await.unwrap(), Some(7));
     drop(done);
 }
 

@@ -41,8 +41,8 @@ pub(super) struct Driver {
     inner: Mutex<Inner>,
     has_input: Notify,
     /// The bytes of operations that may be under way.
-    room: Arc<Semaphore>,
-    /// Written by those that wait for room, in turn and until they have begun, so that no operation passes another.
+    quota: Arc<Semaphore>,
+    /// Written by those that wait for capacity, in turn and until they have begun, so that no operation passes another.
     queue: RwLock<()>,
     served: watch::Sender<(Membership, Voters)>,
 }
@@ -61,7 +61,7 @@ struct Waiter {
     result: oneshot::Sender<Result<Bytes, Error>>,
     /// The member that was asked directly.
     asked: Option<ReplicaId>,
-    _room: OwnedSemaphorePermit,
+    _permit: OwnedSemaphorePermit,
 }
 
 /// Forgets a question that its caller has given up: the member may never answer.
@@ -82,7 +82,7 @@ impl Driver {
             origin: Instant::now(),
             inner: Mutex::new(Inner { protocol, last_ticket: 0, waiters: BTreeMap::new(), links: BTreeMap::new() }),
             has_input: Notify::new(),
-            room: Arc::new(Semaphore::new(UNDER_WAY_BYTES_MAX)),
+            quota: Arc::new(Semaphore::new(UNDER_WAY_BYTES_MAX)),
             queue: RwLock::new(()),
             served: watch::Sender::new((membership, Voters::NONE)),
         }
@@ -104,21 +104,21 @@ impl Driver {
             return Err(Failure::OperationTooLarge.into());
         }
         // Without tokio's budget, which could let a later operation pass this one.
-        let (room, turn) = tokio::task::unconstrained(self.room_for((bytes + OVERHEAD_BYTES) as u32)).await?;
+        let (permit, turn) = tokio::task::unconstrained(self.reserve((bytes + OVERHEAD_BYTES) as u32)).await?;
         let (result, receiver) = oneshot::channel();
-        let _asking = self.begin(work, Waiter { result, asked: None, _room: room })?;
+        let _asking = self.begin(work, Waiter { result, asked: None, _permit: permit })?;
         drop(turn);
         receiver.await.map_err(|_| Error::Unreachable("the link to the member was lost".to_owned()))?
     }
 
-    async fn room_for(&self, bytes: u32) -> Result<(OwnedSemaphorePermit, Option<RwLockWriteGuard<'_, ()>>), Error> {
+    async fn reserve(&self, bytes: u32) -> Result<(OwnedSemaphorePermit, Option<RwLockWriteGuard<'_, ()>>), Error> {
         if self.queue.try_read().is_ok()
-            && let Ok(room) = Arc::clone(&self.room).try_acquire_many_owned(bytes)
+            && let Ok(permit) = Arc::clone(&self.quota).try_acquire_many_owned(bytes)
         {
-            return Ok((room, None));
+            return Ok((permit, None));
         }
         let turn = self.queue.write().await;
-        Ok((Arc::clone(&self.room).acquire_many_owned(bytes).await.map_err(Error::node)?, Some(turn)))
+        Ok((Arc::clone(&self.quota).acquire_many_owned(bytes).await.map_err(Error::node)?, Some(turn)))
     }
 
     fn begin(&self, work: Work, mut waiter: Waiter) -> Result<Option<Asking<'_>>, Error> {

@@ -25,7 +25,7 @@ pub(super) enum Job {
     Deliver {
         membership: u64,
         decision: Decision,
-        _room: OwnedSemaphorePermit,
+        _permit: OwnedSemaphorePermit,
     },
     Reads(Vec<(Read, ClientRoom)>),
     Restore(Image),
@@ -60,7 +60,7 @@ pub(super) enum Read {
 /// The handle of the thread.
 pub(super) struct Execution {
     jobs: mpsc::Sender<Job>,
-    room: Arc<Semaphore>,
+    quota: Arc<Semaphore>,
     /// The server, if its service has quick queries.
     quick: Option<Arc<dyn QuickQueries>>,
     pub(super) progress: Arc<Progress>,
@@ -142,7 +142,7 @@ impl Execution {
             shown.ended.send_replace(Some(Error::Node(why)));
         };
         std::thread::Builder::new().name("service".to_owned()).spawn(work).map_err(Error::node)?;
-        Ok(Self { jobs, room: Arc::new(Semaphore::new(DECISIONS_BYTES_MAX)), quick, progress })
+        Ok(Self { jobs, quota: Arc::new(Semaphore::new(DECISIONS_BYTES_MAX)), quick, progress })
     }
 
     /// Gives the server a query on the caller's thread. Returns it if the service is busy or its queries may block.
@@ -169,8 +169,8 @@ impl Execution {
     pub(super) async fn deliver(&self, membership: u64, decision: Decision) -> Result<(), Error> {
         let bytes: usize = decision.requests.iter().map(|request| request.bytes().len()).sum();
         let charge = bytes.clamp(DECISION_BYTES_MIN, DECISIONS_BYTES_MAX) as u32;
-        let room = Arc::clone(&self.room).acquire_many_owned(charge).await.map_err(Error::node)?;
-        match self.jobs.send(Job::Deliver { membership, decision, _room: room }) {
+        let permit = Arc::clone(&self.quota).acquire_many_owned(charge).await.map_err(Error::node)?;
+        match self.jobs.send(Job::Deliver { membership, decision, _permit: permit }) {
             Ok(()) => Ok(()),
             Err(_) => Err(self.ended().await),
         }
@@ -259,7 +259,7 @@ fn perform<S: Service>(server: &mut Server<S>, job: Job, around: &mut Surroundin
             return Ok(server.deliver(membership, instance, requests.iter().map(Sealed::value), messages));
         }
         Job::Reads(reads) => {
-            for (read, _room) in reads {
+            for (read, _permit) in reads {
                 match read {
                     Read::Query(query, accepted) => server.query(query, accepted, messages),
                     Read::Reply(peer, number) => {

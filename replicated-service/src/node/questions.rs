@@ -1,6 +1,6 @@
 //! Waits for the answers of the [`Direct`](super::Direct) handler, which may take as long as it likes.
 //!
-//! So questions have a room of their own. In the client's, they would keep out the very calls that they may wait for.
+//! So questions have a quota of their own. In the client's, they would keep out the very calls that they may wait for.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,8 +28,8 @@ pub(super) struct Question {
     pub(super) bytes: usize,
     /// An answer of `None` declines.
     pub(super) answering: BoxFuture<'static, Option<Bytes>>,
-    /// The client's room, in which it has arrived.
-    pub(super) room: ClientRoom,
+    /// The client's quota, in which it has arrived.
+    pub(super) permit: ClientRoom,
 }
 
 impl Questions {
@@ -54,15 +54,15 @@ impl Questions {
 
 impl Question {
     async fn answer(mut self, share: &ClientWork) -> Option<Bytes> {
-        let _own_room = tokio::select! {
+        let _own_permit = tokio::select! {
             biased;
             result = &mut self.answering => return result,
-            own_room = timeout(QUOTA_TIMEOUT, share.room(self.bytes)) => own_room.ok()??,
+            own_permit = timeout(QUOTA_TIMEOUT, share.room(self.bytes)) => own_permit.ok()??,
         };
-        drop(self.room);
+        drop(self.permit);
         self.answering.await
     }
 }
 
-/// A question that has had neither an answer nor room for so long is declined.
+/// A question that has had neither an answer nor quota for so long is declined.
 const QUOTA_TIMEOUT: Duration = Duration::from_secs(1);

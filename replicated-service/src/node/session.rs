@@ -75,7 +75,7 @@ async fn gather_reads(shared: Arc<Shared>, mut waiting: mpsc::UnboundedReceiver<
     }
 }
 
-/// The way to the service's thread. Each read holds its room, which bounds the queue in bytes.
+/// The way to the service's thread. Each read holds its quota, which bounds the queue in bytes.
 type Reads = mpsc::UnboundedSender<(Read, ClientRoom)>;
 
 async fn serve(shared: &Shared, reads: Reads, connection: Accepted) -> anyhow::Result<Infallible> {
@@ -158,23 +158,23 @@ impl Session<'_> {
             }
             other => other,
         };
-        let room = self.room(bytes).await?;
+        let permit = self.reserve(bytes).await?;
         match message {
             ToMember::Hello { .. } => bail!("it says hello twice"),
             ToMember::Ping { membership, awaited } => {
                 if let Some(number) = awaited {
-                    self.ask_for_reply(number, room);
+                    self.ask_for_reply(number, permit);
                 }
                 self.connection.queue_status(Some(membership), |membership| self.shared.status(membership));
             }
             ToMember::Unsubscribe => self.connection.is_subscribed.store(false, Ordering::Relaxed),
             ToMember::Subscribe { awaited } => {
                 self.connection.is_subscribed.store(true, Ordering::Relaxed);
-                self.ask_for_reply(awaited, room);
+                self.ask_for_reply(awaited, permit);
             }
-            ToMember::Request { membership, request } => self.on_request(membership, request, room).await?,
-            ToMember::Ask { id: EXCHANGE_ID, question } if self.is_member() => self.on_exchange(question, room)?,
-            ToMember::Ask { id, question } if self.is_admitted() => self.on_question(id, question, room),
+            ToMember::Request { membership, request } => self.on_request(membership, request, permit).await?,
+            ToMember::Ask { id: EXCHANGE_ID, question } if self.is_member() => self.on_exchange(question, permit)?,
+            ToMember::Ask { id, question } if self.is_admitted() => self.on_question(id, question, permit),
             ToMember::Query { id, .. } | ToMember::Ask { id, .. } => self.send(&ToClient::Answer { id, result: None }),
             ToMember::FetchManifest { membership } => {
                 self.send(&ToClient::Manifest(self.founding(membership).map(|founding| founding.manifest.clone())));
@@ -192,7 +192,7 @@ impl Session<'_> {
         let (accepted, mut answer) = (self.shared.group(query.membership).and_then(|it| it.accepted()), Vec::new());
         match self.shared.host.execution.query_at_once(query, accepted, &mut answer) {
             None => answer.iter().for_each(|(_, answer)| self.send(answer)),
-            Some(query) => drop(self.reads.send((Read::Query(query, accepted), self.room(bytes).await?))),
+            Some(query) => drop(self.reads.send((Read::Query(query, accepted), self.reserve(bytes).await?))),
         }
         // A full buffer of queries must not keep the writer or other tasks from their turn.
         if self.connection.outbox.bytes() > COALESCE_BYTES {
@@ -202,12 +202,12 @@ impl Session<'_> {
         Ok(())
     }
 
-    async fn room(&self, bytes: usize) -> anyhow::Result<ClientRoom> {
+    async fn reserve(&self, bytes: usize) -> anyhow::Result<ClientRoom> {
         self.work.room(bytes).await.context("the node stops")
     }
 
     /// A request that this node cannot take now is dropped. The client sends it again when the status allows.
-    async fn on_request(&mut self, membership: u64, request: Bytes, room: ClientRoom) -> anyhow::Result<()> {
+    async fn on_request(&mut self, membership: u64, request: Bytes, permit: ClientRoom) -> anyhow::Result<()> {
         let is_wanted = self.is_admitted() && self.shared.status(membership).is_serving;
         let Some(group) = self.shared.group(membership).filter(|_| is_wanted) else { return Ok(()) };
         let (inbox, is_small, mut verified) =
@@ -218,24 +218,24 @@ impl Session<'_> {
             anyhow::Ok((request, verified))
         };
         let (request, verified) =
-            if is_small { check()? } else { room.run(check).await.context("its check failed")?? };
+            if is_small { check()? } else { permit.run(check).await.context("its check failed")?? };
         self.verified = verified;
         drop(inbox.send(Event::Request(request)).await);
         Ok(())
     }
 
-    fn on_question(&mut self, id: u64, question: Bytes, room: ClientRoom) {
+    fn on_question(&mut self, id: u64, question: Bytes, permit: ClientRoom) {
         let Some(direct) = &self.shared.direct else { return self.send(&ToClient::Answer { id, result: None }) };
         let (bytes, answering) = (question.len(), direct.answer(self.peer.client, self.peer.caller, question));
         let answering = Box::pin(async { Some(answering.await) });
-        self.questions.begin(Question { id, bytes, answering, room }, Arc::clone(self.connection));
+        self.questions.begin(Question { id, bytes, answering, permit }, Arc::clone(self.connection));
     }
 
-    fn on_exchange(&mut self, question: Bytes, room: ClientRoom) -> anyhow::Result<()> {
+    fn on_exchange(&mut self, question: Bytes, permit: ClientRoom) -> anyhow::Result<()> {
         let (bytes, question) = (question.len(), exchange::Question::decode(question)?);
         let parts = (Arc::clone(&self.shared.host.execution), self.shared.group.borrow().clone());
         let answering = Box::pin(self.shared.offers.answer(self.peer.client, question, parts));
-        self.questions.begin(Question { id: EXCHANGE_ID, bytes, answering, room }, Arc::clone(self.connection));
+        self.questions.begin(Question { id: EXCHANGE_ID, bytes, answering, permit }, Arc::clone(self.connection));
         Ok(())
     }
 
@@ -243,9 +243,9 @@ impl Session<'_> {
         self.shared.lineage.borrow().newest().replica_of(self.peer.client).is_some()
     }
 
-    fn ask_for_reply(&self, number: u64, room: ClientRoom) {
+    fn ask_for_reply(&self, number: u64, permit: ClientRoom) {
         if self.is_admitted() {
-            drop(self.reads.send((Read::Reply(self.peer, number), room)));
+            drop(self.reads.send((Read::Reply(self.peer, number), permit)));
         }
     }
 

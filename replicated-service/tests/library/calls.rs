@@ -149,7 +149,7 @@ impl Service for Stubborn {
 }
 
 #[tokio::test]
-async fn an_operation_that_has_waited_for_room_is_not_passed_by_a_later_one() {
+async fn an_operation_that_has_waited_for_capacity_is_not_passed_by_a_later_one() {
     let world = World::of(1, |membership| membership).await;
     let (client, quarter) = (world.client().await, Bytes::from(vec![0; OPERATION_BYTES_MAX - 512]));
     let mut filling = Box::pin(join_all((0..4).map(|_| client.ask(1, quarter.clone()))));

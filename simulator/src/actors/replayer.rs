@@ -24,7 +24,7 @@ struct Replayer {
     regency: Regency,
 }
 
-/// Messages it keeps; which one makes room is left to chance, so that some grow old.
+/// Messages it keeps; which one makes space is left to chance, so that some grow old.
 const HEARD_MAX: usize = 256;
 
 pub(crate) fn make(_seed: u64) -> Box<dyn Actor> {

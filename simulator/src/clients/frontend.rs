@@ -104,7 +104,7 @@ impl Frontend {
     }
 
     /// May another request go out?
-    pub fn has_room(&self) -> bool {
+    pub fn has_capacity(&self) -> bool {
         self.requests.has_room()
     }
 

@@ -40,7 +40,7 @@ impl World {
             return;
         }
         while self.counts.requests < self.plan.requests_max {
-            if !self.frontends[at].has_room() {
+            if !self.frontends[at].has_capacity() {
                 self.counts.refused += 1;
                 return;
             }
@@ -76,7 +76,8 @@ impl World {
         self.grant(at, effects);
     }
 
-    /// An administrator changes how many envelopes make a block, through some frontend and the configuration that it knows.
+    /// An administrator changes how many envelopes make a block, through some frontend and the configuration that it
+    /// knows.
     pub fn administer(&mut self) {
         let (Some(every), Phase::Safety) = (self.plan.update_every, self.phase) else { return };
         let wait = Duration::from_nanos(self.random.u64(..2 * every.as_nanos() as u64));
@@ -85,7 +86,7 @@ impl World {
             (self.random.usize(..self.frontends.len()), self.random.u32(2..7), self.random.u64(..));
         let sequence = self.frontends[at].sequence;
         let Some(config) = self.configurations.get(sequence as usize).cloned() else { return };
-        if config.batch_size().max_message_count == count || !self.frontends[at].has_room() {
+        if config.batch_size().max_message_count == count || !self.frontends[at].has_capacity() {
             return;
         }
         match config_envelope(&config, count, number) {

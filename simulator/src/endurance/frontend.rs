@@ -48,7 +48,7 @@ impl Frontend {
         self.flush(now);
     }
 
-    /// What has come while there was no room goes into one request, as a frontend's envelopes do.
+    /// What has come while there was no capacity goes into one request, as a frontend's envelopes do.
     fn flush(&mut self, now: Duration) {
         if self.requests.has_room() && !self.gathered.is_empty() {
             let numbers: Vec<_> = self.gathered.drain(..self.gathered.len().min(BATCH_ENVELOPES_MAX)).collect();

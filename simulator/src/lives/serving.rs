@@ -21,7 +21,8 @@ impl World {
         self.process(place)?.judges.get(id).map(Judge::verdict)
     }
 
-    /// Every correct node that says "serving" after so long must get an envelope into a block that it can show to peers.
+    /// Every correct node that says "serving" after so long must get an envelope into a block that it can show to
+    /// peers.
     pub(super) fn check_serving(&mut self, after: Duration) -> Result<(), Violation> {
         self.run_until(after, |_| false);
         for id in self.peers.keys().cloned().collect::<Vec<_>>() {
@@ -121,7 +122,7 @@ impl World {
             identity_fault: None,
             link_fault: None,
             token_fault: None,
-            room_fault: None,
+            space_fault: None,
         })
     }
 

@@ -48,8 +48,8 @@ impl World {
                 self.trace.say(self.now, || format!("{place} drops {kind} of {sender}: {reason}"));
             }
             name_open_sessions(|client| process.replica.next_session(client), &mut actions);
-            let room = usize::from(process.own_requests.has_room());
-            let orphans = process.replica.take_orphans(room);
+            let capacity = usize::from(process.own_requests.has_room());
+            let orphans = process.replica.take_orphans(capacity);
             let early: Vec<Message> = process.replica.take_early_proposals().collect();
             process.enqueue(actions);
             if !orphans.is_empty() {
@@ -350,5 +350,6 @@ pub(crate) const fn decision_budget(interval: Duration) -> DecisionBudget {
 const DECISIONS_MAX: usize = 6;
 const DECISIONS_BYTES: usize = 16 << 10;
 
-/// Bytes of them that a replica is given in a fetch interval, unless a single decision has more. Small, so that worlds reach it.
+/// Bytes of them that a replica is given in a fetch interval, unless a single decision has more. Small, so that worlds
+/// reach it.
 pub const DECISIONS_SERVED_BYTES: usize = 2 * DECISIONS_BYTES;

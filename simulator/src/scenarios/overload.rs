@@ -1,6 +1,6 @@
 //! An hour at twice the load that the group carries.
 //!
-//! Requests wait long, the frontends refuse what finds no room, and no replica asks for another leader.
+//! Requests wait long, the frontends refuse what finds no capacity, and no replica asks for another leader.
 
 use std::time::Duration;
 

@@ -2,7 +2,7 @@
 //!
 //! The first leaders follow the protocol but delay their proposals. All distances are equal, so all fair leaders are
 //! equally fast. Batches are always full, so a decision that takes twice as long halves the throughput. A group with
-//! room in its batches would lose less.
+//! space in its batches would lose less.
 
 use std::time::Duration;
 

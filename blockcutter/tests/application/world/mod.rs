@@ -76,7 +76,7 @@ impl Default for Genesis {
 }
 
 impl Genesis {
-    /// With policies that everybody satisfies, and room for a CONFIG envelope.
+    /// With policies that everybody satisfies, and space for a CONFIG envelope.
     pub fn free() -> Self {
         Self { free: true, absolute: 100_000, ..Self::default() }
     }

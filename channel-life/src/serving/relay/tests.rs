@@ -32,7 +32,7 @@ impl Frontend {
             has_moved: false,
             is_unserved: false,
             has_storage_failed: false,
-            room_fault: None,
+            space_fault: None,
             pull_fault: None,
         });
         for _ in 0..4 * seconds {

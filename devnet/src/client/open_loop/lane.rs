@@ -75,10 +75,10 @@ impl Lane {
         let mut answers = FuturesUnordered::new();
         let (mut is_open, mut is_over) = (true, false);
         loop {
-            let has_room = is_open && !is_over && answers.len() < STREAM_OUTSTANDING_MAX;
+            let has_capacity = is_open && !is_over && answers.len() < STREAM_OUTSTANDING_MAX;
             tokio::select! {
                 Some((job, answer)) = answers.next() => is_open &= self.on_answer(job, answer),
-                job = next(&mut self.again, &mut self.jobs), if has_room => {
+                job = next(&mut self.again, &mut self.jobs), if has_capacity => {
                     let Some(job) = job else {
                         is_over = true;
                         continue;

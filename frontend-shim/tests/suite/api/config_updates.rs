@@ -202,7 +202,7 @@ async fn updates_that_are_under_way_are_bounded_in_bytes() {
     let next = || update(&server.channel.config(), "BatchTimeout", &timeout("8s"));
     let deadline = tokio::time::Instant::now() + TIMEOUT;
     while send(&server, next()).await.0 != Status::Success {
-        assert!(tokio::time::Instant::now() < deadline, "what is in force makes room");
+        assert!(tokio::time::Instant::now() < deadline, "what is in force makes space");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     sequence(&server.channel, 2).await;

@@ -54,7 +54,7 @@ fn slow_garbage(long: usize, short: usize) -> Bytes {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_client_that_takes_no_answers_keeps_no_room_from_others() {
+async fn a_client_that_takes_no_answers_keeps_no_quota_from_others() {
     let server = Server::new(1, Arc::new(Accepting));
     // The threads have something to do until all that follows has arrived.
     let busy = client_at(&server, "10.0.0.3:1");
@@ -62,7 +62,7 @@ async fn a_client_that_takes_no_answers_keeps_no_room_from_others() {
     let mut slow = join_all((0..40).map(|_| open(&busy, vec![slow.clone()]))).await;
     let endpoint = Server::memory_endpoint().initial_stream_window_size(0);
     let (deaf, _) = server.memory_client(ClientConnection::unbound("10.0.0.1:1"), endpoint);
-    // Of each stream the first envelope is refused, and the second has come to wait for room meanwhile.
+    // Of each stream the first envelope is refused, and the second has come to wait for capacity meanwhile.
     let garbage = vec![Bytes::from_static(&[0xff]), slow_garbage(2 * MIB, 0)];
     let _held = join_all((0..60).map(|_| open(&deaf, garbage.clone()))).await;
     for stream in &mut slow {
@@ -98,7 +98,7 @@ async fn short_envelopes_do_not_wait_behind_long_ones() {
     let limits = BatchSize { max_message_count: 1, absolute_max_bytes: 99 << 20, preferred_max_bytes: 1 << 20 };
     change_orderer_value(&server.channel, "BatchSize", &limits);
     let busy = client_at(&server, "10.0.0.1:1");
-    // They are more than there is room for, and an unauthorised connection may not wait.
+    // They are more than there is capacity for, and an unauthorised connection may not wait.
     assert_eq!(answer(&mut open(&busy, vec![normal(100)]).await).await, Status::Success);
     let long = slow_garbage(33 * MIB, 0);
     let mut streams = join_all((0..4).map(|_| open(&busy, vec![long.clone()]))).await;

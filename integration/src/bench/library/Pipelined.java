@@ -21,11 +21,11 @@ public class Pipelined extends AsynchServiceProxy {
 
     // The proxy's own tables of open requests are not safe between the thread that sends and those that receive.
     final Map<Integer, Open> open = new ConcurrentHashMap<>();
-    final Semaphore room;
+    final Semaphore permits;
 
     Pipelined(int number, int underWay) {
         super(number);
-        room = new Semaphore(underWay);
+        permits = new Semaphore(underWay);
     }
 
     public static void main(String[] arguments) throws Exception {
@@ -48,7 +48,7 @@ public class Pipelined extends AsynchServiceProxy {
     void repeat(byte[] request) {
         TOMMessageType type = TOMMessageType.ORDERED_REQUEST;
         while (true) {
-            room.acquireUninterruptibly();
+            permits.acquireUninterruptibly();
             int sequence = generateRequestId(type);
             open.put(sequence, new Open());
             sendMessageToTargets(request, sequence, generateOperationId(), getViewManager().getCurrentViewProcesses(), type);
@@ -62,7 +62,7 @@ public class Pipelined extends AsynchServiceProxy {
             return;
         }
         open.remove(reply.getSequence());
-        room.release();
+        permits.release();
         if (reply.getSequence() % resultsPerRecord == 0) {
             records.print(getProcessId() + "\t" + System.currentTimeMillis() + "\t" + (System.nanoTime() - operation.since) + "\n");
         }

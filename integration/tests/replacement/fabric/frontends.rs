@@ -115,7 +115,7 @@ async fn operate(fabric: &Fabric, orderers: &mut Orderers, frontends: &mut [Fron
     for frontend in frontends {
         frontend.disk.fill();
         advance(peers, 20).await;
-        frontend.disk.make_room();
+        frontend.disk.free_space();
         frontend.serves().await;
     }
     advance(peers, 3).await;

@@ -29,7 +29,7 @@ async fn a_node_that_cannot_write_ends_with_a_clear_line_the_others_go_on_and_it
     must_have_ended(&mut orderers, "File too large").await;
     sent.extend(orderers.order(2, 20).await);
 
-    // Started again without more room, it ends again and does no harm to what it has.
+    // Started again without more space, it ends again and does no harm to what it has.
     orderers.launch(4, with_files_limited());
     must_have_ended(&mut orderers, "File too large").await;
     sent.extend(orderers.order(3, 20).await);
@@ -46,7 +46,7 @@ async fn a_node_that_cannot_write_ends_with_a_clear_line_the_others_go_on_and_it
 
 /// A file system of its own, where the system lets us have one.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_whose_disk_is_full_warns_before_waits_and_goes_on_by_itself_when_there_is_room_again() {
+async fn a_node_whose_disk_is_full_warns_before_waits_and_goes_on_by_itself_when_there_is_space_again() {
     let mut orderers = started().await;
     let mut sent = orderers.order(1, 20).await;
     orderers.check_chain(&sent).await;
@@ -64,7 +64,7 @@ async fn a_node_whose_disk_is_full_warns_before_waits_and_goes_on_by_itself_when
 
     disk.fill();
     sent.extend(orderers.order_from(&orderers.user, 1, (20, 32 * 1024)).await);
-    wait_until("node 4 waits for room", async || Ok(orderers.said(4).contains("begins by itself once there is")))
+    wait_until("node 4 waits for space", async || Ok(orderers.said(4).contains("begins by itself once there is")))
         .await
         .unwrap();
     sent.extend(orderers.order(2, 20).await);
@@ -75,7 +75,7 @@ async fn a_node_whose_disk_is_full_warns_before_waits_and_goes_on_by_itself_when
     orderers.stop(4, Signal::SIGTERM).await;
     orderers.launch(4, disk.command(&binary::orderer().unwrap()));
 
-    orderers.serves_again(4, || disk.make_room()).await;
+    orderers.serves_again(4, || disk.free_space()).await;
     sent.extend(orderers.order(4, 20).await);
     orderers.check_chain(&sent).await;
     nothing_was_lost(&orderers);
@@ -138,10 +138,10 @@ async fn must_have_ended(orderers: &mut Orderers, why: &str) {
     assert!(last.starts_with("orderer: ") && last.contains(why), "{}", tail(&log, 20));
 }
 
-/// Node 4 was stopped by the lack of room each time, and found everything as it had left it.
+/// Node 4 was stopped by the lack of space each time, and found everything as it had left it.
 fn nothing_was_lost(orderers: &Orderers) {
     let log = orderers.said(4);
-    assert!(log.contains("this node stops: there is no room on its disk; nothing is lost"), "{log}");
+    assert!(log.contains("this node stops: there is no space on its disk; nothing is lost"), "{log}");
     assert!(!log.contains("damaged") && !log.contains("panicked"), "{log}");
 }
 

@@ -58,7 +58,7 @@ impl SmallDisk {
         command
     }
 
-    /// Leaves no room on it at all.
+    /// Leaves no space on it at all.
     pub fn fill(&self) {
         let mut file = File::create(self.inside.join(BALLAST)).unwrap();
         let full = loop {
@@ -70,7 +70,7 @@ impl SmallDisk {
     }
 
     /// Takes away what filled it.
-    pub fn make_room(&self) {
+    pub fn free_space(&self) {
         std::fs::remove_file(self.inside.join(BALLAST)).unwrap();
     }
 }

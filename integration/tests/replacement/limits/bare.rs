@@ -7,7 +7,7 @@ use integration::site::PATIENCE;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufStream};
 use tokio::time::timeout;
 
-/// A connection that grants no room for answers.
+/// A connection that grants no window for answers.
 pub struct Bare {
     io: BufStream<Box<dyn Io>>,
     /// As the server has said them.

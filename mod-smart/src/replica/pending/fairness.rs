@@ -66,7 +66,8 @@ impl<'a> Selection<'a> {
         fits
     }
 
-    /// Whether so many requests and bytes are more than a member's part. All members together have a quarter of a batch.
+    /// Whether so many requests and bytes are more than a member's part. All members together have a quarter of a
+    /// batch.
     fn exceeds_members_part(&self, (requests, bytes): (usize, usize)) -> bool {
         let parts = 4 * self.members;
         requests > (self.limits.batch_requests_max / parts).max(1) || bytes > self.limits.batch_bytes_max / parts
@@ -98,8 +99,8 @@ impl Pending {
         });
     }
 
-    /// The digests of the next batch, of the requests that `admits` lets pass: the offer of the member `first`, and then the
-    /// lanes in turn. Skips requests that an open instance already proposes.
+    /// The digests of the next batch, of the requests that `admits` lets pass: the offer of the member `first`, and
+    /// then the lanes in turn. Skips requests that an open instance already proposes.
     pub(crate) fn next_batch(
         &mut self,
         mut batch: Selection<'_>,
@@ -132,9 +133,9 @@ impl Pending {
         (offer.requests, offer.bytes)
     }
 
-    /// Takes one request from each lane, round after round, up to one that `admits` refuses. A member's lane begins with
-    /// its offer, and gets more than its part only if the clients leave room, or if it got nothing last time. The same
-    /// holds for a client that [waits among those of its sponsor](Self::crowded).
+    /// Takes one request from each lane, round after round, up to one that `admits` refuses. A member's lane begins
+    /// with its offer, and gets more than its part only if the clients leave capacity, or if it got nothing last time.
+    /// The same holds for a client that [waits among those of its sponsor](Self::crowded).
     ///
     /// Returns where to begin next time: at the first lane that got nothing, or else one lane further.
     fn take_turns(
@@ -181,8 +182,8 @@ impl Pending {
         Cursor(passed_over.or(first).or(from))
     }
 
-    /// The lanes whose sponsors have more busy clients than turns, each with whether it has one now. Names cost nothing, so a
-    /// sponsor's turns go to the few that were served longest ago.
+    /// The lanes whose sponsors have more busy clients than turns, each with whether it has one now. Names cost
+    /// nothing, so a sponsor's turns go to the few that were served longest ago.
     pub(crate) fn crowded(&self) -> BTreeMap<Lane, bool> {
         if self.lanes.len() <= TURNS_PER_SPONSOR {
             return BTreeMap::new();

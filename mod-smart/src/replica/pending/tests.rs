@@ -47,7 +47,7 @@ fn a_batch_takes_clients_in_turn_and_each_in_its_order() {
 }
 
 #[test]
-fn one_client_cannot_fill_the_room_of_the_others() {
+fn one_client_cannot_fill_the_quota_of_the_others() {
     let size = cost(&request(1, 1, b"x"));
     let limits = Limits {
         client_pending_bytes_max: 2 * size,
@@ -81,7 +81,7 @@ fn what_only_some_replicas_hold_keeps_no_batch_from_being_completed() {
     }
     let mut need = |client, entrance, named: &[Digest]| {
         let needed = request(client, 1, b"x");
-        pending.make_room(&named.iter().copied().collect());
+        pending.make_space(&named.iter().copied().collect());
         let admitted = pending.admit(Time(0), &needed, entrance, &sessions, &limits);
         (needed.digest(), admitted, pending.promise(needed.digest(), &limits))
     };
@@ -111,7 +111,8 @@ fn of_two_bodies_under_one_id_the_ordered_one_wins_and_both_are_forgotten() {
 
 #[test]
 fn a_promised_request_of_an_evicted_client_becomes_an_orphan() {
-    let (mut pending, mut sessions, promised) = (Pending::default(), Sessions::with_room(10, 1), request(1, 2, b"x"));
+    let (mut pending, mut sessions, promised) =
+        (Pending::default(), Sessions::with_capacity(10, 1), request(1, 2, b"x"));
     admit(&mut pending, &promised, &Limits::default()).unwrap();
     for client in [1, 2] {
         sessions.order(request(client, 1, b"").value().id, InstanceId(client.into()));

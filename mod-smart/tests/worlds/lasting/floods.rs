@@ -159,7 +159,7 @@ fn the_sessions_of_one_sponsor_cannot_fill_the_pool() {
 }
 
 #[test]
-fn a_member_gains_no_room_by_submitting_what_it_has_brought() {
+fn a_member_gains_no_quota_by_submitting_what_it_has_brought() {
     let mut world = with_a_small_pool();
     for request in (1..=600).map(|sequence| stranger_again(0, sequence)) {
         let brought = Message::Bodies(vec![request.clone()]).loop_back(LIAR);

@@ -82,13 +82,13 @@ impl Validator {
 
     /// If the pool is full, this thread does the work, which slows the senders down.
     fn defer(&self, update: Job, signer: Signer, pool: &ValidationPool) -> Validation {
-        let (room, validator) = (pool.try_acquire(update.bytes.len()), self.clone());
+        let (permit, validator) = (pool.try_acquire(update.bytes.len()), self.clone());
         let job = move || {
             let result = validator.validate_with(vec![update.bytes.clone()], Some(&*signer)).swap_remove(0);
             validator.audited(validator.logged(result, &update), update.bytes)
         };
-        match room {
-            Some(room) => Validation::Deferred(pool.run(room, job)),
+        match permit {
+            Some(permit) => Validation::Deferred(pool.run(permit, job)),
             None => Validation::Done(job()),
         }
     }

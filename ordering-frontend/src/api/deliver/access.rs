@@ -39,8 +39,8 @@ impl Access {
             Some(granted) if sequence <= granted.sequence => granted,
             _ => {
                 let request = self.request.clone();
-                let room = self.pool.acquire(request.bytes().len()).await.ok_or(RequestReject::Panicked)?;
-                let evaluating = self.pool.run(room, move || {
+                let permit = self.pool.acquire(request.bytes().len()).await.ok_or(RequestReject::Panicked)?;
+                let evaluating = self.pool.run(permit, move || {
                     let creator = request.signature_header().map_or(&[][..], |header| &header.creator);
                     filters::check_reader(&config, &request).map(|()| filters::expires_at(&config, creator))
                 });

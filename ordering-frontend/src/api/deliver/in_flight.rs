@@ -35,7 +35,7 @@ impl InFlight {
         Bytes::from_owner(Tracked { message, in_flight: Arc::clone(self), _block: block })
     }
 
-    /// Waits until there is room for the next block.
+    /// Waits until there is capacity for the next block.
     pub async fn settle(&self) {
         while self.bytes.load(Ordering::Acquire) >= DELIVER_BYTES_IN_FLIGHT {
             // A notification that comes between the check and the wait is kept.

@@ -203,7 +203,7 @@ where
     }
 }
 
-/// Room for the first bytes, which are looked at before HTTP/2 begins; longer reads bypass it.
+/// Space for the first bytes, which are looked at before HTTP/2 begins; longer reads bypass it.
 const FIRST_READ_BYTES: usize = 1024;
 /// Largest frame a client may send: large envelopes need fewer of them.
 const FRAME_BYTES: u32 = 64 * 1024;

@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use super::ServiceLimits;
-use super::message_room::Sender;
+use super::message_quotas::Sender;
 use crate::api::allowance::{Allowance, Host, Lack, Share};
 use crate::limits::HEALTH_WATCHERS_PER_CONNECTION_MAX;
 
@@ -98,8 +98,8 @@ impl Connections {
     /// Gives a stream a slot, if necessary by evicting the unauthorised connection with most streams. `None` if all are
     /// in use.
     pub async fn open_stream(&self, connection: Arc<Connection>) -> Option<OpenStream> {
-        let make_room = |lack| self.evict_unauthorised_for(&connection, lack);
-        let place = take_place(&self.streams, connection.sender.host, make_room).await?;
+        let make_space = |lack| self.evict_unauthorised_for(&connection, lack);
+        let place = take_place(&self.streams, connection.sender.host, make_space).await?;
         connection.streams().open += 1;
         Some(OpenStream { connection, _place: place })
     }
@@ -137,11 +137,11 @@ impl Connections {
     }
 }
 
-/// A free slot, or one that is freed soon because `make_room` has evicted a connection.
-async fn take_place(places: &Arc<Allowance>, host: Host, make_room: impl FnOnce(Lack) -> bool) -> Option<Share> {
+/// A free slot, or one that is freed soon because `make_space` has evicted a connection.
+async fn take_place(places: &Arc<Allowance>, host: Host, make_space: impl FnOnce(Lack) -> bool) -> Option<Share> {
     match places.take(host, 1) {
         Ok(place) => return Some(place),
-        Err(lack) => make_room(lack).then_some(())?,
+        Err(lack) => make_space(lack).then_some(())?,
     }
     let begun = Instant::now();
     loop {

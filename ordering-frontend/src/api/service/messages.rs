@@ -1,8 +1,8 @@
 //! Takes the messages out of the body of a gRPC request.
 //!
-//! Each message announces its length. It is kept only if that length can be of use and there is [room](MessageRoom) for
-//! it. It is then copied once into its own buffer, because the connection yields slices of larger buffers. A message
-//! that is too long is discarded, and its sender still gets the answer of its service.
+//! Each message announces its length. It is kept only if that length can be of use and there is [quota](MessageQuotas)
+//! for it. It is then copied once into its own buffer, because the connection yields slices of larger buffers. A
+//! message that is too long is discarded, and its sender still gets the answer of its service.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use hyper::body::{Body, Incoming};
 use tokio::time::{Instant, Sleep, sleep_until};
 use tonic::Status;
 
-use super::message_room::{GivenUp, MessageRoom, Sender, Unfinished};
+use super::message_quotas::{GivenUp, MessageQuotas, Sender, Unfinished};
 use crate::api::allowance::Share;
 use crate::api::received::Received;
 use crate::channels::Channels;
@@ -30,7 +30,7 @@ pub(super) struct Messages<B = Incoming> {
     next: Next,
     bounds: Bounds,
     sender: Sender,
-    room: Arc<MessageRoom>,
+    quotas: Arc<MessageQuotas>,
     timer: Option<Pin<Box<Sleep>>>,
 }
 
@@ -69,7 +69,7 @@ impl Useful {
 enum Next {
     /// Its flag and length, of which so many bytes are there.
     Head([u8; HEAD_BYTES], usize),
-    /// It waits for room, and holds a share of the quota for waiting.
+    /// It waits for capacity, and holds a share of the quota for waiting.
     Waiting {
         length: usize,
         _place: Option<[Share; 2]>,
@@ -85,22 +85,22 @@ enum Next {
 /// What has to come before a message can be given.
 enum Lacking {
     Bytes,
-    Room,
+    Quota,
 }
 
 impl<B: Body<Data = Bytes> + Unpin> Messages<B>
 where
     B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
 {
-    pub fn new(body: B, bounds: Bounds, sender: Sender, room: Arc<MessageRoom>) -> Self {
-        Self { body: Some(body), arrived: Bytes::new(), next: Next::START, bounds, sender, room, timer: None }
+    pub fn new(body: B, bounds: Bounds, sender: Sender, quotas: Arc<MessageQuotas>) -> Self {
+        Self { body: Some(body), arrived: Bytes::new(), next: Next::START, bounds, sender, quotas, timer: None }
     }
 
     fn poll_message(&mut self, cx: &mut Context<'_>) -> Poll<Result<Option<Received>, Status>> {
         loop {
             match self.take_message()? {
                 Ok(message) => return Poll::Ready(Ok(Some(message))),
-                Err(Lacking::Room) => ready!(self.poll_timer(cx, ROOM_SOUGHT_EVERY)),
+                Err(Lacking::Quota) => ready!(self.poll_timer(cx, QUOTA_SOUGHT_EVERY)),
                 Err(Lacking::Bytes) => {
                     self.let_go_of_what_is_read();
                     match ready!(self.poll_body(cx)?) {
@@ -133,22 +133,25 @@ where
                 Next::Waiting { length, _place: place } => {
                     let length = *length;
                     let (host, is_whole) = (self.sender.host, self.arrived.len() >= length);
-                    let share =
-                        if is_whole { self.room.take_for_whole(host, length) } else { self.room.take(host, length) };
+                    let share = if is_whole {
+                        self.quotas.take_for_whole(host, length)
+                    } else {
+                        self.quotas.take(host, length)
+                    };
                     let Some(share) = share else {
                         if place.is_none() {
-                            *place = self.room.take_to_wait(&self.sender, length);
+                            *place = self.quotas.take_to_wait(&self.sender, length);
                             let full = || Status::unavailable("too many messages are under way");
                             place.as_ref().ok_or_else(full)?;
                         }
-                        return Ok(Err(Lacking::Room));
+                        return Ok(Err(Lacking::Quota));
                     };
                     if is_whole {
                         let message = Bytes::copy_from_slice(&self.arrived[..length]);
                         self.arrived.advance(length);
                         return Ok(Ok(self.finish(Received::Whole(message, share.into()))));
                     }
-                    self.next = Next::Unfinished(self.room.begin(length, share));
+                    self.next = Next::Unfinished(self.quotas.begin(length, share));
                 }
                 Next::Unfinished(message) => match message.push(&mut self.arrived) {
                     Ok(Some((message, share))) => {
@@ -199,7 +202,7 @@ where
                 Poll::Ready(None) => return Poll::Ready(Ok(None)),
                 Poll::Pending => {
                     let Next::Unfinished(message) = &self.next else { return Poll::Pending };
-                    let left = self.room.time_left(message).ok_or_else(given_up)?;
+                    let left = self.quotas.time_left(message).ok_or_else(given_up)?;
                     ready!(self.poll_timer(cx, left));
                 }
             }
@@ -259,8 +262,8 @@ fn given_up() -> Status {
 
 /// A flag for compression, and four bytes of length.
 const HEAD_BYTES: usize = 5;
-/// How often a message looks for room.
-const ROOM_SOUGHT_EVERY: Duration = Duration::from_millis(50);
+/// How often a message looks for capacity.
+const QUOTA_SOUGHT_EVERY: Duration = Duration::from_millis(50);
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]

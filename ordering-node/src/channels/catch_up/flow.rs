@@ -71,8 +71,8 @@ impl Flow {
     /// blocks.
     pub(super) fn next_ask(&self, top: u64, block_bytes: usize) -> Option<Range<u64>> {
         let asked_bytes = usize::try_from(self.unasked - self.coming).unwrap_or(usize::MAX).saturating_mul(block_bytes);
-        let has_room = self.asks.len() < ASKS_AHEAD_MAX && asked_bytes < ASKED_BYTES_MAX;
-        if self.unasked > top || !(self.asks.is_empty() || has_room) {
+        let has_capacity = self.asks.len() < ASKS_AHEAD_MAX && asked_bytes < ASKED_BYTES_MAX;
+        if self.unasked > top || !(self.asks.is_empty() || has_capacity) {
             return None;
         }
         let count = (ASKED_AT_ONCE_BYTES / block_bytes.max(1)).clamp(1, BLOCKS_MAX);
@@ -114,7 +114,7 @@ impl Flow {
     }
 
     /// May another block come?
-    pub(super) fn has_room(&self) -> bool {
+    pub(super) fn has_capacity(&self) -> bool {
         self.verifying.len() < VERIFYING_BLOCKS_MAX && self.verifying_bytes < VERIFYING_BYTES_MAX
     }
 

@@ -77,7 +77,7 @@ fn a_file_that_is_checked_in_blocks_is_checked_to_its_end() {
 }
 
 #[test]
-fn what_is_written_follows_what_changed_and_the_room_stays_bounded_across_restarts() {
+fn what_is_written_follows_what_changed_and_the_space_stays_bounded_across_restarts() {
     let (disk, mut store) = advanced(2);
     let size = |name: &String| disk.content(name).unwrap().len();
     let mut written = 0;

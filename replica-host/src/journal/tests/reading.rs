@@ -57,7 +57,7 @@ fn every_kind_of_record_comes_back_in_order() {
 }
 
 #[test]
-fn a_position_that_names_more_than_the_segment_holds_is_damage_and_makes_room_for_nothing() {
+fn a_position_that_names_more_than_the_segment_holds_is_damage_and_makes_space_for_nothing() {
     let disk = MemDisk::default();
     let (mut journal, ..) = open(&disk);
     commit(&mut journal, &instance(1));

@@ -1,7 +1,7 @@
 //! A bounded set of prepared keys.
 //!
-//! Only a key that has fallen silent loses its table. So when more keys sign than there is room for, the rest go without,
-//! and no time is spent on tables that are evicted before they have paid.
+//! Only a key that has fallen silent loses its table. So when more keys sign than there is space for, the rest go
+//! without, and no time is spent on tables that are evicted before they have paid.
 
 use std::collections::HashMap;
 use std::sync::atomic::AtomicU64;
@@ -33,17 +33,17 @@ impl<const BITS: usize> Tables<BITS> {
         Some(Arc::clone(&entry.prepared))
     }
 
-    /// Drops the tables of silent keys, and calls `prepare` if there is room. Returns whether the key has a table now.
+    /// Drops the tables of silent keys, and calls `prepare` if there is space. Returns whether the key has a table now.
     pub(super) fn offer(&self, key: &[u8; 32], now: u64, prepare: impl FnOnce() -> Option<PreparedKey<BITS>>) -> bool {
         let write = || self.entries.write().unwrap_or_else(PoisonError::into_inner);
         write().retain(|_, entry| now < *entry.used_at.get_mut() + SILENCE);
         let Some(prepared) = (self.len() < self.keys_max).then(prepare).flatten() else { return false };
         let mut entries = write();
-        let has_room = entries.len() < self.keys_max;
-        if has_room {
+        let has_capacity = entries.len() < self.keys_max;
+        if has_capacity {
             entries.insert(*key, Entry { prepared: Arc::new(prepared), used_at: AtomicU64::new(now) });
         }
-        has_room
+        has_capacity
     }
 
     pub(super) fn remove(&self, key: &[u8; 32]) {

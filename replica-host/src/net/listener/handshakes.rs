@@ -37,7 +37,7 @@ impl Handshakes {
 
     /// Waits until one more handshake may begin. Of those that have had their fair time, it evicts the oldest from the
     /// address that has the most.
-    pub(super) async fn wait_for_room(&mut self) {
+    pub(super) async fn wait_for_capacity(&mut self) {
         loop {
             while self.tasks.try_join_next().is_some() {}
             self.running.retain(|running| !running.task.is_finished());

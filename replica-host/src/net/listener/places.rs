@@ -144,9 +144,9 @@ impl Places {
         }
         let strangers = taken.iter().filter(|(other, _)| other.priority == Priority::Stranger);
         let strangers: usize = strangers.map(|(_, places)| places.len()).sum();
-        let lacks_room = taken.values().map(Vec::len).sum::<usize>() >= self.limits.connections_max;
+        let is_full = taken.values().map(Vec::len).sum::<usize>() >= self.limits.connections_max;
         let is_one_too_many = peer.priority == Priority::Stranger && strangers >= self.limits.strangers_max;
-        if !lacks_room && !is_one_too_many {
+        if !is_full && !is_one_too_many {
             return Leaver::Nobody;
         }
         let Some(lowest) = taken.keys().next().map(|other| other.priority) else { return Leaver::NobodyCan };

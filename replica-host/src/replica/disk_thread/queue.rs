@@ -49,7 +49,7 @@ impl<T> BatchSender<T> {
         self.disk.send(batch).await.map_err(|_| Ended)
     }
 
-    /// Passes a last batch to the disk thread, if there is room for it.
+    /// Passes a last batch to the disk thread, if there is capacity for it.
     pub(crate) fn try_send(&self, batch: Batch<T>) {
         self.under_way.fetch_add(1, Ordering::AcqRel);
         drop(self.disk.try_send(batch));

@@ -172,7 +172,7 @@ const ACCEPT_TIMES_PER_TIMEOUT: u32 = 16;
 const ACCEPT_TIMES_PER_FAIR_INSTANCE: u32 = 4;
 const ACCEPT_TIME_UNSHOWN_MAX: Duration = Duration::from_millis(50);
 
-/// A single late instance would be one too many, so it leaves some room for what the network does.
+/// A single late instance would be one too many, so it leaves some time for what the network does.
 const SHARE_OF_TIMEOUT: f64 = 0.85;
 
 /// The pace is an average, and so is what it is compared with.

@@ -60,7 +60,7 @@ impl World {
             has_moved: self.ledger(place, id).certified()?.era.group.id() != era.group.id(),
             has_storage_failed: false,
             // The disk is full by a quota, of which the frontend sees nothing.
-            room_fault: None,
+            space_fault: None,
             pull_fault: None,
         })
     }

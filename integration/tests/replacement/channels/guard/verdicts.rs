@@ -141,7 +141,7 @@ fn the_valid_signers_must_be_a_quorum_by_weight() {
 }
 
 #[test]
-fn nobody_may_be_left_without_the_right_to_read_or_the_room_for_an_update() {
+fn nobody_may_be_left_without_the_right_to_read_or_the_space_for_an_update() {
     let model = Model::new(Kind::Bft);
     let refused = |edit: &dyn Fn(&mut ConfigTree)| stops(guard::check_rule(&model.config, &model.edited(edit)));
     let why = refused(&|tree| set_policy(group(tree, &[]), "Readers", out_of(1, &[("Nobody", Member)])));

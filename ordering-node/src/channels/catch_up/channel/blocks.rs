@@ -102,7 +102,7 @@ impl ChannelCatchUp {
             if flow.is_answered() {
                 return Ok(());
             }
-            let (since, is_listening) = (Instant::now(), flow.has_room());
+            let (since, is_listening) = (Instant::now(), flow.has_capacity());
             tokio::select! {
                 told = self.next(flow.until()), if is_listening => self.on_told(section, flow, told)?,
                 Some(verified) = flow.verified() => {
@@ -209,7 +209,7 @@ async fn verify_block(
     expected: Expected,
     (given, source): (GivenBlock, ReplicaId),
 ) -> VerifyResult {
-    let _room = verify.room().await.ok_or_else(ended)?;
+    let _permit = verify.room().await.ok_or_else(ended)?;
     verify.run(move || store.verify_block(rules, expected, given, source)).await.unwrap_or_else(|| Err(ended()))
 }
 

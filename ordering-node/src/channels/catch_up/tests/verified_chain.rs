@@ -7,7 +7,7 @@ use prost::Message as _;
 
 use super::world::{World, channel};
 
-/// A ledger that took such a block would have no room for its certificate, and the node could never become a
+/// A ledger that took such a block would have no space for its certificate, and the node could never become a
 /// consenter.
 #[test]
 fn a_source_cannot_make_a_block_too_large_for_its_certificate() {

@@ -72,7 +72,7 @@ fn write_blocks(ledger: &Ledger, numbers: &(impl Iterator<Item = u64> + Clone), 
     let existing = dir.ancestors().position(Path::exists).unwrap_or_default();
     fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))?;
     if let Some(space) = DiskSpace::of(dir) {
-        check_room(ledger, numbers.clone(), dir, &space)?;
+        check_space(ledger, numbers.clone(), dir, &space)?;
     }
     let mut unsynced = Vec::new();
     for number in numbers.clone() {
@@ -88,7 +88,7 @@ fn write_blocks(ledger: &Ledger, numbers: &(impl Iterator<Item = u64> + Clone), 
 }
 
 /// The disk may be the node's own, and no channel is ordered once that is full.
-fn check_room(
+fn check_space(
     ledger: &Ledger,
     numbers: impl Iterator<Item = u64>,
     dir: &Path,
@@ -100,7 +100,7 @@ fn check_room(
         needed += (read(ledger, number)?.encoded_len() as u64).next_multiple_of(FILE_UNIT_BYTES);
         ensure!(
             needed <= space.free_bytes,
-            "the disk with {} has room only for the blocks below {number}, because {} MiB must stay free",
+            "the disk with {} has space only for the blocks below {number}, because {} MiB must stay free",
             dir.display(),
             reserve >> 20
         );
@@ -177,11 +177,11 @@ mod tests {
         let ledger = world.ledger();
         world.grow(&ledger, 4, 4);
         let check =
-            |free_bytes| check_room(&ledger, 0..4, folder.path(), &DiskSpace { free_bytes, total_bytes: 1 << 40 });
+            |free_bytes| check_space(&ledger, 0..4, folder.path(), &DiskSpace { free_bytes, total_bytes: 1 << 40 });
         check(RESERVE_BYTES_MAX * 2).unwrap();
         write(&ledger, 3, folder.path()).unwrap();
         let error = check(RESERVE_BYTES_MAX).unwrap_err().to_string();
-        assert!(error.contains("room only for the blocks below 3"), "{error}");
+        assert!(error.contains("space only for the blocks below 3"), "{error}");
     }
 
     #[test]

@@ -55,7 +55,7 @@ impl Registrar {
 }
 
 impl Inner {
-    /// Drops the oldest segments of a ledger, so that it has some room below the bound.
+    /// Drops the oldest segments of a ledger, so that it stays somewhat below the bound.
     ///
     /// # Errors
     /// It is still above the bound.
@@ -135,7 +135,8 @@ impl Inner {
         Ok(Limit { first, why })
     }
 
-    /// The oldest former group that passes envelopes of the channel on and whose last block is still here, with that block.
+    /// The oldest former group that passes envelopes of the channel on and whose last block is still here, with that
+    /// block.
     fn passing_on(&self, id: &ChannelId, ledger: &Ledger) -> anyhow::Result<Option<(GroupId, u64)>> {
         let passes_on = |hosted: Arc<HostedGroup>| self.hosting.passes_on(&hosted, id);
         for pair in consenter_spans(ledger)?.windows(2) {

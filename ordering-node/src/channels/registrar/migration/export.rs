@@ -1,7 +1,7 @@
 //! `orderer export`: writes the channels of a stopped node as the data folder of a Fabric orderer.
 //!
-//! Whoever orders on a chain that is too short forks it. So Fabric's orderer sees the chains only once all are whole, and from
-//! then on this node does not start.
+//! Whoever orders on a chain that is too short forks it. So Fabric's orderer sees the chains only once all are whole,
+//! and from then on this node does not start.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -21,7 +21,7 @@ use ordering_frontend::release::Stamp;
 use prost::Message as _;
 
 use super::stock::block_at;
-use super::{Obstacles, Progress, bytes_in, check_room, is_ours, sync_dir};
+use super::{Obstacles, Progress, bytes_in, check_space, is_ours, sync_dir};
 use crate::channels::registrar::JOINED;
 use crate::channels::registrar::join_block::JoinBlock;
 use crate::channels::registrar::stopped::journals::Journals;
@@ -211,13 +211,13 @@ impl<'a> Chain<'a> {
         let mut chain = resumed.with_context(|| format!("delete {}", dir.display()))?.unwrap_or_default();
         let (height, mut progress) = (self.ledger.certified_height(), Progress::new());
         // A packed ledger needs more than this, so the disk is watched too.
-        check_room(dir, self.ledger.bytes().saturating_sub(bytes_in(dir)))?;
+        check_space(dir, self.ledger.bytes().saturating_sub(bytes_in(dir)))?;
         for number in chain.next()..height {
             let block = self.block(number).with_context(|| format!("block {number} cannot be read"))?;
             let verified = chain.verify_trusted(self.id, &block).map_err(anyhow::Error::msg);
             chain.advance(verified.with_context(|| format!("block {number} is not valid"))?);
             writer.append(&block)?;
-            check_room(dir, 0)?;
+            check_space(dir, 0)?;
             if progress.is_due() {
                 say(self.id, format!("copying, at height {number} of {height}"));
             }

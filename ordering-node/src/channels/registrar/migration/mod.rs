@@ -52,12 +52,12 @@ fn is_ours(block: &Block) -> bool {
 }
 
 /// An orderer that runs on the same disk must not find it full.
-pub(super) fn check_room(dir: &Path, bytes: u64) -> anyhow::Result<()> {
+pub(super) fn check_space(dir: &Path, bytes: u64) -> anyhow::Result<()> {
     let Some(space) = DiskSpace::of(dir) else { return Ok(()) };
     let lacking = (bytes + RESERVE_BYTES_MAX.min(space.total_bytes / 10)).saturating_sub(space.free_bytes);
     ensure!(
         lacking == 0,
-        "the copy needs more room: free {} MiB on the disk of {}",
+        "the copy needs more space: free {} MiB on the disk of {}",
         lacking.div_ceil(1 << 20),
         dir.display()
     );

@@ -1,4 +1,5 @@
-//! `orderer rehearse`: says beside a running Fabric orderer whether its channels can be taken over, and copies them ahead.
+//! `orderer rehearse`: says beside a running Fabric orderer whether its channels can be taken over, and copies them
+//! ahead.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -21,7 +22,7 @@ use mod_smart::GroupId;
 use ordering_frontend::extras::Extras;
 
 use super::stock::{self, Found, REHEARSAL};
-use super::{Obstacles, bytes_in, check_room, export, is_ours};
+use super::{Obstacles, bytes_in, check_space, export, is_ours};
 use crate::channels::registrar::JOINED;
 use crate::channels::registrar::fitness::TlsKeys;
 use crate::channels::registrar::opening::recent::Recent;
@@ -118,7 +119,7 @@ impl Rehearsal<'_> {
                 Ledger::open(&copy)?
             }
         };
-        check_room(&copy, (bytes_in(dir) * GROWTH_MAX).saturating_sub(ledger.bytes()))?;
+        check_space(&copy, (bytes_in(dir) * GROWTH_MAX).saturating_sub(ledger.bytes()))?;
         let height = stock::copy(id, dir, &ledger, |height| say(id, format!("copying, at height {height}")))?.next();
         let (tip, file) = (ledger.tip().context("there is no block")?, stock::digests_file(&self.config.data_dir, id));
         Recent::read(&ledger, tip, usize::MAX, Recent::load(&file))?.save(&file)?;

@@ -65,7 +65,7 @@ impl Inner {
                 has_moved: !relayed.group.is_of(&relayed.channel.config()),
                 is_unserved: relayed.channel.has_outage(Outage::Unserved),
                 has_storage_failed: relayed.channel.state() == ChannelState::Errored,
-                room_fault: relayed.channel.room().lack().map(|lack| lack.reason.clone()),
+                space_fault: relayed.channel.room().lack().map(|lack| lack.reason.clone()),
                 pull_fault: progress.fault.load().as_deref().cloned(),
             }),
             Standing::Follower(following) => Role::Follower(self.follower_evidence(following, height)),
@@ -113,7 +113,7 @@ impl Inner {
             identity_fault: served.has_outage(Outage::RejectedIdentity).then(|| self.identity_fault(&config)),
             link_fault: us.and_then(|us| self.link_fault(us)),
             token_fault: self.token_fault(),
-            room_fault: served.room().lack().map(|lack| lack.reason.clone()),
+            space_fault: served.room().lack().map(|lack| lack.reason.clone()),
             config,
         }
     }

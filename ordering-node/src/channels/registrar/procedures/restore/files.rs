@@ -15,7 +15,7 @@ use replica_host::disk::OverlayDisk;
 
 use crate::channels::registrar::JOINED;
 use crate::channels::registrar::join_block::JoinBlock;
-use crate::channels::registrar::migration::{bytes_in, check_room, sync_dir};
+use crate::channels::registrar::migration::{bytes_in, check_space, sync_dir};
 use crate::channels::registrar::stopped::{read_join_block, say};
 use crate::channels::registrar::store::JoinStore;
 use crate::config::Resolved;
@@ -80,7 +80,7 @@ impl Backup {
         for id in self.joins.iter().map(|join| join.config.channel_id()) {
             let (from, to) = (self.dir.join(LEDGER).join(id.as_str()), data_dir.join(LEDGER).join(id.as_str()));
             if from.is_dir() && !to.exists() {
-                check_room(data_dir, bytes_in(&from))?;
+                check_space(data_dir, bytes_in(&from))?;
                 say(id, format!("copying its ledger, {} MiB", bytes_in(&from).div_ceil(1 << 20)));
                 files(&from)?.iter().try_for_each(|file| copy_into(file, &staging).map(drop))?;
                 sync_dir(&staging)?;

@@ -2,7 +2,7 @@
 //!
 //! It is bounded in bytes for the process and for each host. A message reserves its whole length before any byte is
 //! kept, so every started message can finish. Short messages have their own quota, which long ones cannot take. A
-//! stalled message is dropped after a timeout, which is shorter when others need its room.
+//! stalled message is dropped after a timeout, which is shorter when others need its quota.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant};
@@ -19,12 +19,12 @@ use crate::limits::{
 
 /// The message quotas of one process.
 #[derive(Debug)]
-pub(super) struct MessageRoom {
+pub(super) struct MessageQuotas {
     short: Arc<Allowance>,
     long: Arc<Allowance>,
     /// For messages that have arrived in one piece.
     whole: Arc<Allowance>,
-    /// For streams with a message that waits for room.
+    /// For streams with a message that waits for capacity.
     waiting: Arc<Allowance>,
     timeouts: StallTimeouts,
     unfinished: Mutex<UnfinishedMessages>,
@@ -35,7 +35,7 @@ pub(super) struct MessageRoom {
 pub(super) struct Sender {
     pub host: Host,
     pub authorisation: Authorisation,
-    /// For its messages that wait for room.
+    /// For its messages that wait for capacity.
     waiting: Arc<Allowance>,
 }
 
@@ -81,7 +81,7 @@ struct Part {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct GivenUp;
 
-impl Default for MessageRoom {
+impl Default for MessageQuotas {
     fn default() -> Self {
         let timeouts =
             StallTimeouts { usual: MESSAGE_STALL_TIMEOUT, under_pressure: MESSAGE_STALL_TIMEOUT_UNDER_PRESSURE };
@@ -89,7 +89,7 @@ impl Default for MessageRoom {
     }
 }
 
-impl MessageRoom {
+impl MessageQuotas {
     fn new(short_bytes_max: usize, long_bytes_max: usize, timeouts: StallTimeouts) -> Self {
         Self {
             short: Allowance::new(short_bytes_max),
@@ -105,12 +105,12 @@ impl MessageRoom {
         }
     }
 
-    /// Room for a message of `length` bytes; `None` if there is none now.
+    /// Capacity for a message of `length` bytes; `None` if there is none now.
     pub fn take(&self, host: Host, length: usize) -> Option<Share> {
         let allowance = if length <= MESSAGE_STEP_BYTES { &self.short } else { &self.long };
         let amount = length + OVERHEAD_BYTES;
         let taken = allowance.take(host, amount).or_else(|lack| {
-            self.make_room(allowance, lack);
+            self.make_space(allowance, lack);
             allowance.take(host, amount)
         });
         taken.ok()
@@ -121,8 +121,8 @@ impl MessageRoom {
         self.whole.take(host, length + OVERHEAD_BYTES).ok().or_else(|| self.take(host, length))
     }
 
-    /// Room for a message to wait unread. An unauthorised connection gets none: unread bytes stay in the connection's
-    /// buffers, which are not accounted.
+    /// Capacity for a message to wait unread. An unauthorised connection gets none: unread bytes stay in the
+    /// connection's buffers, which are not accounted.
     pub fn take_to_wait(&self, sender: &Sender, length: usize) -> Option<[Share; 2]> {
         if sender.authorisation.is_unauthorised() {
             return None;
@@ -150,8 +150,8 @@ impl MessageRoom {
         self.timeouts.usual.checked_sub(still).filter(|left| !left.is_zero())
     }
 
-    /// Gives up the stalled messages whose room is needed.
-    fn make_room(&self, allowance: &Arc<Allowance>, lack: Lack) {
+    /// Gives up the stalled messages whose quota is needed.
+    fn make_space(&self, allowance: &Arc<Allowance>, lack: Lack) {
         let mut unfinished = self.unfinished();
         if unfinished.searched.elapsed() < SEARCHES_APART.min(self.timeouts.under_pressure) {
             return;
@@ -171,7 +171,7 @@ impl MessageRoom {
 }
 
 impl Unfinished {
-    /// Takes the next bytes of the message out of `arrived`. Gives it, with its room, once it is whole.
+    /// Takes the next bytes of the message out of `arrived`. Gives it, with its quota, once it is whole.
     pub fn push(&self, arrived: &mut Bytes) -> Result<Option<(Bytes, Share)>, GivenUp> {
         let mut guard = self.part();
         let part = guard.as_mut().ok_or(GivenUp)?;
@@ -213,21 +213,21 @@ mod tests {
     const TIMEOUTS: StallTimeouts =
         StallTimeouts { usual: Duration::from_secs(120), under_pressure: Duration::from_secs(60) };
 
-    fn room() -> MessageRoom {
-        MessageRoom::new(1 << 20, 4 * LONG, TIMEOUTS)
+    fn quotas() -> MessageQuotas {
+        MessageQuotas::new(1 << 20, 4 * LONG, TIMEOUTS)
     }
 
     fn host(number: u8) -> Host {
         Host::of(&format!("10.0.0.{number}:1"))
     }
 
-    fn begin(room: &MessageRoom, number: u8) -> Option<Arc<Unfinished>> {
-        Some(room.begin(LONG, room.take(host(number), LONG)?))
+    fn begin(quotas: &MessageQuotas, number: u8) -> Option<Arc<Unfinished>> {
+        Some(quotas.begin(LONG, quotas.take(host(number), LONG)?))
     }
 
     /// Moves all that has happened so far into the past.
-    fn let_pass(room: &MessageRoom, time: Duration) {
-        let mut unfinished = room.unfinished();
+    fn let_pass(quotas: &MessageQuotas, time: Duration) {
+        let mut unfinished = quotas.unfinished();
         unfinished.searched -= time;
         for message in unfinished.all.iter().filter_map(Weak::upgrade) {
             if let Some(part) = message.part().as_mut() {
@@ -237,53 +237,53 @@ mod tests {
     }
 
     #[test]
-    fn a_message_comes_in_pieces_and_keeps_its_room_until_somebody_has_done_with_it() {
-        let room = room();
-        let message = begin(&room, 1).unwrap();
+    fn a_message_comes_in_pieces_and_keeps_its_quota_until_somebody_has_done_with_it() {
+        let quotas = quotas();
+        let message = begin(&quotas, 1).unwrap();
         let sent: Bytes = (0..LONG + 10).map(|at| at as u8).collect::<Vec<_>>().into();
         let mut first = sent.slice(..1000);
         assert_eq!(message.push(&mut first).unwrap().map(|(bytes, _)| bytes), None);
         let mut rest = sent.slice(1000..);
         let (whole, share) = message.push(&mut rest).unwrap().unwrap();
         assert_eq!((whole, rest.len()), (sent.slice(..LONG), 10), "what follows is left");
-        assert!(room.take(host(1), LONG).is_none());
+        assert!(quotas.take(host(1), LONG).is_none());
         drop(share);
-        assert!(room.take(host(1), LONG).is_some());
+        assert!(quotas.take(host(1), LONG).is_some());
     }
 
     #[test]
-    fn messages_that_stand_still_leave_their_room_to_others_and_those_that_go_on_keep_it() {
-        let room = room();
-        let (still, going) = (begin(&room, 1).unwrap(), begin(&room, 2).unwrap());
-        let third = begin(&room, 3).unwrap();
-        assert!(begin(&room, 4).is_none(), "room for three with what hangs around them");
-        let_pass(&room, TIMEOUTS.under_pressure * 3 / 2);
+    fn messages_that_stand_still_leave_their_quota_to_others_and_those_that_go_on_keep_it() {
+        let quotas = quotas();
+        let (still, going) = (begin(&quotas, 1).unwrap(), begin(&quotas, 2).unwrap());
+        let third = begin(&quotas, 3).unwrap();
+        assert!(begin(&quotas, 4).is_none(), "capacity for three with what hangs around them");
+        let_pass(&quotas, TIMEOUTS.under_pressure * 3 / 2);
         going.push(&mut Bytes::from(vec![0; MESSAGE_STEP_BYTES])).unwrap();
         third.push(&mut Bytes::from_static(b"a little")).unwrap();
-        assert!(begin(&room, 4).is_some());
+        assert!(begin(&quotas, 4).is_some());
         assert_eq!(still.push(&mut Bytes::from_static(b"more")).unwrap_err(), GivenUp);
         assert_eq!(third.push(&mut Bytes::from_static(b"a little")).unwrap_err(), GivenUp, "too little");
         assert!(going.push(&mut Bytes::from_static(b"more")).is_ok());
-        assert!(room.time_left(&going).is_some());
-        let_pass(&room, TIMEOUTS.usual);
-        assert_eq!(room.time_left(&going), None, "also when nobody needs the room");
+        assert!(quotas.time_left(&going).is_some());
+        let_pass(&quotas, TIMEOUTS.usual);
+        assert_eq!(quotas.time_left(&going), None, "also when nobody needs the quota");
     }
 
     #[test]
-    fn long_messages_and_one_host_leave_room_to_short_ones_and_to_others() {
-        let room = room();
-        let held: Vec<_> = std::iter::from_fn(|| begin(&room, 1)).collect();
-        assert_eq!(held.len(), 1, "half of the room, less what hangs around them");
-        assert!(room.take(host(1), 1000).is_some());
-        assert!(begin(&room, 2).is_some());
+    fn long_messages_and_one_host_leave_capacity_to_short_ones_and_to_others() {
+        let quotas = quotas();
+        let held: Vec<_> = std::iter::from_fn(|| begin(&quotas, 1)).collect();
+        assert_eq!(held.len(), 1, "half of the quota, less what hangs around them");
+        assert!(quotas.take(host(1), 1000).is_some());
+        assert!(begin(&quotas, 2).is_some());
     }
 
     #[test]
     fn those_that_have_ended_are_not_remembered() {
-        let room = room();
+        let quotas = quotas();
         for _ in 0..10 * SWEPT_MIN {
-            begin(&room, 1).unwrap();
+            begin(&quotas, 1).unwrap();
         }
-        assert!(room.unfinished().all.len() <= SWEPT_MIN);
+        assert!(quotas.unfinished().all.len() <= SWEPT_MIN);
     }
 }
