@@ -1,6 +1,6 @@
 //! How a channel begins in a group: with its genesis block, or at the tip of an existing chain.
 //!
-//! The second way moves a channel to the group of its new consenters (`docs/internals/membership.md#succession`).
+//! The second mode moves a channel to the group of its new consenters (`docs/internals/membership.md#succession`).
 //! Everything that is transferred is a function of the chain: its last config block, its tip, and the digests of the
 //! last ordered envelopes. So every member that holds the chain casts the same vote, whether or not it was in the old
 //! group.
@@ -17,7 +17,7 @@ use crate::ordered::{EnvelopeDigest, OrderedDigests};
 
 /// The content of a vote to open a channel.
 #[derive(Clone, Debug)]
-pub(crate) enum Way {
+pub(crate) enum Mode {
     Genesis(Bytes),
     AtTip { config_block: Bytes, tip: Tip, ordered: Vec<EnvelopeDigest> },
 }
@@ -64,7 +64,7 @@ impl Marks {
     }
 }
 
-impl Way {
+impl Mode {
     /// The digest that the votes of a quorum must agree on.
     pub(crate) fn digest(&self) -> GenesisDigest {
         match self {

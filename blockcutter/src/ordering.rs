@@ -26,7 +26,7 @@ use crate::config_block::ConfigBlockReject;
 use crate::level::{Level, cost};
 use crate::limits::CHANNELS_MAX;
 pub use crate::opening::Stretch;
-use crate::opening::{Marks, Opening, Way};
+use crate::opening::{Marks, Mode, Opening};
 use crate::opening_votes::{OpeningVote, OpeningVotes};
 use crate::ordered::EnvelopeDigest;
 use crate::ordering::forgetting::Tombstone;
@@ -192,12 +192,12 @@ impl Ordering {
                 self.on_cut_ask(at, channel, (replica, number), out);
             }
             (Command::OpenChannel { channel, genesis }, Client::Replica(replica)) if self.view.has(replica) => {
-                self.on_opening_vote(at, channel, replica, Way::Genesis(genesis), out);
+                self.on_opening_vote(at, channel, replica, Mode::Genesis(genesis), out);
             }
             (Command::TakeUpChannel { channel, config_block, tip, ordered }, Client::Replica(replica))
                 if self.view.has(replica) =>
             {
-                self.on_opening_vote(at, channel, replica, Way::AtTip { config_block, tip, ordered }, out);
+                self.on_opening_vote(at, channel, replica, Mode::AtTip { config_block, tip, ordered }, out);
             }
             (Command::HandOver { regency, to }, Client::Replica(replica))
                 if self.view.leader(regency) == replica && self.view.has(to) =>
@@ -315,10 +315,10 @@ impl Ordering {
         at: InstanceId,
         channel: ChannelId,
         replica: ReplicaId,
-        way: Way,
+        mode: Mode,
         out: &mut Vec<Output>,
     ) {
-        match self.count_opening_vote(&channel, replica, way) {
+        match self.count_opening_vote(&channel, replica, mode) {
             Ok(None) => {}
             Ok(Some(opening)) => self.open(at, opening, out),
             Err(reason) => skip(out, channel, reason),
@@ -330,15 +330,15 @@ impl Ordering {
         &mut self,
         channel: &ChannelId,
         replica: ReplicaId,
-        way: Way,
+        mode: Mode,
     ) -> Result<Option<Opening>, SkipReason> {
-        let vote = OpeningVote { channel: channel.clone(), replica, genesis: way.digest() };
+        let vote = OpeningVote { channel: channel.clone(), replica, genesis: mode.digest() };
         if self.opening_votes.contains(&vote) {
             return Ok(None);
         }
-        let (Way::Genesis(block) | Way::AtTip { config_block: block, .. }) = &way;
+        let (Mode::Genesis(block) | Mode::AtTip { config_block: block, .. }) = &mode;
         cost::check_block(self.level, block).map_err(ConfigBlockReject::from)?;
-        let opening = way.read(channel)?;
+        let opening = mode.read(channel)?;
         self.marks.admit(opening.config())?;
         if let Some(stretch) = self.stretch(channel) {
             let is_same = stretch.opened_at == opening.tip();

@@ -168,7 +168,7 @@ const BLOCK_WAIT_MAX: Duration = Duration::from_secs(10);
 /// A channel may be quiet; a source that is silent for so long may also be hiding blocks, and another is asked.
 const QUIET_MAX: Duration = Duration::from_secs(15);
 
-/// Each turn costs a connection, and the blocks that were under way.
+/// Each turn costs a connection, and the blocks that were in flight.
 const TURN: Duration = Duration::from_secs(15);
 
 /// The first pause after a failure.

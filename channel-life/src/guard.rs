@@ -1,7 +1,7 @@
 //! The guard: whether a channel can go on under a configuration (docs/channels.md#what-is-refused).
 //!
-//! It judges by effect. Peers verify each block under the preceding configuration, so nothing can follow one under which
-//! no block is valid or no update passes.
+//! It judges by effect. Peers verify each block under the preceding configuration, so nothing can follow one under
+//! which no block is valid or no update passes.
 //!
 //! ```text
 //! certifying   the real signers, validated under its MSPs, are a quorum and satisfy BlockValidation
@@ -10,8 +10,8 @@
 //! reach        the nodes that run have the addresses and keys that it names
 //! ```
 //!
-//! An update is refused only for what it makes worse, so a flawed channel can be repaired in steps. [`check_rule`] is the
-//! part that follows from the configurations alone. It is a rule of execution from level 5 on, so any change of its
+//! An update is refused only for what it makes worse, so a flawed channel can be repaired in steps. [`check_rule`] is
+//! the part that follows from the configurations alone. It is a rule of execution from level 5 on, so any change of its
 //! verdicts needs a new level.
 
 mod advice;
@@ -41,7 +41,7 @@ pub struct Known<'a> {
     pub settings: &'a GroupSettings,
 }
 
-/// Why a configuration is not taken. The text names the cause and the way out.
+/// Why a configuration is not taken. The text names the cause and the remedy.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum Refusal {
     /// The channel would stop.
@@ -92,8 +92,8 @@ pub fn depends_on_signers(current: &ChannelConfig, next: &ChannelConfig, known: 
 /// Checks the configuration that a channel is to begin with.
 ///
 /// # Errors
-/// The first of its [`flaws`]. Those that cut peers off remain a warning, and so do Readers or Writers that only several
-/// signers together satisfy, as in earlier releases.
+/// The first of its [`flaws`]. Those that cut peers off remain a warning, and so do Readers or Writers that only
+/// several signers together satisfy, as in earlier releases.
 pub fn check_genesis(config: &ChannelConfig, known: Known<'_>) -> Result<(), String> {
     let is_hopeless = |policy: &Policy| policy.signers_lacking(&[], &|_| true).is_none();
     flaws_among(config, known, &is_hopeless).into_iter().next().map_or(Ok(()), Err)
@@ -125,7 +125,7 @@ pub fn warnings(config: &ChannelConfig, known: Known<'_>) -> Vec<String> {
 /// Checks that these consenters are a quorum that can certify blocks. Unknown signers get the benefit of the doubt.
 ///
 /// # Errors
-/// The cause. The usual ways out need a channel that orders.
+/// The cause. The usual remedies need a channel that orders.
 pub fn check_signers(config: &ChannelConfig, known: Known<'_>, consenter_ids: &[u32]) -> Result<(), String> {
     let roll = Roll::call(config, known).only(|consenter| consenter_ids.contains(&consenter.id));
     certifying::cause(&roll).map_or(Ok(()), Err)

@@ -49,7 +49,7 @@ impl FirstGroup {
     /// Whether the join of the genesis block with this configuration depends on [`Census::check_join`].
     ///
     /// # Errors
-    /// It is refused whatever the members say: the cause and the ways out.
+    /// It is refused whatever the members say: the cause and the remedies.
     pub fn needs_census(&self, config: &ChannelConfig, now: SystemTime) -> Result<bool, String> {
         if self.is_fenced && !self.has_left {
             let advice = advice_for_genesis(config, now);
@@ -89,7 +89,7 @@ impl Census<'_> {
     /// Checks the join of a genesis block with this configuration, at a node that knows its group to have begun.
     ///
     /// # Errors
-    /// The cause and the ways out.
+    /// The cause and the remedies.
     pub fn check_join(&self, config: &ChannelConfig, votes: bool, now: SystemTime) -> Result<(), String> {
         if self.may_take_channel(votes) {
             return Ok(());
@@ -101,8 +101,9 @@ impl Census<'_> {
         ))
     }
 
-    /// May a node that knows the group to have begun give it a new channel? If it `votes` there, only the others' word that they
-    /// do not stands against that. Else it needs a quorum's word that they do, where an earlier release counts as such.
+    /// May a node that knows the group to have begun give it a new channel? If it `votes` there, only the others' word
+    /// that they do not stands against that. Else it needs a quorum's word that they do, where an earlier release
+    /// counts as such.
     fn may_take_channel(&self, votes: bool) -> bool {
         if votes {
             return !self.lacks_journals();
@@ -127,7 +128,7 @@ impl Census<'_> {
     /// Checks that the channel may move to this group, as far as the standings tell.
     ///
     /// # Errors
-    /// The cause and the way out.
+    /// The cause and the remedy.
     pub fn check_move(&self, current: &ChannelConfig, next: &ChannelConfig, now: SystemTime) -> Result<(), String> {
         if self.is_lost() {
             let lost = names(next, self.those(|standing| !standing.votes));
@@ -167,10 +168,11 @@ pub fn can_begin(view: &View, founders: Voters, there: Voters) -> bool {
     view.is_founding_quorum(there) || view.may_be_founded_by(founders) && founders.iter().all(|it| there.contains(it))
 }
 
-/// Checks the outcomes that have come so far. Those who passed must be able to open the channel and to change the leader.
+/// Checks the outcomes that have come so far. Those who passed must be able to open the channel and to change the
+/// leader.
 ///
 /// # Errors
-/// Who has not passed and why, and the way out.
+/// Who has not passed and why, and the remedy.
 pub fn check_outcomes(
     view: &View,
     next: &ChannelConfig,

@@ -24,7 +24,7 @@ pub struct OrderingOptions {
     /// Ids of the nodes that lead first, in this order, as 3,1
     #[arg(long, value_name = "IDS", value_delimiter = ',')]
     pub leaders: Option<Vec<u32>>,
-    /// How many decisions may be under way at once
+    /// How many decisions may be in flight at once
     #[arg(long, value_name = "N")]
     pub window: Option<u64>,
     /// Let blocks leave before they are decided

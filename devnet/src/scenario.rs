@@ -34,7 +34,7 @@ pub(super) struct Scenario<'a> {
 }
 
 /// The client tasks that run beside the nodes.
-struct Underway {
+struct InFlight {
     recorder: Arc<LatencyRecorder>,
     follower: Follower,
     load: Option<OpenLoop>,
@@ -78,31 +78,31 @@ impl<'a> Scenario<'a> {
         }
         let since = statuses.iter().map(|status| status.height).max().unwrap_or(0).max(1);
         self.introduce(display, since);
-        let mut underway = self.begin(since);
-        self.watch(&underway, fleet, display, failures).await?;
-        let counts = match underway.load.take() {
+        let mut in_flight = self.begin(since);
+        self.watch(&in_flight, fleet, display, failures).await?;
+        let counts = match in_flight.load.take() {
             Some(load) => Some(load.stop(ANSWER_TIMEOUT).await),
             None => None,
         };
-        let height = self.wait_for_quiet(&underway.recorder, fleet).await?;
+        let height = self.wait_for_quiet(&in_flight.recorder, fleet).await?;
         note_ended(fleet, display, failures);
         ensure!(height >= since, "the nodes are at height {height}, and began at {since}");
-        failures.extend(underway.follower.broken());
+        failures.extend(in_flight.follower.broken());
         if let Some(counts) = &counts {
             display.say(&describe_load(counts, &conditions(self.verification, &self.description.ordering)));
             if counts.due < self.expected_due() / 10 * 9 {
                 display.say("the load fell behind: this machine cannot sign and send as many");
             }
-            failures.extend(check_load(counts, &underway.recorder));
+            failures.extend(check_load(counts, &in_flight.recorder));
         }
         let agreement = self.check_agreement(fleet, Stretch { since, height }).await?;
         if failures.is_empty() {
-            display.say(&summary(&agreement, &underway.recorder.latencies()));
+            display.say(&summary(&agreement, &in_flight.recorder.latencies()));
         }
         Ok(())
     }
 
-    fn begin(&self, since: u64) -> Underway {
+    fn begin(&self, since: u64) -> InFlight {
         let recorder = Arc::new(LatencyRecorder::new());
         let endpoints: Vec<Endpoint> = self.endpoints.iter().map(|(_, endpoint)| endpoint.clone()).collect();
         let follower = Follower::start(endpoints, self.factory.clone(), since, Arc::clone(&recorder));
@@ -110,13 +110,13 @@ impl<'a> Scenario<'a> {
             let plan = LoadPlan { endpoints: self.load_endpoints.clone(), streams_per_endpoint: 1, rate_per_s };
             OpenLoop::start(plan, self.factory.sign_ahead(DATA_BYTES), Arc::clone(&recorder))
         });
-        Underway { recorder, follower, load }
+        InFlight { recorder, follower, load }
     }
 
     /// Prints the status every second until the time is over.
     async fn watch(
         &self,
-        underway: &Underway,
+        in_flight: &InFlight,
         fleet: &mut Fleet,
         display: &mut Display,
         failures: &mut Vec<String>,
@@ -134,14 +134,14 @@ impl<'a> Scenario<'a> {
             if fleet.alive() == 0 {
                 bail!("all nodes have ended: {}", failures.join("; "));
             }
-            if let Some(broken) = underway.follower.broken() {
+            if let Some(broken) = in_flight.follower.broken() {
                 bail!("the chain is broken: {broken}");
             }
             let statuses = fleet.statuses(&self.description.channel).await;
-            let (now, envelopes) = (Instant::now(), underway.follower.envelopes());
+            let (now, envelopes) = (Instant::now(), in_flight.follower.envelopes());
             let rate = (envelopes - counted) as f64 / (now - counted_at).as_secs_f64();
             (counted, counted_at) = (envelopes, now);
-            display.status(&self.status_line(&statuses, rate, &underway.recorder.latencies()));
+            display.status(&self.status_line(&statuses, rate, &in_flight.recorder.latencies()));
         }
     }
 

@@ -1,13 +1,13 @@
-//! Chooses the way of each envelope at a frontend that runs inside a member (docs/internals/dispatch.md).
+//! Chooses the route of each envelope at a frontend that runs inside a member (docs/internals/dispatch.md).
 //!
 //! A request costs every node a seal, a record and an answer, and a gateway sends each envelope to every orderer. So
 //! the frontends of a group let the leader's make the requests where they can:
 //!
-//! | the envelope | its way |
+//! | the envelope | its route |
 //! |---|---|
 //! | was ordered recently | SUCCESS at once |
 //! | is at the leader | it is gathered into a batch that completes a block |
-//! | is under way already, or its client sends to all | it waits |
+//! | is in flight already, or its client sends to all | it waits |
 //! | comes at light load, in a group that is near | it is forwarded to the leader, and waits |
 //! | any other | it is submitted, as by a standalone frontend |
 //!
@@ -226,7 +226,7 @@ impl<E: Envelope> Dispatcher<E> {
                 }
                 self.gather(envelope, digest, now, outlet);
             }
-            (Some(_), _) => self.wait(envelope, (digest, source), Reason::UnderWay, now),
+            (Some(_), _) => self.wait(envelope, (digest, source), Reason::InFlight, now),
             (None, Leader::Other { replica, cooperates }) if sends_to_all => {
                 let bytes = envelope.bytes();
                 self.recent.insert(digest, Seen::FromClient(source));

@@ -68,7 +68,7 @@ pub const SOURCES_MAX: usize = 4096;
 /// Requests of all frontends that one of them follows to their decision. They take 0.1 MiB.
 pub const UNDER_WAY_MAX: usize = 1024;
 
-/// Requests that may be on their way at a time without an acknowledgement. What arrives meanwhile is batched, so the
+/// Requests that may be in flight at a time without an acknowledgement. What arrives meanwhile is batched, so the
 /// batchs grow with the load and an idle frontend adds no delay.
 pub const REQUESTS_UNHELD_MAX: usize = 16;
 
@@ -156,7 +156,7 @@ pub const LEDGER_RETRY_AFTER: Duration = Duration::from_secs(1);
 /// One line at most per node and kind of misbehaviour in this time; the counters count all.
 pub const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
-// A request that waits for its turn must be on its way before its client gives up.
+// A request that waits for its turn must be in flight before its client gives up.
 const _: () = assert!(RESEND_AFTER.as_secs() < SUBMIT_TIMEOUT.as_secs());
 const _: () = assert!(2 * PATIENCE_MAX.as_secs() + 2 < SUBMIT_TIMEOUT.as_secs());
 const _: () = assert!(PING_INTERVAL.as_secs() * 2 < SILENCE_MAX.as_secs());

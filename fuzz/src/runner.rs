@@ -24,7 +24,7 @@ pub enum Failure {
     Time(Duration),
 }
 
-/// Runs an input. Memory is counted for the whole process, so only one run may be under way.
+/// Runs an input. Memory is counted for the whole process, so only one run may be in progress.
 ///
 /// # Errors
 /// See [`Failure`].

@@ -1,7 +1,7 @@
 //! Protobuf without a schema, so that a mutation deep inside leaves every length around it right.
 //!
-//! Bytes that parse as fields are taken for a message, all the way down. Now and then that is wrong, and the mutation is
-//! a strange one; that does no harm.
+//! Bytes that parse as fields are taken for a message, all the way down. Now and then that is wrong, and the mutation
+//! is a strange one; that does no harm.
 
 use fastrand::Rng;
 
@@ -42,11 +42,11 @@ pub fn inflate(random: &mut Rng, input: &[u8], bytes: usize) -> Option<Vec<u8>> 
         descend(random, &mut fields).push(Field { number: 15, value: Value::Bytes(vec![0; bytes]) });
     }
     let list = descend(random, &mut fields);
-    let (mut repeated, way) = (random.choice(&*list)?.clone(), random.u8(..4));
+    let (mut repeated, choice) = (random.choice(&*list)?.clone(), random.u8(..4));
     let mut grown = Vec::new();
     for at in 0_u32.. {
         let name = || Field { number: 1, value: Value::Bytes(format!("{at:x}").into_bytes()) };
-        match (way, &mut repeated.value) {
+        match (choice, &mut repeated.value) {
             (0, value) => *value = Value::Bytes(Vec::new()),
             (1, value) => *value = Value::Message(vec![name()]),
             (2, Value::Message(entry)) if !entry.is_empty() => entry[0] = name(),

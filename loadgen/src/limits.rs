@@ -20,7 +20,7 @@ pub(crate) const RECONNECT_PAUSE: Duration = Duration::from_millis(100);
 /// How long an answer to the first questions to the orderer may take.
 pub(crate) const QUESTION_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How long the load goes on after the window, at most, for what is still on its way.
+/// How long the load goes on after the window, at most, for what is still in flight.
 pub(crate) const COOL_DOWN_MAX: Duration = Duration::from_secs(5);
 
 /// And usually.

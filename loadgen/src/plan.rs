@@ -214,7 +214,7 @@ impl Frontends {
 }
 
 const ONE_FRONTEND: Frontends = Frontends::First(NonZeroUsize::MIN);
-/// What four frontends with one stream each together keep under way then, 200 envelopes, fills blocks of 100.
+/// What four frontends with one stream each together keep in flight then, 200 envelopes, fills blocks of 100.
 const OUTSTANDING_USUAL: NonZeroUsize = NonZeroUsize::new(50).expect("not zero");
 /// Twenty blocks of 100: enough that a frontend of this process never waits for the nodes.
 const OUTSTANDING_DIRECT_USUAL: NonZeroUsize = NonZeroUsize::new(2000).expect("not zero");

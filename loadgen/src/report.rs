@@ -145,7 +145,7 @@ pub struct Counts {
     /// Of them, answered with SUCCESS.
     #[serde(default)]
     pub copies_acknowledged: u64,
-    /// Fell due and not sent, because too many were on their way.
+    /// Fell due and not sent, because too many were in flight.
     pub left_out: u64,
     /// Acknowledged and not delivered.
     pub lost: u64,

@@ -34,15 +34,15 @@ use super::progress::Progress;
 use super::report::{Machine, Report};
 use super::streams::direct::DirectFrontends;
 use super::streams::pacer::Schedule;
+use super::streams::route::{Lanes, Route};
 use super::streams::shared::{Common, Shared};
-use super::streams::way::{Lanes, Way};
 use super::target::{Inside, Target};
 
 /// Everything that is known before the first envelope is sent.
 pub(crate) struct Load {
     pub(crate) plan: Plan,
     pub(crate) target: Target,
-    pub(crate) way: Way,
+    pub(crate) route: Route,
     /// Of each channel that is received by Deliver.
     chains: Vec<Chain>,
     /// Of the first channel, if its genesis block can be read.
@@ -67,14 +67,14 @@ impl Load {
         if plan.extent == Extent::File {
             plan.extent = Extent::Count(sources.prepared());
         }
-        let way = Self::way(args, &plan, &target).await?;
+        let route = Self::route(args, &plan, &target).await?;
         let mut chains = Vec::new();
         for factory in target.factories.iter().filter(|_| plan.receivers > 0) {
             chains.push(Chain::ask_any(&target.endpoints, factory).await?);
         }
-        let cutting = match &way {
-            Way::Broadcast { .. } => chains.first().and_then(|chain| chain.cutting),
-            Way::Direct(direct) => direct.cutting(),
+        let cutting = match &route {
+            Route::Broadcast { .. } => chains.first().and_then(|chain| chain.cutting),
+            Route::Direct(direct) => direct.cutting(),
         };
         let places = match plan.pace {
             Pace::ClosedLoop { outstanding_per_stream } => outstanding_per_stream.get(),
@@ -84,19 +84,19 @@ impl Load {
         let shared = Shared::new(Common {
             sources,
             mix: plan.mix,
-            frontends: way.frontends(),
-            lanes: way.lane_count(&plan),
+            frontends: route.frontends(),
+            lanes: route.lane_count(&plan),
             places,
             events: plan.events.clone(),
         });
-        Ok(Self { plan, target, way, chains, cutting, load_average_before, progress, shared })
+        Ok(Self { plan, target, route, chains, cutting, load_average_before, progress, shared })
     }
 
-    async fn way(args: &LoadgenArgs, plan: &Plan, target: &Target) -> anyhow::Result<Way> {
+    async fn route(args: &LoadgenArgs, plan: &Plan, target: &Target) -> anyhow::Result<Route> {
         if let (Content::Opaque { .. }, Some(file)) = (plan.content, &args.network) {
             let inside = Inside::from_network(file, &args.channels)?;
             let count = plan.frontends.direct(target.background.nodes.unwrap_or(1));
-            return Ok(Way::Direct(DirectFrontends::start(count, &inside).await?));
+            return Ok(Route::Direct(DirectFrontends::start(count, &inside).await?));
         }
         let frontends = target.endpoints[..plan.frontends.of(target.endpoints.len())?].to_vec();
         let stray = |factory: &EnvelopeFactory| {
@@ -104,7 +104,7 @@ impl Load {
             Maker::new(factory.clone(), data_bytes, Signatures::Reused)
         };
         let strays = target.factories.iter().filter(|_| plan.mix.unsigned > 0).map(stray);
-        Ok(Way::Broadcast { frontends, strays: strays.collect::<anyhow::Result<_>>()? })
+        Ok(Route::Broadcast { frontends, strays: strays.collect::<anyhow::Result<_>>()? })
     }
 
     /// Makes the load, and says what came of it.
@@ -114,7 +114,7 @@ impl Load {
     pub(crate) async fn run(&self) -> anyhow::Result<Report> {
         let Self { plan, target, shared, .. } = self;
         let (endpoints, factories) = (&target.endpoints, &target.factories);
-        let mut receivers = self.way.start_receivers(plan, &self.chains, endpoints, factories, shared);
+        let mut receivers = self.route.start_receivers(plan, &self.chains, endpoints, factories, shared);
         let ticker = Ticker::start(Arc::clone(shared), &target.processes, plan.tick);
         let mut stages = StageSnapshot::take(&target.status_sockets).await;
         let mut failures = Vec::new();
@@ -122,9 +122,9 @@ impl Load {
         let (lanes, from) = if before.is_zero() && plan.warmup_count == 0 {
             // Nothing is sent before it counts.
             let from = self.open_window()?;
-            (self.way.start_lanes(plan, shared), from)
+            (self.route.start_lanes(plan, shared), from)
         } else {
-            let lanes = self.way.start_lanes(plan, shared);
+            let lanes = self.route.start_lanes(plan, shared);
             sleep(before).await;
             failures.extend(self.warm_up(&lanes).await);
             stages = StageSnapshot::take(&target.status_sockets).await;
@@ -142,7 +142,7 @@ impl Load {
         }
         failures.extend(shared.sources.failures());
         drop(receivers);
-        self.way.stop().await;
+        self.route.stop().await;
         Ok(self.report(&measured, &stages, failures))
     }
 
@@ -154,7 +154,7 @@ impl Load {
             if tally.delivered >= count {
                 return None;
             }
-            let is_all_done = tally.underway == 0 && lanes.iter().all(|lane| lane.is_finished());
+            let is_all_done = tally.in_flight == 0 && lanes.iter().all(|lane| lane.is_finished());
             if is_all_done || tally.quiet_for(since, Instant::now()) > STALL_TIMEOUT {
                 return Some(format!("the warm-up ended after {} of {count} envelopes", tally.delivered));
             }
@@ -201,7 +201,7 @@ impl Load {
             let tally = self.shared.matching().tally();
             self.show(&bar, from.at.elapsed(), &tally);
             // A file may end before the time does.
-            let is_all_done = tally.underway == 0 && lanes.iter().all(|lane| lane.is_finished());
+            let is_all_done = tally.in_flight == 0 && lanes.iter().all(|lane| lane.is_finished());
             let is_time_over = matches!(self.plan.extent, Extent::For(duration) if from.at.elapsed() >= duration);
             let is_over = is_all_done || is_time_over;
             if is_over {
@@ -218,7 +218,7 @@ impl Load {
     /// The load goes on until what was due within the window is delivered.
     async fn cool_down(&self) {
         let since = Instant::now();
-        while self.shared.matching().tally().underway_measured > 0 && since.elapsed() < COOL_DOWN_MAX {
+        while self.shared.matching().tally().in_flight_measured > 0 && since.elapsed() < COOL_DOWN_MAX {
             sleep(WATCH_INTERVAL).await;
         }
         self.shared.stop.cancel();
@@ -229,7 +229,7 @@ impl Load {
         let since = Instant::now();
         loop {
             let tally = self.shared.matching().tally();
-            let is_over = tally.underway == 0 && lanes.iter().all(|lane| lane.is_finished());
+            let is_over = tally.in_flight == 0 && lanes.iter().all(|lane| lane.is_finished());
             if is_over || tally.quiet_for(since, Instant::now()) > DRAIN_TIMEOUT {
                 return;
             }
@@ -252,7 +252,7 @@ impl Load {
         let per_s = |count: u64| count as f64 / elapsed.as_secs_f64().max(0.001);
         let (acknowledged, delivered) = (per_s(tally.acknowledged_in_window), per_s(tally.delivered_in_window));
         let text =
-            format!("{acknowledged:.0}/s acknowledged, {delivered:.0}/s delivered, {} on their way", tally.underway);
+            format!("{acknowledged:.0}/s acknowledged, {delivered:.0}/s delivered, {} in flight", tally.in_flight);
         self.progress.line(elapsed, &text);
         bar.set_message(text);
     }

@@ -10,6 +10,6 @@ mod link;
 pub(crate) mod pacer;
 pub(crate) mod quota;
 pub(crate) mod receiver;
+pub(crate) mod route;
 pub(crate) mod shared;
 pub(crate) mod stray;
-pub(crate) mod way;

@@ -14,7 +14,7 @@ pub struct Sealed<M> {
     value: M,
     seal: Seal,
     bytes: Bytes,
-    /// Set only on a request's way from the host to the replica.
+    /// Set only on a request's path from the host to the replica.
     pub(crate) sponsor: Option<Sponsor>,
 }
 

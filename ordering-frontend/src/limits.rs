@@ -29,7 +29,7 @@ pub const HEALTH_REQUEST_BYTES_MAX: usize = 1024;
 /// bound of their own for the whole process would let strangers make every client take it for unhealthy.
 pub const HEALTH_WATCHERS_PER_CONNECTION_MAX: usize = 32;
 
-/// Bytes of long messages that are under way, over all clients: announced and not whole, or not validated yet. Each
+/// Bytes of long messages that are in flight, over all clients: announced and not whole, or not validated yet. Each
 /// reserves its whole length. Clients of one host have half. Of envelopes of 10 MB that is 25 at a time; the nodes
 /// acknowledge 6 at a time.
 pub const MESSAGES_BYTES_MAX: usize = 256 * 1024 * 1024;

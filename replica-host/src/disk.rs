@@ -62,7 +62,7 @@ pub trait Disk: fmt::Debug + Send + Sync {
     /// The directory cannot be synced.
     fn sync_names(&self) -> Result<(), DiskError>;
 
-    /// Gives a file this content, durably, by way of a temporary one. After a crash it has the old content or the new.
+    /// Gives a file this content, durably, through a temporary one. After a crash it has the old content or the new.
     ///
     /// # Errors
     /// The disk fails.

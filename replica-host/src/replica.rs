@@ -153,7 +153,7 @@ impl<F> ReplicaBuilder<F> {
         self
     }
 
-    /// The replica submits these request bodies in its own name, or drops them while too many are under way.
+    /// The replica submits these request bodies in its own name, or drops them while too many are in flight.
     #[doc(hidden)]
     #[must_use]
     pub fn submitting(mut self, bodies: mpsc::Receiver<Bytes>) -> Self {

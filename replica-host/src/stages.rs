@@ -208,7 +208,7 @@ pub struct StageFigures {
     /// Its name.
     pub stage: String,
     /// Processor time in it, user and system, in nanoseconds, estimated from the visits that were timed. One that is
-    /// under way does not count yet.
+    /// in progress does not count yet.
     pub processor_ns: u64,
     /// How often it was entered.
     pub entries: u64,

@@ -47,7 +47,7 @@ pub struct PoolError {
 }
 
 impl WorkPool {
-    /// Starts the threads. At most `jobs_max` jobs are under way or waiting at any time.
+    /// Starts the threads. At most `jobs_max` jobs are in progress or waiting at any time.
     ///
     /// # Errors
     /// The system gives no threads.
@@ -70,7 +70,7 @@ impl WorkPool {
         self.threads.time_in_arrears()
     }
 
-    /// Waits until one more job may be under way. The permit is held until its result has been handed on.
+    /// Waits until one more job may be in progress. The permit is held until its result has been handed on.
     pub async fn room(&self) -> Option<OwnedSemaphorePermit> {
         Arc::clone(&self.quota).acquire_owned().await.ok()
     }

@@ -47,9 +47,9 @@ impl ClientConfig {
 
 /// A connection to all members of a service. It reconnects, resends and follows changes of the membership by itself.
 ///
-/// Clones share the connection, and any number of operations may be under way. Those that wait go out together under
+/// Clones share the connection, and any number of operations may be in flight. Those that wait go out together under
 /// one signature, so one busy client costs the members far less than many that each wait for a result. Once 64 MiB are
-/// under way, further operations wait for capacity.
+/// in flight, further operations wait for capacity.
 #[derive(Clone, Debug)]
 pub struct Client {
     driver: Arc<Driver>,
@@ -122,8 +122,8 @@ impl Client {
     ///
     /// # Errors
     /// Nothing is changed if the key is no administrator's, `next` does not follow the present membership, a member
-    /// that joins does not run, or too few others do. After an [`Error::Timeout`] the change may be under way: a large
-    /// state takes long to fetch.
+    /// that joins does not run, or too few others do. After an [`Error::Timeout`] the change may be in progress: a
+    /// large state takes long to fetch.
     pub async fn change_members(&self, next: Membership) -> Result<(), Error> {
         let asked = next.members().iter().map(|member| status_at(member, &self.driver.key, next.number()));
         let answers: Vec<_> = next.members().iter().zip(join_all(asked).await).collect();

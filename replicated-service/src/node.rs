@@ -62,12 +62,12 @@ pub struct NodeConfig {
 /// It is for protocols in which one member works ahead and an ordered operation checks its answers later. It must not
 /// change the replicated state.
 pub trait Direct: Send + Sync + 'static {
-    /// Answers a client that the membership admits. Many answers may be under way, so this must not block.
+    /// Answers a client that the membership admits. Many answers may be in progress, so this must not block.
     ///
     /// TLS has proved `client`. Any client may claim any `caller`, so trust it only together with that key.
     fn answer(&self, client: PublicKey, caller: Caller, question: Bytes) -> BoxFuture<'static, Bytes>;
 
-    /// A connection of this client has ended, and with it the answers that were under way. This must not block.
+    /// A connection of this client has ended, and with it the answers that were in progress. This must not block.
     fn on_disconnected(&self, _client: PublicKey, _caller: Caller) {}
 }
 

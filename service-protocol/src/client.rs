@@ -22,7 +22,7 @@ use crate::pinned;
 use crate::succession::Successor;
 use crate::tally::Tally;
 
-/// The host's name for an operation. No two that are under way may share one, and a query's is never used again.
+/// The host's name for an operation. No two that are in flight may share one, and a query's is never used again.
 /// It is below 2^63.
 pub type Ticket = u64;
 
@@ -48,7 +48,7 @@ pub struct Client {
     calls: Calls,
     queries: Queries,
     ping_due: Time,
-    /// The call that was under way when a ping was last due, and how many pings were left out in a row.
+    /// The call that was in flight when a ping was last due, and how many pings were left out in a row.
     awaited_before: Option<u64>,
     pings_spared: u32,
     outputs: Vec<Output>,

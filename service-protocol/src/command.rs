@@ -21,7 +21,7 @@ pub enum Command {
     Reading(Reading),
 }
 
-/// The operations that a caller sends under one signature. It has one call under way at a time.
+/// The operations that a caller sends under one signature. It has one call in flight at a time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Call {
     /// For whom the caller acts.

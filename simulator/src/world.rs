@@ -56,7 +56,7 @@ pub(crate) struct World {
     pub outstanding: BTreeMap<RequestId, u64>,
     /// The decision and the height that all must reach.
     pub goal: Option<(InstanceId, u64)>,
-    /// Frames under way, and their bytes.
+    /// Frames in flight, and their bytes.
     pub load: (usize, usize),
     pub violation: Option<Violation>,
 }

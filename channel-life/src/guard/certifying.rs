@@ -84,9 +84,9 @@ pub(super) fn check_tentative(now: &Roll<'_>, then: &Roll<'_>) -> Result<(), Ref
     flaw.map_or(Ok(()), |flaw| Err(Refusal::Stops(flaw.to_string())))
 }
 
-/// Why they certainly cannot certify, and the way out.
+/// Why they certainly cannot certify, and the remedy.
 pub(super) fn flaw(roll: &Roll<'_>) -> Option<String> {
-    cause(roll).map(|cause| format!("{cause}; {}", way_out(roll)))
+    cause(roll).map(|cause| format!("{cause}; {}", remedy(roll)))
 }
 
 pub(super) fn cause(roll: &Roll<'_>) -> Option<String> {
@@ -114,7 +114,7 @@ pub(super) fn cause(roll: &Roll<'_>) -> Option<String> {
     Some(parts.join("; "))
 }
 
-fn way_out(roll: &Roll<'_>) -> &'static str {
+fn remedy(roll: &Roll<'_>) -> &'static str {
     match (roll.invalid().next().is_some(), roll.is_bft()) {
         (true, true) => {
             "first name valid certificates of these consenters in the configuration (`channel update consenter replace \

@@ -48,7 +48,7 @@ pub fn needs_sightings(current: &ChannelConfig, next: &ChannelConfig) -> bool {
 /// needs all (docs/internals/recovery.md#a-new-group). In a trial, the `founders` may be enough.
 ///
 /// # Errors
-/// Who is missing, and the way out.
+/// Who is missing, and the remedy.
 pub fn check_move(view: &View, founders: Voters, sightings: &[(&Consenter, Sighting)]) -> Result<(), String> {
     check(sightings, Sighting::absence, |there| can_begin(view, founders, there))
 }
@@ -57,7 +57,7 @@ pub fn check_move(view: &View, founders: Voters, sightings: &[(&Consenter, Sight
 /// nothing from it. One node may always be named otherwise than it runs, or a small group could change no key.
 ///
 /// # Errors
-/// Who would be cut off, and the way out.
+/// Who would be cut off, and the remedy.
 pub fn check_relink(view: &View, sightings: &[(&Consenter, Sighting)]) -> Result<(), String> {
     let absence = |it: Sighting| it.absence().filter(|_| !it.is_unchanged || it.session != Session::None);
     let misnamed = sightings.iter().filter(|(_, it)| absence(*it).is_some()).count();

@@ -41,7 +41,7 @@ pub(super) enum Phase {
     Idle,
     Ordering(GroupId),
     Following,
-    /// It follows, and serves clients by way of this group.
+    /// It follows, and serves clients through this group.
     Relaying(GroupId),
     /// Its group has, or may have, another chain of this name.
     HeldBack {
@@ -194,7 +194,7 @@ impl Turn<'_> {
         }
     }
 
-    /// With a span, clients are served by way of its group.
+    /// With a span, clients are served through its group.
     fn follow(&mut self, survey: &Survey, why: Why, relay: Option<usize>) {
         self.note(survey, Note::TakenUp(self.id.clone()));
         self.take(self.channel.group().map(|_| Do::Leave));
@@ -313,7 +313,8 @@ pub(super) fn finish_removal(id: &ChannelId, has_join_block: bool) -> impl Itera
 }
 
 impl Survey {
-    /// Has the administrator removed the channel and joined it again with a genesis block, where that may begin a chain?
+    /// Has the administrator removed the channel and joined it again with a genesis block, where that may begin a
+    /// chain?
     pub(super) fn is_joined_anew(&self, id: &ChannelId) -> bool {
         self.height == 1 && self.notes.is_removed(id) && self.spans.first().is_some_and(|span| span.may_close)
     }

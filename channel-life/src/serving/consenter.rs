@@ -14,7 +14,7 @@ use super::verdict::Obstacle;
 use crate::report::MemberReport;
 use crate::{Signers, guard};
 
-/// Whether each stage of a block's way keeps up with the one before it.
+/// Whether each stage of a block's path keeps up with the one before it.
 #[derive(Debug, Default)]
 pub(super) struct Progress {
     /// Execution, behind the group's decisions.

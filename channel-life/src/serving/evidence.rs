@@ -24,7 +24,7 @@ pub enum Role<'a> {
     Consenter(Box<Consenter<'a>>),
     /// It pulls the channel's blocks.
     Follower(Follower),
-    /// It has no vote, and serves the channel's clients by way of the consenters.
+    /// It has no vote, and serves the channel's clients through the consenters.
     Relay(Relay),
     /// It is between two roles or groups.
     Changing,
@@ -71,7 +71,7 @@ pub struct Consenter<'a> {
     pub space_fault: Option<String>,
 }
 
-/// Numbers of blocks at the stages of their way through a node.
+/// Numbers of blocks at the stages of their path through a node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Heights {
     /// The height from which the node's state went on. Blocks below it come only from other nodes.
@@ -182,7 +182,7 @@ pub enum Claim {
 /// What the orderers of a channel have answered when a follower asked for their newest block.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Sources {
-    /// The first answers are on their way.
+    /// The first answers are in flight.
     #[default]
     Unasked,
     /// None has answered.

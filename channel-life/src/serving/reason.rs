@@ -230,7 +230,7 @@ impl Reason {
             Self::NotCertified => "Look for late nodes and bad signatures in `status`, and for a slow disk here",
             Self::NoSpace => "Free space (docs/backup-and-recovery.md#a-full-disk)",
             Self::Identity => "See docs/troubleshooting.md#the-channel-does-not-accept-the-node",
-            Self::Token => "Repair the token or the way to it (docs/keys.md#when-the-token-fails)",
+            Self::Token => "Repair the token or the connection to it (docs/keys.md#when-the-token-fails)",
             Self::Storage => "Keep the log, and restart the node",
             Self::Onboarding => "Wait. If the height does not grow, check that the channel's orderers are in reach",
             Self::NoSource => "Check that the channel's orderers are in reach, or remove a channel that has ended",

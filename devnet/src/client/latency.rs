@@ -40,7 +40,7 @@ pub struct Unaccounted {
 
 #[derive(Debug)]
 struct Record {
-    underway: HashMap<EnvelopeKey, Underway>,
+    in_flight: HashMap<EnvelopeKey, InFlight>,
     delivered: HashSet<EnvelopeKey>,
     /// The keys of `delivered`, oldest first.
     delivered_order: VecDeque<EnvelopeKey>,
@@ -49,7 +49,7 @@ struct Record {
 }
 
 #[derive(Debug)]
-struct Underway {
+struct InFlight {
     due: Instant,
     is_acknowledged: bool,
 }
@@ -65,7 +65,7 @@ impl LatencyRecorder {
     #[must_use]
     pub fn new() -> Self {
         Self(Mutex::new(Record {
-            underway: HashMap::new(),
+            in_flight: HashMap::new(),
             delivered: HashSet::new(),
             delivered_order: VecDeque::new(),
             repeated: 0,
@@ -75,32 +75,32 @@ impl LatencyRecorder {
 
     /// Records that an envelope, due at `due`, is about to be sent.
     pub fn on_submitted(&self, key: EnvelopeKey, due: Instant) {
-        self.record().underway.insert(key, Underway { due, is_acknowledged: false });
+        self.record().in_flight.insert(key, InFlight { due, is_acknowledged: false });
     }
 
     /// Records that an envelope was answered with SUCCESS.
     pub fn on_acknowledged(&self, key: EnvelopeKey) {
-        if let Some(underway) = self.record().underway.get_mut(&key) {
-            underway.is_acknowledged = true;
+        if let Some(in_flight) = self.record().in_flight.get_mut(&key) {
+            in_flight.is_acknowledged = true;
         }
     }
 
     /// Records that an envelope was permanently refused, so it is no longer expected.
     pub fn on_refused(&self, key: EnvelopeKey) {
-        self.record().underway.remove(&key);
+        self.record().in_flight.remove(&key);
     }
 
     /// Records that an envelope arrived in a block at `at`. Returns its latency if it was submitted here and arrives
     /// for the first time.
     pub fn on_delivered(&self, key: EnvelopeKey, at: Instant) -> Option<Duration> {
         let mut record = self.record();
-        let Entry::Occupied(underway) = record.underway.entry(key) else {
+        let Entry::Occupied(in_flight) = record.in_flight.entry(key) else {
             if record.delivered.contains(&key) {
                 record.repeated += 1;
             }
             return None;
         };
-        let latency = at.saturating_duration_since(underway.remove().due);
+        let latency = at.saturating_duration_since(in_flight.remove().due);
         record.histogram.record(latency);
         record.remember(key);
         Some(latency)
@@ -109,15 +109,15 @@ impl LatencyRecorder {
     /// Envelopes submitted and not delivered.
     #[must_use]
     pub fn outstanding(&self) -> usize {
-        self.record().underway.len()
+        self.record().in_flight.len()
     }
 
     /// Counts the missing and the repeated envelopes.
     #[must_use]
     pub fn unaccounted(&self) -> Unaccounted {
         let record = self.record();
-        let acknowledged = record.underway.values().filter(|underway| underway.is_acknowledged).count();
-        Unaccounted { acknowledged, unanswered: record.underway.len() - acknowledged, repeated: record.repeated }
+        let acknowledged = record.in_flight.values().filter(|in_flight| in_flight.is_acknowledged).count();
+        Unaccounted { acknowledged, unanswered: record.in_flight.len() - acknowledged, repeated: record.repeated }
     }
 
     /// The latencies so far.

@@ -141,8 +141,8 @@ impl Matrix {
     /// An index is out of range.
     #[must_use]
     pub fn decision_time(&self, sites: &[usize]) -> Duration {
-        let ways = sites.iter().flat_map(|&from| sites.iter().map(move |&to| self.one_way(from, to).mean));
-        ways.max().unwrap_or_default() * WAYS_PER_DECISION
+        let delays = sites.iter().flat_map(|&from| sites.iter().map(move |&to| self.one_way(from, to).mean));
+        delays.max().unwrap_or_default() * WAYS_PER_DECISION
     }
 }
 

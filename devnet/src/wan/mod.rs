@@ -19,7 +19,7 @@ use clap::{Args, ValueEnum};
 use self::alarm::Alarm;
 use self::line::Line;
 use self::matrix::{Matrix, OneWay};
-use self::relay::{Relay, Way};
+use self::relay::{Relay, Route};
 use super::frontends::FrontendPlan;
 use super::network::NodePlan;
 use super::placement::Placement;
@@ -129,8 +129,8 @@ impl WanOptions {
                     let seed = (from as u64) << 32 | to as u64;
                     Arc::clone(lines.entry((from, to)).or_insert_with(|| Arc::new(Line::new(delay, bytes_per_s, seed))))
                 };
-                let way = Way { there: line(from, to), back: line(to, from) };
-                let relay = Relay::start(*listen, way, Arc::clone(&alarm)).await?;
+                let route = Route { there: line(from, to), back: line(to, from) };
+                let relay = Relay::start(*listen, route, Arc::clone(&alarm)).await?;
                 process.placement.addresses.insert(address.clone(), relay.address().to_string());
                 relays.push(relay);
             }

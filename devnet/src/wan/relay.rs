@@ -18,7 +18,7 @@ use super::pump::{Broken, carry};
 
 /// The two directions between the dialling process and the target.
 #[derive(Clone, Debug)]
-pub(super) struct Way {
+pub(super) struct Route {
     pub(super) there: Arc<Line>,
     pub(super) back: Arc<Line>,
 }
@@ -35,11 +35,11 @@ impl Relay {
     ///
     /// # Errors
     /// No port can be bound.
-    pub(super) async fn start(target: SocketAddr, way: Way, alarm: Arc<Alarm>) -> anyhow::Result<Self> {
+    pub(super) async fn start(target: SocketAddr, route: Route, alarm: Arc<Alarm>) -> anyhow::Result<Self> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await;
         let listener = listener.context("cannot listen for an emulated link")?;
         let address = listener.local_addr().context("cannot listen for an emulated link")?;
-        let task = AbortOnDropHandle::new(tokio::spawn(accept(listener, target, way, alarm)));
+        let task = AbortOnDropHandle::new(tokio::spawn(accept(listener, target, route, alarm)));
         Ok(Self { address, _task: task })
     }
 
@@ -49,7 +49,7 @@ impl Relay {
     }
 }
 
-async fn accept(listener: TcpListener, target: SocketAddr, way: Way, alarm: Arc<Alarm>) {
+async fn accept(listener: TcpListener, target: SocketAddr, route: Route, alarm: Arc<Alarm>) {
     let places = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     let mut connections = tokio::task::JoinSet::new();
     loop {
@@ -65,18 +65,18 @@ async fn accept(listener: TcpListener, target: SocketAddr, way: Way, alarm: Arc<
             },
             Some(_) = connections.join_next() => continue,
         };
-        let (way, alarm) = (way.clone(), Arc::clone(&alarm));
+        let (route, alarm) = (route.clone(), Arc::clone(&alarm));
         connections.spawn(async move {
-            connect(near, target, &way, &alarm).await;
+            connect(near, target, &route, &alarm).await;
             drop(place);
         });
     }
 }
 
-async fn connect(mut near: TcpStream, target: SocketAddr, way: &Way, alarm: &Alarm) {
-    alarm.wait(Instant::now() + way.there.delay()).await;
+async fn connect(mut near: TcpStream, target: SocketAddr, route: &Route, alarm: &Alarm) {
+    alarm.wait(Instant::now() + route.there.delay()).await;
     let far = TcpStream::connect(target).await;
-    let heard_at = Instant::now() + way.back.delay();
+    let heard_at = Instant::now() + route.back.delay();
     let Ok(mut far) = far else {
         alarm.wait(heard_at).await;
         break_off(&near);
@@ -86,7 +86,7 @@ async fn connect(mut near: TcpStream, target: SocketAddr, way: &Way, alarm: &Ala
     let _ = (near.set_nodelay(true), far.set_nodelay(true));
     let outcome: Result<_, Broken> = {
         let ((near_in, near_out), (far_in, far_out)) = (near.split(), far.split());
-        let (there, back) = (&*way.there, &*way.back);
+        let (there, back) = (&*route.there, &*route.back);
         tokio::try_join!(
             carry(near_in, far_out, (there, back), alarm, heard_at + there.delay()),
             carry(far_in, near_out, (back, there), alarm, heard_at),
@@ -121,8 +121,8 @@ mod tests {
 
     async fn relay(target: SocketAddr, delay: Duration, bytes_per_s: Option<f64>) -> Relay {
         let line = || Arc::new(Line::new(OneWay { mean: delay, ..OneWay::default() }, bytes_per_s, 1));
-        let way = Way { there: line(), back: line() };
-        Relay::start(target, way, Arc::new(Alarm::start().unwrap())).await.unwrap()
+        let route = Route { there: line(), back: line() };
+        Relay::start(target, route, Arc::new(Alarm::start().unwrap())).await.unwrap()
     }
 
     /// A connection through a relay, seen from both ends.
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_first_bytes_come_after_a_round_trip_and_their_own_way() {
+    async fn the_first_bytes_come_after_a_round_trip_and_their_own_delay() {
         let delay = Duration::from_millis(30);
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let relay = relay(listener.local_addr().unwrap(), delay, None).await;

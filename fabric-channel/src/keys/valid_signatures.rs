@@ -3,7 +3,7 @@
 //! An entry is a collision-resistant digest of everything that the verdict depends on, so neither a hit nor an eviction
 //! changes a verdict. Wrong signatures take no space. The cache is set-associative, and first in, first out within a
 //! set: of a million entries, about five are evicted before 8,000 newer ones have come. `quick_cache` would evict the
-//! newest entries first, and those are the ones whose copies are on their way.
+//! newest entries first, and those are the ones whose copies are in flight.
 
 #![allow(clippy::disallowed_types, reason = "threads share the cache, and no verdict depends on it")]
 

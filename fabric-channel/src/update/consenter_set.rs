@@ -18,7 +18,7 @@ pub enum MoveError {
     /// Too few of the present consenters remain.
     #[error(
         "the update keeps {kept} of {} consenters, but a channel moves only with a quorum of them, {needed} \
-         ({}): {}", .kept + .lost.len(), describe(.lost), way_round(.kept + .lost.len())
+         ({}): {}", .kept + .lost.len(), describe(.lost), workaround(.kept + .lost.len())
     )]
     TooFewKept {
         /// How many consenters remain.
@@ -109,7 +109,7 @@ fn is_bft(config: &ChannelConfig) -> bool {
 }
 
 /// One or two consenters are their own quorum, so none of them can leave, and a new key counts as leaving.
-fn way_round(consenters: usize) -> &'static str {
+fn workaround(consenters: usize) -> &'static str {
     if bft_quorum(consenters) < consenters {
         return "do it in steps";
     }

@@ -269,10 +269,10 @@ impl Group {
         let request = Digest(digest(self.count));
         let digests: Vec<_> = left.submitted.iter().map(|it| digest(it.number)).collect();
         for to in 0..MEMBERS {
-            let way = self.distance(member) + self.distance(to);
-            let after = if to == member { Duration::ZERO } else { self.hop + way };
+            let delay = self.distance(member) + self.distance(to);
+            let after = if to == member { Duration::ZERO } else { self.hop + delay };
             self.at(after, to, Event::Request(request, left.submitted.clone(), member));
-            self.at(6 * self.hop + way, to, Event::Decision(request, digests.clone(), self.order.len()));
+            self.at(6 * self.hop + delay, to, Event::Decision(request, digests.clone(), self.order.len()));
         }
     }
 }
@@ -470,7 +470,7 @@ fn a_request_that_is_never_decided_acknowledges_nothing_and_holds_no_leader_up()
 }
 
 #[test]
-fn the_envelopes_of_a_stream_keep_their_order_while_their_way_changes() {
+fn the_envelopes_of_a_stream_keep_their_order_while_their_route_changes() {
     let mut group = Group::new(10);
     for apart in [MS, MS / 50, MS, 30 * MS, MS, MS / 50, MS] {
         group.send(1400, apart, |_| vec![1]);

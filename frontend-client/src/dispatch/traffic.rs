@@ -1,4 +1,4 @@
-//! What a frontend sees of its group's load: the requests under way, and how full the open blocks are.
+//! What a frontend sees of its group's load: the requests in flight, and how full the open blocks are.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
@@ -13,18 +13,18 @@ use crate::limits::{GATHER_MAX, PATIENCE_MAX, PATIENCE_MIN, UNDER_WAY_MAX};
 #[derive(Debug, Default)]
 pub(super) struct Traffic {
     /// The requests that have reached our node and are not delivered, oldest first. One entry for each channel.
-    under_way: VecDeque<UnderWay>,
+    in_flight: VecDeque<InFlight>,
     channels: BTreeMap<ChannelId, Channel>,
     /// From a request's arrival to its delivery.
     pub(super) decisions: Latencies,
-    /// The same for this frontend's requests. They include the way to the leader, and the leader timeout bounds them.
+    /// The same for this frontend's requests. They include the path to the leader, and the leader timeout bounds them.
     pub(super) own_decisions: Latencies,
-    /// When two envelopes were last under way at the same time.
+    /// When two envelopes were last in flight at the same time.
     overlapped_at: Option<Instant>,
 }
 
 #[derive(Debug)]
-struct UnderWay {
+struct InFlight {
     request: Digest,
     is_own: bool,
     since: Instant,
@@ -35,7 +35,7 @@ struct UnderWay {
 #[derive(Debug, Default)]
 struct Channel {
     open: Option<OpenBlock>,
-    under_way: Amount,
+    in_flight: Amount,
 }
 
 impl Traffic {
@@ -47,29 +47,29 @@ impl Traffic {
         now: Instant,
     ) {
         // A request may never be delivered, or have been delivered before it came this way.
-        while self.under_way.len() >= UNDER_WAY_MAX
-            || self.under_way.front().is_some_and(|oldest| now >= oldest.since + PATIENCE_MAX)
+        while self.in_flight.len() >= UNDER_WAY_MAX
+            || self.in_flight.front().is_some_and(|oldest| now >= oldest.since + PATIENCE_MAX)
         {
             self.remove(0);
         }
         if amount.envelopes > 1 || !self.is_idle(now) {
             self.overlapped_at = Some(now);
         }
-        self.channels.entry(channel.clone()).or_default().under_way.add(amount);
-        self.under_way.push_back(UnderWay { request, is_own, since: now, channel: channel.clone(), amount });
+        self.channels.entry(channel.clone()).or_default().in_flight.add(amount);
+        self.in_flight.push_back(InFlight { request, is_own, since: now, channel: channel.clone(), amount });
     }
 
     pub(super) fn on_delivered(&mut self, request: Digest, now: Instant) {
-        let Some(at) = self.under_way.iter().position(|it| it.request == request) else { return };
-        let took = now.saturating_duration_since(self.under_way[at].since);
-        if self.under_way[at].is_own {
+        let Some(at) = self.in_flight.iter().position(|it| it.request == request) else { return };
+        let took = now.saturating_duration_since(self.in_flight[at].since);
+        if self.in_flight[at].is_own {
             self.own_decisions.add(took, now);
             self.decisions.add(took, now);
         } else {
             // A faulty frontend can have its request arrive long before any leader has to order it.
             self.decisions.add(took.min(self.own_decisions.usual().max(PATIENCE_MIN)), now);
         }
-        while self.under_way.get(at).is_some_and(|it| it.request == request) {
+        while self.in_flight.get(at).is_some_and(|it| it.request == request) {
             self.remove(at);
         }
     }
@@ -81,9 +81,9 @@ impl Traffic {
         }
     }
 
-    /// Is no recent request under way?
+    /// Is no recent request in flight?
     pub(super) fn is_idle(&self, now: Instant) -> bool {
-        self.under_way.back().is_none_or(|newest| now >= newest.since + GATHER_MAX)
+        self.in_flight.back().is_none_or(|newest| now >= newest.since + GATHER_MAX)
     }
 
     /// Do envelopes come so closely that several could share a decision?
@@ -91,12 +91,12 @@ impl Traffic {
         self.overlapped_at.is_some_and(|at| now < at + BUSY_FOR)
     }
 
-    /// Would these envelopes complete a block, after those that are under way? Yes if that is not known.
+    /// Would these envelopes complete a block, after those that are in flight? Yes if that is not known.
     pub(super) fn completes_block(&self, channel: &ChannelId, more: Amount) -> bool {
-        let Some(Channel { open: Some(open), under_way }) = self.channels.get(channel) else { return true };
-        let before = (open.content.envelopes + under_way.envelopes) % open.capacity.envelopes.max(1);
-        let bytes_before = if before == open.content.envelopes + under_way.envelopes {
-            open.content.bytes + under_way.bytes
+        let Some(Channel { open: Some(open), in_flight }) = self.channels.get(channel) else { return true };
+        let before = (open.content.envelopes + in_flight.envelopes) % open.capacity.envelopes.max(1);
+        let bytes_before = if before == open.content.envelopes + in_flight.envelopes {
+            open.content.bytes + in_flight.bytes
         } else {
             0
         };
@@ -110,9 +110,9 @@ impl Traffic {
     }
 
     fn remove(&mut self, at: usize) {
-        let Some(UnderWay { channel, amount, .. }) = self.under_way.remove(at) else { return };
+        let Some(InFlight { channel, amount, .. }) = self.in_flight.remove(at) else { return };
         if let Some(channel) = self.channels.get_mut(&channel) {
-            channel.under_way.subtract(amount);
+            channel.in_flight.subtract(amount);
         }
     }
 }

@@ -35,8 +35,8 @@ pub(super) enum Reason {
     Expected,
     /// It is forwarded to the leader.
     Forwarded,
-    /// A copy is under way.
-    UnderWay,
+    /// A copy is in flight.
+    InFlight,
 }
 
 impl<E> Waiting<E> {

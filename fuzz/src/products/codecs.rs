@@ -31,12 +31,12 @@ pub fn stuffed(run: fn(&[u8]) -> Outcome, seeds: Vec<Seed>) -> Vec<Seed> {
             }
             let is_member = |length: &usize| run(&with(count - 1, b"", &back[*length..])).is_accepted();
             let Some(length) = (1..=back.len().min(MEMBER_BYTES_MAX)).find(is_member) else { continue };
-            for (way, member) in [("repeated", &back[..length]), ("empty", &[0; 4][..])] {
+            for (kind, member) in [("repeated", &back[..length]), ("empty", &[0; 4][..])] {
                 // Counts that bounds have, and as many as fit.
                 let most = (INFLATED_BYTES / member.len()) as u32;
                 for total in [128, 4096, 16_384, most].into_iter().filter(|total| *total <= most) {
                     let members = member.repeat((total - count) as usize);
-                    inputs.push(Seed::case(format_args!("{name}-{at}-{way}-{total}"), with(total, &members, back)));
+                    inputs.push(Seed::case(format_args!("{name}-{at}-{kind}-{total}"), with(total, &members, back)));
                 }
             }
         }

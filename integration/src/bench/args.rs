@@ -23,11 +23,13 @@ pub enum Command {
     Lan(LanArgs),
     /// Cost per envelope against nodes, channels, receivers and the length of the chain
     Scale(ScaleArgs),
-    /// What has become worse since an earlier `bench targets`: exits with 1 if a cost per envelope has grown by more than 10 %
+    /// What has become worse since an earlier `bench targets`: exits with 1 if a cost per envelope has grown by more
+    /// than 10 %
     Compare(CompareArgs),
     /// What the latency of a PKCS#11 token costs: the time to sign one block, and blocks signed in a second
     Token(TokenArgs),
-    /// Start time, memory, cost per envelope and disk of a node with a long chain, before and after `orderer-node prune`
+    /// Start time, memory, cost per envelope and disk of a node with a long chain, before and after `orderer-node
+    /// prune`
     Pruning(PruningArgs),
     /// Cost of an operation of the library `replicated-service`, beside BFT-SMaRt
     Library(LibraryArgs),
@@ -68,7 +70,7 @@ pub struct LibraryArgs {
 /// What the clients of `bench library` do. The number is the bytes of a request, and of its reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 pub enum LibraryLoad {
-    /// Four clients with 250 ordered operations under way each.
+    /// Four clients with 250 ordered operations in flight each.
     #[value(name = "pipelined-0")]
     Pipelined0,
     /// Many clients with one each.

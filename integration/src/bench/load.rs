@@ -60,7 +60,7 @@ pub(super) enum Content {
 /// When an envelope is sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Pace {
-    /// When one of its stream is delivered; so many are on their way.
+    /// When one of its stream is delivered; so many are in flight.
     Outstanding(usize),
     /// So many a second, whatever becomes of the ones before.
     PerSecond(u32),
@@ -121,7 +121,7 @@ impl LoadPlan {
     fn describe_loop(&self) -> String {
         match self.pace {
             Pace::Outstanding(count) if self.submit.is_some() => {
-                format!("closed loop, at most {count} envelopes of each peer on their way")
+                format!("closed loop, at most {count} envelopes of each peer in flight")
             }
             Pace::Outstanding(count) => {
                 let streams = match (self.is_to_one_endpoint, self.streams) {
@@ -130,7 +130,7 @@ impl LoadPlan {
                     (false, 1) => "a stream to each frontend".to_owned(),
                     (false, streams) => format!("{streams} streams to each frontend"),
                 };
-                format!("closed loop, {streams}, at most {count} of its envelopes on their way")
+                format!("closed loop, {streams}, at most {count} of its envelopes in flight")
             }
             Pace::PerSecond(rate) => format!("open loop at {rate} envelopes/s"),
         }

@@ -1,6 +1,6 @@
 //! `bench token`: what the latency of a hardware token costs the signing of blocks.
 //!
-//! The threads, the pool and the bound on blocks under way are a node's. Only the device is replaced, by a key in
+//! The threads, the pool and the bound on blocks in flight are a node's. Only the device is replaced, by a key in
 //! memory that answers late. So the figures hold for a token that serves all its sessions at once.
 
 use std::num::NonZeroUsize;
@@ -60,8 +60,8 @@ fn signer(latency: Option<Duration>) -> anyhow::Result<BlockSigner> {
     Ok(BlockSigner::new(Arc::new(SigningIdentity::new("OrdererMSP", certificate, Arc::new(key)))))
 }
 
-/// Signs with so many blocks under way, and takes the results in order as a node does.
-async fn blocks_per_s(signer: &BlockSigner, under_way: usize, duration: Duration) -> anyhow::Result<f64> {
+/// Signs with so many blocks in flight, and takes the results in order as a node does.
+async fn blocks_per_s(signer: &BlockSigner, in_flight: usize, duration: Duration) -> anyhow::Result<f64> {
     let pool = signer.start_pool(std::thread::available_parallelism().map_or(1, NonZeroUsize::get))?;
     let sign = async |signer: BlockSigner| {
         let signed = pool.run(move || signer.sign(SignatureStyle::Identifier(1), &[7; 44], &[7; 74])).await;
@@ -69,7 +69,7 @@ async fn blocks_per_s(signer: &BlockSigner, under_way: usize, duration: Duration
     };
     let since = Instant::now();
     let jobs = stream::repeat(signer.clone()).take_while(|_| future::ready(since.elapsed() < duration));
-    let signed = jobs.map(sign).buffered(under_way).try_fold(0_u32, |count, _| future::ok(count + 1)).await?;
+    let signed = jobs.map(sign).buffered(in_flight).try_fold(0_u32, |count, _| future::ok(count + 1)).await?;
     Ok(f64::from(signed) / since.elapsed().as_secs_f64())
 }
 
@@ -81,7 +81,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn one_processor_has_many_blocks_under_way_with_a_token() {
+    async fn one_processor_has_many_blocks_in_flight_with_a_token() {
         const BLOCKS: usize = 16;
         let signer = signer(Some(Duration::from_millis(1))).unwrap();
         let pool = signer.start_pool(1).unwrap();

@@ -136,7 +136,7 @@ struct KillAllArgs {
     /// Repeats the choices of an earlier campaign [default: a new one]
     #[arg(long, value_name = "S")]
     seed: Option<u64>,
-    /// How many decisions may be under way at once
+    /// How many decisions may be in flight at once
     #[arg(long, value_name = "N")]
     window: Option<u64>,
     /// Let blocks leave before they are decided

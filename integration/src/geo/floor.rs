@@ -9,8 +9,8 @@
 use super::deployment::{Deployment, Pattern, Replies};
 use super::matrix::{Matrix, Site};
 
-/// What votes weigh in a deployment, and how much of it is a quorum (thesis, section 5.3.2 and appendix C). In integers:
-/// everything is `f` times what the thesis says.
+/// What votes weigh in a deployment, and how much of it is a quorum (thesis, section 5.3.2 and appendix C). In
+/// integers: everything is `f` times what the thesis says.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Scale {
     /// The weight of each replica.
@@ -43,14 +43,14 @@ impl Scale {
     }
 }
 
-/// How long a client at this site waits for one request, in milliseconds. The first replica leads, or the next one in order
-/// that is not `down`. None if no quorum is left.
+/// How long a client at this site waits for one request, in milliseconds. The first replica leads, or the next one in
+/// order that is not `down`. None if no quorum is left.
 #[must_use]
 pub fn floor(deployment: &Deployment, matrix: &Matrix, client: Site, down: &[usize]) -> Option<f64> {
     Steps::new(deployment, matrix, client, down)?.answered()
 }
 
-/// The way of one request.
+/// The path of one request.
 struct Steps<'a> {
     deployment: &'a Deployment,
     matrix: &'a Matrix,
@@ -85,7 +85,7 @@ impl<'a> Steps<'a> {
         };
         let site = |replica: usize| self.deployment.replicas[replica];
         let replies: Vec<(f64, usize)> =
-            executed.iter().map(|(at, replica)| (at + self.way(site(*replica), self.client), *replica)).collect();
+            executed.iter().map(|(at, replica)| (at + self.delay(site(*replica), self.client), *replica)).collect();
         let signed = heavy_enough(replies.clone(), self.deployment.signatures as u32, |_| 1)?;
         let believed = match (self.deployment.pattern, self.deployment.replies) {
             (Pattern::Speculative, _) => heavy_enough(replies, n as u32, |_| 1),
@@ -102,13 +102,13 @@ impl<'a> Steps<'a> {
 
     /// When a replica has the request from the client.
     fn asked(&self, replica: usize) -> f64 {
-        self.way(self.client, self.deployment.replicas[replica])
+        self.delay(self.client, self.deployment.replicas[replica])
     }
 
     /// When a replica has the proposal and the request that it names.
     fn proposed(&self, replica: usize) -> f64 {
         let site = |replica: usize| self.deployment.replicas[replica];
-        let proposal = self.asked(self.leader) + self.way(site(self.leader), site(replica));
+        let proposal = self.asked(self.leader) + self.delay(site(self.leader), site(replica));
         proposal.max(self.asked(replica))
     }
 
@@ -131,11 +131,11 @@ impl<'a> Steps<'a> {
     /// When a replica has received this weight of the messages that were sent at these times.
     fn heard_of(&self, replica: usize, said: &[(f64, usize)], weight: u32) -> Option<f64> {
         let site = |replica: usize| self.deployment.replicas[replica];
-        let arrivals = said.iter().map(|(at, from)| (at + self.way(site(*from), site(replica)), *from)).collect();
+        let arrivals = said.iter().map(|(at, from)| (at + self.delay(site(*from), site(replica)), *from)).collect();
         heavy_enough(arrivals, weight, |from| self.scale.weights[from])
     }
 
-    fn way(&self, from: Site, to: Site) -> f64 {
+    fn delay(&self, from: Site, to: Site) -> f64 {
         self.matrix.one_way(from, to)
     }
 }

@@ -57,8 +57,8 @@ impl Matrix {
     /// What nodes at these sites should be told that a decision takes (`decision_time_ms`).
     #[must_use]
     pub fn decision_time_ms(&self, sites: &[Site]) -> u64 {
-        let ways = sites.iter().flat_map(|&from| sites.iter().map(move |&to| self.one_way(from, to)));
-        (ways.fold(0.0, f64::max) * f64::from(wide_area::WAYS_PER_DECISION)).ceil() as u64
+        let delays = sites.iter().flat_map(|&from| sites.iter().map(move |&to| self.one_way(from, to)));
+        (delays.fold(0.0, f64::max) * f64::from(wide_area::WAYS_PER_DECISION)).ceil() as u64
     }
 
     /// The same with one more site, so far beyond another one that everything it hears passes that one.
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_decision_takes_follows_from_the_longest_way() {
+    fn what_a_decision_takes_follows_from_the_longest_delay() {
         let matrix = Matrix::table_5_7();
         let all: Vec<Site> = matrix.sites().collect();
         assert_eq!((matrix.decision_time_ms(&all), matrix.decision_time_ms(&[2, 4])), (718, 141));

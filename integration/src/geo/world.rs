@@ -294,5 +294,5 @@ fn nodes(setup: &Setup, clients: &[Client]) -> anyhow::Result<Vec<Box<dyn Node>>
 const CLIENTS_MAX: usize = 64;
 const STARTS_WITHIN_US: u64 = 20_000;
 
-/// After the last request, what is under way comes to its end within this time.
+/// After the last request, what is in flight comes to its end within this time.
 const ANSWERED_WITHIN: Duration = Duration::from_secs(20);

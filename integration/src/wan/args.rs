@@ -72,8 +72,8 @@ pub struct LatencyArgs {
     /// The network.
     #[command(flatten)]
     pub setting: SettingArgs,
-    /// Open loop at so many envelopes a second over all sites, in blocks of --block [default: closed loop, one site after the
-    /// other with one envelope on its way, in blocks of one]
+    /// Open loop at so many envelopes a second over all sites, in blocks of --block [default: closed loop, one site
+    /// after the other with one envelope in flight, in blocks of one]
     #[arg(long, value_name = "R", value_parser = clap::value_parser!(u32).range(1..=100_000))]
     pub rate: Option<u32>,
     /// Envelopes in a block, under --rate

@@ -113,7 +113,7 @@ async fn nothing_acknowledged_is_lost_and_nothing_forks_when_nodes_are_killed_at
     print!("{}", killings(&plan).await.unwrap());
 }
 
-/// Blocks reach clients before they are decided, and several decisions are under way whenever a node dies.
+/// Blocks reach clients before they are decided, and several decisions are in flight whenever a node dies.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long tier: slow"]
 async fn nothing_acknowledged_is_lost_and_nothing_forks_when_blocks_leave_before_they_are_decided() {

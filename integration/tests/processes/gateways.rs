@@ -123,7 +123,7 @@ impl Counts {
     }
 }
 
-/// A client with one connection to each node, and one envelope under way.
+/// A client with one connection to each node, and one envelope in flight.
 struct Gateway<'a> {
     site: &'a Site,
     streams: BTreeMap<NodeId, BroadcastClient>,

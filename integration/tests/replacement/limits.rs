@@ -99,7 +99,7 @@ async fn an_envelope_behind_a_hundred_mebibytes_of_garbage_does_not_wait_for_it(
         let mut bare = node.bare().await.unwrap();
         let stream = bare.open(BROADCAST_PATH, 1).await.unwrap();
         bare.send(stream, 100 * MIB, 100 * MIB).await.unwrap();
-        // The end of the garbage is still on its way.
+        // The end of the garbage is still in flight.
         let (sent, mut longest) = (std::time::Instant::now(), Duration::ZERO);
         while sent.elapsed() < Duration::from_millis(500) {
             let asked = std::time::Instant::now();

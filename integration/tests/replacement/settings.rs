@@ -42,7 +42,7 @@ async fn bounds_on_clients_and_a_statsd_server_are_taken_from_the_environment() 
     assert!(broadcast(&orderers.endpoint(1), envelopes(1, 10)).await.is_err(), "without a certificate");
 
     let since = Instant::now();
-    // The second that is under way may be nearly over.
+    // The second that is in progress may be nearly over.
     broadcast(&endpoint, envelopes(31, 10)).await.unwrap();
     assert!(since.elapsed() > Duration::from_secs(2), "ten in a second: {:?}", since.elapsed());
     broadcast(&endpoint, envelopes(1, 15_000)).await.unwrap();

@@ -13,7 +13,7 @@ use orderer_node::client::LatencyHistogram;
 use super::percentiles::{LatencyPoint, Percentiles, distribution};
 use crate::key::{Key, KeyHash};
 
-/// Place of a way to send among all of them: a Broadcast stream, or one to a frontend in this process.
+/// Place of a lane among all of them: a Broadcast stream, or one to a frontend in this process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct LaneIndex(pub(crate) usize);
 
@@ -25,7 +25,7 @@ pub(crate) struct ChannelIndex(pub(crate) usize);
 #[derive(Debug)]
 pub(crate) struct Matching {
     envelopes: HashMap<Key, Fate, KeyHash>,
-    /// Keys of envelopes that are not on their way any more, oldest first.
+    /// Keys of envelopes that are not in flight any more, oldest first.
     settled: VecDeque<Key>,
     settled_max: usize,
     window: Window,
@@ -75,10 +75,10 @@ pub(crate) struct Tally {
     pub(crate) repeated: u64,
     /// Deliveries of what was not sent from here.
     pub(crate) foreign: u64,
-    /// On their way: neither delivered, refused nor unanswered.
-    pub(crate) underway: usize,
+    /// In flight: neither delivered, refused nor unanswered.
+    pub(crate) in_flight: usize,
     /// Of them, due within the window.
-    pub(crate) underway_measured: usize,
+    pub(crate) in_flight_measured: usize,
     /// Blocks with an envelope from here, within the window.
     pub(crate) blocks_in_window: u64,
     /// The last delivery.
@@ -87,14 +87,14 @@ pub(crate) struct Tally {
 
 #[derive(Clone, Copy, Debug)]
 enum Fate {
-    Underway(Underway),
+    InFlight(InFlight),
     /// Refused, or its stream ended: it may come nevertheless.
-    Abandoned(Underway),
+    Abandoned(InFlight),
     Delivered,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Underway {
+struct InFlight {
     lane: LaneIndex,
     due: Instant,
     /// Due within the window, judged once: what is counted up is counted down.
@@ -137,11 +137,11 @@ impl Matching {
     /// An envelope that fell due at `due` is about to be sent.
     pub(crate) fn on_sent(&mut self, key: Key, lane: LaneIndex, due: Instant) {
         let is_measured = self.window.contains(due);
-        self.envelopes.insert(key, Fate::Underway(Underway { lane, due, is_measured, is_acknowledged: false }));
+        self.envelopes.insert(key, Fate::InFlight(InFlight { lane, due, is_measured, is_acknowledged: false }));
         self.tally.sent += 1;
-        self.tally.underway += 1;
+        self.tally.in_flight += 1;
         self.tally.sent_measured += u64::from(is_measured);
-        self.tally.underway_measured += usize::from(is_measured);
+        self.tally.in_flight_measured += usize::from(is_measured);
     }
 
     /// It was answered with SUCCESS.
@@ -151,8 +151,8 @@ impl Matching {
         if self.window.contains(due) {
             self.acknowledgement.record(at.saturating_duration_since(due));
         }
-        if let Some(Fate::Underway(underway)) = self.envelopes.get_mut(&key) {
-            underway.is_acknowledged = true;
+        if let Some(Fate::InFlight(in_flight)) = self.envelopes.get_mut(&key) {
+            in_flight.is_acknowledged = true;
         }
     }
 
@@ -176,8 +176,8 @@ impl Matching {
     /// The copy was answered with SUCCESS, which promises that the envelope is delivered, if only once.
     pub(crate) fn on_copy_acknowledged(&mut self, key: Key) {
         self.tally.copies_acknowledged += 1;
-        if let Some(Fate::Underway(underway)) = self.envelopes.get_mut(&key) {
-            underway.is_acknowledged = true;
+        if let Some(Fate::InFlight(in_flight)) = self.envelopes.get_mut(&key) {
+            in_flight.is_acknowledged = true;
         }
     }
 
@@ -230,9 +230,9 @@ impl Matching {
         self.tally
     }
 
-    /// Answered with SUCCESS and not delivered: lost, once nothing is on its way any more.
+    /// Answered with SUCCESS and not delivered: lost, once nothing is in flight any more.
     pub(crate) fn acknowledged_undelivered(&self) -> u64 {
-        let is_such = |fate: &&Fate| matches!(fate, Fate::Underway(Underway { is_acknowledged: true, .. }));
+        let is_such = |fate: &&Fate| matches!(fate, Fate::InFlight(InFlight { is_acknowledged: true, .. }));
         self.envelopes.values().filter(is_such).count() as u64
     }
 
@@ -256,13 +256,13 @@ impl Matching {
             self.tally.foreign += 1;
             return None;
         };
-        let (sent, is_underway) = match entry.insert(Fate::Delivered) {
+        let (sent, is_in_flight) = match entry.insert(Fate::Delivered) {
             Fate::Delivered => {
                 self.tally.repeated += 1;
                 return None;
             }
             Fate::Abandoned(sent) => (sent, false),
-            Fate::Underway(sent) => (sent, true),
+            Fate::InFlight(sent) => (sent, true),
         };
         self.tally.delivered += 1;
         self.tally.delivered_in_window += u64::from(self.window.contains(at));
@@ -271,7 +271,7 @@ impl Matching {
         if sent.is_measured {
             self.delivery.record(latency);
         }
-        if !is_underway {
+        if !is_in_flight {
             return None;
         }
         self.settle(key, sent);
@@ -280,16 +280,16 @@ impl Matching {
 
     fn abandon(&mut self, key: Key) -> Option<LaneIndex> {
         let fate = self.envelopes.get_mut(&key)?;
-        let Fate::Underway(sent) = *fate else { return None };
+        let Fate::InFlight(sent) = *fate else { return None };
         *fate = Fate::Abandoned(sent);
         self.settle(key, sent);
         Some(sent.lane)
     }
 
-    /// It is not on its way any more.
-    fn settle(&mut self, key: Key, sent: Underway) {
-        self.tally.underway -= 1;
-        self.tally.underway_measured -= usize::from(sent.is_measured);
+    /// It is not in flight any more.
+    fn settle(&mut self, key: Key, sent: InFlight) {
+        self.tally.in_flight -= 1;
+        self.tally.in_flight_measured -= usize::from(sent.is_measured);
         if self.settled.len() == self.settled_max
             && let Some(oldest) = self.settled.pop_front()
         {
@@ -343,7 +343,7 @@ mod tests {
         assert!((matching.delivery().p50_ms - 20.0).abs() < 0.1, "{:?}", matching.delivery());
         let tally = matching.tally();
         assert_eq!(
-            (tally.underway, tally.underway_measured, tally.delivered_in_window, tally.blocks_in_window),
+            (tally.in_flight, tally.in_flight_measured, tally.delivered_in_window, tally.blocks_in_window),
             (0, 0, 1, 1)
         );
         assert_eq!(matching.acknowledged_undelivered(), 0);
@@ -369,7 +369,7 @@ mod tests {
         }
         matching.on_block(CHANNEL, [key(0)], now);
         assert_eq!(matching.acknowledged_undelivered(), 2, "not the fourth, which nobody has promised anything about");
-        assert_eq!(matching.tally().underway, 3);
+        assert_eq!(matching.tally().in_flight, 3);
     }
 
     #[test]
@@ -389,7 +389,7 @@ mod tests {
         }
         assert_eq!(matching.on_refused(key(0)), Some(LANE));
         assert_eq!(matching.on_unanswered(key(1)), Some(LANE));
-        assert_eq!(matching.tally().underway, 1);
+        assert_eq!(matching.tally().in_flight, 1);
         assert_eq!(matching.on_block(CHANNEL, keys(0..3), now), [LANE], "only the third one had its place still");
         let tally = matching.tally();
         assert_eq!((tally.delivered, tally.repeated, tally.refused, tally.unanswered), (3, 0, 1, 1));
@@ -403,7 +403,7 @@ mod tests {
         matching.on_sent(key(1), LANE, now);
         assert_eq!(matching.on_block(CHANNEL, [key(1)], now), [LANE]);
         assert_eq!(matching.on_unanswered(key(1)), None);
-        assert_eq!(matching.tally().underway, 0);
+        assert_eq!(matching.tally().in_flight, 0);
     }
 
     #[test]
@@ -421,7 +421,7 @@ mod tests {
             matching.on_sent(key(number as u32), LANE, due);
         }
         assert_eq!(
-            (matching.tally().sent, matching.tally().sent_measured, matching.tally().underway_measured),
+            (matching.tally().sent, matching.tally().sent_measured, matching.tally().in_flight_measured),
             (4, 2, 2)
         );
         matching.on_block(CHANNEL, keys(0..1), start + ms(1100));
@@ -429,7 +429,7 @@ mod tests {
         let tally = matching.tally();
         assert_eq!(matching.delivery().count, 2, "the first was due before, the last behind");
         assert_eq!(tally.delivered_in_window, 1, "by arrival it is the first one");
-        assert_eq!((tally.underway, tally.underway_measured), (0, 0));
+        assert_eq!((tally.in_flight, tally.in_flight_measured), (0, 0));
     }
 
     #[test]
@@ -441,7 +441,7 @@ mod tests {
     }
 
     #[test]
-    fn memory_is_bounded_by_what_is_on_its_way() {
+    fn memory_is_bounded_by_what_is_in_flight() {
         let (mut matching, now) = (Matching::new(10, 1), Instant::now());
         for number in 0..1000 {
             matching.on_sent(key(number), LANE, now);

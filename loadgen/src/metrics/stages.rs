@@ -23,7 +23,7 @@ pub(crate) struct StatusSocket {
 pub struct ProcessStages {
     /// Which.
     pub name: String,
-    /// In the order of an envelope's way. What no stage claims is the last one, `other`.
+    /// In the order of an envelope's path. What no stage claims is the last one, `other`.
     pub stages: Vec<StageCost>,
 }
 

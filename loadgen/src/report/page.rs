@@ -109,7 +109,7 @@ fn results(runs: &[Run]) -> Section {
 fn pace(report: &Report) -> String {
     match (report.conditions.rate_per_s, report.conditions.outstanding_per_stream) {
         (Some(rate), _) => format!("{rate}/s offered"),
-        (None, Some(places)) => format!("{} x {places} under way", report.conditions.streams),
+        (None, Some(places)) => format!("{} x {places} in flight", report.conditions.streams),
         (None, None) => String::new(),
     }
 }

@@ -123,8 +123,8 @@ impl fmt::Display for Conditions {
         }
         let place = if self.frontends_inside > 0 { "frontends inside the load generator" } else { "frontends" };
         let senders = if self.submit.is_some() { "peers" } else { "streams" };
-        let ways = format!("{} {senders} to {} {place}, {} receivers", self.streams, self.frontends, self.receivers);
-        line(f, "load", &format!("{}; {ways}", self.pace))?;
+        let layout = format!("{} {senders} to {} {place}, {} receivers", self.streams, self.frontends, self.receivers);
+        line(f, "load", &format!("{}; {layout}", self.pace))?;
         match self.submit {
             Some(Submit::All) => line(f, "submit", "all: a new stream for each envelope at each orderer"),
             Some(Submit::One) => line(f, "submit", "one: a new stream for each envelope at a random orderer"),

@@ -8,11 +8,11 @@ use crate::metrics::matching::{ChannelTally, Tally};
 use crate::mix::Mix;
 use crate::plan::{Content, Pace, Signatures};
 use crate::report::{ChannelRates, Conditions, Counts, Rates};
-use crate::streams::way::Way;
+use crate::streams::route::Route;
 
 impl Load {
     pub(super) fn conditions(&self) -> Conditions {
-        let Self { plan, target, cutting, way, .. } = self;
+        let Self { plan, target, cutting, route, .. } = self;
         let background = target.background.clone();
         let sender = if plan.gateways.is_some() { "peer" } else { "stream" };
         let (pace, rate_per_s, outstanding_per_stream) = match plan.pace {
@@ -35,7 +35,7 @@ impl Load {
             }
             Content::File => (0, "from a file"),
         };
-        let is_direct = matches!(way, Way::Direct(_));
+        let is_direct = matches!(route, Route::Direct(_));
         Conditions {
             orderer: background.orderer,
             nodes: background.nodes,
@@ -49,9 +49,9 @@ impl Load {
             block_timeout_ms: cutting.map(|cutting| cutting.timeout.as_millis() as u64),
             durability: background.durability,
             instances_open_max: background.instances_open_max,
-            frontends: way.frontends(),
-            frontends_inside: if is_direct { way.frontends() } else { 0 },
-            streams: way.stream_count(plan),
+            frontends: route.frontends(),
+            frontends_inside: if is_direct { route.frontends() } else { 0 },
+            streams: route.stream_count(plan),
             submit: plan.gateways.map(|gateways| gateways.submit),
             receivers: plan.receivers,
             pace,

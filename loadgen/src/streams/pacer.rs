@@ -32,7 +32,7 @@ pub(crate) fn start(schedule: Schedule, lanes: Vec<mpsc::Sender<Instant>>, share
                 return;
             }
             let lane = &lanes[(number % lanes.len() as u64) as usize];
-            let has_capacity = shared.matching().tally().underway < OUTSTANDING_MAX;
+            let has_capacity = shared.matching().tally().in_flight < OUTSTANDING_MAX;
             if !has_capacity || lane.try_send(due).is_err() {
                 shared.left_out.fetch_add(1, Relaxed);
             }

@@ -25,7 +25,7 @@ pub(crate) struct Shared {
     pub(crate) quota: Quota,
     /// Nothing more is to be sent.
     pub(crate) stop: CancellationToken,
-    /// Fell due and left out, because too many were on their way.
+    /// Fell due and left out, because too many were in flight.
     pub(crate) left_out: AtomicU64,
     /// How often a stream or a receiver was opened again.
     pub(crate) reopened: AtomicU64,
@@ -49,7 +49,7 @@ pub(crate) struct Common {
     pub(crate) sources: Sources,
     pub(crate) mix: Mix,
     pub(crate) frontends: usize,
-    /// Ways to send.
+    /// Lanes that send.
     pub(crate) lanes: usize,
     /// Free places of each in the beginning.
     pub(crate) places: usize,

@@ -36,8 +36,8 @@ impl Stray {
         let mut open = None;
         let mut turn = 0;
         while let Some(due) = self.next_due().await {
-            let Some(way) = self.connected(open.take()).await else { continue };
-            open = self.send(way, turn, due).await;
+            let Some(stream) = self.connected(open.take()).await else { continue };
+            open = self.send(stream, turn, due).await;
             turn += 1;
         }
     }

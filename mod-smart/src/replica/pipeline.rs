@@ -53,8 +53,8 @@ impl Replica {
         }
         let epoch = self.epoch();
         let open = self.instances.range(..id).filter_map(|(_, instance)| instance.proposal(epoch));
-        let under_way: usize = open.map(|proposal| proposal.propose.requests.len()).sum();
-        let waiting = self.pending.size().0.saturating_sub(under_way);
+        let in_flight: usize = open.map(|proposal| proposal.propose.requests.len()).sum();
+        let waiting = self.pending.size().0.saturating_sub(in_flight);
         if waiting == 0 {
             return id >= self.highest_bound();
         }

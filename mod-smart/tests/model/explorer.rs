@@ -1,11 +1,11 @@
-//! Searches a model breadth first for the shortest way to a state that breaks it.
+//! Searches a model breadth first for the shortest path to a state that breaks it.
 //!
 //! Two questions can be asked. [`explore`]: can a state be reached that breaks a property? [`always_possible`]: can a
-//! state be reached from which correct replicas alone can no longer reach a goal? A search either finishes, and then has
-//! seen every reachable state up to symmetry, or it stops at its budget and the test fails: no result is partial.
+//! state be reached from which correct replicas alone can no longer reach a goal? A search either finishes, and then
+//! has seen every reachable state up to symmetry, or it stops at its budget and the test fails: no result is partial.
 //!
-//! States with equal keys (equal up to the names of replicas and values) are visited once. The state kept is the one that
-//! was reached first and not its canonical form, so that the steps of a trace belong together.
+//! States with equal keys (equal up to the names of replicas and values) are visited once. The state kept is the one
+//! that was reached first and not its canonical form, so that the steps of a trace belong together.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -35,7 +35,7 @@ pub trait Model {
     /// The key of this state: the same for all states that differ by names only, or by what no longer matters.
     fn key(&self, state: &Self::State) -> Self::Key;
 
-    /// Can this step happen without a lie, a crash or bad luck? Only such steps count as a way to a goal.
+    /// Can this step happen without a lie, a crash or bad luck? Only such steps count as a path to a goal.
     fn is_honest(&self, _step: Self::Step) -> bool {
         true
     }
@@ -46,7 +46,7 @@ pub trait Model {
 pub struct Coverage {
     /// Distinct states, up to symmetry.
     pub states: usize,
-    /// Steps on the longest of all shortest ways to a state.
+    /// Steps on the longest of all shortest paths to a state.
     pub depth: usize,
 }
 

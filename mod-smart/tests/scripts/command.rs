@@ -12,9 +12,9 @@ use crate::scripts::node::CrashAt;
 /// One line of a script that makes something happen.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Command {
-    /// `group 4 checkpoint=2`, or `group 5 weights=2-2-1-1-1`: the stage, always first. `chunks=3` makes a state so large;
-    /// `pace=3` lets a leader be judged by so many instances. With `faults=crash` nobody lies, and with `leaders=2-0` these lead
-    /// first.
+    /// `group 4 checkpoint=2`, or `group 5 weights=2-2-1-1-1`: the stage, always first. `chunks=3` makes a state so
+    /// large; `pace=3` lets a leader be judged by so many instances. With `faults=crash` nobody lies, and with
+    /// `leaders=2-0` these lead first.
     Group(Box<(View, Limits, usize)>),
     /// `request a 1..66 to 0,1`: clients send requests, to all replicas if nobody is named.
     Request(Vec<Name>, Option<Vec<ReplicaId>>),
@@ -40,7 +40,7 @@ pub enum Command {
     Replay(Links, String),
     /// `wait 400ms`: time passes, and no message arrives.
     Wait(Duration),
-    /// `settle`: whatever waits on the links arrives, and what follows from it, until nothing is on its way.
+    /// `settle`: whatever waits on the links arrives, and what follows from it, until nothing is in flight.
     /// `settle 2s`: also the timers of so much time, and statements of standing.
     Settle(Option<Duration>),
     /// `hand over r0 to 2`: the hand-over by the leader of a regency is delivered, and whoever runs is told.
@@ -85,8 +85,8 @@ pub enum Speech {
     Stop(u64),
     /// A STOPDATA that knows of nothing.
     StopData(u64),
-    /// A STOPDATA that names this instance as its last delivery, with the proof that somebody else has shown, and no other:
-    /// `STOPDATA r1 after i2`.
+    /// A STOPDATA that names this instance as its last delivery, with the proof that somebody else has shown, and no
+    /// other: `STOPDATA r1 after i2`.
     StopDataAfter(u64, u64),
     /// A SYNC of STOPDATA that were sent before, each named by its sender and its regency: `SYNC r2 0/r2 2/r2 3/r1`.
     Sync(u64, Vec<(ReplicaId, u64)>),

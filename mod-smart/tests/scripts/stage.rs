@@ -1,7 +1,8 @@
 //! The stage: a group in which only what the script commands happens.
 //!
-//! A message waits on its link until the script lets it arrive. What a replica says to itself arrives at once, and so does
-//! what its disk answers. Statements of standing (STATUS) wait aside, only the newest one of each link, until they are named.
+//! A message waits on its link until the script lets it arrive. What a replica says to itself arrives at once, and so
+//! does what its disk answers. Statements of standing (STATUS) wait aside, only the newest one of each link, until they
+//! are named.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -44,7 +45,7 @@ pub struct Stage {
 
 type Link = (ReplicaId, ReplicaId);
 
-/// A message on its way.
+/// A message in flight.
 #[derive(Clone, Debug)]
 struct Parcel {
     name: String,

@@ -2,16 +2,17 @@
 //!
 //! Of the normal phase it models only what that needs.
 //!
-//! *What is said exists.* No message is on its way: whoever could hear something may act on it at once, late or never. The liar
-//! signs whatever it likes. Nobody leads: any SYNC that can be made may be shown to anyone.
+//! *What is said exists.* No message is in flight: whoever could hear something may act on it at once, late or never.
+//! The liar signs whatever it likes. Nobody leads: any SYNC that can be made may be shown to anyone.
 //!
-//! *One step* is all that is said about an instance in one regency, and the regencies come one after the other. That loses
-//! nothing: who has entered a regency says nothing in an earlier one, and any two quorums share a correct replica, so none
-//! can write a second batch in the same regency, or build on what a later one decides. (Where replicas only crash the leader
-//! proposes one batch.)
+//! *One step* is all that is said about an instance in one regency, and the regencies come one after the other. That
+//! loses nothing: who has entered a regency says nothing in an earlier one, and any two quorums share a correct
+//! replica, so none can write a second batch in the same regency, or build on what a later one decides. (Where replicas
+//! only crash the leader proposes one batch.)
 //!
-//! *Left out*: evidence by a stable checkpoint (a quorum has delivered what it covers, so that can be fetched, and no other
-//! quorum votes on it); where replicas only crash, a slow leader that proposes in its old regency what a later one opened.
+//! *Left out*: evidence by a stable checkpoint (a quorum has delivered what it covers, so that can be fetched, and no
+//! other quorum votes on it); where replicas only crash, a slow leader that proposes in its old regency what a later
+//! one opened.
 
 use stateright::{Model, Property, Representative};
 
@@ -71,7 +72,8 @@ pub const AGREEMENT: Promise = ("agreement", |_, state| {
     state.decided.iter().all(|batches| batches.iter().filter(|is_decided| **is_decided).count() <= 1)
 });
 
-/// No instance is stuck: a correct replica has delivered it, or whatever SYNC comes next proves it or lets it be proposed.
+/// No instance is stuck: a correct replica has delivered it, or whatever SYNC comes next proves it or lets it be
+/// proposed.
 pub const PROGRESS: Promise = ("progress", |group, state| {
     let is_missing = |claim: &Claim| matches!(claim, Claim::Delivered | Claim::DeliveredUnlessCertified);
     (1..=group.instances).all(|instance| {
@@ -107,7 +109,8 @@ struct Replica {
 pub enum Step {
     /// STOP, STOPDATA: the next regency begins.
     Stop,
-    /// SYNC, PROPOSE, WRITE: a quorum writes a batch. ACCEPT: these replicas see the certificate before they leave the regency.
+    /// SYNC, PROPOSE, WRITE: a quorum writes a batch. ACCEPT: these replicas see the certificate before they leave the
+    /// regency.
     Vote { instance: usize, batch: Batch, accepted_by: Vec<usize> },
     /// Decision: a replica sees the proof of its next instance.
     Deliver(usize),
@@ -164,8 +167,8 @@ impl Group {
         vec![replica.certificates[instance].and_then(certificate).unwrap_or(Claim::Nothing)]
     }
 
-    /// Selection: all that can come out for an instance, depending on whose STOPDATA make the SYNC. A claim is the strongest
-    /// of some SYNC if enough replicas can say nothing stronger.
+    /// Selection: all that can come out for an instance, depending on whose STOPDATA make the SYNC. A claim is the
+    /// strongest of some SYNC if enough replicas can say nothing stronger.
     fn selections(&self, state: &State, instance: usize) -> Vec<Claim> {
         let speaking = state.replicas.iter().filter(|replica| replica.silent_until.is_none());
         let said: Vec<_> = speaking.map(|replica| (replica.weight, self.claims(state, replica, instance))).collect();
@@ -207,8 +210,8 @@ impl Group {
         steps
     }
 
-    /// A lost disk: what its replica must deliver before it speaks. It hears so many others that the rest with it are no quorum
-    /// (a quorum of answers is enough for that), and one of them reports `H` or more, whoever they are.
+    /// A lost disk: what its replica must deliver before it speaks. It hears so many others that the rest with it are
+    /// no quorum (a quorum of answers is enough for that), and one of them reports `H` or more, whoever they are.
     fn silence(&self, state: &State, lost: usize) -> usize {
         let delivered = |at: usize| state.replicas[at].delivered;
         let others = || (0..self.weights.len()).filter(|at| *at != lost);

@@ -1,42 +1,45 @@
 //! Twins: every schedule of a few rounds in which one replica of four is there twice.
 //!
-//! After Bano, Sonnino, Chursin, Perelman, Li, Ching and Malkhi, *Twins: BFT Systems Made Robust* (OPODIS 2021). Two copies
-//! of a replica, with its name and its keys, both running correct code, do what liars do without anybody writing a liar:
-//! they propose two batches, vote twice, and one knows nothing of what the other one has signed. All that is needed is to
-//! part the network so that they hear different things, and to try every way of parting it.
+//! After Bano, Sonnino, Chursin, Perelman, Li, Ching and Malkhi, *Twins: BFT Systems Made Robust* (OPODIS 2021). Two
+//! copies of a replica, with its name and its keys, both running correct code, do what liars do without anybody writing
+//! a liar: they propose two batches, vote twice, and one knows nothing of what the other one has signed. All that is
+//! needed is to part the network so that they hear different things, and to try every way of parting it.
 //!
-//! *A schedule.* Four replicas, one of them twinned, so five processes. In each round the network is parted in two sides, in
-//! one of the 16 ways (one side may be empty), and each side gets a request of its own. A round is long enough for a
-//! decision, or for a regency change and a decision. At most one round of a schedule is torn: it ends while the ACCEPTs
-//! are on their way, so a batch may have been written by a quorum, decided by some, and be unknown to others. Then the
-//! network is whole, for good, with one copy removed. Schedules without a torn round also end with both copies. All this
-//! is enumerated, for the twin being the leader of the first regency, of the second, and of the fourth, which a
-//! schedule reaches only by way of the others.
+//! *A schedule.* Four replicas, one of them twinned, so five processes. In each round the network is parted in two
+//! sides, in one of the 16 ways (one side may be empty), and each side gets a request of its own. A round is long
+//! enough for a decision, or for a regency change and a decision. At most one round of a schedule is torn: it ends
+//! while the ACCEPTs are in flight, so a batch may have been written by a quorum, decided by some, and be unknown to
+//! others. Then the network is whole, for good, with one copy removed. Schedules without a torn round also end with
+//! both copies. All this is enumerated, for the twin being the leader of the first regency, of the second, and of the
+//! fourth, which a schedule reaches only through the others.
 //!
 //! *Symmetry* is used twice. A side has no name, so the first process may always be on the first one: the requests
-//! change their names with the sides, and nothing else. And where both copies stay, the schedule in which they have changed
-//! places is the same one: see [`schedule`].
+//! change their names with the sides, and nothing else. And where both copies stay, the schedule in which they have
+//! changed places is the same one: see [`schedule`].
 //!
-//! *Other groups* (fewer rounds, see [`settings`]): batches given to the applications before they are decided, windows of three
-//! instances, weights, and all of it at once. And groups whose replicas only crash ([`crash_only`]): nobody is there twice;
-//! instead a round may begin with any one process losing its memory, and in the end any one may be gone for good.
+//! *Other groups* (fewer rounds, see [`settings`]): batches given to the applications before they are decided, windows
+//! of three instances, weights, and all of it at once. And groups whose replicas only crash ([`crash_only`]): nobody is
+//! there twice; instead a round may begin with any one process losing its memory, and in the end any one may be gone
+//! for good.
 //!
-//! *Regencies* (see [`regencies`]), with a window of two instances: three replicas, of which nobody lies and messages are only
-//! lost, and four with a twin. In the first regency a certificate stays with one process, in the second a decision, and the third
-//! begins in a network that is whole. With the proof of the last delivery alone in a STOPDATA some of these schedules fork.
+//! *Regencies* (see [`regencies`]), with a window of two instances: three replicas, of which nobody lies and messages
+//! are only lost, and four with a twin. In the first regency a certificate stays with one process, in the second a
+//! decision, and the third begins in a network that is whole. With the proof of the last delivery alone in a STOPDATA
+//! some of these schedules fork.
 //!
-//! *What must hold.* In every schedule: no two processes are given different decisions of one instance (not even a copy,
-//! because its proof would convince anybody); no correct process delivers another history than one that a quorum, the twin in it,
-//! gave to the application, decided or not, because a peer would take its blocks; what is given tentatively is delivered or taken
-//! back; decisions come in order, and no request twice; regencies only grow; no
-//! correct replica contradicts itself, across restarts too, or is named as a liar; no panic, and the parts of each replica fit. And once the
-//! network is whole, everything that a correct replica holds is delivered by all of them within [`world::regained_max`].
+//! *What must hold.* In every schedule: no two processes are given different decisions of one instance (not even a
+//! copy, because its proof would convince anybody); no correct process delivers another history than one that a quorum,
+//! the twin in it, gave to the application, decided or not, because a peer would take its blocks; what is given
+//! tentatively is delivered or taken back; decisions come in order, and no request twice; regencies only grow; no
+//! correct replica contradicts itself, across restarts too, or is named as a liar; no panic, and the parts of each
+//! replica fit. And once the network is whole, everything that a correct replica holds is delivered by all of them
+//! within [`world::regained_max`].
 //!
-//! *It can fail.* With two replicas of four twinned, more than `f`, a single round suffices for a fork. And it has failed: it
-//! found that a new leader left out requests that stood in a lost proposal of an earlier regency, for ever.
+//! *It can fail.* With two replicas of four twinned, more than `f`, a single round suffices for a fork. And it has
+//! failed: it found that a new leader left out requests that stood in a lost proposal of an earlier regency, for ever.
 //!
-//! Run `cargo test -p mod-smart --test consensus twins:: -- --nocapture` to read the counts. `TWINS_ROUNDS=4` enumerates more
-//! rounds than three; each costs about twenty times as much.
+//! Run `cargo test -p mod-smart --test consensus twins:: -- --nocapture` to read the counts. `TWINS_ROUNDS=4`
+//! enumerates more rounds than three; each costs about twenty times as much.
 
 mod regencies;
 mod schedule;
@@ -146,8 +149,8 @@ fn in_every_schedule_of_two_rounds_no_twin_makes_a_block_final_that_is_not_decid
     }
 }
 
-/// Two instances are open. Of the first, one process holds a certificate that nobody else knows of, and another one has delivered
-/// something else: the last regency must not bring back what was passed over.
+/// Two instances are open. Of the first, one process holds a certificate that nobody else knows of, and another one has
+/// delivered something else: the last regency must not bring back what was passed over.
 #[test]
 fn in_every_schedule_of_three_regencies_with_a_window_of_two_what_one_process_alone_knows_stands() {
     let of = |view, twins| Group { view, window: 2, ..four(twins) };

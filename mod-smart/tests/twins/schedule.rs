@@ -1,8 +1,8 @@
 //! The numbered space of schedules.
 //!
-//! Two schedules *mirror* each other if they differ by the places of the copies only: which of the two is on which side in
-//! each round. The copies run the same code from the same start, so what happens in the one happens in the other, but for
-//! the names of the copies, and for whom a message reaches ten microseconds earlier.
+//! Two schedules *mirror* each other if they differ by the places of the copies only: which of the two is on which side
+//! in each round. The copies run the same code from the same start, so what happens in the one happens in the other,
+//! but for the names of the copies, and for whom a message reaches ten microseconds earlier.
 
 use std::fmt;
 
@@ -22,7 +22,8 @@ pub trait Schedules: Sync {
 #[derive(Clone, Debug)]
 pub struct Group {
     pub view: View,
-    /// Instances that may be open at once. With more than one a batch is one request, and each side gets as many at a time.
+    /// Instances that may be open at once. With more than one a batch is one request, and each side gets as many at a
+    /// time.
     pub window: u64,
     /// Are batches given to the applications before they are decided?
     pub is_tentative: bool,
@@ -56,8 +57,8 @@ pub struct Round {
     pub restarted: Option<usize>,
 }
 
-/// Each process is on one of two sides, and a side can be empty. The first process is always on the first side, which only
-/// names the sides: they are treated alike.
+/// Each process is on one of two sides, and a side can be empty. The first process is always on the first side, which
+/// only names the sides: they are treated alike.
 #[derive(Clone, Copy, Debug)]
 pub struct Partition(u32);
 
@@ -66,11 +67,11 @@ pub struct Partition(u32);
 pub enum Length {
     /// Long enough for a decision, or for a regency change and a decision.
     Long,
-    /// PROPOSE and WRITE have arrived, if the group has WRITEs, and the ACCEPTs that answer them are on their way: those
+    /// PROPOSE and WRITE have arrived, if the group has WRITEs, and the ACCEPTs that answer them are in flight: those
     /// between the sides of the next round are lost.
     Torn,
-    /// Until somebody asks for a later regency, or twice as long as a long one. Votes of this kind reach this process alone,
-    /// and none of those that answer them reach anybody.
+    /// Until somebody asks for a later regency, or twice as long as a long one. Votes of this kind reach this process
+    /// alone, and none of those that answer them reach anybody.
     Regency(usize, VoteKind),
 }
 
@@ -106,7 +107,8 @@ impl Space {
         1 << (self.group.processes().len() - 1)
     }
 
-    /// In how many ways a round may begin: with everybody as before, or, where nobody is there twice, with one restarted.
+    /// In how many ways a round may begin: with everybody as before, or, where nobody is there twice, with one
+    /// restarted.
     fn beginnings(&self) -> u64 {
         if self.group.twins.is_empty() { 1 + self.group.view.n() as u64 } else { 1 }
     }

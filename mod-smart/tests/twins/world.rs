@@ -2,9 +2,9 @@
 //!
 //! Nothing is left to chance: every message takes as long as its link does, and all clocks are one.
 //!
-//! A message arrives if its two ends are on one side when it leaves and when it should arrive; otherwise it is lost. What
-//! is addressed to a replica reaches whichever copies of it are there. A process has no link to itself: what it says to
-//! itself it hears at once, and its other copy does not.
+//! A message arrives if its two ends are on one side when it leaves and when it should arrive; otherwise it is lost.
+//! What is addressed to a replica reaches whichever copies of it are there. A process has no link to itself: what it
+//! says to itself it hears at once, and its other copy does not.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -79,8 +79,8 @@ pub fn run(schedule: &Schedule) -> Result<Outcome, Violation> {
     })
 }
 
-/// A leader that delivers nothing is stopped after twice the timeout, so in three timeouts a regency changes once, and the
-/// next leader has time to decide.
+/// A leader that delivers nothing is stopped after twice the timeout, so in three timeouts a regency changes once, and
+/// the next leader has time to decide.
 fn length(length: Length, view: &View) -> Duration {
     match length {
         Length::Long => Duration::from_millis(3 * REQUEST_TIMEOUT_MS),
@@ -91,8 +91,8 @@ fn length(length: Length, view: &View) -> Duration {
 }
 
 /// How long after the network healed everything must be delivered everywhere. Each round may have been a regency that
-/// brought nothing, and each but the first of these doubles the timeout. After that one more leader, the twin, may have to be
-/// stopped. The rest of the time is for statements of standing and for fetching.
+/// brought nothing, and each but the first of these doubles the timeout. After that one more leader, the twin, may have
+/// to be stopped. The rest of the time is for statements of standing and for fetching.
 pub const fn regained_max(rounds: u32) -> Duration {
     Duration::from_millis(((2 * REQUEST_TIMEOUT_MS) << rounds.saturating_sub(1)) + 1_000)
 }
@@ -180,7 +180,7 @@ impl World {
         }
     }
 
-    /// A process loses its memory, and begins again with what was durable. Messages to it that are on their way arrive.
+    /// A process loses its memory, and begins again with what was durable. Messages to it that are in flight arrive.
     fn restart(&mut self, at: usize) {
         let process = &mut self.processes[at];
         self.witness.restarts(at);
@@ -199,8 +199,8 @@ impl World {
         }
     }
 
-    /// Each side has a client of its own, which sends its next requests to everybody there: so leaders on different sides
-    /// have different batches to propose.
+    /// Each side has a client of its own, which sends its next requests to everybody there: so leaders on different
+    /// sides have different batches to propose.
     fn submit(&mut self, round: u64) {
         let each = self.limits.instances_open_max;
         ((round - 1) * each + 1..=round * each).for_each(|sequence| self.submit_one(sequence));

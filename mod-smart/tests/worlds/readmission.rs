@@ -70,7 +70,7 @@ fn a_replica_wiped_at_any_moment_never_contradicts_what_it_signed_before() {
         let warm_up = world.random(20);
         submit(&mut world, warm_up);
         if seed % 3 == 0 {
-            // A regency change is under way at the time.
+            // A regency change is in progress at the time.
             let leader = world.replica(wiped).leader();
             world.cut = (0..4).map(|peer| (leader, ReplicaId(peer))).collect();
             submit(&mut world, 10);

@@ -27,7 +27,7 @@ fn in_good_weather_everything_is_foretold_by_all_and_nothing_is_taken_back() {
 
 /// ACCEPTs are lost, so that nothing is decided: what was foretold is all that the application hears.
 #[test]
-fn a_batch_is_foretold_while_its_decision_is_under_way() {
+fn a_batch_is_foretold_while_its_decision_is_in_flight() {
     let mut world = World::new(View::flat(GROUP, 4).unwrap(), limits(1), 3);
     let without_accepts = |message: Message| match &message {
         Message::Vote(signed) if signed.vote.kind == mod_smart::certificate::VoteKind::Accept => None,

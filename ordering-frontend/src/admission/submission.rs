@@ -17,19 +17,19 @@ pub(crate) struct Submission<'a> {
 }
 
 impl Submission<'_> {
-    /// Calls the method of `way` that takes all of it.
-    pub(crate) fn pass_to(self, way: &dyn Submit) -> BoxFuture<'static, Result<(), SubmitError>> {
+    /// Calls the method of `submitter` that takes all of it.
+    pub(crate) fn pass_to(self, submitter: &dyn Submit) -> BoxFuture<'static, Result<(), SubmitError>> {
         match self.connection {
-            Some(connection) => way.submit_from(connection, (self.channel, self.order), self.deadline),
-            None => way.submit_until(self.channel, self.order, self.deadline),
+            Some(connection) => submitter.submit_from(connection, (self.channel, self.order), self.deadline),
+            None => submitter.submit_until(self.channel, self.order, self.deadline),
         }
     }
 }
 
 /// Implements [`Submit`] for a type with the methods `take`, for a [`Submission`], and `check_reach`.
 macro_rules! impl_submit {
-    ($way:ty) => {
-        impl Submit for $way {
+    ($submitter:ty) => {
+        impl Submit for $submitter {
             fn submit(&self, channel: &ChannelId, order: Order) -> BoxFuture<'static, Result<(), SubmitError>> {
                 self.take(Submission { channel, deadline: order.deadline(), order, connection: None })
             }

@@ -78,7 +78,7 @@ impl UpdateTracker {
         // Both envelopes are kept, and no update is larger than the whole bound: nothing above 4 MiB is wrapped.
         let bytes = update.config.len() + update.update.bytes().len() + UPDATE_OVERHEAD_BYTES;
         let Ok(permit) = self.quota.clone().try_acquire_many_owned(bytes.min(UPDATES_BYTES_MAX) as u32) else {
-            let info = "too many config updates are under way, try again later";
+            let info = "too many config updates are in progress, try again later";
             return Box::pin(std::future::ready(Err(Refusal::new(Status::ServiceUnavailable, info))));
         };
         let until = Instant::now() + UPDATE_TRACKED_MAX;

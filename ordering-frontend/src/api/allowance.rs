@@ -85,7 +85,7 @@ impl Allowance {
 
 impl Share {
     /// Whether releasing this share would relieve the lack.
-    pub(crate) fn is_in_the_way(&self, allowance: &Arc<Allowance>, lack: Lack) -> bool {
+    pub(crate) fn is_blocking(&self, allowance: &Arc<Allowance>, lack: Lack) -> bool {
         Arc::ptr_eq(&self.allowance, allowance) && lack.concerns(self.host)
     }
 }

@@ -173,12 +173,12 @@ impl BroadcastHandler {
     }
 
     /// Validates an envelope as soon as there is capacity, or refuses it while its client can still try another
-    /// orderer. Until then it counts as under way.
-    fn validate_in_turn(&self, bytes: Bytes, under_way: UnderWay, deadline: Instant, trace: Traced) -> Entering {
+    /// orderer. Until then it counts as in flight.
+    fn validate_in_turn(&self, bytes: Bytes, in_flight: UnderWay, deadline: Instant, trace: Traced) -> Entering {
         let handler = self.clone();
         AbortOnDropHandle::new(tokio::spawn(async move {
             let permit = timeout_at(deadline, handler.lane(bytes.len()).pool.acquire(bytes.len())).await;
-            drop(under_way);
+            drop(in_flight);
             Some(match permit {
                 Ok(permit) => handler.validate(permit?, bytes, deadline, trace),
                 Err(_) => handler.refuse_unread(SubmitError::Overloaded.into(), trace),
@@ -327,8 +327,8 @@ where
         {
             let Some(received) = self.poll_envelope(cx) else { return };
             let trace = self.tracer.as_ref().and_then(CallTracer::begin);
-            let (bytes, under_way) = match received {
-                Received::Whole(bytes, under_way) => (bytes, under_way),
+            let (bytes, in_flight) = match received {
+                Received::Whole(bytes, in_flight) => (bytes, in_flight),
                 Received::TooLong { bytes, bytes_max } => {
                     self.validated.push_back(self.handler.refuse_length(bytes, bytes_max, trace));
                     continue;
@@ -337,7 +337,7 @@ where
             let deadline = Instant::now() + submit_timeout(bytes.len());
             match self.handler.lane(bytes.len()).pool.try_acquire(bytes.len()) {
                 Some(permit) => self.validated.push_back(self.handler.validate(permit, bytes, deadline, trace)),
-                None => self.entering = Some(self.handler.validate_in_turn(bytes, under_way, deadline, trace)),
+                None => self.entering = Some(self.handler.validate_in_turn(bytes, in_flight, deadline, trace)),
             }
         }
     }

@@ -125,8 +125,8 @@ impl DeliverHandler {
     /// Everything that is checked before the first block is looked for.
     async fn check(&self, request: Received, client: &ClientConnection) -> Result<BlockRange, RequestReject> {
         let unknown = || CountedRequest::new(CountedWith::Unknown(Arc::clone(&self.counters)));
-        let (request, _under_way) = match request {
-            Received::Whole(request, under_way) => (request, under_way),
+        let (request, _in_flight) = match request {
+            Received::Whole(request, in_flight) => (request, in_flight),
             Received::TooLong { bytes, .. } => {
                 drop(unknown());
                 return Err(RequestReject::TooLarge(bytes));

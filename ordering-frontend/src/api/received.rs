@@ -21,7 +21,7 @@ pub enum Received {
     },
 }
 
-/// A message's share of the memory for messages under way, released on drop.
+/// A message's share of the memory for messages in flight, released on drop.
 #[derive(Debug, Default)]
 pub struct UnderWay {
     _share: Option<Share>,

@@ -70,7 +70,7 @@ pub struct Service {
     deliver: DeliverHandler,
     counters: Arc<Counters>,
     connections: Arc<Connections>,
-    /// The memory for messages under way.
+    /// The memory for messages in flight.
     messages: Arc<MessageQuotas>,
     transport: TransportLimits,
     throttle: Option<Arc<Throttle>>,

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 /// Everything a frontend counts.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FrontendCounters {
-    /// Requests on their way without enough acknowledgements.
+    /// Requests in flight without enough acknowledgements.
     pub requests_in_flight: u64,
     /// Bytes of envelopes that are taken and not yet acknowledged.
     pub submitted_bytes: u64,

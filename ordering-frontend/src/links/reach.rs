@@ -18,7 +18,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::admission::order::Order;
 use crate::links::node_handle::NodeHandle;
-use crate::links::trial::{self, ANSWER_TIMEOUT, Line, OwnNode, Way};
+use crate::links::trial::{self, ANSWER_TIMEOUT, Line, OwnNode, Route};
 
 /// What a frontend has of the present group.
 pub(crate) struct Lookout<'a> {
@@ -73,12 +73,12 @@ impl Lookout<'_> {
     ) -> (Reply, Option<Line>) {
         let contact = self.directory.contact_to_come(contact_of(consenter));
         let is_own = self.nodes.iter().any(|node| node.is_in_process() && self.is_at(node.replica, &contact));
-        let way = match self.own_node {
-            Some(own_node) if is_own => Way::Own(own_node),
-            _ if seen.answers => Way::Dial(contact, enrolment_key_of(consenter), self.directory.shown(self.identity)),
+        let route = match self.own_node {
+            Some(own_node) if is_own => Route::Own(own_node),
+            _ if seen.answers => Route::Dial(contact, enrolment_key_of(consenter), self.directory.shown(self.identity)),
             _ => return (Reply::None, None),
         };
-        match trial::inquire(way, coming, next.channel_id()).await {
+        match trial::inquire(route, coming, next.channel_id()).await {
             // No earlier release has this level, so a faulty member cannot skip the trial in this way.
             (Reply::Older, _) if self.level >= Level::GUARDED => (Reply::None, None),
             answer => answer,
@@ -113,7 +113,7 @@ impl Lookout<'_> {
         let answers =
             node.is_in_process() && self.is_at(node.replica, &contact) || self.answers(&contact, vouching).await;
         if answers && is_unchanged {
-            // Its session may just be on its way, as after a crash or a move.
+            // Its session may just be opening, as after a crash or a move.
             drop(timeout(ANSWER_TIMEOUT, connected(node)).await);
         }
         let session = match node.client_key() {

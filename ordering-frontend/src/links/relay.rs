@@ -48,7 +48,7 @@ pub(crate) struct Relay {
     quota: Arc<Semaphore>,
 }
 
-/// The way to the relay's task, for envelopes that have their quota.
+/// The path to the relay's task, for envelopes that have their quota.
 #[derive(Clone, Debug)]
 pub(crate) struct Queue {
     waiting: mpsc::UnboundedSender<Vec<Waiting>>,
@@ -451,7 +451,7 @@ mod tests {
 
     use super::*;
 
-    /// A relay to one node, in a session of this number, with a request on its way.
+    /// A relay to one node, in a session of this number, with a request in flight.
     fn task(session: u64) -> RelayTask {
         let key = Arc::new(FrontendKey::generate().unwrap());
         let view = View::flat(GroupId([5; 32]), 1).unwrap();

@@ -32,7 +32,7 @@ struct Shared {
 
 #[derive(Clone)]
 enum Route {
-    Way(Arc<dyn Submit>),
+    Open(Arc<dyn Submit>),
     /// Between two groups.
     Moving,
 }
@@ -55,9 +55,9 @@ impl Router {
         Self::default()
     }
 
-    /// Sends the envelopes of a channel this way from now on, those that wait included.
-    pub fn add(&self, channel: ChannelId, way: Arc<dyn Submit>) {
-        self.0.change(|routes| drop(routes.insert(channel, Route::Way(way))));
+    /// Sends the envelopes of a channel to this submitter from now on, those that wait included.
+    pub fn add(&self, channel: ChannelId, submitter: Arc<dyn Submit>) {
+        self.0.change(|routes| drop(routes.insert(channel, Route::Open(submitter))));
     }
 
     /// Lets the envelopes of a channel wait until it has a route again, within bounds of time and memory.
@@ -89,7 +89,7 @@ impl Shared {
         let mut changes = self.revision.subscribe();
         loop {
             match self.route(channel) {
-                Some(Route::Way(way)) => return Some(way),
+                Some(Route::Open(submitter)) => return Some(submitter),
                 None => return None,
                 // The sender lives as long as this table.
                 Some(Route::Moving) => changes.changed().await.ok()?,
@@ -97,7 +97,7 @@ impl Shared {
         }
     }
 
-    async fn way_in_time(&self, channel: &ChannelId, deadline: Instant) -> Result<Arc<dyn Submit>, SubmitError> {
+    async fn submitter_in_time(&self, channel: &ChannelId, deadline: Instant) -> Result<Arc<dyn Submit>, SubmitError> {
         let arrival = timeout_at(deadline, self.arrival(channel)).await;
         arrival.ok().flatten().ok_or(SubmitError::NotOpen)
     }
@@ -111,8 +111,8 @@ impl Shared {
         let bytes = (order.envelope().len() + ENVELOPE_OVERHEAD_BYTES).min(SUBMITTED_BYTES_MAX);
         let permit = self.quota.try_acquire_many(u32::try_from(bytes).unwrap_or(u32::MAX));
         let permit = permit.map_err(|_| SubmitError::Overloaded)?;
-        let way = self.way_in_time(channel, deadline).await?;
-        let submitted = way.submit_until(channel, order, deadline);
+        let submitter = self.submitter_in_time(channel, deadline).await?;
+        let submitted = submitter.submit_until(channel, order, deadline);
         drop(permit);
         submitted.await
     }
@@ -129,7 +129,7 @@ impl_submit!(Router);
 impl Router {
     fn take(&self, submission: Submission<'_>) -> BoxFuture<'static, Result<(), SubmitError>> {
         match self.0.route(submission.channel) {
-            Some(Route::Way(way)) => submission.pass_to(&*way),
+            Some(Route::Open(submitter)) => submission.pass_to(&*submitter),
             None => Box::pin(std::future::ready(Err(SubmitError::NotOpen))),
             Some(Route::Moving) => {
                 let Submission { channel, order, deadline, .. } = submission;
@@ -147,10 +147,10 @@ impl Router {
     ) -> BoxFuture<'static, Result<(), SubmitError>> {
         let (shared, channel) = (Arc::clone(&self.0), channel.clone());
         Box::pin(async move {
-            let way = shared.way_in_time(&channel, Instant::now() + SUBMIT_TIMEOUT).await?;
+            let submitter = shared.submitter_in_time(&channel, Instant::now() + SUBMIT_TIMEOUT).await?;
             match update {
-                Some(update) => way.try_move(&channel, next, update).await,
-                None => way.check_move(&channel, next).await,
+                Some(update) => submitter.try_move(&channel, next, update).await,
+                None => submitter.check_move(&channel, next).await,
             }
         })
     }
@@ -163,21 +163,21 @@ mod tests {
 
     use super::*;
 
-    struct Way(Result<(), SubmitError>);
+    struct Answering(Result<(), SubmitError>);
 
-    impl Submit for Way {
+    impl Submit for Answering {
         fn submit(&self, _: &ChannelId, _: Order) -> BoxFuture<'static, Result<(), SubmitError>> {
             Box::pin(std::future::ready(self.0.clone()))
         }
     }
 
     #[tokio::test]
-    async fn each_channel_goes_its_own_way() {
+    async fn each_channel_takes_its_own_route() {
         let (a, b) = (ChannelId::new("a").unwrap(), ChannelId::new("b").unwrap());
         let router = Router::new();
         let order = || Order::Envelope { sequence: 0, envelope: Bytes::new() };
-        router.add(a.clone(), Arc::new(Way(Ok(()))));
-        router.add(b.clone(), Arc::new(Way(Err(SubmitError::Overloaded))));
+        router.add(a.clone(), Arc::new(Answering(Ok(()))));
+        router.add(b.clone(), Arc::new(Answering(Err(SubmitError::Overloaded))));
         assert_eq!(router.submit(&a, order()).await, Ok(()));
         assert_eq!(router.submit(&b, order()).await, Err(SubmitError::Overloaded));
         router.remove(&a);
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn while_a_channel_moves_its_envelopes_wait_and_go_the_new_way() {
+    async fn while_a_channel_moves_its_envelopes_wait_and_take_the_new_route() {
         let (a, router) = (ChannelId::new("a").unwrap(), Router::new());
         let order = || Order::Envelope { sequence: 0, envelope: Bytes::from_static(b"e") };
         router.hold(a.clone());
@@ -194,7 +194,7 @@ mod tests {
         let removed = tokio::spawn(router.submit(&gone, order()));
         tokio::task::yield_now().await;
         assert!(!moved.is_finished());
-        router.add(a.clone(), Arc::new(Way(Ok(()))));
+        router.add(a.clone(), Arc::new(Answering(Ok(()))));
         router.remove(&gone);
         assert_eq!((moved.await.unwrap(), removed.await.unwrap()), (Ok(()), Err(SubmitError::NotOpen)));
     }

@@ -21,7 +21,7 @@ use tokio::time::timeout;
 pub type OwnNode = Arc<dyn Fn() -> DuplexStream + Send + Sync>;
 
 /// How a member is reached.
-pub enum Way<'a> {
+pub enum Route<'a> {
     /// At this contact, by its key or a delegate of the enrolment key, with our identity.
     Dial(Contact, Option<Spki>, &'a TlsIdentity),
     /// Inside this process.
@@ -35,14 +35,14 @@ pub struct Line {
 }
 
 /// Asks a member of a group what it has of it.
-pub async fn inquire(way: Way<'_>, group: &OrderingGroup, channel: &ChannelId) -> (Reply, Option<Line>) {
+pub async fn inquire(route: Route<'_>, group: &OrderingGroup, channel: &ChannelId) -> (Reply, Option<Line>) {
     let inquiry = Inquiry { group: group.id(), members: group.plain_id(), channel: channel.clone() };
     let asking = async {
-        let mut line = match way {
-            Way::Dial(contact, key, identity) => {
+        let mut line = match route {
+            Route::Dial(contact, key, identity) => {
                 Line::over(contact.dial_member(key.as_ref(), identity, ALPN_FRONTEND).await.ok()?)
             }
-            Way::Own(connect) => Line::over(connect()),
+            Route::Own(connect) => Line::over(connect()),
         };
         Some(match line.exchange(&inquiry.encode()).await {
             Some(answer) => (Reply::Standing(Standing::decode(answer).ok()?), Some(line)),

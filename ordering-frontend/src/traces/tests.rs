@@ -1,4 +1,4 @@
-//! Headers, settings, the table and its bounds. `integration/tests/processes/traces/` has the whole way.
+//! Headers, settings, the table and its bounds. `integration/tests/processes/traces/` has the whole path.
 
 use std::time::Duration;
 

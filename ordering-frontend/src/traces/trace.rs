@@ -54,7 +54,7 @@ impl Subject {
     }
 }
 
-/// The way of one envelope so far.
+/// The path of one envelope so far.
 #[derive(Debug)]
 pub(super) struct Trace {
     pub(super) id: u128,

@@ -27,11 +27,11 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 #[derive(Clone, Debug)]
 pub struct Endpoint {
     name: String,
-    way: Way,
+    transport: Transport,
 }
 
 #[derive(Clone, Debug)]
-enum Way {
+enum Transport {
     Tls { address: String, dialled: String, config: Arc<ClientConfig> },
     Tcp { address: String },
     Unix { path: PathBuf },
@@ -105,25 +105,25 @@ impl Endpoint {
         let config = config.map_err(|error| ClientError::Material(error.to_string()))?;
         Ok(Self {
             name: address.to_owned(),
-            way: Way::Tls { address: address.to_owned(), dialled: address.to_owned(), config },
+            transport: Transport::Tls { address: address.to_owned(), dialled: address.to_owned(), config },
         })
     }
 
     /// Plaintext TCP to `host:port`.
     #[must_use]
     pub fn tcp(address: &str) -> Self {
-        Self { name: address.to_owned(), way: Way::Tcp { address: address.to_owned() } }
+        Self { name: address.to_owned(), transport: Transport::Tcp { address: address.to_owned() } }
     }
 
     /// Plaintext over the Unix socket at `path`.
     #[must_use]
     pub fn unix(path: &Path) -> Self {
-        Self { name: path.display().to_string(), way: Way::Unix { path: path.to_owned() } }
+        Self { name: path.display().to_string(), transport: Transport::Unix { path: path.to_owned() } }
     }
 
     /// The same server, reached at another `host:port`.
     pub(crate) fn via(mut self, other: &str) -> Self {
-        if let Way::Tls { dialled, .. } | Way::Tcp { address: dialled } = &mut self.way {
+        if let Transport::Tls { dialled, .. } | Transport::Tcp { address: dialled } = &mut self.transport {
             other.clone_into(dialled);
         }
         self
@@ -145,7 +145,7 @@ impl Endpoint {
         let settings = tonic::transport::Endpoint::from_static("http://localhost")
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES);
-        let connecting = settings.connect_with_connector(Connector(self.way.clone()));
+        let connecting = settings.connect_with_connector(Connector(self.transport.clone()));
         let connected = tokio::time::timeout(CONNECT_TIMEOUT, connecting).await;
         let channel = connected
             .map_err(|_| failed(format!("no answer within {} s", CONNECT_TIMEOUT.as_secs())))?
@@ -157,7 +157,7 @@ impl Endpoint {
     #[doc(hidden)]
     pub async fn dial(&self) -> Result<Box<dyn ByteStream>, ClientError> {
         let failed = |why: String| ClientError::Connect { endpoint: self.name.clone(), why };
-        let dialled = tokio::time::timeout(CONNECT_TIMEOUT, self.way.clone().connect()).await;
+        let dialled = tokio::time::timeout(CONNECT_TIMEOUT, self.transport.clone().connect()).await;
         let dialled = dialled.map_err(|_| failed(format!("no answer within {} s", CONNECT_TIMEOUT.as_secs())))?;
         dialled.map(TokioIo::into_inner).map_err(|error| failed(innermost(&error)))
     }
@@ -165,10 +165,10 @@ impl Endpoint {
     /// The scheme and authority of requests.
     #[doc(hidden)]
     pub fn origin(&self) -> String {
-        match &self.way {
-            Way::Tls { address, .. } => format!("https://{address}"),
-            Way::Tcp { address } => format!("http://{address}"),
-            Way::Unix { .. } => "http://localhost".to_owned(),
+        match &self.transport {
+            Transport::Tls { address, .. } => format!("https://{address}"),
+            Transport::Tcp { address } => format!("http://{address}"),
+            Transport::Unix { .. } => "http://localhost".to_owned(),
         }
     }
 }
@@ -212,9 +212,9 @@ fn innermost(error: &dyn std::error::Error) -> String {
 
 /// Opens the byte stream of a connection, ignoring the URI.
 #[derive(Clone)]
-struct Connector(Way);
+struct Connector(Transport);
 
-impl Way {
+impl Transport {
     async fn connect(self) -> io::Result<TokioIo<Box<dyn ByteStream>>> {
         let stream: Box<dyn ByteStream> = match self {
             Self::Tls { address, dialled, config } => {

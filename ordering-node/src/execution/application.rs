@@ -240,7 +240,7 @@ impl Application {
         self.catch_up.forget(id);
     }
 
-    /// Executes a decision: the blocks it completes are on their way when this returns.
+    /// Executes a decision: the blocks it completes are in flight when this returns.
     ///
     /// # Errors
     /// A block contradicts one that this node has stored, or the group goes on with a level or a command that is

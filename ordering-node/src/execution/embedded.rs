@@ -183,7 +183,7 @@ async fn pass_on(mut signs: watch::Receiver<u64>, replica: ReplicaId, frontend: 
     }
 }
 
-/// Bytes that may be under way between the frontend and our own replica in either direction.
+/// Bytes that may be in flight between the frontend and our own replica in either direction.
 const IN_PROCESS_BYTES: usize = 1 << 20;
 
 #[cfg(test)]

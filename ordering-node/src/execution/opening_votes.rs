@@ -15,7 +15,7 @@ pub(super) struct OpeningVotes {
     due: Instant,
     repeat_at: Instant,
     pause: Duration,
-    /// Is a round of repeats under way?
+    /// Is a round of repeats in progress?
     is_repeating: bool,
 }
 

@@ -71,5 +71,5 @@ impl Witness {
 /// Each has at most the name of a channel.
 const BODIES_MAX: usize = 8;
 
-/// The replica keeps a request until it is ordered, but takes none while too many are under way.
+/// The replica keeps a request until it is ordered, but takes none while too many are in flight.
 const REPEAT_AFTER: Duration = Duration::from_secs(5);

@@ -141,7 +141,7 @@ impl Resubmissions {
     }
 
     /// Was something taken that is neither passed on nor on the disk?
-    pub(crate) fn is_under_way(&self) -> bool {
+    pub(crate) fn is_in_progress(&self) -> bool {
         *self.passed_on.borrow() < self.taken()
     }
 
@@ -162,13 +162,13 @@ pub async fn pass_on(
     spool: Arc<Spool>,
 ) {
     let ResubmissionQueue { mut waiting, passed_on } = queue;
-    let (mut under_way, mut has_ended) = (FuturesOrdered::new(), false);
+    let (mut in_flight, mut has_ended) = (FuturesOrdered::new(), false);
     let mut behind = std::pin::pin!(resubmit_spooled(group, &*destinations, &spool));
-    while !(has_ended && under_way.is_empty()) {
+    while !(has_ended && in_flight.is_empty()) {
         tokio::select! {
-            Some(()) = under_way.next(), if !under_way.is_empty() => passed_on.send_modify(|count| *count += 1),
-            resubmission = waiting.recv(), if !has_ended && under_way.len() < AT_ONCE_MAX => match resubmission {
-                Some(resubmission) => under_way.push_back(resubmit_or_spool(resubmission, group, &*destinations, &spool)),
+            Some(()) = in_flight.next(), if !in_flight.is_empty() => passed_on.send_modify(|count| *count += 1),
+            resubmission = waiting.recv(), if !has_ended && in_flight.len() < AT_ONCE_MAX => match resubmission {
+                Some(resubmission) => in_flight.push_back(resubmit_or_spool(resubmission, group, &*destinations, &spool)),
                 None => has_ended = true,
             },
             () = &mut behind => {}
@@ -266,8 +266,8 @@ impl Attempt {
         let Envelopes { channel, sequence, envelopes } = &mut self.what;
         let mut until = Instant::now() + limit;
         while !envelopes.is_empty() {
-            let way = match timeout_at(until, destinations.after(channel, group)).await {
-                Ok(Some(way)) => way,
+            let submitter = match timeout_at(until, destinations.after(channel, group)).await {
+                Ok(Some(submitter)) => submitter,
                 Ok(None) => return true,
                 Err(_) => return false,
             };
@@ -281,7 +281,7 @@ impl Attempt {
                 until = Instant::now() + limit;
             }
             let count = envelopes.len();
-            let submitting = timeout_at(until, submit_all(&*way, channel, *sequence, envelopes.clone()));
+            let submitting = timeout_at(until, submit_all(&*submitter, channel, *sequence, envelopes.clone()));
             let Ok(again) = submitting.await else { return false };
             *envelopes = again;
             let left = envelopes.len();
@@ -298,11 +298,11 @@ impl Attempt {
 }
 
 /// Gives what has to be submitted again.
-async fn submit_all(way: &dyn Submit, channel: &ChannelId, sequence: u64, envelopes: Vec<Bytes>) -> Vec<Bytes> {
+async fn submit_all(submitter: &dyn Submit, channel: &ChannelId, sequence: u64, envelopes: Vec<Bytes>) -> Vec<Bytes> {
     let mut submitted: FuturesUnordered<_> = envelopes
         .into_iter()
         .map(|envelope| {
-            let outcome = way.submit(channel, Order::Envelope { sequence, envelope: envelope.clone() });
+            let outcome = submitter.submit(channel, Order::Envelope { sequence, envelope: envelope.clone() });
             async move { (outcome.await, envelope) }
         })
         .collect();

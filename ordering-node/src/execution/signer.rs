@@ -131,7 +131,7 @@ impl BlockSigner {
 
     /// Signs in the pool, and waits for a token that fails.
     async fn finish_in(self, pool: WorkPool, mut job: SigningJob, is_alone: bool) -> Result<Signed, Fault> {
-        // The way to another thread and back costs more than the signature of a small block.
+        // The trip to another thread and back costs more than the signature of a small block.
         let is_small = job.block.data.iter().map(Bytes::len).sum::<usize>() <= SIGNED_AT_ONCE_BYTES_MAX;
         if is_alone && is_small && !self.is_in_token() {
             match Stage::SignBlock.within(|| self.finish(job))? {

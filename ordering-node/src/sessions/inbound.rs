@@ -42,7 +42,7 @@ pub(super) struct Session {
     pub(super) held_back: BTreeSet<ChannelId>,
     /// `None` if this node takes no hints from the caller.
     pub(super) hints: Option<Hints>,
-    /// What its owner may have under way.
+    /// What its owner may have in flight.
     pub(super) work: ClientWork,
     pub(super) bodies: Bodies,
     pub(super) answers: mpsc::Sender<Bytes>,

@@ -139,7 +139,7 @@ impl Keyring for OurFrontend {
     }
 }
 
-/// Our own frontend's requests up to this length are checked in the session's task, because the way to the pool and
+/// Our own frontend's requests up to this length are checked in the session's task, because the trip to the pool and
 /// back costs more. Only a configuration takes longer, and only an administrator gets one past our frontend.
 const CHECKED_AT_ONCE_BYTES_MAX: usize = 64 << 10;
 

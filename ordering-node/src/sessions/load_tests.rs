@@ -104,7 +104,7 @@ async fn a_frontend_fills_neither_the_memory_of_a_node_nor_the_quota_of_others_b
         taken += session.flood(24 << 20).await;
         sessions.push(session);
     }
-    // One is under way, two wait for capacity, and the rest is in the buffers of sockets and readers.
+    // One is in flight, two wait for capacity, and the rest is in the buffers of sockets and readers.
     let expected = (1 + LARGE_FRAMES_MAX) * (24 << 20);
     assert!((expected..expected + (8 << 20)).contains(&taken), "{} MiB", taken >> 20);
 

@@ -14,7 +14,7 @@ use mod_smart::{
 
 use super::disk_thread::Batch;
 
-/// The ways by which a replica's messages leave it.
+/// The routes by which a replica's messages leave it.
 pub trait Links {
     /// The sending replica.
     fn me(&self) -> ReplicaId;

@@ -23,7 +23,7 @@ use crate::tls::Spki;
 #[derive(Debug)]
 pub(super) struct Clients {
     shares: Mutex<BTreeMap<Spki, Weak<Share>>>,
-    /// Bytes that all of them may have under way.
+    /// Bytes that all of them may have in flight.
     quota: Arc<Semaphore>,
     /// Large jobs that may be worked on at a time: fewer than there are threads.
     large: Arc<Semaphore>,
@@ -111,7 +111,7 @@ impl ClientWork {
         Self { common_frames: None, ..self }
     }
 
-    /// Waits until one more job with so many bytes may be under way.
+    /// Waits until one more job with so many bytes may be in progress.
     pub async fn room(&self, bytes: usize) -> Option<ClientRoom> {
         let charge = bytes.max(JOB_BYTES_MIN);
         let wait_for = async |quota: &Arc<Semaphore>, bytes_max: usize| {
@@ -204,11 +204,11 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Bytes that one client may have under way; a larger job is taken alone. A correct frontend has sixteen requests of 1
-/// MiB on their way.
+/// Bytes that one client may have in flight; a larger job is taken alone. A correct frontend has sixteen requests of 1
+/// MiB in flight.
 pub const CLIENT_BYTES_MAX: usize = 32 << 20;
 
-/// Bytes that all clients may have under way: two of the largest frames, and capacity for others beside them.
+/// Bytes that all clients may have in flight: two of the largest frames, and capacity for others beside them.
 pub const CLIENTS_BYTES_MAX: usize = 256 << 20;
 
 /// A larger frame from a correct sender holds a single large item, because request batches end at 1 MiB.

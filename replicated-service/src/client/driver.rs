@@ -40,7 +40,7 @@ pub(super) struct Driver {
     origin: Instant,
     inner: Mutex<Inner>,
     has_input: Notify,
-    /// The bytes of operations that may be under way.
+    /// The bytes of operations that may be in flight.
     quota: Arc<Semaphore>,
     /// Written by those that wait for capacity, in turn and until they have begun, so that no operation passes another.
     queue: RwLock<()>,
@@ -82,7 +82,7 @@ impl Driver {
             origin: Instant::now(),
             inner: Mutex::new(Inner { protocol, last_ticket: 0, waiters: BTreeMap::new(), links: BTreeMap::new() }),
             has_input: Notify::new(),
-            quota: Arc::new(Semaphore::new(UNDER_WAY_BYTES_MAX)),
+            quota: Arc::new(Semaphore::new(IN_FLIGHT_BYTES_MAX)),
             queue: RwLock::new(()),
             served: watch::Sender::new((membership, Voters::NONE)),
         }
@@ -232,7 +232,7 @@ impl Driver {
         member: &Member,
     ) -> anyhow::Result<std::convert::Infallible> {
         let Link { mut incoming, writer } = Link::dial(member, &self.key, self.caller).await?;
-        let outbox = Arc::new(Outbox::new(UNDER_WAY_BYTES_MAX, usize::MAX));
+        let outbox = Arc::new(Outbox::new(IN_FLIGHT_BYTES_MAX, usize::MAX));
         self.input(membership, |inner| {
             inner.links.insert(replica, Ok(Arc::clone(&outbox)));
             inner.protocol.on_connected(replica);
@@ -305,7 +305,7 @@ impl Inner {
     }
 }
 
-const UNDER_WAY_BYTES_MAX: usize = 64 << 20;
+const IN_FLIGHT_BYTES_MAX: usize = 64 << 20;
 
 /// What an operation takes in memory besides its bytes.
 const OVERHEAD_BYTES: usize = 512;

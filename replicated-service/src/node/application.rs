@@ -1,4 +1,4 @@
-//! What the host of a replica needs of the service: the application, a validator, and the way to the clients.
+//! What the host of a replica needs of the service: the application, a validator, and the path to the clients.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

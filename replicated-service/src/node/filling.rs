@@ -24,7 +24,7 @@ use super::exchange::{CHUNK_BYTES, Export, Question, version_in};
 use crate::key::SecretKey;
 use crate::link::Link;
 
-/// The way from the service's thread to the other members.
+/// The path from the service's thread to the other members.
 pub(super) struct Filler {
     pub(super) key: SecretKey,
     pub(super) lineage: watch::Receiver<Lineage>,

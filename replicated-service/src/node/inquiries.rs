@@ -13,7 +13,7 @@ use crate::link::status_at;
 /// Goes on until the answers lead to steps.
 pub(super) async fn inquire(supervisor: &mut Supervisor, shared: &Shared) -> Vec<Step> {
     let ask = async |asked: u64, member: Member| (asked, member.key, status_at(&member, &shared.host.key, asked).await);
-    let (mut answers, mut under_way) = (FuturesUnordered::new(), BTreeSet::new());
+    let (mut answers, mut in_flight) = (FuturesUnordered::new(), BTreeSet::new());
     let mut ticks = interval_at(Instant::now() + INQUIRY_INTERVAL, INQUIRY_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
@@ -22,13 +22,13 @@ pub(super) async fn inquire(supervisor: &mut Supervisor, shared: &Shared) -> Vec
                 let group = shared.group(supervisor.lineage().newest().number());
                 let idle = group.and_then(|group| group.status.borrow().progressed).map(|at| at.elapsed());
                 for (asked, member) in supervisor.inquiries(idle) {
-                    if under_way.insert((asked, member.key)) {
+                    if in_flight.insert((asked, member.key)) {
                         answers.push(ask(asked, member));
                     }
                 }
             }
             Some((asked, key, status)) = answers.next() => {
-                under_way.remove(&(asked, key));
+                in_flight.remove(&(asked, key));
                 let steps = status.map(|status| supervisor.on_status(asked, key, &status)).unwrap_or_default();
                 if !steps.is_empty() {
                     return steps;

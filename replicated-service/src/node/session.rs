@@ -75,7 +75,7 @@ async fn gather_reads(shared: Arc<Shared>, mut waiting: mpsc::UnboundedReceiver<
     }
 }
 
-/// The way to the service's thread. Each read holds its quota, which bounds the queue in bytes.
+/// The path to the service's thread. Each read holds its quota, which bounds the queue in bytes.
 type Reads = mpsc::UnboundedSender<(Read, ClientRoom)>;
 
 async fn serve(shared: &Shared, reads: Reads, connection: Accepted) -> anyhow::Result<Infallible> {
@@ -112,7 +112,7 @@ struct Session<'a> {
     shared: &'a Shared,
     peer: Peer,
     connection: &'a Arc<Connection>,
-    /// Bounds what all connections of this key have under way.
+    /// Bounds what all connections of this key have in flight.
     work: ClientWork,
     reads: Reads,
     verified: Option<(Caller, Introduction)>,

@@ -13,7 +13,7 @@ use replicated_service::{
 use crate::world::{Log, TIMEOUT, World, number, until};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn operations_under_way_together_are_executed_once_and_in_order_and_survive_every_restart() {
+async fn operations_in_flight_together_are_executed_once_and_in_order_and_survive_every_restart() {
     let mut world = World::of(4, |membership| membership.checkpoint_interval(4)).await;
     let client = world.client().await;
     let results = join_all((0..5000).map(|_| client.invoke("x"))).await;

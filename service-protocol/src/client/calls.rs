@@ -1,4 +1,4 @@
-//! A client's ordered operations: one call is under way, and the others gather for the next.
+//! A client's ordered operations: one call is in flight, and the others gather for the next.
 //!
 //! So one signature covers many operations under load, they keep their order, and a member needs only the last reply.
 
@@ -39,7 +39,7 @@ pub(super) struct Calls {
     unsubscribed: Voters,
 }
 
-/// The call that is under way.
+/// The call that is in flight.
 struct Flight {
     call: Call,
     tickets: Vec<Ticket>,
@@ -259,7 +259,7 @@ impl Calls {
         }
     }
 
-    /// The request that is under way will not be executed any more, and may have been already.
+    /// The request that is in flight will not be executed any more, and may have been already.
     fn begin_session(&mut self) {
         (self.sequence, self.open_sessions) = (Sequence(0), Tally::default());
         if let Some(flight) = &mut self.flight {

@@ -33,7 +33,7 @@ impl Checker for Bounds {
                 }
             }
             Observation::Load(frames, bytes) if *frames > FRAMES_MAX || *bytes > BYTES_MAX => {
-                return Err(format!("{frames} frames with {bytes} bytes are under way"));
+                return Err(format!("{frames} frames with {bytes} bytes are in flight"));
             }
             _ => {}
         }

@@ -112,7 +112,7 @@ pub enum Observation<'a> {
     Stepped(ReplicaId, &'a Replica),
     /// A replica reports misbehaviour of another, or of itself.
     Reported(ReplicaId, Misbehaviour),
-    /// How full the world is: frames under way and their bytes.
+    /// How full the world is: frames in flight and their bytes.
     Load(usize, usize),
     /// The end of the liveness phase, with a description of each participant that has not settled.
     Ended(&'a [String]),
@@ -130,8 +130,8 @@ pub trait Checker {
     fn observe(&mut self, scene: &Scene<'_>, seen: &Observation<'_>) -> Result<(), String>;
 }
 
-/// Every checker, for a channel that begins with this configuration. Liveness early: what is not over yet is not lost yet, and
-/// what the wrong STOPDATA can do is why it is not over.
+/// Every checker, for a channel that begins with this configuration. Liveness early: what is not over yet is not lost
+/// yet, and what the wrong STOPDATA can do is why it is not over.
 #[must_use]
 pub fn all(config: Arc<ChannelConfig>, random: Rng) -> Vec<Box<dyn Checker>> {
     vec![

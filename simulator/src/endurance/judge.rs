@@ -89,7 +89,7 @@ impl Judge {
         self.is_calm
     }
 
-    /// Leaves the throughput out: in a short run, what is under way would count as lost.
+    /// Leaves the throughput out: in a short run, what is in flight would count as lost.
     pub const fn cut_short(&self) -> Harm {
         self.harm
     }

@@ -86,12 +86,13 @@ impl World {
                 true
             }
             FaultKind::FullDisk => {
-                // What was written and not synced may be lost without anybody asking for it, and a process may have too many files open.
-                let way = self.nemesis.random.u8(..8);
-                if way < 3 {
+                // What was written and not synced may be lost without anybody asking for it, and a process may have too
+                // many files open.
+                let choice = self.nemesis.random.u8(..8);
+                if choice < 3 {
                     let node = &self.nodes[victim];
                     for disk in [&node.journal_disk, &node.states_disk, &node.ledger_disk] {
-                        match way {
+                        match choice {
                             0 => disk.memory().run_out_of_descriptors(),
                             _ => disk.memory().fail_to_write_later(),
                         }

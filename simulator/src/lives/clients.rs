@@ -26,7 +26,7 @@ pub(super) struct Submission {
 }
 
 impl World {
-    /// The way of a node's own frontend, while the channel is open there.
+    /// The path of a node's own frontend, while the channel is open there.
     pub(super) fn route(&self, place: Place, id: &ChannelId) -> Option<Route> {
         let Role::Ordering { group, .. } = self.role(place, id)? else { return None };
         let (seat, newest) = ((place, *group), self.ledger(place, id).newest?);

@@ -37,7 +37,8 @@ struct Drawer {
     /// How many of those he had removed when he last restored a node.
     removed_at_restore: usize,
     has_recovered: bool,
-    /// What standalone frontends knew when they were cut off, and how many chains he had removed under the name by then.
+    /// What standalone frontends knew when they were cut off, and how many chains he had removed under the name by
+    /// then.
     routes: Vec<(Route, usize)>,
 }
 
@@ -155,8 +156,9 @@ impl World {
         let same = earlier.filter(|(at, last)| last.era.group.moves() == 0 && *at >= drawer.removed_at_restore);
         let same = same.filter(|_| self.random.bool()).and_then(|(_, last)| last.at(0));
         let mut block = same.cloned().map_or_else(|| self.genesis(id, None), Ok)?;
-        // After a recovery the manual has him mark new channels. He forgets that, but not where no chain tells the nodes of the
-        // group any more: a quorum that has lost all memory of it cannot refuse (docs/internals/disaster-recovery.md#what-remains).
+        // After a recovery the manual has him mark new channels. He forgets that, but not where no chain tells the
+        // nodes of the group any more: a quorum that has lost all memory of it cannot refuse
+        // (docs/internals/disaster-recovery.md#what-remains).
         let tells = |peer: &Peer| peer.newest.at(0).is_some_and(|it| it.era.group.id() == block.era.group.id());
         if drawer.has_recovered && !self.peers.values().any(tells) {
             self.count("channels marked without a refusal");
@@ -362,7 +364,7 @@ fn number_after(words: &str, remedy: &str) -> Option<NonZeroU32> {
 }
 
 fn refused(what: &str, why: &str) -> Violation {
-    Violation { property: "remedy", what: format!("{what} is refused without a way out: {why}") }
+    Violation { property: "remedy", what: format!("{what} is refused without a remedy: {why}") }
 }
 
 fn mishap(error: impl Into<anyhow::Error>) -> Violation {

@@ -50,7 +50,7 @@ impl World {
         }
     }
 
-    /// Asks for these members, unless a change is under way or too many of them are faulty or down.
+    /// Asks for these members, unless a change is in progress or too many of them are faulty or down.
     pub(super) fn propose(&mut self, members: &[Place]) -> bool {
         let last = self.newest().clone();
         if self.proposed.is_some() || *self.users[0].client.membership() != last {
@@ -78,8 +78,8 @@ impl World {
         true
     }
 
-    /// Makes and returns the nodes that are new, with the membership `given`. As many lie as the group tolerates, or one
-    /// less.
+    /// Makes and returns the nodes that are new, with the membership `given`. As many lie as the group tolerates, or
+    /// one less.
     pub(super) fn enlist(&mut self, next: &Membership, given: &Membership) -> Vec<Place> {
         let mut fresh: Vec<Place> = places(next).into_iter().filter(|place| *place >= self.nodes.len()).collect();
         for _ in &fresh {

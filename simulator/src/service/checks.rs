@@ -178,7 +178,7 @@ impl World {
             unsettled.push(format!("member {place} of m{number} {lack}"));
         }
         for (at, user) in self.users.iter().enumerate() {
-            if user.finished.iter().any(|began| *began < calm) || user.under_way.values().any(|it| it.1 < calm) {
+            if user.finished.iter().any(|began| *began < calm) || user.in_flight.values().any(|it| it.1 < calm) {
                 unsettled.push(format!("client {} waits", NODES_MAX + at));
             }
         }

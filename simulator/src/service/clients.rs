@@ -1,4 +1,4 @@
-//! The clients of the map. Each has a few operations under way, and the history records when they begin and end.
+//! The clients of the map. Each has a few operations in flight, and the history records when they begin and end.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,7 +21,7 @@ use crate::queue::Place;
 
 pub(super) const CLIENTS: usize = 3;
 pub(super) const KEYS: u64 = 3;
-const UNDER_WAY_MAX: usize = 4;
+const IN_FLIGHT_MAX: usize = 4;
 
 /// The names of counts.
 pub(super) const UNORDERED: &str = "unordered reads";
@@ -33,7 +33,7 @@ pub(super) struct User {
     pub client: Client,
     link: Link,
     /// Its operations that have no result yet, and when they began.
-    pub under_way: BTreeMap<Ticket, (Operation, Time)>,
+    pub in_flight: BTreeMap<Ticket, (Operation, Time)>,
     /// When the last read and the last write began that have finished.
     pub finished: [Time; 2],
     /// The last value that it saw under each key, for its swaps.
@@ -55,7 +55,7 @@ impl World {
         User {
             link: Link { place, peer, membership: membership.number() },
             client: Client::new(membership, credentials),
-            under_way: BTreeMap::new(),
+            in_flight: BTreeMap::new(),
             finished: [Time(0); 2],
             seen: BTreeMap::new(),
             unsubscribed: BTreeSet::new(),
@@ -78,14 +78,14 @@ impl World {
     }
 
     pub(super) fn invoke(&mut self, at: usize, key: u64, access: Access) {
-        if self.users[at].under_way.len() >= UNDER_WAY_MAX {
+        if self.users[at].in_flight.len() >= IN_FLIGHT_MAX {
             return;
         }
         let operation = Operation { id: self.next_number(), key, access };
         self.checks.on_invoked(operation);
         self.trace.say(self.now, || format!("{} invokes {operation:?}", NODES_MAX + at));
         let user = &mut self.users[at];
-        user.under_way.insert(operation.id, (operation, self.now));
+        user.in_flight.insert(operation.id, (operation, self.now));
         match access {
             Access::Get => user.client.query(self.now, operation.id, operation.encode()),
             _ => user.client.invoke(operation.id, command::Operation::Execute(operation.encode())),
@@ -152,7 +152,7 @@ impl World {
             .note(self.now, [2, at as u64, ticket, 0], || format!("{} gets {ticket}: {result:?}", NODES_MAX + at));
         let result = self.expect(result.map_err(|failure| format!("operation {ticket} fails: {failure}")))?;
         let user = &mut self.users[at];
-        let Some((operation, began)) = user.under_way.remove(&ticket) else {
+        let Some((operation, began)) = user.in_flight.remove(&ticket) else {
             self.on_change_done(ticket);
             return None;
         };

@@ -24,7 +24,7 @@ pub const LINGER: Duration = Duration::from_millis(250);
 /// The same for an aborted transaction that may hold locks.
 pub const ABORT_DELAY: Duration = Duration::from_millis(20);
 
-/// With this many operations under way, a BEGIN shares a request with others, and costs less than a query.
+/// With this many operations in flight, a BEGIN shares a request with others, and costs less than a query.
 const CROWD: usize = 4;
 
 /// How long no spares are asked for after another client's write has spoilt one.
@@ -60,7 +60,7 @@ struct State {
     /// The numbers of the newest operation, and of the newest that has ended. The spares are of the latter.
     sent: u64,
     ended: u64,
-    under_way: usize,
+    in_flight: usize,
     /// In the order of their times.
     spares: VecDeque<Begun>,
     /// The transactions that are in use, and since when.
@@ -78,7 +78,7 @@ struct State {
 
 impl State {
     fn has_use_for_spares(&self) -> bool {
-        self.is_busy && self.under_way < CROWD && self.spoilt_at.is_none_or(|at| at.elapsed() > SPOILT_PAUSE)
+        self.is_busy && self.in_flight < CROWD && self.spoilt_at.is_none_or(|at| at.elapsed() > SPOILT_PAUSE)
     }
 
     fn abort_spares(&mut self) {
@@ -87,16 +87,16 @@ impl State {
 }
 
 /// Ends an operation, also if its caller gives up.
-struct UnderWay<'a> {
+struct InFlight<'a> {
     order: &'a Order,
     number: u64,
     spares: VecDeque<Begun>,
 }
 
-impl Drop for UnderWay<'_> {
+impl Drop for InFlight<'_> {
     fn drop(&mut self) {
         self.order.state.send_modify(|state| {
-            (state.under_way, state.ended_at) = (state.under_way - 1, Some(Instant::now()));
+            (state.in_flight, state.ended_at) = (state.in_flight - 1, Some(Instant::now()));
             if self.number > state.ended {
                 state.ended = self.number;
                 std::mem::swap(&mut state.spares, &mut self.spares);
@@ -177,14 +177,14 @@ impl Order {
                 matches!(action, Some(Action::Begin(()) | Action::Commit(_))) && state.has_use_for_spares();
             let renewed = if action.is_none() { state.live.keys().copied().collect() } else { Vec::new() };
             state.abort_spares();
-            (state.sent, state.under_way) = (state.sent + 1, state.under_way + 1);
+            (state.sent, state.in_flight) = (state.sent + 1, state.in_flight + 1);
             (state.sent, Operation { action, aborted: std::mem::take(&mut state.aborted), renewed, wants_spares })
         });
-        let mut under_way = UnderWay { order: self, number, spares: VecDeque::new() };
+        let mut in_flight = InFlight { order: self, number, spares: VecDeque::new() };
         let result = self.client.invoke(marked(&operation)).await.map_err(|error| error.to_string())?;
         let outcome = Outcome::decode(result).map_err(|_| "the group is not a steeldb".to_owned())?;
         let Outcome { master, term, commits, .. } = outcome;
-        under_way.spares.extend(outcome.spares.iter().map(|&transaction| Begun {
+        in_flight.spares.extend(outcome.spares.iter().map(|&transaction| Begun {
             transaction,
             master,
             term,
@@ -209,11 +209,11 @@ impl Order {
     /// A transaction that is open already. With a doubt, it is of use only if `is_fresh` says so.
     pub async fn spare(&self) -> Option<(Begun, Option<Doubt>)> {
         let came_after = self.update(|state| {
-            state.is_busy = state.under_way > 0 || state.ended_at.is_some_and(|at| at.elapsed() < LINGER);
+            state.is_busy = state.in_flight > 0 || state.ended_at.is_some_and(|at| at.elapsed() < LINGER);
             state.has_use_for_spares().then_some(state.sent)
         })?;
         // An ordered BEGIN would wait for these operations too.
-        self.state.subscribe().wait_for(|state| state.under_way == 0 || state.ended > came_after).await.ok()?;
+        self.state.subscribe().wait_for(|state| state.in_flight == 0 || state.ended > came_after).await.ok()?;
         let membership = self.client.membership().number();
         self.update(|state| {
             state.spares.front().filter(|spare| spare.membership == membership)?;

@@ -132,7 +132,7 @@ impl Engine {
 
     async fn commit(&mut self, database: &mut Database, open: &Open, part: Part, at: &At<'_>) -> Result<Outcome> {
         let encoded = self.books.unstage(part.transaction, part.bytes);
-        self.transactions.runs.make_way(Applying::Rows).await;
+        self.transactions.runs.preempt(Applying::Rows).await;
         self.close(part.transaction).await?;
         let Ok(effects) = Effects::decode(encoded.clone()) else { return Ok(Outcome::failed("08P01")) };
         if !self.books.certifier.admits(open.snapshot, &effects.keys) {
@@ -261,7 +261,7 @@ pub async fn apply(
 ) -> Result<Option<Report>> {
     let process = database.connection.process;
     if shows_through_snapshots(effects) {
-        transactions.runs.make_way(Applying::Schema).await;
+        transactions.runs.preempt(Applying::Schema).await;
         // A run could still move the counter of a sequence, and a copy would see the change.
         transactions.precedence.terminate("usename = 'client' AND state <> 'idle'").await?;
     }

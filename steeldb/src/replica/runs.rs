@@ -142,7 +142,7 @@ impl Runs {
     }
 
     /// Effects are about to be applied.
-    pub async fn make_way(&self, applying: Applying) {
+    pub async fn preempt(&self, applying: Applying) {
         self.seen.send_modify(|seen| seen.applying = Some(applying));
         let mut evicted = Vec::new();
         {

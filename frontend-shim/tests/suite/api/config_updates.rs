@@ -177,7 +177,7 @@ async fn an_update_that_was_overtaken_is_offered_until_the_nodes_are_in_reach() 
 }
 
 #[tokio::test]
-async fn updates_that_are_under_way_are_bounded_in_bytes() {
+async fn updates_that_are_in_progress_are_bounded_in_bytes() {
     let (server, sequencer) = world().await;
     let config = server.channel.config();
     // Superfluous signatures make it large.
@@ -194,7 +194,7 @@ async fn updates_that_are_under_way_are_bounded_in_bytes() {
     };
     assert_eq!(
         (status, info.as_str()),
-        (Status::ServiceUnavailable, "too many config updates are under way, try again later")
+        (Status::ServiceUnavailable, "too many config updates are in progress, try again later")
     );
     assert!((5..=UPDATES_BYTES_MAX / (4 << 20)).contains(&count), "{count}");
     sequencer.release();

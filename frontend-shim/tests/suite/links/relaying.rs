@@ -1,4 +1,4 @@
-//! The frontend's way to the nodes: acknowledgements, overload, links that break.
+//! The frontend's path to the nodes: acknowledgements, overload, links that break.
 
 use std::sync::Arc;
 use std::time::Duration;

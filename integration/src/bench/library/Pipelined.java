@@ -1,5 +1,5 @@
-// Clients of BFT-SMaRt that each keep a number of ordered operations under way, for `bench library`.
-// Arguments: the file of records, the first client's number, clients, operations under way, bytes, results per record.
+// Clients of BFT-SMaRt that each keep a number of ordered operations in flight, for `bench library`.
+// Arguments: the file of records, the first client's number, clients, operations in flight, bytes, results per record.
 
 import bftsmart.tom.AsynchServiceProxy;
 import bftsmart.tom.core.messages.TOMMessage;
@@ -23,20 +23,20 @@ public class Pipelined extends AsynchServiceProxy {
     final Map<Integer, Open> open = new ConcurrentHashMap<>();
     final Semaphore permits;
 
-    Pipelined(int number, int underWay) {
+    Pipelined(int number, int inFlight) {
         super(number);
-        permits = new Semaphore(underWay);
+        permits = new Semaphore(inFlight);
     }
 
     public static void main(String[] arguments) throws Exception {
         records = new PrintWriter(arguments[0]);
         int first = Integer.parseInt(arguments[1]), clients = Integer.parseInt(arguments[2]);
-        int underWay = Integer.parseInt(arguments[3]), bytes = Integer.parseInt(arguments[4]);
+        int inFlight = Integer.parseInt(arguments[3]), bytes = Integer.parseInt(arguments[4]);
         resultsPerRecord = Integer.parseInt(arguments[5]);
         // The server reads two strings with their lengths: the payload, and a signature that stays empty.
         byte[] request = ByteBuffer.allocate(bytes + 8).putInt(bytes).array();
         for (int number = first; number < first + clients; number++) {
-            Pipelined client = new Pipelined(number, underWay);
+            Pipelined client = new Pipelined(number, inFlight);
             new Thread(() -> client.repeat(request)).start();
         }
         while (true) {

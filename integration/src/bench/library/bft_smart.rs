@@ -1,6 +1,6 @@
 //! BFT-SMaRt's side of `bench library`: the server and the client of its own microbenchmark, on the loopback interface.
 //!
-//! Its asynchronous benchmark client neither bounds what it has under way nor times the replies. So `Pipelined.java`
+//! Its asynchronous benchmark client neither bounds what it has in flight nor times the replies. So `Pipelined.java`
 //! makes the pipelined loads.
 
 use std::fs;
@@ -126,9 +126,9 @@ impl BftSmart {
         // The name that its own client chooses.
         let records = format!("latencies_{first_client}.txt");
         let mut command = self.java(folder);
-        if load.under_way > 1 {
+        if load.in_flight > 1 {
             fs::write(folder.join("Pipelined.java"), include_str!("Pipelined.java")).context("Pipelined.java")?;
-            let numbers = [first_client, load.clients, load.under_way, load.bytes, load.results_per_record()];
+            let numbers = [first_client, load.clients, load.in_flight, load.bytes, load.results_per_record()];
             command.args(["Pipelined.java", &records]).args(numbers.map(|it| it.to_string()));
         } else {
             let numbers = [first_client, load.clients, i32::MAX as usize, load.bytes, 0];

@@ -22,8 +22,8 @@ pub(super) struct Figures {
     /// Processor time for each operation, averaged over the members.
     pub(super) cpu_us: f64,
     pub(super) per_s: f64,
-    /// Operations under way on average. It is less than the load's if the clients cannot send fast enough.
-    pub(super) under_way: f64,
+    /// Operations in flight on average. It is less than the load's if the clients cannot send fast enough.
+    pub(super) in_flight: f64,
     pub(super) p50_ms: f64,
     pub(super) p99_ms: f64,
     pub(super) processors_used_by_others: f64,
@@ -128,7 +128,7 @@ fn figures(records: &[Record], span: &Range<Moment>, members: usize, per_record:
     Ok(Figures {
         cpu_us: (used(|it| it.members) - used(|it| it.compilers)) * 1e6 / members as f64 / operations,
         per_s: operations / seconds,
-        under_way: latencies.iter().sum::<u64>() as f64 / 1e9 * per_record as f64 / seconds,
+        in_flight: latencies.iter().sum::<u64>() as f64 / 1e9 * per_record as f64 / seconds,
         p50_ms: percentile(50)?,
         p99_ms: percentile(99)?,
         processors_used_by_others: (used(|it| it.machine) - used(|it| it.members + it.clients)).max(0.0) / seconds,
@@ -168,6 +168,6 @@ mod tests {
         };
         let it = figures(&records, &(moment(1000, [1; 4])..moment(3000, [6, 2, 2, 8])), 4, 500).unwrap();
         assert_eq!([it.cpu_us, it.per_s, it.p99_ms, it.processors_used_by_others], [1000.0, 500.0, 3.0, 0.5]);
-        assert_eq!(it.under_way, 1.0);
+        assert_eq!(it.in_flight, 1.0);
     }
 }

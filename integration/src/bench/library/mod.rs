@@ -25,8 +25,8 @@ struct Load {
     /// Of a request, and of its reply.
     bytes: usize,
     clients: usize,
-    /// Operations that each client has under way.
-    under_way: usize,
+    /// Operations that each client has in flight.
+    in_flight: usize,
     is_query: bool,
 }
 
@@ -85,7 +85,7 @@ fn table(rows: &[Row]) -> (String, bool) {
         "system",
         "CPU us/op/member",
         "ops/s",
-        "under way",
+        "in flight",
         "p50 ms",
         "p99 ms",
         "others",
@@ -98,7 +98,7 @@ fn table(rows: &[Row]) -> (String, bool) {
         (line[0], line[1]) = (row.load.to_string(), row.system.to_owned());
         match &row.figures {
             Ok(it) => {
-                let figures = [it.cpu_us, it.per_s, it.under_way, it.p50_ms, it.p99_ms, it.processors_used_by_others];
+                let figures = [it.cpu_us, it.per_s, it.in_flight, it.p50_ms, it.p99_ms, it.processors_used_by_others];
                 line[2..8].clone_from_slice(&figures.map(number));
                 let ours = rows.iter().find(|ours| ours.load == row.load && ours.system == ours::NAME);
                 if let Some(Ok(ours)) = ours.filter(|_| row.system != ours::NAME).map(|ours| &ours.figures) {
@@ -125,13 +125,13 @@ impl Load {
             Waiting1024,
         };
         let bytes = if matches!(name, Pipelined0 | Waiting0 | Shared0 | Query0 | SharedQuery0) { 0 } else { 1024 };
-        let (clients, under_way) = match name {
+        let (clients, in_flight) = match name {
             Pipelined0 | Pipelined1024 => (4, 250),
             Waiting0 | Waiting1024 | Query0 | Query1024 => (waiting_clients, 1),
             Shared0 | Shared1024 | SharedQuery0 | SharedQuery1024 => (1, waiting_clients),
         };
         let is_query = matches!(name, Query0 | Query1024 | SharedQuery0 | SharedQuery1024);
-        Self { name, bytes, clients, under_way, is_query }
+        Self { name, bytes, clients, in_flight, is_query }
     }
 
     /// The load that does the same with BFT-SMaRt, whose proxy serves one waiting thread at a time.
@@ -147,20 +147,20 @@ impl Load {
 
     /// A client records one of so many results. Recording all of a pipeline would cost more than our members do.
     const fn results_per_record(&self) -> usize {
-        if self.under_way > 1 { 16 } else { 1 }
+        if self.in_flight > 1 { 16 } else { 1 }
     }
 }
 
 impl std::fmt::Display for Load {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let Self { bytes, clients, under_way, is_query, .. } = self;
+        let Self { bytes, clients, in_flight, is_query, .. } = self;
         let kind = if *is_query { "reads without ordering" } else { "ordered operations" };
         let theirs = Self::theirs(self.name);
         if theirs != self.name {
-            let tasks = format!("{under_way} tasks that share one client and wait for one result each");
+            let tasks = format!("{in_flight} tasks that share one client and wait for one result each");
             return write!(f, "{kind}, {bytes} B each way, {tasks}; for BFT-SMaRt this is the run of {theirs}");
         }
-        write!(f, "{kind}, {bytes} B each way, {clients} clients with {under_way} under way each")
+        write!(f, "{kind}, {bytes} B each way, {clients} clients with {in_flight} in flight each")
     }
 }
 
@@ -186,7 +186,7 @@ mod tests {
         let beside = |load| row(load, "other", 1.0).for_each_of(&loads).map(|row| row.load).collect::<Vec<_>>();
         assert_eq!(beside(LibraryLoad::Query1024), [LibraryLoad::Query1024, LibraryLoad::SharedQuery1024]);
         for ours in &loads {
-            let work = |load: Load| (load.bytes, load.is_query, load.clients * load.under_way);
+            let work = |load: Load| (load.bytes, load.is_query, load.clients * load.in_flight);
             assert_eq!(work(*ours), work(Load::new(Load::theirs(ours.name), 200)), "{}", ours.name);
         }
     }

@@ -100,7 +100,7 @@ pub(in crate::bench) async fn load(args: &LibraryClientsArgs) -> anyhow::Result<
     }
     let (records, mut tasks) = (Arc::new(Mutex::new(BufWriter::new(File::create(RECORDS)?))), JoinSet::new());
     for (number, client) in clients.into_iter().enumerate() {
-        for place in 0..load.under_way {
+        for place in 0..load.in_flight {
             tasks.spawn(repeat(client.clone(), load, (number, place), Arc::clone(&records)));
         }
     }
@@ -112,7 +112,7 @@ pub(in crate::bench) async fn load(args: &LibraryClientsArgs) -> anyhow::Result<
     }
 }
 
-/// Keeps one operation under way. The places of a client take turns at recording.
+/// Keeps one operation in flight. The places of a client take turns at recording.
 async fn repeat(
     client: Client,
     load: Load,

@@ -189,7 +189,7 @@ const fn to_all(load: LoadPlan) -> LoadPlan {
 /// The settings that a node has by default: an embedded frontend, and every node verifies.
 const DEFAULT: NetworkPlan = NetworkPlan { verification: VerificationOption::Full, ..NetworkPlan::USUAL };
 const BARE: NetworkPlan = NetworkPlan { is_bare: true, ..NetworkPlan::USUAL };
-/// Enough on their way that blocks fill and no node waits. The first ones come in one burst, which is not measured.
+/// Enough in flight that blocks fill and no node waits. The first ones come in one burst, which is not measured.
 const BUSY: LoadPlan = LoadPlan { pace: Pace::Outstanding(250), warmup_count: Some(1000), ..LoadPlan::USUAL };
 /// The same through one endpoint.
 const BUSY_FRONTEND: LoadPlan = LoadPlan { streams: 4, ..BUSY };

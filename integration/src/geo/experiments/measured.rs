@@ -23,8 +23,8 @@ pub struct Measured {
     pub windy: Vec<Vec<f64>>,
 }
 
-/// Measures a group with a client at each of these sites, twice: over distances alone, and with the jitter of the matrix. One
-/// request is under way at a time.
+/// Measures a group with a client at each of these sites, twice: over distances alone, and with the jitter of the
+/// matrix. One request is in flight at a time.
 ///
 /// # Errors
 /// The world cannot be built, or went wrong.

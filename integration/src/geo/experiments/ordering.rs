@@ -19,13 +19,14 @@ use crate::page::Table;
 /// Sites of the frontends.
 const FRONTENDS: [&str; 4] = ["Canada", "Oregon", "Virginia", "Sao Paulo"];
 
-/// What the thesis's text implies for blocks of ten, in milliseconds: differences divided by their percentages, so roughly.
+/// What the thesis's text implies for blocks of ten, in milliseconds: differences divided by their percentages, so
+/// roughly.
 const PUBLISHED: [(&str, [Option<f64>; 4]); 2] =
     [("BFT-SMaRt", [None, Some(682.0), Some(662.0), None]), ("WHEAT", [None, Some(370.0), Some(391.0), None])];
 
 /// How a group is run.
 #[derive(Clone, Copy)]
-struct Way {
+struct Variant {
     name: &'static str,
     /// Are there weights, a spare replica and tentative executions?
     is_wheat: bool,
@@ -33,12 +34,12 @@ struct Way {
     bodies: Bodies,
 }
 
-const WAYS: [Way; 5] = [
-    Way { name: "BFT-SMaRt, window 1", is_wheat: false, is_windowed: false, bodies: Bodies::Everybody },
-    Way { name: "BFT-SMaRt, window", is_wheat: false, is_windowed: true, bodies: Bodies::Everybody },
-    Way { name: "WHEAT, window 1", is_wheat: true, is_windowed: false, bodies: Bodies::Everybody },
-    Way { name: "WHEAT, window", is_wheat: true, is_windowed: true, bodies: Bodies::Everybody },
-    Way { name: "WHEAT, window, bodies in turn", is_wheat: true, is_windowed: true, bodies: Bodies::InTurn },
+const VARIANTS: [Variant; 5] = [
+    Variant { name: "BFT-SMaRt, window 1", is_wheat: false, is_windowed: false, bodies: Bodies::Everybody },
+    Variant { name: "BFT-SMaRt, window", is_wheat: false, is_windowed: true, bodies: Bodies::Everybody },
+    Variant { name: "WHEAT, window 1", is_wheat: true, is_windowed: false, bodies: Bodies::Everybody },
+    Variant { name: "WHEAT, window", is_wheat: true, is_windowed: true, bodies: Bodies::Everybody },
+    Variant { name: "WHEAT, window, bodies in turn", is_wheat: true, is_windowed: true, bodies: Bodies::InTurn },
 ];
 
 pub fn run(conditions: &Conditions) -> anyhow::Result<Finding> {
@@ -49,19 +50,19 @@ pub fn run(conditions: &Conditions) -> anyhow::Result<Finding> {
     let mut data = Vec::new();
     for block in [10, 100] {
         let mut latencies = Vec::new();
-        for way in WAYS {
-            latencies.push(world::run(&setup(conditions, &matrix, way, block)?)?.latencies);
+        for variant in VARIANTS {
+            latencies.push(world::run(&setup(conditions, &matrix, variant, block)?)?.latencies);
         }
         finding.tables.push(figures(block, conditions.window, &latencies));
-        let series = WAYS.iter().zip(&latencies).map(|(way, of)| (way.name, of.concat()));
+        let series = VARIANTS.iter().zip(&latencies).map(|(variant, of)| (variant.name, of.concat()));
         let series: Vec<(&str, Vec<f64>)> = series.collect();
         let title = format!("All frontends, blocks of {block}");
         finding.charts.push(distributions(&title, series.iter().map(|(name, values)| (*name, &values[..]))));
-        for (way, of) in WAYS.iter().zip(&latencies) {
+        for (variant, of) in VARIANTS.iter().zip(&latencies) {
             for (frontend, values) in FRONTENDS.iter().zip(of) {
                 let (p50, p99) = (p50(values), percentile(values, 0.99));
                 let n = values.len();
-                data.push(json!({"way": way.name, "block": block, "frontend": frontend, "p50_ms": p50, "p99_ms": p99, "envelopes": n}));
+                data.push(json!({"way": variant.name, "block": block, "frontend": frontend, "p50_ms": p50, "p99_ms": p99, "envelopes": n}));
             }
         }
         if block == 10 {
@@ -86,15 +87,15 @@ fn deployment(matrix: &Matrix, is_wheat: bool) -> anyhow::Result<Deployment> {
     Ok(Deployment::flat(sites(matrix, &["Oregon", "Ireland", "Sydney", "Sao Paulo"])?, Pattern::Standard))
 }
 
-fn setup(conditions: &Conditions, matrix: &Matrix, way: Way, block: u32) -> anyhow::Result<Setup> {
+fn setup(conditions: &Conditions, matrix: &Matrix, variant: Variant, block: u32) -> anyhow::Result<Setup> {
     let clients = sites(matrix, &FRONTENDS)?;
-    let calm = Setup::calm(matrix.clone(), deployment(matrix, way.is_wheat)?, clients);
+    let calm = Setup::calm(matrix.clone(), deployment(matrix, variant.is_wheat)?, clients);
     Ok(Setup {
         load: Load::Open(RATE / FRONTENDS.len() as f64),
         block_envelopes: block,
         envelope_bytes: ENVELOPE_BYTES,
-        window: if way.is_windowed { conditions.window } else { 1 },
-        bodies: way.bodies,
+        window: if variant.is_windowed { conditions.window } else { 1 },
+        bodies: variant.bodies,
         cost: conditions.cost,
         lasts: calm.warm_up + MEASURED,
         seed: conditions.seed,
@@ -106,7 +107,7 @@ fn figures(block: u32, window: u64, latencies: &[Vec<Vec<f64>>]) -> Table {
     let mut table = Table::new(&["Frontend"]);
     table.caption =
         Some(format!("Blocks of {block}, {RATE:.0} envelopes/s in all, window 1 or {window}, no jitter: p50/p99 (ms)"));
-    table.head.extend(WAYS.iter().map(|way| way.name.to_owned()));
+    table.head.extend(VARIANTS.iter().map(|variant| variant.name.to_owned()));
     let published = |name: &str| PUBLISHED.iter().find(|(of, _)| *of == name).map(|(_, values)| values);
     if block == 10 {
         table.head.extend(PUBLISHED.iter().map(|(name, _)| format!("{name}, published p50, about")));
@@ -128,7 +129,7 @@ fn window_targets(finding: &mut Finding, latencies: &[Vec<Vec<f64>>], floors: &[
     for (name, narrow, wide, floors) in [("BFT-SMaRt", 0, 1, &floors[0]), ("WHEAT", 2, 3, &floors[1])] {
         for (share, label, least) in [(0.5, "p50", 20.0), (0.99, "p99", 30.0)] {
             let lower = |at: usize| {
-                let [narrow, wide] = [narrow, wide].map(|way| percentile(&latencies[way][at], share));
+                let [narrow, wide] = [narrow, wide].map(|variant| percentile(&latencies[variant][at], share));
                 -percent_above(wide, narrow)
             };
             let (worst, at) = (0..FRONTENDS.len())
@@ -156,12 +157,12 @@ fn load_targets(finding: &mut Finding, latencies: &[Vec<Vec<f64>>], floors: &[f6
 fn floor_table(finding: &mut Finding, conditions: &Conditions, matrix: &Matrix, floors: &[f64]) -> anyhow::Result<()> {
     let clients = sites(matrix, &FRONTENDS)?;
     let wheat = deployment(matrix, true)?;
-    let ways = [("every replica sends bodies", Bodies::Everybody), ("the body in turn", Bodies::InTurn)];
+    let variants = [("every replica sends bodies", Bodies::Everybody), ("the body in turn", Bodies::InTurn)];
     let mut table = Table::new(&["Frontend", "Floor of four one-way delays (ms)"]);
-    table.caption = Some("One envelope under way at a time, each a block: p50 (ms) and times the floor".to_owned());
+    table.caption = Some("One envelope in flight at a time, each a block: p50 (ms) and times the floor".to_owned());
     let mut rows: Vec<Vec<String>> =
         FRONTENDS.iter().zip(floors).map(|(name, floor)| vec![(*name).to_owned(), format!("{floor:.1}")]).collect();
-    for (name, bodies) in ways {
+    for (name, bodies) in variants {
         let calm = Setup::calm(matrix.clone(), wheat.clone(), clients.clone());
         let outcome = world::run(&Setup { bodies, cost: conditions.cost, ..calm })?;
         let medians: Vec<f64> = outcome.latencies.iter().map(|values| p50(values)).collect();
@@ -176,7 +177,8 @@ fn floor_table(finding: &mut Finding, conditions: &Conditions, matrix: &Matrix, 
     Ok(())
 }
 
-/// Canada is not in table 5.7. Montreal is some 15 ms from Virginia, which is on its way to everywhere else; a round figure.
+/// Canada is not in table 5.7. Montreal is some 15 ms from Virginia, which is on its way to everywhere else; a round
+/// figure.
 const CANADA_BEYOND_VIRGINIA: RoundTrip = RoundTrip { mean: 15.0, deviation: 1.0 };
 
 /// Envelopes in a second, of all frontends: the thesis kept it above this.

@@ -136,6 +136,6 @@ fn table(column: &Column, measured: &Measured) -> Table {
 /// Table 5.8.
 const VIRGINIA_PUBLISHED: f64 = 357.0;
 
-const TEXT: &str = "Table 5.8 again: one client at each site, one request under way at a time, leader Oregon, distances of table \
+const TEXT: &str = "Table 5.8 again: one client at each site, one request in flight at a time, leader Oregon, distances of table \
     5.7. The floor is what messages cost at least; ours over distances alone must be there. Then with the deviations of the \
     table as jitter: a quorum takes the quickest of several, so the median can move either way.";

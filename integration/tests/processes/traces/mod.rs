@@ -58,9 +58,9 @@ async fn each_stage_of_an_envelope_is_a_span_of_its_clients_trace_and_no_collect
 
     // The last envelope goes to two nodes at once, as from a gateway.
     let began = unix_ns();
-    let ways = [(&first, "node 1"), (&second, "node 2"), (&tcp, "frontend"), (&socket, "frontend")];
-    let mut sent: Vec<_> = ways.into_iter().map(|way| (way, transaction())).collect();
-    sent.extend([ways[0], ways[1]].into_iter().zip(std::iter::repeat(transaction())));
+    let routes = [(&first, "node 1"), (&second, "node 2"), (&tcp, "frontend"), (&socket, "frontend")];
+    let mut sent: Vec<_> = routes.into_iter().map(|route| (route, transaction())).collect();
+    sent.extend([routes[0], routes[1]].into_iter().zip(std::iter::repeat(transaction())));
     let sending = (1..).zip(&sent).map(async |(id, ((to, _), envelope))| send(to, &parent(id, 1), envelope).await);
     assert_eq!(futures::future::join_all(sending).await, [Status::Success; 6]);
     let mut blocks = Vec::new();

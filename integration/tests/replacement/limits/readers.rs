@@ -30,7 +30,7 @@ async fn readers_that_stop_take_a_bounded_part_of_the_memory_and_get_every_block
     let readers = join_all((1..=BLOCKS).map(reader_of)).await;
     let is_all = |line: &str| line.starts_with("deliver_blocks_sent") && line.ends_with(&format!(" {BLOCKS}"));
     let are_sent = async || Ok(get(node.0.operations(1), "/metrics").await.text().lines().any(is_all));
-    wait_until("all blocks are on their way", are_sent).await.unwrap();
+    wait_until("all blocks are in flight", are_sent).await.unwrap();
     // Less than the program and all blocks once. Beside the bound there are the cache, blocks being read, and what the
     // allocator keeps.
     node.has_never_had(640);

@@ -122,7 +122,8 @@ impl Life {
     }
 }
 
-/// Sends envelopes ever more slowly while an update is under way, and some right behind its acknowledgement. Gives those that were taken.
+/// Sends envelopes ever more slowly while an update is in progress, and some right behind its acknowledgement. Gives
+/// those that were taken.
 async fn amid_envelopes(
     update: impl Future<Output = bool>,
     at: &Connection,
@@ -172,7 +173,7 @@ const PAGES: [&str; 2] = ["docs/consenters.md", "docs/backup-and-recovery.md"];
 
 const AROUND_AN_UPDATE: u64 = 15;
 
-/// What stands for the ways to the node's two endpoints, and to another orderer.
+/// What stands for the routes to the node's two endpoints, and to another orderer.
 const ADMIN: &str = "ADMIN";
 const OPERATIONS: &str = "OPERATIONS";
 const ORDERER: &str = "ORDERER";

@@ -157,7 +157,8 @@ async fn pass_a_checkpoint(network: &Network) {
     wait_until("a new checkpoint is stable", is_past).await.unwrap();
 }
 
-/// Every server takes an envelope for every channel, and all deliver them in one chain that verifies from its first block.
+/// Every server takes an envelope for every channel, and all deliver them in one chain that verifies from its first
+/// block.
 async fn order_on(network: &Network) {
     for (channel, _) in network.archive.channels {
         let (user, mut sent) = (network.user(channel), BTreeSet::new());
@@ -172,7 +173,7 @@ async fn order_on(network: &Network) {
             let mut verifier = Verifier::from_genesis(&encoded[0]).unwrap();
             encoded[1..].iter().for_each(|block| drop(verifier.verify_next(block).unwrap()));
         };
-        // It takes seconds, and another network's handshake may be under way in this task.
+        // It takes seconds, and another network's handshake may be in progress in this task.
         tokio::task::spawn_blocking(verify).await.unwrap();
         for id in network.servers().skip(1) {
             let chain = chain_up_to(network, id, channel, sent.clone()).await;

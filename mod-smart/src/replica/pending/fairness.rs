@@ -116,7 +116,7 @@ impl Pending {
         }
         let is_mixed = self.lanes.last_key_value().is_some_and(|(lane, _)| !lane.is_promised());
         self.batch_cursor = self.take_turns(self.batch_cursor, &mut batch, admits);
-        // A client's requests may have come by different ways.
+        // A client's requests may have come by different routes.
         if is_mixed {
             batch.requests.sort_unstable();
         }

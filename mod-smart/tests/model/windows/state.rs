@@ -75,7 +75,7 @@ pub struct State {
     pub proposed: [[Batch; MAX]; MAX],
     /// Proposed because a certificate binds.
     pub bound: Marks,
-    /// How many regencies are under way: a SYNC was sent, or none is needed.
+    /// How many regencies are in progress: a SYNC was sent, or none is needed.
     pub synced: [bool; MAX],
     /// By regency: the highest instance that its SYNC proves delivered.
     pub base: [u8; MAX],

@@ -112,7 +112,7 @@ impl Connections {
     /// Ends the connection that has been idle for longest, of those whose end would help.
     fn evict_idlest(&self, lack: Lack) -> bool {
         let served = self.served();
-        let idle = served.in_the_way(lack).filter_map(|it| Some((it.idle_since()?, it)));
+        let idle = served.blocking(lack).filter_map(|it| Some((it.idle_since()?, it)));
         let idlest = idle.min_by_key(|(since, _)| *since).filter(|(since, _)| since.elapsed() >= IDLE_TIME_FAIR);
         idlest.inspect(|(_, connection)| connection.ending.cancel()).is_some()
     }
@@ -125,7 +125,7 @@ impl Connections {
         }
         let (served, now) = (self.served(), Instant::now());
         let unauthorised = served
-            .in_the_way(lack)
+            .blocking(lack)
             .filter(|it| it.sender.authorisation.is_unauthorised() && now >= it.since + IDLE_TIME_FAIR);
         let busiest = unauthorised.map(|it| (it.streams().open, it)).max_by_key(|(open, _)| *open);
         busiest.filter(|(open, _)| *open > 0).inspect(|(_, connection)| connection.ending.cancel()).is_some()
@@ -155,7 +155,7 @@ async fn take_place(places: &Arc<Allowance>, host: Host, make_space: impl FnOnce
 
 impl Served {
     /// The connections whose eviction would help and that are not ending already.
-    fn in_the_way(&self, lack: Lack) -> impl Iterator<Item = &Arc<Connection>> {
+    fn blocking(&self, lack: Lack) -> impl Iterator<Item = &Arc<Connection>> {
         self.by_number.values().filter(move |it| lack.concerns(it.sender.host) && !it.ending.is_cancelled())
     }
 }
@@ -194,7 +194,7 @@ impl Drop for Place {
     }
 }
 
-/// A connection is not idle as soon as it has no stream: the first or the next may be on its way.
+/// A connection is not idle as soon as it has no stream: the first or the next may be in flight.
 const IDLE_TIME_FAIR: Duration = Duration::from_secs(1);
 /// How long a new connection or stream waits for the slot of another: longer than that one may take to end.
 const PLACE_TIMEOUT: Duration = Duration::from_secs(2);

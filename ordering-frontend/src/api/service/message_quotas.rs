@@ -159,7 +159,7 @@ impl MessageQuotas {
         unfinished.searched = Instant::now();
         for message in unfinished.all.iter().filter_map(Weak::upgrade) {
             message.part().take_if(|part| {
-                part.share.is_in_the_way(allowance, lack) && part.step.0.elapsed() >= self.timeouts.under_pressure
+                part.share.is_blocking(allowance, lack) && part.step.0.elapsed() >= self.timeouts.under_pressure
             });
         }
     }

@@ -141,7 +141,7 @@ where
                     let Some(share) = share else {
                         if place.is_none() {
                             *place = self.quotas.take_to_wait(&self.sender, length);
-                            let full = || Status::unavailable("too many messages are under way");
+                            let full = || Status::unavailable("too many messages are in flight");
                             place.as_ref().ok_or_else(full)?;
                         }
                         return Ok(Err(Lacking::Quota));

@@ -102,8 +102,8 @@ impl TokenKey {
         self.0.health().failure.clone().map(|cause| self.0.named(cause))
     }
 
-    /// Refuses further calls, and waits briefly for those under way. A vendor's library may crash if the process exits
-    /// during a call.
+    /// Refuses further calls, and waits briefly for those in progress. A vendor's library may crash if the process
+    /// exits during a call.
     pub fn close(&self) {
         self.0.is_closed.store(true, Ordering::SeqCst);
         let since = Instant::now();

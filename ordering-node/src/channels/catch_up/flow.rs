@@ -22,7 +22,7 @@ use super::store::{Rules, Verified};
 /// The result of verifying a block.
 pub(super) type VerifyResult = Result<Verified, Failure>;
 
-/// The blocks on their way.
+/// The blocks in flight.
 pub(super) struct Flow {
     /// The rules in force for the block that is stored next.
     pub(super) rules: Arc<Rules>,
@@ -52,7 +52,7 @@ pub(super) struct Answered {
 }
 
 impl Flow {
-    /// Nothing on its way yet; the ledger lacks the blocks from `from` on.
+    /// Nothing in flight yet; the ledger lacks the blocks from `from` on.
     pub(super) fn new(from: u64, rules: Arc<Rules>) -> Self {
         let now = Instant::now();
         Self {
@@ -93,8 +93,8 @@ impl Flow {
         self.asks.is_empty()
     }
 
-    /// Is anything on its way?
-    pub(super) fn is_under_way(&self) -> bool {
+    /// Is anything in flight?
+    pub(super) fn is_in_flight(&self) -> bool {
         !self.asks.is_empty() || !self.verifying.is_empty()
     }
 

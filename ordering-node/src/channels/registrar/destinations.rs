@@ -35,7 +35,7 @@ pub(super) struct ChannelDestinations {
 /// A channel in the group that orders it.
 pub(super) struct Destination {
     /// Submits to the group. A node that serves no clients has none for a channel's first group.
-    pub(super) way: Option<Arc<dyn Submit>>,
+    pub(super) submitter: Option<Arc<dyn Submit>>,
     pub(super) channel: Arc<JoinedChannel>,
 }
 
@@ -85,7 +85,7 @@ impl Destinations for ChannelDestinations {
         let mut changes = self.known.subscribe();
         let known = changes.wait_for(|known| !matches!(known.after(channel, group), Onward::Unknown)).await.ok()?;
         let Onward::To(now) = known.after(channel, group) else { return None };
-        now.way.clone()
+        now.submitter.clone()
     }
 
     fn absent_for(&self, channel: &ChannelId) -> Option<Duration> {

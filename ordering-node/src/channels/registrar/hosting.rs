@@ -229,7 +229,7 @@ impl Hosting {
         let Some(frontend) = &hosted.frontend else {
             // Its resubmissions after a move wait for its next group.
             for (id, channel) in channels {
-                self.destinations.set(id, hosted.id(), Destination { way: None, channel });
+                self.destinations.set(id, hosted.id(), Destination { submitter: None, channel });
             }
             return Ok(());
         };
@@ -238,8 +238,8 @@ impl Hosting {
             if self.collects() {
                 frontend.add_channel(Arc::clone(&channel.served))?;
             }
-            let way = Some(frontend.as_submit());
-            self.destinations.set(id.clone(), hosted.id(), Destination { way, channel });
+            let submitter = Some(frontend.as_submit());
+            self.destinations.set(id.clone(), hosted.id(), Destination { submitter, channel });
             let Some(router) = &self.site.router else { continue };
             match arrival {
                 Arrival::Here => router.add(id, frontend.as_submit()),

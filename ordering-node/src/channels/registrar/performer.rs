@@ -34,7 +34,7 @@ use crate::operations::disk_space::is_lack_of_room;
 pub(super) struct Performer<'a> {
     inner: &'a Arc<Inner>,
     life: &'a mut Life,
-    /// The block of the join that is under way.
+    /// The block of the join that is in progress.
     joining: Option<JoinBlock>,
     /// What the last survey of each channel has read.
     materials: BTreeMap<ChannelId, Material>,

@@ -40,7 +40,7 @@ struct Running {
     left_at: Instant,
 }
 
-/// A channel with its way to one group.
+/// A channel with its route to one group.
 #[derive(Clone)]
 pub(crate) struct Relayed {
     pub(super) channel: Arc<Channel>,

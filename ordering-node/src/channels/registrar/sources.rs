@@ -38,9 +38,9 @@ pub(super) struct Puller {
 pub(super) struct Source {
     address: String,
     server: Server,
-    /// The ways to connect, each with the signer of requests that are bound to it.
-    ways: Vec<(Endpoint, EnvelopeFactory)>,
-    /// Has the use of a later way been logged, for any source?
+    /// The routes to it, each with the signer of requests that are bound to it.
+    routes: Vec<(Endpoint, EnvelopeFactory)>,
+    /// Has the use of a later route been logged, for any source?
     has_fallen_back: Arc<AtomicBool>,
 }
 
@@ -50,7 +50,7 @@ pub(super) enum OpenError {
     /// The connection stands. Fabric's orderer sends not even the headers of its response until it has a block.
     #[error("no block for {} s", .0.as_secs())]
     Silent(Duration),
-    /// With the error of each way.
+    /// With the error of each route.
     #[error("{0}")]
     Failed(String),
 }
@@ -106,7 +106,7 @@ impl Puller {
     /// One address, whose TLS certificate is of an organisation with a trusted MSP ID.
     pub(super) fn source(&self, address: &str, config: &ChannelConfig, is_trusted: impl Fn(&str) -> bool) -> Source {
         let dialled = self.detours.as_ref().and_then(|detours| detours.get(address)).map_or(address, String::as_str);
-        let way = |transport: &Option<TlsIdentity>| {
+        let route = |transport: &Option<TlsIdentity>| {
             // The source may lack a quorum until this node has its blocks.
             let asker =
                 EnvelopeFactory::new(config.channel_id().clone(), self.identity.as_deref()?.current()).best_effort();
@@ -123,7 +123,7 @@ impl Puller {
         Source {
             address: address.to_owned(),
             server: Server::Orderer,
-            ways: self.transports.iter().filter_map(way).collect(),
+            routes: self.transports.iter().filter_map(route).collect(),
             has_fallen_back: Arc::clone(&self.has_fallen_back),
         }
     }
@@ -143,10 +143,10 @@ impl Source {
         &self.address
     }
 
-    /// Requests a range in the first way that works. A source that is connected has `answer_timeout` to answer.
+    /// Requests a range by the first route that works. A source that is connected has `answer_timeout` to answer.
     pub(super) async fn open(&self, seek: Seek, answer_timeout: Duration) -> Result<DeliverClient, OpenError> {
         let mut errors = Vec::new();
-        for (endpoint, asker) in &self.ways {
+        for (endpoint, asker) in &self.routes {
             let opened = match endpoint.connect().await {
                 Ok(connection) => {
                     timeout(answer_timeout, DeliverClient::open_at(self.server, &connection, asker, seek)).await
@@ -158,7 +158,7 @@ impl Source {
                     self.log_fallback(&errors);
                     return Ok(blocks);
                 }
-                // No other way mends our signing key.
+                // No other route mends our signing key.
                 Err(ClientError::Material(why)) => return Err(OpenError::Failed(why)),
                 Err(error) => errors.push(error.to_string()),
             }
@@ -172,7 +172,7 @@ impl Source {
     /// Has it take a new envelope with this data, which is returned.
     pub(super) async fn broadcast(&self, data: &[u8]) -> anyhow::Result<Bytes> {
         let mut first_error = None;
-        for (endpoint, author) in &self.ways {
+        for (endpoint, author) in &self.routes {
             match endpoint.connect().await {
                 Ok(connection) => {
                     // A transaction that does not parse would end the event streams of applications at the peers.
@@ -248,39 +248,39 @@ mod tests {
 
     async fn error_of(endpoints: Vec<Endpoint>, identity: SigningIdentity, answer_timeout: Duration) -> OpenError {
         let asker = EnvelopeFactory::new(channel(), identity);
-        let ways = endpoints.into_iter().map(|endpoint| (endpoint, asker.clone())).collect();
+        let routes = endpoints.into_iter().map(|endpoint| (endpoint, asker.clone())).collect();
         let source =
-            Source { address: "source".to_owned(), server: Server::Orderer, ways, has_fallen_back: Arc::default() };
+            Source { address: "source".to_owned(), server: Server::Orderer, routes, has_fallen_back: Arc::default() };
         source.open(Seek::from(1), answer_timeout).await.unwrap_err()
     }
 
     #[tokio::test]
-    async fn a_source_that_is_connected_and_has_no_block_yet_is_not_asked_in_another_way() {
-        let ((_first, first_way), (second, second_way)) = (silent().await, silent().await);
-        let error = error_of(vec![first_way, second_way], in_file(), Duration::from_secs(2)).await;
+    async fn a_source_that_is_connected_and_has_no_block_yet_is_not_asked_by_another_route() {
+        let ((_first, first_route), (second, second_route)) = (silent().await, silent().await);
+        let error = error_of(vec![first_route, second_route], in_file(), Duration::from_secs(2)).await;
         assert!(matches!(error, OpenError::Silent(_)));
         assert!(timeout(Duration::from_millis(10), second.accept()).await.is_err());
     }
 
     #[tokio::test]
-    async fn the_error_of_each_way_is_reported() {
+    async fn the_error_of_each_route_is_reported() {
         let folder = tempfile::tempdir().unwrap();
-        let ways = ["first.sock", "second.sock"].map(|name| Endpoint::unix(&folder.path().join(name)));
-        let error = error_of(ways.to_vec(), in_file(), TIMEOUT).await.to_string();
+        let routes = ["first.sock", "second.sock"].map(|name| Endpoint::unix(&folder.path().join(name)));
+        let error = error_of(routes.to_vec(), in_file(), TIMEOUT).await.to_string();
         assert!(error.contains("first.sock") && error.contains("second.sock"), "{error}");
     }
 
     /// The runtime has one thread.
     #[tokio::test]
     async fn a_slow_token_holds_up_no_other_task_and_its_failure_is_reported() {
-        let (_listener, way) = silent().await;
+        let (_listener, route) = silent().await;
         let (calls, mut called) = tokio::sync::mpsc::unbounded_channel();
         let token = failing_once(move || {
             let (hold, held) = std::sync::mpsc::channel::<()>();
             calls.send(hold).unwrap();
             let _ = held.recv_timeout(TIMEOUT);
         });
-        let opening = tokio::spawn(error_of(vec![way], token, TIMEOUT));
+        let opening = tokio::spawn(error_of(vec![route], token, TIMEOUT));
         let hold = timeout(TIMEOUT, called.recv()).await.unwrap().expect("the token is asked");
         assert!(!opening.is_finished());
         drop(hold);

@@ -114,7 +114,7 @@ impl Registrar {
     /// Ends all work of a standalone frontend, and waits a moment for its folder to be free.
     pub(crate) async fn stop_frontend(self) {
         let Self(inner) = self;
-        // Events that are still on their way find no channel.
+        // Events that are still in flight find no channel.
         *inner.life.lock().await = Life::new(Duration::MAX, inner.scope);
         inner.entries().clear();
         inner.hosting.relays.stop().await;

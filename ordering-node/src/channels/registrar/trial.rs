@@ -15,7 +15,7 @@ use fabric_channel::{ChannelConfig, bounds, config_transaction, consenter_set};
 use fabric_proto::{ChannelId, Envelope};
 use futures::future::join_all;
 use mod_smart::GroupId;
-use ordering_frontend::links::trial::{OwnNode, Way, inquire};
+use ordering_frontend::links::trial::{OwnNode, Route, inquire};
 use replica_host::net::directory::Directory;
 use replica_host::net::framing::{HELLO_FRAME_BYTES_MAX, encode_frame};
 use replica_host::tls::Spki;
@@ -29,8 +29,8 @@ use super::{Entry, HostedGroup, Inner, Registrar};
 use crate::sessions::rights::{self, Right};
 use crate::sessions::{Caller, Greeting, SessionEnd};
 
-/// The proposals of one consenter are read and verified one at a time, and so are those of all standalone frontends. So a
-/// faulty member delays only its own.
+/// The proposals of one consenter are read and verified one at a time, and so are those of all standalone frontends. So
+/// a faulty member delays only its own.
 #[derive(Debug, Default)]
 pub(super) struct Lanes(Mutex<BTreeMap<Lane, Arc<tokio::sync::Mutex<()>>>>);
 
@@ -80,7 +80,7 @@ impl Registrar {
     }
 }
 
-/// The way of this node's frontends to its own part.
+/// The route of this node's frontends to its own part.
 pub(super) fn own_node(registrar: Weak<Inner>) -> OwnNode {
     Arc::new(move || {
         let (ours, theirs) = tokio::io::duplex(HELLO_FRAME_BYTES_MAX);
@@ -103,7 +103,7 @@ impl Inner {
             }
             let mut contact = contact_of(consenter);
             contact.address = self.hosting.dialled(contact.address);
-            inquire(Way::Dial(contact, enrolment_key_of(consenter), identity), group, channel).await.0
+            inquire(Route::Dial(contact, enrolment_key_of(consenter), identity), group, channel).await.0
         };
         join_all(group.view().replicas().zip(group.consenters()).map(ask)).await
     }

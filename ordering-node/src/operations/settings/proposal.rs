@@ -40,7 +40,7 @@ pub(super) struct Changes {
     /// Ids of the consenters that lead first, in this order, as 3,1, or none.
     #[arg(long, value_name = "IDS", value_parser = parse_ids)]
     leaders: Option<Ids>,
-    /// How many decisions may be under way at once.
+    /// How many decisions may be in flight at once.
     #[arg(long, value_name = "N")]
     window: Option<u64>,
     /// Whether blocks leave before they are decided: true or false.

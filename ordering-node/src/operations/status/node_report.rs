@@ -37,7 +37,7 @@ pub struct NodeReport {
     pub frontends: Vec<FrontendCounters>,
     /// Where connections come in.
     pub listeners: Vec<ListenerCounters>,
-    /// What each stage of an envelope's way has cost the process.
+    /// What each stage of an envelope's path has cost the process.
     pub stages: StageReport,
 }
 

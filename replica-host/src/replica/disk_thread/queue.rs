@@ -1,7 +1,7 @@
-//! The way of a replica's batches to the effects task: through the disk thread, or past it.
+//! The path of a replica's batches to the effects task: through the disk thread, or past it.
 //!
 //! A batch without records needs the disk thread only to stay behind earlier ones. If all of those have arrived, it
-//! goes straight to the effects task. That saves a delivery the way to another thread and back.
+//! goes straight to the effects task. That saves a delivery the trip to another thread and back.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -17,14 +17,14 @@ pub(crate) struct BatchSender<T> {
     /// Weak, so that the effects task ends with the disk thread.
     effects: mpsc::WeakSender<T>,
     /// Batches that were sent and not received.
-    under_way: Arc<AtomicUsize>,
+    in_flight: Arc<AtomicUsize>,
 }
 
 /// The receiving end, which gets a batch's actions once its records and all earlier ones are durable.
 #[derive(Debug)]
 pub(crate) struct BatchReceiver<T> {
     durable: mpsc::Receiver<T>,
-    under_way: Arc<AtomicUsize>,
+    in_flight: Arc<AtomicUsize>,
 }
 
 /// The disk thread or the effects task has ended.
@@ -36,13 +36,13 @@ pub(crate) fn batch_queue<T>(
     disk: mpsc::Sender<Batch<T>>,
     (effects, durable): (mpsc::WeakSender<T>, mpsc::Receiver<T>),
 ) -> (BatchSender<T>, BatchReceiver<T>) {
-    let under_way = Arc::<AtomicUsize>::default();
-    (BatchSender { disk, effects, under_way: Arc::clone(&under_way) }, BatchReceiver { durable, under_way })
+    let in_flight = Arc::<AtomicUsize>::default();
+    (BatchSender { disk, effects, in_flight: Arc::clone(&in_flight) }, BatchReceiver { durable, in_flight })
 }
 
 impl<T> BatchSender<T> {
     pub(crate) async fn send(&mut self, batch: Batch<T>) -> Result<(), Ended> {
-        let is_first = self.under_way.fetch_add(1, Ordering::AcqRel) == 0;
+        let is_first = self.in_flight.fetch_add(1, Ordering::AcqRel) == 0;
         if is_first && batch.records.is_empty() {
             return self.effects.upgrade().ok_or(Ended)?.send(batch.then).await.map_err(|_| Ended);
         }
@@ -51,7 +51,7 @@ impl<T> BatchSender<T> {
 
     /// Passes a last batch to the disk thread, if there is capacity for it.
     pub(crate) fn try_send(&self, batch: Batch<T>) {
-        self.under_way.fetch_add(1, Ordering::AcqRel);
+        self.in_flight.fetch_add(1, Ordering::AcqRel);
         drop(self.disk.try_send(batch));
     }
 }
@@ -60,7 +60,7 @@ impl<T> BatchSender<T> {
 #[cfg(test)]
 impl<T> From<mpsc::Sender<Batch<T>>> for BatchSender<T> {
     fn from(disk: mpsc::Sender<Batch<T>>) -> Self {
-        Self { disk, effects: mpsc::channel(1).0.downgrade(), under_way: Arc::new(AtomicUsize::new(1)) }
+        Self { disk, effects: mpsc::channel(1).0.downgrade(), in_flight: Arc::new(AtomicUsize::new(1)) }
     }
 }
 
@@ -68,7 +68,7 @@ impl<T> BatchReceiver<T> {
     /// Cancelling it loses nothing.
     pub(crate) async fn recv(&mut self) -> Option<T> {
         let actions = self.durable.recv().await?;
-        self.under_way.fetch_sub(1, Ordering::AcqRel);
+        self.in_flight.fetch_sub(1, Ordering::AcqRel);
         Some(actions)
     }
 }

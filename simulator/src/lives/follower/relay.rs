@@ -65,7 +65,7 @@ impl World {
         })
     }
 
-    /// The way of a frontend's envelopes.
+    /// The path of a frontend's envelopes.
     pub(in crate::lives) fn relayed_route(&self, place: Place, id: &ChannelId) -> Option<Route> {
         let Role::Relaying { span, .. } = *self.role(place, id)? else { return None };
         let era = self.relayed_era(place, id, span)?;

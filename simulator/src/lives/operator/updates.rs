@@ -103,7 +103,7 @@ impl World {
             self.note(|| format!("refused: {why}"));
             self.late.take().map_or(Ok(()), |(late, _)| self.join_existing(late, id))?;
             self.settle()?;
-            // He mends the nodes and tries once more, before he takes the way out.
+            // He mends the nodes and tries once more, before he applies the remedy.
             if std::mem::replace(&mut is_calm, true) {
                 let to = number_after("incarnation --to ", &why).ok_or_else(|| refused("an update", &why))?;
                 changes.retain(|change| matches!(change, Change::Consenters { .. }));

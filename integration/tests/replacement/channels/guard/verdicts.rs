@@ -20,14 +20,14 @@ use super::edits::{
 use super::model::{Kind, Model, SECOND};
 
 #[test]
-fn one_stolen_key_can_be_revoked_with_a_warning_and_a_second_is_refused_with_the_way_out() {
-    for (kind, way_out) in [(Kind::Bft, "consenter replace --identity"), (Kind::Raft, "first restart these nodes")] {
+fn one_stolen_key_can_be_revoked_with_a_warning_and_a_second_is_refused_with_the_remedy() {
+    for (kind, remedy) in [(Kind::Bft, "consenter replace --identity"), (Kind::Raft, "first restart these nodes")] {
         let model = Model::new(kind);
         let warnings = model.judge(&revoking(&model, &[3]), &model.all_signers()).unwrap().join("\n");
         assert!(warnings.contains("consenter 4 at 127.0.0.1:7004 do not count"), "{warnings}");
         assert!(warnings.contains("every block needs the signature of consenters 1, 2 and 3"), "{warnings}");
         let why = stops(model.judge(&revoking(&model, &[2, 3]), &model.all_signers()));
-        assert!(["consenter 3 at", "consenter 4 at", "revoked", way_out].iter().all(|it| why.contains(it)), "{why}");
+        assert!(["consenter 3 at", "consenter 4 at", "revoked", remedy].iter().all(|it| why.contains(it)), "{why}");
     }
 }
 

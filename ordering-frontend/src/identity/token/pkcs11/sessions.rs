@@ -145,7 +145,7 @@ impl Sessions {
         }
     }
 
-    /// Does nothing while another call is under way; the next failure tries again.
+    /// Does nothing while another call is in progress; the next failure tries again.
     fn initialise_again(&self) {
         let Some(mut generation) = self.owns_library.then(|| GENERATION.try_write().ok()).flatten() else { return };
         *generation += 1;

@@ -117,7 +117,7 @@ impl ChannelCatchUp {
     /// Fills the pipeline. The source changes only when nothing more is expected from the current one.
     async fn ask_ahead(&mut self, section: &Section, flow: &mut Flow) -> Result<(), Failure> {
         while let Some(blocks) = flow.next_ask(section.top(), self.usual_block_bytes) {
-            if !flow.is_under_way() {
+            if !flow.is_in_flight() {
                 self.choose_source().await;
             } else if self.choice.best(self.source, Instant::now()) != Some(self.source) {
                 return Ok(());

@@ -290,7 +290,7 @@ async fn what_is_cut_meanwhile_waits_and_follows_when_nothing_is_missing() {
     assert!(matches!(ledger.append(130, encoded(&truth, 119)), Err(LedgerError::WrongNumber { .. })));
     assert!(node.start(tip));
     // The runtime has one thread, so the fetch cannot have ended.
-    assert!(node.start(tip), "again, while it is under way");
+    assert!(node.start(tip), "again, while it is in progress");
     node.has_all(120).await;
     world.check(&ledger, &truth, 120);
     assert_eq!(ledger.missing(), None);

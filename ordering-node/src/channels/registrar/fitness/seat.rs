@@ -134,6 +134,6 @@ const SERVER_CERTIFICATE: &str =
     "General.TLS.Certificate or General.Cluster.ServerCertificate (node.toml: tls.certificate, cluster.certificate)";
 const CLIENT_CERTIFICATE: &str = "General.Cluster.ClientCertificate";
 
-/// The listener of a node that starts, or the way to it, may not be up yet.
+/// The listener of a node that starts, or the route to it, may not be up yet.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(600);

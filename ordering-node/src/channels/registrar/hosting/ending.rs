@@ -78,7 +78,7 @@ impl Hosting {
     }
 
     fn is_resubmitting(&self, hosted: &HostedGroup) -> bool {
-        self.groups().get(&hosted.id()).is_some_and(|running| running.resubmissions.is_under_way())
+        self.groups().get(&hosted.id()).is_some_and(|running| running.resubmissions.is_in_progress())
     }
 
     /// Stops the tasks, threads and links of a group, and waits until they have let go of its files. It has nothing

@@ -88,7 +88,7 @@ impl Rehearsal<'_> {
             Found::Chain(dir) => dir,
             Found::Join(file) => {
                 let join = stock::read_join(id, file)?;
-                say(id, format!("its join with block {} is under way, and will begin again", join.number));
+                say(id, format!("its join with block {} is in progress, and will begin again", join.number));
                 let group = ordering_group_after(&join.config, 0, settings)?;
                 return Ok((join.config, group));
             }

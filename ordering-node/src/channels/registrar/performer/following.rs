@@ -16,7 +16,7 @@ use crate::channels::registrar::relays::Relayed;
 use crate::channels::registrar::{Entry, Following, fitness};
 
 impl Performer<'_> {
-    /// Serves the channel by way of the group of this span. Also returns the config sequence that names that group.
+    /// Serves the channel through the group of this span. Also returns the config sequence that names that group.
     pub(super) fn relay(&self, id: &ChannelId, at: usize) -> anyhow::Result<(Relayed, u64)> {
         let (hosting, material, span) = (&self.inner.hosting, self.material(id)?, self.span(id, at)?);
         let (group, served) = (span.group(hosting.settings())?, self.inner.serve(&span.config, &material.ledger)?);

@@ -23,7 +23,7 @@ use crate::metrics::matching::{ChannelIndex, LaneIndex};
 use crate::plan::{Gateways, Pace, Plan};
 
 /// Where the load goes in and comes out.
-pub(crate) enum Way {
+pub(crate) enum Route {
     /// Broadcast to these frontends.
     Broadcast {
         /// The frontends.
@@ -38,7 +38,7 @@ pub(crate) enum Way {
 /// Lanes at work.
 pub(crate) type Lanes = Vec<AbortOnDropHandle<()>>;
 
-impl Way {
+impl Route {
     /// Frontends sent to.
     pub(crate) const fn frontends(&self) -> usize {
         match self {
