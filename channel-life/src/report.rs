@@ -1,7 +1,7 @@
 //! What a node tells the other members, and its frontends, about the work that it can do.
 //!
-//! Both reports are notices (docs/versions.md#links): earlier releases ignore them, and bytes behind the known fields
-//! are ignored here. Nothing proves them, so they decide only what a node says about itself, and never a vote.
+//! Both reports are control messages (docs/versions.md#links): earlier releases ignore them, and bytes behind the known
+//! fields are ignored here. Nothing proves them, so they decide only what a node says about itself, and never a vote.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -108,14 +108,14 @@ impl FrontendReport {
     }
 }
 
-/// Should a frontend refuse the envelopes of a channel, by whether each node that it has a session with serves it? It does
-/// if one of them does not, and the others are too few to be believed.
+/// Should a frontend refuse the envelopes of a channel, by whether each node that it has a session with serves it? It
+/// does if one of them does not, and the others are too few to be believed.
 pub fn is_unserved(view: &View, serves: impl Iterator<Item = (ReplicaId, bool)>) -> bool {
     let (serving, refusing): (Vec<_>, Vec<_>) = serves.partition(|(_, serves)| *serves);
     !refusing.is_empty() && !view.is_believable(serving.into_iter().map(|(replica, _)| replica).collect())
 }
 
-/// Leaves out what exceeds a bound, because a malformed notice would close the link.
+/// Leaves out what exceeds a bound, because a malformed control message would close the link.
 fn write(writer: &mut Writer, credentials: [&[u8]; 2], channels: &BTreeSet<ChannelId>) {
     for credential in credentials {
         writer.bytes(if credential.len() > CREDENTIAL_BYTES_MAX { &[] } else { credential });

@@ -107,10 +107,10 @@ pub(super) fn write(
     Ok(())
 }
 
-/// Writes the configuration file of a node or frontend, under a notice that it is generated.
+/// Writes the configuration file of a node or frontend, under a header that says it is generated.
 pub(super) fn write_toml(path: &Path, content: &impl Serialize) -> anyhow::Result<()> {
     let text = toml::to_string(content).with_context(|| format!("cannot write {}", path.display()))?;
-    write_whole(path, format!("{NOTICE}{text}").as_bytes())
+    write_whole(path, format!("{HEADER}{text}").as_bytes())
 }
 
-const NOTICE: &str = "# Written by `orderer-node dev` at every start: changes here are lost.\n\n";
+const HEADER: &str = "# Written by `orderer-node dev` at every start: changes here are lost.\n\n";

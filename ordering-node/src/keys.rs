@@ -25,6 +25,6 @@ pub use replica_host::keys::{BindError, BindingReject, VoteBinding, VoteKey, Vot
 pub use frontend_admission::AdmitError;
 pub use frontends::{FRONTENDS_MAX, FRONTENDS_PER_CERTIFICATE_MAX};
 pub use keyring::NodeKeyring;
-pub(crate) use levels::LevelNotice;
+pub(crate) use levels::LevelMessage;
 pub(crate) use own::OwnMember;
 pub(crate) use vote_secret::{VOTE_KEY_RECORD, VoteSecret};

@@ -11,8 +11,8 @@
 
 mod block_server;
 pub mod credential_store;
+mod dispatch_messages;
 mod handshake;
-mod hints;
 mod inbound;
 mod intake;
 #[cfg(test)]
@@ -44,7 +44,7 @@ use rustls_pki_types::CertificateDer;
 use tokio::io::{AsyncRead, AsyncWrite, ReadHalf, WriteHalf};
 use tokio::sync::{Semaphore, mpsc, watch};
 
-use self::hints::Hints;
+use self::dispatch_messages::DispatchMessages;
 use self::inbound::Session;
 use self::outbound::{refuse, write_all};
 use crate::execution::joined::JoinedChannels;
@@ -197,7 +197,7 @@ where
         sponsor: host.sponsor_of(&caller),
         refusal: refusal.clone(),
         held_back: BTreeSet::new(),
-        hints: Hints::new(&host, caller.replica(), frontend),
+        dispatch_messages: DispatchMessages::new(&host, caller.replica(), frontend),
         work,
         bodies: hello.bodies,
         answers: answers.clone(),

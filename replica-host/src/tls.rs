@@ -45,13 +45,13 @@ pub const ALPN_GRPC: &[u8] = b"h2";
 /// Between replicas of a group.
 pub const ALPN_MESH: &[u8] = b"ordering-mesh/1";
 
-/// The same, with notices. The dialer offers [`ALPN_MESH`] too, for nodes of the first release.
+/// The same, with control messages. The dialer offers [`ALPN_MESH`] too, for nodes of the first release.
 pub const ALPN_MESH_2: &[u8] = b"ordering-mesh/2";
 
 /// Between a frontend and a node.
 pub const ALPN_FRONTEND: &[u8] = b"ordering-frontend/1";
 
-/// The same, with notices. The dialer offers [`ALPN_FRONTEND`] too.
+/// The same, with control messages. The dialer offers [`ALPN_FRONTEND`] too.
 pub const ALPN_FRONTEND_2: &[u8] = b"ordering-frontend/2";
 
 /// The timeout of connecting, including the handshake.

@@ -50,10 +50,10 @@ struct Left {
     submitted: Vec<Copy>,
     abridged: usize,
     acknowledged: Vec<Copy>,
-    hints: Vec<(ReplicaId, Hint)>,
+    messages: Vec<(ReplicaId, Message)>,
 }
 
-enum Hint {
+enum Message {
     Forward(Copy),
     Report(EnvelopeDigest),
     Announce(Vec<EnvelopeDigest>),
@@ -74,15 +74,15 @@ impl Outlet<Copy> for Left {
     }
 
     fn forward(&mut self, leader: ReplicaId, envelope: &Copy) {
-        self.hints.push((leader, Hint::Forward(Copy { sent: None, ..envelope.clone() })));
+        self.messages.push((leader, Message::Forward(Copy { sent: None, ..envelope.clone() })));
     }
 
     fn report_copy(&mut self, member: ReplicaId, digest: EnvelopeDigest) {
-        self.hints.push((member, Hint::Report(digest)));
+        self.messages.push((member, Message::Report(digest)));
     }
 
     fn announce(&mut self, leader: ReplicaId, digests: Vec<EnvelopeDigest>) {
-        self.hints.push((leader, Hint::Announce(digests)));
+        self.messages.push((leader, Message::Announce(digests)));
     }
 }
 
@@ -101,7 +101,7 @@ struct Group {
     /// A member whose frontend makes no requests.
     mute: Option<usize>,
     random: fastrand::Rng,
-    /// Of a hundred hints.
+    /// Of a hundred dispatch messages.
     lost: u8,
     next: u64,
     order: Vec<u64>,
@@ -248,12 +248,12 @@ impl Group {
             self.longest = self.longest.max(self.now - sent);
         }
         let from = ReplicaId(member as u16);
-        for (to, hint) in left.hints {
-            self.forwards += usize::from(matches!(hint, Hint::Forward(_)));
-            let event = match hint {
-                Hint::Forward(copy) => Event::Forward(copy, from),
-                Hint::Report(digest) => Event::Report(digest, from),
-                Hint::Announce(digests) => Event::Announce(digests, from),
+        for (to, message) in left.messages {
+            self.forwards += usize::from(matches!(message, Message::Forward(_)));
+            let event = match message {
+                Message::Forward(copy) => Event::Forward(copy, from),
+                Message::Report(digest) => Event::Report(digest, from),
+                Message::Announce(digests) => Event::Announce(digests, from),
             };
             if self.random.u8(..100) >= self.lost {
                 self.at(self.hop + self.distance(member) + self.distance(to.index()), to.index(), event);

@@ -39,7 +39,7 @@ fn frame(input: &[u8]) -> Outcome {
         assert!(!refusal.reason.contains(char::is_control), "a reason that breaks a log line");
         return Outcome::accepted("a refusal");
     }
-    // The last kind is a notice, which may carry fields of a later release behind the known ones.
+    // The last kind is a control message, which may carry fields of a later release behind the known ones.
     if *kind != u8::MAX {
         assert_eq!(decoded.encode(), sent, "one frame has one encoding");
     }

@@ -206,10 +206,10 @@ impl Dispatch {
         self.active_until.store((self.started.elapsed() + ACTIVE_FOR).as_secs(), Ordering::Relaxed);
     }
 
-    /// A full outbox loses the hint, which costs only time.
-    fn send(&self, to: ReplicaId, hint: &Hint) {
+    /// A full outbox loses the message, which costs only time.
+    fn send(&self, to: ReplicaId, message: &Hint) {
         if let Some(node) = self.nodes.get(to.index()).filter(|node| node.cooperates()) {
-            let _ = node.send(hint.encode());
+            let _ = node.send(message.encode());
         }
     }
 }

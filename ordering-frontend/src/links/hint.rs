@@ -1,4 +1,4 @@
-//! The notices by which the frontends of a group's members spare each other work (docs/internals/dispatch.md).
+//! The control messages by which the frontends of a group's members spare each other work (docs/internals/dispatch.md).
 //!
 //! A frontend sends them in its session with another member, and only after that node has sent [`COOPERATES`]. Any of
 //! them may be lost or ignored.
@@ -13,7 +13,7 @@ use mod_smart::codec::{CodecError, Reader, Writer};
 use mod_smart::{Answer, Digest, Request, Sealed, Sequence, SessionId};
 use replica_host::net::framing::{Frame, encode_frame};
 
-/// The kind of the empty notice by which a node says that it takes hints in this session.
+/// The kind of the empty control message by which a node says that it takes dispatch messages in this session.
 pub const COOPERATES: u8 = 140;
 
 /// From a member's frontend to another member.
@@ -55,7 +55,7 @@ pub enum Incomplete {
 }
 
 impl Hint {
-    /// Encodes the hint as a frame.
+    /// Encodes the message as a frame.
     #[must_use]
     pub fn encode(&self) -> Bytes {
         match self {
@@ -76,10 +76,10 @@ impl Hint {
         }
     }
 
-    /// Decodes a notice; `None` if it is of another kind. Bytes behind the known fields are ignored.
+    /// Decodes a control message; `None` if it is of another kind. Bytes behind the known fields are ignored.
     ///
     /// # Errors
-    /// The notice is too short, or announces too many envelopes.
+    /// The control message is too short, or announces too many envelopes.
     pub fn decode(frame: Frame) -> Result<Option<Self>, CodecError> {
         let mut reader = Reader::new(frame.payload);
         Ok(Some(match frame.kind {
@@ -186,11 +186,11 @@ mod tests {
     }
 
     #[test]
-    fn every_hint_is_read_as_it_was_written() {
+    fn every_message_is_read_as_it_was_written() {
         let abridged = Abridged::new(&sealed(vec![Bytes::from_static(b"\x0aone")]), body(vec![reference(&[7; 32])]));
         let announcement = Hint::Announce(vec![[1; 32], [2; 32]]);
-        for hint in [Hint::Forward(body(Vec::new())), Hint::Copy([3; 32]), announcement, Hint::Abridged(abridged)] {
-            assert_eq!(Hint::decode(frame(&hint.encode())), Ok(Some(hint)));
+        for message in [Hint::Forward(body(Vec::new())), Hint::Copy([3; 32]), announcement, Hint::Abridged(abridged)] {
+            assert_eq!(Hint::decode(frame(&message.encode())), Ok(Some(message)));
         }
         assert_eq!(Hint::decode(Frame { kind: 200, payload: Bytes::new() }), Ok(None));
         assert!(Hint::decode(frame(&Hint::Announce(vec![[0; 32]; ANNOUNCED_ENVELOPES_MAX + 1]).encode())).is_err());

@@ -31,7 +31,7 @@ pub(crate) struct NodeHandle {
     has_heartbeat: AtomicBool,
     /// Have its heartbeats failed to come for some seconds?
     pub(crate) is_mute: AtomicBool,
-    /// Does the node take hints in this session?
+    /// Does the node take dispatch messages in this session?
     cooperates: AtomicBool,
     is_in_process: AtomicBool,
     /// Was its last session one of a release that sends no reports and takes no delegates?

@@ -142,16 +142,16 @@ impl NodeLink {
         let shown = directory.shown(identity);
         let hello = self.delegates_hello.as_ref().filter(|_| shown.certificate() != identity.certificate());
         let stream = directory.dial(self.node.replica, shown, ALPN_FRONTEND_2).await?;
-        let takes_notices = stream.get_ref().1.alpn_protocol() == Some(ALPN_FRONTEND_2);
-        if !takes_notices {
+        let takes_control_messages = stream.get_ref().1.alpn_protocol() == Some(ALPN_FRONTEND_2);
+        if !takes_control_messages {
             self.node.note_release(Level::FIRST);
         }
-        let notice = takes_notices.then(|| Notice::in_session(Level::FIRST).encode());
-        self.session(stream, hello.unwrap_or(&self.hello), notice).await
+        let release_message = takes_control_messages.then(|| Notice::in_session(Level::FIRST).encode());
+        self.session(stream, hello.unwrap_or(&self.hello), release_message).await
     }
 
     /// One session, from Hello until it ends. It always ends in an error: a node has no reason to leave.
-    async fn session<IO>(&self, stream: IO, hello: &Bytes, notice: Option<Bytes>) -> Result<(), LinkError>
+    async fn session<IO>(&self, stream: IO, hello: &Bytes, release_message: Option<Bytes>) -> Result<(), LinkError>
     where
         IO: AsyncRead + AsyncWrite + Send + 'static,
     {
@@ -170,17 +170,17 @@ impl NodeLink {
         self.check(&welcome)?;
         reader.allow(FRAME_BYTES_MAX);
         let mut writer = FrameWriter::new(writing);
-        if notice.is_some() {
+        if release_message.is_some() {
             packing::offer(&mut reader, &mut writer);
         }
         let session = OpenSession::begin(self, writer).await;
-        send(&session.outbox, notice.clone());
+        send(&session.outbox, release_message.clone());
         self.subscriptions.on_welcome(&self.node, welcome.channels);
-        if notice.is_none() || !self.is_standalone {
+        if release_message.is_none() || !self.is_standalone {
             self.subscriptions.expect_no_report(&self.node);
         }
         tracing::info!("session with {} stands", self.node.record.name());
-        let outcome = self.listen(&mut reader, &session.outbox, notice).await;
+        let outcome = self.listen(&mut reader, &session.outbox, release_message).await;
         session.end(self).await;
         outcome
     }
@@ -199,7 +199,7 @@ impl NodeLink {
         &self,
         reader: &mut FrameReader<R>,
         outbox: &Outbox,
-        notice: Option<Bytes>,
+        release_message: Option<Bytes>,
     ) -> Result<(), LinkError> {
         let mut ping = interval_at(tokio::time::Instant::now() + PING_INTERVAL, PING_INTERVAL);
         let mut last_received = Instant::now();
@@ -215,7 +215,7 @@ impl NodeLink {
                         return Err(LinkError::Silent);
                     }
                     pings += 1;
-                    send(outbox, [ToNode::Ping(pings).encode()].into_iter().chain(notice.clone()));
+                    send(outbox, [ToNode::Ping(pings).encode()].into_iter().chain(release_message.clone()));
                 }
             }
         }
@@ -224,9 +224,9 @@ impl NodeLink {
     async fn on_frame(&self, frame: Frame) -> Result<(), LinkError> {
         match frame.kind {
             RELEASE_NOTICE => {
-                let notice = Notice::decode(frame.payload)?;
-                self.subscriptions.on_level(&self.node, notice.level);
-                self.node.note_release(notice.highest);
+                let release_message = Notice::decode(frame.payload)?;
+                self.subscriptions.on_level(&self.node, release_message.level);
+                self.node.note_release(release_message.highest);
                 if self.node.is_of_earlier_release() {
                     self.subscriptions.expect_no_report(&self.node);
                 }

@@ -1,7 +1,7 @@
-//! The notice in which one end of a link names its release, over version 2 of either protocol.
+//! The control message in which one end of a link names its release, over version 2 of either protocol.
 //!
-//! Notices of unknown kinds, bytes after the known fields and numbers with unknown names are ignored, so a later
-//! release can add them freely. Anything that the other end must understand needs a new protocol name in the TLS
+//! Control messages of unknown kinds, bytes after the known fields and numbers with unknown names are ignored, so a
+//! later release can add them freely. Anything that the other end must understand needs a new protocol name in the TLS
 //! handshake.
 
 use blockcutter::{Level, shared};
@@ -28,13 +28,13 @@ pub struct Notice {
 }
 
 impl Notice {
-    /// This release's notice between a frontend and a node.
+    /// This release's control message between a frontend and a node.
     #[must_use]
     pub fn in_session(level: Level) -> Self {
         Self::new(level, shared::built_in(&Limits::default()))
     }
 
-    /// This release's notice among the members of a group with these limits.
+    /// This release's control message among the members of a group with these limits.
     #[must_use]
     pub fn among_members(limits: &Limits) -> Self {
         Self::new(Level::FIRST, shared::of_members(limits))
@@ -45,7 +45,7 @@ impl Notice {
         Self { release: VERSION.to_owned(), highest: Level::HIGHEST, level, shared }
     }
 
-    /// Describes the first shared number that differs between the two notices.
+    /// Describes the first shared number that differs between the two messages.
     #[must_use]
     pub fn difference(&self, theirs: &Self) -> Option<String> {
         self.shared.iter().find_map(|(name, here)| {
@@ -54,7 +54,7 @@ impl Notice {
         })
     }
 
-    /// Encodes the notice as a frame.
+    /// Encodes the message as a frame.
     #[must_use]
     pub fn encode(&self) -> Bytes {
         let mut writer = Writer::default();

@@ -176,7 +176,7 @@ pub(crate) async fn start_in_node(
         })
     };
     // Without the consent, the earlier release must still be able to open the journal.
-    let is_compact = keyring.levels().of(me).is_some_and(|notice| notice.consented() >= Level::COMPACT);
+    let is_compact = keyring.levels().of(me).is_some_and(|message| message.consented() >= Level::COMPACT);
     let format = if is_compact { Format::Packed } else { Format::Plain };
     let starting =
         ReplicaBuilder::new(replica_setup).journal_format(format).founding(founding).submitting(bodies).start(make);
@@ -221,8 +221,8 @@ pub(crate) fn empty_state(group: &OrderingGroup) -> Ordering {
     }
 }
 
-/// Reports each ledger that ends before the state, in a group with nobody to fetch blocks from. Its channel stays in the
-/// group and is stuck, so that the blocks in the journal reach its backlog.
+/// Reports each ledger that ends before the state, in a group with nobody to fetch blocks from. Its channel stays in
+/// the group and is stuck, so that the blocks in the journal reach its backlog.
 fn report_short_ledgers(application: &Application) {
     for (channel, height) in application.ledgers() {
         let (id, held) = (channel.served.id(), channel.ledger.height());

@@ -21,7 +21,7 @@ impl Observer {
         Self(Some(dispatch))
     }
 
-    /// Takes the hints of other members' frontends.
+    /// Takes the dispatch messages of other members' frontends.
     pub(crate) const fn dispatch(&self) -> Option<&Arc<Dispatch>> {
         self.0.as_ref()
     }

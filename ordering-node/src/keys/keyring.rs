@@ -186,7 +186,7 @@ impl Announcements for NodeKeyring {
     }
 
     fn notices(&self, me: ReplicaId) -> Vec<Bytes> {
-        // The report goes first: who hears another notice before it takes the sender for an earlier release.
+        // The report goes first: who hears another control message before it takes the sender for an earlier release.
         [self.reports.frame()].into_iter().chain(self.levels.frames_of(me)).collect()
     }
 
@@ -194,9 +194,9 @@ impl Announcements for NodeKeyring {
         Some(self.reports.news())
     }
 
-    fn on_notice(&self, me: ReplicaId, from: ReplicaId, notice: Frame) -> Result<Option<String>, CodecError> {
-        self.reports.on_notice(from, notice.kind, &notice.payload)?;
-        self.levels.on_notice(me, from, notice)
+    fn on_notice(&self, me: ReplicaId, from: ReplicaId, message: Frame) -> Result<Option<String>, CodecError> {
+        self.reports.on_control_message(from, message.kind, &message.payload)?;
+        self.levels.on_control_message(me, from, message)
     }
 
     fn forget_notices(&self, from: ReplicaId) {
@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn a_malformed_notice_is_refused_and_an_unknown_one_passed_over() {
+    fn a_malformed_control_message_is_refused_and_an_unknown_one_passed_over() {
         let keyring = NodeKeyring::new(GROUP, Vec::new(), Vec::new());
         let read = |kind| keyring.on_notice(ReplicaId(0), ReplicaId(1), Frame { kind, payload: Bytes::from("x") });
         assert!(read(FIRST_NOTICE).is_err() && read(RELEASE_NOTICE).is_err());

@@ -17,7 +17,7 @@ use replica_host::net::framing::{FIRST_NOTICE, Frame, encode_frame};
 
 /// One member's announcement: which levels it can execute, and to which its operator consents.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct LevelNotice {
+pub(crate) struct LevelMessage {
     /// The last level that its release can execute.
     pub(crate) highest: Level,
     /// One for each level from the second on, as far as its operator goes.
@@ -26,8 +26,8 @@ pub(crate) struct LevelNotice {
     pub(crate) inherited: Level,
 }
 
-impl LevelNotice {
-    /// The notice of a member whose operator has configured `set`, and that has inherited `inherited`. A token
+impl LevelMessage {
+    /// The level message of a member whose operator has configured `set`, and that has inherited `inherited`. A token
     /// blocks the thread.
     pub(crate) fn inheriting(
         group: GroupId,
@@ -73,18 +73,18 @@ impl LevelNotice {
     }
 }
 
-/// The latest notice of each member. None for one that was never linked or runs the first release.
+/// The latest level message of each member. None for one that was never linked or runs the first release.
 #[derive(Debug)]
 pub(crate) struct Levels {
     members: Members,
-    notices: Mutex<Vec<Option<LevelNotice>>>,
+    messages: Mutex<Vec<Option<LevelMessage>>>,
     releases: Mutex<BTreeMap<ReplicaId, Notice>>,
 }
 
 impl Levels {
     pub(super) fn new(group: GroupId, pins: Vec<PublicKey>) -> Self {
         Self {
-            notices: Mutex::new(vec![None; pins.len()]),
+            messages: Mutex::new(vec![None; pins.len()]),
             releases: Mutex::default(),
             members: Members::new(group, pins),
         }
@@ -94,26 +94,26 @@ impl Levels {
         &self.members
     }
 
-    /// Records a member's notice, without the consents whose signatures do not verify.
-    pub(crate) fn record(&self, member: ReplicaId, mut notice: Option<LevelNotice>) {
-        if let Some(LevelNotice { highest, consents, .. }) = &mut notice {
+    /// Records a member's level message, without the consents whose signatures do not verify.
+    pub(crate) fn record(&self, member: ReplicaId, mut message: Option<LevelMessage>) {
+        if let Some(LevelMessage { highest, consents, .. }) = &mut message {
             let is_signed = |(level, consent): &(Level, &Bytes)| self.members.consents(member, *level, consent);
             consents.truncate(raised_up_to(*highest).zip(consents.iter()).take_while(is_signed).count());
         }
-        if let Some(known) = self.notices().get_mut(member.index()) {
-            *known = notice;
+        if let Some(known) = self.messages().get_mut(member.index()) {
+            *known = message;
         }
     }
 
-    pub(crate) fn of(&self, member: ReplicaId) -> Option<LevelNotice> {
-        self.notices().get(member.index())?.clone()
+    pub(crate) fn of(&self, member: ReplicaId) -> Option<LevelMessage> {
+        self.messages().get(member.index())?.clone()
     }
 
     /// Records which release a member runs, or that this is unknown again.
-    pub(crate) fn record_release(&self, member: ReplicaId, notice: Option<Notice>) {
+    pub(crate) fn record_release(&self, member: ReplicaId, message: Option<Notice>) {
         let mut releases = self.releases.lock().unwrap_or_else(PoisonError::into_inner);
         releases.remove(&member);
-        releases.extend(notice.map(|notice| (member, notice)));
+        releases.extend(message.map(|message| (member, message)));
     }
 
     pub(crate) fn release_of(&self, member: ReplicaId) -> Option<Notice> {
@@ -127,14 +127,19 @@ impl Levels {
 
     /// The frames in which a member announces its level and its release.
     pub(super) fn frames_of(&self, member: ReplicaId) -> Vec<Bytes> {
-        let level = self.of(member).map(|notice| encode_frame(LEVEL_NOTICE, &[&notice.encode()]));
-        level.into_iter().chain(self.release_of(member).map(|notice| notice.encode())).collect()
+        let level = self.of(member).map(|message| encode_frame(LEVEL_MESSAGE, &[&message.encode()]));
+        level.into_iter().chain(self.release_of(member).map(|message| message.encode())).collect()
     }
 
     /// Reads such a frame. Returns a number that must be equal at both members and is not.
-    pub(super) fn on_notice(&self, me: ReplicaId, from: ReplicaId, frame: Frame) -> Result<Option<String>, CodecError> {
+    pub(super) fn on_control_message(
+        &self,
+        me: ReplicaId,
+        from: ReplicaId,
+        frame: Frame,
+    ) -> Result<Option<String>, CodecError> {
         match frame.kind {
-            LEVEL_NOTICE => self.record(from, Some(LevelNotice::decode(frame.payload)?)),
+            LEVEL_MESSAGE => self.record(from, Some(LevelMessage::decode(frame.payload)?)),
             RELEASE_NOTICE => {
                 self.record_release(from, Some(Notice::decode(frame.payload)?));
                 return Ok(self.difference(me, from));
@@ -147,13 +152,13 @@ impl Levels {
     /// The command that raises a group of this level by one, if all consent.
     pub(crate) fn raise(&self, from: Level) -> Option<Command> {
         let at = usize::from(from.0 - Level::FIRST.0);
-        let consent = |notice: &Option<LevelNotice>| notice.as_ref()?.consents.get(at).cloned();
-        let consents = self.notices().iter().map(consent).collect::<Option<_>>()?;
+        let consent = |message: &Option<LevelMessage>| message.as_ref()?.consents.get(at).cloned();
+        let consents = self.messages().iter().map(consent).collect::<Option<_>>()?;
         Some(Command::RaiseLevel { level: Level(from.0 + 1), consents })
     }
 
-    fn notices(&self) -> MutexGuard<'_, Vec<Option<LevelNotice>>> {
-        self.notices.lock().unwrap_or_else(PoisonError::into_inner)
+    fn messages(&self) -> MutexGuard<'_, Vec<Option<LevelMessage>>> {
+        self.messages.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -162,10 +167,10 @@ fn raised_up_to(last: Level) -> impl Iterator<Item = Level> {
     (Level::FIRST.0 + 1..=last.0).map(Level)
 }
 
-/// The kind of a frame with a [`LevelNotice`].
-const LEVEL_NOTICE: u8 = FIRST_NOTICE;
+/// The kind of a frame with a [`LevelMessage`].
+const LEVEL_MESSAGE: u8 = FIRST_NOTICE;
 
-/// Consents in one notice.
+/// Consents in one level message.
 const LEVELS_MAX: usize = 256;
 
 #[cfg(test)]
@@ -184,8 +189,8 @@ mod tests {
         let (keys, pins): (Vec<_>, Vec<_>) = (0..4).map(|_| pinned()).unzip();
         let levels = Levels::new(GROUP, pins);
         let record = |member, group, level, key: u16| {
-            let notice = LevelNotice::sign(group, ReplicaId(member), Level(level), &keys[usize::from(key)]).unwrap();
-            levels.record(ReplicaId(member), Some(LevelNotice::decode(notice.encode()).unwrap()));
+            let message = LevelMessage::sign(group, ReplicaId(member), Level(level), &keys[usize::from(key)]).unwrap();
+            levels.record(ReplicaId(member), Some(LevelMessage::decode(message.encode()).unwrap()));
             levels.raise(Level::FIRST)
         };
         (0..3).for_each(|member| assert_eq!(record(member, GROUP, 2, member), None));
@@ -213,11 +218,13 @@ mod tests {
     }
 
     #[test]
-    fn a_notice_of_a_later_release_is_read_as_far_as_it_is_known() {
-        let later =
-            LevelNotice { highest: Level(9), ..LevelNotice::sign(GROUP, ReplicaId(0), Level(5), &pinned().0).unwrap() };
-        let read = LevelNotice::decode([&later.encode()[..], b"more"].concat().into()).unwrap();
+    fn a_level_message_of_a_later_release_is_read_as_far_as_it_is_known() {
+        let later = LevelMessage {
+            highest: Level(9),
+            ..LevelMessage::sign(GROUP, ReplicaId(0), Level(5), &pinned().0).unwrap()
+        };
+        let read = LevelMessage::decode([&later.encode()[..], b"more"].concat().into()).unwrap();
         assert_eq!((read.highest, read.consented()), (Level(9), Level::HIGHEST));
-        assert!((0..20).all(|length| LevelNotice::decode(later.encode().slice(..length)).is_err()));
+        assert!((0..20).all(|length| LevelMessage::decode(later.encode().slice(..length)).is_err()));
     }
 }

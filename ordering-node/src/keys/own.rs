@@ -13,7 +13,7 @@ use ordering_frontend::identity::token::{Secret, SecretSource};
 use replica_host::keys::{VoteBinding, VoteKey, VotePublicKey, stored_vote_keys};
 
 use super::keyring::NodeKeyring;
-use super::levels::LevelNotice;
+use super::levels::LevelMessage;
 use super::vote_secret::VoteSecret;
 
 /// This node as a member of a group.
@@ -43,7 +43,7 @@ impl OwnMember {
         self.check_unchanged(keyring, &secret, vote_key.public())?;
         self.vote_secret().keep(&secret)?;
         let binding = VoteBinding::try_sign(group, me, &vote_key, |statement| pinned.try_sign(statement))?;
-        keyring.levels().record(me, Some(LevelNotice::inheriting(group, me, self.levels, pinned)?));
+        keyring.levels().record(me, Some(LevelMessage::inheriting(group, me, self.levels, pinned)?));
         Ok((Arc::new(vote_key), binding))
     }
 

@@ -112,7 +112,7 @@ impl Reports {
         self.heard().insert(member, Heard::NothingSince(Instant::now()));
     }
 
-    pub(super) fn on_notice(&self, member: ReplicaId, kind: u8, payload: &Bytes) -> Result<(), CodecError> {
+    pub(super) fn on_control_message(&self, member: ReplicaId, kind: u8, payload: &Bytes) -> Result<(), CodecError> {
         if kind == MemberReport::KIND {
             let report = Arc::new(MemberReport::decode(payload.clone())?);
             self.heard().insert(member, Heard::Report(report));

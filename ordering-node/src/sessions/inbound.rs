@@ -22,8 +22,8 @@ use tokio::io::AsyncRead;
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio_util::task::AbortOnDropHandle;
 
+use super::dispatch_messages::DispatchMessages;
 use super::handshake::opened;
-use super::hints::Hints;
 use super::intake::{NotTaken, Sender};
 use super::pusher::Pusher;
 use super::rights::Reader;
@@ -40,8 +40,8 @@ pub(super) struct Session {
     pub(super) refusal: watch::Sender<Option<String>>,
     /// Channels that it has asked for too early, or in vain.
     pub(super) held_back: BTreeSet<ChannelId>,
-    /// `None` if this node takes no hints from the caller.
-    pub(super) hints: Option<Hints>,
+    /// `None` if this node takes no dispatch messages from the caller.
+    pub(super) dispatch_messages: Option<DispatchMessages>,
     /// What its owner may have in flight.
     pub(super) work: ClientWork,
     pub(super) bodies: Bodies,
@@ -51,7 +51,7 @@ pub(super) struct Session {
     pub(super) fetches: Arc<Semaphore>,
     /// For requests that name a configuration which is not in force yet.
     pub(super) waiting: WaitingRoom,
-    /// Sends this node's reports to a standalone frontend, once that has shown that it reads notices.
+    /// Sends this node's reports to a standalone frontend, once that has shown that it reads control messages.
     pub(super) reporting: Option<AbortOnDropHandle<()>>,
 }
 
@@ -65,7 +65,7 @@ impl Session {
             let (frame, _turn) = self.work.read_frame(&mut reader).await?;
             let Some(frame) = frame else { return Ok(()) };
             let message = match frame.kind {
-                FIRST_NOTICE.. => self.on_notice(frame).await?.map(ToNode::Submit),
+                FIRST_NOTICE.. => self.on_control_message(frame).await?.map(ToNode::Submit),
                 _ => Some(decode(frame)?),
             };
             let Some(message) = message else { continue };
@@ -89,8 +89,8 @@ impl Session {
         }
     }
 
-    /// Returns the request that the notice stands for, if any.
-    async fn on_notice(&mut self, frame: Frame) -> Result<Option<Bytes>, SessionEnd> {
+    /// Returns the request that the control message stands for, if any.
+    async fn on_control_message(&mut self, frame: Frame) -> Result<Option<Bytes>, SessionEnd> {
         if frame.kind == RELEASE_NOTICE {
             let theirs = Notice::decode(frame.payload).map_err(|error| SessionEnd::Garbage(error.to_string()))?;
             let ours = Notice::in_session(self.host.validator.level());
@@ -100,16 +100,16 @@ impl Session {
             }
             if let Some(difference) = ours.difference(&theirs) {
                 self.refusal.send_replace(Some(format!("release {} has other rules: {difference}", theirs.release)));
-            } else if self.answers.capacity() > ANSWERS_MAX - NOTICES_MAX {
+            } else if self.answers.capacity() > ANSWERS_MAX - CONTROL_MESSAGES_MAX {
                 drop(self.answers.try_send(ours.encode()));
-                if self.hints.is_some() {
+                if self.dispatch_messages.is_some() {
                     drop(self.answers.try_send(encode_frame(COOPERATES, &[])));
                 }
             }
-        } else if let Some(hints) = &mut self.hints
-            && let Some(hint) = Hint::decode(frame).map_err(|error| SessionEnd::Garbage(error.to_string()))?
+        } else if let Some(dispatch_messages) = &mut self.dispatch_messages
+            && let Some(message) = Hint::decode(frame).map_err(|error| SessionEnd::Garbage(error.to_string()))?
         {
-            return hints.take(hint, &self.work, &self.answers).await;
+            return dispatch_messages.take(message, &self.work, &self.answers).await;
         }
         Ok(None)
     }
@@ -288,8 +288,8 @@ async fn is_dropped(mut credit: watch::Receiver<u64>) {
     while credit.changed().await.is_ok() {}
 }
 
-/// A notice is larger than other answers, and asked for again: it waits behind so many at most.
-const NOTICES_MAX: usize = 256;
+/// A control message is larger than other answers, and asked for again: it waits behind so many at most.
+const CONTROL_MESSAGES_MAX: usize = 256;
 
 /// Bounds the reports that wait for a frontend that does not read.
 const REPORT_WAITS_BEHIND_MAX: usize = 8;

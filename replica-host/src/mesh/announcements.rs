@@ -10,7 +10,7 @@ use tokio::sync::watch;
 use crate::keys::frontend::Credential;
 use crate::net::framing::Frame;
 
-/// Credentials of clients, and notices about a member. `()` announces nothing and ignores what it receives.
+/// Credentials of clients, and control messages about a member. `()` announces nothing and ignores what it receives.
 pub trait Announcements: Debug + Send + Sync + 'static {
     /// The credentials to pass on. Each link sends one for each client, once.
     fn credentials(&self) -> Vec<Credential> {
@@ -30,8 +30,8 @@ pub trait Announcements: Debug + Send + Sync + 'static {
         Ok(())
     }
 
-    /// Our notices, as frames of a kind from [`crate::net::framing::FIRST_NOTICE`] on. Each link sends those that have
-    /// changed with its next ping.
+    /// Our control messages, as frames of a kind from [`crate::net::framing::FIRST_NOTICE`] on. Each link sends those
+    /// that have changed with its next ping.
     fn notices(&self, _me: ReplicaId) -> Vec<Bytes> {
         Vec::new()
     }
@@ -42,15 +42,15 @@ pub trait Announcements: Debug + Send + Sync + 'static {
         None
     }
 
-    /// Takes a notice of another member. Returns a setting that must be equal at both and is not, for the log.
+    /// Takes a control message of another member. Returns a setting that must be equal at both and is not, for the log.
     ///
     /// # Errors
-    /// The notice is malformed, which closes the link. One of an unknown kind is no error.
-    fn on_notice(&self, _me: ReplicaId, _from: ReplicaId, _notice: Frame) -> Result<Option<String>, CodecError> {
+    /// The control message is malformed, which closes the link. One of an unknown kind is no error.
+    fn on_notice(&self, _me: ReplicaId, _from: ReplicaId, _message: Frame) -> Result<Option<String>, CodecError> {
         Ok(None)
     }
 
-    /// A member has dialled again and may run another release now, so its earlier notices are void.
+    /// A member has dialled again and may run another release now, so its earlier control messages are void.
     fn forget_notices(&self, _from: ReplicaId) {}
 }
 

@@ -67,7 +67,7 @@ async fn run_once(
     down_since: Instant,
     up: &mut watch::Receiver<u64>,
 ) -> (LinkEnd, Option<Duration>) {
-    let (mut reader, writer, notices) = match dial(shared, peer).await {
+    let (mut reader, writer, control) = match dial(shared, peer).await {
         Ok(link) => link,
         Err(end) => {
             peer.meter.on_dial_failed();
@@ -90,7 +90,7 @@ async fn run_once(
         return (LinkEnd::Unheard, None);
     }
     let end = tokio::select! {
-        end = write_frames(shared, peer, writer, notices) => end,
+        end = write_frames(shared, peer, writer, control) => end,
         end = read_answers(shared, peer, &mut reader) => end,
     };
     peer.meter.on_disconnected();
@@ -102,9 +102,12 @@ async fn run_once(
 async fn dial(
     shared: &Shared,
     peer: &PeerState,
-) -> Result<(FrameReader<impl AsyncRead + use<>>, FrameWriter<impl AsyncWrite + use<>>, Option<Notices>), LinkEnd> {
+) -> Result<
+    (FrameReader<impl AsyncRead + use<>>, FrameWriter<impl AsyncWrite + use<>>, Option<SentControlMessages>),
+    LinkEnd,
+> {
     let stream = peer.directory.dial(peer.replica, &shared.identity, ALPN_MESH_2).await?;
-    let takes_notices = stream.get_ref().1.alpn_protocol() == Some(ALPN_MESH_2);
+    let takes_control_messages = stream.get_ref().1.alpn_protocol() == Some(ALPN_MESH_2);
     let (near, far) = tokio::io::split(stream);
     let (mut reader, mut writer) = (FrameReader::new(near, HELLO_FRAME_BYTES_MAX), FrameWriter::new(far));
     let greeting = async {
@@ -121,14 +124,14 @@ async fn dial(
         on_answer(shared, peer, MeshFrame::decode(frame)?)
     };
     timeout(HELLO_TIME_MAX, greeting).await.map_err(|_| LinkEnd::Silent)??;
-    Ok((reader, writer, takes_notices.then(Notices::default)))
+    Ok((reader, writer, takes_control_messages.then(SentControlMessages::default)))
 }
 
-/// The notices that one connection has sent.
+/// The control messages that one connection has sent.
 #[derive(Default)]
-struct Notices(Vec<Bytes>);
+struct SentControlMessages(Vec<Bytes>);
 
-impl Notices {
+impl SentControlMessages {
     fn news(&mut self, shared: &Shared) -> Vec<Bytes> {
         let sent = std::mem::replace(&mut self.0, shared.announcements.notices(shared.me));
         self.0.iter().filter(|frame| !sent.contains(frame)).cloned().collect()
@@ -166,12 +169,12 @@ async fn write_frames<W: AsyncWrite + Unpin>(
     shared: &Shared,
     peer: &PeerState,
     mut writer: FrameWriter<W>,
-    mut notices: Option<Notices>,
+    mut control: Option<SentControlMessages>,
 ) -> LinkEnd {
     let mut gossip =
         Gossip::new(Arc::clone(&shared.keyring), Arc::clone(&shared.announcements), [shared.me, peer.replica]);
-    if notices.is_none() {
-        gossip.stop_notices();
+    if control.is_none() {
+        gossip.stop_control_messages();
     }
     let mut pings = interval(shared.limits.ping_interval);
     pings.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -184,11 +187,11 @@ async fn write_frames<W: AsyncWrite + Unpin>(
             },
             () = gossip.changed() => (gossip.news(), false),
             Some(()) = async { urgent.as_mut()?.changed().await.ok() } => {
-                (notices.iter_mut().flat_map(|notices| notices.news(shared)).collect(), false)
+                (control.iter_mut().flat_map(|control| control.news(shared)).collect(), false)
             }
             _ = pings.tick() => {
                 peer.meter.round_trips().on_ping(Instant::now().into_std());
-                let news = notices.iter_mut().flat_map(|notices| notices.news(shared));
+                let news = control.iter_mut().flat_map(|control| control.news(shared));
                 (news.chain([MeshFrame::Ping.encode()]).collect(), false)
             }
         };

@@ -1,7 +1,8 @@
 //! The wire format of the mesh's frames.
 //!
-//! `ordering-mesh/2` has the frames of `ordering-mesh/1`, and notices from the dialer. A notice of an unknown kind is
-//! ignored, and so are bytes after the known fields of one: a later release may add both without asking.
+//! `ordering-mesh/2` has the frames of `ordering-mesh/1`, and control messages from the dialer. A control message of an
+//! unknown kind is ignored, and so are bytes after the known fields of one: a later release may add both without
+//! asking.
 //!
 //! A Hello begins with the version, and that much stays true in every version, so that an incompatible one can be
 //! refused by name.
@@ -189,7 +190,8 @@ const BINDING: u8 = 5;
 const PING: u8 = 6;
 const PONG: u8 = 7;
 
-/// A binding with an RSA signature. It is a notice, because a node that cannot decode a binding closes the link.
+/// A binding with an RSA signature. It is a control message, because a node that cannot decode a binding closes the
+/// link.
 pub(super) const LONG_BINDING: u8 = u8::MAX;
 
 const REASON_BYTES_MAX: usize = 1024;
@@ -207,14 +209,14 @@ mod tests {
     const GROUP: GroupId = GroupId([7; 32]);
 
     #[test]
-    fn a_long_binding_travels_only_as_a_notice() {
+    fn a_long_binding_travels_only_as_a_control_message() {
         let long = VoteBinding { signature: vec![1; VoteBinding::SHORT_SIGNATURE_BYTES_MAX + 1].into(), ..binding() };
         let mut writer = Writer::default();
         long.encode(&mut writer);
         let payload = writer.finish();
         assert!(MeshFrame::decode(Frame { kind: BINDING, payload: payload.clone() }).is_err());
-        let notice = MeshFrame::decode(Frame { kind: LONG_BINDING, payload });
-        assert!(matches!(notice, Ok(MeshFrame::Binding(decoded)) if decoded == long));
+        let message = MeshFrame::decode(Frame { kind: LONG_BINDING, payload });
+        assert!(matches!(message, Ok(MeshFrame::Binding(decoded)) if decoded == long));
     }
 
     fn binding() -> VoteBinding {

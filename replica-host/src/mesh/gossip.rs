@@ -29,7 +29,7 @@ pub(super) struct Gossip {
     frontends: BTreeSet<FrontendId>,
     ends: [ReplicaId; 2],
     vote_keys: BTreeSet<(ReplicaId, [u8; 32])>,
-    takes_notices: bool,
+    takes_control_messages: bool,
 }
 
 impl Gossip {
@@ -46,13 +46,13 @@ impl Gossip {
             frontends: BTreeSet::new(),
             ends,
             vote_keys: BTreeSet::new(),
-            takes_notices: true,
+            takes_control_messages: true,
         }
     }
 
     /// For a peer of the first release, which gets no long bindings.
-    pub(super) const fn stop_notices(&mut self) {
-        self.takes_notices = false;
+    pub(super) const fn stop_control_messages(&mut self) {
+        self.takes_control_messages = false;
     }
 
     /// Waits until there may be something to send, which is so at first. Cancel-safe.
@@ -73,7 +73,7 @@ impl Gossip {
         }
         let mut new = self.keyring.bindings();
         new.retain(|it| self.vote_keys.insert((it.replica, it.vote_key.0)) && !self.ends.contains(&it.replica));
-        new.retain(|binding| self.takes_notices || !binding.is_long());
+        new.retain(|binding| self.takes_control_messages || !binding.is_long());
         new.into_iter().map(|binding| MeshFrame::Binding(binding).encode()).collect()
     }
 
@@ -109,7 +109,7 @@ mod tests {
     const GROUP: GroupId = GroupId([7; 32]);
 
     #[test]
-    fn a_binding_that_the_first_release_cannot_decode_is_passed_on_only_as_a_notice() {
+    fn a_binding_that_the_first_release_cannot_decode_is_passed_on_only_as_a_control_message() {
         let keyring = Arc::new(VoteKeys::new(GROUP, vec![PinnedKey::new(|_, _| true); 4]));
         let bind = |replica, bytes| {
             let sign = |_: &[u8]| Ok::<_, ()>(vec![7; bytes]);
@@ -126,7 +126,7 @@ mod tests {
         let both = [(false, MeshFrame::Binding(short)), (true, MeshFrame::Binding(long))];
         assert_eq!(told(gossip()), both);
         let mut old = gossip();
-        old.stop_notices();
+        old.stop_control_messages();
         assert_eq!(told(old), both[..1]);
     }
 

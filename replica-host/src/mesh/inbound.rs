@@ -135,7 +135,7 @@ where
 
 async fn on_frame(shared: &Shared, peer: &Arc<PeerState>, frame: Frame) -> Result<Next, LinkEnd> {
     if frame.kind >= FIRST_NOTICE && frame.kind != super::frame::LONG_BINDING {
-        return on_notice(shared, peer, frame).await;
+        return on_control_message(shared, peer, frame).await;
     }
     let decoded = MeshFrame::decode(frame).map_err(|error| LinkEnd::Garbage("malformed", error.to_string()))?;
     match decoded {
@@ -169,8 +169,8 @@ async fn on_frame(shared: &Shared, peer: &Arc<PeerState>, frame: Frame) -> Resul
     }
 }
 
-/// Notices are rare, so a flood of them is slowed down.
-async fn on_notice(shared: &Shared, peer: &PeerState, frame: Frame) -> Result<Next, LinkEnd> {
+/// Control messages are rare, so a flood of them is slowed down.
+async fn on_control_message(shared: &Shared, peer: &PeerState, frame: Frame) -> Result<Next, LinkEnd> {
     let replica = peer.replica;
     let noted = shared.announcements.on_notice(shared.me, replica, frame);
     // The link stays, because operators change a setting on one node after another.

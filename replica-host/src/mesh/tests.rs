@@ -292,7 +292,7 @@ async fn garbage_closes_its_own_link_only_and_keeps_its_sender_out_for_a_while()
 }
 
 #[tokio::test]
-async fn a_notice_of_a_later_release_is_passed_over() {
+async fn a_control_message_of_a_later_release_is_passed_over() {
     let world = World::new(2);
     let mut node = world.start(0).await;
     let mut later = world.join_as(1, 0).await;

@@ -237,7 +237,7 @@ const LENGTH_BYTES: usize = 4;
 const READ_BYTES: usize = 64 << 10;
 const COPY_BYTES_MAX: usize = 64 << 10;
 
-/// Frames of this kind and all above it are notices, in either direction.
+/// Frames of this kind and all above it are control messages, in either direction.
 pub const FIRST_NOTICE: u8 = 128;
 
 /// A copy of a small field: it may be kept when the large ones of its frame are not.

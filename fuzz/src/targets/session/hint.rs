@@ -1,4 +1,4 @@
-//! Fuzzes the hints that the frontends of members send each other.
+//! Fuzzes the dispatch messages that the frontends of members send each other.
 
 use blockcutter::command::{self, Command};
 use bytes::Bytes;
@@ -12,7 +12,7 @@ use crate::target::{Heap, Seed, Target};
 
 pub const HINT: Target = Target {
     name: "session_hint",
-    about: "a hint of a member's frontend, kind first: what it encodes to is the same hint; an abridged request is \
+    about: "a dispatch message of a member's frontend, kind first: what it encodes to is the same message; an abridged request is \
             completed or refused",
     run: hint,
     seeds: hint_seeds,
@@ -22,14 +22,14 @@ pub const HINT: Target = Target {
 
 fn hint(input: &[u8]) -> Outcome {
     let Some((kind, payload)) = input.split_first() else { return Outcome::refused("nothing") };
-    let hint = match Hint::decode(Frame { kind: *kind, payload: Bytes::copy_from_slice(payload) }) {
-        Ok(Some(hint)) => hint,
-        Ok(None) => return Outcome::refused("another notice"),
+    let message = match Hint::decode(Frame { kind: *kind, payload: Bytes::copy_from_slice(payload) }) {
+        Ok(Some(message)) => message,
+        Ok(None) => return Outcome::refused("another control message"),
         Err(error) => return Outcome::from(Err::<&str, _>(error)),
     };
-    let again = Frame { kind: *kind, payload: hint.encode().slice(5..) };
-    assert_eq!(Hint::decode(again), Ok(Some(hint.clone())));
-    Outcome::from(match hint {
+    let again = Frame { kind: *kind, payload: message.encode().slice(5..) };
+    assert_eq!(Hint::decode(again), Ok(Some(message.clone())));
+    Outcome::from(match message {
         Hint::Forward(_) => Ok::<_, Incomplete>("a forward"),
         Hint::Copy(_) => Ok("a copy"),
         Hint::Announce(_) => Ok("an announcement"),
@@ -43,13 +43,13 @@ fn hint_seeds() -> Vec<Seed> {
     let channel = ChannelId::new("ch1").expect("a good name");
     let body = |envelopes| command::encode(&[Command::Envelopes { channel: channel.clone(), sequence: 3, envelopes }]);
     let whole = request(1, body(vec![ENVELOPE, ENVELOPE]));
-    let hints = [
+    let messages = [
         ("forward", Hint::Forward(body(vec![ENVELOPE]))),
         ("copy", Hint::Copy(KNOWN)),
         ("announce", Hint::Announce(vec![KNOWN, [2; 32]])),
         ("abridged", Hint::Abridged(Abridged::new(&whole, body(vec![ENVELOPE, reference(&KNOWN)])))),
     ];
-    hints.iter().map(|(name, hint)| Seed::new(name, hint.encode().slice(4..))).collect()
+    messages.iter().map(|(name, message)| Seed::new(name, message.encode().slice(4..))).collect()
 }
 
 const KNOWN: [u8; 32] = [7; 32];

@@ -97,7 +97,7 @@ async fn what_is_unknown_stops_a_node_with_the_release_to_start_and_is_not_touch
     assert!(!orderers.said(4).contains("damaged"));
 
     let mut session = Caller::new(&orderers, &orderers.keys, 2).session().await;
-    session.say(encode_frame(200, &[b"a notice of a later release"])).await;
+    session.say(encode_frame(200, &[b"a control message of a later release"])).await;
     session.say(ToNode::Ping(7).encode()).await;
     assert_eq!(session.hear().await, Some(ToFrontend::Pong(7)));
 }

@@ -39,10 +39,11 @@ pub(super) fn keep(groups: &Path, group: &OrderingGroup) -> anyhow::Result<()> {
     }
     let founded = Founded { consenters: hex::encode(group.plain_id().0), ordering: group.settings().clone() };
     let text = toml::to_string(&founded).context("cannot write the settings of the group")?;
-    write(&folder, &format!("{NOTICE}{text}")).context("cannot keep the settings of the group")
+    write(&folder, &format!("{HEADER}{text}")).context("cannot keep the settings of the group")
 }
 
-/// Notes that a group has delivered a decision here, and that this node votes in it. Until then its settings bind nobody: they may be a mistake.
+/// Notes that a group has delivered a decision here, and that this node votes in it. Until then its settings bind
+/// nobody: they may be a mistake.
 pub(super) fn note_decided(groups: &Path, group: GroupId) -> anyhow::Result<()> {
     let folder = DirDisk::open(groups.join(hex::encode(group.0)))?;
     folder.remove(UNDECIDED)?;
@@ -135,7 +136,7 @@ pub(super) fn is_known(groups: &Path, group: GroupId) -> bool {
 const FILE: &str = "settings.toml";
 const UNDECIDED: &str = "undecided";
 const NEW: &str = "settings.new";
-const NOTICE: &str =
+const HEADER: &str =
     "# What this group was founded with. It is part of the group's name: changes here mean nothing.\n\n";
 
 #[cfg(test)]

@@ -84,6 +84,7 @@ const NODE_TARGETS: TargetTable = &[
     ("ordering_node::operations::logging", "orderer_node::logging"),
     ("ordering_node::sessions::block_server", "orderer_node::block_catch_up::door"),
     ("ordering_node::sessions::credential_store", "orderer_node::credential_store"),
+    ("ordering_node::sessions::dispatch_messages", "orderer_node::sessions::hints"),
     ("ordering_node::sessions::inbound", "orderer_node::sessions"),
     ("replica_host::journal", "orderer_node::journal"),
     ("replica_host::keys::store", "orderer_node::vote_key_store"),

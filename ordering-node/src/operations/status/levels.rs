@@ -33,8 +33,8 @@ impl LevelReport {
         let host = &hosted.group.sessions;
         let member = |(replica, consenter): (u16, &fabric_channel::Consenter)| {
             let (levels, replica) = (host.keyring.levels(), ReplicaId(replica));
-            let (notice, release) = (levels.of(replica), levels.release_of(replica).map(|notice| notice.release));
-            let (highest, consented) = notice.map(|notice| (notice.highest.0, notice.consented().0)).unzip();
+            let (message, release) = (levels.of(replica), levels.release_of(replica).map(|message| message.release));
+            let (highest, consented) = message.map(|message| (message.highest.0, message.consented().0)).unzip();
             MemberLevels { id: consenter.id, highest, consented, release, differs: levels.difference(host.me, replica) }
         };
         let members = (0..).zip(host.group.consenters()).map(member).collect();

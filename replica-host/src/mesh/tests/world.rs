@@ -66,10 +66,10 @@ impl Announcements for Introductions {
         Some(self.changes.subscribe())
     }
 
-    /// The first kind of notice must have content.
-    fn on_notice(&self, _: ReplicaId, _: ReplicaId, notice: Frame) -> Result<Option<String>, CodecError> {
-        if notice.kind == FIRST_NOTICE {
-            Reader::new(notice.payload).u64()?;
+    /// The first kind of control message must have content.
+    fn on_notice(&self, _: ReplicaId, _: ReplicaId, message: Frame) -> Result<Option<String>, CodecError> {
+        if message.kind == FIRST_NOTICE {
+            Reader::new(message.payload).u64()?;
         }
         Ok(None)
     }

@@ -1,8 +1,8 @@
 //! Frames in which known certificates are [numbers](crate::dictionary), between two ends that both read them.
 //!
-//! One end offers: it sends the notice [`UNPACKS_NOTICE`]. The other answers with the same notice, and only then, so an
-//! end that knows neither sees nothing new. Each packs what it sends once it has read the other's notice. Each
-//! direction of a connection has its own dictionary.
+//! One end offers: it sends the control message [`UNPACKS_NOTICE`]. The other answers with the same message, and only
+//! then, so an end that knows neither sees nothing new. Each packs what it sends once it has read the other's control
+//! message. Each direction of a connection has its own dictionary.
 //!
 //! A packed frame has the kind [`PACKED`]. Its payload is the kind and payload of the original, packed. Users of the
 //! reader and the writer see only originals, and a reader's bound holds for the original.
@@ -22,10 +22,11 @@ use crate::dictionary::{Packer, UNPACKED_BYTES_MAX, UnpackError, Unpacker, unpac
 /// The kind of a packed frame.
 pub const PACKED: u8 = 127;
 
-/// The kind of the notice that its sender reads packed frames.
+/// The kind of the control message which says that its sender reads packed frames.
 pub const UNPACKS_NOTICE: u8 = 150;
 
-/// Offers packing on a connection whose other end takes notices. The offer precedes the next frame that is written.
+/// Offers packing on a connection whose other end takes control messages. The offer precedes the next frame that is
+/// written.
 pub fn offer<R, W>(reader: &mut FrameReader<R>, writer: &mut FrameWriter<W>) {
     begin(reader, writer, Announcement::Due);
 }
@@ -84,7 +85,7 @@ enum Announcement {
 }
 
 impl Packing {
-    /// Appends this end's notice if it is due, and returns the frame as it is to be sent.
+    /// Appends this end's control message if it is due, and returns the frame as it is to be sent.
     pub(super) fn prepare(&mut self, frame: Bytes, before: &mut impl bytes::BufMut) -> Bytes {
         let peer_unpacks = self.peer_unpacks.load(Ordering::Relaxed);
         if self.announcement == Announcement::Due || self.announcement == Announcement::AfterOffer && peer_unpacks {
@@ -213,11 +214,11 @@ mod tests {
     #[tokio::test]
     async fn an_end_that_does_not_pack_gets_plain_frames_and_at_most_the_offer() {
         let one = certificate(1, 800);
-        for (role, notice) in [(offer as Role, 5), (accept, 0)] {
+        for (role, control_bytes) in [(offer as Role, 5), (accept, 0)] {
             let (mut new, mut old) = (End::new(role), End::new(EARLIER_RELEASE));
-            for notice in [notice, 0, 0] {
+            for control_bytes in [control_bytes, 0, 0] {
                 assert_eq!(old.send(&mut new, &one).await, 805);
-                assert_eq!(new.send(&mut old, &one).await, notice + 805);
+                assert_eq!(new.send(&mut old, &one).await, control_bytes + 805);
             }
         }
     }

@@ -17,7 +17,7 @@ use replica_host::disk::{DirDisk, Disk as _, DiskError};
 
 use super::{HostedGroup, Hosting, Running};
 use crate::channels::registrar::Registrar;
-use crate::keys::LevelNotice;
+use crate::keys::LevelMessage;
 
 impl Registrar {
     /// Consents to a level in all groups, for good. Returns the highest level to which the operator has consented.
@@ -60,10 +60,10 @@ impl Hosting {
                 None => continue,
             };
             let wanted = (self.level(), inherited);
-            let signing = tokio::task::spawn_blocking(move || LevelNotice::inheriting(group, me, wanted, &pinned));
+            let signing = tokio::task::spawn_blocking(move || LevelMessage::inheriting(group, me, wanted, &pinned));
             // A token that fails has logged that, and the level stays due.
-            if let Ok(Ok(notice)) = signing.await {
-                levels.record(me, Some(notice));
+            if let Ok(Ok(message)) = signing.await {
+                levels.record(me, Some(message));
             }
         }
     }
@@ -89,7 +89,11 @@ impl Hosting {
     pub(in crate::channels::registrar) fn highest_level(&self, group: GroupId) -> Level {
         let Some(hosted) = self.find(group) else { return self.level().max(self.inherited(group)) };
         let host = &hosted.group.sessions;
-        host.keyring.levels().of(host.me).map_or(self.level(), |notice| notice.consented()).max(host.validator.level())
+        host.keyring
+            .levels()
+            .of(host.me)
+            .map_or(self.level(), |message| message.consented())
+            .max(host.validator.level())
     }
 
     fn inheritance_folder(&self, group: GroupId) -> PathBuf {
@@ -98,7 +102,7 @@ impl Hosting {
 
     fn newly_inherited(&self, hosted: &HostedGroup) -> Option<Level> {
         let host = &hosted.group.sessions;
-        let said = |member| host.keyring.levels().of(member).map_or(Level::FIRST, |notice| notice.inherited);
+        let said = |member| host.keyring.levels().of(member).map_or(Level::FIRST, |message| message.inherited);
         let (vouched, known) = (Level::vouched(&host.view, said), said(host.me).max(host.validator.level()));
         let level = if host.group.moves() > 0 {
             let channels = host.channels.list();

@@ -1,4 +1,4 @@
-//! Passes the hints of another member's frontend on to our own (docs/internals/dispatch.md).
+//! Passes the dispatch messages of another member's frontend on to our own (docs/internals/dispatch.md).
 
 #[cfg(test)]
 mod tests;
@@ -20,8 +20,8 @@ use tokio::task::JoinHandle;
 
 use super::{SessionEnd, SessionHost};
 
-/// The hints of one session.
-pub(super) struct Hints {
+/// The dispatch messages of one session.
+pub(super) struct DispatchMessages {
     host: Arc<SessionHost>,
     dispatch: Arc<Dispatch>,
     member: ReplicaId,
@@ -30,21 +30,21 @@ pub(super) struct Hints {
     last_forward: Option<JoinHandle<()>>,
 }
 
-impl Hints {
+impl DispatchMessages {
     /// `None` unless this node has a frontend, and the caller is another member.
     pub(super) fn new(host: &Arc<SessionHost>, member: Option<ReplicaId>, frontend: FrontendId) -> Option<Self> {
         let (dispatch, member) = (Arc::clone(host.observer.dispatch()?), member.filter(|member| *member != host.me)?);
         Some(Self { host: Arc::clone(host), dispatch, member, frontend, last_forward: None })
     }
 
-    /// Handles a hint. Returns the request that it stands for, if any.
+    /// Handles a dispatch message. Returns the request that it stands for, if any.
     pub(super) async fn take(
         &mut self,
-        hint: Hint,
+        message: Hint,
         work: &ClientWork,
         answers: &mpsc::Sender<Bytes>,
     ) -> Result<Option<Bytes>, SessionEnd> {
-        match hint {
+        match message {
             Hint::Forward(body) => self.forward(body, work).await,
             Hint::Copy(digest) => self.dispatch.on_copy_reported(self.member, digest),
             Hint::Announce(digests) => self.dispatch.on_announced(self.member, &digests),

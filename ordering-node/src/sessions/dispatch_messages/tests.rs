@@ -1,4 +1,5 @@
-//! Tests of which hints get from a session to the node's frontend, seen by the requests that reach the replica.
+//! Tests of which dispatch messages get from a session to the node's frontend, seen by the requests that reach the
+//! replica.
 #![allow(clippy::unwrap_used)]
 
 use std::sync::Arc;
@@ -40,7 +41,7 @@ struct Session {
     key: FrontendKey,
     reader: FrameReader<ReadHalf<DuplexStream>>,
     writer: WriteHalf<DuplexStream>,
-    /// Has the node said that it takes hints?
+    /// Has the node said that it takes dispatch messages?
     cooperates: bool,
 }
 
@@ -148,7 +149,7 @@ impl Session {
 }
 
 #[tokio::test]
-async fn hints_of_a_caller_that_is_no_member_are_ignored() {
+async fn dispatch_messages_of_a_caller_that_is_no_member_are_ignored() {
     let world = World::new();
     let mut node = Node::start(&world, ME);
     let (mut stranger, mut member) = (node.session(&world.tls_of(0)).await, node.session(&world.tls[2]).await);
