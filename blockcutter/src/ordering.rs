@@ -236,14 +236,14 @@ impl Ordering {
             };
         };
         let open_before = chain.open_cut();
-        let mut left_over = Vec::new();
+        let mut backlog = Vec::new();
         for envelope in envelopes {
             let admitted = admit_envelope(&channel, envelope).map_err(SkipReason::from);
             let ordered = admitted.and_then(|envelope| {
                 let digest = envelope.digest();
                 match chain.on_digested(at, (&envelope, digest), sequence) {
                     Err(SkipReason::Moved) => {
-                        left_over.push(envelope.bytes().clone());
+                        backlog.push(envelope.bytes().clone());
                         Ok(Vec::new())
                     }
                     ordered @ (Ok(_) | Err(SkipReason::Duplicate)) => {
@@ -258,8 +258,8 @@ impl Ordering {
                 Err(reason) => skip(out, channel.clone(), reason),
             }
         }
-        if !left_over.is_empty() {
-            return out.push(Output::LeftOver { channel, sequence, envelopes: left_over });
+        if !backlog.is_empty() {
+            return out.push(Output::LeftOver { channel, sequence, envelopes: backlog });
         }
         // Only a cut that is still open after the last envelope needs a timer.
         let Some(open) = chain.open_cut() else { return };

@@ -255,8 +255,8 @@ fn read_chain(reader: &mut Reader, lasting: &mut Lasting, before: &Ordering) -> 
     }
     chain.ordered = lasting.ordered(reader)?.ok_or(RestoreError::Contradiction("an envelope was ordered twice"))?;
     chain.is_moved = read_flag(reader)?;
-    let is_at_rest = !chain.cutter.is_open() && chain.ordered.iter().len() == 0;
-    if chain.is_moved && !(is_at_rest && chain.last_config == chain.tip.number) {
+    let is_quiescent = !chain.cutter.is_open() && chain.ordered.iter().len() == 0;
+    if chain.is_moved && !(is_quiescent && chain.last_config == chain.tip.number) {
         return Err(RestoreError::Contradiction("a channel goes on that has moved"));
     }
     Ok(chain)

@@ -108,7 +108,7 @@ impl Turns {
     }
 
     /// The ledger begins at this later block now.
-    pub fn on_late_start(&mut self, first: u64) {
+    pub fn on_fast_forward(&mut self, first: u64) {
         *self = Self { taken: self.taken, ..Self::new(self.join, self.faults, self.attempt, first) };
     }
 

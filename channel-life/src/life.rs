@@ -1,8 +1,9 @@
-//! The life of all channels at one node: joining, ordering, following, moving and removing them, and resting their groups.
+//! The life of all channels at one node: joining, ordering, following, moving and removing them, and the quiescence of
+//! their groups.
 //!
-//! Each [`Input`] returns [`Step`]s. The host performs them in order. Where a step has an answer, the steps for that come
-//! before the remaining ones. A note is durable before the step that depends on it, so a crash may separate any two: the
-//! next start finds the channel's role from the disk alone.
+//! Each [`Input`] returns [`Step`]s. The host performs them in order. Where a step has an answer, the steps for that
+//! come before the remaining ones. A note is durable before the step that depends on it, so a crash may separate any
+//! two: the next start finds the channel's role from the disk alone.
 
 mod channel;
 mod departures;
@@ -40,7 +41,7 @@ pub enum Scope {
 #[derive(Debug)]
 pub struct Life {
     /// How long a group without channels must be quiet before it sleeps.
-    rest_time: Duration,
+    quiescence_time: Duration,
     scope: Scope,
     channels: BTreeMap<ChannelId, Channel>,
     groups: Groups,
@@ -50,8 +51,8 @@ pub struct Life {
 impl Life {
     /// A node before its start.
     #[must_use]
-    pub fn new(rest_time: Duration, scope: Scope) -> Self {
-        Self { rest_time, scope, channels: BTreeMap::new(), groups: Groups::default(), stints: 0 }
+    pub fn new(quiescence_time: Duration, scope: Scope) -> Self {
+        Self { quiescence_time, scope, channels: BTreeMap::new(), groups: Groups::default(), stints: 0 }
     }
 
     /// Checks that the name is free for a join. A join may cure a takeover that has failed.

@@ -1,4 +1,5 @@
-//! When a consenter asks whether its channel has moved without it (docs/internals/membership.md#a-member-that-missed-the-move).
+//! When a consenter asks whether its channel has moved without it
+//! (docs/internals/membership.md#a-member-that-missed-the-move).
 
 use std::time::Duration;
 
@@ -16,18 +17,18 @@ pub const fn is_at_work(verdict: &Verdict, orders: bool) -> bool {
     orders && matches!(verdict.reason(), None | Some(Reason::Fetching | Reason::Behind))
 }
 
-/// Whether to leave the group, if the ledger has a move; if not, others may prove one. `moves` are the numbers of its blocks that
-/// found a span, oldest first, and `next` is its first block without a certificate.
+/// Whether to leave the group, if the ledger has a move; if not, others may prove one. `moves` are the numbers of its
+/// blocks that found a span, oldest first, and `next` is its first block without a certificate.
 ///
-/// A member stays until it has the move's certificate itself. A faulty one could show that once, and withhold it after the
-/// others have left and sign no more.
+/// A member stays until it has the move's certificate itself. A faulty one could show that once, and withhold it after
+/// the others have left and sign no more.
 #[must_use]
 pub fn by_own_ledger(opened_at: u64, next: u64, moves: impl IntoIterator<Item = u64>) -> Option<bool> {
     moves.into_iter().find(|number| *number > opened_at).map(|number| number < next)
 }
 
-/// Takes the next config block that an orderer shows, and returns whether it moves the channel. That proves the move once the
-/// headers before it are seen to follow our own: a channel of the same name may have had the same consenters.
+/// Takes the next config block that an orderer shows, and returns whether it moves the channel. That proves the move
+/// once the headers before it are seen to follow our own: a channel of the same name may have had the same consenters.
 ///
 /// # Errors
 /// It proves nothing, and `config` stays as it is.
@@ -61,7 +62,7 @@ impl Searches {
         Self { since: now, pause: PAUSE_MIN, first }
     }
 
-    /// Whether to search now. A late start may have brought the proof, so a search follows it at once.
+    /// Whether to search now. A fast-forward may have brought the proof, so a search follows it at once.
     pub fn is_due(&mut self, now: Duration, is_at_work: bool, first: u64) -> bool {
         if is_at_work {
             *self = Self::new(now, first);

@@ -25,7 +25,7 @@ pub enum Limit {
     /// Everything, because the other members may ask for it.
     Takeover,
     /// From the window of this block on, in which the group looks for what it need not pass on.
-    LeftOver(GroupId, u64),
+    Backlog(GroupId, u64),
     /// From the window of this block on, which a move needs.
     Newest(u64),
 }
@@ -38,7 +38,7 @@ impl Needs {
         match self.passing_on {
             _ if self.is_onboarding => Limit::Onboarding,
             _ if Mark::is_asking(self.mark) => Limit::Takeover,
-            Some((group, last)) => Limit::LeftOver(group, last.min(newest)),
+            Some((group, last)) => Limit::Backlog(group, last.min(newest)),
             None => Limit::Newest(newest),
         }
     }
@@ -59,8 +59,8 @@ pub enum Lack {
 }
 
 impl Lack {
-    /// Whether to ask if the others have pruned the next block. A group that does not work on the channel here may have ended
-    /// long ago, and only a later start can show that.
+    /// Whether to ask if the others have pruned the next block. A group that does not work on the channel here may have
+    /// ended long ago, and only a later start can show that.
     #[must_use]
     pub const fn may_be_pruned(self, is_group_at_work: bool) -> bool {
         !is_group_at_work || self.was_asked_for(true)

@@ -1,7 +1,8 @@
 //! What becomes of the envelopes that a group orders after their channel has moved.
 //!
-//! They were acknowledged, so every member that moves along resubmits them to the new group, which drops duplicates as far
-//! as it remembers (docs/internals/membership.md#succession). Times are by any steady clock that begins with the process.
+//! They were acknowledged, so every member that moves along resubmits them to the new group, which drops duplicates as
+//! far as it remembers (docs/internals/membership.md#succession). Times are by any steady clock that begins with the
+//! process.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -20,7 +21,7 @@ pub struct Destinations<D> {
     absent_since: BTreeMap<ChannelId, Duration>,
 }
 
-/// Where the envelopes go that a group has left over.
+/// Where the backlog of a group goes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Onward<D> {
     /// That is not known yet, so they wait.
@@ -81,14 +82,16 @@ impl<D> Destinations<D> {
     }
 }
 
-/// How long envelopes are tried from memory before they go to the disk. Meanwhile they hold back the checkpoints of their group,
-/// which orders other channels too. If earlier ones of the channel are on the disk, these would fail as well.
+/// How long envelopes are tried from memory before they go to the disk. Meanwhile they hold back the checkpoints of
+/// their group, which orders other channels too. If earlier ones of the channel are on the disk, these would fail as
+/// well.
 #[must_use]
 pub const fn time_in_memory(usual: Duration, has_spooled: bool) -> Duration {
     if has_spooled { Duration::ZERO } else { usual }
 }
 
-/// A look into the chain for envelopes that it has already. A node that was away or has restarted comes long after the others.
+/// A look into the chain for envelopes that it has already. A node that was away or has restarted comes long after the
+/// others.
 #[derive(Clone, Copy, Debug)]
 pub struct Search {
     /// The block with which the channel left the group.
@@ -102,15 +105,16 @@ pub struct Search {
 }
 
 impl Search {
-    /// Whether the former group still takes envelopes of the channel. A later one would enter the chain beyond the blocks that
-    /// are searched, and so come again after every start. Or those blocks are pruned, and a start would drop it.
+    /// Whether the former group still takes envelopes of the channel. A later one would enter the chain beyond the
+    /// blocks that are searched, and so come again after every start. Or those blocks are pruned, and a start would
+    /// drop it.
     #[must_use]
     pub const fn covers_new_envelopes(self) -> bool {
         self.height.saturating_sub(self.last + 1).saturating_mul(self.per_block) <= self.memory as u64
     }
 
-    /// Drops what was ordered soon after the move, or shortly before it if the new group may have forgotten that. `read`
-    /// gives the envelopes of a block, unless it is pruned.
+    /// Drops what was ordered soon after the move, or shortly before it if the new group may have forgotten that.
+    /// `read` gives the envelopes of a block, unless it is pruned.
     ///
     /// # Errors
     /// Those of `read`.
@@ -155,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_left_over_and_ordered_since_is_not_passed_on_again() {
+    fn a_backlog_that_was_ordered_since_is_not_passed_on_again() {
         let of = |numbers: &[u64]| numbers.iter().map(|number| Bytes::from(number.to_string())).collect::<Vec<_>>();
         let read = |number| Ok::<_, ()>(Some(of(&[number, 10 + number])));
         let search =

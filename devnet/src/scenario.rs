@@ -187,7 +187,7 @@ impl<'a> Scenario<'a> {
             if Instant::now() > deadline {
                 let heights: Vec<String> = last.iter().map(|it| format!("{} at {}", it.name, it.height)).collect();
                 bail!(
-                    "the nodes do not come to rest at one height within {} s: {}",
+                    "the nodes do not settle at one height within {} s: {}",
                     QUIET_TIMEOUT.as_secs(),
                     heights.join(", ")
                 );

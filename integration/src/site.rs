@@ -165,7 +165,7 @@ impl Site {
     /// What still waits after a long time without a new block is not waited for: see [`Site::pending`].
     ///
     /// # Errors
-    /// The heights stay different, or do not come to rest.
+    /// The heights stay different, or do not settle.
     pub async fn wait_until_quiet(&self, ids: &[NodeId]) -> anyhow::Result<u64> {
         let since = Instant::now();
         let (mut last, mut unchanged_since, mut idle_since) = (BTreeMap::new(), since, since);
@@ -192,7 +192,7 @@ impl Site {
             }
             tokio::time::sleep(POLL).await;
         }
-        bail!("the nodes do not come to rest at one height: {last:?}")
+        bail!("the nodes do not settle at one height: {last:?}")
     }
 
     /// How many requests wait to be ordered, at all of these nodes together.

@@ -77,7 +77,8 @@ pub struct SignArgs {
     pub out: PathBuf,
 }
 
-/// Load an ordering service with signed envelopes through Broadcast, receive its blocks through Deliver, and say what it cost
+/// Load an ordering service with signed envelopes through Broadcast, receive its blocks through Deliver, and say what
+/// it cost
 #[derive(Clone, Debug, Parser)]
 #[command(name = "loadgen", version)]
 pub struct LoadgenArgs {
@@ -115,7 +116,7 @@ pub struct LoadgenArgs {
         value_name = "BYTES",
         requires = "network",
         conflicts_with_all = ["endpoints", "unix_sockets", "size", "unsigned", "mix", "from"],
-        value_parser = parse_opaque
+        value_parser = parse_unsigned
     )]
     pub opaque: Option<usize>,
     /// Send what `loadgen sign` has written, to its end unless --count or --for say less
@@ -179,8 +180,8 @@ pub struct LoadgenArgs {
     /// Which frontends to send to: all, or the first N [default: all]; with --opaque how many to be [default: 1]
     #[arg(long, value_name = "all|N")]
     pub frontends: Option<Frontends>,
-    /// Deliver streams of each channel; latencies are those of the first one [default: 1]. With --opaque they come besides the
-    /// frontends, which measure [default: 0]
+    /// Deliver streams of each channel; latencies are those of the first one [default: 1]. With --opaque they come
+    /// besides the frontends, which measure [default: 0]
     #[arg(long, value_name = "N", value_parser = parse_receivers)]
     pub receivers: Option<usize>,
     /// Do not sign: every envelope carries the signature of the first
@@ -222,8 +223,8 @@ fn parse_outstanding(text: &str) -> Result<NonZeroUsize, String> {
     parse_positive(text, OUTSTANDING_MAX)
 }
 
-fn parse_opaque(text: &str) -> Result<usize, String> {
-    parse_number(&value::bytes(value::unpadded(text))?.to_string(), 1, OPAQUE_MAX)
+fn parse_unsigned(text: &str) -> Result<usize, String> {
+    parse_number(&value::bytes(value::unpadded(text))?.to_string(), 1, UNSIGNED_MAX)
 }
 
 fn parse_receivers(text: &str) -> Result<usize, String> {
@@ -259,7 +260,7 @@ const RATE_MAX: i64 = 1_000_000;
 /// Far more than any channel takes.
 const SIZE_MAX: usize = 64 << 20;
 /// A tenth of the longest message: envelopes travel in bundles.
-const OPAQUE_MAX: usize = 10 << 20;
+const UNSIGNED_MAX: usize = 10 << 20;
 const STREAMS_MAX: usize = 10_000;
 const RAMP_MAX: u64 = 86_400;
 

@@ -77,7 +77,7 @@ pub struct Conditions {
     /// The channels that are loaded.
     #[serde(default)]
     pub channels: Vec<String>,
-    /// Bytes of the payload's data; of a whole envelope if it is opaque; 0 if it comes from a file.
+    /// Bytes of the payload's data; of a whole envelope if it is unsigned; 0 if it comes from a file.
     pub payload_bytes: usize,
     /// Bytes of an encoded envelope, on average.
     pub envelope_bytes: f64,

@@ -19,10 +19,10 @@ use self::snapshot::{Measured, Snapshot, check_processes};
 use self::ticker::Ticker;
 use super::args::LoadgenArgs;
 use super::chain::{Chain, Cutting};
-use super::envelopes::opaque::OpaqueMaker;
 use super::envelopes::replay::Replay;
 use super::envelopes::source::{Source, Sources};
 use super::envelopes::stock::{Maker, Stock};
+use super::envelopes::unsigned::UnsignedMaker;
 use super::limits::{
     COOL_DOWN_MAX, COOL_DOWN_USUAL, DRAIN_TIMEOUT, SETTLE_MAX, SETTLE_USUAL, STALL_TIMEOUT, WATCH_INTERVAL,
 };
@@ -317,7 +317,7 @@ fn sources(args: &LoadgenArgs, plan: &Plan, target: &Target, progress: &Progress
     for (index, factory) in target.factories.iter().enumerate() {
         of_channels.push(match (plan.content, &args.from) {
             (Content::Opaque { envelope_bytes }, _) => {
-                Source::Opaque(OpaqueMaker::new(factory.channel(), index as u16, envelope_bytes)?)
+                Source::Unsigned(UnsignedMaker::new(factory.channel(), index as u16, envelope_bytes)?)
             }
             (Content::File, Some(path)) if channels == 1 => Source::Replay(Replay::open(path, factory.channel())?),
             (Content::File, _) => return Err(ArgsError::Channels(channels).into()),

@@ -150,7 +150,7 @@ impl Mesh {
             events,
             stop: stop.clone(),
             is_wanted: AtomicBool::new(false),
-            is_resting: AtomicBool::new(false),
+            is_quiescent: AtomicBool::new(false),
         });
         for peer in shared.peers.values() {
             tokio::spawn(Stage::MeshSocket.follow(dialer::keep_dialling(Arc::clone(&shared), Arc::clone(peer))));
@@ -245,8 +245,8 @@ impl MeshHandle {
     }
 
     /// Records whether the group is out of work. Its members may be gone then, which is not worth a warning.
-    pub fn set_resting(&self, is_resting: bool) {
-        self.shared.is_resting.store(is_resting, Ordering::Relaxed);
+    pub fn set_resting(&self, is_quiescent: bool) {
+        self.shared.is_quiescent.store(is_quiescent, Ordering::Relaxed);
     }
 
     /// Notes a request for the group of a closed mesh. The acceptor does this for members.
@@ -278,7 +278,7 @@ struct Shared {
     /// Was the group requested after the mesh was closed?
     is_wanted: AtomicBool,
     /// Is it of no concern that peers are gone?
-    is_resting: AtomicBool,
+    is_quiescent: AtomicBool,
 }
 
 impl Shared {

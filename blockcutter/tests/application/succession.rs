@@ -83,8 +83,8 @@ fn the_new_group_goes_on_where_a_quorum_says_that_the_chain_ends_and_orders_noth
     assert_eq!(skips(&order(&mut new, replica(2), take_up(&cut))), [SkipReason::ChannelOpen]);
     assert_eq!(new.tip(&bftch()), old.tip(&bftch()));
 
-    let left_over = order_envelopes(&mut new, vec![envelope(3), envelope(50), envelope(50), envelope(51)]);
-    assert_eq!(skips(&left_over), [SkipReason::Duplicate, SkipReason::Duplicate]);
+    let backlog = order_envelopes(&mut new, vec![envelope(3), envelope(50), envelope(50), envelope(51)]);
+    assert_eq!(skips(&backlog), [SkipReason::Duplicate, SkipReason::Duplicate]);
     let more = order_envelopes(&mut new, (60..68).map(envelope).collect());
     let block = blocks(&more).remove(0);
     assert_eq!((block.header.number, block.last_config, block.data.len()), (4, 3, 10));

@@ -247,7 +247,7 @@ impl Turn<'_> {
                     // What a ledger has gained or come to expect since its genesis block is of a chain that is closed.
                     let is_spoilt = refusal.is_some() && survey.height == 1;
                     self.take(is_spoilt.then_some([Do::DeleteLedger, Do::OpenLedger]).into_iter().flatten());
-                    self.take([Do::DropLeftOvers(group)]);
+                    self.take([Do::DropBacklog(group)]);
                 }
                 let notes = [Note::Base(group, self.id.clone(), base), Note::TakenUp(self.id.clone())];
                 return self.take(notes.map(Do::Note).into_iter().chain([Do::Survey]));

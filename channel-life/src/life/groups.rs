@@ -1,11 +1,11 @@
 //! When groups sleep, and when a restored node asks for those that it has lost.
 //!
 //! ```text
-//! at work --- its last channel leaves ---> at rest --- quiet for the rest time ---> asleep
+//! at work --- its last channel leaves ---> quiescent --- quiet for the quiescence time ---> asleep
 //!    ^------------ a channel comes ---------' ^---- a member or a frontend asks ------'
 //! ```
-//! To the others, a replica that sleeps has crashed and one that wakes has recovered, so safety depends on nothing here.
-//! All members count from the last decision or new link, and so fall asleep at nearly the same time.
+//! To the others, a replica that sleeps has crashed and one that wakes has recovered, so safety depends on nothing
+//! here. All members count from the last decision or new link, and so fall asleep at nearly the same time.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,9 +19,10 @@ use super::{Life, Phase, Survey};
 /// What a node remembers of its groups from one tick to the next.
 #[derive(Debug, Default)]
 pub(super) struct Groups {
-    /// For each group at rest: its deliveries and links, and since when they are so.
+    /// For each quiescent group: its deliveries and links, and since when they are so.
     quiet: BTreeMap<GroupId, ((InstanceId, u64), Duration)>,
-    /// The former groups that do not run and in which this node has no vote: when to ask for each, and the pause after that.
+    /// The former groups that do not run and in which this node has no vote: when to ask for each, and the pause after
+    /// that.
     missed: BTreeMap<GroupId, (Duration, Duration)>,
 }
 
@@ -50,7 +51,7 @@ impl Life {
                 self.groups.quiet.get(&group.id).filter(|(before, _)| *before == activity).map_or(now, |it| it.1);
             // A former group must still order what it has acknowledged, and answer late members.
             let is_former = self.is_former(group.id);
-            if now.saturating_sub(since) >= self.rest_time && !(is_former && group.holds_requests) {
+            if now.saturating_sub(since) >= self.quiescence_time && !(is_former && group.holds_requests) {
                 take(GroupStep::Sleep { settled: group.delivered, is_on_call: is_former });
                 if !group.is_noted {
                     asleep_without_vote.push(group.id);

@@ -90,7 +90,7 @@ pub enum ChannelStep {
     /// Give [`Input::Name`](super::Input::Name) for the channel's name in this group.
     LookAtName(GroupId),
     /// Delete the envelopes of this name that the group still has to pass on.
-    DropLeftOvers(GroupId),
+    DropBacklog(GroupId),
     /// Show the channel as waiting for its name in this group. Clients may read it if its span is given.
     HoldBack(GroupId, Option<usize>),
     /// Show that its group has another chain of this name.

@@ -65,7 +65,8 @@ pub enum Role {
 }
 
 impl Survey {
-    /// The span that block [`Self::next`] belongs to. While a move's block lacks its certificate, that is the one before.
+    /// The span that block [`Self::next`] belongs to. While a move's block lacks its certificate, that is the one
+    /// before.
     #[must_use]
     pub fn present(&self) -> Option<usize> {
         self.spans.iter().rposition(|span| span.founded_at.number < self.next.max(1))
@@ -78,7 +79,8 @@ impl Survey {
         let (span, has_later) = (&self.spans[at], at + 1 < self.spans.len());
         let has = |group, parting| self.left.has(self.genesis, group, parting);
         let has_moved = has(span.group, Parting::Moved) || has(span.members, Parting::Moved);
-        // Where later blocks are here already, the group has only their certificates to give, if it still has its folder.
+        // Where later blocks are here already, the group has only their certificates to give, if it still has its
+        // folder.
         let is_closed = has(span.group, Parting::Ended) || has_moved && !(has_later && span.has_folder);
         match span {
             _ if self.fenced.contains(&span.members) => Role::Follower(Why::Fenced),
@@ -106,7 +108,7 @@ impl Survey {
         &self.spans[..self.present().unwrap_or(0)]
     }
 
-    /// Does the group of this span start here, for late members and for what it has left over? After a recovery its journal may
+    /// Does the group of this span start here, for late members and for its backlog? After a recovery its journal may
     /// have blocks that the chain has not, also at a node that took no part.
     pub(super) fn assists(&self, span: &Span) -> bool {
         span.is_member && span.has_folder && !span.is_given_up && !self.fenced.contains(&span.members)

@@ -13,7 +13,7 @@ use crate::notes::{Note, Notes, Parting};
 const GENESIS: Tip = Tip { number: 0, header_hash: [7; 32] };
 const FIRST: GroupId = GroupId([1; 32]);
 const SECOND: GroupId = GroupId([2; 32]);
-const REST: Duration = Duration::from_secs(300);
+const QUIESCENCE_TIME: Duration = Duration::from_secs(300);
 
 fn ch() -> ChannelId {
     ChannelId::new("ch").unwrap()
@@ -80,13 +80,13 @@ struct Node(Life);
 
 impl Node {
     fn started(found: Survey) -> (Self, String) {
-        let mut life = Life::new(REST, Scope::Ordered);
+        let mut life = Life::new(QUIESCENCE_TIME, Scope::Ordered);
         let steps = life.on(Input::Start(vec![(ch(), Found::Joined(found))]));
         (Self(life), told(&steps))
     }
 
     fn joining() -> Self {
-        let mut node = Self(Life::new(REST, Scope::Ordered));
+        let mut node = Self(Life::new(QUIESCENCE_TIME, Scope::Ordered));
         node.on(Input::Join { channel: ch(), had_ledger: false }, "KeepJoinBlock; OpenLedger; Survey");
         node
     }
@@ -223,7 +223,7 @@ fn from_outside(mut survey: Survey) -> Survey {
 
 #[test]
 fn a_frontend_joins_with_a_later_block_and_keeps_its_clients_through_a_move() {
-    let mut node = Node(Life::new(REST, Scope::Frontend));
+    let mut node = Node(Life::new(QUIESCENCE_TIME, Scope::Frontend));
     node.on(Input::Join { channel: ch(), had_ledger: false }, "KeepJoinBlock; OpenLedger; Survey");
     node.finds(Survey::default(), "follow (Onboarding)");
     node.sees(Event::Onboarded, "Survey");
@@ -234,7 +234,7 @@ fn a_frontend_joins_with_a_later_block_and_keeps_its_clients_through_a_move() {
 
 #[test]
 fn a_follower_that_serves_clients_stops_relaying_before_it_orders() {
-    let mut node = Node(Life::new(REST, Scope::Followed));
+    let mut node = Node(Life::new(QUIESCENCE_TIME, Scope::Followed));
     node.on(
         Input::Start(vec![(ch(), Found::Joined(from_outside(new_chain())))]),
         "Gather; relay to span 0; StartGathered",
@@ -287,7 +287,7 @@ fn a_removal_and_a_name_that_is_used_again() {
     node.on(name(old, 0, Holders::Unknown), "HoldBack; vote false");
     node.at(1, &[idle(FIRST)], "LookAtName");
     node.on(name(old, 0, Holders::Nobody), "HoldBack; vote true");
-    node.on(name(None, 1, Holders::Nobody), "DropLeftOvers; note base 1; forget the removal; Survey");
+    node.on(name(None, 1, Holders::Nobody), "DropBacklog; note base 1; forget the removal; Survey");
     node.finds(new_chain(), "order in first (Vote, Here)");
 }
 
@@ -306,7 +306,7 @@ fn a_restored_node_that_replays_a_closed_chain_begins_again_once() {
     node.on(name(other, 0, Holders::Somebody), "ShowRefused; vote false");
     node.on(
         name(None, 3, Holders::Somebody),
-        "DeleteLedger; OpenLedger; DropLeftOvers; note base 3; forget the removal; Survey",
+        "DeleteLedger; OpenLedger; DropBacklog; note base 3; forget the removal; Survey",
     );
     node.finds(noting([Note::Base(FIRST, ch(), 3)], new_chain()), "order in first (Vote, Here)");
     node.sees(Event::Refused, "Leave; LookAtName");

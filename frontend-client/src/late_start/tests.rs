@@ -1,4 +1,4 @@
-//! Late starts among sources that lie, are down, or share a node.
+//! Fast-forwards among sources that lie, are down, or share a node.
 #![allow(clippy::unwrap_used, clippy::disallowed_methods)]
 
 use mod_smart::{GroupId, View};

@@ -225,7 +225,7 @@ impl PayloadKind {
     /// A load under which nodes do not wait.
     pub(super) const fn busy_load(self, bytes: usize) -> LoadPlan {
         let (content, streams, outstanding) = match self {
-            Self::Opaque => (Content::Opaque(bytes), 1, OPAQUE_OUTSTANDING),
+            Self::Opaque => (Content::Unsigned(bytes), 1, UNSIGNED_OUTSTANDING),
             Self::Real => (Content::Real(bytes), REAL_STREAMS, REAL_OUTSTANDING),
         };
         LoadPlan { content, streams, pace: Pace::Outstanding(outstanding), ..LoadPlan::USUAL }
@@ -294,7 +294,7 @@ fn text(report: &LanReport) -> String {
 const SIGNED_BYTES: usize = 1024;
 /// Envelopes of a block whose signature is nothing beside them.
 const ORDERING_BLOCK: u32 = 400;
-const OPAQUE_OUTSTANDING: usize = 4000;
+const UNSIGNED_OUTSTANDING: usize = 4000;
 const REAL_STREAMS: usize = 4;
 const REAL_OUTSTANDING: usize = 500;
 

@@ -13,7 +13,7 @@ use crate::loadgen::{ProcessCost, Report, Submit};
 /// Whom to load.
 #[derive(Clone, Debug)]
 pub(super) struct Target {
-    /// Of a network of ours; opaque requests need it.
+    /// Of a network of ours; unsigned requests need it.
     pub(super) network_file: Option<PathBuf>,
     /// Where Broadcast and Deliver are served, `host:port`.
     pub(super) endpoints: Vec<String>,
@@ -54,7 +54,7 @@ pub(super) enum Content {
     /// Signed by a client, around a payload of so many bytes.
     Real(usize),
     /// Unsigned, so many bytes in all; the load generator is itself the frontend.
-    Opaque(usize),
+    Unsigned(usize),
 }
 
 /// When an envelope is sent.
@@ -141,12 +141,12 @@ impl LoadPlan {
         let mut give =
             |name: &str, value: &dyn std::fmt::Display| arguments.extend([name.to_owned(), value.to_string()]);
         match (self.content, &target.network_file) {
-            (Content::Opaque(bytes), Some(file)) => {
+            (Content::Unsigned(bytes), Some(file)) => {
                 give("--network", &file.display());
                 give("--opaque", &bytes);
                 give("--frontends", &1);
             }
-            (Content::Real(bytes) | Content::Opaque(bytes), _) => {
+            (Content::Real(bytes) | Content::Unsigned(bytes), _) => {
                 let count = if self.is_to_one_endpoint { 1 } else { target.endpoints.len() };
                 for address in &target.endpoints[..count] {
                     give("--endpoint", address);
@@ -202,7 +202,7 @@ impl fmt::Display for Content {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Real(bytes) => write!(f, "signed by a client, {bytes} B payload"),
-            Self::Opaque(bytes) => write!(f, "unsigned, {bytes} B in all"),
+            Self::Unsigned(bytes) => write!(f, "unsigned, {bytes} B in all"),
         }
     }
 }
@@ -322,8 +322,8 @@ mod tests {
     }
 
     #[test]
-    fn opaque_requests_go_past_the_frontends() {
-        let arguments = LoadPlan { content: Content::Opaque(40), ..plan() }.arguments(&target()).join(" ");
+    fn unsigned_requests_go_past_the_frontends() {
+        let arguments = LoadPlan { content: Content::Unsigned(40), ..plan() }.arguments(&target()).join(" ");
         assert!(arguments.starts_with("--network /n/network.json --opaque 40 --frontends 1 "), "{arguments}");
         assert!(!arguments.contains("--endpoint") && !arguments.contains("--size"), "{arguments}");
     }

@@ -84,18 +84,18 @@ impl Scenario {
         self.name == name || self.figures.iter().any(|figure| figure.name == name)
     }
 
-    /// Whether the two can follow each other on one network. An opaque load would first collect the whole chain.
+    /// Whether the two can follow each other on one network. An unsigned load would first collect the whole chain.
     pub(super) fn shares_network_with(&self, other: &Self) -> bool {
-        self.system == other.system && !self.is_opaque() && !other.is_opaque()
+        self.system == other.system && !self.is_unsigned() && !other.is_unsigned()
     }
 
-    fn is_opaque(&self) -> bool {
-        self.loads.iter().any(|load| matches!(load.content, Content::Opaque(_)))
+    fn is_unsigned(&self) -> bool {
+        self.loads.iter().any(|load| matches!(load.content, Content::Unsigned(_)))
     }
 
     fn conditions(&self) -> Conditions {
         let ours = if let System::Ours(plan) = self.system { Some(plan) } else { None };
-        let by_frontend = if self.is_opaque() { NOBODY } else { FRONTEND };
+        let by_frontend = if self.is_unsigned() { NOBODY } else { FRONTEND };
         let (orderer, nodes, block_envelopes_max, block_timeout_ms, verification, durability, frontends) =
             match self.system {
                 System::Ours(plan) => (
@@ -108,7 +108,7 @@ impl Scenario {
                         VerificationOption::Frontends => by_frontend,
                     },
                     "journal synced to disk before a node's word leaves it",
-                    match (self.is_opaque(), plan.frontends) {
+                    match (self.is_unsigned(), plan.frontends) {
                         (true, _) => "the load generator is the frontend".to_owned(),
                         (false, 0) => "frontends embedded in the nodes".to_owned(),
                         (false, 1) => "one frontend, a process of its own".to_owned(),
@@ -138,7 +138,7 @@ impl Scenario {
             channels: ours.map(|plan| plan.channels).filter(|channels| *channels > 1),
             frontends,
             receivers: words(&self.loads, |load| match (load.content, load.receivers) {
-                (Content::Opaque(_), _) => "blocks collected by the load generator".to_owned(),
+                (Content::Unsigned(_), _) => "blocks collected by the load generator".to_owned(),
                 (_, 1) => "1 Deliver stream".to_owned(),
                 (_, count) => format!("{count} Deliver streams"),
             }),

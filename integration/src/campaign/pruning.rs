@@ -67,7 +67,7 @@ async fn drive(network: &mut Network, plan: &PruningPlan, figures: &mut Figures)
     for &id in &ids {
         check_archive(network, id).await.with_context(|| format!("the archive of node {id}"))?;
     }
-    let late = start_late(network, random.u32(2..=4)).await?;
+    let late = fast_forward(network, random.u32(2..=4)).await?;
     remove_consenter(network).await?;
     load.wait_for_more(50).await?;
     let outcome = load.stop().await?;
@@ -141,7 +141,7 @@ async fn check_archive(network: &Network, id: NodeId) -> anyhow::Result<()> {
 }
 
 /// Wipes a node, which must begin at the lowest start of the others, and vote again.
-async fn start_late(network: &mut Network, id: NodeId) -> anyhow::Result<Duration> {
+async fn fast_forward(network: &mut Network, id: NodeId) -> anyhow::Result<Duration> {
     let mut lowest = u64::MAX;
     for other in network.ids().into_iter().filter(|other| *other != id) {
         lowest = lowest.min(network.first_block(other).await?);

@@ -159,7 +159,7 @@ impl Nodes {
             let is_level = heights.iter().all(|height| *height == heights[0]);
             same = if is_level && heights == last { same + 1 } else { 0 };
             last = heights;
-            assert!(since.elapsed() < PATIENCE, "{channel}: the nodes do not come to rest at one height: {last:?}");
+            assert!(since.elapsed() < PATIENCE, "{channel}: the nodes do not settle at one height: {last:?}");
             tokio::time::sleep(POLL).await;
         }
         let mut chain: Option<Vec<VerifiedBlock>> = None;

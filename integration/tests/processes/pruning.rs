@@ -25,7 +25,7 @@ async fn nodes_are_pruned_while_clients_send_and_one_that_was_away_or_lost_its_d
     let (config, height) = fill(&mut network).await;
     let load = Load::start(&network, &[2, 3], LoadPlan { rate_per_s: 4, data_bytes: 100 }).unwrap();
 
-    // Node 1 prunes by its bound, and then by command, so that a late start has few large blocks to fetch.
+    // Node 1 prunes by its bound, and then by command, so that a fast-forward has few large blocks to fetch.
     let before = network.ledger_bytes(1);
     network.kill(1).unwrap();
     configure(&network, 1, |file| {
@@ -63,7 +63,7 @@ async fn nodes_are_pruned_while_clients_send_and_one_that_was_away_or_lost_its_d
     network.wait_until_open().await.unwrap();
 
     // Node 4 has been away, and keeps its old blocks in an archive.
-    starts_late(&mut network, lowest).await;
+    fast_forwards(&mut network, lowest).await;
     let skipped = network.file(4, "data/skipped").join(CHANNEL).display().to_string();
     let report = channel(&["verify", &skipped, "--genesis", &format!("{skipped}/0.block")]).unwrap();
     assert!(report.contains("config blocks  2"), "{report}");
@@ -74,7 +74,7 @@ async fn nodes_are_pruned_while_clients_send_and_one_that_was_away_or_lost_its_d
         network.kill(4).unwrap();
         network.wipe(4).unwrap();
         configure(&network, 4, |file| file["channels"] = vec![join_block].into());
-        starts_late(&mut network, lowest).await;
+        fast_forwards(&mut network, lowest).await;
     }
 
     let outcome = load.stop().await.unwrap();
@@ -83,7 +83,8 @@ async fn nodes_are_pruned_while_clients_send_and_one_that_was_away_or_lost_its_d
     change_consenters(&network, &config, end + 1).await;
 }
 
-/// Moves the channel with block `number`, which it returns. Node 4 then begins in the first group, which nobody has any more.
+/// Moves the channel with block `number`, which it returns. Node 4 then begins in the first group, which nobody has any
+/// more.
 async fn restore_into_a_dead_group(network: &mut Network, config: &Block, number: u64) -> Block {
     let groups = network.ids().into_iter().flat_map(|id| fs::read_dir(network.file(id, "data/groups")).unwrap());
     let folders: Vec<_> = groups.map(|entry| entry.unwrap().path()).collect();
@@ -148,7 +149,7 @@ async fn fill(network: &mut Network) -> (Block, u64) {
 }
 
 /// Starts node 4, which must catch up from block `first` on.
-async fn starts_late(network: &mut Network, first: u64) {
+async fn fast_forwards(network: &mut Network, first: u64) {
     network.start_node(4).unwrap();
     let height = network.height(3).await.unwrap();
     let has_caught_up = async || Ok(network.height(4).await.is_ok_and(|own| own > height));

@@ -37,7 +37,7 @@ use nix::sys::signal::Signal;
 use orderer_node::client::EnvelopeFactory;
 
 use self::plan::{Beginning, Oddity, Plan, Step, With};
-use crate::channels::rest::SHORT_REST;
+use crate::channels::quiescence::SHORT_QUIESCENCE;
 use crate::clients::Clients;
 use crate::orderers::{EMBEDDED_FRONTEND, Orderers};
 use crate::upgrades::levels::LEVEL;
@@ -97,9 +97,9 @@ impl Life {
             }
             self.take(step, id).await;
             self.orderers.assert_serving_is_true();
-            if self.plan.has_short_rest && matches!(step, Step::Move | Step::Replace) {
+            if self.plan.has_short_quiescence && matches!(step, Step::Move | Step::Replace) {
                 // The next step comes before the old group ends, meanwhile, or afterwards.
-                tokio::time::sleep(SHORT_REST.mul_f64(0.7 + self.random.f64())).await;
+                tokio::time::sleep(SHORT_QUIESCENCE.mul_f64(0.7 + self.random.f64())).await;
             }
             tokio::time::sleep(Duration::from_millis(self.random.u64(..300))).await;
         }
@@ -156,7 +156,7 @@ impl Life {
         panic!("nobody was given a wrong block");
     }
 
-    /// Orders more than groups remember, and starts all nodes again: what is left over somewhere comes up once more.
+    /// Orders more than groups remember, and starts all nodes again: a backlog somewhere comes up once more.
     async fn outlast_memories(&mut self) {
         let (at, before) = (self.another(0), self.sent.len());
         while self.sent.len() - before <= ORDERED_DIGESTS_MAX {

@@ -40,7 +40,7 @@ async fn a_mix_is_answered_as_it_should_be_and_nothing_is_ordered_twice() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn opaque_envelopes_go_straight_to_nodes_that_leave_signatures_to_frontends() {
+async fn unsigned_envelopes_go_straight_to_nodes_that_leave_signatures_to_frontends() {
     let cutting = Cutting { message_count_max: 100, ..Cutting::default() };
     let mut network = Network::prepare(&cutting).await.unwrap();
     serve_two_channels_without_verifying(&network, &cutting);

@@ -1,4 +1,4 @@
-//! Selects the source of envelopes: a prepared stock, opaque numbers, or a file.
+//! Selects the source of envelopes: a prepared stock, unsigned envelopes, or a file.
 
 use std::collections::VecDeque;
 use std::sync::atomic::AtomicUsize;
@@ -6,9 +6,9 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
 
-use super::opaque::OpaqueMaker;
 use super::replay::Replay;
 use super::stock::Stock;
+use super::unsigned::UnsignedMaker;
 use crate::key::Key;
 use crate::metrics::matching::ChannelIndex;
 
@@ -26,7 +26,7 @@ pub(crate) enum Source {
     /// Made beforehand.
     Stock(Stock),
     /// Made when they are sent.
-    Opaque(OpaqueMaker),
+    Unsigned(UnsignedMaker),
     /// Made in another run.
     Replay(Replay),
 }
@@ -55,7 +55,7 @@ impl Sources {
         let channel = self.turn.fetch_add(1, Relaxed) % self.of_channels.len();
         let (key, envelope) = match &self.of_channels[channel] {
             Source::Stock(stock) => stock.take(),
-            Source::Opaque(maker) => maker.make(),
+            Source::Unsigned(maker) => maker.make(),
             Source::Replay(replay) => replay.take()?,
         };
         Some(Prepared { key, envelope, channel: ChannelIndex(channel) })
@@ -64,7 +64,7 @@ impl Sources {
     /// What an envelope of a block is recognised by.
     pub(crate) fn key_of(&self, channel: ChannelIndex, envelope: &[u8]) -> Key {
         match &self.of_channels[channel.0] {
-            Source::Opaque(maker) => maker.key_of(envelope),
+            Source::Unsigned(maker) => maker.key_of(envelope),
             Source::Stock(_) | Source::Replay(_) => Key::of(envelope),
         }
     }
@@ -73,7 +73,7 @@ impl Sources {
     pub(crate) fn envelope_bytes(&self) -> f64 {
         let bytes = |source: &Source| match source {
             Source::Stock(stock) => stock.envelope_bytes,
-            Source::Opaque(maker) => maker.envelope_bytes() as f64,
+            Source::Unsigned(maker) => maker.envelope_bytes() as f64,
             Source::Replay(replay) => replay.envelope_bytes(),
         };
         self.of_channels.iter().map(bytes).sum::<f64>() / self.of_channels.len() as f64
@@ -83,7 +83,7 @@ impl Sources {
     pub(crate) fn prepared(&self) -> u64 {
         let prepared = |source: &Source| match source {
             Source::Stock(stock) => stock.prepared,
-            Source::Opaque(_) => 0,
+            Source::Unsigned(_) => 0,
             Source::Replay(replay) => replay.count(),
         };
         self.of_channels.iter().map(prepared).sum()
@@ -93,7 +93,7 @@ impl Sources {
     pub(crate) fn made_late(&self) -> u64 {
         let late = |source: &Source| match source {
             Source::Stock(stock) => stock.made_late(),
-            Source::Opaque(_) | Source::Replay(_) => 0,
+            Source::Unsigned(_) | Source::Replay(_) => 0,
         };
         self.of_channels.iter().map(late).sum()
     }
@@ -102,7 +102,7 @@ impl Sources {
     pub(crate) fn failures(&self) -> Vec<String> {
         let failure = |source: &Source| match source {
             Source::Replay(replay) => replay.failure(),
-            Source::Stock(_) | Source::Opaque(_) => None,
+            Source::Stock(_) | Source::Unsigned(_) => None,
         };
         self.of_channels.iter().filter_map(failure).collect()
     }

@@ -64,7 +64,7 @@ impl Parcel {
     }
 }
 
-/// Enough for every script; a script that needs more does not come to rest.
+/// Enough for every script; a script that needs more does not become quiescent.
 const STEPS_MAX: usize = 20_000;
 
 impl Stage {
@@ -347,7 +347,7 @@ impl Stage {
                 return;
             }
         }
-        panic!("the stage does not come to rest: {:?}", self.nodes);
+        panic!("the stage does not become quiescent: {:?}", self.nodes);
     }
 
     fn show(&mut self, who: &[ReplicaId]) {

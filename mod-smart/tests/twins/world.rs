@@ -322,7 +322,7 @@ impl World {
 
     fn post(&mut self, delay: Duration, parcel: Parcel) {
         self.sent += 1;
-        assert!(self.sent < 200_000, "the processes do not come to rest");
+        assert!(self.sent < 200_000, "the processes do not become quiescent");
         self.queue.insert((self.now.after(delay), self.sent), parcel);
     }
 

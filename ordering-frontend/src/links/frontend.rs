@@ -134,7 +134,7 @@ struct Running {
     nodes: Vec<Arc<NodeHandle>>,
     subscriptions: Arc<Subscriptions>,
     linked: Arc<OnceLock<Linked>>,
-    is_resting: Arc<AtomicBool>,
+    is_quiescent: Arc<AtomicBool>,
     collectors: Mutex<BTreeMap<ChannelId, RunningCollector>>,
     tasks: TaskTracker,
     stop: CancellationToken,
@@ -227,7 +227,7 @@ impl Prepared {
         let subscriptions = Arc::new(Subscriptions::new(Arc::clone(&group), chains));
         let (tasks, stop) = (TaskTracker::new(), CancellationToken::new());
         let mut work = vec![Stage::Relay.follow(relay_task.run(stop.clone())).boxed()];
-        let (linked, is_resting) = (Arc::<OnceLock<Linked>>::default(), Arc::<AtomicBool>::default());
+        let (linked, is_quiescent) = (Arc::<OnceLock<Linked>>::default(), Arc::<AtomicBool>::default());
         let watch =
             QuorumWatch { view, nodes: nodes.clone(), subscriptions: subscriptions.clone(), linked: linked.clone() };
         work.push(stop.clone().run_until_cancelled_owned(watch.run()).map(drop).boxed());
@@ -239,7 +239,7 @@ impl Prepared {
                 relay: link_events.clone(),
                 subscriptions: subscriptions.clone(),
                 is_standalone: bodies != Bodies::SharedLedger,
-                is_resting: is_resting.clone(),
+                is_quiescent: is_quiescent.clone(),
                 stop: stop.clone(),
             };
             work.push(Stage::SessionSocket.follow(link.run(transport)).boxed());
@@ -258,7 +258,7 @@ impl Prepared {
             nodes,
             subscriptions,
             linked,
-            is_resting,
+            is_quiescent,
             collectors,
             tasks,
             stop,
@@ -326,8 +326,8 @@ impl FrontendHandle {
     }
 
     /// Records whether all channels have left the group. Its nodes may be gone then, which is not worth a warning.
-    pub fn set_resting(&self, is_resting: bool) {
-        self.0.is_resting.store(is_resting, Ordering::Relaxed);
+    pub fn set_resting(&self, is_quiescent: bool) {
+        self.0.is_quiescent.store(is_quiescent, Ordering::Relaxed);
     }
 
     /// Waits until a channel of this frontend takes envelopes: enough nodes are reachable and report it as open.

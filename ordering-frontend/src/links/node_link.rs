@@ -63,7 +63,7 @@ pub(crate) struct NodeLink {
     /// Does this frontend run apart from the nodes, so that they report to it?
     pub(crate) is_standalone: bool,
     /// Is it of no concern that the node is gone?
-    pub(crate) is_resting: Arc<AtomicBool>,
+    pub(crate) is_quiescent: Arc<AtomicBool>,
     pub(crate) stop: CancellationToken,
 }
 
@@ -265,7 +265,7 @@ impl NodeLink {
         let Err(error) = outcome else { return };
         match error {
             LinkError::Refused(_) | LinkError::Connect(_) | LinkError::Closed
-                if self.is_resting.load(Ordering::Relaxed) =>
+                if self.is_quiescent.load(Ordering::Relaxed) =>
             {
                 tracing::debug!("no session with {}: {error}", self.node.record.name());
             }

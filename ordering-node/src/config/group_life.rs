@@ -50,7 +50,7 @@ impl GroupLife {
         known.ok_or_else(|| format!("this release has levels {first} to {highest}, not {level}"))
     }
 
-    /// The same of the rest time. A group that starts again needs some time to be of use.
+    /// The same of the quiescence time. A group that starts again needs some time to be of use.
     pub(crate) fn rest_time(written: Duration) -> Result<Duration, &'static str> {
         if written < Duration::from_secs(3) { Err("must be at least 3 s") } else { Ok(written) }
     }

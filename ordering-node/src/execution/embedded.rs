@@ -140,8 +140,8 @@ impl EmbeddedFrontend {
     }
 
     /// See [`FrontendHandle::set_resting`].
-    pub(crate) fn set_resting(&self, is_resting: bool) {
-        self.0.set_resting(is_resting);
+    pub(crate) fn set_resting(&self, is_quiescent: bool) {
+        self.0.set_resting(is_quiescent);
     }
 
     /// See [`FrontendHandle::note_client_key`].

@@ -71,7 +71,7 @@ impl JoinedChannel {
         }
     }
 
-    /// Where to look for what was left over when the channel moved with block `last`.
+    /// Where to look for the backlog after the channel moved with block `last`.
     pub(crate) fn search_after(&self, last: u64) -> Search {
         let per_block = u64::from(self.served.config().batch_size().max_message_count);
         Search { last, height: self.ledger.height(), per_block, memory: ORDERED_DIGESTS_MAX }

@@ -79,7 +79,7 @@ pub trait Destinations: Send + Sync {
         envelopes: Vec<Bytes>,
     ) -> impl Future<Output = Vec<Bytes>> + Send;
 
-    /// Are the blocks after the channel's move from this group pruned? Pruning waits for what is left over, so a replay
+    /// Are the blocks after the channel's move from this group pruned? Pruning waits for the backlog, so a replay
     /// has nothing to add then, and could not be told from what is ordered.
     #[doc(hidden)]
     fn is_pruned(&self, channel: &ChannelId, group: GroupId) -> impl Future<Output = bool> + Send {

@@ -57,7 +57,7 @@ impl NodeStatus {
     #[must_use]
     pub fn node_report(&self) -> NodeReport {
         let groups = self.registrar.hosting().list();
-        let (working, resting) = groups.iter().partition::<Vec<_>, _>(|group| !group.is_resting());
+        let (working, quiescent) = groups.iter().partition::<Vec<_>, _>(|group| !group.is_resting());
         let ended: Vec<_> = self.registrar.hosting().list_ended().iter().map(ToString::to_string).collect();
         let levels: Vec<_> = working.iter().map(|group| LevelReport::of(group)).collect();
         let mut client_side = StatusReport::of(&self.channels, &self.counters);
@@ -100,15 +100,15 @@ impl NodeStatus {
         section(&mut client_side.sections, "levels", &levels);
         section(&mut client_side.sections, "ended_groups", &ended);
         // In the order of the groups at work, so that the status page can pair them.
-        let frontends = working.iter().chain(&resting).filter_map(|group| group.frontend.as_ref());
+        let frontends = working.iter().chain(&quiescent).filter_map(|group| group.frontend.as_ref());
         let relays = self.registrar.relays();
         let frontends = frontends.map(EmbeddedFrontend::report).chain(relays.iter().map(|it| it.counters())).collect();
-        let (working, resting) = (working.into_iter(), resting.into_iter());
+        let (working, quiescent) = (working.into_iter(), quiescent.into_iter());
         NodeReport {
             client_side,
             traffic: self.counters.traffic(&self.channels),
             groups: working.map(|group| GroupReport::of(group, &self.channels)).collect(),
-            resting: resting.map(|group| group.id().to_string()).chain(ended).collect(),
+            resting: quiescent.map(|group| group.id().to_string()).chain(ended).collect(),
             left_over: groups.iter().flat_map(|group| LeftOverReport::all_of(group)).collect(),
             mesh_door: self.mesh_door.counters(),
             frontends,

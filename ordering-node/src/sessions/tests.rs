@@ -204,7 +204,7 @@ async fn an_organisation_that_a_config_block_removes_is_sent_neither_it_nor_what
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_group_at_rest_is_no_way_round_the_configuration_of_today() {
+async fn a_quiescent_group_does_not_bypass_the_configuration_of_today() {
     let world = World::of_two_organizations(&[4]);
     let ledger = world.ledger();
     world.grow(&ledger, 3, 0);

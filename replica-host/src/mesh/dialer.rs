@@ -252,7 +252,7 @@ fn log_end(shared: &Shared, peer: &PeerState, end: &LinkEnd, stood: bool) {
     let (replica, address) = (peer.replica, peer.addresses());
     if stood {
         tracing::info!(%replica, address, "link is down: {end}");
-    } else if shared.is_resting.load(Ordering::Relaxed) {
+    } else if shared.is_quiescent.load(Ordering::Relaxed) {
         tracing::debug!(%replica, address, "no link: {end}");
     } else if let Some(held_back) = peer.dial_pace.due() {
         tracing::warn!(%replica, address, held_back, "no link: {end}");

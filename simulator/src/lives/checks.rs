@@ -157,7 +157,7 @@ impl World {
     }
 
     /// In the end no group runs that orders no channel, unless it has lost its quorum and waits with a request.
-    pub(super) fn check_rest(&mut self) -> Result<(), Violation> {
+    pub(super) fn check_quiescence(&mut self) -> Result<(), Violation> {
         let mut asleep_since = None;
         self.wait_for("rest", "the groups without channels sleep", |world| {
             let orders = |place, group| {
@@ -166,11 +166,11 @@ impl World {
             let holds = |seat| world.group_state(seat).is_some_and(|state| state.holds_requests);
             let is_lost = |group| (0..NODES).filter(|place| world.standing((*place, group)).votes).count() < 3;
             let is_asleep = world.histories.keys().all(|&group| {
-                let rests = |place| world.run_of((place, group)).is_none() || orders(place, group);
-                (0..NODES).all(rests) || is_lost(group) && (0..NODES).any(|place| holds((place, group)))
+                let is_quiescent = |place| world.run_of((place, group)).is_none() || orders(place, group);
+                (0..NODES).all(is_quiescent) || is_lost(group) && (0..NODES).any(|place| holds((place, group)))
             });
             asleep_since = is_asleep.then(|| asleep_since.unwrap_or(world.now));
-            asleep_since.is_some_and(|since| world.now >= since.after(world.rest_time))
+            asleep_since.is_some_and(|since| world.now >= since.after(world.quiescence_time))
         })
     }
 

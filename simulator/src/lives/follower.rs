@@ -38,12 +38,12 @@ impl World {
         let mut follower = self.process(place)?.followers.get(id).filter(|it| self.now >= it.turn_at)?.clone();
         let sources = self.sources(place, id);
         if follower.turns.is_starved(sources.len()) {
-            self.look_for_late_start(place, &follower.join.era, true);
+            self.look_for_fast_forward(place, &follower.join.era, true);
         }
         let first = self.ledger(place, id).first;
         if follower.next < first {
             follower.next = first;
-            follower.turns.on_late_start(first);
+            follower.turns.on_fast_forward(first);
         }
         let source = *follower.turns.source(&sources)?;
         if let Some(end) = self.pull(place, source, &mut follower) {
@@ -73,7 +73,8 @@ impl World {
         let id = join.era.channel();
         let [lies, drips] =
             [Deed::Mislead, Deed::Withhold].map(|it| join.era.group.view().f() > 0 && self.would(source, it));
-        // One that alone has the old blocks could delay by the length of the chain (docs/internals/pruning.md#a-late-start).
+        // One that alone has the old blocks could delay by the length of the chain
+        // (docs/internals/pruning.md#a-late-start).
         if drips && self.correct_holder(id, follower.next).is_none() {
             self.check_for_promotion(place, follower)?;
             return (now >= follower.block_at.after(follower.turns.timeout(follower.next))).then_some(End::Silent);

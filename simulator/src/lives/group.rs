@@ -16,7 +16,7 @@ use fabric_proto::ChannelId;
 use mod_smart::{Decision, Digest, InstanceId, Sealed};
 
 use super::chain::Era;
-use super::memory::{Attached, Hosted, LeftOver, Role, State};
+use super::memory::{Attached, BacklogEntry, Hosted, Role, State};
 use super::{Happening, Seat, World};
 use crate::queue::Place;
 
@@ -56,9 +56,9 @@ impl World {
         let has_reached = |id: &ChannelId| state.rules.closings().base(id) >= notes.base(group, id);
         let Some(Hosted { run: Some(run), channels, slept, .. }) = self.hosted_mut(seat) else { return };
         run.state = Rc::clone(&state);
-        let left_over = state.left_over.iter().filter(|it| decision.instance > slept.1 && has_reached(&it.channel));
+        let backlog = state.backlog.iter().filter(|it| decision.instance > slept.1 && has_reached(&it.channel));
         let is_replay = run.since == now || run.replica.is_silent();
-        run.left_over.extend(left_over.map(|it| LeftOver { is_replay, ..it.clone() }));
+        run.backlog.extend(backlog.map(|it| BacklogEntry { is_replay, ..it.clone() }));
         let ids: Vec<_> = channels.keys().cloned().collect();
         self.dispatch(seat, |dispatcher, now, exits| {
             state.rules.closings().bases().for_each(|(id, base)| dispatcher.on_base(id, base));
@@ -166,7 +166,7 @@ impl World {
             });
         }
         let mut state =
-            State { requests, rules: ordering.rules(), ordering, ordered, blocks: Vec::new(), left_over: Vec::new() };
+            State { requests, rules: ordering.rules(), ordering, ordered, blocks: Vec::new(), backlog: Vec::new() };
         if let Err(error) = self.take_outputs(&mut state, &outputs) {
             self.violate("one chain", format!("group {group}, instance {at}: {error:#}"));
         }
@@ -199,8 +199,8 @@ impl World {
                     state.blocks.push(Rc::clone(self.blocks.entry(cut.header_hash).or_insert(block)));
                 }
                 Output::LeftOver { channel, sequence, envelopes } => {
-                    self.count("envelopes left over");
-                    state.left_over.extend(envelopes.iter().map(|it| LeftOver::new(channel, *sequence, it)));
+                    self.count("envelopes in a backlog");
+                    state.backlog.extend(envelopes.iter().map(|it| BacklogEntry::new(channel, *sequence, it)));
                 }
                 _ => {}
             }

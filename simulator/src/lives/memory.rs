@@ -37,7 +37,7 @@ pub(super) struct Hosted {
     pub members: Vec<Place>,
     pub channels: BTreeMap<ChannelId, Attached>,
     pub run: Option<Run>,
-    /// When it fell asleep, and up to which instance nothing was left over then.
+    /// When it fell asleep, and up to which instance it had no backlog then.
     pub slept: (Time, InstanceId),
 }
 
@@ -61,7 +61,7 @@ pub(super) struct State {
     pub rules: Rules,
     pub blocks: Vec<Rc<Block>>,
     pub ordered: Vec<EnvelopeDigest>,
-    pub left_over: Vec<LeftOver>,
+    pub backlog: Vec<BacklogEntry>,
 }
 
 impl Attached {
@@ -80,7 +80,7 @@ impl State {
             ordering,
             blocks: Vec::new(),
             ordered: Vec::new(),
-            left_over: Vec::new(),
+            backlog: Vec::new(),
         })
     }
 
@@ -104,7 +104,7 @@ pub(super) struct Run {
     pub asked: BTreeMap<Bytes, Time>,
     pub wake_at: Option<Time>,
     pub state: Rc<State>,
-    pub left_over: Vec<LeftOver>,
+    pub backlog: Vec<BacklogEntry>,
     pub links: u64,
     pub is_noted: bool,
     /// How many of its own empty requests it has seen decided.
@@ -118,7 +118,7 @@ pub(super) struct Run {
 
 /// An envelope that a group has ordered after its channel had moved.
 #[derive(Clone, Debug)]
-pub(super) struct LeftOver {
+pub(super) struct BacklogEntry {
     pub channel: ChannelId,
     pub sequence: u64,
     pub envelope: Bytes,
@@ -130,7 +130,7 @@ pub(super) struct LeftOver {
     pub is_replay: bool,
 }
 
-impl LeftOver {
+impl BacklogEntry {
     pub fn spooled(&self) -> Self {
         Self { is_spooled: true, is_replay: true, ..Self::new(&self.channel, self.sequence, &self.envelope) }
     }

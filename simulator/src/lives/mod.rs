@@ -1,8 +1,9 @@
-//! Worlds in which an operator works on channels: he creates, moves and removes them, restores nodes, and makes mistakes.
+//! Worlds in which an operator works on channels: he creates, moves and removes them, restores nodes, and makes
+//! mistakes.
 //!
-//! Four nodes run the real `Life`, `Replica`, block cutter and verdict on serving, from the first founding on. A node may
-//! crash between any two steps, and one may lie. Every fourth world has two standalone frontends too. Ledgers, journals, certificates and sessions are models
-//! (docs/internals/testing.md#worlds-of-channels).
+//! Four nodes run the real `Life`, `Replica`, block cutter and verdict on serving, from the first founding on. A node
+//! may crash between any two steps, and one may lie. Every fourth world has two standalone frontends too. Ledgers,
+//! journals, certificates and sessions are models (docs/internals/testing.md#worlds-of-channels).
 
 mod certificates;
 mod chain;
@@ -54,7 +55,7 @@ fn run(seed: u64, tells_story: bool) -> Outcome {
     let mut random = fastrand::Rng::with_seed(seed);
     let mut world = World {
         consents: [if random.u8(..4) == 0 { Level(4) } else { Level::HIGHEST }; NODES],
-        rest_time: Duration::from_secs(random.u64(5..15)),
+        quiescence_time: Duration::from_secs(random.u64(5..15)),
         delay_max_us: if random.bool() { 1_500 } else { 10_000 },
         random,
         now: Time(0),
@@ -96,7 +97,7 @@ struct World {
     trace: Trace,
     /// The level to which the operator of each node consents.
     consents: [Level; NODES],
-    rest_time: Duration,
+    quiescence_time: Duration,
     /// Frontends forward only in a group that is near.
     delay_max_us: u64,
     nodes: [Node; FRONTENDS.end],

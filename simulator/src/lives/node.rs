@@ -17,7 +17,7 @@ use mod_smart::{GroupId, Time};
 
 use super::chain::{Block, Era, Ledger};
 use super::follower::Follower;
-use super::memory::{Hosted, LeftOver, Role};
+use super::memory::{BacklogEntry, Hosted, Role};
 use super::pruning::Search;
 use super::{Happening, NODES, Seat, World};
 use crate::queue::Place;
@@ -63,7 +63,7 @@ pub(super) struct Process {
     pub is_gathering: bool,
     pub followers: BTreeMap<ChannelId, Follower>,
     pub destinations: Destinations<()>,
-    pub late_starts: BTreeMap<ChannelId, Search>,
+    pub fast_forwards: BTreeMap<ChannelId, Search>,
     pub began: Time,
 }
 
@@ -71,8 +71,8 @@ pub(super) struct Process {
 #[derive(Clone, Default)]
 pub(super) struct Folder {
     pub store: Store,
-    /// What was still left over at the last checkpoint.
-    pub spool: Vec<LeftOver>,
+    /// The backlog at the last checkpoint.
+    pub spool: Vec<BacklogEntry>,
     pub has_decided: bool,
 }
 
@@ -121,9 +121,9 @@ impl World {
         self.note(|| format!("{place} starts"));
         let (number, life) = (
             self.next_number(),
-            Life::new(self.rest_time, if place < NODES { Scope::Ordered } else { Scope::Frontend }),
+            Life::new(self.quiescence_time, if place < NODES { Scope::Ordered } else { Scope::Frontend }),
         );
-        let (roles, groups, remembered, judges, signers, followers, destinations, late_starts) = Default::default();
+        let (roles, groups, remembered, judges, signers, followers, destinations, fast_forwards) = Default::default();
         self.nodes[place].process = Some(Process {
             number,
             life,
@@ -135,7 +135,7 @@ impl World {
             is_gathering: false,
             followers,
             destinations,
-            late_starts,
+            fast_forwards,
             began: self.now,
         });
         let Some(mut found) = self.import(place) else { return };

@@ -55,7 +55,7 @@ impl World {
             self.take_a_procedure(&mut drawer, has_frontends, procedures_per_update)?;
         }
         FRONTENDS.filter(|_| has_frontends).try_for_each(|place| self.mend_frontend(place))?;
-        self.check_rest()?;
+        self.check_quiescence()?;
         if self.end_badly()?.is_break() {
             return Ok(());
         }
@@ -104,7 +104,7 @@ impl World {
             (true, 18) => self.restore_another_history(place, &id)?,
             (true, 19) => self.recover_from_disaster(drawer)?,
             (true, 20..22) => self.prune_some(&id)?,
-            (true, _) => _ = self.run_until(3 * self.rest_time, |_| false),
+            (true, _) => _ = self.run_until(3 * self.quiescence_time, |_| false),
         }
         self.settle()?;
         if self.peers.contains_key(&id) && self.random.u8(..procedures_per_update) == 0 {

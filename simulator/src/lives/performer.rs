@@ -148,9 +148,9 @@ impl World {
                 }
             }
             ChannelStep::LookAtName(group) => return Ok(self.look_at_name((place, group), id)),
-            ChannelStep::DropLeftOvers(group) => {
+            ChannelStep::DropBacklog(group) => {
                 disk.groups.get_mut(&group).into_iter().for_each(|folder| folder.spool.retain(|it| it.channel != *id));
-                self.run_mut((place, group)).into_iter().for_each(|run| run.left_over.retain(|it| it.channel != *id));
+                self.run_mut((place, group)).into_iter().for_each(|run| run.backlog.retain(|it| it.channel != *id));
             }
             ChannelStep::HoldBack(..) => {
                 self.count("channels that waited for their name");

@@ -1,4 +1,4 @@
-//! Prunes ledgers, and lets them begin late behind pruned ones, by the real rules.
+//! Prunes ledgers, and fast-forwards those that lie behind pruned ones, by the real rules.
 
 use std::rc::Rc;
 
@@ -23,7 +23,7 @@ impl World {
     pub(super) fn prune(&mut self, place: Place, id: &ChannelId) -> Option<()> {
         let (ledger, disk) = (self.served(place, id)?, &self.nodes[place].disk);
         let passes_on =
-            |group| self.run_of((place, group)).is_some_and(|run| run.left_over.iter().any(|it| it.channel == *id));
+            |group| self.run_of((place, group)).is_some_and(|run| run.backlog.iter().any(|it| it.channel == *id));
         let spans = ledger.spans();
         let mut former = spans.windows(2).map(|pair| (pair[0].group.id(), pair[1].founded_at.number));
         let needs = Needs {
@@ -32,7 +32,7 @@ impl World {
             certified: ledger.next,
             passing_on: former.find(|(group, last)| *last >= ledger.first && passes_on(*group)),
         };
-        let (Limit::LeftOver(_, last) | Limit::Newest(last)) = needs.limit() else { return None };
+        let (Limit::Backlog(_, last) | Limit::Newest(last)) = needs.limit() else { return None };
         self.nodes[place].disk.ledgers.get_mut(id)?.first = ledger.first.max((last + 1).saturating_sub(MEMORY as u64));
         Some(())
     }
@@ -44,12 +44,12 @@ impl World {
     }
 
     /// Called as long as nobody gives the next block, or its certificate. `era` is the newest that the node knows.
-    pub(super) fn look_for_late_start(&mut self, place: Place, era: &Era, was_asked_for: bool) -> Option<()> {
+    pub(super) fn look_for_fast_forward(&mut self, place: Place, era: &Era, was_asked_for: bool) -> Option<()> {
         let (id, now, instant) = (era.channel(), self.now, self.instant());
         let (ours, names) = (self.ledger(place, id), ["0:1", "1:1", "2:1", "3:1"]);
         let sources: Vec<_> = (0..NODES).filter(|it| *it != place).map(|it| (names[it], self.served(it, id))).collect();
         let holder = self.correct_holder(id, ours.next);
-        let searches = &mut self.process_mut(place)?.late_starts;
+        let searches = &mut self.process_mut(place)?.fast_forwards;
         let Some(search) = searches.get_mut(id).filter(|search| search.next == ours.next) else {
             let mut rules = LateStart::new(ours.next);
             return searches
@@ -71,7 +71,7 @@ impl World {
             let last = Rc::clone(sources.iter().find(|it| it.0 == name)?.1.as_ref()?.at(first - 1)?);
             let confirming = sources.iter().filter(|(_, theirs)| theirs.as_ref().is_some_and(|it| it.has(last.tip)));
             if last.era.genesis == era.genesis && attempt.may_begin(name, confirming.map(|it| it.0)) {
-                self.count("late starts");
+                self.count("fast-forwards");
                 self.note(|| format!("{place} {id}: begins at block {first}"));
                 let ledger = self.nodes[place].disk.ledgers.get_mut(id)?;
                 ledger.newest.take_if(|newest| newest.tip.number < first);

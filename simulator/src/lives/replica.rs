@@ -16,7 +16,7 @@ use replica_host::replica::actions::name_open_sessions;
 use replica_host::replica::own_requests::OwnRequests;
 
 use super::faults::Deed;
-use super::memory::{Hosted, LeftOver, Run, State};
+use super::memory::{BacklogEntry, Hosted, Run, State};
 use super::node::Node;
 use super::{Happening, Seat, World};
 use crate::keys::{Key, Keys};
@@ -49,7 +49,7 @@ impl World {
         let disk = &mut self.nodes[place].disk;
         let founding = disk.notes.founding(&view, founders);
         let folder = disk.groups.entry(group).or_default();
-        let (instance, left_over) = (folder.store.checkpoint(), folder.spool.clone());
+        let (instance, backlog) = (folder.store.checkpoint(), folder.spool.clone());
         let (replica, actions) = folder.store.start((me, view, limits(place)), founding, || self.random.u64(..))?;
         let run = Run {
             me,
@@ -60,7 +60,7 @@ impl World {
             asked: BTreeMap::new(),
             wake_at: None,
             state,
-            left_over,
+            backlog,
             links: 0,
             is_noted: false,
             witnessed: 0,
@@ -97,7 +97,10 @@ impl World {
 
     /// A member or a frontend asks for a group, which wakes if it is on call and has not just fallen asleep.
     pub(super) fn knock(&mut self, seat: Seat) {
-        if self.hosted(seat).is_some_and(|it| it.run.is_none() && self.now >= it.slept.0.after(self.rest_time / 4)) {
+        if self
+            .hosted(seat)
+            .is_some_and(|it| it.run.is_none() && self.now >= it.slept.0.after(self.quiescence_time / 4))
+        {
             self.count("groups woken");
             self.start_replica(seat, None);
         }
@@ -174,7 +177,7 @@ impl World {
         let Some(run) = process.as_mut().and_then(|it| it.groups.get_mut(&group)?.run.as_mut()) else { return };
         let (me, folder) = (run.me, disk.groups.entry(group).or_default());
         if matches!(action, Action::TakeCheckpoint { .. }) {
-            folder.spool = run.left_over.iter().map(LeftOver::spooled).collect();
+            folder.spool = run.backlog.iter().map(BacklogEntry::spooled).collect();
         }
         match action {
             Action::Deliver(decision) => {

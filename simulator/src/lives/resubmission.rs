@@ -1,4 +1,4 @@
-//! Passes on what a group has left over, by the real rules.
+//! Passes on the backlog of a group, by the real rules.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -6,17 +6,17 @@ use std::time::Duration;
 use channel_life::resubmission::{Onward, Search, time_in_memory};
 
 use super::chain::{Ledger, MEMORY};
-use super::memory::LeftOver;
+use super::memory::BacklogEntry;
 use super::{Seat, World};
 
 impl World {
     pub(super) fn pass_on(&mut self, seat @ (place, group): Seat) -> Option<()> {
-        let mut left_over = std::mem::take(&mut self.run_mut(seat)?.left_over);
-        left_over.retain_mut(|left| self.try_to_pass_on(seat, left).is_none());
+        let mut backlog = std::mem::take(&mut self.run_mut(seat)?.backlog);
+        backlog.retain_mut(|left| self.try_to_pass_on(seat, left).is_none());
         let (now, spool) = (self.now, &mut self.nodes[place].disk.groups.get_mut(&group)?.spool);
-        spool.retain(|kept| left_over.iter().any(|it| it.envelope == kept.envelope));
+        spool.retain(|kept| backlog.iter().any(|it| it.envelope == kept.envelope));
         let (mut spooled, mut is_held_back) = (0, false);
-        for left in left_over.iter_mut().filter(|left| !left.is_spooled) {
+        for left in backlog.iter_mut().filter(|left| !left.is_spooled) {
             let (since, has_spooled) =
                 (*left.since.get_or_insert(now), spool.iter().any(|it| it.channel == left.channel));
             left.is_spooled = now >= since.after(time_in_memory(SPOOLED_AFTER, has_spooled));
@@ -31,12 +31,12 @@ impl World {
                 format!("a moved channel holds back the checkpoints of group {group} at {place}"),
             );
         }
-        self.run_mut(seat)?.left_over.extend(left_over);
+        self.run_mut(seat)?.backlog.extend(backlog);
         Some(())
     }
 
     /// None as long as the envelope has to wait.
-    fn try_to_pass_on(&mut self, (place, group): Seat, left: &mut LeftOver) -> Option<()> {
+    fn try_to_pass_on(&mut self, (place, group): Seat, left: &mut BacklogEntry) -> Option<()> {
         if left.submission.map_or(Some(false), |number| self.is_acknowledged(number))? {
             return Some(());
         }

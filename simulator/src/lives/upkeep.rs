@@ -47,7 +47,7 @@ impl World {
             id: seat.1,
             delivered: run.replica.delivered(),
             links: run.links,
-            is_busy: run.trials > 0 || !run.left_over.is_empty(),
+            is_busy: run.trials > 0 || !run.backlog.is_empty(),
             holds_requests: !run.replica.is_silent() && have_content(requests, bytes),
             is_noted: run.is_noted,
             closing_votes: run.state.rules.closings().voted_by(run.me).cloned().collect(),
@@ -112,7 +112,7 @@ impl World {
             _ => Lack::Nothing,
         };
         if lack.may_be_pruned(is_at_work) {
-            self.look_for_late_start(place, &era, lack.was_asked_for(has_quorum));
+            self.look_for_fast_forward(place, &era, lack.was_asked_for(has_quorum));
         }
         let Role::Ordering { searches, .. } = self.process_mut(place)?.roles.get_mut(id)? else { return None };
         if searches.is_due(Duration::from_nanos(now.0), is_at_work, ledger.first) {

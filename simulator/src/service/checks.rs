@@ -7,7 +7,7 @@
 //! | agreement | all nodes have the same decisions, executions, checkpoints and founding states |
 //! | time | the agreed time never goes back, and lies between the correct clocks at the start and now |
 //! | succession | nodes and clients believe only in memberships that were executed |
-//! | novelty | a replica is told that it is new only if it has never run in that group, with any disk |
+//! | uniqueness | a replica is told that it is new only if it has never run in that group, with any disk |
 //! | liveness | after the faults, every client finishes, and every correct member serves, votes and has the time |
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -143,9 +143,9 @@ impl World {
         }
     }
 
-    pub(super) fn check_novelty(&mut self, place: Place, membership: u64) {
+    pub(super) fn check_uniqueness(&mut self, place: Place, membership: u64) {
         if self.checks.started.contains(&(place, membership)) {
-            self.fail("novelty", format!("node {place} takes itself for new in m{membership}, and has run there"));
+            self.fail("uniqueness", format!("node {place} takes itself for new in m{membership}, and has run there"));
         }
     }
 

@@ -23,7 +23,7 @@ use crate::queue::Place;
 impl World {
     pub(super) fn begin_as_new(&mut self, place: Place, membership: &Membership) -> anyhow::Result<()> {
         let [journal, _] = self.nodes[place].disks.groups.entry(membership.number()).or_default().clone();
-        self.check_novelty(place, membership.number());
+        self.check_uniqueness(place, membership.number());
         self.counts.note(BEGUN_AS_NEW);
         Ok(past::begin_as_new(&(Arc::new(journal) as Arc<dyn Disk>), membership.view().group(), journal_options())?)
     }

@@ -20,8 +20,8 @@ fn run(campaign: &Campaign) -> Summary {
     summary
 }
 
-/// Leaders that have ordered what the channel forbids are refused: nothing of it is in a block (the checker *permission* looks at
-/// each), they lose their regency, and order goes on.
+/// Leaders that have ordered what the channel forbids are refused: nothing of it is in a block (the checker
+/// *permission* looks at each), they lose their regency, and order goes on.
 #[test]
 fn nothing_that_the_rules_of_the_channel_forbid_is_smuggled_into_it() {
     let campaign = Campaign {
@@ -90,7 +90,7 @@ fn worlds_that_once_failed_hold() {
 }
 
 #[test]
-fn a_hundred_worlds_hold_every_property_and_come_to_rest() {
+fn a_hundred_worlds_hold_every_property_and_become_quiescent() {
     let campaign =
         Campaign { from: 0, seeds: 120, jobs: 2, is_once: true, options: Options::default(), failures_max: 3 };
     let summary = run(&campaign);

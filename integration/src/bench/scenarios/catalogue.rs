@@ -87,8 +87,8 @@ fn alone() -> Vec<Scenario> {
 }
 
 fn costs() -> Vec<Scenario> {
-    let opaque = |name, setting, bytes, limit| {
-        let load = LoadPlan { content: Content::Opaque(bytes), pace: Pace::Outstanding(4000), ..LoadPlan::USUAL };
+    let unsigned = |name, setting, bytes, limit| {
+        let load = LoadPlan { content: Content::Unsigned(bytes), pace: Pace::Outstanding(4000), ..LoadPlan::USUAL };
         new(name, setting, System::Ours(BARE), load).with_target(name, COST, AtMost(limit))
     };
     let by_nodes = System::Ours(NetworkPlan { verification: VerificationOption::Full, ..NetworkPlan::ONE_FRONTEND });
@@ -96,8 +96,8 @@ fn costs() -> Vec<Scenario> {
     let large = LoadPlan { content: Content::Real(1024), ..BUSY_FRONTEND };
     let receivers = new("receivers", "1 KiB payload, standalone frontend", by_frontend, large);
     vec![
-        opaque("opaque-40", "opaque envelopes of 40 B", 40, 5.0),
-        opaque("opaque-1k", "opaque envelopes of 1 KiB", 1024, 7.5),
+        unsigned("opaque-40", "opaque envelopes of 40 B", 40, 5.0),
+        unsigned("opaque-1k", "opaque envelopes of 1 KiB", 1024, 7.5),
         new("real-nodes", "standalone frontend, every node verifies", by_nodes, BUSY_FRONTEND).with_target(
             "real-nodes",
             COST,
@@ -130,7 +130,7 @@ fn standalone() -> Vec<Scenario> {
 }
 
 fn long() -> Vec<Scenario> {
-    let opaque = LoadPlan { content: Content::Opaque(40), pace: Pace::Outstanding(2000), ..LoadPlan::USUAL };
+    let unsigned = LoadPlan { content: Content::Unsigned(40), pace: Pace::Outstanding(2000), ..LoadPlan::USUAL };
     let filled = |name, setting, channels: u16| {
         let system = System::Ours(NetworkPlan { channels, level: Some(Level::HIGHEST), ..BARE });
         let load = LoadPlan {
@@ -138,11 +138,11 @@ fn long() -> Vec<Scenario> {
             pace: Pace::Outstanding(20_000),
             warmup_count: Some(u64::from(channels) * FILLING_ENVELOPES),
             extent: Extent::Seconds(LONG_TIMES),
-            ..opaque
+            ..unsigned
         };
         new(name, setting, system, load).with(&[COST, DISK]).at_most(1)
     };
-    let many = LoadPlan { extent: Extent::Count(10_000_000), ..opaque };
+    let many = LoadPlan { extent: Extent::Count(10_000_000), ..unsigned };
     let memory = new("memory", "ten million opaque envelopes", System::Ours(BARE), many);
     vec![
         filled("channels-100", "100 channels with full de-duplication memories, opaque 40 B, highest level", 100)

@@ -16,7 +16,7 @@ use integration::site::wait_until;
 use integration::standalone::StandaloneFrontend;
 
 use crate::admin::{delete, join};
-use crate::channels::rest::{REST_TIME, SHORT_REST};
+use crate::channels::quiescence::{QUIESCENCE_TIME, SHORT_QUIESCENCE};
 use crate::clients::Clients;
 use crate::orderers::{CHANNEL, Orderers};
 use crate::upgrades::levels::LEVEL;
@@ -27,7 +27,7 @@ async fn settings_change_again_and_again_while_clients_send_and_nothing_is_lost_
     let mut orderers = Orderers::prepare_with_spare_keys(5).await;
     orderers.give_sockets();
     orderers.set(1..=4, WINDOW, "2");
-    orderers.set(1..=5, REST_TIME, &format!("{SHORT_REST:?}"));
+    orderers.set(1..=5, QUIESCENCE_TIME, &format!("{SHORT_QUIESCENCE:?}"));
     orderers.set(1..=3, LEVEL, "4");
     orderers.set(4..=4, LEVEL, "1");
     for id in 1..=4 {
@@ -178,8 +178,11 @@ async fn file_follows(orderers: &mut Orderers, first_group: &str) {
     orderers.set(3..=3, "ORDERER_BFT_ORDERING_CHECKPOINTINTERVAL", "7");
     orderers.crash(3).await;
     assert!(!orderers.shows(&orderers.socket(3), "named in config block").await.contains("note"));
-    let resting = orderers.section(3, "resting_groups").await;
-    assert!(resting[0].as_str().is_some_and(|id| first_group.starts_with(id)), "its former group is lost: {resting}");
+    let quiescent = orderers.section(3, "resting_groups").await;
+    assert!(
+        quiescent[0].as_str().is_some_and(|id| first_group.starts_with(id)),
+        "its former group is lost: {quiescent}"
+    );
 }
 
 /// The command that the planner prints for the round trips that the five consenters have measured.

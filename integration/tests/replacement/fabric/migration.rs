@@ -114,9 +114,9 @@ async fn an_export_is_whole_or_says_what_it_lacks_and_its_node_stays_down() {
     let broken = orderers.data(4).join("chains/broken");
     fs::create_dir_all(&broken).unwrap();
     fs::write(broken.join("blockfile_000000"), [3, 0, 0, 9]).unwrap();
-    let left_over = encode(&[Command::Envelopes { channel: CHANNEL.parse().unwrap(), sequence: 0, envelopes: sent }]);
+    let backlog = encode(&[Command::Envelopes { channel: CHANNEL.parse().unwrap(), sequence: 0, envelopes: sent }]);
     let spooled = first_group.join(format!("left-over/{:020}.left-over", 0));
-    fs::write(&spooled, [&crc32c::crc32c(&left_over).to_be_bytes()[..], &left_over].concat()).unwrap();
+    fs::write(&spooled, [&crc32c::crc32c(&backlog).to_be_bytes()[..], &backlog].concat()).unwrap();
     let said = export(&orderers, &[]).unwrap_err();
     ["broken: TO DO: it was never taken over", "in no certified block yet"].iter().for_each(|what| says(&said, what));
     fs::remove_dir_all(broken).and_then(|()| fs::remove_file(spooled)).unwrap();

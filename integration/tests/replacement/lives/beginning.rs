@@ -10,7 +10,7 @@ use integration::standalone::StandaloneFrontend;
 
 use super::plan::{Beginning, Oddity, Plan, With};
 use super::{Life, SHORT_LOG};
-use crate::channels::rest::{REST_TIME, SHORT_REST};
+use crate::channels::quiescence::{QUIESCENCE_TIME, SHORT_QUIESCENCE};
 use crate::fabric::takeover;
 use crate::faults::lies::LIES;
 use crate::faults::misleading::Misleading;
@@ -130,8 +130,8 @@ async fn set_up(number: u64, plan: &Plan) -> Orderers {
     if let Some(level) = plan.level {
         orderers.set(1..=4, LEVEL, &level.to_string());
     }
-    if plan.has_short_rest {
-        orderers.set(1..=4, REST_TIME, &format!("{SHORT_REST:?}"));
+    if plan.has_short_quiescence {
+        orderers.set(1..=4, QUIESCENCE_TIME, &format!("{SHORT_QUIESCENCE:?}"));
     }
     match plan.oddity {
         Oddity::None => {}

@@ -20,7 +20,7 @@ pub struct Plan {
     /// Before which step they consent to the highest level, one after the other.
     pub rises_before: Option<usize>,
     /// Do groups without channels end within the life?
-    pub has_short_rest: bool,
+    pub has_short_quiescence: bool,
     /// Each with the node that it concerns.
     pub steps: Vec<(Step, u16)>,
 }
@@ -130,7 +130,7 @@ impl Plan {
         }
         let has_bystander = number % 5 == 2 && !has_frontend;
         let has_short_log = !is_long && number % 3 != 2;
-        let (is_raised, has_short_rest) = (number % 13 > 5, number % 11 > 5);
+        let (is_raised, has_short_quiescence) = (number % 13 > 5, number % 11 > 5);
         let (level, rises_before) = match (is_raised, number % 17) {
             (true, 2 | 10 | 14 | 16) => (Some(Level::FORGETTING), None),
             (true, 0 | 7 | 12) => (Some(Level::FORGETTING), Some(STEPS_TAKEN / 2)),
@@ -146,7 +146,7 @@ impl Plan {
             is_long,
             level,
             rises_before,
-            has_short_rest,
+            has_short_quiescence,
             steps,
         }
     }

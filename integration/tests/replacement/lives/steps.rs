@@ -57,12 +57,12 @@ impl Life {
         }
         self.all_are_well().await;
         if matches!(step, Step::Move | Step::Settings) {
-            self.left_overs_are_ordered().await;
+            self.backlog_is_ordered().await;
         }
     }
 
     /// Before the next restart, which would pass them on once more and so hide that they were lost.
-    async fn left_overs_are_ordered(&mut self) {
+    async fn backlog_is_ordered(&mut self) {
         let at = self.another(0);
         let are_ordered = async || {
             let blocks = self.orderers.blocks(at).await.unwrap_or_default();
@@ -96,7 +96,8 @@ impl Life {
 
     pub(super) async fn join(&self, id: u16, block: &[u8]) {
         let (since, mut answer) = (Instant::now(), join(self.orderers.admin(id), block).await);
-        // Until it votes again, a node without its disk needs the word of all three others, and a withholder gives none.
+        // Until it votes again, a node without its disk needs the word of all three others, and a withholder gives
+        // none.
         let may_wait = || matches!(self.plan.oddity, Oddity::Withholds(_)) && since.elapsed() < 3 * PATIENCE;
         while answer.text().contains("Try again once the others run and vote") && may_wait() {
             tokio::time::sleep(Duration::from_millis(500)).await;
@@ -237,12 +238,12 @@ impl Life {
         self.deleted.retain(|(at, _)| *at != id);
     }
 
-    /// Deletes the groups that `status` shows at rest, with nothing waiting in them.
+    /// Deletes the groups that `status` shows as quiescent, with nothing waiting in them.
     async fn delete_groups(&mut self) {
         for id in self.present() {
             let status = get(self.orderers.operations(id), "/status.json").await.json();
-            let (resting, waiting) = (&status["sections"]["resting_groups"], &status["sections"]["left_over"]);
-            for group in resting.as_array().unwrap().iter().map(|group| group.as_str().unwrap()) {
+            let (quiescent, waiting) = (&status["sections"]["resting_groups"], &status["sections"]["left_over"]);
+            for group in quiescent.as_array().unwrap().iter().map(|group| group.as_str().unwrap()) {
                 if waiting.to_string().contains(group) {
                     continue;
                 }

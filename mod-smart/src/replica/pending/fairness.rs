@@ -148,7 +148,7 @@ impl Pending {
             let offer = queue.offer.iter().map(|(_, digest)| digest);
             (*lane, offer.chain(queue.requests.iter().map(|(_, digest)| digest)), (0, 0))
         });
-        let (mut turns, mut resting): (VecDeque<_>, _) = (turns.collect(), VecDeque::new());
+        let (mut turns, mut deferred): (VecDeque<_>, _) = (turns.collect(), VecDeque::new());
         turns.rotate_left(turns.partition_point(|(lane, ..)| Some((*lane, false)) < from));
         let (first, mut passed_over) = (turns.front().map(|(lane, ..)| (*lane, true)), None);
         let crowded = self.crowded();
@@ -156,7 +156,7 @@ impl Pending {
             while let Some((lane, mut requests, (count, bytes))) = turns.pop_front() {
                 let is_due = count == 0 && from == Some((lane, false));
                 if has_parts && !is_due && crowded.get(&lane) == Some(&false) {
-                    resting.push_back((lane, requests, (count, bytes)));
+                    deferred.push_back((lane, requests, (count, bytes)));
                     continue;
                 }
                 let untouched = requests.clone();
@@ -165,7 +165,7 @@ impl Pending {
                 let Some(next) = next.filter(|it| admits(Candidate::new(lane, it))) else { continue };
                 let got = (count + 1, bytes + next.request.bytes().len());
                 if has_parts && !lane.is_promised() && !is_due && selection.exceeds_members_part(got) {
-                    resting.push_back((lane, untouched, (count, bytes)));
+                    deferred.push_back((lane, untouched, (count, bytes)));
                     continue;
                 }
                 if selection.take(next) {
@@ -177,7 +177,7 @@ impl Pending {
                     return Cursor(passed_over.or(first));
                 }
             }
-            turns.append(&mut resting);
+            turns.append(&mut deferred);
         }
         Cursor(passed_over.or(first).or(from))
     }

@@ -250,7 +250,7 @@ impl World {
             }
             steps += 1;
             // A replica whose deadline stays in the past, as that of a lagging one can, would spin.
-            assert!(steps < 5_000_000, "the world does not come to rest at {:?}", self.now);
+            assert!(steps < 5_000_000, "the world does not become quiescent at {:?}", self.now);
             let packet = self.queue.first_key_value().map(|((at, _), _)| *at);
             let wake = self.nodes.iter().filter_map(|n| n.replica.as_ref()).map(Replica::deadline).min();
             let next = [packet, wake].into_iter().flatten().min().map(|at| at.max(self.now));

@@ -2,7 +2,8 @@
 //!
 //! A node does this when it joins from a later block (onboarding), and on a channel where it is no consenter. It reads
 //! from one source at a time and verifies as a peer does: each block needs the next number and hash, and a signature
-//! set that satisfies BlockValidation under the configuration in force. [`Turns`] decides whom it asks, and when it gives up.
+//! set that satisfies BlockValidation under the configuration in force. [`Turns`] decides whom it asks, and when it
+//! gives up.
 
 mod on_demand;
 
@@ -197,7 +198,7 @@ impl Follower {
             if position.next() < self.ledger.first() {
                 position = VerifiedChain::below(&self.ledger, self.ledger.first())?;
                 self.progress.on_advanced(&position, &self.join);
-                turns.on_late_start(position.next());
+                turns.on_fast_forward(position.next());
             }
             if self.is_consenter(&position) {
                 return Ok(Outcome::IsConsenter);
@@ -253,7 +254,8 @@ impl Follower {
             && self.may_order((position.next(), config.sequence()))
     }
 
-    /// Could it order this block? Reads files when the config sequence changes. The `Life` deals with a failure of that.
+    /// Could it order this block? Reads files when the config sequence changes. The `Life` deals with a failure of
+    /// that.
     fn may_order(&self, (next, sequence): (u64, u64)) -> bool {
         let mut known = self.role.lock().unwrap_or_else(PoisonError::into_inner);
         let survey = || {
@@ -369,7 +371,7 @@ pub(super) async fn newest_of(source: &Source) -> Result<u64, PullEnd> {
     timeout(NEWEST_WAIT_MAX, asking).await.map_err(|_| PullEnd::Unreachable(format!("{} is silent", source.name())))?
 }
 
-/// A late start may have replaced the chain that the block was verified against. If a source invented that chain, the
+/// A fast-forward may have replaced the chain that the block was verified against. If a source invented that chain, the
 /// ledger refuses the block, and is none the worse for it.
 async fn store(ledger: &Arc<Ledger>, number: u64, block: VerifiedBlock) -> Result<VerifiedBlock, PullEnd> {
     let written = Arc::clone(ledger);
@@ -421,7 +423,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_invented_block_that_arrives_after_a_late_start_does_not_fail_the_channel() {
+    async fn an_invented_block_that_arrives_after_a_fast_forward_does_not_fail_the_channel() {
         let (world, liar) = (World::new(), World::new());
         let (truth, invented, ledger) = (world.ledger(), liar.ledger(), liar.ledger());
         world.grow(&truth, 3, 3);

@@ -2,10 +2,10 @@
 
 mod archive;
 mod certificates;
+mod fast_forward;
 mod folder_locks;
 mod join_copy;
 pub(super) mod kept_blocks;
-mod late_start;
 mod pruning;
 pub(super) mod repair;
 pub(super) mod statement;

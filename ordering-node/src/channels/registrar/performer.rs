@@ -179,7 +179,7 @@ impl<'a> Performer<'a> {
             ChannelStep::LetMove(group) => self.let_move(id, group),
             ChannelStep::Leave => self.leave(id).await,
             ChannelStep::LookAtName(group) => return Ok(self.look_at_name(id, group)),
-            ChannelStep::DropLeftOvers(group) => {
+            ChannelStep::DropBacklog(group) => {
                 inner.hosting.find(group).map_or(Ok(()), |hosted| hosted.spool.discard(id))?;
             }
             ChannelStep::HoldBack(group, readable) => self.hold_back(id, group, readable)?,

@@ -67,6 +67,7 @@ const NODE_TARGETS: TargetTable = &[
     ("ordering_node::channels::participation", "orderer_node::participation"),
     ("ordering_node::channels::registrar", "orderer_node::registrar"),
     ("ordering_node::channels::registrar::follower_task", "orderer_node::registrar"),
+    ("ordering_node::channels::registrar::ledgers::fast_forward", "orderer_node::registrar::ledgers::late_start"),
     ("ordering_node::channels::registrar::move_detection", "orderer_node::registrar::lookout"),
     ("ordering_node::channels::registrar::role", "orderer_node::registrar"),
     ("ordering_node::channels::registrar::startup", "orderer_node::registrar"),

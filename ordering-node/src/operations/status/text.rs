@@ -67,7 +67,7 @@ pub fn text(report: &StatusReport) -> String {
     }
     let ended = section::<String>(report, "ended_groups");
     for group in section::<String>(report, "resting_groups") {
-        let state = if ended.contains(&group) { "has ended" } else { "rests" };
+        let state = if ended.contains(&group) { "has ended" } else { "is quiescent" };
         line(&mut out, format_args!("group {group} {state}: it orders no channel of this node any more"));
     }
     for waiting in section::<LeftOverReport>(report, "left_over") {

@@ -36,7 +36,7 @@ impl World {
         }
         let ledger = self.ledger(place, id);
         if ledger.next > next {
-            self.count(if ledger.first > next { "late starts of frontends" } else { "pulls of frontends" });
+            self.count(if ledger.first > next { "fast-forwards of frontends" } else { "pulls of frontends" });
         }
         if ledger.certified()?.era.group.id() != era.group.id() {
             self.count("moves that frontends followed");

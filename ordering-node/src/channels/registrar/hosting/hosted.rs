@@ -107,12 +107,12 @@ impl HostedGroup {
         }
     }
 
-    /// Lets a group that rests stop warning of members that are gone, such as one that has a new key now.
-    pub(in crate::channels::registrar) fn update_resting(&self) {
-        let is_resting = self.is_resting();
-        self.mesh.set_resting(is_resting);
+    /// Lets a quiescent group stop warning of members that are gone, such as one that has a new key now.
+    pub(in crate::channels::registrar) fn update_quiescence(&self) {
+        let is_quiescent = self.is_resting();
+        self.mesh.set_resting(is_quiescent);
         if let Some(frontend) = &self.frontend {
-            frontend.set_resting(is_resting);
+            frontend.set_resting(is_quiescent);
         }
     }
 

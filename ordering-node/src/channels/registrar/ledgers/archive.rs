@@ -51,7 +51,7 @@ pub(super) fn write(ledger: &Ledger, end: u64, dir: &Path) -> anyhow::Result<Str
 /// The blocks from `next` on get a folder of their own, because not all of them have certificates.
 pub(super) fn write_skipped(ledger: &Ledger, next: u64, first: u64, dir: &Path) -> anyhow::Result<Vec<PathBuf>> {
     let mut written = Vec::new();
-    // The ledger waits for a late start, so the others have pruned what it has lost.
+    // The ledger waits for a fast-forward, so the others have pruned what it has lost.
     let is_intact = |number: &u64| !matches!(ledger.read_if_intact(*number), Ok(None));
     if next > ledger.first().max(1) {
         write_blocks(ledger, &ledger.kept().into_iter().chain(ledger.first()..next).filter(is_intact), dir)?;
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn a_late_start_archives_the_blocks_behind_a_missing_certificate_too() {
+    fn a_fast_forward_archives_the_blocks_behind_a_missing_certificate_too() {
         let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
         let (ledger, dir) = (world.ledger(), folder.path().join("one"));
         assert!(write_skipped(&ledger, 1, 7, &dir).unwrap().is_empty());

@@ -1,7 +1,7 @@
 //! Takes the certificates that a consenter could not collect from the orderers that have them.
 //!
-//! Collecting one needs the signatures of a quorum. For an old block those may never come again: one member has pruned it,
-//! and another is faulty.
+//! Collecting one needs the signatures of a quorum. For an old block those may never come again: one member has pruned
+//! it, and another is faulty.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -30,8 +30,8 @@ use crate::channels::registrar::sources::Source;
 use crate::client::{Content, Seek};
 
 impl Inner {
-    /// Asks all orderers at once, so that a slow one delays nothing that another has. After a move, those of the `newest`
-    /// configuration may have the certificates, or only those who made the blocks.
+    /// Asks all orderers at once, so that a slow one delays nothing that another has. After a move, those of the
+    /// `newest` configuration may have the certificates, or only those who made the blocks.
     pub(super) async fn fetch_certificates(
         self: &Arc<Self>,
         channel @ (_, ledger): (&ChannelId, &Arc<Ledger>),
@@ -93,10 +93,11 @@ fn verify(
     Ok((signatures_slot(slot0.value, slot0.signatures), (config_block != number).then_some(verifier)))
 }
 
-/// Half of what others take from this node. The first certificate of a block stays, so a padded one would bar them for good.
+/// Half of what others take from this node. The first certificate of a block stays, so a padded one would bar them for
+/// good.
 const METADATA_BYTES_MAX: usize = 512 << 10;
 
-/// A source that lacks the certificate too keeps the request waiting, and a late start waits for that.
+/// A source that lacks the certificate too keeps the request waiting, and a fast-forward waits for that.
 const TURN: Duration = Duration::from_secs(10);
 
 #[cfg(test)]

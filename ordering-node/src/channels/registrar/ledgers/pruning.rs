@@ -119,7 +119,7 @@ impl Inner {
             pruning::Limit::Takeover => {
                 return nothing("the node is still taking the channel over from Fabric's orderers");
             }
-            pruning::Limit::LeftOver(group, last) => {
+            pruning::Limit::Backlog(group, last) => {
                 let why = format!("its former group {group} is still passing on envelopes that block {last} left over");
                 return Ok(Limit { first: start_of_window(ledger, last)?, why });
             }

@@ -24,8 +24,8 @@ use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
+use super::fast_forward::{ANSWER_TIMEOUT, FETCH_TIMEOUT, confirm, first_of};
 use super::kept_blocks::KeptBlocks;
-use super::late_start::{ANSWER_TIMEOUT, FETCH_TIMEOUT, confirm, first_of};
 use super::{Change, statement};
 use crate::channels::registrar::join_block::JoinBlock;
 use crate::channels::registrar::move_detection::the_one;

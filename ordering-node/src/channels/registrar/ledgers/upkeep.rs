@@ -10,7 +10,7 @@ use fabric_proto::ChannelId;
 use tokio::time::{Instant, sleep};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::{late_start, repair};
+use super::{fast_forward, repair};
 use crate::channels::registrar::Inner;
 use crate::config::GroupLife;
 
@@ -31,7 +31,7 @@ pub(in crate::channels::registrar) async fn watch(registrar: Weak<Inner>, life: 
         }
         for (id, ledger) in inner.ledgers() {
             if let Some(want) = inner.want(&id) {
-                starting.begin(&id, late_start::look(registrar.clone(), id.clone(), want, bytes_max.is_none()));
+                starting.begin(&id, fast_forward::look(registrar.clone(), id.clone(), want, bytes_max.is_none()));
             }
             if let Some(bytes_max) = bytes_max.filter(|bytes_max| ledger.bytes() > *bytes_max) {
                 pruning.begin(&id, keep_bound(registrar.clone(), id.clone(), Arc::downgrade(&ledger), bytes_max));

@@ -47,7 +47,8 @@ impl Remembered {
         }
     }
 
-    /// A readmission takes a checkpoint's worth of decisions, however slowly they come. Returns whether to ask the members.
+    /// A readmission takes a checkpoint's worth of decisions, however slowly they come. Returns whether to ask the
+    /// members.
     fn follow(&self, group: &GroupState) -> bool {
         let (mut all, now) = (self.lock(), Instant::now());
         let Some(missed) = all.get_mut(&group.id) else { return false };
@@ -68,14 +69,14 @@ impl Remembered {
 }
 
 /// Runs for as long as there is the registrar.
-pub(in crate::channels::registrar) async fn tick(registrar: Weak<Inner>, rest_time: Duration) {
+pub(in crate::channels::registrar) async fn tick(registrar: Weak<Inner>, quiescence_time: Duration) {
     let epoch = Instant::now();
     loop {
         tokio::time::sleep(TICK_INTERVAL).await;
         let Some(inner) = registrar.upgrade() else { return };
         let mut life = inner.life.lock().await;
         let running = inner.hosting.list();
-        running.iter().for_each(|hosted| hosted.update_resting());
+        running.iter().for_each(|hosted| hosted.update_quiescence());
         // A group that falls asleep waits until nobody holds it.
         let states: Vec<_> = running.into_iter().map(|hosted| inner.state_of(&hosted)).collect();
         for state in &states {
@@ -86,7 +87,7 @@ pub(in crate::channels::registrar) async fn tick(registrar: Weak<Inner>, rest_ti
         inner.hosting.announce_levels().await;
         inner.hosting.relays.stop_idle().await;
         drop(Performer::new(&inner, &mut life).run(Input::Tick(epoch.elapsed(), states)).await);
-        inner.hosting.start_wanted((rest_time / 4).clamp(RESTART_DELAY_MIN, RESTART_DELAY_MAX)).await;
+        inner.hosting.start_wanted((quiescence_time / 4).clamp(RESTART_DELAY_MIN, RESTART_DELAY_MAX)).await;
     }
 }
 

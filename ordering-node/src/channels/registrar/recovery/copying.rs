@@ -205,7 +205,7 @@ impl StoppedNode {
         }
         let next = ledger.certified_height();
         if !origin.continues_at(next).await? {
-            // A ledger that holds blocks would lose them by a late start.
+            // A ledger that holds blocks would lose them by a fast-forward.
             let first =
                 origin.first().await?.filter(|first| *first > next && ledger.height() <= 1).ok_or(Gap { next })?;
             self.begin_at(chain, origin, first, ledger).await.context("it is pruned")?;

@@ -41,13 +41,13 @@ pub(super) struct Want {
     was_asked_for: bool,
 }
 
-/// Looks for its certificate or a later start for as long as the channel waits for the same block. With `keeps_own`, the blocks that the
-/// ledger loses by that are archived.
+/// Looks for its certificate or a later start for as long as the channel waits for the same block. With `keeps_own`,
+/// the blocks that the ledger loses by that are archived.
 pub(super) async fn look(registrar: Weak<Inner>, id: ChannelId, first_want: Want, keeps_own: bool) {
-    let (mut late, next) = (LateStart::new(first_want.next), first_want.next);
+    let (mut rules, next) = (LateStart::new(first_want.next), first_want.next);
     drop(first_want);
     loop {
-        sleep(late.pause()).await;
+        sleep(rules.pause()).await;
         let Some(inner) = registrar.upgrade() else { return };
         let Some(want) = inner.want(&id).filter(|want| want.next == next) else { return };
         if let Some(group) = want.group.as_ref().filter(|_| next < want.ledger.height()) {
@@ -58,7 +58,7 @@ pub(super) async fn look(registrar: Weak<Inner>, id: ChannelId, first_want: Want
                 return;
             }
         }
-        if let Err(error) = inner.start_late(&id, &want, &mut late, keeps_own).await {
+        if let Err(error) = inner.fast_forward(&id, &want, &mut rules, keeps_own).await {
             tracing::warn!(channel = %id, next, error = format!("{error:#}"),
                 "other orderers say that they have pruned the next block, and \
                  this node cannot begin at their start yet (docs/pruning.md#a-node-that-is-stuck)");
@@ -95,11 +95,11 @@ impl Inner {
     }
 
     /// Does nothing unless a source says that it has pruned the block.
-    async fn start_late(
+    async fn fast_forward(
         self: &Arc<Self>,
         id: &ChannelId,
         want: &Want,
-        late: &mut LateStart,
+        rules: &mut LateStart,
         keeps_own: bool,
     ) -> anyhow::Result<()> {
         let mut sources = self.other_orderers(&want.config);
@@ -111,7 +111,7 @@ impl Inner {
         let witnesses = witnesses(&want.config)?;
         let firsts = join_all(sources.iter().map(first_of)).await;
         let claims: Vec<_> = sources.iter().map(Source::name).zip(firsts.into_iter().map(Result::ok)).collect();
-        let mut attempt = late.on_claims(Instant::now().into_std(), &witnesses, &claims);
+        let mut attempt = rules.on_claims(Instant::now().into_std(), &witnesses, &claims);
         while let Some((first, name)) = attempt.next_start() {
             if !want.was_asked_for {
                 let answers = join_all(sources.iter().map(|source| has_blocks_from(source, want.next))).await;
@@ -245,5 +245,5 @@ static ONE_AT_A_TIME: Semaphore = Semaphore::const_new(1);
 pub(super) const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 pub(super) const FETCH_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// The folder for the blocks that a ledger held before its late start.
+/// The folder for the blocks that a ledger held before its fast-forward.
 const SKIPPED: &str = "skipped";

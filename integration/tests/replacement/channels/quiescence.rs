@@ -1,4 +1,4 @@
-//! A group without channels rests until it is needed again.
+//! A group without channels is quiescent until it is needed again.
 
 use std::fs;
 use std::time::Duration;
@@ -13,14 +13,14 @@ use crate::admin::{delete, join};
 use crate::orderers::Orderers;
 use crate::upgrades::levels::LEVEL;
 
-pub const REST_TIME: &str = "ORDERER_BFT_ORDERING_RESTTIME";
-pub const SHORT_REST: Duration = Duration::from_secs(3);
+pub const QUIESCENCE_TIME: &str = "ORDERER_BFT_ORDERING_RESTTIME";
+pub const SHORT_QUIESCENCE: Duration = Duration::from_secs(3);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_group_without_channels_ends_and_starts_again_for_a_late_member_a_new_channel_and_a_new_frontend() {
     let mut orderers = Orderers::prepare_cutting(5, false).await;
     orderers.set(1..=4, LEVEL, "2");
-    orderers.set(1..=4, REST_TIME, &format!("{SHORT_REST:?}"));
+    orderers.set(1..=4, QUIESCENCE_TIME, &format!("{SHORT_QUIESCENCE:?}"));
     for id in 1..=4 {
         orderers.start_again(id).await;
         assert_eq!(join(orderers.admin(id), &orderers.genesis).await.status, 201);

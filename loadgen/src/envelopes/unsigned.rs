@@ -16,7 +16,7 @@ use crate::key::Key;
 
 /// Makes them for one channel.
 #[derive(Debug)]
-pub(crate) struct OpaqueMaker {
+pub(crate) struct UnsignedMaker {
     template: Vec<u8>,
     /// Where the number is in it.
     number_at: usize,
@@ -36,7 +36,7 @@ pub(crate) struct TooSmall {
     least: usize,
 }
 
-impl OpaqueMaker {
+impl UnsignedMaker {
     /// Makes envelopes of so many bytes in all; `index` is the channel's place among those that are loaded.
     ///
     /// # Errors
@@ -131,7 +131,7 @@ mod tests {
         let channel = channel("devchannel");
         let sizes = (40..400).chain([1024, 4096, 16_380, 16_410, 16_411, 16_412, 16_413, 16_414, 16_415, 1 << 20]);
         for size in sizes {
-            let (_, envelope) = OpaqueMaker::new(&channel, 0, size).unwrap().make();
+            let (_, envelope) = UnsignedMaker::new(&channel, 0, size).unwrap().make();
             assert_eq!(envelope.len(), size);
             let admitted = admit_envelope(&channel, envelope).unwrap();
             assert!(admitted.data().len() >= NUMBER_BYTES && admitted.signature().len() <= SIGNATURE_BYTES_MAX);
@@ -140,7 +140,7 @@ mod tests {
 
     #[test]
     fn each_is_another_one_and_known_again() {
-        let maker = OpaqueMaker::new(&channel("devchannel"), 3, 40).unwrap();
+        let maker = UnsignedMaker::new(&channel("devchannel"), 3, 40).unwrap();
         let made: Vec<_> = (0..1000).map(|_| maker.make()).collect();
         assert_eq!(made.iter().map(|(key, _)| *key).collect::<HashSet<_>>().len(), 1000);
         assert_eq!(made.iter().map(|(_, envelope)| envelope.clone()).collect::<HashSet<_>>().len(), 1000);
@@ -149,12 +149,12 @@ mod tests {
 
     #[test]
     fn what_others_made_is_not_taken_for_ours() {
-        let maker = OpaqueMaker::new(&channel("devchannel"), 0, 40).unwrap();
+        let maker = UnsignedMaker::new(&channel("devchannel"), 0, 40).unwrap();
         maker.make();
         for other in [
-            OpaqueMaker::new(&channel("devchannel"), 0, 40).unwrap().make().1,
-            OpaqueMaker::new(&channel("devchanne2"), 0, 40).unwrap().make().1,
-            OpaqueMaker::new(&channel("devchannel"), 0, 41).unwrap().make().1,
+            UnsignedMaker::new(&channel("devchannel"), 0, 40).unwrap().make().1,
+            UnsignedMaker::new(&channel("devchanne2"), 0, 40).unwrap().make().1,
+            UnsignedMaker::new(&channel("devchannel"), 0, 41).unwrap().make().1,
             Bytes::new(),
         ] {
             assert_eq!(maker.key_of(&other), Key::of(&other));
@@ -163,9 +163,9 @@ mod tests {
 
     #[test]
     fn a_name_that_leaves_no_space_is_said() {
-        let error = OpaqueMaker::new(&channel("devchannel"), 0, 20).unwrap_err();
+        let error = UnsignedMaker::new(&channel("devchannel"), 0, 20).unwrap_err();
         assert_eq!(error.to_string(), "--opaque 20: an envelope of channel devchannel has 33 bytes at least");
-        assert_eq!(OpaqueMaker::new(&channel("devchannel"), 0, 33).unwrap().make().1.len(), 33);
-        assert!(OpaqueMaker::new(&channel(&"c".repeat(200)), 0, 40).is_err());
+        assert_eq!(UnsignedMaker::new(&channel("devchannel"), 0, 33).unwrap().make().1.len(), 33);
+        assert!(UnsignedMaker::new(&channel(&"c".repeat(200)), 0, 40).is_err());
     }
 }
