@@ -22,7 +22,8 @@ pub struct Fence {
 }
 
 impl Fence {
-    /// From the group of each proposed block, and then the one that the recovery leads to. Each comes with its plain id.
+    /// From the group of each proposed block, and then the one that the recovery leads to. Each comes with its plain
+    /// id.
     pub fn new(genesis: Genesis, groups: impl IntoIterator<Item = (GroupId, GroupId)>) -> Self {
         let mut groups: Vec<_> = groups.into_iter().collect();
         groups.pop();
@@ -51,7 +52,7 @@ impl Fence {
     }
 }
 
-/// A group that could order with this node needs no recovery. `f` liars cannot make it look so.
+/// A group that could order with this node needs no recovery. `f` Byzantine members cannot make it look so.
 #[must_use]
 pub fn may_be_alive(view: &View, running: Voters, me: Option<ReplicaId>) -> bool {
     !running.is_empty() && view.is_quorum(running.iter().chain(me).collect())
@@ -117,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn neither_one_liar_nor_a_lone_node_itself_prevents_a_recovery() {
+    fn neither_one_byzantine_member_nor_a_lone_node_itself_prevents_a_recovery() {
         let is_alive = |n, running| may_be_alive(&view(n), Voters::from_bits(running), Some(ReplicaId(0)));
         assert_eq!([is_alive(1, 0), is_alive(4, 0b0010), is_alive(4, 0b0110)], [false, false, true]);
     }

@@ -173,8 +173,8 @@ mod tests {
         let view = View::flat(mod_smart::GroupId([1; 32]), 4).unwrap();
         let (yes, no) = (true, false);
         let refuses = |serves: &[bool]| is_unserved(&view, view.replicas().zip(serves.iter().copied()));
-        assert!(!refuses(&[no, yes, yes]), "one liar stops nothing");
-        assert!(refuses(&[no, no, no, yes]), "one liar keeps nothing in service");
+        assert!(!refuses(&[no, yes, yes]), "one Byzantine member stops nothing");
+        assert!(refuses(&[no, no, no, yes]), "one Byzantine member keeps nothing in service");
         assert!(refuses(&[no, no]) && !refuses(&[]));
     }
 

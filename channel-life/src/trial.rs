@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn one_liar_cannot_make_a_new_group_look_lost_or_a_lost_one_alive() {
+    fn one_byzantine_member_cannot_make_a_new_group_look_lost_or_a_lost_one_alive() {
         assert_eq!([KEEPS, LOST].map(|lie| judged([lie, NEW, NEW, NEW])), [Ok(()), Ok(())]);
         assert!(!Census { view: &view(4), replies: &[KEEPS, KEEPS, NEW, LOST] }.can_readmit());
         assert!(Census { view: &view(4), replies: &[KEEPS, KEEPS, KEEPS, LOST] }.can_readmit());

@@ -346,8 +346,8 @@ impl View {
         if self.faults == 0 { self.is_quorum(voters) } else { self.heads(voters) >= self.n() - self.faults }
     }
 
-    /// Whether a decision shows that `n - f` replicas vote, which can then also change the leader. A liar's vote shows
-    /// nothing, and with weights a quorum can be fewer.
+    /// Whether a decision shows that `n - f` replicas vote, which can then also change the leader. A Byzantine
+    /// replica's vote shows nothing, and with weights a quorum can be fewer.
     pub(crate) fn is_decided_by_all_correct(&self) -> bool {
         self.model == FaultModel::Crash && self.weights.iter().all(|weight| *weight == self.weights[0])
     }

@@ -1,8 +1,9 @@
 //! How a member knows that it has never voted in a new group.
 //!
 //! An empty journal may be a lost one, so a replica does not vote until the others have vouched for it. That can take
-//! for ever if a liar refuses. So each data folder has a random id, and a founding state names the folder that each
-//! member had before the change. That folder was never lost since, and so it knows whether it has begun the group.
+//! for ever if a Byzantine member refuses. So each data folder has a random id, and a founding state names the folder
+//! that each member had before the change. That folder was never lost since, and so it knows whether it has begun the
+//! group.
 
 use std::collections::BTreeMap;
 

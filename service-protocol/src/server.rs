@@ -111,7 +111,7 @@ impl<S: Service> Server<S> {
 
     /// Whether it takes requests: it has recovered, and has the time from clocks that were read since.
     ///
-    /// Those of `f + 1` members are too few: the time is then the lowest of them, which a liar chooses.
+    /// Those of `f + 1` members are too few: the time is then the lowest of them, which a Byzantine member chooses.
     #[must_use]
     pub fn is_serving(&self) -> bool {
         self.membership().view().is_quorum(self.clocks)

@@ -1,8 +1,9 @@
 //! The interface of a Byzantine replica.
 //!
-//! A liar contains a complete honest replica. An [`Actor`] filters that replica's input, decides which of its messages
-//! are sent, and adds others. It can sign as itself and as every other liar of its world, but never holds the key of an
-//! honest replica or of a frontend. Its messages pass through the same encoding, seals and network as all others.
+//! An adversary contains a complete honest replica. An [`Actor`] filters that replica's input, decides which of its
+//! messages are sent, and adds others. It can sign as itself and as every other adversary of its world, but never holds
+//! the key of an honest replica or of a frontend. Its messages pass through the same encoding, seals and network as all
+//! others.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -86,23 +87,23 @@ pub struct Hand<'a> {
     pub group: GroupId,
     /// The only source of randomness, derived from the seed.
     pub random: &'a mut Rng,
-    /// All liars of this world, this one included. Each holds the keys of all.
+    /// All adversaries of this world, this one included. Each holds the keys of all.
     pub coalition: Voters,
     /// The clients' requests it has seen lately, oldest first, at most [`REQUESTS_SEEN_MAX`].
     pub requests: &'a [Sealed<Request>],
     /// The configurations that were in force, the present one last.
     pub configurations: &'a [Arc<ChannelConfig>],
     pub(crate) sent: &'a mut Vec<Outgoing>,
-    /// The STOPDATA that it has sent, signed by itself or by other liars.
+    /// The STOPDATA that it has sent, signed by itself or by other adversaries.
     pub(crate) shown: &'a mut Vec<SignedStopData>,
     /// The attacks that it has tried, for the statistics.
     pub(crate) tricks: &'a mut Vec<&'static str>,
 }
 
-/// How many requests a liar remembers.
+/// How many requests an adversary remembers.
 pub const REQUESTS_SEEN_MAX: usize = 64;
 
-/// Something that a liar sends.
+/// Something that an adversary sends.
 #[derive(Clone, Debug)]
 pub(crate) enum Outgoing {
     Message { delay: Duration, to: ReplicaId, bytes: Bytes },
@@ -110,13 +111,13 @@ pub(crate) enum Outgoing {
 }
 
 impl Hand<'_> {
-    /// The vote key of this liar.
+    /// The vote key of this adversary.
     #[must_use]
     pub fn key(&self) -> Key {
         Key::vote(self.me)
     }
 
-    /// The vote key of a liar of this world; none of an honest replica.
+    /// The vote key of an adversary of this world; none of an honest replica.
     #[must_use]
     pub fn key_of(&self, replica: ReplicaId) -> Option<Key> {
         self.coalition.contains(replica).then(|| Key::vote(replica))
@@ -133,7 +134,7 @@ impl Hand<'_> {
         self.send_later(Duration::ZERO, to, message);
     }
 
-    /// Sends a message after a delay, if the liar still runs then.
+    /// Sends a message after a delay, if the adversary still runs then.
     pub fn send_later(&mut self, delay: Duration, to: ReplicaId, message: Message) {
         let collects = match &message {
             Message::StopData(signed) => std::slice::from_ref(signed),
@@ -154,7 +155,7 @@ impl Hand<'_> {
         self.push_later(Duration::ZERO, push);
     }
 
-    /// Tells a frontend about a block after a delay, if the liar still runs then.
+    /// Tells a frontend about a block after a delay, if the adversary still runs then.
     pub fn push_later(&mut self, delay: Duration, push: BlockPush) {
         self.sent.push(Outgoing::Push { delay, push });
     }

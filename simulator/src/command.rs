@@ -34,7 +34,7 @@ struct Args {
     /// Fails too if the averages are below what makes a seed worth counting.
     #[arg(long)]
     averages: bool,
-    /// Makes as many replicas as the group tolerates liars of this kind.
+    /// Makes as many replicas as the group tolerates adversaries of this kind.
     #[arg(long)]
     actor: Option<String>,
     /// So many replicas, instead of as many as the seed says.

@@ -60,9 +60,9 @@ pub struct Counts {
     pub messages_lost: u64,
     /// Messages that the network repeated.
     pub messages_repeated: u64,
-    /// Faults by kind; liars count once each.
+    /// Faults by kind; adversaries count once each.
     pub faults: BTreeMap<&'static str, u64>,
-    /// What liars tried to smuggle into the chain, by kind.
+    /// What adversaries tried to smuggle into the chain, by kind.
     pub tricks: BTreeMap<&'static str, u64>,
     /// Configurations that came into force.
     pub configurations: u64,
@@ -108,7 +108,7 @@ impl Counts {
         *self.faults.entry(kind).or_default() += 1;
     }
 
-    pub(crate) fn liars(&mut self, count: u64) {
+    pub(crate) fn adversaries(&mut self, count: u64) {
         if count > 0 {
             *self.faults.entry("liar").or_default() += count;
         }

@@ -1,7 +1,7 @@
 //! Fast fake keys for runs in virtual time.
 //!
-//! A signature is a keyed 64-bit checksum. A liar cannot sign without the key, because no key is ever sent. The scheme
-//! has no cryptographic strength.
+//! A signature is a keyed 64-bit checksum. An adversary cannot sign without the key, because no key is ever sent. The
+//! scheme has no cryptographic strength.
 
 use mod_smart::{Client, FrontendId, Keyring, ReplicaId, Request, Signature, Signer};
 

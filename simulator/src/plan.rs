@@ -1,4 +1,4 @@
-//! Draws the parameters of a world from its seed: group, limits, environment, liars, faults.
+//! Draws the parameters of a world from its seed: group, limits, environment, adversaries, faults.
 
 use std::time::Duration;
 
@@ -26,7 +26,7 @@ pub struct Options {
     pub n: Option<usize>,
     /// Use the crash fault model, instead of the drawn one.
     pub is_crash_only: bool,
-    /// As many liars of this kind as the group tolerates, instead of the drawn ones.
+    /// As many adversaries of this kind as the group tolerates, instead of the drawn ones.
     pub actor: Option<String>,
     /// Execute tentatively in every world, instead of in every second one.
     pub tentative: bool,
@@ -46,7 +46,7 @@ pub(crate) struct Plan {
     /// Do some nodes propose less at once than others?
     pub has_batches_of_its_own: bool,
     pub journal: JournalOptions,
-    /// Each liar with its strategy.
+    /// Each adversary with its strategy.
     pub liars: Vec<(ReplicaId, Make)>,
     pub delays: Delays,
     /// How far apart places are at most.
@@ -104,7 +104,7 @@ pub(crate) enum Rhythm {
 impl Plan {
     pub fn of(options: &Options, random: &mut Rng) -> anyhow::Result<Self> {
         let view = draw_view(options, random)?;
-        let liars = draw_liars(options, &view, random)?;
+        let liars = draw_adversaries(options, &view, random)?;
         let frontends = random.usize(2..=3);
         let batch_requests_max = [1, 2, 3, 5, 8][random.usize(..5)];
         let mut limits = Limits {
@@ -269,7 +269,7 @@ fn may_happen(fault: FaultKind, view: &View) -> bool {
     view.fault_model() == FaultModel::Byzantine || !is_lie
 }
 
-fn draw_liars(options: &Options, view: &View, random: &mut Rng) -> anyhow::Result<Vec<(ReplicaId, Make)>> {
+fn draw_adversaries(options: &Options, view: &View, random: &mut Rng) -> anyhow::Result<Vec<(ReplicaId, Make)>> {
     let kinds = actors::all();
     let named = match &options.actor {
         None => None,

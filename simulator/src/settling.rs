@@ -36,8 +36,8 @@ impl World {
         }
     }
 
-    /// Whether a replica needs more decisions to be readmitted. Liars do not count: one may stay silent for ever, and
-    /// requests beyond the goal are not waited for and would look lost.
+    /// Whether a replica needs more decisions to be readmitted. Adversaries do not count: one may stay silent for ever,
+    /// and requests beyond the goal are not waited for and would look lost.
     pub fn is_load_needed(&self) -> bool {
         let believed = (0..self.nodes.len()).filter(|place| self.is_honest(*place));
         let mut processes = believed.filter_map(|place| self.nodes[place].process.as_ref());
@@ -45,7 +45,7 @@ impl World {
     }
 
     /// The participants that have not settled. First all requests of correct clients must be ordered. That point is the
-    /// goal, which all must reach; liars may keep the group busy beyond it.
+    /// goal, which all must reach; adversaries may keep the group busy beyond it.
     fn unsettled(&mut self) -> Vec<String> {
         let believed: Vec<Place> = (0..self.nodes.len()).filter(|place| self.is_honest(*place)).collect();
         let unsettled = match self.goal {
@@ -107,6 +107,7 @@ impl World {
     }
 }
 
-/// How long the liveness phase may be. A second is usual; a liar that leads just quickly enough not to be stopped, ten replicas
-/// that each ask for every cut and batches of one request take a minute to work off what faults left behind.
+/// How long the liveness phase may be. A second is usual; an adversary that leads just quickly enough not to be
+/// stopped, ten replicas that each ask for every cut and batches of one request take a minute to work off what faults
+/// left behind.
 const SETTLING_MAX: Duration = Duration::from_secs(120);

@@ -14,8 +14,8 @@ use mod_smart::{Digest, Event, InstanceId, Regency, ReplicaId, RequestId, Time, 
 use super::Outcome;
 use super::channel::genesis;
 use super::checkers::{self, Checker, Health, Observation, Scene, Violation};
+use super::clients::adversary::AdversaryClient;
 use super::clients::frontend::Frontend;
-use super::clients::liar::LiarClient;
 use super::counts::{Counts, Course};
 use super::faults::{Nemesis, Upgrade};
 use super::network::Network;
@@ -32,7 +32,7 @@ pub(crate) struct World {
     pub nodes: Vec<Node>,
     pub health: Vec<Health>,
     pub frontends: Vec<Frontend>,
-    pub liar_client: Option<LiarClient>,
+    pub adversary_client: Option<AdversaryClient>,
     pub nemesis: Nemesis,
     pub upgrade: Option<Upgrade>,
     pub coalition: Voters,
@@ -66,7 +66,7 @@ pub(crate) struct World {
 pub(crate) enum Phase {
     /// Faults are injected.
     Safety,
-    /// Since this time no faults are injected; liars continue.
+    /// Since this time no faults are injected; adversaries continue.
     Liveness(Time),
     /// The goal is reached.
     Settled,
@@ -110,8 +110,8 @@ impl World {
         let mut world = Self {
             health: plan.view.replicas().map(health).collect(),
             frontends: (0..plan.frontends).map(frontend).collect(),
-            liar_client: (random.u8(..4) == 0 && plan.may_client_lie || plan.liar_names > 1)
-                .then(|| LiarClient::new(plan.liar_names, fork(&mut random))),
+            adversary_client: (random.u8(..4) == 0 && plan.may_client_lie || plan.liar_names > 1)
+                .then(|| AdversaryClient::new(plan.liar_names, fork(&mut random))),
             nemesis: Nemesis::new(fork(&mut random)),
             course: plan.interval.map(Course::new),
             plan,
@@ -142,10 +142,11 @@ impl World {
 
     fn begin(&mut self) {
         let plan = &self.plan;
-        let liars: Vec<String> = plan.liars.iter().map(|(id, make)| format!("{id}: {}", make(0).name())).collect();
+        let adversaries: Vec<String> =
+            plan.liars.iter().map(|(id, make)| format!("{id}: {}", make(0).name())).collect();
         self.trace.say(self.now, || {
             format!(
-                "{} replicas, {:?} faults, f = {}, quorum {}, first leader {}, alpha {}, liars [{}], checkpoint every {}, \
+                "{} replicas, {:?} faults, f = {}, quorum {}, first leader {}, alpha {}, adversaries [{}], checkpoint every {}, \
                  timeout {:?}",
                 plan.view.n(),
                 plan.view.fault_model(),
@@ -153,12 +154,12 @@ impl World {
                 plan.view.quorum_weight().0,
                 plan.view.leader(Regency(0)),
                 plan.limits.instances_open_max,
-                liars.join(", "),
+                adversaries.join(", "),
                 plan.limits.checkpoint_interval,
                 plan.limits.request_timeout
             )
         });
-        self.counts.liars(liars.len() as u64);
+        self.counts.adversaries(adversaries.len() as u64);
         self.counts.world(plan);
         for place in 0..self.nodes.len() {
             let wait = Duration::from_micros(self.random.u64(..STARTS_WITHIN_US));
@@ -174,7 +175,7 @@ impl World {
         if let Some(every) = self.plan.hand_over_every {
             self.queue.after(self.now, every, Happening::HandOver);
         }
-        if self.liar_client.is_some() {
+        if self.adversary_client.is_some() {
             self.counts.fault("lying client");
             self.queue.after(self.now, Duration::from_millis(500), Happening::ClientLies);
         }
@@ -296,7 +297,7 @@ impl World {
         Outcome { counts: self.counts, violation, hash, story, course: self.course }
     }
 
-    /// Whether the node is no liar. It may have lost its disk.
+    /// Whether the node is no adversary. It may have lost its disk.
     pub fn is_honest(&self, place: Place) -> bool {
         self.health[place] != Health::Liar
     }
@@ -309,7 +310,7 @@ pub(crate) fn panic_of(work: impl FnOnce()) -> Option<String> {
     Some(text.or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned())).unwrap_or_default())
 }
 
-/// Ten replicas under load, liars among them, reach a tenth of this.
+/// Ten replicas under load, adversaries among them, reach a tenth of this.
 const HAPPENINGS_PER_SECOND_MAX: u64 = 1_000_000;
 
 /// Nodes of a new group start within so many microseconds.

@@ -18,7 +18,8 @@ impl Seats {
         }))
     }
 
-    /// An organisation can list another's authority as its own. So all consenters with several issuers earn it one seat at most.
+    /// An organisation can list another's authority as its own. So all consenters with several issuers earn it one seat
+    /// at most.
     fn by_issuers<'a>(consenters: impl Iterator<Item = Vec<&'a str>>) -> Self {
         let mut seats = BTreeMap::new();
         for issuers in consenters {
@@ -41,8 +42,8 @@ mod tests {
 
     #[test]
     fn an_organisation_gains_no_seat_by_more_certificates_or_by_claiming_the_nodes_of_others() {
-        let seats = Seats::by_issuers([vec!["a"], vec!["a"], vec!["b", "liar"], vec!["liar"]].into_iter());
-        let signers = [["a"; 3], ["liar"; 3], ["a", "b", "liar"], ["none"; 3]];
+        let seats = Seats::by_issuers([vec!["a"], vec!["a"], vec!["b", "malicious"], vec!["malicious"]].into_iter());
+        let signers = [["a"; 3], ["malicious"; 3], ["a", "b", "malicious"], ["none"; 3]];
         assert_eq!(signers.map(|signers| seats.taken_by(signers.into_iter())), [2, 1, 3, 0]);
     }
 }

@@ -119,8 +119,8 @@ mod tests {
             correct in prop::collection::vec(1_000..2_000_u64, 13),
             served in prop::collection::vec((0..15_u16, prop_oneof![Just(0), Just(u64::MAX), 0..3_000_u64]), 0..20),
         ) {
-            let liars = if view.fault_model() == FaultModel::Byzantine { view.f() } else { 0 };
-            let faulty: Vec<_> = order.into_iter().filter(|id| view.has(ReplicaId(*id))).take(liars).collect();
+            let byzantine = if view.fault_model() == FaultModel::Byzantine { view.f() } else { 0 };
+            let faulty: Vec<_> = order.into_iter().filter(|id| view.has(ReplicaId(*id))).take(byzantine).collect();
             let is_correct = |id: u16| view.has(ReplicaId(id)) && !faulty.contains(&id);
             let reading = |id: u16, lie| Reading(if is_correct(id) { correct[usize::from(id)] } else { lie });
             let readings = served.iter().map(|&(id, lie)| (ReplicaId(id), reading(id, lie)));

@@ -43,12 +43,12 @@ fn lying_sources_neither_make_a_node_skip_blocks_nor_hold_it_back_for_good() {
         let mut random = fastrand::Rng::with_seed(seed);
         let (n, faults) = if seed % 2 == 0 { (4, 1) } else { (7, 2) };
         let mut firsts: Vec<_> = (1..n).map(|_| random.choice(claims).unwrap()).collect();
-        let liars = random.choose_multiple(0..n - 1, faults);
-        let correct: Vec<_> = (0..n - 1).filter(|at| !liars.contains(at)).map(|at| firsts[at]).collect();
+        let byzantine = random.choose_multiple(0..n - 1, faults);
+        let correct: Vec<_> = (0..n - 1).filter(|at| !byzantine.contains(at)).map(|at| firsts[at]).collect();
         let pruned: Vec<u64> = correct.iter().flatten().copied().filter(|first| *first > NEXT).collect();
         let (mut late, began) = (LateStart::new(NEXT), Instant::now());
         for seconds in [0, 20, 59, 60, 90] {
-            liars.iter().for_each(|at| firsts[*at] = random.choice(claims).unwrap());
+            byzantine.iter().for_each(|at| firsts[*at] = random.choice(claims).unwrap());
             let waited = Duration::from_secs(seconds);
             let (starts, _) = tried(&mut late, began + waited, &firsts);
             assert!(starts.is_sorted(), "seed {seed}");
@@ -58,7 +58,7 @@ fn lying_sources_neither_make_a_node_skip_blocks_nor_hold_it_back_for_good() {
                 assert!(waited >= TIMEOUT || is_dropped_by_all, "seed {seed}: a correct source may have more");
             }
             if waited >= TIMEOUT && pruned.len() > faults {
-                let of_correct = starts.iter().find(|(_, source)| !liars.contains(source));
+                let of_correct = starts.iter().find(|(_, source)| !byzantine.contains(source));
                 assert_eq!(of_correct.map(|(first, _)| first), pruned.iter().min(), "seed {seed}");
                 begun += 1;
             }

@@ -19,8 +19,9 @@ use replica_host::double_vote::{Ballot, DOUBLE_VOTES_MAX, DoubleVote};
 use replica_host::keys::{VoteBinding, VoteKey};
 use replica_host::settings::{GroupSettings, WrittenSettings};
 
-/// The liar votes twice in every instance. A node keeps the first few, names them in its log, and the tool confirms each.
-pub async fn convicts_only_the_liar(network: &Network, id: NodeId) {
+/// The Byzantine node votes twice in every instance. A node keeps the first few, names them in its log, and the tool
+/// confirms each.
+pub async fn convicts_only_the_byzantine_node(network: &Network, id: NodeId) {
     let kept = || network.log(id).matches("the evidence is kept").count();
     wait_until(&format!("node {id} keeps evidence"), async || Ok(kept() >= DOUBLE_VOTES_MAX)).await.unwrap();
     let folder = fs::read_dir(network.file(id, "data/evidence")).unwrap();

@@ -13,7 +13,7 @@ use tokio::sync::watch;
 
 use super::lies::{Lie, Signer, Tip};
 
-/// What all sessions of the liar share.
+/// What all sessions of the Byzantine node share.
 #[derive(Clone, Debug)]
 pub struct FalseBlocks {
     pub lie: Lie,
@@ -31,7 +31,8 @@ impl FalseBlocks {
         let (mut reader, mut writer) = (FrameReader::new(near, FRAME_BYTES_MAX), FrameWriter::new(far));
         let hello = ToNode::decode(reader.read_frame().await?.context("a frontend speaks first")?)?;
         let ToNode::Hello(hello) = hello else { bail!("a frontend begins with Hello") };
-        // Bodies are sent to those who want them, and when it is one's turn; a liar who keeps to that gets furthest.
+        // Bodies are sent to those who want them, and when it is one's turn; a Byzantine node that keeps to that gets
+        // furthest.
         if self.lie == Lie::Body && hello.bodies == Bodies::SharedLedger {
             self.lie = Lie::Nothing;
         }

@@ -38,7 +38,7 @@ pub enum Manners {
     Silent,
 }
 
-/// The liar. It ends when it is dropped.
+/// The Byzantine node. It ends when it is dropped.
 pub struct FalseNode {
     pub me: ReplicaId,
     pub view: View,

@@ -24,7 +24,7 @@ use crate::processes::chains::chain_after;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn wrong_block_signatures_are_not_counted_and_their_sender_is_named() {
-    let (network, _liar) = with_liar(Manners::Pushes(Lie::Signature)).await;
+    let (network, _byzantine) = with_byzantine_node(Manners::Pushes(Lie::Signature)).await;
     let load = begin(&network).await;
     for id in HONEST {
         wait_for_grievance(&network, id, |node| node.wrong_signatures).await;
@@ -35,7 +35,7 @@ async fn wrong_block_signatures_are_not_counted_and_their_sender_is_named() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_wrong_block_is_outvoted_and_its_sender_is_named() {
-    let (network, _liar) = with_liar(Manners::Pushes(Lie::Header)).await;
+    let (network, _byzantine) = with_byzantine_node(Manners::Pushes(Lie::Header)).await;
     let load = begin(&network).await;
     for id in HONEST {
         wait_for_grievance(&network, id, |node| node.wrong_headers).await;
@@ -46,7 +46,7 @@ async fn a_wrong_block_is_outvoted_and_its_sender_is_named() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn blocks_that_nobody_asked_for_and_garbage_end_a_session_and_its_sender_is_named() {
-    let (network, _liar) = with_liar(Manners::Pushes(Lie::Garbage)).await;
+    let (network, _byzantine) = with_byzantine_node(Manners::Pushes(Lie::Garbage)).await;
     let load = begin(&network).await;
     for id in HONEST {
         wait_for_grievance(&network, id, |node| node.beyond_credit).await;
@@ -60,11 +60,11 @@ async fn blocks_that_nobody_asked_for_and_garbage_end_a_session_and_its_sender_i
 /// ones.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_wrong_body_is_thrown_away_fetched_from_another_and_its_sender_is_named() {
-    let (network, _liar) = with_liar(Manners::Pushes(Lie::Body)).await;
+    let (network, _byzantine) = with_byzantine_node(Manners::Pushes(Lie::Body)).await;
     let frontend = StandaloneFrontend::start(&network).unwrap();
     let load = begin(&network).await;
     wait_until("the frontend holds a wrong body against node 4", async || {
-        Ok(frontend.seen_of(LIAR).await.is_ok_and(|node| node.wrong_bodies > 0))
+        Ok(frontend.seen_of(BYZANTINE_REPLICA).await.is_ok_and(|node| node.wrong_bodies > 0))
     })
     .await
     .unwrap();
@@ -77,7 +77,7 @@ async fn a_wrong_body_is_thrown_away_fetched_from_another_and_its_sender_is_name
 /// It takes every connection and never says a word on it.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_silent_node_is_not_waited_for_and_is_named() {
-    let (network, _liar) = with_liar(Manners::Silent).await;
+    let (network, _byzantine) = with_byzantine_node(Manners::Silent).await;
     let load = begin(&network).await;
     for id in HONEST {
         wait_for_line(&network, id, &format!("no session with {}: the node is silent", named(&network))).await;
@@ -85,29 +85,31 @@ async fn a_silent_node_is_not_waited_for_and_is_named() {
         wait_until("a dial has failed", has_failed).await.unwrap();
         let peer = mesh_peer(&network, id).await;
         assert_eq!(peer["connected"], Value::Bool(false), "{peer}");
-        assert!(!liar_as_seen_by(&network, id).await.connected);
+        assert!(!byzantine_node_as_seen_by(&network, id).await.connected);
     }
     all_is_well(&network, load).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn false_votes_and_proposals_change_nothing_and_their_sender_is_named() {
-    let (network, liar) = with_liar(Manners::Polite).await;
+    let (network, byzantine) = with_byzantine_node(Manners::Polite).await;
     let load = begin(&network).await;
-    let lying = tokio::spawn(liar.vote_falsely());
+    let lying = tokio::spawn(byzantine.vote_falsely());
     for id in HONEST {
         for what in ["double vote", "proposal by a replica that does not lead", "wrong signature"] {
             wait_until(&format!("node {id} counts a {what}"), async || {
                 let OrderingReport { misbehaviour, .. } = network.ordering(id).await?;
-                Ok(misbehaviour.iter().any(|it| it.replica == LIAR && it.what.contains(what) && it.count > 0))
+                Ok(misbehaviour
+                    .iter()
+                    .any(|it| it.replica == BYZANTINE_REPLICA && it.what.contains(what) && it.count > 0))
             })
             .await
             .unwrap();
         }
         wait_for_line(&network, id, "no correct replica does this: double vote").await;
         let honest = network.ordering(id).await.unwrap().misbehaviour;
-        assert!(honest.iter().all(|it| it.replica == LIAR), "{honest:?}");
-        evidence::convicts_only_the_liar(&network, id).await;
+        assert!(honest.iter().all(|it| it.replica == BYZANTINE_REPLICA), "{honest:?}");
+        evidence::convicts_only_the_byzantine_node(&network, id).await;
     }
     all_is_well(&network, load).await;
     lying.abort();
@@ -115,9 +117,9 @@ async fn false_votes_and_proposals_change_nothing_and_their_sender_is_named() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn garbage_between_replicas_ends_the_link_and_its_sender_is_named() {
-    let (network, liar) = with_liar(Manners::Polite).await;
+    let (network, byzantine) = with_byzantine_node(Manners::Polite).await;
     let load = begin(&network).await;
-    let lying = tokio::spawn(liar.talk_garbage());
+    let lying = tokio::spawn(byzantine.talk_garbage());
     for id in HONEST {
         wait_until(&format!("node {id} counts garbage"), async || {
             let rejects = mesh_peer(&network, id).await["rejects"].clone();
@@ -132,14 +134,14 @@ async fn garbage_between_replicas_ends_the_link_and_its_sender_is_named() {
 }
 
 /// Three nodes that run, and something in the place of the fourth.
-async fn with_liar(manners: Manners) -> (Network, FalseNode) {
+async fn with_byzantine_node(manners: Manners) -> (Network, FalseNode) {
     let mut network = Network::prepare(&Cutting::default()).await.unwrap();
-    let liar = FalseNode::start(&network, manners).await.unwrap();
+    let byzantine = FalseNode::start(&network, manners).await.unwrap();
     for id in HONEST {
         network.start_node(id).unwrap();
     }
     network.wait_until_open().await.unwrap();
-    (network, liar)
+    (network, byzantine)
 }
 
 async fn begin(network: &Network) -> Load {
@@ -154,12 +156,12 @@ async fn all_is_well(network: &Network, load: Load) -> u64 {
     let outcome: Outcome = load.stop().await.unwrap();
     let chain = chain_after(network, &HONEST, &outcome).await;
     outcome.check(&chain).unwrap();
-    assert!(chain.iter().all(|block| block.signers.iter().eq(&HONEST)), "a block that the liar signed");
+    assert!(chain.iter().all(|block| block.signers.iter().eq(&HONEST)), "a block that the Byzantine node signed");
     chain.len() as u64 + 1
 }
 
 async fn wait_for_grievance(network: &Network, id: NodeId, count: impl Fn(&NodeCounters) -> u64) {
-    let is_counted = async || Ok(count(&liar_as_seen_by(network, id).await) > 0);
+    let is_counted = async || Ok(count(&byzantine_node_as_seen_by(network, id).await) > 0);
     wait_until(&format!("node {id} holds it against node 4"), is_counted).await.unwrap();
 }
 
@@ -169,19 +171,19 @@ async fn wait_for_line(network: &Network, id: NodeId, line: &str) {
     tokio::time::sleep(Duration::ZERO).await;
 }
 
-/// What a node's embedded frontend has seen of the liar.
-async fn liar_as_seen_by(network: &Network, id: NodeId) -> NodeCounters {
+/// What a node's embedded frontend has seen of the Byzantine node.
+async fn byzantine_node_as_seen_by(network: &Network, id: NodeId) -> NodeCounters {
     let report = network.status(id).await.unwrap();
     let frontends: Vec<FrontendCounters> =
         serde_json::from_value(section(&report, "frontends").unwrap().clone()).unwrap();
-    frontends[0].nodes.iter().find(|node| node.replica == LIAR).unwrap().clone()
+    frontends[0].nodes.iter().find(|node| node.replica == BYZANTINE_REPLICA).unwrap().clone()
 }
 
-/// What a node's mesh has seen of the liar.
+/// What a node's mesh has seen of the Byzantine node.
 async fn mesh_peer(network: &Network, id: NodeId) -> Value {
     let report = network.status(id).await.unwrap();
     let peers = section(&report, "mesh").unwrap()[0].as_array().unwrap().clone();
-    peers.into_iter().find(|peer| peer["replica"] == u64::from(LIAR)).unwrap()
+    peers.into_iter().find(|peer| peer["replica"] == u64::from(BYZANTINE_REPLICA)).unwrap()
 }
 
 fn named(network: &Network) -> String {
@@ -189,5 +191,5 @@ fn named(network: &Network) -> String {
 }
 
 const HONEST: [NodeId; 3] = [1, 2, 3];
-/// The liar's number as a replica.
-const LIAR: u16 = 3;
+/// The Byzantine node's number as a replica.
+const BYZANTINE_REPLICA: u16 = 3;

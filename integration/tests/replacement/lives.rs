@@ -83,8 +83,8 @@ struct Life {
 impl Life {
     async fn live(mut self) {
         let clients = self.clients();
-        if let Oddity::Misleads(liar) = self.plan.oddity {
-            self.mislead_somebody(liar).await;
+        if let Oddity::Misleads(byzantine) = self.plan.oddity {
+            self.mislead_somebody(byzantine).await;
         }
         for (turn, (step, id)) in self.plan.steps.clone().into_iter().enumerate() {
             if let Beginning::TakenOver { percent, last_comes_before } = self.plan.beginning
@@ -144,12 +144,12 @@ impl Life {
     }
 
     /// Others come to need blocks until one of them has been given a wrong one.
-    async fn mislead_somebody(&mut self, liar: u16) {
+    async fn mislead_somebody(&mut self, byzantine: u16) {
         for with in [With::Genesis, With::NewestConfig].into_iter().cycle().take(MISLED_WITHIN) {
-            if self.orderers.lies(liar) > 0 {
+            if self.orderers.lies(byzantine) > 0 {
                 return;
             }
-            let id = self.another(liar);
+            let id = self.another(byzantine);
             self.sent.extend(self.orderers.order(id, 15).await);
             self.take(Step::JoinAgain(with), id).await;
         }

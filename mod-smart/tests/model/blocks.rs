@@ -1,8 +1,8 @@
 //! Model 6: the signatures of a decided block. What they cover must not depend on who signs when.
 //!
-//! A block is decided; three correct replicas sign it, each when it delivers and each once, in whatever regency it then is; a
-//! frontend needs a quorum of signatures over equal bytes. The liar signs nothing. *Property.* The signatures can always
-//! be completed.
+//! A block is decided; three correct replicas sign it, each when it delivers and each once, in whatever regency it then
+//! is; a frontend needs a quorum of signatures over equal bytes. The adversary signs nothing. *Property.* The
+//! signatures can always be completed.
 
 use std::fmt;
 

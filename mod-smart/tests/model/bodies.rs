@@ -1,9 +1,9 @@
 //! Model 4: when the body of a request must be durable for SUCCESS to keep its promise.
 //!
-//! One request, one instance, three correct replicas and a liar that votes and answers `Held` but keeps no body. Frontends
-//! send the body to whom they like. A power cut takes what is in memory, everywhere at once; votes and answers that have
-//! left stay. *Properties.* The body of a decided batch is never lost; an acknowledged request is always durable at one
-//! correct replica.
+//! One request, one instance, three correct replicas and an adversary that votes and answers `Held` but keeps no body.
+//! Frontends send the body to whom they like. A power cut takes what is in memory, everywhere at once; votes and
+//! answers that have left stay. *Properties.* The body of a decided batch is never lost; an acknowledged request is
+//! always durable at one correct replica.
 
 use std::fmt;
 
@@ -39,7 +39,7 @@ struct Replica {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 struct State {
     replicas: [Replica; 3],
-    liar_answered: bool,
+    adversary_answered: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -47,7 +47,7 @@ enum Step {
     Receive(usize),
     Sync(usize),
     Answer(usize),
-    LiarAnswers,
+    AdversaryAnswers,
     Write(usize),
     Accept(usize),
     PowerCut,
@@ -59,7 +59,7 @@ impl fmt::Display for Step {
             Self::Receive(replica) => write!(f, "replica {replica} receives the body into memory"),
             Self::Sync(replica) => write!(f, "replica {replica} has made the body durable"),
             Self::Answer(replica) => write!(f, "replica {replica} answers Held"),
-            Self::LiarAnswers => write!(f, "the liar answers Held and holds nothing"),
+            Self::AdversaryAnswers => write!(f, "the adversary answers Held and holds nothing"),
             Self::Write(replica) => write!(f, "replica {replica} WRITEs"),
             Self::Accept(replica) => write!(f, "replica {replica} holds a certificate and ACCEPTs"),
             Self::PowerCut => write!(f, "all replicas lose power and start again"),
@@ -72,7 +72,7 @@ impl Bodies {
         Self { rules, view: view(4, Weights::Flat) }
     }
 
-    fn with_liar(state: &State, says: impl Fn(&Replica) -> bool) -> Voters {
+    fn with_adversary(state: &State, says: impl Fn(&Replica) -> bool) -> Voters {
         (0..4).filter(|&at| at == 3 || says(&state.replicas[at])).map(|at| ReplicaId(at as u16)).collect()
     }
 }
@@ -88,7 +88,7 @@ impl Model for Bodies {
 
     fn steps(&self, state: &State, each: &mut dyn FnMut(Step, State)) {
         let enough = |is_durable: bool| if is_durable { Body::Durable } else { Body::InMemory };
-        let certified = self.view.is_quorum(Self::with_liar(state, |me| me.wrote));
+        let certified = self.view.is_quorum(Self::with_adversary(state, |me| me.wrote));
         for at in 0..3 {
             let me = state.replicas[at];
             let mut go = |is_possible: bool, step, change: &dyn Fn(&mut Replica)| {
@@ -104,8 +104,8 @@ impl Model for Bodies {
             go(me.body >= enough(self.rules.body_is_durable), Step::Write(at), &|me| me.wrote = true);
             go(certified, Step::Accept(at), &|me| me.accepted = true);
         }
-        if !state.liar_answered {
-            each(Step::LiarAnswers, State { liar_answered: true, ..*state });
+        if !state.adversary_answered {
+            each(Step::AdversaryAnswers, State { adversary_answered: true, ..*state });
         }
         if state.replicas.iter().any(|me| me.body == Body::InMemory) {
             let lose = |body| if body == Body::InMemory { Body::Missing } else { body };
@@ -115,12 +115,12 @@ impl Model for Bodies {
     }
 
     fn broken(&self, state: &State) -> Option<String> {
-        let is_decided = self.view.is_quorum(Self::with_liar(state, |me| me.accepted));
+        let is_decided = self.view.is_quorum(Self::with_adversary(state, |me| me.accepted));
         if is_decided && state.replicas.iter().all(|me| me.body == Body::Missing) {
             return Some("DURABILITY: a batch is decided and no correct replica has its body".to_owned());
         }
         let answers: Voters = {
-            let says = |at: usize| if at == 3 { state.liar_answered } else { state.replicas[at].answered };
+            let says = |at: usize| if at == 3 { state.adversary_answered } else { state.replicas[at].answered };
             (0..4).filter(|&at| says(at)).map(|at| ReplicaId(at as u16)).collect()
         };
         let enough =

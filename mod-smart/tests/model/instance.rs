@@ -2,15 +2,15 @@
 //!
 //! *State.* For every correct replica: its regency, and per epoch what it wrote, which certificate it holds durably and
 //! what it accepted. Messages are never lost and never used up: they are a function of that history, so every delay,
-//! loss, repetition and order is covered. The liar is the adversary itself: its votes for everything exist always, and
-//! it may show any certificate that can be put together, or none.
+//! loss, repetition and order is covered. The adversary is the adversary itself: its votes for everything exist always,
+//! and it may show any certificate that can be put together, or none.
 //!
 //! *Over-approximated, so that the result is stronger.* No leader is trusted, in no regency: each replica may be sent a
-//! different PROPOSE or SYNC, as long as the choice can be recomputed from a quorum's collects. STOP is free: any replica may
-//! enter the next regency at any time. *Abstracted.* Bodies, timers, windows: other models.
+//! different PROPOSE or SYNC, as long as the choice can be recomputed from a quorum's collects. STOP is free: any
+//! replica may enter the next regency at any time. *Abstracted.* Bodies, timers, windows: other models.
 //!
-//! *Properties.* Agreement: no two values are decided. Finality: a value whose block signatures satisfy the block policy
-//! at a peer is never contradicted, whoever carried the signatures there.
+//! *Properties.* Agreement: no two values are decided. Finality: a value whose block signatures satisfy the block
+//! policy at a peer is never contradicted, whoever carried the signatures there.
 
 mod key;
 
@@ -30,12 +30,12 @@ pub const CORRECT_MAX: usize = 5;
 /// Most regencies a model can have.
 const REGENCIES_MAX: u8 = 4;
 
-/// One instance of VP-Consensus among `view.n()` replicas, one of them a liar.
+/// One instance of VP-Consensus among `view.n()` replicas, one of them an adversary.
 pub struct OneInstance {
     pub rules: Rules,
     pub view: View,
     /// Weighs what its place in the view says.
-    pub liar: ReplicaId,
+    pub adversary: ReplicaId,
     /// Regencies `0..regencies`.
     pub regencies: u8,
     pub policy: BlockPolicy,
@@ -210,7 +210,7 @@ impl Model for OneInstance {
 impl OneInstance {
     /// The correct replicas: position in the state, and name.
     pub fn correct(&self) -> impl Iterator<Item = (usize, ReplicaId)> {
-        self.view.replicas().filter(|&replica| replica != self.liar).enumerate()
+        self.view.replicas().filter(|&replica| replica != self.adversary).enumerate()
     }
 
     /// The view keeps its weights to itself; the first two of a weighted view are the heavy ones.
@@ -218,10 +218,10 @@ impl OneInstance {
         self.view != by_heads(&self.view) && replica.index() < 2
     }
 
-    /// The liar and the correct replicas for which this holds.
-    pub fn with_liar(&self, state: &State, says: impl Fn(&Replica) -> bool) -> Voters {
+    /// The adversary and the correct replicas for which this holds.
+    pub fn with_adversary(&self, state: &State, says: impl Fn(&Replica) -> bool) -> Voters {
         let correct = self.correct().filter(|&(at, _)| says(&state[at])).map(|(_, replica)| replica);
-        correct.chain([self.liar]).collect()
+        correct.chain([self.adversary]).collect()
     }
 
     /// Is there a certificate that this replica does not hold, and has it accepted nothing else in this epoch?
@@ -233,17 +233,17 @@ impl OneInstance {
     /// Can the votes be put together that this view takes for a quorum of WRITEs?
     pub fn is_certified(&self, state: &State, view: &View, epoch: u8, value: Value) -> bool {
         if !self.rules.voters_are_distinct {
-            return true; // The liar repeats its own vote as often as it takes.
+            return true; // The adversary repeats its own vote as often as it takes.
         }
         if !self.rules.votes_are_of_one_epoch {
-            let pairs = |epoch| self.with_liar(state, |me| me.wrote.at(epoch).has(value)).len();
+            let pairs = |epoch| self.with_adversary(state, |me| me.wrote.at(epoch).has(value)).len();
             return (0..=epoch).map(pairs).sum::<usize>() >= view.quorum_weight().0 as usize;
         }
-        view.is_quorum(self.with_liar(state, |me| me.wrote.at(epoch).has(value)))
+        view.is_quorum(self.with_adversary(state, |me| me.wrote.at(epoch).has(value)))
     }
 
     pub fn decided(&self, state: &State) -> Values {
-        let accepted = |epoch, value| self.with_liar(state, |me| me.accepted.at(epoch).has(value));
+        let accepted = |epoch, value| self.with_adversary(state, |me| me.accepted.at(epoch).has(value));
         let is_decided = |value| (0..self.regencies).any(|epoch| self.view.is_quorum(accepted(epoch, value)));
         Values::NONE.with_all(is_decided)
     }
@@ -260,7 +260,7 @@ impl OneInstance {
             return false; // Nothing is signed before it is decided.
         }
         let signing = if self.rules.tentative_is_first_regency { 1 } else { self.regencies };
-        let signers = self.with_liar(state, |me| (0..signing).any(|epoch| me.accepted.at(epoch).has(value)));
+        let signers = self.with_adversary(state, |me| (0..signing).any(|epoch| me.accepted.at(epoch).has(value)));
         match self.policy {
             BlockPolicy::Quorum => self.view.is_quorum(signers),
             BlockPolicy::AnyCorrect => self.view.is_any_correct(signers),
@@ -272,8 +272,8 @@ impl OneInstance {
         if regency == 0 || !self.rules.choice_is_recomputed {
             return Values::ALL;
         }
-        let mut offers: Vec<(ReplicaId, Collect)> = vec![(self.liar, None)];
-        offers.extend(self.forgeries(state, regency).map(|certificate| (self.liar, Some(certificate))));
+        let mut offers: Vec<(ReplicaId, Collect)> = vec![(self.adversary, None)];
+        offers.extend(self.forgeries(state, regency).map(|certificate| (self.adversary, Some(certificate))));
         for (at, replica) in self.correct() {
             let oldest = if self.rules.stopdata_is_bound { regency } else { 1 };
             for signed_for in oldest..=regency.min(state[at].regency) {
@@ -290,7 +290,7 @@ impl OneInstance {
         allowed
     }
 
-    /// The certificates that the liar can show in a collect for this regency and have taken for valid.
+    /// The certificates that the adversary can show in a collect for this regency and have taken for valid.
     fn forgeries(&self, state: &State, regency: u8) -> impl Iterator<Item = Certificate> {
         let view = if self.rules.certificates_are_weighed { self.view.clone() } else { by_heads(&self.view) };
         let end = if self.rules.epoch_is_bounded { regency } else { self.regencies };

@@ -1,9 +1,10 @@
 //! Model 3: a leader that sends PROPOSE before it is durable, and restarts.
 //!
 //! One regency and two instances, open together. Leader 0 is correct and crashes whenever it likes; its disk writes one
-//! record at a time, in order. The liar (replica 3) is silent, so a certificate needs the three correct WRITEs, and a
-//! STOP of the leader alone moves nobody. No follower has a timer. *Properties.* A correct leader never sends two
-//! proposals for one instance and epoch (others would name it a liar for it). The regency can always finish or end.
+//! record at a time, in order. The adversary (replica 3) is silent, so a certificate needs the three correct WRITEs,
+//! and a STOP of the leader alone moves nobody. No follower has a timer. *Properties.* A correct leader never sends two
+//! proposals for one instance and epoch (others would name it an adversary for it). The regency can always finish or
+//! end.
 
 use std::fmt;
 
@@ -202,7 +203,7 @@ fn a_regency_with_a_correct_leader_finishes_or_ends_whenever_it_restarts() {
 }
 
 #[test]
-fn a_leader_that_goes_on_after_a_forgotten_propose_looks_like_a_liar() {
+fn a_leader_that_goes_on_after_a_forgotten_propose_looks_like_an_adversary() {
     let rules = Rules { restarted_leader_resigns: false, ..Rules::ALL };
     breaks("a restarted leader resigns", explore(&blaming(rules)), 5);
 }

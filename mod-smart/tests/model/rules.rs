@@ -4,7 +4,7 @@
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Rules {
     // Votes and certificates.
-    /// A quorum is counted over distinct replicas; otherwise over messages, and a liar repeats its own.
+    /// A quorum is counted over distinct replicas; otherwise over messages, and an adversary repeats its own.
     pub voters_are_distinct: bool,
     /// The votes of a certificate are of one epoch; otherwise (replica, epoch) pairs are counted.
     pub votes_are_of_one_epoch: bool,

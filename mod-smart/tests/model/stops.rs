@@ -1,8 +1,8 @@
 //! Model 7: the agreement on a regency change by STOP messages.
 //!
-//! Three correct replicas whose timers may expire, and a liar that sends STOP to whom it likes. *Properties.* No regency is
-//! installed unless the timer of a correct replica expired; when one correct replica has installed it, the correct replicas
-//! alone can bring all there, without any further timer.
+//! Three correct replicas whose timers may expire, and an adversary that sends STOP to whom it likes. *Properties.* No
+//! regency is installed unless the timer of a correct replica expired; when one correct replica has installed it, the
+//! correct replicas alone can bring all there, without any further timer.
 
 use std::fmt;
 
@@ -117,7 +117,7 @@ fn a_regency_change_is_wanted_by_a_correct_replica_and_reaches_all() {
 }
 
 #[test]
-fn a_stop_joined_at_one_head_lets_a_liar_change_the_regency() {
+fn a_stop_joined_at_one_head_lets_an_adversary_change_the_regency() {
     let rules = Rules { stop_needs_a_correct_head: false, ..Rules::ALL };
     breaks("a STOP is joined at f + 1 heads", explore(&Stops::new(rules)), 3);
 }

@@ -1,10 +1,11 @@
 //! Model 8: a channel moves from group to group, S1 -> S2 -> S1, where the returning set is a new group.
 //!
-//! *State.* What each group decided, in order: requests of the channel, or its move to the next group; and for two correct
-//! replicas, members of all three groups, how far each came, by which proofs, and which log of the channel it executed.
-//! The instances of every group count from 1. Consensus inside a group is taken as given (models 1 and 2): a proof exists
-//! for what a group decided and for nothing else, and the liar hands any proof to anyone. *Properties.* Whoever executes
-//! an instance of a group executes what that group decided; logs agree; no request is executed twice.
+//! *State.* What each group decided, in order: requests of the channel, or its move to the next group; and for two
+//! correct replicas, members of all three groups, how far each came, by which proofs, and which log of the channel it
+//! executed. The instances of every group count from 1. Consensus inside a group is taken as given (models 1 and 2): a
+//! proof exists for what a group decided and for nothing else, and the adversary hands any proof to anyone.
+//! *Properties.* Whoever executes an instance of a group executes what that group decided; logs agree; no request is
+//! executed twice.
 
 use std::fmt;
 
@@ -86,7 +87,7 @@ impl fmt::Display for Step {
                 write!(f, "{} decides {command} as instance {instance}", name(group))
             }
             Self::Open { group, opening: Opening::False } => {
-                write!(f, "{} opens with the tip that a liar asked for", name(group))
+                write!(f, "{} opens with the tip that an adversary asked for", name(group))
             }
             Self::Open { group, .. } => write!(f, "{} opens with the certified tip", name(group)),
             Self::Execute { replica, group, of, instance, command } => write!(

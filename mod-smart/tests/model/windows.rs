@@ -1,18 +1,19 @@
 //! Model 2: several open instances. Windows, gaps, repeats, carried-over instances, the chain of blocks.
 //!
-//! *State.* What the leader of each regency proposed for each instance; for every correct replica its regency, how far it
-//! delivered, what it reported in its STOPDATA, and per (regency, instance) whether it wrote and whether it holds a
-//! certificate. Correct replicas are 0, 1 and 2; replica 3 lies: it votes for everything, names any instance as its last
-//! delivery that the rules let it prove, and shows any certificate that exists. Leaders before the last regency propose
-//! anything; the last is correct. In a view of three there is no replica 3: nobody lies, and messages are late or lost.
+//! *State.* What the leader of each regency proposed for each instance; for every correct replica its regency, how far
+//! it delivered, what it reported in its STOPDATA, and per (regency, instance) whether it wrote and whether it holds a
+//! certificate. Correct replicas are 0, 1 and 2; replica 3 lies: it votes for everything, names any instance as its
+//! last delivery that the rules let it prove, and shows any certificate that exists. Leaders before the last regency
+//! propose anything; the last is correct. In a view of three there is no replica 3: nobody lies, and messages are late
+//! or lost.
 //!
 //! *Abstracted.* One leader sends one SYNC and one proposal per instance (what equivocation can do is model 1, and
-//! [`crate::model::collects`] for windows); a correct replica WRITEs as soon as it may, which only adds certificates that could
-//! exist; a batch is one request or a no-op. A checkpoint in a STOPDATA stands for what a quorum has delivered, which
-//! adds nothing to what the proofs of its instances say.
+//! [`crate::model::collects`] for windows); a correct replica WRITEs as soon as it may, which only adds certificates
+//! that could exist; a batch is one request or a no-op. A checkpoint in a STOPDATA stands for what a quorum has
+//! delivered, which adds nothing to what the proofs of its instances say.
 //!
-//! *Properties.* Agreement per instance; no request is delivered twice; a block that satisfies a peer is never contradicted;
-//! from every state the correct replicas alone can finish what is open.
+//! *Properties.* Agreement per instance; no request is delivered twice; a block that satisfies a peer is never
+//! contradicted; from every state the correct replicas alone can finish what is open.
 
 mod blocks;
 mod key;
@@ -21,7 +22,7 @@ mod sync;
 
 use mod_smart::quorum::View;
 
-use self::state::{Batch, CORRECT, LIAR, MAX, Replica, State, Step, enter, voters};
+use self::state::{ADVERSARY, Batch, CORRECT, MAX, Replica, State, Step, enter, voters};
 use crate::model::explorer::Model;
 use crate::model::rules::Rules;
 
@@ -42,7 +43,8 @@ pub struct Windows {
 pub enum Pace {
     /// As far as they like.
     Free,
-    /// They enter a regency together. Which of them saw what in it, and which collects its successor is shown, stays free.
+    /// They enter a regency together. Which of them saw what in it, and which collects its successor is shown, stays
+    /// free.
     Together,
 }
 
@@ -98,7 +100,7 @@ impl Model for Windows {
 
     fn is_honest(&self, step: Step) -> bool {
         match step {
-            Step::Propose { by_liar, .. } => !by_liar,
+            Step::Propose { by_adversary, .. } => !by_adversary,
             Step::Accept { by_correct, .. } | Step::Deliver { by_correct, .. } => by_correct,
             Step::Enter { .. } | Step::EnterAll { .. } => true,
             Step::Forget { .. } => false,
@@ -135,13 +137,13 @@ impl Windows {
     }
 
     /// Does one of the replicas lie?
-    pub fn has_liar(&self) -> bool {
-        self.view.has(LIAR)
+    pub fn has_adversary(&self) -> bool {
+        self.view.has(ADVERSARY)
     }
 
     /// Does a correct replica lead this regency?
     fn is_led_well(&self, regency: u8) -> bool {
-        self.is_last(regency) || !self.has_liar()
+        self.is_last(regency) || !self.has_adversary()
     }
 
     /// How many instances, the last delivered among them, are proven together with it.
@@ -204,8 +206,8 @@ impl Windows {
             for batch in requests.chain((gap && self.rules.gaps_are_filled).then_some(Batch::NoOp)) {
                 let mut next = *state;
                 next.proposed[usize::from(regency)][usize::from(instance) - 1] = batch;
-                let by_liar = !self.is_led_well(regency);
-                each(Step::Propose { regency, instance, batch, by_liar }, self.written(next));
+                let by_adversary = !self.is_led_well(regency);
+                each(Step::Propose { regency, instance, batch, by_adversary }, self.written(next));
             }
         }
     }
@@ -243,8 +245,8 @@ impl Windows {
         let regency = me.regency;
         for instance in (1..=self.instances).filter(|&instance| self.is_open(&me, instance)) {
             let wrote = |other: &Replica| other.wrote.has(regency, instance);
-            let binds = |with_liar| match self.view.has_writes() {
-                true => self.view.is_quorum(voters(state, with_liar, wrote)),
+            let binds = |with_adversary| match self.view.has_writes() {
+                true => self.view.is_quorum(voters(state, with_adversary, wrote)),
                 false => wrote(&me),
             };
             if binds(true) && !me.held.has(regency, instance) {

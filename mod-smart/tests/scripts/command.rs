@@ -33,7 +33,7 @@ pub enum Command {
     /// `wipe 1`: the disk is lost, and the replica starts with an empty one.
     Wipe(ReplicaId),
     /// `liar 0`: replica 0 does nothing from now on but what the script says in its name.
-    Liar(ReplicaId),
+    Adversary(ReplicaId),
     /// `say 0->1,2 PROPOSE i1 e0 [a]`: somebody sends this, signed with the key of the sender.
     Say(Links, Speech),
     /// `replay 3->1 STOPDATA r1`: the last such message that travelled on this link arrives again.
@@ -68,7 +68,7 @@ pub struct Links(pub Vec<(Side, Side)>);
 /// One end of links; `None` stands for everybody.
 pub type Side = Option<Vec<ReplicaId>>;
 
-/// What a liar can be made to say.
+/// What an adversary can be made to say.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Speech {
     Propose {
@@ -132,7 +132,7 @@ impl Command {
             ["crash", who, "before", record] => Ok(Self::Crash(replica(who)?, Some(CrashAt::Before((*record).into())))),
             ["restart", who] => Ok(Self::Restart(replica(who)?)),
             ["wipe", who] => Ok(Self::Wipe(replica(who)?)),
-            ["liar", who] => Ok(Self::Liar(replica(who)?)),
+            ["adversary", who] => Ok(Self::Adversary(replica(who)?)),
             ["say", links, speech @ ..] => Ok(Self::Say(Links::parse(links)?, Speech::parse(speech)?)),
             ["replay", links, message @ ..] => Ok(Self::Replay(Links::parse(links)?, message.join(" "))),
             ["wait", span] => Ok(Self::Wait(duration(span)?)),

@@ -43,7 +43,7 @@ scripts! {
     tentative,
     crash_only,
     hand_over,
-    window_and_a_liar,
+    window_and_an_adversary,
     window_and_late_messages,
     window_of_replicas_that_crash,
     window_and_a_false_last_delivery,

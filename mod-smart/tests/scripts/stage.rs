@@ -107,7 +107,7 @@ impl Stage {
             Command::Drop(filter) => drop(self.take(&filter)),
             Command::Cut(links) => self.cut.extend(self.links.keys().filter(|(from, to)| links.has(*from, *to))),
             Command::Heal => self.cut.clear(),
-            Command::Crash(who, None) | Command::Liar(who) => self.node(who).crash(),
+            Command::Crash(who, None) | Command::Adversary(who) => self.node(who).crash(),
             Command::Crash(who, at) => self.node(who).crash_at = at,
             Command::Restart(who) => self.restart(who),
             Command::Wipe(who) => self.wipe(who),
@@ -266,12 +266,12 @@ impl Stage {
         Ok(())
     }
 
-    /// A SYNC as a liar puts it together: of STOPDATA that it was sent, whenever that was, and of one of its own that
-    /// tells of nothing.
-    fn sync_of(&self, regency: u64, parts: &[(ReplicaId, u64)], liar: ReplicaId) -> Result<Message, String> {
+    /// A SYNC as an adversary puts it together: of STOPDATA that it was sent, whenever that was, and of one of its own
+    /// that tells of nothing.
+    fn sync_of(&self, regency: u64, parts: &[(ReplicaId, u64)], adversary: ReplicaId) -> Result<Message, String> {
         let collect = |(sender, named): &(ReplicaId, u64)| {
-            if *sender == liar {
-                return Ok(nothing(*named).sign(GROUP, liar, &Key::vote(liar)));
+            if *sender == adversary {
+                return Ok(nothing(*named).sign(GROUP, adversary, &Key::vote(adversary)));
             }
             let sent = self.sent.iter().rev().filter(|((from, _), _)| from == sender);
             let opened = sent.filter_map(|(_, parcel)| {
@@ -287,8 +287,8 @@ impl Stage {
         Ok(Message::Sync(Sync { regency: Regency(regency), collects }))
     }
 
-    /// A liar shows the proof of a decision, as others have shown it, as that of its last delivery.
-    fn stop_data_after(&self, regency: u64, at: u64, liar: ReplicaId) -> Result<Message, String> {
+    /// An adversary shows the proof of a decision, as others have shown it, as that of its last delivery.
+    fn stop_data_after(&self, regency: u64, at: u64, adversary: ReplicaId) -> Result<Message, String> {
         let proof = self.sent.iter().find_map(|((from, _), parcel)| {
             let message = Sealed::<Message>::open(parcel.bytes.clone(), *from, &self.view, &Keys).ok()?;
             let Message::StopData(signed) = message.value() else { return None };
@@ -299,7 +299,7 @@ impl Stage {
         });
         let proof = proof.ok_or(format!("nobody has shown a proof of i{at}"))?;
         let data = StopData { delivered: Evidence::Decision(proof), ..nothing(regency) };
-        Ok(Message::StopData(data.sign(GROUP, liar, &Key::vote(liar))))
+        Ok(Message::StopData(data.sign(GROUP, adversary, &Key::vote(adversary))))
     }
 
     fn replay(&mut self, links: &Links, name: &str) -> Result<(), String> {

@@ -7,18 +7,18 @@
 //! last delivery is proven alone:
 //!
 //! ```text
-//! i1: a quorum writes the batch of r0, accepted by []        only the liar has seen the certificate
-//! i2: a quorum writes the batch of r0, accepted by [0, 1]    decided, since the liar accepts whatever helps
+//! i1: a quorum writes the batch of r0, accepted by []        only the adversary has seen the certificate
+//! i2: a quorum writes the batch of r0, accepted by [0, 1]    decided, since the adversary accepts whatever helps
 //! the next regency begins                                    nobody mentions the certificate
 //! i1: a quorum writes the batch of r1, accepted by [0, 1]    decided
 //! 0 delivers its next instance
 //! 0 delivers its next instance
-//! the next regency begins                                    0 proves i2 alone, 2 knows of nothing, the liar shows its certificate
-//! i1: a quorum writes the batch of r0, accepted by [1, 2]    decided a second time
+//! the next regency begins                                    0 proves i2 alone, 2 knows of nothing, the adversary
+//! shows its certificate i1: a quorum writes the batch of r0, accepted by [1, 2]    decided a second time
 //! ```
 //!
-//! `cargo test -p mod-smart --test consensus specification:: -- --nocapture` prints states and stories. `SPECIFICATION=large` widens
-//! the bounds, and takes twice as long.
+//! `cargo test -p mod-smart --test consensus specification:: -- --nocapture` prints states and stories.
+//! `SPECIFICATION=large` widens the bounds, and takes twice as long.
 
 mod synchronization;
 
@@ -30,7 +30,7 @@ const FOUR: Group = Group {
     weights: &[1, 1, 1, 1],
     quorum: 3,
     certificate: 3,
-    fault: Fault::Liar(3),
+    fault: Fault::Adversary(3),
     window: 2,
     instances: 3,
     without: &[],
@@ -39,7 +39,7 @@ const FOUR: Group = Group {
 
 /// WHEAT weights for `f = 1` and `delta = 1`. A heavy replica lies.
 const WEIGHTED: Group =
-    Group { weights: &[2, 2, 1, 1, 1], quorum: 5, certificate: 5, fault: Fault::Liar(0), instances: 2, ..FOUR };
+    Group { weights: &[2, 2, 1, 1, 1], quorum: 5, certificate: 5, fault: Fault::Adversary(0), instances: 2, ..FOUR };
 
 /// Six replicas, one of which lies. A quorum is less than `n - f`.
 const SIX: Group = Group { weights: &[1; 6], quorum: 4, certificate: 4, window: 1, instances: 1, ..FOUR };
@@ -106,11 +106,11 @@ fn every_group_agrees_and_goes_on() {
     keep_their_promises(&[("four", FOUR), ("weighted", WEIGHTED)]);
     keep_their_promises(&[("three", small(THREE)), ("crash only", small(CRASH_ONLY))]);
     if is_large() {
-        let light_liar = Group { fault: Fault::Liar(4), ..WEIGHTED };
+        let light_adversary = Group { fault: Fault::Adversary(4), ..WEIGHTED };
         keep_their_promises(&[
             ("three, longer", THREE),
             ("crash only, longer", CRASH_ONLY),
-            ("a light liar", light_liar),
+            ("a light adversary", light_adversary),
         ]);
     }
 }
@@ -140,7 +140,8 @@ fn a_last_delivery_that_is_proven_alone_forks_a_group_and_stops_it() {
     assert_eq!(steps_to_break(Group { promises: &[PROGRESS], ..old(FOUR) }), 1);
 }
 
-/// Proofs beside the last delivery are what both promises rest on. That nothing below the base is bound is a second line.
+/// Proofs beside the last delivery are what both promises rest on. That nothing below the base is bound is a second
+/// line.
 #[test]
 fn of_the_two_rules_the_proofs_are_the_one_that_is_needed() {
     let without = |rules| Group { without: rules, instances: 2, ..FOUR };

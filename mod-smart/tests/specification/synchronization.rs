@@ -3,7 +3,7 @@
 //! Of the normal phase it models only what that needs.
 //!
 //! *What is said exists.* No message is in flight: whoever could hear something may act on it at once, late or never.
-//! The liar signs whatever it likes. Nobody leads: any SYNC that can be made may be shown to anyone.
+//! The adversary signs whatever it likes. Nobody leads: any SYNC that can be made may be shown to anyone.
 //!
 //! *One step* is all that is said about an instance in one regency, and the regencies come one after the other. That
 //! loses nothing: who has entered a regency says nothing in an earlier one, and any two quorums share a correct
@@ -59,7 +59,7 @@ pub enum Fault {
     /// Messages are late, no more.
     None,
     /// This replica lies.
-    Liar(usize),
+    Adversary(usize),
     /// Disks are lost, the next one when the last replica that lost its own speaks again.
     LostDisks,
 }
@@ -86,7 +86,7 @@ pub const PROGRESS: Promise = ("progress", |group, state| {
 pub struct State {
     regency: usize,
     replicas: Vec<Replica>,
-    /// The batch that a quorum wrote, by instance and epoch: a certificate that the liar can show.
+    /// The batch that a quorum wrote, by instance and epoch: a certificate that the adversary can show.
     written: [[Option<Batch>; REGENCIES]; INSTANCES_MAX + 1],
     /// Whether a quorum accepted, by instance and batch: a proof that anybody can show.
     decided: [[bool; REGENCIES]; INSTANCES_MAX + 1],
@@ -152,7 +152,7 @@ impl Group {
         }
     }
 
-    /// STOPDATA: all that a replica can say of an instance. Only the liar has a choice.
+    /// STOPDATA: all that a replica can say of an instance. Only the adversary has a choice.
     fn claims(&self, state: &State, replica: &Replica, instance: usize) -> Vec<Claim> {
         let certificate = |epoch: usize| Some(Claim::Certificate { epoch, batch: state.written[instance][epoch]? });
         if replica.lies {
@@ -229,7 +229,7 @@ impl State {
         self.decided[instance].contains(&true)
     }
 
-    /// What these weigh together with the liar.
+    /// What these weigh together with the adversary.
     fn weight(&self, voters: &[usize]) -> usize {
         let counts = |at: &usize| self.replicas[*at].lies || voters.contains(at);
         (0..self.replicas.len()).filter(counts).map(|at| self.replicas[at].weight).sum()
@@ -243,7 +243,7 @@ impl Model for Group {
     fn init_states(&self) -> Vec<State> {
         let replica = |(at, weight): (usize, &usize)| Replica {
             weight: *weight,
-            lies: self.fault == Fault::Liar(at),
+            lies: self.fault == Fault::Adversary(at),
             silent_until: None,
             delivered: 0,
             certificates: Default::default(),

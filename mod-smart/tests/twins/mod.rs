@@ -1,9 +1,9 @@
 //! Twins: every schedule of a few rounds in which one replica of four is there twice.
 //!
 //! After Bano, Sonnino, Chursin, Perelman, Li, Ching and Malkhi, *Twins: BFT Systems Made Robust* (OPODIS 2021). Two
-//! copies of a replica, with its name and its keys, both running correct code, do what liars do without anybody writing
-//! a liar: they propose two batches, vote twice, and one knows nothing of what the other one has signed. All that is
-//! needed is to part the network so that they hear different things, and to try every way of parting it.
+//! copies of a replica, with its name and its keys, both running correct code, do what adversaries do without anybody
+//! writing an adversary: they propose two batches, vote twice, and one knows nothing of what the other one has signed.
+//! All that is needed is to part the network so that they hear different things, and to try every way of parting it.
 //!
 //! *A schedule.* Four replicas, one of them twinned, so five processes. In each round the network is parted in two
 //! sides, in one of the 16 ways (one side may be empty), and each side gets a request of its own. A round is long
@@ -31,8 +31,8 @@
 //! copy, because its proof would convince anybody); no correct process delivers another history than one that a quorum,
 //! the twin in it, gave to the application, decided or not, because a peer would take its blocks; what is given
 //! tentatively is delivered or taken back; decisions come in order, and no request twice; regencies only grow; no
-//! correct replica contradicts itself, across restarts too, or is named as a liar; no panic, and the parts of each
-//! replica fit. And once the network is whole, everything that a correct replica holds is delivered by all of them
+//! correct replica contradicts itself, across restarts too, or is named as an adversary; no panic, and the parts of
+//! each replica fit. And once the network is whole, everything that a correct replica holds is delivered by all of them
 //! within [`world::regained_max`].
 //!
 //! *It can fail.* With two replicas of four twinned, more than `f`, a single round suffices for a fork. And it has
@@ -243,7 +243,7 @@ struct Totals {
     proposals: u64,
     votes: u64,
     stop_data: u64,
-    /// Schedules in which a correct replica named the twin as a liar.
+    /// Schedules in which a correct replica named the twin as an adversary.
     named: u64,
     /// Batches given to an application before their decision, and how often some were taken back.
     foretold: u64,

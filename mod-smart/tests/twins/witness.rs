@@ -29,7 +29,7 @@ pub enum Violation {
     RegencyFell(String, Regency),
     /// A correct replica signed two different things where it may sign one, or proposed them.
     Contradiction(String),
-    /// A correct replica named a correct one as a liar.
+    /// A correct replica named a correct one as an adversary.
     Accused(String, Misbehaviour),
     /// The parts of a replica do not fit.
     Broken(String, &'static str),
@@ -79,7 +79,7 @@ pub struct Witness {
     stop_data: BTreeMap<(usize, Regency), StopData>,
     pub conflicts: Conflicts,
     pub foretold: Foretold,
-    /// Did a correct replica name a twin as a liar?
+    /// Did a correct replica name a twin as an adversary?
     pub has_named_twin: bool,
     /// The highest regency that anybody has asked for.
     pub wanted: Regency,
@@ -268,10 +268,11 @@ impl Witness {
         fork.or_else(|| forks().next()).or_else(|| self.violation.clone()).or_else(|| self.final_taken_back())
     }
 
-    /// A peer takes a block that a quorum has signed, whoever shows it and whenever they signed it. Liars sign everything.
+    /// A peer takes a block that a quorum has signed, whoever shows it and whenever they signed it. Adversaries sign
+    /// everything.
     fn final_taken_back(&self) -> Option<Violation> {
-        let liars = || self.twins.iter().copied();
-        let is_final = |signers: &Voters| self.view.is_quorum(signers.iter().chain(liars()).collect());
+        let adversaries = || self.twins.iter().copied();
+        let is_final = |signers: &Voters| self.view.is_quorum(signers.iter().chain(adversaries()).collect());
         self.signed.iter().filter(|(_, signers)| is_final(signers)).find_map(|((instance, shown), _)| {
             let differs = |process: &usize| {
                 let delivered = &self.delivered[*process];

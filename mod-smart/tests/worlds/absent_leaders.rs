@@ -108,7 +108,7 @@ fn faulty_replicas_and_those_with_a_bad_link_do_not_pass_over_a_leader_that_the_
         let mut world = busy(View::flat(GROUP, 7).unwrap(), seed);
         deafen(&mut world, deaf.clone(), 1);
         world.run(SECOND);
-        await_sync_of_1_among_liars(&mut world, wants);
+        await_sync_of_1_among_adversaries(&mut world, wants);
         assert!((1..6).all(|node| regency(&world, node) == Regency(1)), "{deaf:?}, {wants}");
     }
 }
@@ -123,7 +123,7 @@ fn replicas_that_have_just_restarted_report_nobody() {
         world.crash(node);
         world.restart(node);
     }
-    await_sync_of_1_among_liars(&mut world, 0);
+    await_sync_of_1_among_adversaries(&mut world, 0);
     assert!((1..6).all(|node| regency(&world, node) == Regency(1)));
 }
 
@@ -186,7 +186,7 @@ fn deafen(world: &mut World, nodes: Range<u16>, to: u16) {
 
 /// Takes the correct replicas 1 to 5 into regency 1 by the resignation of replica 0, and keeps them waiting there for
 /// half a timeout. Meanwhile replicas 0 and 6 send STATUS with this wish.
-fn await_sync_of_1_among_liars(world: &mut World, wants: u64) {
+fn await_sync_of_1_among_adversaries(world: &mut World, wants: u64) {
     world.crash(0);
     world.crash(6);
     world.nodes[1].lie = Some(|message| (!matches!(message, Message::Sync(_))).then_some(message));
@@ -201,8 +201,8 @@ fn await_sync_of_1_among_liars(world: &mut World, wants: u64) {
             accept_time: 0,
             stable: InstanceId(0),
         };
-        for (liar, to) in [0, 6].into_iter().flat_map(|liar| (1..6).map(move |to| (liar, to))) {
-            world.post(ReplicaId(to), Packet::Bytes(ReplicaId(liar), Message::Status(status).encode()));
+        for (adversary, to) in [0, 6].into_iter().flat_map(|adversary| (1..6).map(move |to| (adversary, to))) {
+            world.post(ReplicaId(to), Packet::Bytes(ReplicaId(adversary), Message::Status(status).encode()));
         }
         world.run(TIMEOUT / 4);
     }

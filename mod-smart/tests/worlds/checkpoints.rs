@@ -194,13 +194,13 @@ fn votes_of_open_instances_are_remembered_though_the_journal_was_cut_after_them(
 }
 
 #[test]
-fn a_liar_cannot_fill_the_memory_with_checkpoint_votes_nor_vote_twice() {
+fn an_adversary_cannot_fill_the_memory_with_checkpoint_votes_nor_vote_twice() {
     let mut world = world(4, 6);
     world.crash(3);
     let vote = |instance: u64, digest: u8| {
         let vote = CheckpointVote { instance: InstanceId(instance), digest: Digest([digest; 32]) };
-        let liar = ReplicaId(3);
-        Message::Checkpoint(vote.sign(GROUP, liar, &Key::vote(liar))).encode()
+        let adversary = ReplicaId(3);
+        Message::Checkpoint(vote.sign(GROUP, adversary, &Key::vote(adversary))).encode()
     };
     for at in 1..=1000 {
         world.post(ReplicaId(0), Packet::Bytes(ReplicaId(3), vote(at * 5, 1)));

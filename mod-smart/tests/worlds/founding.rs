@@ -115,27 +115,27 @@ fn claim_a_past(message: Message) -> Option<Message> {
     })
 }
 
-/// Without proofs a past is a claim like any other: the group begins in regency 1, where nothing can have been said; or in
-/// the one after it, where a member came so late that the others wanted regency 1 already.
+/// Without proofs a past is a claim like any other: the group begins in regency 1, where nothing can have been said; or
+/// in the one after it, where a member came so late that the others wanted regency 1 already.
 #[test]
-fn a_new_group_whose_disks_are_all_empty_begins_though_a_liar_claims_that_there_was_a_past() {
-    for (liar, seed) in (0..4).flat_map(|liar| (1..=10).map(move |seed| (liar, seed))) {
+fn a_new_group_whose_disks_are_all_empty_begins_though_an_adversary_claims_that_there_was_a_past() {
+    for (adversary, seed) in (0..4).flat_map(|adversary| (1..=10).map(move |seed| (adversary, seed))) {
         let mut world = World::empty(View::flat(GROUP, 4).unwrap(), limits(), seed);
-        world.nodes[usize::from(liar)].lie = Some(claim_a_past);
+        world.nodes[usize::from(adversary)].lie = Some(claim_a_past);
         for node in 0..4 {
             let pause = world.random(50_000);
             world.run(Duration::from_micros(pause));
             world.start_silent(node);
         }
-        let honest = || (0..4).filter(|node| *node != liar);
+        let honest = || (0..4).filter(|node| *node != adversary);
         let has_begun = |world: &World| honest().all(|node| !world.replica(node).is_silent());
-        assert!(world.run_until(2 * SECOND, has_begun), "liar {liar}, seed {seed}: nobody is waited for");
+        assert!(world.run_until(2 * SECOND, has_begun), "adversary {adversary}, seed {seed}: nobody is waited for");
         load(&mut world, 1..=20);
         world.run(SECOND);
         check_all_delivered(&world, 20);
         for node in honest() {
             let begun_in = regency(&world, node);
-            assert!((1..=2).contains(&begun_in.0), "liar {liar}, seed {seed}, replica {node}: {begun_in}");
+            assert!((1..=2).contains(&begun_in.0), "adversary {adversary}, seed {seed}, replica {node}: {begun_in}");
         }
     }
 }
@@ -156,17 +156,20 @@ fn propose_first(message: Message) -> Option<Message> {
 
 /// If a faulty member's early vote counted as a sign of a past, the others would stay non-voting for ever.
 #[test]
-fn a_new_group_whose_disks_are_all_empty_begins_though_a_liar_speaks_before_everybody_else() {
-    for (liar, seed) in [0, 3].into_iter().flat_map(|liar| (1..=10).map(move |seed| (liar, seed))) {
+fn a_new_group_whose_disks_are_all_empty_begins_though_an_adversary_speaks_before_everybody_else() {
+    for (adversary, seed) in [0, 3].into_iter().flat_map(|adversary| (1..=10).map(move |seed| (adversary, seed))) {
         let mut world = World::empty(View::flat(GROUP, 4).unwrap(), limits(), seed);
-        world.nodes[usize::from(liar)].lie = Some(if liar == 0 { propose_first } else { vote_first });
-        world.start_silent(liar);
-        for node in (0..4).filter(|node| *node != liar) {
+        world.nodes[usize::from(adversary)].lie = Some(if adversary == 0 { propose_first } else { vote_first });
+        world.start_silent(adversary);
+        for node in (0..4).filter(|node| *node != adversary) {
             world.start_silent(node);
         }
         let has_begun =
-            |world: &World| (0..4).filter(|node| *node != liar).all(|node| !world.replica(node).is_silent());
-        assert!(world.run_until(2 * SECOND, has_begun), "liar {liar}, seed {seed}: what a liar says binds nobody");
+            |world: &World| (0..4).filter(|node| *node != adversary).all(|node| !world.replica(node).is_silent());
+        assert!(
+            world.run_until(2 * SECOND, has_begun),
+            "adversary {adversary}, seed {seed}: what an adversary says binds nobody"
+        );
         load(&mut world, 1..=20);
         world.run(2 * SECOND);
         check_all_delivered(&world, 20);
@@ -174,7 +177,7 @@ fn a_new_group_whose_disks_are_all_empty_begins_though_a_liar_speaks_before_ever
 }
 
 #[test]
-fn a_liar_that_calls_the_group_new_to_one_and_old_to_the_others_divides_nobody() {
+fn an_adversary_that_calls_the_group_new_to_one_and_old_to_the_others_divides_nobody() {
     for seed in 1..=20 {
         let mut world = World::empty(View::flat(GROUP, 4).unwrap(), limits(), seed);
         world.cut = [1, 2].map(|peer| (ReplicaId(3), ReplicaId(peer))).into_iter().collect();

@@ -84,7 +84,7 @@ fn fewer_than_any_correct_that_believe_in_a_hand_over_change_nothing() {
     check(&world, 0, 10);
 }
 
-/// Two liars that hand over to each other again and again would never be judged.
+/// Two adversaries that hand over to each other again and again would never be judged.
 #[test]
 fn the_same_leader_is_obeyed_once_in_a_while_only() {
     let limits = Limits { hand_over_interval: 20 * SECOND, ..limits(1) };

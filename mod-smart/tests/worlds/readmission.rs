@@ -234,14 +234,14 @@ fn exaggerate(message: Message) -> Option<Message> {
 }
 
 #[test]
-fn a_liar_can_neither_keep_a_wiped_replica_silent_nor_make_it_speak_too_early() {
+fn an_adversary_can_neither_keep_a_wiped_replica_silent_nor_make_it_speak_too_early() {
     for seed in 1..=5 {
         let mut world = world(7, seed);
         world.nodes[1].lie = Some(exaggerate);
         load(&mut world, 1..=50);
         let before = world.replica(0).delivered();
         world.wipe(6);
-        // The liar is among the first to answer.
+        // The adversary is among the first to answer.
         world.cut = [3, 4, 5].map(|peer| (ReplicaId(peer), ReplicaId(6))).into_iter().collect();
         world.start_silent(6);
         world.run(2 * SECOND);
@@ -261,7 +261,7 @@ fn a_liar_can_neither_keep_a_wiped_replica_silent_nor_make_it_speak_too_early() 
 }
 
 #[test]
-fn a_liar_that_plays_a_wiped_replica_gets_one_regency_change_in_a_long_while() {
+fn an_adversary_that_plays_a_wiped_replica_gets_one_regency_change_in_a_long_while() {
     let mut world = world(4, 6);
     world.crash(3);
     load(&mut world, 1..=20);
@@ -293,7 +293,7 @@ fn a_liar_that_plays_a_wiped_replica_gets_one_regency_change_in_a_long_while() {
     assert!(changes.len() >= 2, "it is granted something");
     assert!(regency(&world, 0) < Regency(100), "but no numbers are used up");
     // Each of the three others grants it one in 600 seconds, all at the same time or one after the other. A regency
-    // that the liar leads ends only with a timeout, and grants wait for that.
+    // that the adversary leads ends only with a timeout, and grants wait for that.
     assert!(changes.iter().all(|second| second % 600 < 30) && changes.len() <= 9, "{changes:?}");
     load(&mut world, 21..=40);
     world.run(5 * SECOND);

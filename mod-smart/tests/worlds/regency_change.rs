@@ -136,14 +136,15 @@ fn a_request_that_one_follower_alone_has_seen_is_ordered_by_its_offer_without_a_
     }
 }
 
-/// Found by the enumeration of Twins: leaders left out what stood in a proposal of a regency that was left, and waited for
-/// other requests.
+/// Found by the enumeration of Twins: leaders left out what stood in a proposal of a regency that was left, and waited
+/// for other requests.
 #[test]
 fn what_everybody_wrote_in_vain_is_proposed_again_by_the_next_leader() {
     for n in [4, 5, 7] {
         let mut world = World::flat(n, 40 + n as u64);
         let all = 0..n as u16;
-        // Everybody writes the only request there is, and nobody hears of another WRITE: there is no certificate, nothing binds.
+        // Everybody writes the only request there is, and nobody hears of another WRITE: there is no certificate,
+        // nothing binds.
         for node in &mut world.nodes {
             node.lie = Some(|message| (!matches!(message, Message::Vote(_))).then_some(message));
         }
@@ -224,11 +225,11 @@ fn a_replica_that_was_away_during_regency_changes_enters_the_current_one_at_one_
 }
 
 #[test]
-fn as_many_liars_as_are_tolerated_change_no_regency_however_often_they_ask_and_for_whatever() {
+fn as_many_adversaries_as_are_tolerated_change_no_regency_however_often_they_ask_and_for_whatever() {
     for (n, f) in [(4, 1), (7, 2), (10, 3)] {
         let mut world = World::flat(n, 30 + n as u64);
         let honest = (n - f) as u16;
-        (honest..n as u16).for_each(|liar| world.crash(liar));
+        (honest..n as u16).for_each(|adversary| world.crash(adversary));
         let standing = |regency: u64, wants: u64| Status {
             regency: Regency(regency),
             delivered: InstanceId(0),
@@ -240,11 +241,11 @@ fn as_many_liars_as_are_tolerated_change_no_regency_however_often_they_ask_and_f
             stable: InstanceId(0),
         };
         for round in 1..=200 {
-            for (liar, to) in (honest..n as u16).flat_map(|liar| (0..honest).map(move |to| (liar, to))) {
+            for (adversary, to) in (honest..n as u16).flat_map(|adversary| (0..honest).map(move |to| (adversary, to))) {
                 let asked = [1, round, 1 << (round % 64), u64::MAX].map(|regency| Message::Stop(Regency(regency)));
                 let claims = [standing(round, round), standing(0, u64::MAX)].map(Message::Status);
                 for message in asked.into_iter().chain(claims) {
-                    world.post(ReplicaId(to), Packet::Bytes(ReplicaId(liar), message.encode()));
+                    world.post(ReplicaId(to), Packet::Bytes(ReplicaId(adversary), message.encode()));
                 }
             }
             world.submit_to(&World::request(1, round), 0..honest);

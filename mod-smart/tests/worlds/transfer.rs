@@ -44,9 +44,9 @@ fn no_chunks(message: Message) -> Option<Message> {
     (!matches!(message, Message::Chunk(..))).then_some(message)
 }
 
-fn reports_liar(world: &World, node: u16, liar: u16) -> bool {
-    let is_liar = |kind| kind == MisbehaviourKind::LyingHelper;
-    world.node(node).reports.iter().any(|report| report.replica == ReplicaId(liar) && is_liar(report.kind))
+fn reports_adversary(world: &World, node: u16, adversary: u16) -> bool {
+    let is_adversary = |kind| kind == MisbehaviourKind::LyingHelper;
+    world.node(node).reports.iter().any(|report| report.replica == ReplicaId(adversary) && is_adversary(report.kind))
 }
 
 #[test]
@@ -91,7 +91,7 @@ fn world_with_pages(seed: u64) -> World {
 }
 
 #[test]
-fn a_replica_with_an_old_state_fetches_only_the_changed_chunks_from_several_others_despite_a_liar() {
+fn a_replica_with_an_old_state_fetches_only_the_changed_chunks_from_several_others_despite_an_adversary() {
     for seed in 1..=3 {
         let mut world = world_with_pages(seed);
         world.nodes[1].lie = Some(wrong_chunks);
@@ -99,7 +99,7 @@ fn a_replica_with_an_old_state_fetches_only_the_changed_chunks_from_several_othe
         world.run(3 * SECOND);
         world.check_safety();
         assert_eq!(world.delivered(3), world.delivered(0), "seed {seed}");
-        assert!(reports_liar(&world, 3, 1));
+        assert!(reports_adversary(&world, 3, 1));
         let [first, lies, second] = [0, 1, 2].map(|helper| world.chunks_sent[&ReplicaId(helper)]);
         assert!(first + second == CHANGED && first.min(second) >= 3 && lies <= 4, "{:?}", world.chunks_sent);
     }
@@ -127,7 +127,7 @@ fn a_host_that_does_not_reuse_chunks_gets_the_state_as_one_string() {
 }
 
 #[test]
-fn a_liar_and_a_mute_helper_cost_a_retry_and_the_liar_is_named() {
+fn an_adversary_and_a_mute_helper_cost_a_retry_and_the_adversary_is_named() {
     for seed in 1..=5 {
         let mut world = world_with_straggler(7, 6, seed);
         world.nodes[1].lie = Some(wrong_chunks);
@@ -136,7 +136,7 @@ fn a_liar_and_a_mute_helper_cost_a_retry_and_the_liar_is_named() {
         world.run(5 * SECOND);
         world.check_safety();
         assert_eq!(world.delivered(6), world.delivered(0), "seed {seed}");
-        assert!(reports_liar(&world, 6, 1));
+        assert!(reports_adversary(&world, 6, 1));
         assert_eq!(world.node(6).reports.len(), 1, "named once, and asked no more: {:?}", world.node(6).reports);
         let (lies, mute) = (world.chunks_sent[&ReplicaId(1)], world.chunks_sent[&ReplicaId(2)]);
         assert!(lies <= 4 && mute <= 4, "{:?}", world.chunks_sent);
@@ -201,7 +201,8 @@ fn a_crash_at_any_point_of_a_transfer_starts_it_over() {
     }
 }
 
-/// With a window a last delivery counts only with the proofs of what was open beside it. Who took over a state has none of them.
+/// With a window a last delivery counts only with the proofs of what was open beside it. Who took over a state has none
+/// of them.
 #[test]
 fn with_a_window_who_took_over_a_state_or_started_again_still_counts_when_the_regency_changes() {
     for seed in 1..=10 {
@@ -407,8 +408,8 @@ fn bodies_in(action: &Action) -> Option<usize> {
     }
 }
 
-/// Power fails before the newest checkpoint became stable, one disk is lost with it, and a replica is further behind than any
-/// log goes: the stable checkpoint before the newest one is what it can go on from.
+/// Power fails before the newest checkpoint became stable, one disk is lost with it, and a replica is further behind
+/// than any log goes: the stable checkpoint before the newest one is what it can go on from.
 #[test]
 fn a_stable_checkpoint_that_is_not_the_newest_is_given_after_a_restart_too() {
     let limits = Limits { batch_requests_max: 2, checkpoint_interval: 10, ..Limits::default() };

@@ -106,7 +106,7 @@ async fn a_stuck_channel_fails_the_question_of_runbooks_and_not_that_of_load_bal
     assert_eq!(reasons, [&json!(null), &json!("it is not joined here"), &json!("why. How")]);
 }
 
-/// One liar must not make the others look useless.
+/// One Byzantine node must not make the others look useless.
 #[test]
 fn a_claim_of_another_node_makes_nobody_unready() {
     assert!(reasons(|snapshot| snapshot.node.groups[0].ordering.highest_claimed = u64::MAX).is_empty());

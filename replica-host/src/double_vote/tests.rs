@@ -60,7 +60,7 @@ fn only_two_digests_for_one_kind_instance_and_regency_convict() {
 
 #[test]
 fn votes_of_a_correct_member_cannot_be_relabelled_or_mixed() {
-    let ((key, public), (liar, _)) = (pinned(), pinned());
+    let ((key, public), (byzantine, _)) = (pinned(), pinned());
     let subject = SUBJECTS[0];
     let honest = ballot(GROUP, &key, subject, 1);
     let relabelled = SUBJECTS[1..].iter().map(|other| Ballot { subject, ..ballot(GROUP, &key, *other, 2) });
@@ -68,7 +68,7 @@ fn votes_of_a_correct_member_cannot_be_relabelled_or_mixed() {
         Ballot { digest: Digest([2; 32]), ..honest },
         // A member has one vote key in all its groups, and in all incarnations of one.
         ballot(OTHER_GROUP, &key, subject, 2),
-        ballot(GROUP, &liar, subject, 2),
+        ballot(GROUP, &byzantine, subject, 2),
     ];
     for forged in relabelled.chain(mixed) {
         assert_eq!(verdict(binding(GROUP, &key), [forged, honest], &public), Err(DoubleVoteReject::Signature(1)));
@@ -78,13 +78,13 @@ fn votes_of_a_correct_member_cannot_be_relabelled_or_mixed() {
 
 #[test]
 fn a_double_vote_cannot_be_pinned_on_another_member_or_group() {
-    let ((key, public), (liar, liar_public)) = (pinned(), pinned());
-    let pair = |group| [1, 2].map(|digest| ballot(group, &liar, SUBJECTS[0], digest));
-    let grafted = VoteBinding { vote_key: VoteKey::derive(&liar).public(), ..binding(GROUP, &key) };
-    for forged in [binding(GROUP, &liar), grafted] {
+    let ((key, public), (byzantine, byzantine_public)) = (pinned(), pinned());
+    let pair = |group| [1, 2].map(|digest| ballot(group, &byzantine, SUBJECTS[0], digest));
+    let grafted = VoteBinding { vote_key: VoteKey::derive(&byzantine).public(), ..binding(GROUP, &key) };
+    for forged in [binding(GROUP, &byzantine), grafted] {
         assert_eq!(verdict(forged, pair(GROUP), &public), Err(BindingReject::Signature(ME).into()));
     }
-    let elsewhere = verdict(binding(OTHER_GROUP, &liar), pair(OTHER_GROUP), &liar_public);
+    let elsewhere = verdict(binding(OTHER_GROUP, &byzantine), pair(OTHER_GROUP), &byzantine_public);
     assert_eq!(elsewhere, Err(BindingReject::Group(OTHER_GROUP).into()));
 }
 

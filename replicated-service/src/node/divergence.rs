@@ -37,7 +37,7 @@ pub(super) enum Excused {
 
 impl Divergence {
     /// Waits until a quorum has signed another state than this member's. It must then stop, or its wrong results would
-    /// count as a liar's do.
+    /// count as a Byzantine member's do.
     pub(super) async fn found(&mut self) -> Error {
         let mut told = 0;
         while !self.has_diverged() {

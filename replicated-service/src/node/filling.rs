@@ -154,8 +154,8 @@ impl Sources {
             let is_enough = |answer: &Bytes| version_in(answer) >= Some(needed);
             match self.agreed(Question::Open(number, export), OPEN_TIMEOUT, is_enough).await {
                 Ok(answer) => return (number, export, version_in(&answer).unwrap_or(needed)),
-                // Ahead of the busy members, by more with each round. A liar can only make them copy the present
-                // version.
+                // Ahead of the busy members, by more with each round. A Byzantine member can only make them copy the
+                // present version.
                 Err(answers) => {
                     let versions = || answers.values().flatten().filter_map(|answer| version_in(answer));
                     let is_reached = |version: &u64| {

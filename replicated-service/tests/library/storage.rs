@@ -99,7 +99,7 @@ impl Storage for Appender {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_disk_that_is_behind_is_filled_from_the_others_and_never_from_a_liar() {
+async fn a_disk_that_is_behind_is_filled_from_the_others_and_never_from_a_byzantine_member() {
     let mut world = World::unstarted(4, |it| it.checkpoint_interval(8));
     let mut disks: Vec<Disk> = (0..=5).map(|_| Disk::default()).collect();
     let start = async |world: &mut World, id: u32, disk: &Disk| {

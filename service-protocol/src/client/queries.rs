@@ -118,7 +118,8 @@ impl Query {
         if !self.can_agree(view) {
             now
         } else if view.is_all_correct(self.answers.heard()) {
-            // The others may never answer. They get as long again, or a quick liar would have every read pinned.
+            // The others may never answer. They get as long again, or a quick Byzantine member would have every read
+            // pinned.
             now.after(self.round.taken(now).max(GRACE_MIN))
         } else {
             now.after(TIMEOUT)

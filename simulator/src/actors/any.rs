@@ -1,6 +1,6 @@
 //! *Attack.* All of them: it switches between the other strategies at random.
 //!
-//! *Defence.* Safety does not depend on a liar's following one strategy.
+//! *Defence.* Safety does not depend on an adversary's following one strategy.
 
 use mod_smart::{Message, ReplicaId, Time};
 
@@ -8,7 +8,7 @@ use super::Make;
 use crate::actor::{Actor, BlockPush, Hand};
 
 struct Any {
-    liars: Vec<Box<dyn Actor>>,
+    adversaries: Vec<Box<dyn Actor>>,
     at: usize,
     until: Time,
 }
@@ -17,8 +17,8 @@ struct Any {
 const KINDS: &[Make] = super::SINGLE;
 
 pub(crate) fn make(seed: u64) -> Box<dyn Actor> {
-    let liars = (0..).zip(KINDS).map(|(at, make)| make(seed.wrapping_add(at))).collect();
-    Box::new(Any { liars, at: (seed % KINDS.len() as u64) as usize, until: Time(0) })
+    let adversaries = (0..).zip(KINDS).map(|(at, make)| make(seed.wrapping_add(at))).collect();
+    Box::new(Any { adversaries, at: (seed % KINDS.len() as u64) as usize, until: Time(0) })
 }
 
 impl Actor for Any {
@@ -27,23 +27,23 @@ impl Actor for Any {
     }
 
     fn on_send(&mut self, to: ReplicaId, message: Message, hand: &mut Hand<'_>) {
-        self.liars[self.at].on_send(to, message, hand);
+        self.adversaries[self.at].on_send(to, message, hand);
     }
 
     fn on_receive(&mut self, from: ReplicaId, message: &Message, hand: &mut Hand<'_>) -> bool {
-        self.liars[self.at].on_receive(from, message, hand)
+        self.adversaries[self.at].on_receive(from, message, hand)
     }
 
     fn on_tick(&mut self, hand: &mut Hand<'_>) {
         if hand.now >= self.until {
-            self.at = hand.random.usize(..self.liars.len());
+            self.at = hand.random.usize(..self.adversaries.len());
             let span = std::time::Duration::from_millis(hand.random.u64(50..1_500));
             self.until = hand.now.after(span);
         }
-        self.liars[self.at].on_tick(hand);
+        self.adversaries[self.at].on_tick(hand);
     }
 
     fn on_push(&mut self, push: BlockPush, hand: &mut Hand<'_>) {
-        self.liars[self.at].on_push(push, hand);
+        self.adversaries[self.at].on_push(push, hand);
     }
 }

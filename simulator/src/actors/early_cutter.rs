@@ -1,11 +1,11 @@
 //! *Attack.* Asks for cuts that are not due.
 //!
 //! It asks for cuts of the open block, of later ones and of impossible ones, repeatedly, in session after session,
-//! under the names of all liars.
+//! under the names of all adversaries.
 //!
-//! *Defence.* A cut needs `f + 1` distinct replicas that ask for the open block's number, so liars alone never cause
-//! one; other numbers are dropped. A client's sessions and windows are bounded, and it fills only its own share of a
-//! batch and of the queues.
+//! *Defence.* A cut needs `f + 1` distinct replicas that ask for the open block's number, so adversaries alone never
+//! cause one; other numbers are dropped. A client's sessions and windows are bounded, and it fills only its own share
+//! of a batch and of the queues.
 
 use blockcutter::command::{self, Command};
 use bytes::Bytes;
@@ -72,12 +72,12 @@ impl EarlyCutter {
         self.sequence += 1;
         self.asked += 1;
         let body = command::encode(&[Command::CutAfterTimeout { channel: channel.clone(), number }]);
-        // Sessions above those of the honest replica inside, which goes on asking when it is due, and not so far that all would be
-        // refused for their numbers.
+        // Sessions above those of the honest replica inside, which goes on asking when it is due, and not so far that
+        // all would be refused for their numbers.
         let session = SessionId(SESSION_LEAP_MAX + self.session);
-        let requests = hand.coalition.iter().filter_map(|liar| {
-            let id = RequestId { client: Client::Replica(liar), session, sequence: Sequence(self.sequence) };
-            hand.key_of(liar).map(|key| Request { id, body: body.clone() }.seal(hand.group, &key))
+        let requests = hand.coalition.iter().filter_map(|adversary| {
+            let id = RequestId { client: Client::Replica(adversary), session, sequence: Sequence(self.sequence) };
+            hand.key_of(adversary).map(|key| Request { id, body: body.clone() }.seal(hand.group, &key))
         });
         let requests: Vec<Sealed<Request>> = requests.collect();
         for to in hand.others() {

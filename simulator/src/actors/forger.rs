@@ -117,8 +117,8 @@ impl Forger {
         hand.send(to, Message::Vote(vote.sign(GroupId([0; 32]), hand.me, &hand.key())));
     }
 
-    /// Real votes of a quorum, and the batch they are for, as the proof of a decision: WRITEs for ACCEPTs, or the votes of this
-    /// instance for the next.
+    /// Real votes of a quorum, and the batch they are for, as the proof of a decision: WRITEs for ACCEPTs, or the votes
+    /// of this instance for the next.
     fn pass_off(&self, vote: Vote, hand: &mut Hand<'_>) {
         let signatures = self.memory.signatures(vote);
         if !forge::is_quorum(&signatures, hand.view) {
@@ -138,7 +138,7 @@ impl Forger {
         }
     }
 
-    /// A proof that consists of WRITEs, of the liars' votes, and of signatures of another instance.
+    /// A proof that consists of WRITEs, of the adversaries' votes, and of signatures of another instance.
     fn send_false_decision(&self, to: ReplicaId, hand: &mut Hand<'_>) {
         let Some((vote, signatures)) = self.heard(hand) else { return };
         let Some(request) = hand.requests.last().cloned() else { return };
@@ -167,8 +167,8 @@ impl Forger {
         Some(data.sign(hand.group, hand.me, &hand.key()))
     }
 
-    /// Our own STOPDATA, in its place and time, with a certificate or a proof inside that is none, for an instance that is open:
-    /// invented, or made of signatures that stand under something else.
+    /// Our own STOPDATA, in its place and time, with a certificate or a proof inside that is none, for an instance that
+    /// is open: invented, or made of signatures that stand under something else.
     fn bent_stop_data(&self, honest: &SignedStopData, hand: &mut Hand<'_>) -> Option<SignedStopData> {
         let (heard, signatures) = self.heard(hand)?;
         let data = &honest.data;
@@ -194,7 +194,7 @@ impl Forger {
     }
 
     /// A SYNC without enough distinct replicas: one of them many times, those of several regencies, or the honest names
-    /// over the liars' signatures.
+    /// over the adversaries' signatures.
     fn send_false_sync(&self, to: ReplicaId, hand: &mut Hand<'_>) {
         let regency = self.memory.regency.next();
         let nothing = StopData { regency, delivered: Evidence::Start, claims: Vec::new() };
@@ -208,8 +208,8 @@ impl Forger {
         hand.send(to, Message::Sync(Sync { regency, collects }));
     }
 
-    /// A stable checkpoint of the liars' signatures, alone or among honest ones that were given for another, and a manifest that
-    /// fits it.
+    /// A stable checkpoint of the adversaries' signatures, alone or among honest ones that were given for another, and
+    /// a manifest that fits it.
     fn send_false_checkpoint(&self, to: ReplicaId, hand: &mut Hand<'_>) {
         let Some(manifest) = forge::invented_manifest(hand) else { return };
         let Some((mut vote, signatures)) = self.memory.checkpoints().next_back().map(|(v, s)| (v, s.clone())) else {
@@ -221,9 +221,9 @@ impl Forger {
             all.clear();
             vote.instance = InstanceId(vote.instance.0 + hand.random.choice([0, 20, 1000]).unwrap_or_default());
         }
-        for liar in hand.coalition.iter() {
-            if let Some(key) = hand.key_of(liar) {
-                all.insert(liar, vote.sign(hand.group, liar, &key).signature);
+        for adversary in hand.coalition.iter() {
+            if let Some(key) = hand.key_of(adversary) {
+                all.insert(adversary, vote.sign(hand.group, adversary, &key).signature);
             }
         }
         if let Some(checkpoint) = forge::stable(vote, &all) {
@@ -232,7 +232,7 @@ impl Forger {
     }
 }
 
-/// The liars' good signatures, and for everybody else whatever is at hand.
+/// The adversaries' good signatures, and for everybody else whatever is at hand.
 fn complete(vote: Vote, heard: Signatures, hand: &Hand<'_>) -> Signatures {
     let mut all = forge::votes_of_coalition(vote, hand);
     let own = vote.sign(hand.group, hand.me, &hand.key()).signature;

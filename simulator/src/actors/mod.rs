@@ -1,8 +1,9 @@
-//! The liars, one per file.
+//! The adversaries, one per file.
 //!
 //! Each file describes the attack, its source and the protocol's defence.
 //!
-//! Liars collude: each holds the keys of all, and `tools::sides` lets them equivocate alike without communicating.
+//! Adversaries collude: each holds the keys of all, and `tools::sides` lets them equivocate alike without
+//! communicating.
 
 mod any;
 mod asker;
@@ -29,7 +30,7 @@ use super::actor::Actor;
 /// Makes an actor from a seed.
 pub type Make = fn(u64) -> Box<dyn Actor>;
 
-/// Every kind of liar. Each gives its own name.
+/// Every kind of adversary. Each gives its own name.
 #[must_use]
 pub fn all() -> &'static [Make] {
     ALL

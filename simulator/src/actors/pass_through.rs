@@ -1,4 +1,5 @@
-//! The control: an actor that changes nothing. A world with only such liars must behave like one without liars.
+//! The control: an actor that changes nothing. A world with only such adversaries must behave like one without
+//! adversaries.
 
 use mod_smart::{Message, ReplicaId};
 

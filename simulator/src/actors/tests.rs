@@ -1,4 +1,4 @@
-//! Tests of the liars that need no world.
+//! Tests of the adversaries that need no world.
 
 use std::collections::BTreeSet;
 
@@ -60,10 +60,10 @@ fn speech(me: ReplicaId) -> Vec<Message> {
     said
 }
 
-/// Lets a liar hear and say everything a few times. Returns what left it in the end, and for whom.
+/// Lets an adversary hear and say everything a few times. Returns what left it in the end, and for whom.
 fn live(actor: &mut dyn Actor, seed: u64) -> Vec<(ReplicaId, Bytes)> {
     let (view, me) = (view(), ReplicaId(1));
-    let coalition: Voters = LIARS.into_iter().collect();
+    let coalition: Voters = ADVERSARIES.into_iter().collect();
     let requests: Vec<Sealed<Request>> = (1..8).map(request).collect();
     let (own, heard) = (speech(me), HEARD.map(|from| (from, speech(from))));
     let (mut sent, mut random) = (Vec::new(), Rng::with_seed(seed));
@@ -111,18 +111,18 @@ fn opened(sent: Vec<(ReplicaId, Bytes)>) -> Vec<(ReplicaId, Message)> {
 }
 
 /// Two of seven replicas lie, and hear two honest ones: four are no quorum.
-const LIARS: [ReplicaId; 2] = [ReplicaId(1), ReplicaId(4)];
+const ADVERSARIES: [ReplicaId; 2] = [ReplicaId(1), ReplicaId(4)];
 const HEARD: [ReplicaId; 3] = [ReplicaId(0), ReplicaId(2), ReplicaId(4)];
 const STEPS: u64 = 8;
 
 #[test]
-fn every_liar_has_a_name_of_its_own() {
+fn every_adversary_has_a_name_of_its_own() {
     let names: BTreeSet<&str> = super::all().iter().map(|make| make(0).name()).collect();
     assert_eq!(names.len(), super::all().len());
 }
 
 #[test]
-fn liars_live_alike_from_the_same_seed() {
+fn adversaries_live_alike_from_the_same_seed() {
     for make in super::all() {
         for seed in 0..4 {
             let (one, other) = (live(&mut *make(seed), seed), live(&mut *make(seed), seed));
@@ -131,10 +131,11 @@ fn liars_live_alike_from_the_same_seed() {
     }
 }
 
-/// The liars and the replicas whose votes they received are no quorum, so nothing that needs one verifies.
+/// The adversaries and the replicas whose votes they received are no quorum, so nothing that needs one verifies.
 #[test]
 fn no_lie_that_opens_carries_a_certificate_or_an_honest_name_that_was_not_given() {
-    let honest: Vec<Message> = view().replicas().filter(|replica| !LIARS.contains(replica)).flat_map(speech).collect();
+    let honest: Vec<Message> =
+        view().replicas().filter(|replica| !ADVERSARIES.contains(replica)).flat_map(speech).collect();
     for make in super::all() {
         for seed in 0..3 {
             let name = make(seed).name();
@@ -152,7 +153,8 @@ fn no_lie_that_opens_carries_a_certificate_or_an_honest_name_that_was_not_given(
                 for collect in collects {
                     let knows_nothing = collect.data.delivered == Evidence::Start && collect.data.claims.is_empty();
                     assert!(knows_nothing, "{name}: a certificate in a STOPDATA");
-                    let is_given = LIARS.contains(&collect.sender) || honest.contains(&Message::StopData(collect));
+                    let is_given =
+                        ADVERSARIES.contains(&collect.sender) || honest.contains(&Message::StopData(collect));
                     assert!(is_given, "{name}: an honest name");
                 }
             }
@@ -165,7 +167,7 @@ fn an_equivocator_tells_the_two_halves_two_stories_and_votes_for_both() {
     let sent = opened(live(&mut *super::leading::equivocator::make(0), 1));
     let mut proposed = BTreeSet::new();
     let mut voted = BTreeSet::new();
-    for (to, message) in sent.into_iter().filter(|(to, _)| !LIARS.contains(to)) {
+    for (to, message) in sent.into_iter().filter(|(to, _)| !ADVERSARIES.contains(to)) {
         match message {
             Message::Propose(propose) if propose.instance == InstanceId(4) => {
                 proposed.insert(propose.digest());

@@ -1,8 +1,8 @@
 //! *Attack.* Orders honestly but pushes false blocks: other headers under a valid signature, other contents under the
-//! right header, invalid signatures, signatures over other metadata, blocks of other numbers. All liars sign the same
-//! false block.
+//! right header, invalid signatures, signatures over other metadata, blocks of other numbers. All adversaries sign the
+//! same false block.
 //!
-//! *Defence.* A frontend serves a block when a quorum's signatures over one header verify, and liars are fewer.
+//! *Defence.* A frontend serves a block when a quorum's signatures over one header verify, and adversaries are fewer.
 //! Contents are checked against the header's data hash; a missing body is fetched from another replica.
 
 use bytes::Bytes;
@@ -30,7 +30,7 @@ impl Actor for WrongBlockSigner {
     }
 
     fn on_push(&mut self, mut push: BlockPush, hand: &mut Hand<'_>) {
-        // Which lie a block gets is the same for all liars, so that their signatures add up.
+        // Which lie a block gets is the same for all adversaries, so that their signatures add up.
         let number = push.header.number;
         match checksum(0xb10c, &number.to_be_bytes()) % 7 {
             0 => push.header.data_hash = lie_of(number),

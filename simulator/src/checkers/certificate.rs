@@ -2,7 +2,7 @@
 //!
 //! Every decision has a proof that verifies, and each honest vote in it was cast. Every certified block has a quorum of
 //! signers, at least one of them correct. Under the crash fault model no WRITE is sent, and one signer of a block is
-//! enough. No checkpoint becomes stable by the votes of liars alone.
+//! enough. No checkpoint becomes stable by the votes of adversaries alone.
 
 use std::collections::BTreeSet;
 
@@ -69,7 +69,7 @@ impl Checker for Certificate {
             }
             Observation::Received(replica, message) => match message.value() {
                 Message::Stable(stable, _) if !self.states.contains(&(stable.instance(), stable.digest())) => {
-                    Err(format!("replica {replica} takes a checkpoint for stable that only liars have voted for"))
+                    Err(format!("replica {replica} takes a checkpoint for stable that only adversaries have voted for"))
                 }
                 _ => Ok(()),
             },

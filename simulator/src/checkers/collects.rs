@@ -1,6 +1,6 @@
 //! A new regency preserves every decision, whichever STOPDATA it starts from.
 //!
-//! Its leader waits for `n - f` of them, and timing or a liar determines which. So the selection is run on every
+//! Its leader waits for `n - f` of them, and timing or an adversary determines which. So the selection is run on every
 //! possible set, and compared with every decision of an earlier epoch that can be proven at any time.
 
 use std::collections::BTreeMap;
@@ -72,8 +72,8 @@ impl Collects {
     }
 }
 
-/// What was decided before this regency and is not out of the question in every set: some STOPDATA makes a claim about it, or a
-/// set may know of nothing that late.
+/// What was decided before this regency and is not out of the question in every set: some STOPDATA makes a claim about
+/// it, or a set may know of nothing that late.
 fn doubtful(
     provable: &Provable,
     regency: Regency,
@@ -132,5 +132,5 @@ impl Checker for Collects {
 /// More sets than ten replicas have that each say one thing. Of more, so many are looked at.
 const SETS_MAX: u64 = 200;
 
-/// STOPDATA that are kept per replica and regency: liars can send any number.
+/// STOPDATA that are kept per replica and regency: adversaries can send any number.
 const STATEMENTS_MAX: usize = 8;

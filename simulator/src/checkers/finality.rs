@@ -1,7 +1,7 @@
 //! Every block that could be shown to a peer with a quorum's signatures is on the chain.
 //!
 //! A peer sees only what a signature covers: the header and the metadata value. It sees neither finality nor regency,
-//! and a malicious frontend can pass it anything that was ever signed. Liars sign everything.
+//! and a malicious frontend can pass it anything that was ever signed. Adversaries sign everything.
 
 use std::collections::BTreeMap;
 
@@ -50,14 +50,14 @@ impl Finality {
         let of_number = self.signed.entry(number).or_default();
         of_number.entry((block.header_hash, block.metadata_value.clone())).or_default().insert(replica);
         let Some(decided) = self.decided.get(&number) else { return Ok(()) };
-        let liars = || scene.view.replicas().filter(|replica| scene.is_faulty(*replica));
+        let adversaries = || scene.view.replicas().filter(|replica| scene.is_faulty(*replica));
         let shown = of_number.iter().filter(|((hash, _), _)| hash != decided);
         for (_, signers) in shown {
-            let voters: Voters = signers.iter().chain(liars()).collect();
+            let voters: Voters = signers.iter().chain(adversaries()).collect();
             if scene.view.is_quorum(voters) {
                 let signers: Vec<String> = signers.iter().map(|replica| replica.to_string()).collect();
                 return Err(format!(
-                    "another block {number} than the decided one was signed by {}: with the liars a quorum",
+                    "another block {number} than the decided one was signed by {}: with the adversaries a quorum",
                     signers.join(", ")
                 ));
             }

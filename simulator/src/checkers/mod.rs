@@ -73,7 +73,7 @@ impl Scene<'_> {
     }
 }
 
-/// An externally visible event. Of the liars' messages, only those that others could use are reported.
+/// An externally visible event. Of the adversaries' messages, only those that others could use are reported.
 #[derive(Debug)]
 pub enum Observation<'a> {
     /// A client asks for this to be ordered.
@@ -88,9 +88,9 @@ pub enum Observation<'a> {
     Sent(ReplicaId, &'a Message),
     /// The same message leaves for one other replica, as so many bytes.
     Transmitted(ReplicaId, ReplicaId, &'a Message, usize),
-    /// A message has come to a replica, or to a liar, and was opened there.
+    /// A message has come to a replica, or to an adversary, and was opened there.
     Received(ReplicaId, &'a Sealed<Message>),
-    /// A liar shows a STOPDATA that a liar signed. It need not be valid.
+    /// An adversary shows a STOPDATA that an adversary signed. It need not be valid.
     Shown(&'a SignedStopData),
     /// The application of a replica is given a decision.
     Delivered(ReplicaId, &'a Decision),

@@ -1,4 +1,4 @@
-//! Tracks the decisions that can be proven: by a replica that has received a quorum's ACCEPTs, or by all liars
+//! Tracks the decisions that can be proven: by a replica that has received a quorum's ACCEPTs, or by all adversaries
 //! together, who add their own signatures.
 //!
 //! Such a decision need not have been delivered or announced: the holder of a proof can show it at any later time.
@@ -15,7 +15,7 @@ pub(super) type Decided = (Digest, Epoch);
 
 #[derive(Default)]
 pub(super) struct Provable {
-    /// The ACCEPTs that each replica has received since it started. Liars share one entry and never lose it.
+    /// The ACCEPTs that each replica has received since it started. Adversaries share one entry and never lose it.
     heard: BTreeMap<Option<ReplicaId>, BTreeMap<Vote, Voters>>,
     decided: BTreeMap<InstanceId, Vec<Decided>>,
 }
@@ -53,12 +53,12 @@ impl Provable {
         if vote.kind != VoteKind::Accept {
             return;
         }
-        let is_liar = |replica: &ReplicaId| scene.health[replica.index()] == Health::Liar;
-        let listener = (!is_liar(&by)).then_some(by);
+        let is_adversary = |replica: &ReplicaId| scene.health[replica.index()] == Health::Liar;
+        let listener = (!is_adversary(&by)).then_some(by);
         let voters = self.heard.entry(listener).or_default().entry(vote).or_default();
         voters.insert(signed.voter);
-        let liars = scene.view.replicas().filter(|replica| listener.is_none() && is_liar(replica));
-        let voters = voters.iter().chain(liars).collect();
+        let adversaries = scene.view.replicas().filter(|replica| listener.is_none() && is_adversary(replica));
+        let voters = voters.iter().chain(adversaries).collect();
         if scene.view.is_quorum(voters) {
             self.note(vote.instance, vote.digest, vote.epoch);
         }

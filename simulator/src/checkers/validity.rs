@@ -1,4 +1,4 @@
-//! Every ordered request was submitted by a client or by a liar.
+//! Every ordered request was submitted by a client or by an adversary.
 
 use std::collections::BTreeSet;
 
@@ -21,8 +21,9 @@ impl Checker for Validity {
             }
             Observation::Delivered(replica, decision) => {
                 let invented = decision.requests.iter().find(|request| {
-                    let is_liars = matches!(request.value().id.client, Client::Replica(id) if scene.is_faulty(id));
-                    !is_liars && !self.0.contains(&request.digest())
+                    let is_of_adversary =
+                        matches!(request.value().id.client, Client::Replica(id) if scene.is_faulty(id));
+                    !is_of_adversary && !self.0.contains(&request.digest())
                 });
                 if let Some(request) = invented {
                     return Err(format!("replica {replica} is given {}, which nobody asked for", request.value().id));

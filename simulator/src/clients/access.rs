@@ -28,8 +28,9 @@ struct Refusal {
 impl FrontendAccess {
     /// Draws refusals. Each honest frontend is admitted by `f + 1` correct nodes at all times; with fewer nothing is
     /// promised, because no correct node need hold its requests. All nodes may refuse the malicious client.
-    pub fn draw(view: &View, liars: Voters, frontends: usize, random: &mut Rng) -> Self {
-        let mut correct: Vec<Place> = view.replicas().filter(|id| !liars.contains(*id)).map(|id| id.index()).collect();
+    pub fn draw(view: &View, adversaries: Voters, frontends: usize, random: &mut Rng) -> Self {
+        let mut correct: Vec<Place> =
+            view.replicas().filter(|id| !adversaries.contains(*id)).map(|id| id.index()).collect();
         let mut closed = Vec::new();
         for client in 0..=frontends {
             random.shuffle(&mut correct);
@@ -73,10 +74,10 @@ mod tests {
 
     #[test]
     fn every_honest_frontend_finds_enough_correct_nodes_open_and_some_doors_are_closed() {
-        let (view, liars) = (View::flat(GROUP, 7).unwrap(), [ReplicaId(0), ReplicaId(4)].into_iter().collect());
+        let (view, adversaries) = (View::flat(GROUP, 7).unwrap(), [ReplicaId(0), ReplicaId(4)].into_iter().collect());
         let mut refused = 0;
         for seed in 0..50 {
-            let access = FrontendAccess::draw(&view, liars, 3, &mut Rng::with_seed(seed));
+            let access = FrontendAccess::draw(&view, adversaries, 3, &mut Rng::with_seed(seed));
             for now in (0..20).map(|second| Time(second * 1_000_000_000)) {
                 for client in 0..3 {
                     let open = [1, 2, 3, 5, 6].into_iter().filter(|node| access.is_open(*node, client, now)).count();

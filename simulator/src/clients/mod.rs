@@ -1,9 +1,9 @@
 //! Drives the simulated frontends: feeds them envelopes, performs their effects.
 
 pub(crate) mod access;
+pub(crate) mod adversary;
+mod adversary_traffic;
 pub(crate) mod frontend;
-pub(crate) mod liar;
-mod liar_traffic;
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Measures the harm that a liar does, and says how much is too much (docs/internals/liveness.md).
+//! Measures the harm that an adversary does, and says how much is too much (docs/internals/liveness.md).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -20,7 +20,7 @@ pub(super) struct Harm {
     lag: Duration,
     /// From the start on an empty disk to the first vote of a correct replica.
     founding: Duration,
-    /// Of the requests that clients had. Without a liar all are ordered.
+    /// Of the requests that clients had. Without an adversary all are ordered.
     unordered_percent: u64,
     leader_changes: u64,
     is_forked: bool,
@@ -145,6 +145,6 @@ impl fmt::Display for Harm {
 
 const CALM: Duration = Duration::from_millis(200);
 const BOUND: Duration = Duration::from_secs(10);
-/// A replica that has lost its disk first waits 10 s for the liar to offer what it had promised.
+/// A replica that has lost its disk first waits 10 s for the adversary to offer what it had promised.
 const READMISSION_BOUND: Duration = Duration::from_secs(15);
 const UNORDERED_PERCENT_MAX: u64 = 50;

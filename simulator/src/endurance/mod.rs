@@ -1,13 +1,13 @@
 //! Worlds in which one faulty member attacks the liveness of a group, from before its founding to the end.
 //!
-//! The network is timely, the limits are the defaults, and the load never stops. The liar follows no script but a drawn
-//! strategy. A seed is a search: it draws some, and then varies the one that does the most harm.
+//! The network is timely, the limits are the defaults, and the load never stops. The adversary follows no script but a
+//! drawn strategy. A seed is a search: it draws some, and then varies the one that does the most harm.
 //! The replicas and the frontends' rules are real
 //! (docs/internals/testing.md#worlds-of-endurance).
 
+mod adversary;
 mod frontend;
 mod judge;
-mod liar;
 mod setting;
 mod strategy;
 mod world;

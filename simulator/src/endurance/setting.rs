@@ -1,4 +1,4 @@
-//! The surroundings of a liar: the group, the network, the load, and what befalls correct members.
+//! The surroundings of an adversary: the group, the network, the load, and what befalls correct members.
 
 use std::time::Duration;
 
@@ -8,8 +8,8 @@ use mod_smart::{GroupId, Limits, ReplicaId, View, Voters};
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Setting {
     pub group: Group,
-    pub liar: ReplicaId,
-    /// Of a message between correct parties. The liar's links take half as long.
+    pub adversary: ReplicaId,
+    /// Of a message between correct parties. The adversary's links take half as long.
     pub delay: Duration,
     pub window: u64,
     pub requests_per_s: u32,
@@ -34,7 +34,8 @@ pub(super) enum Mishap {
     LostDisk(ReplicaId),
     /// Only these members go on. They are a quorum, and none of them can be spared.
     Outage(Voters),
-    /// The member's first commit is torn by a loss of power. The others' links to each other come up a little later than its own.
+    /// The member's first commit is torn by a loss of power. The others' links to each other come up a little later
+    /// than its own.
     TornFirstCommit(ReplicaId),
 }
 
@@ -46,9 +47,9 @@ impl Setting {
         Self::around(group, ReplicaId(random.u16(..group.view().n() as u16)), random)
     }
 
-    pub fn around(group: Group, liar: ReplicaId, random: &mut Rng) -> Self {
+    pub fn around(group: Group, adversary: ReplicaId, random: &mut Rng) -> Self {
         let view = group.view();
-        let member = ReplicaId((liar.0 + random.u16(1..view.n() as u16)) % view.n() as u16);
+        let member = ReplicaId((adversary.0 + random.u16(1..view.n() as u16)) % view.n() as u16);
         let mishap = match group {
             Group::Flat(4) => random.bool().then_some(Mishap::Restart(member)),
             Group::Flat(7) => Some(Mishap::LostDisk(member)),
@@ -58,7 +59,7 @@ impl Setting {
         let is_heavy = group == Group::Flat(4) && random.u8(..32) == 0;
         Self {
             group,
-            liar,
+            adversary,
             delay: Duration::from_millis(random.u64(5..=25)),
             window: pick(&[1, 1, 1, 4], random),
             requests_per_s: if is_heavy { 2_000 } else { pick(&[20, 50, 50, 200], random) },
@@ -67,13 +68,13 @@ impl Setting {
         }
     }
 
-    /// Whether the group has a fault to spare for a liar.
-    pub const fn has_liar(&self) -> bool {
+    /// Whether the group has a fault to spare for an adversary.
+    pub const fn has_adversary(&self) -> bool {
         !matches!(self.mishap, Some((Mishap::Outage(_) | Mishap::TornFirstCommit(_), _)))
     }
 
-    /// The defaults, except that a readmission waits neither most of the run for its checkpoint, nor minutes because its
-    /// member has needed one as a late founder.
+    /// The defaults, except that a readmission waits neither most of the run for its checkpoint, nor minutes because
+    /// its member has needed one as a late founder.
     pub fn limits(&self) -> Limits {
         let limits = Limits { instances_open_max: self.window, ..Limits::default() };
         match self.mishap {
@@ -88,7 +89,7 @@ impl Setting {
 impl Group {
     /// Any other than the usual four members.
     pub fn draw_other(random: &mut Rng) -> Self {
-        let without_liar = [
+        let without_adversary = [
             Self::Flat(6),
             Self::Flat(9),
             Self::Weighted(1),
@@ -96,7 +97,7 @@ impl Group {
             Self::CrashOnly(3),
             Self::CrashOnly(5),
         ];
-        pick(&[Self::Flat(7), pick(&without_liar, random)], random)
+        pick(&[Self::Flat(7), pick(&without_adversary, random)], random)
     }
 
     #[expect(clippy::expect_used, reason = "all that are drawn are views")]

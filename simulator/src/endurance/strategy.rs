@@ -1,4 +1,4 @@
-//! What the liar does for the whole run.
+//! What the adversary does for the whole run.
 
 use std::fmt;
 use std::time::Duration;
@@ -16,7 +16,7 @@ pub(super) struct Plan {
     pub habits: Vec<Habit>,
 }
 
-/// Something that the liar does to some of the others, from some time on.
+/// Something that the adversary does to some of the others, from some time on.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Habit {
     pub deed: Deed,
@@ -43,7 +43,7 @@ pub(super) enum Deed {
     Leave,
 }
 
-/// A kind of message that the liar's replica sends, or of one that it gets and would act on.
+/// A kind of message that the adversary's replica sends, or of one that it gets and would act on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Topic {
     Propose,
@@ -77,13 +77,14 @@ pub(super) enum Claim {
 impl Plan {
     pub fn draw(group: Group, random: &mut Rng) -> Self {
         let (setting, mut deeds) = (Setting::draw(group, random), Vec::new());
-        if !setting.has_liar() {
+        if !setting.has_adversary() {
             return Self { setting, habits: Vec::new() };
         }
-        // Habits that are drawn one by one seldom work together. So half of all liars do one thing, to the same peers.
+        // Habits that are drawn one by one seldom work together. So half of all adversaries do one thing, to the same
+        // peers.
         let manner = random.bool().then(|| random.fork());
         let draw = |random: &mut Rng| manner.clone().unwrap_or_else(|| random.fork());
-        // Much harm needs a liar that takes its part in the instances, and so is not found out.
+        // Much harm needs an adversary that takes its part in the instances, and so is not found out.
         let is_discreet = random.bool();
         for topic in TOPICS {
             let sixths = if is_discreet { 4 * u8::from(topic >= Topic::CatchUp) } else { 2 };
@@ -105,14 +106,14 @@ impl Plan {
 
     /// The same with one habit more, one less, one changed, or in another setting.
     pub fn vary(&self, random: &mut Rng) -> Self {
-        let Setting { group, liar, .. } = self.setting;
+        let Setting { group, adversary, .. } = self.setting;
         let (mut plan, other) = (self.clone(), Self::draw(group, random));
-        if !plan.setting.has_liar() {
+        if !plan.setting.has_adversary() {
             return other;
         }
         let at = random.choice(0..plan.habits.len());
         match (random.u8(..6), at) {
-            (0, _) => plan.setting = Setting::around(group, liar, random),
+            (0, _) => plan.setting = Setting::around(group, adversary, random),
             (1, Some(at)) => drop(plan.habits.remove(at)),
             (2 | 3, Some(at)) => plan.habits[at] = Habit::of(plan.habits[at].deed.vary(random), group, random),
             _ => plan.habits.splice(..0, random.choice(other.habits)).for_each(drop),

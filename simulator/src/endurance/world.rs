@@ -14,9 +14,9 @@ use mod_smart::{
 use replica_host::replica::actions::name_open_sessions;
 use replica_host::replica::own_requests::OwnRequests;
 
+use super::adversary::Adversary;
 use super::frontend::Frontend;
 use super::judge::{Harm, Judge};
-use super::liar::Liar;
 use super::setting::{GROUP, Mishap, RESTART_TAKES, Setting};
 use super::strategy::{Deed, Plan, Topic};
 use crate::keys::{Key, Keys};
@@ -30,7 +30,7 @@ struct World {
     queue: Queue<Happening>,
     nodes: Vec<Node>,
     frontends: Vec<Frontend>,
-    liar: Liar,
+    adversary: Adversary,
     judge: Judge,
 }
 
@@ -93,7 +93,7 @@ pub(super) fn run(plan: &Plan, stage: Stage) -> Harm {
         queue: Queue::default(),
         nodes: view.replicas().map(|_| Node::default()).collect(),
         frontends: (0..FRONTENDS).map(|at| Frontend::new(FrontendId([at; 32]), &view)).collect(),
-        liar: Liar::new(plan, view.clone()),
+        adversary: Adversary::new(plan, view.clone()),
         judge: Judge::default(),
         view,
     };
@@ -203,15 +203,15 @@ impl World {
         }
         self.attack();
         self.view.replicas().for_each(|at| _ = self.ask_for_progress(at));
-        let correct = self.view.replicas().filter(|at| *at != self.liar.me || !self.setting.has_liar());
+        let correct = self.view.replicas().filter(|at| *at != self.adversary.me || !self.setting.has_adversary());
         let nodes = correct.map(|at| &self.nodes[at.index()]);
         let replicas = nodes.filter_map(|node| Some((&node.process.as_ref()?.replica, node.born)));
         self.judge.look(replicas, self.now);
     }
 
     fn submit(&mut self, to: ReplicaId, request: Bytes) {
-        let held = if to == self.liar.me {
-            self.liar.hold(Some(Topic::Request), None, self.now)
+        let held = if to == self.adversary.me {
+            self.adversary.hold(Some(Topic::Request), None, self.now)
         } else {
             Some(Duration::ZERO)
         };
@@ -220,29 +220,29 @@ impl World {
         }
     }
 
-    /// What the liar does of its own accord. It knows how far everybody is.
+    /// What the adversary does of its own accord. It knows how far everybody is.
     fn attack(&mut self) {
-        let (liar, now) = (self.liar.me, self.now);
-        let peers = self.view.replicas().filter(move |peer| *peer != liar);
+        let (adversary, now) = (self.adversary.me, self.now);
+        let peers = self.view.replicas().filter(move |peer| *peer != adversary);
         for peer in peers {
             let next = self.process(peer).map(|process| process.replica.delivered().next());
-            if let Some(message) = next.and_then(|next| self.liar.feed(peer, next, now)) {
-                self.post(liar, peer, &message, Duration::ZERO);
+            if let Some(message) = next.and_then(|next| self.adversary.feed(peer, next, now)) {
+                self.post(adversary, peer, &message, Duration::ZERO);
             }
         }
         let stranger = Client::Frontend(FrontendId([FRONTENDS; 32]));
-        let floor = self.process(liar).map(|process| process.replica.lowest_session(stranger)).unwrap_or_default();
-        let Some((requests, habit)) = self.liar.flood((now - TICK, now), floor) else { return };
-        for peer in self.view.replicas().filter(|peer| *peer != liar && habit.applies(Some(*peer), now)) {
+        let floor = self.process(adversary).map(|process| process.replica.lowest_session(stranger)).unwrap_or_default();
+        let Some((requests, habit)) = self.adversary.flood((now - TICK, now), floor) else { return };
+        for peer in self.view.replicas().filter(|peer| *peer != adversary && habit.applies(Some(*peer), now)) {
             if !matches!(habit.deed, Deed::Flood { in_sessions: true, .. }) {
-                self.post(liar, peer, &Message::Bodies(requests.clone()), Duration::ZERO);
+                self.post(adversary, peer, &Message::Bodies(requests.clone()), Duration::ZERO);
                 continue;
             }
             for request in requests.iter().map(|request| request.clone().sponsored_by(Sponsor::named(["liar"]))) {
-                self.after(self.delay(liar, peer), Happening::Event(peer, Event::Request(request)));
+                self.after(self.delay(adversary, peer), Happening::Event(peer, Event::Request(request)));
             }
         }
-        self.work(liar, requests.into_iter().map(Event::Request).collect());
+        self.work(adversary, requests.into_iter().map(Event::Request).collect());
     }
 
     fn ask_for_progress(&mut self, at: ReplicaId) -> Option<()> {
@@ -278,7 +278,7 @@ impl World {
 
     fn act(&mut self, me: ReplicaId, action: Action, events: &mut VecDeque<Event>) {
         match action {
-            Action::Deliver(decision) if me == self.liar.me => self.liar.remember(&decision),
+            Action::Deliver(decision) if me == self.adversary.me => self.adversary.remember(&decision),
             Action::Deliver(decision) => self.judge.delivered(&decision, self.now),
             Action::Answer(id, digest, answer) => match id.client {
                 Client::Frontend(FrontendId([to, ..])) if to < FRONTENDS => {
@@ -314,13 +314,13 @@ impl World {
                 Recipients::Others if peer == from => {}
                 Recipients::One(one) if peer != one => {}
                 _ if peer == from => own.push_back(Event::Message(message.clone().loop_back(from))),
-                _ if from == self.liar.me => {
-                    if let Some((held, message)) = self.liar.send(peer, message.clone(), self.now) {
+                _ if from == self.adversary.me => {
+                    if let Some((held, message)) = self.adversary.send(peer, message.clone(), self.now) {
                         self.post(from, peer, &message, held);
                     }
                 }
-                _ if peer == self.liar.me => {
-                    if let Some(held) = self.liar.hold(Topic::of_received(message), Some(from), self.now) {
+                _ if peer == self.adversary.me => {
+                    if let Some(held) = self.adversary.hold(Topic::of_received(message), Some(from), self.now) {
                         self.post(from, peer, message, held);
                     }
                 }
@@ -338,7 +338,7 @@ impl World {
     fn delay(&self, one: ReplicaId, other: ReplicaId) -> Duration {
         let is_late = matches!(self.setting.mishap, Some((Mishap::TornFirstCommit(at), _)) if at != one && at != other);
         let until_up = if is_late { LATE_LINKS_FROM.saturating_sub(self.now) } else { Duration::ZERO };
-        until_up + if [one, other].contains(&self.liar.me) { self.setting.delay / 2 } else { self.setting.delay }
+        until_up + if [one, other].contains(&self.adversary.me) { self.setting.delay / 2 } else { self.setting.delay }
     }
 }
 

@@ -1,4 +1,4 @@
-//! The kinds of faults that can be injected, apart from liars.
+//! The kinds of faults that can be injected, apart from adversaries.
 
 /// A kind of injected fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

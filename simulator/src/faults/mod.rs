@@ -1,4 +1,4 @@
-//! What disturbs a run besides liars.
+//! What disturbs a run besides adversaries.
 
 mod early_disk_loss;
 mod hand_overs;

@@ -1,7 +1,7 @@
 //! Injects faults at random times, within what the protocol promises to survive.
 //!
-//! Liars and replicas whose disk lost synced data count towards `f` together. Crashes, power losses, pauses and network
-//! faults are unlimited.
+//! Adversaries and replicas whose disk lost synced data count towards `f` together. Crashes, power losses, pauses and
+//! network faults are unlimited.
 
 use std::time::Duration;
 
@@ -195,8 +195,8 @@ impl World {
         true
     }
 
-    /// How many replicas may be liars or have lost synced data. Under the crash fault model one at a time may have lost
-    /// its disk, however many others are down.
+    /// How many replicas may be adversaries or have lost synced data. Under the crash fault model one at a time may
+    /// have lost its disk, however many others are down.
     fn forgetful_max(&self) -> usize {
         match self.plan.view.fault_model() {
             FaultModel::Byzantine => self.plan.view.f(),
@@ -226,7 +226,7 @@ impl World {
         }
     }
 
-    /// Ends all faults. Only liars continue.
+    /// Ends all faults. Only adversaries continue.
     pub fn end_faults(&mut self, now: Time) {
         self.now = now;
         self.phase = Phase::Liveness(now);

@@ -2,8 +2,8 @@
 //!
 //! The group rises to level 2, to the highest level, or to 2 and after a second round to the highest.
 //!
-//! Liars ask for the raise before all have consented. One member may be downgraded after its consent; it stops where
-//! the new level begins, and is upgraded again.
+//! Adversaries ask for the raise before all have consented. One member may be downgraded after its consent; it stops
+//! where the new level begins, and is upgraded again.
 
 use std::time::Duration;
 

@@ -129,7 +129,7 @@ impl World {
         Some(())
     }
 
-    /// Fetches and signs the blocks up to this one, from the members that have it. A liar answers first.
+    /// Fetches and signs the blocks up to this one, from the members that have it. An adversary answers first.
     fn fetch(&mut self, seat @ (place, group): Seat, newest: &Rc<Block>, others: &[Option<Ledger>]) -> Option<()> {
         let (id, now) = (newest.era.channel(), self.now);
         let era = Rc::clone(&self.hosted(seat)?.channels.get(id)?.era);

@@ -46,9 +46,9 @@ pub(crate) struct Node {
     /// How many of them a sync has covered.
     pub blocks_synced: usize,
     pub actor: Option<Box<dyn Actor>>,
-    /// The clients' requests that a liar has seen lately.
+    /// The clients' requests that an adversary has seen lately.
     pub requests_seen: Vec<Sealed<Request>>,
-    /// The start of a liar's current rate window, and the frames sent in it.
+    /// The start of an adversary's current rate window, and the frames sent in it.
     pub sent_lately: (Time, u32),
     /// How much longer a sync takes than usual.
     pub disk_delay: Duration,
@@ -142,7 +142,7 @@ impl Node {
         }
     }
 
-    /// The requests that a liar is shown.
+    /// The requests that an adversary is shown.
     pub fn seen(&self) -> &[Sealed<Request>] {
         &self.requests_seen[self.requests_seen.len().saturating_sub(super::actor::REQUESTS_SEEN_MAX)..]
     }

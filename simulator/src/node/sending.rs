@@ -1,4 +1,4 @@
-//! Sends a node's output, through its actor if it is a liar.
+//! Sends a node's output, through its actor if it is an adversary.
 
 use std::time::Duration;
 
@@ -165,9 +165,9 @@ impl World {
         result
     }
 
-    /// Transmits a liar's frame, within its rate limit.
+    /// Transmits an adversary's frame, within its rate limit.
     pub fn leave(&mut self, place: Place, outgoing: Outgoing) {
-        if !may_liar_send(&mut self.nodes[place].sent_lately, self.now) {
+        if !may_adversary_send(&mut self.nodes[place].sent_lately, self.now) {
             return;
         }
         match outgoing {
@@ -204,15 +204,15 @@ impl World {
     }
 }
 
-/// Counts a liar's frame in its current rate window. Returns whether it is within the limit.
-pub(crate) fn may_liar_send((since, count): &mut (Time, u32), now: Time) -> bool {
-    if since.after(LIAR_SPAN) <= now {
+/// Counts an adversary's frame in its current rate window. Returns whether it is within the limit.
+pub(crate) fn may_adversary_send((since, count): &mut (Time, u32), now: Time) -> bool {
+    if since.after(ADVERSARY_SPAN) <= now {
         (*since, *count) = (now, 0);
     }
     *count += 1;
-    *count <= LIAR_FRAMES_MAX
+    *count <= ADVERSARY_FRAMES_MAX
 }
 
-/// A liar's rate limit. Two liars that answer each other would otherwise flood the world.
-const LIAR_FRAMES_MAX: u32 = 1_000;
-const LIAR_SPAN: Duration = Duration::from_millis(100);
+/// An adversary's rate limit. Two adversaries that answer each other would otherwise flood the world.
+const ADVERSARY_FRAMES_MAX: u32 = 1_000;
+const ADVERSARY_SPAN: Duration = Duration::from_millis(100);

@@ -10,8 +10,8 @@ use service_protocol::membership::Membership;
 use service_protocol::succession::can_begin;
 
 use super::World;
+use super::adversaries::Adversary;
 use super::happening::Happening;
-use super::liars::Liar;
 use super::node::{Disks, Node};
 use super::plan::{NODES_MAX, key_of, places};
 use crate::counts::WIDE;
@@ -87,7 +87,7 @@ impl World {
                 given: given.clone(),
                 disks: Disks::default(),
                 process: None,
-                liar: None,
+                adversary: None,
                 skew: self.random.u64(..=SKEW_MAX_US),
                 slowness: Duration::ZERO,
                 is_deaf: false,
@@ -98,8 +98,8 @@ impl World {
         self.random.shuffle(&mut fresh);
         for place in fresh.iter().copied().take(self.random.usize(1..=2)) {
             if self.tolerates(next, Some(place)) {
-                self.nodes[place].liar = Liar::draw(&self.plan.actors, &mut self.random);
-                self.counts.liars(self.nodes[place].liar.is_some().into());
+                self.nodes[place].adversary = Adversary::draw(&self.plan.actors, &mut self.random);
+                self.counts.adversaries(self.nodes[place].adversary.is_some().into());
             }
         }
         let (view, window) = (next.view(), next.limits().instances_open_max);
@@ -110,8 +110,8 @@ impl World {
         ];
         features.into_iter().filter(|(_, is_so)| *is_so).for_each(|(what, _)| self.counts.feature(what));
         self.trace.say(self.now, || {
-            let describe = |place: Place| match self.nodes[place].liar {
-                Some(Liar { actor, deceit, .. }) => format!("{place} ({}, {deceit:?})", actor(0).name()),
+            let describe = |place: Place| match self.nodes[place].adversary {
+                Some(Adversary { actor, deceit, .. }) => format!("{place} ({}, {deceit:?})", actor(0).name()),
                 None => place.to_string(),
             };
             let members = places(next).into_iter().map(describe).collect::<Vec<_>>().join(", ");

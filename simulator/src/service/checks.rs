@@ -166,7 +166,7 @@ impl World {
     pub(super) fn unsettled(&self) -> Vec<String> {
         let (calm, number) = (self.calm_since.unwrap_or(self.now), self.newest().number());
         let mut unsettled = Vec::from_iter(self.proposed.as_ref().map(|_| "the change has no result".to_owned()));
-        for place in places(self.newest()).into_iter().filter(|place| self.nodes[*place].liar.is_none()) {
+        for place in places(self.newest()).into_iter().filter(|place| self.nodes[*place].adversary.is_none()) {
             let process = self.nodes[place].process.as_ref();
             let lack = match self.newest_replica(place) {
                 None => "has no replica",

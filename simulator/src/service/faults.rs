@@ -1,4 +1,5 @@
-//! Injects faults at random times. Liars and lost disks count towards `f` together; all other faults are unlimited.
+//! Injects faults at random times. Adversaries and lost disks count towards `f` together; all other faults are
+//! unlimited.
 
 use std::time::Duration;
 
@@ -136,14 +137,15 @@ impl World {
     /// How many members of the newest membership lie or do not vote, with one more.
     fn count_unfit(&self, more: Option<Place>) -> usize {
         let is_unfit =
-            |place: &Place| self.nodes[*place].liar.is_some() || !self.is_voting(*place) || more == Some(*place);
+            |place: &Place| self.nodes[*place].adversary.is_some() || !self.is_voting(*place) || more == Some(*place);
         places(self.newest()).into_iter().filter(is_unfit).count()
     }
 
     /// Whether few enough of its members lie or have lost their disks, with one more.
     pub(super) fn tolerates(&self, membership: &Membership, more: Option<Place>) -> bool {
         let is_faulty = |place: &Place| {
-            more == Some(*place) || self.nodes.get(*place).is_some_and(|node| node.liar.is_some() || node.has_lost_disk)
+            more == Some(*place)
+                || self.nodes.get(*place).is_some_and(|node| node.adversary.is_some() || node.has_lost_disk)
         };
         places(membership).into_iter().filter(is_faulty).count() <= faulty_max(membership)
     }
@@ -193,7 +195,7 @@ impl World {
         }
     }
 
-    /// Ends all faults. Only liars continue.
+    /// Ends all faults. Only adversaries continue.
     pub(super) fn end_faults(&mut self) {
         self.calm_since = Some(self.now);
         self.trace.note(self.now, [11, 0, 0, 0], || "=== no more faults".to_owned());

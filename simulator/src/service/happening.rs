@@ -31,7 +31,7 @@ pub(super) enum Happening {
     Tick(Run),
     Synced(Run),
     Stored(Run, Box<Stored>),
-    /// A liar's message leaves late.
+    /// An adversary's message leaves late.
     Leaving(Run, ReplicaId, Bytes),
     Invoke(usize),
     UserWake(usize),

@@ -2,7 +2,7 @@
 //! ACCEPTs to one replica alone, which then decides long before the rest.
 //!
 //! *Known from* Berger, Reiser and Bessani, "Making Reads in BFT State Machine Replication Fast, Linearizable, and
-//! Live" (SRDS 2021). If the liars also withhold their replies, a client that needs `2f + 1` never finishes.
+//! Live" (SRDS 2021). If the adversaries also withhold their replies, a client that needs `2f + 1` never finishes.
 //!
 //! *Defence.* A replica fetches the decisions that it has missed. An ordered call needs only `f + 1` replies, and a
 //! read without a quorum is ordered. A member answers no read before it has executed what it has accepted.

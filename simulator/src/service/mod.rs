@@ -3,15 +3,15 @@
 //! Nodes run the real core, journal and checkpoint store, and the real server and supervisor of `service-protocol`.
 //! Clients run its client. What `replicated-service` does with tasks is done here in virtual time: `replica` stands
 //! for the host, `node` for the sessions and the service's thread, and `supervisor` for the data folder. `faults` and
-//! `changes` of the members end after a while, `liars` do not, and then all clients and members must go on.
+//! `changes` of the members end after a while, `adversaries` do not, and then all clients and members must go on.
 
+mod adversaries;
 mod changes;
 mod checks;
 mod clients;
 mod faults;
 mod happening;
 mod isolator;
-mod liars;
 mod linearizability;
 mod map;
 mod node;

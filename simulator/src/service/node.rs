@@ -17,8 +17,8 @@ use service_protocol::succession::Lineage;
 use service_protocol::supervisor::Supervisor;
 
 use super::World;
+use super::adversaries::Adversary;
 use super::happening::{Frame, Happening, Link, Run};
-use super::liars::Liar;
 use super::map::Map;
 use super::plan::NODES_MAX;
 use crate::clocks::TODAY_US;
@@ -32,7 +32,7 @@ pub(super) struct Node {
     pub given: Membership,
     pub disks: Disks,
     pub process: Option<Process>,
-    pub liar: Option<Liar>,
+    pub adversary: Option<Adversary>,
     /// How far its clock is ahead, in microseconds.
     pub skew: u64,
     /// How much longer than usual its disk and its service take.
@@ -106,7 +106,7 @@ impl Node {
 
     /// What it says that its clock shows.
     pub fn claimed_micros(&self, now: Time) -> u64 {
-        self.micros(now).saturating_add_signed(self.liar.as_ref().map_or(0, |liar| liar.clock_error))
+        self.micros(now).saturating_add_signed(self.adversary.as_ref().map_or(0, |adversary| adversary.clock_error))
     }
 }
 

@@ -24,7 +24,7 @@ pub(super) struct Plan {
     /// The size of the first membership.
     pub n: usize,
     pub model: FaultModel,
-    /// What liars may do in the consensus. Without any, nobody lies.
+    /// What adversaries may do in the consensus. Without any, nobody lies.
     pub actors: Vec<Make>,
     pub delays: Delays,
     pub distances: Duration,

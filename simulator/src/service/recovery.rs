@@ -89,7 +89,7 @@ impl World {
         });
         let passed = passed.filter(|instance| past::may_save(&journal, *instance));
         let own_requests = OwnRequests::new(me, SessionId(node.micros(self.now)));
-        let actor = node.liar.as_ref().map(|liar| (liar.actor)(self.random.u64(..)));
+        let actor = node.adversary.as_ref().map(|adversary| (adversary.actor)(self.random.u64(..)));
         let (membership, since, work) = (membership.clone(), self.now, Work::default());
         let mut hosted = Hosted { place, me, membership, replica, since, journal, store, own_requests, actor, work };
         hosted.enqueue(said);

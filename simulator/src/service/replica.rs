@@ -67,7 +67,7 @@ pub(super) struct Work {
     reading_due: Time,
     retry_due: Time,
     no_op_after: InstanceId,
-    /// The requests that a liar has seen lately, and its rate window.
+    /// The requests that an adversary has seen lately, and its rate window.
     pub seen: Vec<Sealed<Request>>,
     pub sent_lately: (Time, u32),
 }

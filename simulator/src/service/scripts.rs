@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Context as _, bail, ensure};
 use fastrand::Rng;
 
-use super::liars::{Deceit, Liar};
+use super::adversaries::{Adversary, Deceit};
 use super::plan::{Plan, places};
 use super::{World, isolator};
 use crate::counts::Counts;
@@ -31,7 +31,8 @@ pub fn isolating_leader(n: usize, is_cut_off: bool) -> anyhow::Result<Attacked> 
         (world.leader().context("no leader")?, world.newest().view().f(), places(world.newest()));
     let others: Vec<_> = members.iter().copied().filter(|place| *place != leader).collect();
     for place in others[..f - 1].iter().chain([&leader]) {
-        world.nodes[*place].liar = Some(Liar { actor: isolator::make, deceit: Deceit::Withholding, clock_error: 0 });
+        world.nodes[*place].adversary =
+            Some(Adversary { actor: isolator::make, deceit: Deceit::Withholding, clock_error: 0 });
         let hosted = world.replicas.values_mut().find(|hosted| hosted.place == *place).context("no replica")?;
         hosted.actor = Some(isolator::make(0));
     }
@@ -45,8 +46,8 @@ pub fn isolating_leader(n: usize, is_cut_off: bool) -> anyhow::Result<Attacked> 
     Ok(Attacked { during: world.counts.clone(), outcome: world.finish() })
 }
 
-/// All four members are replaced. One correct member and a liar, which keeps the founding state to itself, execute the
-/// change. The other two hear nothing of the consensus for a while, and learn of the change by asking.
+/// All four members are replaced. One correct member and an adversary, which keeps the founding state to itself,
+/// execute the change. The other two hear nothing of the consensus for a while, and learn of the change by asking.
 ///
 /// # Errors
 /// The accident did not take place as described.
@@ -61,8 +62,9 @@ pub fn change_known_by_hearsay() -> anyhow::Result<Outcome> {
     }
     let has_state = |world: &World, place: usize| world.nodes[place].disks.foundings.contains_key(&1);
     let behind: Vec<_> = (0..4).filter(|place| !has_state(&world, *place)).collect();
-    let [liar, one, other] = behind[..] else { bail!("{behind:?} have not executed the change") };
-    world.nodes[liar].liar = Some(Liar { actor: isolator::make, deceit: Deceit::Withholding, clock_error: 0 });
+    let [adversary, one, other] = behind[..] else { bail!("{behind:?} have not executed the change") };
+    world.nodes[adversary].adversary =
+        Some(Adversary { actor: isolator::make, deceit: Deceit::Withholding, clock_error: 0 });
     (world.nodes[one].is_deaf, world.nodes[other].is_deaf) = (true, true);
     world.pass(Duration::from_secs(5));
     let knows = |place: usize| world.nodes[place].process.as_ref().is_some_and(|it| it.lineage.newest().number() == 1);

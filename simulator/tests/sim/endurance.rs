@@ -6,7 +6,7 @@ use simulator::endurance::{OTHER_GROUPS, WORLDS};
 fn no_strategy_that_a_short_search_finds_stops_or_starves_the_order() {
     let summary = WORLDS.series(0..2, 2, 1, false);
     assert!(summary.failures.is_empty(), "{}", summary.report());
-    assert!(summary.maxima["regencies"].0 > 0, "no liar has hurt: {}", summary.report());
+    assert!(summary.maxima["regencies"].0 > 0, "no adversary has hurt: {}", summary.report());
 }
 
 #[test]

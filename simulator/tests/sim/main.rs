@@ -66,7 +66,7 @@ const ONCE_FAILED: [(u64, &str); 10] = [
     ),
     (
         53_706,
-        "a liar showed a SYNC without the STOPDATA that bound the leader: a replica took it for the leader's, and accused it of what it had to propose",
+        "an adversary showed a SYNC without the STOPDATA that bound the leader: a replica took it for the leader's, and accused it of what it had to propose",
     ),
     (
         63_359,
@@ -101,7 +101,7 @@ fn a_hundred_worlds_hold_every_property_and_become_quiescent() {
 }
 
 #[test]
-fn histories_of_a_map_are_linearizable_with_liars_lost_disks_and_changes_of_members() {
+fn histories_of_a_map_are_linearizable_with_adversaries_lost_disks_and_changes_of_members() {
     let options = Options { is_service: true, ..Options::default() };
     let campaign = Campaign { from: 0, seeds: 12, jobs: 2, is_once: true, options, failures_max: 3 };
     let summary = run(&campaign);

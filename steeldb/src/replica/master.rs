@@ -25,7 +25,7 @@ use crate::postgres::EXPORT;
 use crate::protocol::{Answer, Fingerprint, Reply, Report, Request, Script, Status, Step, Wish, unmarked};
 use crate::sql::Tokens;
 
-/// How long a request waits for commits that its proxy has heard of, maybe from a liar.
+/// How long a request waits for commits that its proxy has heard of, maybe from a Byzantine member.
 const COMMITS_WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// How long an answer waits for a commit that may end its run, and a new run for a change of the schema.

@@ -98,7 +98,7 @@ fn cause(group: &mut Group, fault: Fault, mut member: u32, commits: &AtomicU64) 
             member = group.master();
             group.behind_the_protocol(member, "UPDATE truth SET v = 2").unwrap();
             let complaint = format!("member {member}, gave answers");
-            group.await_that("the liar is found", || {
+            group.await_that("the Byzantine member is found", || {
                 [PROXY, PROXY_TO_ALL].iter().any(|proxy| group.log(*proxy).contains(&complaint))
             });
         }

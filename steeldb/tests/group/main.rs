@@ -38,7 +38,7 @@ fn replicas_keep_equal_tables_through_conflicts_lies_and_crashes() {
     );
     concurrent_transfers_lose_nothing(&group);
 
-    a_liar_among_all_masters_is_shunned(&group);
+    a_byzantine_member_among_all_masters_is_shunned(&group);
     a_lying_master_is_replaced_and_its_lie_never_commits(&group);
     group.kill(1);
     group.wipe(1, "member");
@@ -172,24 +172,25 @@ fn tamper(group: &Group, member: u32, balance: &str) {
     group.connect().ok("UPDATE notes SET note = note WHERE k = 1");
 }
 
-/// The liars only read meanwhile, so their checkpoints stay those of the others, and the later cases need them.
-fn a_liar_among_all_masters_is_shunned(group: &Group) {
+/// The Byzantine members only read meanwhile, so their checkpoints stay those of the others, and the later cases need
+/// them.
+fn a_byzantine_member_among_all_masters_is_shunned(group: &Group) {
     let read = "SELECT balance FROM accounts WHERE k = 3";
     let truth = group.connect().ok(read);
     // The first lie is told to a connection that ends without a ROLLBACK.
-    for (liar, begin) in [(4, "BEGIN;"), (3, "")] {
+    for (byzantine, begin) in [(4, "BEGIN;"), (3, "")] {
         group.await_equal_tables();
-        tamper(group, liar, "2000000");
-        group.await_that("the liar is found out", || {
+        tamper(group, byzantine, "2000000");
+        group.await_that("the Byzantine member is found out", || {
             let shown = group.connect_to(PROXY_TO_ALL).ok(&format!("{begin} {read}"));
             assert!(shown == truth || !begin.is_empty());
-            group.log(PROXY_TO_ALL).contains(&format!("member {liar}, gave answers"))
+            group.log(PROXY_TO_ALL).contains(&format!("member {byzantine}, gave answers"))
         });
         let mut psql = group.connect_to(PROXY_TO_ALL);
         for _ in 0..4 {
             assert_eq!(psql.ok(&format!("BEGIN; {read}; COMMIT")), truth);
         }
-        tamper(group, liar, &truth);
+        tamper(group, byzantine, &truth);
     }
 }
 

@@ -73,7 +73,7 @@ async fn a_frontend_ten_thousand_blocks_behind_catches_up_while_the_nodes_go_on(
     assert!(ahead <= WINDOW_BLOCKS_MAX, "a node was {ahead} blocks ahead of what was certified");
     assert!(ahead as usize * BODY_BYTES <= WINDOW_BYTES);
     let seen = frontend.counters().nodes;
-    assert!(seen[0].wrong_bodies > 0, "the liar is named");
+    assert!(seen[0].wrong_bodies > 0, "the Byzantine node is named");
     assert!(seen[1..].iter().all(|honest| honest.wrong_bodies == 0), "{seen:?}");
     // A busy machine can make an honest node late, but seldom.
     assert!(seen[1..].iter().all(|honest| honest.silent_bodies < missed / 100), "{seen:?}");

@@ -1,8 +1,9 @@
 //! The selection rule over every set of collects: what is decided stays selected.
 //!
-//! The inductive step of the safety argument, checked case by case. Let `X` be decided in epoch `e`: a quorum, the liars
-//! counted, holds its certificate. Certificates of later epochs are for `X` (that is the induction), those of earlier ones
-//! for anything. Then the collects of every quorum, the liars showing any valid certificate or none, select `X` and nothing else.
+//! The inductive step of the safety argument, checked case by case. Let `X` be decided in epoch `e`: a quorum, the
+//! adversaries counted, holds its certificate. Certificates of later epochs are for `X` (that is the induction), those
+//! of earlier ones for anything. Then the collects of every quorum, the adversaries showing any valid certificate or
+//! none, select `X` and nothing else.
 
 use mod_smart::quorum::{View, Voters};
 use mod_smart::{GroupId, ReplicaId};
@@ -23,7 +24,7 @@ fn reports(decided_in: u8, has_decided: bool) -> Vec<Collect> {
     }
 }
 
-/// What a liar may show: nothing, or any certificate that can exist.
+/// What an adversary may show: nothing, or any certificate that can exist.
 fn shows(decided_in: u8) -> Vec<Collect> {
     let mut all = reports(decided_in, true);
     all.extend(reports(decided_in, false));
@@ -39,7 +40,7 @@ fn product<C: Copy>(options: &[Vec<C>]) -> Vec<Vec<C>> {
 
 /// Who reports.
 enum Who {
-    Liar,
+    Adversary,
     /// One of those that decided.
     Decider,
     Other,
@@ -48,7 +49,7 @@ enum Who {
 /// What each may report where one instance is open at a time.
 fn says(decided_in: u8, who: &Who) -> Vec<Collect> {
     match who {
-        Who::Liar => shows(decided_in),
+        Who::Adversary => shows(decided_in),
         Who::Decider => reports(decided_in, true),
         Who::Other => reports(decided_in, false),
     }
@@ -67,14 +68,14 @@ fn count<C: Copy>(
 ) -> (usize, usize) {
     let all: Vec<ReplicaId> = view.replicas().collect();
     let (mut found, mut cases) = (0, 0);
-    for liars in subsets(&all, view.f()) {
+    for adversaries in subsets(&all, view.f()) {
         for deciders in (0..1_u128 << view.n()).map(Voters::from_bits) {
-            // Liars count as deciders wherever they are needed, so that only sets with all of them need a look.
-            if !view.is_quorum(deciders) || !liars.iter().all(|&liar| deciders.contains(liar)) {
+            // Adversaries count as deciders wherever they are needed, so that only sets with all of them need a look.
+            if !view.is_quorum(deciders) || !adversaries.iter().all(|&adversary| deciders.contains(adversary)) {
                 continue;
             }
-            let who = |member: &ReplicaId| match (liars.contains(member), deciders.contains(*member)) {
-                (true, _) => Who::Liar,
+            let who = |member: &ReplicaId| match (adversaries.contains(member), deciders.contains(*member)) {
+                (true, _) => Who::Adversary,
                 (false, true) => Who::Decider,
                 (false, false) => Who::Other,
             };

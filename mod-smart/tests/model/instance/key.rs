@@ -51,14 +51,14 @@ impl Key {
                 if certified {
                     self.certified = self.certified.with(epoch, value);
                 }
-                if certified || !model.view.is_quorum(model.with_liar(state, may_write)) {
+                if certified || !model.view.is_quorum(model.with_adversary(state, may_write)) {
                     self.replicas.iter_mut().for_each(|(me, _)| me.wrote = me.wrote.less(epoch, value));
                 }
                 let may_accept = |me: &Replica| {
                     let accepted = me.accepted.at(epoch);
                     accepted.has(value) || accepted == Values::NONE && me.regency <= epoch
                 };
-                let settled = self.decided.has(value) || !model.view.is_quorum(model.with_liar(state, may_accept));
+                let settled = self.decided.has(value) || !model.view.is_quorum(model.with_adversary(state, may_accept));
                 if settled && !all_signatures_matter {
                     self.replicas.iter_mut().for_each(|(me, _)| me.accepted = me.accepted.less(epoch, value));
                 }

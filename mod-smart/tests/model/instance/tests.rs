@@ -7,9 +7,9 @@ use crate::model::rules::Rules;
 use crate::model::verdict::{breaks, holds};
 use mod_smart::ReplicaId;
 
-fn among(n: u16, weights: Weights, liar: u16, rules: Rules, regencies: u8) -> OneInstance {
+fn among(n: u16, weights: Weights, adversary: u16, rules: Rules, regencies: u8) -> OneInstance {
     let view = view(usize::from(n), weights);
-    OneInstance { rules, view, liar: ReplicaId(liar), regencies, policy: BlockPolicy::Quorum }
+    OneInstance { rules, view, adversary: ReplicaId(adversary), regencies, policy: BlockPolicy::Quorum }
 }
 
 fn four(rules: Rules, regencies: u8) -> OneInstance {
@@ -34,16 +34,16 @@ fn leaving_out_dead_history_changes_no_verdict() {
 fn five_and_six_replicas_agree_flat_and_weighted_whoever_lies() {
     for (n, regencies) in [(5, 3), (6, 2)] {
         for (weights, name) in [(Weights::Flat, "flat"), (Weights::Wheat, "weighted")] {
-            for (liar, place) in [(0, "first"), (n - 1, "last")] {
+            for (adversary, place) in [(0, "first"), (n - 1, "last")] {
                 let what = format!("n = {n} {name}, the {place} replica lies, {regencies} regencies");
-                holds(&what, explore(&among(n, weights, liar, Rules::ALL, regencies)), 1000);
+                holds(&what, explore(&among(n, weights, adversary, Rules::ALL, regencies)), 1000);
             }
         }
     }
 }
 
 #[test]
-fn a_quorum_counted_over_messages_lets_a_liar_make_certificates_alone() {
+fn a_quorum_counted_over_messages_lets_an_adversary_make_certificates_alone() {
     let rules = Rules { voters_are_distinct: false, ..Rules::ALL };
     breaks("voters are distinct", explore(&four(rules, 2)), 6);
 }
@@ -78,8 +78,8 @@ fn a_replayed_stopdata_hides_a_later_decision() {
     breaks("STOPDATA is bound to its regency", explore(&four(rules, 3)), 12);
 }
 
-/// A certificate whose votes sign their epoch exists only if correct replicas ran that epoch: the bound is a second line of
-/// defence here, and the first one wherever an epoch is only claimed.
+/// A certificate whose votes sign their epoch exists only if correct replicas ran that epoch: the bound is a second
+/// line of defence here, and the first one wherever an epoch is only claimed.
 #[test]
 fn the_bound_on_epochs_is_a_second_line_behind_signed_epochs() {
     let rules = Rules { epoch_is_bounded: false, ..Rules::ALL };
@@ -93,7 +93,7 @@ fn nothing_encoded_as_epoch_zero_forgets_a_decision() {
 }
 
 #[test]
-fn a_choice_that_nobody_recomputes_is_the_liars() {
+fn a_choice_that_nobody_recomputes_is_up_to_the_adversary() {
     let rules = Rules { choice_is_recomputed: false, ..Rules::ALL };
     breaks("the choice is recomputed", explore(&four(rules, 2)), 10);
 }
@@ -143,8 +143,8 @@ fn a_tentative_signature_satisfies_a_weak_block_policy_too_early() {
     breaks("tentative signatures need a strong policy", explore(&model), 9);
 }
 
-/// An honest frontend tallies tentative signatures per regency. A peer sees no regency: a lying frontend can hand it one
-/// signature of regency 0 and one of regency 2 over a value that regency 3 then contradicts.
+/// An honest frontend tallies tentative signatures per regency. A peer sees no regency: a lying frontend can hand it
+/// one signature of regency 0 and one of regency 2 over a value that regency 3 then contradicts.
 #[test]
 fn tentative_signatures_of_several_regencies_satisfy_a_peer_too_early() {
     let rules = Rules { tentative_is_first_regency: false, ..Rules::ALL };

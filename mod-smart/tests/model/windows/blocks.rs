@@ -1,9 +1,9 @@
 //! The blocks of model 2: what a peer may be made to believe by tentative signatures.
 //!
 //! Requests `a` and `c` make blocks of the channel looked at, `b` is another channel's. A replica signs the block of an
-//! instance when it holds its WRITE certificate; everything before is decided, because one instance is open at a time. The
-//! liar signs everything, and a lying frontend carries any signatures to a peer: the peer sees what is signed, and neither
-//! regency nor instance unless the signed bytes name it.
+//! instance when it holds its WRITE certificate; everything before is decided, because one instance is open at a time.
+//! The adversary signs everything, and a lying frontend carries any signatures to a peer: the peer sees what is signed,
+//! and neither regency nor instance unless the signed bytes name it.
 
 use mod_smart::quorum::Voters;
 

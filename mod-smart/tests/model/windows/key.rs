@@ -1,10 +1,10 @@
 //! When two states of model 2 are the same for everything that can follow.
 //!
 //! Correct replicas are interchangeable, and where no block is looked at so are the first two requests. What can change
-//! nothing any more is left out: reports that a SYNC has used; of a regency that all correct replicas have left, what began
-//! it, and votes, certificates and proposals where they were too few and no certificate or decision came of them; and of an
-//! instance that all have delivered, and every SYNC to come proves, all but what it decided (with a rule dropped even that may
-//! matter).
+//! nothing any more is left out: reports that a SYNC has used; of a regency that all correct replicas have left, what
+//! began it, and votes, certificates and proposals where they were too few and no certificate or decision came of them;
+//! and of an instance that all have delivered, and every SYNC to come proves, all but what it decided (with a rule
+//! dropped even that may matter).
 
 use crate::model::rules::Rules;
 use crate::model::windows::Windows;
@@ -47,8 +47,8 @@ fn forget(model: &Windows, state: &State) -> State {
     key
 }
 
-/// What remains of votes in an epoch that all have left: the decision, and the certificates that can still be shown. Whoever has
-/// passed a decided instance may as well have accepted it.
+/// What remains of votes in an epoch that all have left: the decision, and the certificates that can still be shown.
+/// Whoever has passed a decided instance may as well have accepted it.
 fn forget_votes(model: &Windows, state: &State, key: &mut State, (epoch, instance): (u8, u8), left: u8) {
     let all_synced = key.synced[..usize::from(model.regencies)].iter().all(|&synced| synced);
     let is_decided = model.view.is_quorum(voters(state, true, |me| me.held.has(epoch, instance)));
@@ -63,7 +63,7 @@ fn forget_votes(model: &Windows, state: &State, key: &mut State, (epoch, instanc
         key.replicas.iter_mut().zip(held).for_each(|(me, held)| me.held.put(epoch, instance, held));
     }
     let is_certified =
-        model.has_liar() && model.view.is_quorum(voters(state, true, |me| me.wrote.has(epoch, instance)));
+        model.has_adversary() && model.view.is_quorum(voters(state, true, |me| me.wrote.has(epoch, instance)));
     let can_matter =
         is_decided || is_certified && !all_synced || key.replicas.iter().any(|me| me.held.has(epoch, instance));
     key.replicas.iter_mut().for_each(|me| me.wrote.put(epoch, instance, can_matter));

@@ -12,7 +12,7 @@ pub const MAX: usize = 3;
 pub const CORRECT: usize = 3;
 
 /// The replica that lies, where there is a fourth.
-pub const LIAR: ReplicaId = ReplicaId(3);
+pub const ADVERSARY: ReplicaId = ReplicaId(3);
 
 /// What is proposed for an instance.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -103,7 +103,7 @@ pub enum Step {
         regency: u8,
         instance: u8,
         batch: Batch,
-        by_liar: bool,
+        by_adversary: bool,
     },
     Accept {
         replica: usize,
@@ -124,7 +124,8 @@ pub enum Step {
     EnterAll {
         regency: u8,
     },
-    /// Its leader has heard these: how much each of the correct replicas, and last the liar, said it had delivered.
+    /// Its leader has heard these: how much each of the correct replicas, and last the adversary, said it had
+    /// delivered.
     Sync {
         regency: u8,
         said: [Option<u8>; CORRECT + 1],
@@ -156,7 +157,7 @@ impl fmt::Display for Step {
             }
             Self::Sync { regency, said, bound } => {
                 write!(f, "SYNC of regency {regency}; delivered:")?;
-                for (who, delivered) in ["replica 0", "replica 1", "replica 2", "the liar"].into_iter().zip(said) {
+                for (who, delivered) in ["replica 0", "replica 1", "replica 2", "the adversary"].into_iter().zip(said) {
                     delivered.map_or(Ok(()), |delivered| write!(f, " {delivered} by {who},"))?;
                 }
                 write!(f, " bound:")?;
@@ -173,8 +174,8 @@ pub fn enter(me: &mut Replica) {
     me.regency += 1;
 }
 
-/// The correct replicas for which this holds, and the liar if it is asked.
-pub fn voters(state: &State, with_liar: bool, says: impl Fn(&Replica) -> bool) -> Voters {
+/// The correct replicas for which this holds, and the adversary if it is asked.
+pub fn voters(state: &State, with_adversary: bool, says: impl Fn(&Replica) -> bool) -> Voters {
     let correct = (0..CORRECT).filter(|&at| says(&state.replicas[at])).map(|at| ReplicaId(at as u16));
-    correct.chain(with_liar.then_some(LIAR)).collect()
+    correct.chain(with_adversary.then_some(ADVERSARY)).collect()
 }

@@ -11,11 +11,12 @@ use crate::model::windows::state::{Batch, CORRECT, MAX, Replica, State, Step, vo
 /// A certificate as a collect shows it: epoch and batch.
 type Shown = Option<(u8, Batch)>;
 
-/// The collects of a SYNC: how much each of the correct replicas, and last the liar, says that it delivered.
+/// The collects of a SYNC: how much each of the correct replicas, and last the adversary, says that it delivered.
 type Collects = [Option<u8>; CORRECT + 1];
 
 impl Windows {
-    /// Every SYNC that the leader of this regency can send: all sets of collects that are enough, with all that each can say.
+    /// Every SYNC that the leader of this regency can send: all sets of collects that are enough, with all that each
+    /// can say.
     pub fn sync(&self, state: &State, regency: u8, each: &mut dyn FnMut(Step, State)) {
         let mut all: Vec<Collects> = vec![[None; CORRECT + 1]];
         for who in 0..=CORRECT {
@@ -34,12 +35,15 @@ impl Windows {
         }
     }
 
-    /// What a replica can say in this regency that it delivered. The liar says what it can prove. A correct one says it again
-    /// when it has caught up; had the leader heard it before, it might as well have caught up after the SYNC.
+    /// What a replica can say in this regency that it delivered. The adversary says what it can prove. A correct one
+    /// says it again when it has caught up; had the leader heard it before, it might as well have caught up after the
+    /// SYNC.
     fn says(&self, state: &State, regency: u8, who: usize) -> Vec<u8> {
         match state.replicas.get(who) {
             Some(me) => reported(me, regency).into_iter().collect(),
-            None => (0..=self.instances).filter(|&last| self.has_liar() && self.is_provable(state, last)).collect(),
+            None => {
+                (0..=self.instances).filter(|&last| self.has_adversary() && self.is_provable(state, last)).collect()
+            }
         }
     }
 
@@ -79,7 +83,8 @@ impl Windows {
         }
     }
 
-    /// What can come out for an instance. `None`: nothing may be proposed up to the highest delivered one, anything above it.
+    /// What can come out for an instance. `None`: nothing may be proposed up to the highest delivered one, anything
+    /// above it.
     fn bindings(&self, state: &State, regency: u8, said: &Collects, instance: u8) -> Vec<Batch> {
         let is_proven = |&delivered: &u8| instance <= delivered && delivered < instance + self.proven_together();
         let is_passed = said.iter().flatten().any(|&delivered| instance <= delivered);

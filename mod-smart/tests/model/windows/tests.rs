@@ -75,7 +75,8 @@ fn a_certificate_of_another_instance_wins() {
     breaks("the instance is signed", explore(&pair(rules, 2)), 9);
 }
 
-/// Instance 1 decides `[a]`, instance 2 is bound to `[a]`: who has delivered instance 1 would refuse instance 2 for ever.
+/// Instance 1 decides `[a]`, instance 2 is bound to `[a]`: who has delivered instance 1 would refuse instance 2 for
+/// ever.
 #[test]
 fn a_bound_batch_refused_as_stale_can_never_finish() {
     let rules = Rules { bound_is_exempt: false, ..Rules::ALL };
@@ -95,8 +96,8 @@ fn a_repeat_that_is_not_skipped_is_delivered_twice() {
     breaks("repeats are skipped", explore(&pair(rules, 1)), 8);
 }
 
-/// Equal headers can come of different instances: the same request, tentatively in instance 1 of regency 0 and in instance 2
-/// of regency 1, is the same block to a peer, and neither instance decided it.
+/// Equal headers can come of different instances: the same request, tentatively in instance 1 of regency 0 and in
+/// instance 2 of regency 1, is the same block to a peer, and neither instance decided it.
 #[test]
 fn tentative_signatures_of_several_instances_satisfy_a_peer_too_early() {
     let rules = Rules { block_names_its_instance: false, ..Rules::ALL };
@@ -112,8 +113,8 @@ fn what_was_passed_over_in_one_regency_stays_decided_over_three() {
     }
 }
 
-/// The shortest fork that there is. Instance 2 is carried over and decided, instance 1 filled with nothing and decided; who
-/// delivered both proves the second alone, and the certificate of another batch for the first comes back.
+/// The shortest fork that there is. Instance 2 is carried over and decided, instance 1 filled with nothing and decided;
+/// who delivered both proves the second alone, and the certificate of another batch for the first comes back.
 #[test]
 fn the_proof_of_the_last_delivery_alone_divides_correct_replicas() {
     let forks = [(view(4, Weights::Flat), 15), (three(), 16), (three_that_only_crash(), 16)];
@@ -124,13 +125,14 @@ fn the_proof_of_the_last_delivery_alone_divides_correct_replicas() {
     }
 }
 
-/// The liar shows the proof of instance 2 as its last delivery, and nothing may be proposed for instance 1.
+/// The adversary shows the proof of instance 2 as its last delivery, and nothing may be proposed for instance 1.
 #[test]
-fn the_proof_of_the_last_delivery_alone_lets_a_liar_stop_the_group() {
+fn the_proof_of_the_last_delivery_alone_lets_an_adversary_stop_the_group() {
     breaks("deliveries are proven beside each other", finishes(&pair(ONE_PROOF_IS_ENOUGH, 1)), 6);
 }
 
-/// Who has delivered instance 1 votes in instance 2, restarts, and does not report the certificate of instance 2 any more.
+/// Who has delivered instance 1 votes in instance 2, restarts, and does not report the certificate of instance 2 any
+/// more.
 #[test]
 fn a_forgotten_delivery_hides_what_was_written_a_window_above_it() {
     let rules = Rules { delivery_is_durable: false, ..Rules::ALL };

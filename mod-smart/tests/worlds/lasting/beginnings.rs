@@ -5,7 +5,7 @@ use std::time::Duration;
 use mod_smart::message::{ProbeReply, Status};
 use mod_smart::{Evidence, InstanceId, Limits, Message, Record, Regency, ReplicaId, View};
 
-use super::{LIAR, say, status};
+use super::{ADVERSARY, say, status};
 use crate::worlds::world::{GROUP, Packet, SECOND, World, check_all_delivered, load};
 
 /// What a member's probes carry.
@@ -19,16 +19,16 @@ fn a_reply_after_the_first_decision_keeps_no_founder_from_voting() {
     for seed in 1..=5 {
         let mut world = World::empty(View::flat(GROUP, 4).unwrap(), Limits::default(), seed);
         (0..4).for_each(|node| world.start_silent(node));
-        world.cut.insert((LIAR, ReplicaId(2)));
-        let probe = Message::Probe(nonce(&world, LIAR.0));
+        world.cut.insert((ADVERSARY, ReplicaId(2)));
+        let probe = Message::Probe(nonce(&world, ADVERSARY.0));
         say(&mut world, [2], &probe);
         world.submit(&World::request(1, 1));
         world.run(Duration::from_millis(100));
-        let delivered = Evidence::Decision(world.node(LIAR.0).disk.decisions(InstanceId(1), 1).remove(0).proof);
+        let delivered = Evidence::Decision(world.node(ADVERSARY.0).disk.decisions(InstanceId(1), 1).remove(0).proof);
         let nonce = nonce(&world, 2);
         let reply = ProbeReply { nonce, is_pristine: false, is_stranger: false, delivered, wants: Regency(0) };
         say(&mut world, [2], &Message::ProbeReply(reply));
-        world.crash(LIAR.0);
+        world.crash(ADVERSARY.0);
         load(&mut world, 2..=20);
         world.run(6 * SECOND);
         check_all_delivered(&world, 20);

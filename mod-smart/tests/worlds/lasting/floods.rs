@@ -4,7 +4,7 @@ use mod_smart::id::Sponsor;
 use mod_smart::limits::CLIENTS_MAX;
 use mod_smart::{Answer, Client, Event, Limits, Message, Regency, ReplicaId, Request, Sealed, View};
 
-use super::{LIAR, STEP, empty, is_ordered, say, stranger, stranger_again};
+use super::{ADVERSARY, STEP, empty, is_ordered, say, stranger, stranger_again};
 use crate::kit::keys::request;
 use crate::worlds::world::{GROUP, SECOND, World, regency};
 
@@ -125,7 +125,7 @@ fn clients_that_do_not_reach_a_busy_leader_wait_for_no_ration_of_names() {
 #[test]
 fn large_requests_of_a_member_take_at_most_every_second_batch() {
     let mut world = with_limits(Limits { batch_bytes_max: 10_000, ..Limits::default() });
-    let large = |sequence| request(Client::Replica(LIAR), 1, sequence, "x".repeat(9_700));
+    let large = |sequence| request(Client::Replica(ADVERSARY), 1, sequence, "x".repeat(9_700));
     say(&mut world, 0..3, &Message::Bodies((1..=100).map(large).collect()));
     let requests: Vec<_> = (1..=100).map(|sequence| World::request(1, sequence)).collect();
     requests.iter().for_each(|request| world.submit(request));
@@ -162,7 +162,7 @@ fn the_sessions_of_one_sponsor_cannot_fill_the_pool() {
 fn a_member_gains_no_quota_by_submitting_what_it_has_brought() {
     let mut world = with_a_small_pool();
     for request in (1..=600).map(|sequence| stranger_again(0, sequence)) {
-        let brought = Message::Bodies(vec![request.clone()]).loop_back(LIAR);
+        let brought = Message::Bodies(vec![request.clone()]).loop_back(ADVERSARY);
         (0..3).for_each(|node| world.handle(ReplicaId(node), Event::Message(brought.clone())));
         submit_through("liar", &mut world, [request]);
     }

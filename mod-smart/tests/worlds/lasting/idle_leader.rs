@@ -7,17 +7,17 @@ use mod_smart::message::Propose;
 use mod_smart::replica::StopReason;
 use mod_smart::{Client, Epoch, Message, Regency, ReplicaId, Request, Sealed};
 
-use super::{LIAR, STEP, empty, is_ordered, say, status, stranger, stranger_again};
+use super::{ADVERSARY, STEP, empty, is_ordered, say, status, stranger, stranger_again};
 use crate::kit::keys::request;
 use crate::worlds::world::{Packet, SECOND, World, regency};
 
-/// The test speaks for the liar from here on.
-fn led_by_the_liar() -> World {
+/// The test speaks for the adversary from here on.
+fn led_by_the_adversary() -> World {
     let mut world = World::flat(4, 1);
-    world.submit(&World::hand_over(0, 0, LIAR.0));
+    world.submit(&World::hand_over(0, 0, ADVERSARY.0));
     world.run(SECOND);
-    assert_eq!(world.replica(0).leader(), LIAR);
-    world.crash(LIAR.0);
+    assert_eq!(world.replica(0).leader(), ADVERSARY);
+    world.crash(ADVERSARY.0);
     world
 }
 
@@ -39,7 +39,7 @@ fn propose(world: &mut World, requests: &[Sealed<Request>]) {
 
 #[test]
 fn a_leader_that_ends_each_pause_with_a_fresh_request_is_replaced() {
-    let mut world = led_by_the_liar();
+    let mut world = led_by_the_adversary();
     for round in 1..=5 {
         for sequence in 14 * round - 13..=14 * round {
             world.submit(&World::request(1, sequence));
@@ -53,7 +53,7 @@ fn a_leader_that_ends_each_pause_with_a_fresh_request_is_replaced() {
 
 /// How long a request waits that these members hold, if the leader orders one of its own after each pause.
 fn wait_behind_decoys(holders: &[u16], pause: Duration) -> Duration {
-    let mut world = led_by_the_liar();
+    let mut world = led_by_the_adversary();
     say(&mut world, 0..3, &Message::Bodies((1..=2_000).map(|sequence| empty(1, sequence)).collect()));
     world.run(STEP);
     let (victim, began) = (World::request(1, 1), world.now);
@@ -78,7 +78,7 @@ fn requests_of_the_leaders_making_postpone_no_deadline() {
 
 #[test]
 fn a_leader_with_ever_new_names_is_replaced() {
-    let mut world = led_by_the_liar();
+    let mut world = led_by_the_adversary();
     for first in (0..2_000).step_by(100) {
         let names: Vec<_> = (first..first + 100).map(stranger).collect();
         propose(&mut world, &names);
@@ -91,9 +91,9 @@ fn a_leader_with_ever_new_names_is_replaced() {
     assert!((0..3).any(|node| world.replica(node).last_stop_reason() == Some(StopReason::Overtaken)));
 }
 
-/// The liar leads, and the table of clients holds only its names.
+/// The adversary leads, and the table of clients holds only its names.
 fn with_a_full_table() -> World {
-    let mut world = led_by_the_liar();
+    let mut world = led_by_the_adversary();
     order(&mut world, &(0..CLIENTS_MAX as u64).map(stranger).collect::<Vec<_>>());
     assert!(!is_replaced(&world));
     world
@@ -144,7 +144,7 @@ fn names_that_a_leader_leaves_behind_depose_no_successor() {
 
 #[test]
 fn short_lags_postpone_no_deadline() {
-    let (mut world, victim) = (led_by_the_liar(), World::request(1, 1));
+    let (mut world, victim) = (led_by_the_adversary(), World::request(1, 1));
     world.submit(&victim);
     for round in (1..500).step_by(2) {
         // Each member hears of two decisions just before it has them.
@@ -161,7 +161,7 @@ fn short_lags_postpone_no_deadline() {
 
 #[test]
 fn a_request_of_one_holder_does_not_wait_behind_what_the_leader_has_sent_before_it() {
-    let (mut world, victim) = (led_by_the_liar(), World::request(1, 1));
+    let (mut world, victim) = (led_by_the_adversary(), World::request(1, 1));
     let fillers: Vec<_> = (1..=4_000).map(|sequence| empty(1, sequence)).collect();
     say(&mut world, 0..2, &Message::Bodies([&fillers[..], std::slice::from_ref(&victim)].concat()));
     world.submit_to(&victim, [2]);
@@ -176,7 +176,7 @@ fn a_request_of_one_holder_does_not_wait_behind_what_the_leader_has_sent_before_
 
 #[test]
 fn quick_instances_of_its_own_do_not_hide_a_leader_that_orders_only_the_offers() {
-    let mut world = led_by_the_liar();
+    let mut world = led_by_the_adversary();
     let backlog: Vec<_> = (1..=4_000).map(|sequence| World::request(1, sequence)).collect();
     backlog.iter().for_each(|request| world.submit(request));
     world.run(30 * STEP);
@@ -194,7 +194,7 @@ fn quick_instances_of_its_own_do_not_hide_a_leader_that_orders_only_the_offers()
 
 #[test]
 fn a_leader_that_does_little_for_a_backlog_does_not_postpone_the_verdict_by_that() {
-    let mut world = led_by_the_liar();
+    let mut world = led_by_the_adversary();
     let backlog: Vec<_> = (1..=4_000).map(|sequence| World::request(1, sequence)).collect();
     backlog.iter().for_each(|request| world.submit(request));
     for few in backlog.chunks(200).take(8) {

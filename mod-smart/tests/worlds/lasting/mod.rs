@@ -14,20 +14,21 @@ use mod_smart::{Client, FrontendId, InstanceId, Message, Regency, ReplicaId, Req
 use super::world::{Packet, World};
 use crate::kit::keys::request;
 
-const LIAR: ReplicaId = ReplicaId(3);
+const ADVERSARY: ReplicaId = ReplicaId(3);
 const STEP: Duration = Duration::from_millis(10);
 
-/// The liar sends this to these members.
+/// The adversary sends this to these members.
 fn say(world: &mut World, to: impl IntoIterator<Item = u16>, message: &Message) {
-    to.into_iter().for_each(|to| world.post(ReplicaId(to), Packet::Bytes(LIAR, message.encode())));
+    to.into_iter().for_each(|to| world.post(ReplicaId(to), Packet::Bytes(ADVERSARY, message.encode())));
 }
 
-/// An empty request of the liar's own, as any member may submit.
+/// An empty request of the adversary's own, as any member may submit.
 fn empty(session: u64, sequence: u64) -> Sealed<Request> {
-    request(Client::Replica(LIAR), session, sequence, "")
+    request(Client::Replica(ADVERSARY), session, sequence, "")
 }
 
-/// An empty request under a name that nobody has used. Later names have later sessions, so each eviction raises the floor.
+/// An empty request under a name that nobody has used. Later names have later sessions, so each eviction raises the
+/// floor.
 fn stranger(number: u64) -> Sealed<Request> {
     stranger_again(number, 1)
 }

@@ -6,7 +6,7 @@ use mod_smart::{Event, Message, Regency, ReplicaId};
 use super::{STEP, say, status};
 use crate::worlds::world::{SECOND, World, check_all_delivered, load, load_every, regency};
 
-/// The liar claims to wait for its readmission in this regency.
+/// The adversary claims to wait for its readmission in this regency.
 fn plea(wants: u64) -> Message {
     Message::Status(Status { wants: Regency(wants), is_silent: true, ..status(0, 0) })
 }

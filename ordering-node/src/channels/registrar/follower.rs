@@ -424,10 +424,10 @@ mod tests {
 
     #[tokio::test]
     async fn an_invented_block_that_arrives_after_a_fast_forward_does_not_fail_the_channel() {
-        let (world, liar) = (World::new(), World::new());
-        let (truth, invented, ledger) = (world.ledger(), liar.ledger(), liar.ledger());
+        let (world, byzantine) = (World::new(), World::new());
+        let (truth, invented, ledger) = (world.ledger(), byzantine.ledger(), byzantine.ledger());
         world.grow(&truth, 3, 3);
-        liar.grow(&invented, 3, 3);
+        byzantine.grow(&invented, 3, 3);
         let encoded = |ledger: &Ledger, number| ledger.read(number).unwrap().unwrap().encoded();
         ledger.begin_after(&[encoded(&truth, 0), encoded(&truth, 2)], b"").unwrap();
         // Block 1 is dropped here, and block 2 is kept.

@@ -330,9 +330,9 @@ mod tests {
 
     fn frontend() -> FrontendCounters {
         let node = |name: &str| NodeCounters { name: name.to_owned(), connected: true, ..NodeCounters::default() };
-        let liar = NodeCounters { wrong_signatures: 3, wrong_headers: 2, ..node("node 3 at n3:7050") };
+        let byzantine = NodeCounters { wrong_signatures: 3, wrong_headers: 2, ..node("node 3 at n3:7050") };
         let late = NodeCounters { lagging: true, ..node("node 2 at n2:7050") };
-        let nodes = vec![node("node 1 at n1:7050"), late, liar];
+        let nodes = vec![node("node 1 at n1:7050"), late, byzantine];
         FrontendCounters { nodes, envelopes_held: 5, ..FrontendCounters::default() }
     }
 

@@ -71,7 +71,7 @@ impl Actor for Equivocator {
 }
 
 impl Equivocator {
-    /// Proposes the batch of this replica's side. Other liars get both.
+    /// Proposes the batch of this replica's side. Other adversaries get both.
     pub(crate) fn propose(&mut self, to: ReplicaId, propose: Propose, hand: &mut Hand<'_>) {
         let at = (propose.instance, propose.epoch);
         self.remember(at, propose.requests.clone());

@@ -1,4 +1,4 @@
-//! Liars that abuse the role of the leader.
+//! Adversaries that abuse the role of the leader.
 
 pub(crate) mod censor;
 pub(crate) mod equivocator;

@@ -86,7 +86,7 @@ impl Calculating {
         Self { aim, reports: BTreeMap::new(), newest, fair: Duration::ZERO }
     }
 
-    /// What honest replicas agree on at least: liars report as much as they can.
+    /// What honest replicas agree on at least: adversaries report as much as they can.
     fn agreed(&self, hand: &Hand<'_>) -> Option<Duration> {
         let honest = self.reports.iter().filter(|(id, _)| !hand.coalition.contains(**id));
         let mut reports: Vec<(Duration, ReplicaId)> = honest.map(|(id, time)| (*time, *id)).collect();
@@ -123,7 +123,8 @@ impl Calculating {
         self.newest.2
     }
 
-    /// The replica that is kept waiting to raise the limits. One is enough if the liars withhold their own ACCEPT.
+    /// The replica that is kept waiting to raise the limits. One is enough if the adversaries withhold their own
+    /// ACCEPT.
     fn is_kept_waiting(to: ReplicaId, hand: &Hand<'_>) -> bool {
         hand.view.replicas().filter(|id| !hand.coalition.contains(*id)).last() == Some(to)
     }

@@ -92,7 +92,7 @@ impl Smuggler {
         batch
     }
 
-    /// The next thing to be smuggled, as a request of this liar.
+    /// The next thing to be smuggled, as a request of this adversary.
     fn load(&mut self, hand: &mut Hand<'_>) -> Option<Sealed<Request>> {
         let kind = Contraband::ALL[self.kind % Contraband::ALL.len()];
         self.kind += 1;
@@ -106,7 +106,7 @@ impl Smuggler {
         Some(Request { id, body }.seal(hand.group, &hand.key()))
     }
 
-    /// The votes of all liars.
+    /// The votes of all adversaries.
     fn push_through(&self, to: ReplicaId, vote: Vote, hand: &mut Hand<'_>) {
         let is_ours = self.proposed.contains_key(&(vote.instance, vote.epoch)) && vote.kind == VoteKind::Write;
         let votes = if is_ours { forge::votes_of_coalition(vote, hand) } else { Default::default() };

@@ -56,7 +56,7 @@ impl Actor for Twin {
     fn on_receive(&mut self, from: ReplicaId, message: &Message, hand: &mut Hand<'_>) -> bool {
         self.memory.receive(message);
         let Message::Vote(signed) = message else { return true };
-        // Other liars echo, too: what an honest replica says first is said again, once.
+        // Other adversaries echo, too: what an honest replica says first is said again, once.
         if self.face(from) == Side::Back && !hand.coalition.contains(from) && self.echoed.insert(signed.vote) {
             self.echo(signed.vote, hand);
         }

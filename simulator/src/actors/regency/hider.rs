@@ -1,8 +1,8 @@
 //! *Attack.* Tries to make the group lose a decision.
 //!
 //! Its STOPDATA hides the certificates and deliveries that it knows. As leader it picks the STOPDATA with the least
-//! information, adds empty ones of all liars, and sends a different SYNC to each half of the group; then it proposes
-//! what suits each.
+//! information, adds empty ones of all adversaries, and sends a different SYNC to each half of the group; then it
+//! proposes what suits each.
 //!
 //! *Known from* the selection rules that it breaks: an else-branch that adopts an unproven last decision, replicas
 //! counted where weight is meant (AWARE's `unbound`, delta >= 2), "no certificate" encoded as epoch 0. These are holes
@@ -68,7 +68,7 @@ impl Hider {
             return hand.send(to, Message::Sync(sync));
         }
         let mut known: Vec<SignedStopData> =
-            hand.coalition.iter().filter_map(|liar| hide(sync.regency, liar, hand)).collect();
+            hand.coalition.iter().filter_map(|adversary| hide(sync.regency, adversary, hand)).collect();
         known.extend(self.memory.collects_of(sync.regency).cloned());
         known.extend(sync.collects.iter().cloned());
         known.sort_by_key(|collect| (collect.data.delivered.instance(), collect.data.claims.len()));
@@ -84,8 +84,8 @@ impl Hider {
     }
 }
 
-/// A STOPDATA of a liar that knows of nothing. `None` if the replica is honest: its key is not to be had.
-fn hide(regency: Regency, liar: ReplicaId, hand: &Hand<'_>) -> Option<SignedStopData> {
+/// A STOPDATA of an adversary that knows of nothing. `None` if the replica is honest: its key is not to be had.
+fn hide(regency: Regency, adversary: ReplicaId, hand: &Hand<'_>) -> Option<SignedStopData> {
     let nothing = StopData { regency, delivered: Evidence::Start, claims: Vec::new() };
-    hand.key_of(liar).map(|key| nothing.sign(hand.group, liar, &key))
+    hand.key_of(adversary).map(|key| nothing.sign(hand.group, adversary, &key))
 }

@@ -64,17 +64,19 @@ impl Actor for Leaper {
 }
 
 impl Leaper {
-    /// A liar's STOPDATA with an arbitrary last delivery. `None` if the replica is honest, or nothing is decided yet.
-    fn leap(&self, regency: Regency, liar: ReplicaId, hand: &mut Hand<'_>) -> Option<SignedStopData> {
-        let key = hand.key_of(liar)?;
+    /// An adversary's STOPDATA with an arbitrary last delivery. `None` if the replica is honest, or nothing is decided
+    /// yet.
+    fn leap(&self, regency: Regency, adversary: ReplicaId, hand: &mut Hand<'_>) -> Option<SignedStopData> {
+        let key = hand.key_of(adversary)?;
         let (delivered, claims) = match self.shows {
             Shows::State => (self.state(hand)?, Vec::new()),
             Shows::Proof | Shows::Proofs => self.decision(hand)?,
         };
-        Some(StopData { regency, delivered, claims }.sign(hand.group, liar, &key))
+        Some(StopData { regency, delivered, claims }.sign(hand.group, adversary, &key))
     }
 
-    /// One of the last decisions that liars can prove, and perhaps what else they can prove of the instances before it.
+    /// One of the last decisions that adversaries can prove, and perhaps what else they can prove of the instances
+    /// before it.
     fn decision(&self, hand: &mut Hand<'_>) -> Option<(Evidence, Vec<Claim>)> {
         let heard = self.memory.votes().filter(|(vote, _)| vote.kind == VoteKind::Accept);
         let mut proofs: Vec<Proof> = heard
@@ -97,11 +99,12 @@ impl Leaper {
         Some((Evidence::Decision(last), claims))
     }
 
-    /// The last state that a quorum signed, liars among them.
+    /// The last state that a quorum signed, adversaries among them.
     fn state(&self, hand: &Hand<'_>) -> Option<Evidence> {
         let stable = self.memory.checkpoints().rev().find_map(|(vote, signatures)| {
             let mut signatures = signatures.clone();
-            let sign = |liar| Some((liar, vote.sign(hand.group, liar, &hand.key_of(liar)?).signature));
+            let sign =
+                |adversary| Some((adversary, vote.sign(hand.group, adversary, &hand.key_of(adversary)?).signature));
             signatures.extend(hand.coalition.iter().filter_map(sign));
             forge::is_quorum(&signatures, hand.view).then(|| forge::stable(vote, &signatures)).flatten()
         });

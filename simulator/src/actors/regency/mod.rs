@@ -1,4 +1,4 @@
-//! Liars that attack the change of regency.
+//! Adversaries that attack the change of regency.
 
 pub(crate) mod hider;
 pub(crate) mod leaper;

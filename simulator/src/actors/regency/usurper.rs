@@ -80,7 +80,7 @@ impl Usurper {
         votes.any(|vote| vote.instance == propose.instance && vote.epoch < propose.epoch)
     }
 
-    /// A proposal and every vote for it that liars have.
+    /// A proposal and every vote for it that adversaries have.
     fn push_through(&self, to: ReplicaId, propose: Propose, hand: &mut Hand<'_>) {
         let (instance, epoch, digest) = (propose.instance, propose.epoch, Digest::of_batch(&propose.requests));
         hand.send(to, Message::Propose(propose));

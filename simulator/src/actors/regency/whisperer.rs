@@ -1,6 +1,6 @@
 //! *Attack.* Makes a single replica decide without the others' knowledge. In each instance it sends its votes to one
-//! favourite; when the received votes and those of the other liars form a quorum, it sends the favourite the finished
-//! decision. As leader it proposes to a bare quorum.
+//! favourite; when the received votes and those of the other adversaries form a quorum, it sends the favourite the
+//! finished decision. As leader it proposes to a bare quorum.
 //!
 //! *Defence.* The synchronization phase exists for this case: a decision at one replica implies that a quorum holds the
 //! certificate, which binds every later regency. STATUS messages let slower replicas catch up.
@@ -52,7 +52,7 @@ impl Actor for Whisperer {
 }
 
 impl Whisperer {
-    /// Completes a proof with the signatures of the liars.
+    /// Completes a proof with the signatures of the adversaries.
     fn whisper(&self, vote: Vote, hand: &mut Hand<'_>) {
         let mut signatures = self.memory.signatures(vote);
         signatures.extend(forge::votes_of_coalition(vote, hand));
@@ -77,7 +77,7 @@ fn favourite(instance: InstanceId, hand: &Hand<'_>) -> ReplicaId {
     honest.get(at).copied().unwrap_or(hand.me)
 }
 
-/// The favourite and as many after it as make a quorum with the liars.
+/// The favourite and as many after it as make a quorum with the adversaries.
 fn is_in_bare_quorum(to: ReplicaId, instance: InstanceId, hand: &Hand<'_>) -> bool {
     let n = hand.view.n() as u16;
     let first = favourite(instance, hand);

@@ -1,7 +1,7 @@
-//! Builds votes under the liars' keys, or certificates from arbitrary signatures.
+//! Builds votes under the adversaries' keys, or certificates from arbitrary signatures.
 //!
-//! The core makes a certificate only from a quorum's signatures. A liar combines any signatures, in case a receiver
-//! does not verify them.
+//! The core makes a certificate only from a quorum's signatures. An adversary combines any signatures, in case a
+//! receiver does not verify them.
 
 use std::collections::BTreeMap;
 
@@ -19,14 +19,15 @@ use crate::actor::Hand;
 /// Who signed a statement.
 pub(crate) type Signatures = BTreeMap<ReplicaId, Signature>;
 
-/// This vote under the liar's own key, as a message.
+/// This vote under the adversary's own key, as a message.
 pub(crate) fn vote(vote: Vote, hand: &Hand<'_>) -> Message {
     Message::Vote(vote.sign(hand.group, hand.me, &hand.key()))
 }
 
-/// This vote under the keys of all liars.
+/// This vote under the keys of all adversaries.
 pub(crate) fn votes_of_coalition(vote: Vote, hand: &Hand<'_>) -> Signatures {
-    let sign = |liar| hand.key_of(liar).map(|key| (liar, vote.sign(hand.group, liar, &key).signature));
+    let sign =
+        |adversary| hand.key_of(adversary).map(|key| (adversary, vote.sign(hand.group, adversary, &key).signature));
     hand.coalition.iter().filter_map(sign).collect()
 }
 

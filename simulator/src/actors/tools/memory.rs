@@ -1,4 +1,4 @@
-//! A liar's bounded record of received messages, from which it reuses signatures.
+//! An adversary's bounded record of received messages, from which it reuses signatures.
 
 use std::collections::{BTreeMap, VecDeque};
 

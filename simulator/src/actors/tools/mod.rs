@@ -1,4 +1,4 @@
-//! Building blocks that several liars share.
+//! Building blocks that several adversaries share.
 
 pub(crate) mod forge;
 pub(crate) mod memory;

@@ -1,6 +1,6 @@
 //! Splits the honest replicas into two halves for equivocation.
 //!
-//! A replica's side depends only on instance and epoch, so all liars agree on it without communicating.
+//! A replica's side depends only on instance and epoch, so all adversaries agree on it without communicating.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +13,7 @@ use crate::keys::checksum;
 /// One of the two halves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Side {
-    /// Is told what the honest replica inside the liar says.
+    /// Is told what the honest replica inside the adversary says.
     Front,
     /// Is told something else.
     Back,
@@ -25,8 +25,8 @@ pub(crate) fn side(instance: InstanceId, epoch: Epoch, replica: ReplicaId) -> Si
     if checksum(0x51de, &name) & 0x10 == 0 { Side::Front } else { Side::Back }
 }
 
-/// Another batch that a correct leader might have proposed instead: one request less, the same in another order, or other
-/// requests; if nothing else is known, one that does not exist.
+/// Another batch that a correct leader might have proposed instead: one request less, the same in another order, or
+/// other requests; if nothing else is known, one that does not exist.
 pub(crate) fn other_batch(requests: &[Digest], hand: &mut Hand<'_>) -> Vec<Digest> {
     if requests.len() >= 2 {
         let mut other = requests.to_vec();

@@ -46,7 +46,8 @@ async fn a_fetch_without_sources_ends_when_another_group_has_brought_its_blocks(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_ledger_ten_thousand_blocks_behind_catches_up_from_two_honest_sources_and_a_liar_in_bounded_memory() {
+async fn a_ledger_ten_thousand_blocks_behind_catches_up_from_two_honest_sources_and_a_byzantine_source_in_bounded_memory()
+ {
     let world = World::new();
     let (truth, ledger) = (world.ledger(), world.ledger());
     world.grow(&truth, 10_001, 10_001);
@@ -174,7 +175,7 @@ async fn what_came_before_a_connection_broke_is_stored() {
 }
 
 /// Each malicious source is asked first; all others are honest.
-async fn with_liar(
+async fn with_byzantine_source(
     manners: Manners,
     held_against_it: impl Fn(&ordering_frontend::links::counters::NodeCounters) -> u64,
 ) {
@@ -196,28 +197,28 @@ async fn with_liar(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_forged_block_costs_a_retry_and_its_sender_is_named() {
-    with_liar(Manners::OtherBody, |liar| liar.wrong_bodies).await;
+    with_byzantine_source(Manners::OtherBody, |byzantine| byzantine.wrong_bodies).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_block_that_hashes_right_and_is_padded_is_refused() {
-    with_liar(Manners::PaddedBody, |liar| liar.wrong_bodies).await;
+    with_byzantine_source(Manners::PaddedBody, |byzantine| byzantine.wrong_bodies).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn another_chain_is_noticed_at_its_first_header() {
-    with_liar(Manners::OtherChain, |liar| liar.wrong_headers).await;
+    with_byzantine_source(Manners::OtherChain, |byzantine| byzantine.wrong_headers).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_silent_source_is_left_for_another() {
-    with_liar(Manners::Silent, |liar| liar.silent_bodies).await;
+    with_byzantine_source(Manners::Silent, |byzantine| byzantine.silent_bodies).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn garbage_and_blocks_that_were_not_asked_for_are_held_against_their_sender() {
-    with_liar(Manners::Garbage, |liar| liar.garbage).await;
-    with_liar(Manners::OutOfOrder, |liar| liar.garbage).await;
+    with_byzantine_source(Manners::Garbage, |byzantine| byzantine.garbage).await;
+    with_byzantine_source(Manners::OutOfOrder, |byzantine| byzantine.garbage).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -565,7 +566,7 @@ async fn a_block_without_a_certificate_is_signed_over_what_its_makers_signed_who
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn members_that_have_pruned_older_blocks_outvote_a_liar_on_the_newer_ones() {
+async fn members_that_have_pruned_older_blocks_outvote_a_byzantine_source_on_the_newer_ones() {
     let world = World::new();
     let (pruned, lie, ledger) = (world.ledger(), world.ledger(), world.ledger());
     for number in 1..30 {

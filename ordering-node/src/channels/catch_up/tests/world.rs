@@ -327,7 +327,7 @@ impl Node {
     }
 }
 
-/// No answer is late and no liar is forgiven, so a slow machine adds no retry.
+/// No answer is late and no Byzantine source is forgiven, so a slow machine adds no retry.
 pub(super) fn long_timeouts() -> CatchUpLimits {
     CatchUpLimits {
         patience_min: NEVER,

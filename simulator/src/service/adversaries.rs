@@ -1,6 +1,6 @@
 //! What a malicious member does: an actor plays its replica, and it deceives clients and other nodes in one way.
 //!
-//! All liars tell the same lies, so that `f` of them agree.
+//! All adversaries tell the same lies, so that `f` of them agree.
 
 use bytes::Bytes;
 use fastrand::Rng;
@@ -15,11 +15,11 @@ use super::map::{self, Operation};
 use super::plan::{key_of, places};
 use crate::actor::{Actor, Hand, Outgoing};
 use crate::actors::Make;
-use crate::node::sending::may_liar_send;
+use crate::node::sending::may_adversary_send;
 use crate::queue::Place;
 
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Liar {
+pub(super) struct Adversary {
     pub actor: Make,
     pub deceit: Deceit,
     /// By how many microseconds the readings of its clock are wrong.
@@ -37,7 +37,7 @@ pub(super) enum Deceit {
     Inventing,
 }
 
-impl Liar {
+impl Adversary {
     pub fn draw(actors: &[Make], random: &mut Rng) -> Option<Self> {
         let deceit = [Deceit::Withholding, Deceit::Stale, Deceit::Inventing][random.usize(..3)];
         let clock_error = [0, 5_000_000, -5_000_000, i64::MAX, i64::MIN][random.usize(..5)];
@@ -48,7 +48,7 @@ impl Liar {
 impl World {
     /// Answers at once, before any correct member can.
     pub(super) fn lie_ahead(&mut self, place: Place, link: Link, message: &ToMember) {
-        let Some(Liar { deceit, .. }) = self.nodes[place].liar else { return };
+        let Some(Adversary { deceit, .. }) = self.nodes[place].adversary else { return };
         let invented = map::encode(&[u64::MAX]);
         let lie = match (deceit, message) {
             (Deceit::Stale, ToMember::Query { id, operation, .. }) => {
@@ -70,7 +70,7 @@ impl World {
 
     /// What the node sends in place of this message.
     pub(super) fn distort(&mut self, place: Place, message: ToClient) -> Option<ToClient> {
-        let Some(Liar { deceit, .. }) = self.nodes[place].liar else { return Some(message) };
+        let Some(Adversary { deceit, .. }) = self.nodes[place].adversary else { return Some(message) };
         let invented = || map::encode(&[u64::MAX]);
         match (deceit, message) {
             (Deceit::Inventing, ToClient::Status(Status { membership, folder, .. })) => {
@@ -87,10 +87,10 @@ impl World {
         }
     }
 
-    /// The same members, with a liar as administrator.
+    /// The same members, with an adversary as administrator.
     fn false_successor(&self, number: u64) -> Option<Membership> {
-        let liar = self.nodes.iter().position(|node| node.liar.is_some())?;
-        self.memberships.get(number as usize)?.next().administrator(key_of(liar)).build().ok()
+        let adversary = self.nodes.iter().position(|node| node.adversary.is_some())?;
+        self.memberships.get(number as usize)?.next().administrator(key_of(adversary)).build().ok()
     }
 
     /// Calls the replica's actor, if it has one, and sends the output.
@@ -102,7 +102,8 @@ impl World {
         let hosted = self.replicas.get_mut(&run)?;
         let (actor, view) = (hosted.actor.as_mut()?, hosted.membership.view());
         let members = view.replicas().zip(places(&hosted.membership));
-        let coalition: Voters = members.filter(|(_, place)| self.nodes[*place].liar.is_some()).map(|it| it.0).collect();
+        let coalition: Voters =
+            members.filter(|(_, place)| self.nodes[*place].adversary.is_some()).map(|it| it.0).collect();
         let (mut sent, mut tricks) = (Vec::new(), Vec::new());
         let mut hand = Hand {
             now: self.now,
@@ -132,7 +133,8 @@ impl World {
     }
 
     pub(super) fn leave(&mut self, run: Run, to: ReplicaId, bytes: Bytes) {
-        if self.replicas.get_mut(&run).is_some_and(|hosted| may_liar_send(&mut hosted.work.sent_lately, self.now)) {
+        if self.replicas.get_mut(&run).is_some_and(|hosted| may_adversary_send(&mut hosted.work.sent_lately, self.now))
+        {
             self.send_bytes(run, to, bytes);
         }
     }

@@ -13,11 +13,11 @@ impl World {
         if self.phase != Phase::Safety {
             return;
         }
-        let Some(mut liar) = self.liar_client.take() else { return };
-        let wait = std::time::Duration::from_millis(liar.random.u64(20..400));
+        let Some(mut adversary) = self.adversary_client.take() else { return };
+        let wait = std::time::Duration::from_millis(adversary.random.u64(20..400));
         self.queue.after(self.now, wait, Happening::ClientLies);
         let (config, counts) = (self.configurations.len() as u64 - 1, &mut self.counts);
-        let requests = liar.trick(&mut || {
+        let requests = adversary.trick(&mut || {
             counts.envelopes += 1;
             (config, envelope(counts.envelopes, 40))
         });
@@ -26,13 +26,13 @@ impl World {
             self.observe(&Observation::Submitted(&request));
             self.trace.say(self.now, || format!("the lying client sends {}", request.value().id));
             for to in 0..self.nodes.len() {
-                if liar.random.u8(..3) > 0 {
+                if adversary.random.u8(..3) > 0 {
                     self.transmit(from, to, &Frame::Submit(request.bytes().clone()));
                 }
             }
-            liar.sent.push(request.bytes().clone());
+            adversary.sent.push(request.bytes().clone());
         }
-        let crowd = liar.crowd(self.lowest_open());
+        let crowd = adversary.crowd(self.lowest_open());
         if !crowd.is_empty() {
             self.trace.say(self.now, || format!("the lying client asks under {} names", crowd.len()));
         }
@@ -42,15 +42,15 @@ impl World {
                 self.transmit(from, to, &Frame::Submit(request.bytes().clone()));
             }
         }
-        if let Some(again) = liar.random.choice(&liar.sent).cloned() {
-            let to = liar.random.usize(..self.nodes.len());
+        if let Some(again) = adversary.random.choice(&adversary.sent).cloned() {
+            let to = adversary.random.usize(..self.nodes.len());
             self.transmit(from, to, &Frame::Submit(again.clone()));
             let mut garbage = again.to_vec();
-            let at = liar.random.usize(..garbage.len());
+            let at = adversary.random.usize(..garbage.len());
             garbage[at] = !garbage[at];
             self.transmit(from, to, &Frame::Submit(garbage.into()));
         }
-        self.liar_client = Some(liar);
+        self.adversary_client = Some(adversary);
     }
 
     /// The lowest session that nodes report as open to an unknown client.

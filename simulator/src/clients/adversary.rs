@@ -17,7 +17,7 @@ use crate::plan::GROUP;
 
 /// The client, and what it has sent.
 #[derive(Debug)]
-pub(crate) struct LiarClient {
+pub(crate) struct AdversaryClient {
     pub random: Rng,
     /// How many identities it has, and the current one.
     names: usize,
@@ -29,7 +29,7 @@ pub(crate) struct LiarClient {
     crowds: u32,
 }
 
-impl LiarClient {
+impl AdversaryClient {
     pub fn new(names: usize, mut random: Rng) -> Self {
         let session = SessionId(any_number(&mut random));
         Self { random, names, name: 0, session, next: Sequence(1), sent: Vec::new(), crowds: CROWDS_MAX }
@@ -76,7 +76,8 @@ impl LiarClient {
         }
     }
 
-    /// One request under each of its names, if these are more than replicas remember: as small as can be, in a session that is open.
+    /// One request under each of its names, if these are more than replicas remember: as small as can be, in a session
+    /// that is open.
     pub(super) fn crowd(&mut self, lowest_open: SessionId) -> Vec<Sealed<Request>> {
         if self.names <= CLIENTS_MAX || self.crowds == 0 || self.random.u8(..4) > 0 {
             return Vec::new();
@@ -87,7 +88,8 @@ impl LiarClient {
     }
 }
 
-/// A number from the whole range: as likely near one of the places where rules change as anywhere, and of any magnitude.
+/// A number from the whole range: as likely near one of the places where rules change as anywhere, and of any
+/// magnitude.
 fn any_number(random: &mut Rng) -> u64 {
     let places = [0, TODAY_US, SESSION_LEAP_MAX, SESSION_LEAP_MAX + SESSION_STEP_MAX, u64::MAX];
     let (place, distance) = (places[random.usize(..places.len())], random.u64(..) >> random.u32(..64));

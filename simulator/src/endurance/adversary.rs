@@ -14,7 +14,7 @@ use mod_smart::{
 use super::strategy::{Claim, Deed, Habit, Plan, Topic};
 use crate::keys::Key;
 
-pub(super) struct Liar {
+pub(super) struct Adversary {
     pub me: ReplicaId,
     view: View,
     habits: Vec<Habit>,
@@ -25,9 +25,9 @@ pub(super) struct Liar {
     flooded: u64,
 }
 
-impl Liar {
+impl Adversary {
     pub fn new(plan: &Plan, view: View) -> Self {
-        let (me, habits) = (plan.setting.liar, plan.habits.clone());
+        let (me, habits) = (plan.setting.adversary, plan.habits.clone());
         Self { me, view, habits, dripped: BTreeMap::new(), archive: BTreeMap::new(), flooded: 0 }
     }
 
@@ -83,7 +83,7 @@ impl Liar {
         self.archive.extend((decision.skipped == 0).then_some((decision.instance, batch)));
     }
 
-    /// The one decision that a lagging peer is given now, unasked, if the liar drips those.
+    /// The one decision that a lagging peer is given now, unasked, if the adversary drips those.
     pub fn feed(&mut self, peer: ReplicaId, next: InstanceId, now: Duration) -> Option<Message> {
         let (period, decision) = (self.feeds(peer, now)?, self.archive.get(&next)?.clone());
         let last = self.dripped.entry((Topic::CatchUp, Some(peer))).or_default();
