@@ -4,7 +4,7 @@
 //! checkpoint store, ledger and block cutter; messages travel as bytes through the core's codecs and seals. The
 //! [`network`], the disks and the [`keys`] are simulated. The [`plan`] draws all parameters from the seed. [`faults`]
 //! are injected in the *safety phase*, while the [`checkers`] observe every step. Then faults end, and in the *liveness
-//! phase* all correct replicas must reach the same state. A *adversary* is a Byzantine replica, driven by an [`actor`]
+//! phase* all correct replicas must reach the same state. An *adversary* is a Byzantine replica, driven by an [`actor`]
 //! until the end of the run. [`scenarios`] are worlds with fixed parameters that each measure one thing. The worlds of
 //! [`service`] run a replicated map in place of the ordering service, and those of `lives` an operator's procedures,
 //! and in those of `endurance` an adversary searches for the most harm. [`mutants`] are known mistakes that must be

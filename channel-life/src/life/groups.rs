@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! at work --- its last channel leaves ---> quiescent --- quiet for the quiescence time ---> asleep
-//!    ^------------ a channel comes ---------' ^---- a member or a frontend asks ------'
+//!    ^------------ a channel comes ----------' ^-------- a member or a frontend asks ---------'
 //! ```
 //! To the others, a replica that sleeps has crashed and one that wakes has recovered, so safety depends on nothing
 //! here. All members count from the last decision or new link, and so fall asleep at nearly the same time.

@@ -121,7 +121,7 @@ impl LoadPlan {
     fn describe_loop(&self) -> String {
         match self.pace {
             Pace::Outstanding(count) if self.submit.is_some() => {
-                format!("closed loop, at most {count} envelopes of each peer in flight")
+                format!("closed loop, at most {count} envelopes of each peer on their way")
             }
             Pace::Outstanding(count) => {
                 let streams = match (self.is_to_one_endpoint, self.streams) {
@@ -130,7 +130,7 @@ impl LoadPlan {
                     (false, 1) => "a stream to each frontend".to_owned(),
                     (false, streams) => format!("{streams} streams to each frontend"),
                 };
-                format!("closed loop, {streams}, at most {count} of its envelopes in flight")
+                format!("closed loop, {streams}, at most {count} of its envelopes on their way")
             }
             Pace::PerSecond(rate) => format!("open loop at {rate} envelopes/s"),
         }

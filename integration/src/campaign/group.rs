@@ -92,7 +92,7 @@ pub(super) async fn takes_part(network: &mut Network, id: NodeId) -> anyhow::Res
     network.kill(killed)?;
     let running: BTreeSet<NodeId> = network.running().into_iter().collect();
     // What was decided before may still become blocks that the follower has signed.
-    tokio::time::sleep(UNDERWAY).await;
+    tokio::time::sleep(IN_FLIGHT_TIME).await;
     let height = network.height(leader).await?;
     network.wait_for_height(leader, height + BLOCKS_AWAITED).await.with_context(|| {
         format!("node {id} came back, and without node {killed} nothing is ordered: it does not vote")
@@ -113,5 +113,5 @@ async fn signers_of(site: &Site, id: NodeId, number: u64) -> anyhow::Result<BTre
     Ok(site.verifier()?.verify_apart(&block.encode_to_vec())?.signers)
 }
 
-const UNDERWAY: Duration = Duration::from_millis(500);
+const IN_FLIGHT_TIME: Duration = Duration::from_millis(500);
 const BLOCKS_AWAITED: u64 = 5;

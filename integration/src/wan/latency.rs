@@ -112,7 +112,7 @@ fn middle(runs: Vec<Vec<SiteLatency>>) -> Vec<SiteLatency> {
 fn describe(args: &LatencyArgs, setting: &str) -> String {
     let load = match args.rate {
         Some(rate) => format!("open loop at {rate} envelopes/s over all sites, blocks of {}", args.block),
-        None => "closed loop, one envelope in flight, one site after the other, blocks of 1".to_owned(),
+        None => "closed loop, one envelope on its way, one site after the other, blocks of 1".to_owned(),
     };
     let LatencyArgs { size, seconds, runs, .. } = args;
     format!("{setting}; {load}, payload {size} B, {seconds} s, {runs} runs")

@@ -32,7 +32,7 @@ pub enum Command {
     Restart(ReplicaId),
     /// `wipe 1`: the disk is lost, and the replica starts with an empty one.
     Wipe(ReplicaId),
-    /// `liar 0`: replica 0 does nothing from now on but what the script says in its name.
+    /// `adversary 0`: replica 0 does nothing from now on but what the script says in its name.
     Adversary(ReplicaId),
     /// `say 0->1,2 PROPOSE i1 e0 [a]`: somebody sends this, signed with the key of the sender.
     Say(Links, Speech),

@@ -13,8 +13,9 @@
 //! i1: a quorum writes the batch of r1, accepted by [0, 1]    decided
 //! 0 delivers its next instance
 //! 0 delivers its next instance
-//! the next regency begins                                    0 proves i2 alone, 2 knows of nothing, the adversary
-//! shows its certificate i1: a quorum writes the batch of r0, accepted by [1, 2]    decided a second time
+//! the next regency begins                                    0 proves i2 alone, 2 knows of nothing,
+//!                                                            the adversary shows its certificate
+//! i1: a quorum writes the batch of r0, accepted by [1, 2]    decided a second time
 //! ```
 //!
 //! `cargo test -p mod-smart --test consensus specification:: -- --nocapture` prints states and stories.

@@ -32,13 +32,13 @@ pub fn under_raised_limits(report: &mut Report) -> anyhow::Result<()> {
 }
 
 /// The first leaders are slow, are noticed, and from then on little is lost.
-fn noticed(n: usize, liars: u16, make: Make, report: &mut Report) -> anyhow::Result<()> {
+fn noticed(n: usize, adversaries: u16, make: Make, report: &mut Report) -> anyhow::Result<()> {
     let fair = fair(n, report)?;
-    let Some(course) = slow(n, liars, make, LIVES, report)? else { return Ok(()) };
+    let Some(course) = slow(n, adversaries, make, LIVES, report)? else { return Ok(()) };
     let before = course.rate(SLOW_FROM, course.entered(Regency(1)).unwrap_or(LIVES));
     report.figure("with the slow leader of regency 0", Share(before, fair));
     report.tell_asked(&course);
-    let Some(noticed) = course.entered(Regency(u64::from(liars))) else {
+    let Some(noticed) = course.entered(Regency(u64::from(adversaries))) else {
         report.demand("the slow leaders were replaced", false);
         return Ok(());
     };
@@ -74,8 +74,14 @@ fn fair(n: usize, report: &mut Report) -> anyhow::Result<f64> {
 }
 
 /// The course of a group whose first leaders are slow; none if it was not as it must be.
-fn slow(n: usize, liars: u16, make: Make, lives: Duration, report: &mut Report) -> anyhow::Result<Option<Course>> {
-    let liars = (0..liars).map(|id| (ReplicaId(id), make)).collect();
+fn slow(
+    n: usize,
+    adversaries: u16,
+    make: Make,
+    lives: Duration,
+    report: &mut Report,
+) -> anyhow::Result<Option<Course>> {
+    let liars = (0..adversaries).map(|id| (ReplicaId(id), make)).collect();
     let outcome = live(Plan { liars, ..saturated(View::flat(GROUP, n)?, lives) })?;
     report.demand_sound(&outcome);
     Ok(outcome.course)

@@ -12,8 +12,8 @@ use crate::target::{Heap, Seed, Target};
 
 pub const HINT: Target = Target {
     name: "session_hint",
-    about: "a dispatch message of a member's frontend, kind first: what it encodes to is the same message; an abridged request is \
-            completed or refused",
+    about: "a dispatch message of a member's frontend, kind first: what it encodes to is the same message; an \
+            abridged request is completed or refused",
     run: hint,
     seeds: hint_seeds,
     heap: Heap::SMALL,

@@ -46,8 +46,8 @@ async fn a_fetch_without_sources_ends_when_another_group_has_brought_its_blocks(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_ledger_ten_thousand_blocks_behind_catches_up_from_two_honest_sources_and_a_byzantine_source_in_bounded_memory()
- {
+async fn a_ledger_ten_thousand_blocks_behind_catches_up_from_two_honest_sources_and_a_byzantine_one_in_bounded_memory()
+{
     let world = World::new();
     let (truth, ledger) = (world.ledger(), world.ledger());
     world.grow(&truth, 10_001, 10_001);
