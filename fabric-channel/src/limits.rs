@@ -11,7 +11,7 @@ pub const CHAIN_SIGNATURE_CHECKS_MAX: usize = 100;
 /// they come from.
 pub const POLICY_DEPTH_MAX: usize = 64;
 
-/// Verified identities that the MSPs of one configuration cache.
+/// Verified identities that the MSPs of one configuration cache. The process caches as many for all its channels.
 pub const KNOWN_IDENTITIES_MAX: usize = 4096;
 
 /// Total bytes of the cached identities; unusually large ones leave space for fewer.
@@ -20,8 +20,11 @@ pub const KNOWN_IDENTITIES_BYTES_MAX: usize = 24 << 20;
 /// Longest serialised identity that is cached; usual member certificates have a tenth of that size.
 pub const KNOWN_IDENTITY_BYTES_MAX: usize = 16 << 10;
 
-/// P-256 keys for which a process keeps a table of multiples, 148 KiB each.
+/// P-256 keys for which a process keeps a wide table of multiples, 148 KiB each.
 pub const PREPARED_KEYS_MAX: usize = 256;
+
+/// Total bytes of the narrow tables that a process keeps for further P-256 keys, 52 KiB each.
+pub(crate) const NARROW_TABLES_BYTES_MAX: usize = 128 << 20;
 
 /// Valid signatures that a process remembers, in 1.1 MiB.
 pub const VALID_SIGNATURES_MAX: usize = 32_768;

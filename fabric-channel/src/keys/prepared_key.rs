@@ -3,7 +3,7 @@
 //! ECDSA checks whether `(e / s) G + (r / s) Q` has the x coordinate `r`, where `G` is the curve's base point and `Q`
 //! the key. Without precomputation most of the time goes into doubling `Q`. A table of multiples avoids all doublings
 //! and cuts the time to a third, or to a tenth with vector instructions (`lanes`). That pays for a key that signs
-//! thousands of envelopes or blocks.
+//! many envelopes. A narrow table has a third of the size, needs a quarter more additions, and uses no lanes.
 //!
 //! The verdict equals the library's for every signature. The tests compare the two, also in edge cases that random
 //! signatures never reach, and compare the arithmetic with formally verified code. All inputs are public, so nothing is
@@ -23,13 +23,14 @@ use aws_lc_rs::digest::Digest;
 use crrl::field::{GFp256 as FieldElement, ModInt256};
 use fabric_proto::ecdsa::EcdsaSignature;
 
-use self::multiples::{BaseMultiples, KeyMultiples};
+use self::multiples::{BaseMultiples, KeyMultiples, Multiples, NarrowMultiples};
 use self::point::{Abscissa, Point, Sum};
 
 /// A public key with multiples of its point.
 pub(crate) struct PreparedKey(Table);
 
 enum Table {
+    Narrow(NarrowMultiples),
     Portable(KeyMultiples<Point>),
     #[cfg(target_arch = "x86_64")]
     Lanes(lanes::Key),
@@ -62,7 +63,14 @@ impl PreparedKey {
     pub(crate) fn portable(octets: &KeyOctets) -> Self {
         Self(Table::Portable(KeyMultiples::new(point_of(octets))))
     }
+
+    /// With a table of [`NARROW_TABLE_BYTES`].
+    pub(crate) fn narrow(octets: &KeyOctets) -> Self {
+        Self(Table::Narrow(NarrowMultiples::new(point_of(octets))))
+    }
 }
+
+pub(crate) const NARROW_TABLE_BYTES: usize = NarrowMultiples::BYTES;
 
 /// True if this processor has the instructions with which [`PreparedKey::new`] differs from [`PreparedKey::portable`].
 pub(crate) fn has_lanes() -> bool {
@@ -128,6 +136,7 @@ pub(crate) fn verify_all(batch: &[&PendingSignature]) -> Vec<Option<bool>> {
     for (pending, s_inverse) in batch.iter().zip(s_inverses) {
         let factors = [pending.e, pending.r].map(|scalar| limbs(&(scalar * s_inverse).encode32()));
         match &pending.key.0 {
+            Table::Narrow(multiples) => sums.push(summands(multiples, factors)),
             Table::Portable(multiples) => sums.push(summands(multiples, factors)),
             #[cfg(target_arch = "x86_64")]
             Table::Lanes(key) => for_lanes.push((key, factors)),
@@ -138,7 +147,7 @@ pub(crate) fn verify_all(batch: &[&PendingSignature]) -> Vec<Option<bool>> {
     #[cfg(target_arch = "x86_64")]
     let mut from_lanes = lanes::abscissas(&for_lanes);
     let verdict = |pending: &&PendingSignature| match pending.key.0 {
-        Table::Portable(_) => Some(sums.next()?.abscissa().is_some_and(|x| pending.agrees_with(x))),
+        Table::Narrow(_) | Table::Portable(_) => Some(sums.next()?.abscissa().is_some_and(|x| pending.agrees_with(x))),
         #[cfg(target_arch = "x86_64")]
         Table::Lanes(_) => Some(pending.agrees_with(from_lanes.next()??)),
     };
@@ -146,8 +155,8 @@ pub(crate) fn verify_all(batch: &[&PendingSignature]) -> Vec<Option<bool>> {
 }
 
 /// Points whose sum is that of the products of the base point and the key with their factors.
-fn summands(key: &KeyMultiples<Point>, [of_base, of_key]: [[u64; LIMBS]; 2]) -> Vec<Point> {
-    let mut summands = Vec::with_capacity(BaseMultiples::<Point>::ROWS + KeyMultiples::<Point>::ROWS);
+fn summands<const BITS: usize>(key: &Multiples<Point, BITS>, [of_base, of_key]: [[u64; LIMBS]; 2]) -> Vec<Point> {
+    let mut summands = Vec::with_capacity(BaseMultiples::<Point>::ROWS + Multiples::<Point, BITS>::ROWS);
     let entries = BASE_POINT.summands(of_base).chain(key.summands(of_key));
     entries.for_each(|(point, is_negated)| summands.push(point.negated_if(is_negated)));
     summands
@@ -215,12 +224,17 @@ mod tests {
         let digest = Digest::import_less_safe(&e.to_repr(), &SHA256).unwrap();
         let library = ParsedPublicKey::new(&ECDSA_P256_SHA256_ASN1, key).unwrap();
         let expected = library.verify_digest_sig(&digest, &encoded).is_ok();
-        let [portable, fastest] = [PreparedKey::portable, PreparedKey::new].map(|prepare| {
-            let pending = EcdsaSignature::parse_lenient(&encoded)
-                .and_then(|signature| PendingSignature::new(Arc::new(prepare(key)), &digest, &signature));
-            pending.map_or(Some(false), |pending| pending.verify())
-        });
-        assert_eq!([portable, fastest.or(portable)], [Some(expected); 2], "r {r:?}, s {s:?}, e {e:?}, key {key:02x?}");
+        let [narrow, portable, fastest] =
+            [PreparedKey::narrow, PreparedKey::portable, PreparedKey::new].map(|prepare| {
+                let pending = EcdsaSignature::parse_lenient(&encoded)
+                    .and_then(|signature| PendingSignature::new(Arc::new(prepare(key)), &digest, &signature));
+                pending.map_or(Some(false), |pending| pending.verify())
+            });
+        assert_eq!(
+            [narrow, portable, fastest.or(portable)],
+            [Some(expected); 3],
+            "r {r:?}, s {s:?}, e {e:?}, key {key:02x?}"
+        );
         expected
     }
 
@@ -256,7 +270,7 @@ mod tests {
         let two_to = |bit: u64| (0..bit).fold(Scalar::ONE, |power, _| power.double());
         let mut ends: Vec<Scalar> = vec![Scalar::ZERO, Scalar::ONE, -Scalar::ONE, Scalar::from(2_u64)];
         // Where digits carry: ones above and below.
-        ends.extend([5, 6, 7, 8, 63, 64, 128, 192, 251, 252, 255].into_iter().flat_map(|bit| {
+        ends.extend([4, 5, 6, 7, 8, 63, 64, 128, 192, 251, 252, 255].into_iter().flat_map(|bit| {
             let power = two_to(bit);
             [power, power - Scalar::ONE, -power, power.double() + power]
         }));
@@ -313,13 +327,14 @@ mod tests {
         let mut expected = vec![Some(true), Some(false)];
         let mut scalars = scalars();
         let secret = scalars.next().unwrap();
-        let keys = [prepared(secret), Arc::new(PreparedKey::new(&octets(secret)))];
+        let keys =
+            [PreparedKey::portable, PreparedKey::narrow, PreparedKey::new].map(|new| Arc::new(new(&octets(secret))));
         for number in 0..300 {
             let [k, e, other] = std::array::from_fn(|_| scalars.next().unwrap());
             let r = x_of(ProjectivePoint::GENERATOR * k);
             let s = (e + r * secret) * k.invert().unwrap();
             let is_good = number % 3 != 0;
-            batch.push(pending(&keys[(number % 4).min(1)], [r, s, if is_good { e } else { other }]));
+            batch.push(pending(&keys[(number % 5).min(2)], [r, s, if is_good { e } else { other }]));
             expected.push(Some(is_good));
         }
         for count in (0..24).chain([batch.len()]) {

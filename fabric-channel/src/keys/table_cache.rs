@@ -1,49 +1,93 @@
-//! The process-wide cache of precomputed tables for frequently used keys.
+//! The process-wide caches of precomputed tables for the keys of clients.
 //!
-//! A table costs time and memory, so a key gets one only after [`SIGNATURES_BEFORE_TABLE`] signatures, and the number
-//! of tables is bounded whatever the number of channels. The cache evicts new entries first (S3-FIFO), so frequent
-//! signers stay. A table affects only speed, never a verdict.
+//! There are two sizes of table, each with a budget in bytes, whatever the number of channels. A key gets a narrow one
+//! first, and a wide one if it signs often. Until a budget has been spent once, tables are made early. After that a
+//! table displaces another, so a key must sign until its table has paid for itself. The caches evict new entries first
+//! (S3-FIFO), so frequent signers stay. A table affects only speed, never a verdict.
 
-use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering};
 use std::sync::{Arc, LazyLock};
 
 use quick_cache::sync::Cache;
 
 use crate::keys::cross_check::TABLES;
-use crate::keys::prepared_key::{KeyOctets, PreparedKey, has_lanes};
-use crate::limits::PREPARED_KEYS_MAX;
+use crate::keys::prepared_key::{KeyOctets, NARROW_TABLE_BYTES, PreparedKey, has_lanes};
+use crate::limits::{NARROW_TABLES_BYTES_MAX, PREPARED_KEYS_MAX};
 
-/// A P-256 key that gets a table once it is used often.
+/// A P-256 key that gets a table once it is used.
 pub(crate) struct FrequentKey {
     octets: KeyOctets,
-    /// Signatures that were verified without a table.
-    without_table: AtomicU32,
+    /// Signatures that were verified without a wide table.
+    signatures: AtomicU32,
 }
 
 impl FrequentKey {
     /// `octets` must be an uncompressed point on the curve.
     pub(crate) const fn new(octets: KeyOctets) -> Self {
-        Self { octets, without_table: AtomicU32::new(0) }
+        Self { octets, signatures: AtomicU32::new(0) }
     }
 
     /// The table to verify the next signature with, if the key has one by now.
     pub(crate) fn prepared(&self) -> Option<Arc<PreparedKey>> {
-        if !TABLES.allows_tables() {
-            return None;
-        }
-        if let Some(prepared) = PREPARED.get(&self.octets) {
+        if TABLES.allows_tables() { self.prepared_in(&TIERS) } else { None }
+    }
+
+    fn prepared_in(&self, Tiers { narrow, wide }: &Tiers) -> Option<Arc<PreparedKey>> {
+        if let Some(prepared) = wide.tables.get(&self.octets) {
             return Some(prepared);
         }
-        let count = self.without_table.fetch_add(1, Ordering::Relaxed).wrapping_add(1);
-        // Each count is seen by one thread, so one makes the table. A key that lost its table must reach the count
-        // again.
-        if !count.is_multiple_of(SIGNATURES_BEFORE_TABLE) {
-            return None;
+        // Each count is seen by one thread, so that few make the same table.
+        let count = self.signatures.fetch_add(1, Ordering::Relaxed).wrapping_add(1);
+        if wide.admits(count) {
+            let prepare = if IS_PORTABLE.load(Ordering::Relaxed) { PreparedKey::portable } else { PreparedKey::new };
+            let prepared = wide.keep(self.octets, prepare(&self.octets));
+            narrow.tables.remove(&self.octets);
+            return Some(prepared);
         }
-        let prepare = if IS_PORTABLE.load(Ordering::Relaxed) { PreparedKey::portable } else { PreparedKey::new };
-        let prepared = Arc::new(prepare(&self.octets));
-        PREPARED.insert(self.octets, prepared.clone());
-        Some(prepared)
+        let make = || narrow.admits(count).then(|| narrow.keep(self.octets, PreparedKey::narrow(&self.octets)));
+        narrow.tables.get(&self.octets).or_else(make)
+    }
+}
+
+struct Tiers {
+    narrow: Tier,
+    wide: Tier,
+}
+
+impl Tiers {
+    /// A narrow table costs as much as it saves in about 10 signatures, and a wide one in 200 more. So a key whose
+    /// table is always evicted costs at most a fifth more than without it.
+    fn new(narrow: usize, wide: usize) -> Self {
+        Self { narrow: Tier::new(narrow, 1, 32), wide: Tier::new(wide, 32, 1024) }
+    }
+}
+
+/// The tables of one size.
+struct Tier {
+    tables: Cache<KeyOctets, Arc<PreparedKey>>,
+    /// How many more may be made early.
+    unspent: AtomicUsize,
+    /// Until then, a key without a table gets one with every so many signatures.
+    early: u32,
+    /// The same afterwards.
+    every: u32,
+}
+
+impl Tier {
+    fn new(capacity: usize, early: u32, every: u32) -> Self {
+        Self { tables: Cache::new(capacity), unspent: AtomicUsize::new(capacity), early, every }
+    }
+
+    /// Does a key without a table get one with this signature?
+    fn admits(&self, count: u32) -> bool {
+        let spend = || self.unspent.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1));
+        count.is_multiple_of(self.every) || (count.is_multiple_of(self.early) && spend().is_ok())
+    }
+
+    fn keep(&self, octets: KeyOctets, prepared: PreparedKey) -> Arc<PreparedKey> {
+        let prepared = Arc::new(prepared);
+        self.tables.insert(octets, Arc::clone(&prepared));
+        prepared
     }
 }
 
@@ -57,12 +101,13 @@ pub enum Arithmetic {
 }
 
 impl Arithmetic {
-    /// Drops all tables of the process and makes later ones for this arithmetic, so that a test can run each. False if
-    /// the processor lacks it.
+    /// Drops all tables of the process and makes later wide ones for this arithmetic, so that a test can run each. False
+    /// if the processor lacks it.
     #[must_use]
     pub fn select(self) -> bool {
         IS_PORTABLE.store(self == Self::Portable, Ordering::Relaxed);
-        PREPARED.clear();
+        TIERS.narrow.tables.clear();
+        TIERS.wide.tables.clear();
         self == Self::Portable || has_lanes()
     }
 }
@@ -70,16 +115,13 @@ impl Arithmetic {
 /// How many P-256 tables this process holds, for tests.
 #[must_use]
 pub fn table_count() -> usize {
-    PREPARED.len()
+    TIERS.narrow.tables.len() + TIERS.wide.tables.len()
 }
 
 static IS_PORTABLE: AtomicBool = AtomicBool::new(false);
 
-static PREPARED: LazyLock<Cache<KeyOctets, Arc<PreparedKey>>> = LazyLock::new(|| Cache::new(PREPARED_KEYS_MAX));
-
-/// A table costs as much as it saves in about 20 signatures. With this threshold a key that never signs again wastes
-/// little, and a key whose table is always evicted costs at most 1.5 times as much as without tables.
-const SIGNATURES_BEFORE_TABLE: u32 = 32;
+static TIERS: LazyLock<Tiers> =
+    LazyLock::new(|| Tiers::new(NARROW_TABLES_BYTES_MAX / NARROW_TABLE_BYTES, PREPARED_KEYS_MAX));
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
@@ -88,17 +130,41 @@ mod tests {
 
     use super::*;
 
-    #[test]
-    fn a_key_gets_its_table_after_many_signatures_and_shares_it_with_its_equals() {
+    fn key() -> FrequentKey {
         let pair = EcdsaKeyPair::generate(&ECDSA_P256_SHA256_ASN1_SIGNING).unwrap();
-        let octets: KeyOctets = pair.public_key().as_ref().try_into().unwrap();
-        let (key, equal) = (FrequentKey::new(octets), FrequentKey::new(octets));
-        for _ in 1..SIGNATURES_BEFORE_TABLE {
-            assert!(key.prepared().is_none());
+        FrequentKey::new(pair.public_key().as_ref().try_into().unwrap())
+    }
+
+    /// Signs until the key has a table of this tier. Gives its signatures so far.
+    fn signatures_until(key: &FrequentKey, tiers: &Tiers, tier: &Tier) -> u32 {
+        while tier.tables.peek(&key.octets).is_none() {
+            key.prepared_in(tiers);
         }
-        assert!(equal.prepared().is_none());
-        let prepared = key.prepared().unwrap();
-        assert!(Arc::ptr_eq(&prepared, &key.prepared().unwrap()));
-        assert!(Arc::ptr_eq(&prepared, &equal.prepared().unwrap()));
+        key.signatures.load(Ordering::Relaxed)
+    }
+
+    #[test]
+    fn a_key_has_one_table_from_its_first_signature_and_shares_it_with_its_equals() {
+        let (tiers, key) = (Tiers::new(8, 8), key());
+        let equal = FrequentKey::new(key.octets);
+        let narrow = key.prepared_in(&tiers).unwrap();
+        assert!(Arc::ptr_eq(&narrow, &equal.prepared_in(&tiers).unwrap()));
+        assert_eq!(signatures_until(&key, &tiers, &tiers.wide), 32);
+        let wide = equal.prepared_in(&tiers).unwrap();
+        assert!(!Arc::ptr_eq(&narrow, &wide) && Arc::ptr_eq(&wide, &key.prepared_in(&tiers).unwrap()));
+        assert_eq!((tiers.narrow.tables.len(), tiers.wide.tables.len()), (0, 1));
+    }
+
+    #[test]
+    fn once_the_budgets_are_spent_a_table_must_be_earned() {
+        let tiers = Tiers::new(4, 4);
+        for _ in 0..4 {
+            signatures_until(&key(), &tiers, &tiers.wide);
+        }
+        assert!((0..20).all(|_| key().prepared_in(&tiers).is_none()));
+        let late = key();
+        assert_eq!(signatures_until(&late, &tiers, &tiers.narrow), 32);
+        assert_eq!(signatures_until(&late, &tiers, &tiers.wide), 1024);
+        assert_eq!(tiers.wide.tables.len(), 4);
     }
 }

@@ -137,6 +137,10 @@ impl Identity {
     /// As [`Self::verify`], but uses the tables of frequent signers and defers the costly part for batching. Only for
     /// decisions that are local to one process.
     pub(crate) fn begin_verifying(&self, message: &[u8], signature: &[u8]) -> Verification {
+        // Anybody can make invalid identities, and would spend the budget for tables with them.
+        if self.0.validation.validity.is_err() {
+            return Verification::Done(self.verify(message, signature));
+        }
         self.0.certificate.public_key().begin_verifying(self.0.signing_hash, message, signature)
     }
 

@@ -2,11 +2,12 @@
 //!
 //! Every organization of the channel has one; the same ID may appear in several groups if the definitions are equal. A
 //! valid identity is cached by its serialised bytes, so a repeated signer needs no certificate parsing and no chain
-//! building. Clones share the cache; a new configuration has new MSPs with an empty cache. See
+//! building. Clones share the cache. A new configuration has an empty one, and fills it from a cache of the
+//! process, where identities stand under the definition of their MSP. See
 //! fabric-channel/CONTRACT.md#valid-configurations and fabric-channel/CONTRACT.md#channel-msps.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock, OnceLock};
 
 use bytes::Bytes;
 use fabric_proto::msp::{MspConfig, SerializedIdentity};
@@ -15,6 +16,8 @@ use prost::Message as _;
 use thiserror::Error;
 
 use crate::config::config_tree::last_content;
+use crate::keys::hashed;
+use crate::limits::KNOWN_IDENTITY_BYTES_MAX;
 use crate::msp::idemix;
 use crate::msp::identity::{self, Identity, IdentityKey};
 use crate::msp::identity_cache::KnownIdentities;
@@ -37,7 +40,20 @@ struct Member {
     definition: Definition,
     /// Absent for Idemix, whose identities are not read here.
     msp: Option<Msp>,
+    /// The digest of all that `msp` was set up from.
+    fingerprint: OnceLock<Vec<u8>>,
 }
+
+impl Member {
+    /// The key of one of its identities in [`OF_PROCESS`].
+    fn key_of(&self, version: MspVersion, id_bytes: &[u8]) -> Vec<u8> {
+        let source = || [&[version as u8], &self.definition.known.encode_to_vec()[..]].concat();
+        [self.fingerprint.get_or_init(|| hashed::sha256(&source()).as_ref().to_vec()), id_bytes].concat()
+    }
+}
+
+/// Channels share their organisations, and most updates leave an MSP as it was.
+static OF_PROCESS: LazyLock<KnownIdentities> = LazyLock::new(KnownIdentities::default);
 
 /// A definition with its unknown fields, by field number. Go compares both.
 #[derive(Debug, Clone, PartialEq)]
@@ -119,7 +135,7 @@ impl Msps {
                 (msp.id().to_owned(), Some(msp))
             }
         };
-        Ok((id, Member { definition, msp }))
+        Ok((id, Member { definition, msp, fingerprint: OnceLock::new() }))
     }
 
     fn insert(&mut self, id: String, member: Arc<Member>) -> Result<String, MspsError> {
@@ -192,11 +208,16 @@ impl Msps {
     }
 
     fn read(&self, msp_id: &str, id_bytes: &[u8]) -> Result<Identity, IdentityError> {
-        match self.members.get(msp_id).map(Arc::as_ref) {
-            None => Err(IdentityError::UnknownMsp(msp_id.to_owned())),
-            Some(Member { msp: None, .. }) => Err(IdentityError::UnsupportedMsp(msp_id.to_owned())),
-            Some(Member { msp: Some(msp), .. }) => msp.deserialise(id_bytes),
+        let member = self.members.get(msp_id).ok_or_else(|| IdentityError::UnknownMsp(msp_id.to_owned()))?;
+        let msp = member.msp.as_ref().ok_or_else(|| IdentityError::UnsupportedMsp(msp_id.to_owned()))?;
+        if id_bytes.len() > KNOWN_IDENTITY_BYTES_MAX {
+            return msp.deserialise(id_bytes);
         }
+        let key = member.key_of(self.version, id_bytes);
+        if let Some(identity) = OF_PROCESS.get(&key) {
+            return Ok(identity);
+        }
+        msp.deserialise(id_bytes).inspect(|identity| OF_PROCESS.keep(&key, identity))
     }
 
     /// The identities with a valid signature, each once, in the order of their first valid signatures.

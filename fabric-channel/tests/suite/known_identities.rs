@@ -25,6 +25,23 @@ fn a_new_configuration_judges_anew() {
 }
 
 #[test]
+fn an_identity_is_validated_once_for_all_channels_that_define_its_msp_alike() {
+    let (organization, another) = (Organization::new("Org1MSP"), Organization::new("Org2MSP"));
+    let hashed_by = |msps: &Msps, member: &Member| {
+        let before = fabric_channel::hashed_bytes();
+        assert_eq!(validity(msps, member), Ok(()));
+        fabric_channel::hashed_bytes() - before
+    };
+    let (first, second) = (msps(&[&organization]), msps(&[&another, &organization]));
+    // The first identity pays for the digest of the MSP's definition.
+    hashed_by(&second, &organization.member("client", 2));
+    // Other tests fill the process's cache meanwhile, and may displace an entry.
+    let members = (3..10).map(|serial| organization.member("client", serial));
+    let costs: Vec<_> = members.map(|member| (hashed_by(&first, &member), hashed_by(&second, &member))).collect();
+    assert!(costs.iter().all(|(first, _)| *first > 0) && costs.iter().any(|(_, second)| *second == 0), "{costs:?}");
+}
+
+#[test]
 fn a_set_of_msps_that_grows_is_another_one_than_its_clone() {
     let (first, second) = (Organization::new("Org1MSP"), Organization::new("Org2MSP"));
     let (of_first, of_second) = (first.member("client", 2), second.member("client", 2));

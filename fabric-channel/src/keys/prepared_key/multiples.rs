@@ -10,6 +10,8 @@ use super::point::{Point, Sum};
 /// The table of one point. An entry `T` is a point in the form in which it is added.
 pub(super) struct Multiples<T, const BITS: usize>(Box<[T]>);
 
+/// 52 KiB.
+pub(super) type NarrowMultiples = Multiples<Point, 5>;
 /// 148 KiB.
 pub(super) type KeyMultiples<T> = Multiples<T, 7>;
 /// 832 KiB.
@@ -19,6 +21,7 @@ impl<T: From<Point>, const BITS: usize> Multiples<T, BITS> {
     /// The whole digits of 256 bits, and one more for the bits that remain and the last carry.
     pub(super) const ROWS: usize = LIMBS * 64 / BITS + 1;
     const ROW_LENGTH: usize = 1 << (BITS - 1);
+    pub(super) const BYTES: usize = Self::ROWS * Self::ROW_LENGTH * size_of::<T>();
 
     pub(super) fn new(point: Point) -> Self {
         let bases: Vec<Sum> = std::iter::successors(Some(Sum::from(point)), |base| {

@@ -287,11 +287,11 @@ mod tests {
         assert_eq!(crate::table_disagreements(), 0);
     }
 
-    /// A key that has its table, and a function that signs with it.
+    /// A key that has its wide table, and a function that signs with it.
     fn frequent_key(name: &str) -> (PublicKey, impl Fn(&[u8]) -> Vec<u8>) {
         let pair = SigningKey::from_slice(digest::digest(&digest::SHA256, name.as_bytes()).as_ref()).unwrap();
         let key = PublicKey::from_spki(pair.verifying_key().to_public_key_der().unwrap().as_bytes()).unwrap();
-        assert!((0..1000).any(|_| key.0.p256.as_ref().unwrap().prepared().is_some()), "the tables are in use");
+        assert!((0..1024).filter_map(|_| key.0.p256.as_ref().unwrap().prepared()).count() > 0, "the tables are in use");
         (key, move |message: &[u8]| {
             let signature: Signature = pair.sign_prehash(digest::digest(&digest::SHA256, message).as_ref()).unwrap();
             signature.normalize_s().to_der().as_bytes().to_vec()
