@@ -78,6 +78,13 @@ impl Authority {
         Ok(Self { issuer: Issuer::new(params, key), certificate_pem, lifetime })
     }
 
+    /// An authority that exists, such as one of cryptogen's.
+    pub(super) fn from_pem(certificate_pem: String, key_pem: &str) -> Result<Self, rcgen::Error> {
+        let issuer = Issuer::from_ca_cert_pem(&certificate_pem, LowS(KeyPair::from_pem(key_pem)?))?;
+        // Not backdated, because a certificate must not be valid before its issuer.
+        Ok(Self { issuer, certificate_pem, lifetime: Lifetime { from: SystemTime::now() } })
+    }
+
     /// Makes a key and a certificate for it.
     pub(super) fn issue(&self, common_name: &str, purpose: Purpose) -> Result<Issued, rcgen::Error> {
         let key = LowS(KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?);

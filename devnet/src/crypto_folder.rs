@@ -44,6 +44,25 @@ pub fn make(root: &Path, nodes: u16) -> anyhow::Result<()> {
     fs::rename(&unfinished, root).with_context(|| format!("cannot create {}", root.display()))
 }
 
+/// Enrols further members with this role at the peer organisation of the folder `root`. Gives the certificate and the
+/// key of each, as PEM.
+///
+/// # Errors
+/// The organisation's authority cannot be read.
+#[doc(hidden)]
+pub fn enrol(root: &Path, unit: &'static str, count: usize) -> anyhow::Result<Vec<(String, String)>> {
+    let read = |name: &str| {
+        let file = root.join("peerOrganizations").join(PEER_DOMAIN).join("ca").join(name);
+        fs::read_to_string(&file).with_context(|| format!("cannot read {}", file.display()))
+    };
+    let authority = Authority::from_pem(read(&format!("ca.{PEER_DOMAIN}-cert.pem"))?, &read("priv_sk")?)?;
+    let issue = |number| {
+        let issued = authority.issue(&format!("{unit}{number}@{PEER_DOMAIN}"), Purpose::Enrolment { unit })?;
+        Ok((issued.certificate_pem, issued.key_pem))
+    };
+    (1..=count).map(issue).collect()
+}
+
 /// An organisation under construction.
 struct Organisation {
     folder: PathBuf,

@@ -40,6 +40,8 @@ use ordering_node::config::GroupLife;
 use ordering_node::stop_signals::{StopSignals, Terminal};
 use replica_host::settings::GroupSettings;
 
+#[doc(hidden)]
+pub use crypto_folder::enrol;
 pub use crypto_folder::make as make_keys;
 use data_folder::{DataFolder, FrontendFiles, Material, NodeFiles};
 use display::Display;

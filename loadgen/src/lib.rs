@@ -45,6 +45,8 @@ mod target;
 
 pub use args::{Cli, Command, Frontends, LoadgenArgs, ReportArgs, SignArgs, Submit};
 pub use command::{run, run_all};
+#[doc(hidden)]
+pub use envelopes::replay::write as write_envelopes;
 pub use metrics::percentiles::{LatencyPoint, Percentiles};
 pub use metrics::process::NamedProcess;
 pub use metrics::sampler::ProcessShare;

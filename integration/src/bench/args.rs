@@ -172,7 +172,7 @@ pub struct TargetsArgs {
     #[arg(long, value_name = "N", default_value_t = RUNS_USUAL, value_parser = clap::value_parser!(u32).range(1..=100))]
     pub runs: u32,
     /// Seconds of a run; those with full de-duplication memories are five times as long
-    #[arg(long, value_name = "SECONDS", default_value_t = SECONDS_USUAL, value_parser = clap::value_parser!(u64).range(1..=3600))]
+    #[arg(long, value_name = "SECONDS", default_value_t = ROW_SECONDS_USUAL, value_parser = clap::value_parser!(u64).range(1..=3600))]
     pub seconds: u64,
     /// Consensus instances that may be open at once, in the rows of this service
     #[arg(long, value_name = "ALPHA", default_value_t = WINDOW_USUAL, value_parser = clap::value_parser!(u64).range(1..=32))]
@@ -180,7 +180,7 @@ pub struct TargetsArgs {
     /// The level of this service's networks, except in rows that name the highest [default: that of the nodes]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=i64::from(Level::HIGHEST.0)))]
     pub level: Option<u16>,
-    /// Also what takes many minutes: the memory over ten million envelopes
+    /// Also the rows without a target, which take much longer
     #[arg(long)]
     pub long: bool,
     /// Name the rows, and measure nothing
@@ -269,7 +269,7 @@ pub struct CompareArgs {
     #[arg(long, value_name = "N", default_value_t = RUNS_USUAL, value_parser = clap::value_parser!(u32).range(1..=100), conflicts_with = "with")]
     pub runs: u32,
     /// Seconds of a run, if they are measured now
-    #[arg(long, value_name = "SECONDS", default_value_t = SECONDS_USUAL, value_parser = clap::value_parser!(u64).range(1..=3600), conflicts_with = "with")]
+    #[arg(long, value_name = "SECONDS", default_value_t = ROW_SECONDS_USUAL, value_parser = clap::value_parser!(u64).range(1..=3600), conflicts_with = "with")]
     pub seconds: u64,
     /// Where networks live.
     #[command(flatten)]
@@ -304,7 +304,7 @@ impl Default for TargetsArgs {
         Self {
             only: Vec::new(),
             runs: RUNS_USUAL,
-            seconds: SECONDS_USUAL,
+            seconds: ROW_SECONDS_USUAL,
             window: WINDOW_USUAL,
             level: None,
             long: false,
@@ -320,6 +320,7 @@ impl Default for TargetsArgs {
 
 const RUNS_USUAL: u32 = 5;
 const SECONDS_USUAL: u64 = 10;
+const ROW_SECONDS_USUAL: u64 = 2;
 /// The default of the service.
 pub(super) const WINDOW_USUAL: u64 = 1;
 

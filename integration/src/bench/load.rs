@@ -1,14 +1,18 @@
 //! One load of a measurement, in the terms of `loadgen`.
 
+mod crowd;
+
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::Context as _;
+use replica_host::stages::Stage;
 use serde_json::Value;
 
+pub(super) use self::crowd::{Crowd, Data};
 use crate::child_load::ChildLoad;
-use crate::loadgen::{ProcessCost, Report, Submit};
+use crate::loadgen::{ProcessCost, Report, StageCost, Submit};
 
 /// Whom to load.
 #[derive(Clone, Debug)]
@@ -19,6 +23,8 @@ pub(super) struct Target {
     pub(super) endpoints: Vec<String>,
     /// The authority of their server certificates.
     pub(super) tls_ca: PathBuf,
+    /// The keys of the network, in cryptogen's layout.
+    pub(super) crypto: PathBuf,
     pub(super) msp_dir: PathBuf,
     pub(super) msp_id: String,
     /// The load is spread over all of them.
@@ -53,6 +59,8 @@ pub(super) struct LoadPlan {
 pub(super) enum Content {
     /// Signed by a client, around a payload of so many bytes.
     Real(usize),
+    /// Signed by clients that are enrolled for the load.
+    Crowd(Crowd),
     /// Unsigned, so many bytes in all; the load generator is itself the frontend.
     Unsigned(usize),
 }
@@ -106,6 +114,19 @@ impl LoadPlan {
         }
     }
 
+    /// How many envelopes the load takes if so many go through in a second, with some to spare.
+    fn envelopes_at(&self, rate: u64) -> u64 {
+        let measured = match self.extent {
+            Extent::Seconds(seconds) => rate * seconds,
+            Extent::Count(count) => count,
+        };
+        let in_flight = match self.pace {
+            Pace::Outstanding(count) => (count * self.peers) as u64,
+            Pace::PerSecond(rate) => u64::from(rate),
+        };
+        (self.warmup_count.unwrap_or(0).max(rate * WARMUP_S) + measured) * 5 / 4 + 2 * in_flight
+    }
+
     /// How envelopes follow one another, in words.
     pub(super) fn describe_pace(&self) -> String {
         let (pace, peers) = (self.describe_loop(), self.peers);
@@ -146,7 +167,12 @@ impl LoadPlan {
                 give("--opaque", &bytes);
                 give("--frontends", &1);
             }
-            (Content::Real(bytes) | Content::Unsigned(bytes), _) => {
+            // Only with the network's file does the load generator read the times of the stages.
+            (Content::Crowd(_), Some(file)) => {
+                give("--network", &file.display());
+                give("--receivers", &self.receivers);
+            }
+            (content, _) => {
                 let count = if self.is_to_one_endpoint { 1 } else { target.endpoints.len() };
                 for address in &target.endpoints[..count] {
                     give("--endpoint", address);
@@ -157,7 +183,9 @@ impl LoadPlan {
                 for channel in &target.channels {
                     give("--channel", channel);
                 }
-                give("--size", &bytes);
+                if let Content::Real(bytes) = content {
+                    give("--size", &bytes);
+                }
                 give("--receivers", &self.receivers);
                 for (name, pid) in &target.processes {
                     give("--pid", &format!("{name}={pid}"));
@@ -202,6 +230,7 @@ impl fmt::Display for Content {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Real(bytes) => write!(f, "signed by a client, {bytes} B payload"),
+            Self::Crowd(crowd) => write!(f, "{crowd}"),
             Self::Unsigned(bytes) => write!(f, "unsigned, {bytes} B in all"),
         }
     }
@@ -217,6 +246,13 @@ impl Outcome {
     pub(super) fn node_mean(&self, of: impl Fn(&ProcessCost) -> Option<f64>) -> Option<f64> {
         let figures: Vec<f64> = self.processes('o').filter_map(of).collect();
         if figures.is_empty() { None } else { Some(figures.iter().sum::<f64>() / figures.len() as f64) }
+    }
+
+    /// For each node, the processor time that these stages take together for an envelope, microseconds.
+    pub(super) fn stage_costs(&self, stages: &[Stage]) -> impl Iterator<Item = f64> {
+        let is_wanted = move |cost: &&StageCost| stages.iter().any(|stage| stage.name() == cost.stage);
+        let nodes = self.report.stages.iter().filter(|process| process.name.starts_with('o'));
+        nodes.map(move |node| node.stages.iter().filter(is_wanted).map(|cost| cost.us_per_envelope).sum())
     }
 
     /// Of all frontends of their own together: each envelope is admitted by one of them.
@@ -253,7 +289,23 @@ impl Outcome {
 /// # Errors
 /// The load could not be made. What became of the envelopes is in the report.
 pub(super) async fn run(target: &Target, plan: &LoadPlan, folder: &Path) -> anyhow::Result<Outcome> {
-    let json: Value = ChildLoad::start("report", &plan.arguments(target), folder, plan.timeout())?.finish_as().await?;
+    let Content::Crowd(crowd) = plan.content else { return run_with(plan.arguments(target), plan, folder).await };
+    let mut rate = plan.expected_rate.unwrap_or(crowd.rate_guess()).max(1);
+    loop {
+        let count = plan.envelopes_at(rate);
+        let file = tokio::task::block_in_place(|| crowd.write(target, folder, count))?;
+        let arguments = [plan.arguments(target), vec!["--from".to_owned(), file.display().to_string()]].concat();
+        let outcome = run_with(arguments, plan, folder).await?;
+        // A file that ends early leaves the orderers idle for a part of the measurement.
+        if outcome.report.counts.sent < count || matches!(plan.extent, Extent::Count(_)) {
+            return Ok(outcome);
+        }
+        rate *= 2;
+    }
+}
+
+async fn run_with(arguments: Vec<String>, plan: &LoadPlan, folder: &Path) -> anyhow::Result<Outcome> {
+    let json: Value = ChildLoad::start("report", &arguments, folder, plan.timeout())?.finish_as().await?;
     let report = serde_json::from_value(json.clone()).context("not a report of this version of loadgen")?;
     Ok(Outcome { report, json })
 }
@@ -277,11 +329,12 @@ mod tests {
     use super::*;
     use crate::loadgen::LoadgenArgs;
 
-    fn target() -> Target {
+    pub(super) fn target() -> Target {
         Target {
             network_file: Some("/n/network.json".into()),
             endpoints: vec!["a:1".to_owned(), "b:2".to_owned()],
             tls_ca: "/ca".into(),
+            crypto: "/crypto".into(),
             msp_dir: "/msp".into(),
             msp_id: "Org1MSP".to_owned(),
             channels: vec!["c".to_owned()],

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 pub struct MachineFacts {
     /// Processors that programs may use.
     pub processors: usize,
-    /// What they call themselves.
+    /// What they call themselves, and whether they have the instructions that speed up client signatures.
     pub model: String,
     /// Memory, MiB.
     pub memory_mib: u64,
@@ -24,9 +24,12 @@ impl MachineFacts {
     #[must_use]
     pub fn this() -> Self {
         let read = |path: &str| fs::read_to_string(path).unwrap_or_default();
+        let processor = read("/proc/cpuinfo");
+        let has_ifma = value(&processor, "flags").is_some_and(|flags| flags.split(' ').any(|it| it == "avx512ifma"));
+        let with = if has_ifma { "with" } else { "without" };
         Self {
             processors: std::thread::available_parallelism().map_or(1, NonZeroUsize::get),
-            model: value(&read("/proc/cpuinfo"), "model name").unwrap_or(UNKNOWN).to_owned(),
+            model: format!("{}, {with} IFMA", value(&processor, "model name").unwrap_or(UNKNOWN)),
             memory_mib: value(&read("/proc/meminfo"), "MemTotal").and_then(kibibytes).unwrap_or(0) / 1024,
             kernel: read("/proc/sys/kernel/osrelease").trim().to_owned(),
         }
@@ -35,7 +38,12 @@ impl MachineFacts {
     /// Do figures of both mean the same? A kernel's release may change with an update of the system.
     #[doc(hidden)]
     pub fn is_like(&self, other: &Self) -> bool {
-        (self.processors, &self.model) == (other.processors, &other.model)
+        (self.processors, self.name()) == (other.processors, other.name())
+    }
+
+    /// Earlier reports say nothing of IFMA.
+    fn name(&self) -> &str {
+        self.model.trim_end_matches(", with IFMA").trim_end_matches(", without IFMA")
     }
 }
 
@@ -76,6 +84,7 @@ mod tests {
         let this = MachineFacts::this();
         assert!(this.processors > 0 && this.memory_mib > 0, "{this}");
         assert!(this.is_like(&MachineFacts { kernel: "another".to_owned(), ..this.clone() }));
+        assert!(this.is_like(&MachineFacts { model: this.name().to_owned(), ..this.clone() }));
         assert!(!this.is_like(&MachineFacts { processors: this.processors + 1, ..this.clone() }));
         assert!(!this.is_like(&MachineFacts { model: "another".to_owned(), ..this.clone() }));
     }

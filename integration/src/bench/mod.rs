@@ -13,7 +13,6 @@
 //! - `library`: an operation of `replicated-service`, beside BFT-SMaRt.
 
 mod args;
-mod bare;
 pub mod compare;
 mod console;
 mod html;
@@ -24,6 +23,7 @@ mod machine;
 mod network;
 mod numbers;
 mod receivers;
+mod restart;
 pub mod scale;
 mod scenarios;
 mod signing;

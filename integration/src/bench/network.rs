@@ -7,10 +7,11 @@ use blockcutter::Level;
 use frontend_shim::process::status;
 use orderer_node::client::{Endpoint, EnvelopeFactory};
 use orderer_node::dev::{ProcessEntry, VerificationOption};
+use tempfile::NamedTempFile;
 
 use super::args::{Place, WINDOW_USUAL};
-use super::bare;
 use super::load::Target;
+use super::restart;
 use crate::dev_network::run::DevRun;
 use crate::ports::free_ports;
 use crate::site::{section, wait_until};
@@ -29,6 +30,10 @@ pub(super) struct NetworkPlan {
     pub(super) verification: VerificationOption,
     /// Nodes serve no clients. The load generator is a frontend, or sends to one.
     pub(super) is_bare: bool,
+    /// Nodes time every visit to a stage, which takes some of their throughput.
+    pub(super) is_timed: bool,
+    /// The emulated round trip between any two nodes.
+    pub(super) round_trip_ms: Option<u32>,
 }
 
 /// A running network. Dropping it stops it.
@@ -45,6 +50,8 @@ impl NetworkPlan {
         level: None,
         verification: VerificationOption::Frontends,
         is_bare: false,
+        is_timed: false,
+        round_trip_ms: None,
     };
 
     /// The same with one frontend, a process of its own, that serves all clients.
@@ -74,10 +81,14 @@ impl DevProcess {
     /// # Errors
     /// It ends, or takes too long.
     pub(super) async fn start(plan: &NetworkPlan, place: &Place) -> anyhow::Result<Self> {
-        let arguments = plan.arguments(free_ports(plan.nodes + plan.frontends)?);
+        let mut arguments = plan.arguments(free_ports(plan.nodes + plan.frontends)?);
+        let matrix = plan.round_trip_ms.map(|round_trip_ms| matrix_file(plan.nodes, round_trip_ms)).transpose()?;
+        arguments.extend(matrix.iter().flat_map(|file| ["--wan".to_owned(), file.path().display().to_string()]));
         let mut run = DevRun::measured(FOLDER_PREFIX, place.dir.as_deref(), &arguments).await?;
         if plan.is_bare {
-            bare::restart(&mut run).await?;
+            restart::without_frontends(&mut run).await?;
+        } else if plan.is_timed {
+            restart::timing_every_visit(&mut run).await?;
         }
         let network = Self(run);
         if let Some(level) = plan.level {
@@ -109,6 +120,7 @@ impl DevProcess {
             network_file: Some(self.0.network_file()),
             endpoints: file.entry_points().map(|process| process.address.to_owned()).collect(),
             tls_ca: file.nodes.first().context("a network without nodes")?.tls_ca.clone(),
+            crypto: file.crypto.clone(),
             msp_dir: file.client.msp_dir.clone(),
             msp_id: file.client.msp_id.clone(),
             channels: file.channels.iter().map(|channel| channel.name.clone()).collect(),
@@ -133,6 +145,17 @@ impl DevProcess {
         let channel = report.channels.iter().find(|channel| channel.id == self.0.file.channel);
         Ok(channel.context("the node does not know its channel")?.certified_height)
     }
+}
+
+/// Round trips between so many sites, all equal.
+fn matrix_file(sites: u16, round_trip_ms: u32) -> anyhow::Result<NamedTempFile> {
+    let line = |head: &str, cell: &dyn Fn(u16) -> String| {
+        format!("{head},{}\n", (1..=sites).map(cell).collect::<Vec<_>>().join(","))
+    };
+    let row = |from| line(&format!("s{from}"), &|to| (u32::from(from != to) * round_trip_ms).to_string());
+    let file = NamedTempFile::new()?;
+    std::fs::write(&file, line("site", &|to| format!("s{to}")) + &(1..=sites).map(row).collect::<String>())?;
+    Ok(file)
 }
 
 const fn word(verification: VerificationOption) -> &'static str {

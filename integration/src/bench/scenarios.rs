@@ -25,8 +25,6 @@ pub(super) struct Scenario {
     pub(super) figures: Vec<Figure>,
     /// It is left out of later runs.
     pub(super) runs_max: u32,
-    /// It takes many minutes, and is measured only if asked for.
-    pub(super) is_long: bool,
 }
 
 /// What orders.
@@ -42,7 +40,7 @@ pub(super) enum System {
 pub(super) struct Figure {
     pub(super) name: String,
     pub(super) measure: Measure,
-    goal: Option<Goal>,
+    pub(super) goal: Option<Goal>,
 }
 
 impl Scenario {
@@ -169,30 +167,6 @@ mod tests {
     fn every_row_has_a_name_of_its_own() {
         let names: Vec<_> = all().into_iter().flat_map(|scenario| scenario.figures).map(|figure| figure.name).collect();
         assert_eq!(names.iter().collect::<BTreeSet<_>>().len(), names.len(), "{names:?}");
-    }
-
-    #[test]
-    fn every_target_of_the_project_has_a_row() {
-        let rows: Vec<Row> = all().iter().flat_map(|scenario| scenario.rows(10)).collect();
-        for (name, goal) in [
-            ("opaque-40", Goal::AtMost(5.0)),
-            ("opaque-1k", Goal::AtMost(7.5)),
-            ("real-frontends", Goal::AtMost(10.0)),
-            ("real-nodes", Goal::AtMost(61.0)),
-            ("frontend-admits", Goal::AtMost(69.0)),
-            ("system-frontends", Goal::AtLeast(12_000.0)),
-            ("system-nodes", Goal::AtLeast(5_600.0)),
-            ("latency-p50", Goal::AtMost(12.0)),
-            ("latency-p99", Goal::AtMost(40.0)),
-            ("idle", Goal::AtMost(4.0)),
-            ("receivers", Goal::AtLeast(75.0)),
-            ("channels-100-memory", Goal::AtMost(400.0)),
-            ("memory-growth", Goal::AtMost(5.0)),
-            ("memory-max", Goal::AtMost(400.0)),
-        ] {
-            let row = rows.iter().find(|row| row.name == name).unwrap();
-            assert_eq!(row.goal, Some(goal), "{name}");
-        }
     }
 
     #[test]

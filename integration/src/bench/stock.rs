@@ -189,6 +189,7 @@ impl Setup<'_> {
             network_file: None,
             endpoints: (1..=self.nodes).map(|id| self.address(id)).collect(),
             tls_ca: self.keys.tls_authority(),
+            crypto: self.keys.path().to_owned(),
             msp_dir,
             msp_id: msp_id.to_owned(),
             channels: vec![CHANNEL.to_owned()],

@@ -76,11 +76,13 @@ pub(super) async fn run(args: &TargetsArgs) -> anyhow::Result<bool> {
 /// # Errors
 /// Nothing is called as asked for.
 pub(super) async fn measure(args: &TargetsArgs) -> anyhow::Result<TargetsTable> {
+    let args = &with_default_rows(args);
     let mut table = TargetsTable { level: args.level, ..TargetsTable::empty() };
     let programs = std::env::var_os("FABRIC_BIN").map(PathBuf::from);
     let mut all = Vec::new();
     for scenario in chosen(args)? {
-        if let Some(why) = why_not(&scenario, args, programs.is_some()) {
+        if matches!(scenario.system, System::Stock(..)) && programs.is_none() {
+            let why = "FABRIC_BIN does not name the folder of Fabric's programs";
             eprintln!("skipped: {}: {why}", scenario.name);
             table.skipped.push(format!("{}: {why}", scenario.name));
         } else {
@@ -94,6 +96,17 @@ pub(super) async fn measure(args: &TargetsArgs) -> anyhow::Result<TargetsTable> 
     table.yardsticks = Yardsticks::of(&measured);
     fill(&mut table, &all, args);
     Ok(table)
+}
+
+/// Asks for the rows with a target, unless some rows or all are asked for.
+fn with_default_rows(args: &TargetsArgs) -> TargetsArgs {
+    if args.long || !args.only.is_empty() {
+        return args.clone();
+    }
+    let ratios = ratios::all().into_iter().filter(|ratio| ratio.goal.is_some()).map(|ratio| ratio.name.to_owned());
+    let figures = scenarios::all().into_iter().flat_map(|scenario| scenario.figures);
+    let figures = figures.filter(|figure| figure.goal.is_some()).map(|figure| figure.name);
+    TargetsArgs { only: ratios.chain(figures).collect(), ..args.clone() }
 }
 
 /// Measures every scenario that is due once. Returns the yardsticks, taken before each network starts.
@@ -161,14 +174,6 @@ fn chosen_ratios(args: &TargetsArgs) -> impl Iterator<Item = Ratio> {
 fn is_wanted(args: &TargetsArgs, name: &str) -> bool {
     let is_operand = chosen_ratios(args).flat_map(|ratio| ratio.operands()).any(|operand| operand == name);
     args.only.is_empty() || is_operand || args.only.iter().any(|asked| asked == name)
-}
-
-fn why_not(scenario: &Scenario, args: &TargetsArgs, has_programs: bool) -> Option<&'static str> {
-    match scenario.system {
-        System::Stock(..) if !has_programs => Some("FABRIC_BIN does not name the folder of Fabric's programs"),
-        _ if scenario.is_long && !args.long && args.only.is_empty() => Some("takes many minutes; give --long"),
-        _ => None,
-    }
 }
 
 impl Running {
@@ -291,7 +296,7 @@ pub(super) mod tests {
     #[test]
     fn a_ratio_comes_with_its_operands_or_is_skipped() {
         let args = args(&["all-vs-once", "all-vs-etcdraft"]);
-        let ours = chosen(&args).unwrap().into_iter().filter(|scenario| why_not(scenario, &args, false).is_none());
+        let ours = chosen(&args).unwrap().into_iter().filter(|scenario| matches!(scenario.system, System::Ours(_)));
         let mut table = TargetsTable::empty();
         fill(&mut table, &Vec::from_iter(ours.map(|scenario| Series::new(scenario, 1))), &args);
         assert_eq!(Vec::from_iter(table.rows.iter().map(|row| &row.name)), ["all-vs-once", "once-rate", "all-rate"]);
@@ -299,15 +304,13 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn what_takes_long_or_needs_programs_says_so() {
-        let why = |name: &str, args: &TargetsArgs, has_programs| {
-            let scenario = scenarios::all().into_iter().find(|scenario| scenario.is_called(name)).unwrap();
-            why_not(&scenario, args, has_programs).is_some()
-        };
-        assert!(why("smartbft-cost", &args(&[]), false) && !why("smartbft-cost", &args(&[]), true));
-        assert!(why("memory", &args(&[]), true) && !why("memory", &args(&["memory"]), true));
-        assert!(!why("memory", &TargetsArgs { long: true, ..args(&[]) }, true));
-        assert!(!why("idle", &args(&[]), false));
+    fn only_the_rows_with_a_target_are_measured_unless_more_is_asked_for() {
+        let names = |args| Vec::from_iter(chosen(&with_default_rows(&args)).unwrap().iter().map(|it| it.name));
+        let usual = "etcdraft-once etcdraft-headline headline once all smartbft-headline small large far \
+                     etcdraft-paced paced-all channels-100";
+        assert_eq!(names(args(&[])).join(" "), usual);
+        assert_eq!(names(args(&["memory"])), ["memory"]);
+        assert_eq!(names(TargetsArgs { long: true, ..args(&[]) }).len(), scenarios::all().len());
     }
 
     #[test]

@@ -17,15 +17,13 @@ fn one_row_is_measured_written_and_not_compared_with_what_it_says_nothing_about(
     let measured =
         bench(&["targets", "--only", "idle", "--runs", "1", "--seconds", "6", "--dir"], folder.path(), &file);
     let said = String::from_utf8_lossy(&measured.stdout).into_owned() + &String::from_utf8_lossy(&measured.stderr);
-    // Where other tests run at the same time the target may be missed: that is told too.
-    assert!(matches!(measured.status.code(), Some(0 | 1)), "{}: {said}", measured.status);
+    assert!(measured.status.success(), "{}: {said}", measured.status);
     let table: TargetsTable = serde_json::from_slice(&std::fs::read(&file).unwrap()).unwrap();
     let [row] = &table.rows[..] else { panic!("{table:?}") };
     assert_eq!((row.name.as_str(), row.unit, row.failures.len()), ("idle", Unit::Milliseconds, 0), "{row:?}");
     let p50_ms = row.spread.unwrap().median;
     assert!(p50_ms > 0.1 && p50_ms < since.elapsed().as_secs_f64() * 1e3, "{p50_ms} ms");
-    assert_eq!(measured.status.success(), table.is_met());
-    for part in ["machine: ", "n = 4", "blocks of 1 ", "window alpha", "load average before", "<= 4"] {
+    for part in ["machine: ", "n = 4", "blocks of 1 ", "window alpha", "load average before", " IFMA"] {
         assert!(said.contains(part), "{part}: {said}");
     }
     assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 1, "the network's folder is gone");

@@ -108,7 +108,8 @@ impl Replay {
 ///
 /// # Errors
 /// It cannot be written.
-pub(crate) fn write(path: &Path, channel: &ChannelId, envelopes: impl Iterator<Item = Bytes>) -> anyhow::Result<u64> {
+#[doc(hidden)]
+pub fn write(path: &Path, channel: &ChannelId, envelopes: impl Iterator<Item = Bytes>) -> anyhow::Result<u64> {
     let unfinished = path.with_extension("unfinished");
     let context = || format!("cannot write {}", unfinished.display());
     let mut file = BufWriter::new(File::create(&unfinished).with_context(context)?);

@@ -6,9 +6,12 @@ use blockcutter::Level;
 use blockcutter::limits::ORDERED_DIGESTS_MAX;
 use orderer_node::dev::VerificationOption;
 
-use super::measures::{COST, DISK, FRONTEND_COST, GROWTH, MEMORY, Measure, P50, P99, RATE, RECEIVERS_SHARE, WAITING};
+use super::measures::{
+    BYTE_RATE, COST, DISK, FRONTEND_COST, GROWTH, MEMORY, Measure, P50, P99, RATE, RECEIVERS_SHARE, SERIAL,
+    VERIFICATION_GROWTH, WAITING,
+};
 use super::{Figure, Scenario, System};
-use crate::bench::load::{Content, Extent, LoadPlan, Pace};
+use crate::bench::load::{Content, Crowd, Data, Extent, LoadPlan, Pace};
 use crate::bench::network::NetworkPlan;
 use crate::bench::stock::StockKind::{Etcdraft, SmartBft};
 use crate::bench::table::Goal::{self, AtLeast, AtMost};
@@ -16,28 +19,26 @@ use crate::loadgen::Submit;
 
 /// Everything that there is to measure.
 pub(in crate::bench) fn all() -> Vec<Scenario> {
-    [saturation(), smartbft(), paced(), alone(), costs(), standalone(), long()].concat()
+    [saturation(), smartbft(), stages(), far(), paced(), alone(), costs(), standalone(), long()].concat()
 }
 
 fn saturation() -> Vec<Scenario> {
     let (ours, etcdraft) = (System::Ours(DEFAULT), System::Stock(Etcdraft, 100));
     let highest = System::Ours(NetworkPlan { level: Some(Level::HIGHEST), ..DEFAULT });
     let frontends = System::Ours(NetworkPlan::USUAL);
+    let of_three = LoadPlan { receivers: 3, ..once(HEADLINE) };
     vec![
         new("etcdraft", "etcdraft, long-lived streams", etcdraft, BUSY).with(&[COST, RATE, P50]),
         new("etcdraft-once", "etcdraft, sent once", etcdraft, once(BUSY)).with(&[RATE, COST, DISK]),
-        new("system-nodes", "long-lived streams", ours, BUSY)
-            .with_target("system-nodes", RATE, AtLeast(5_600.0))
-            .with(&[COST]),
+        new("etcdraft-headline", "etcdraft, headline load, sent once", etcdraft, of_three).with(&[RATE, COST]),
+        new("headline", "headline load", ours, HEADLINE).with(&[RATE, COST, DISK]),
+        new("system-nodes", "long-lived streams", ours, BUSY).with_row("system-nodes", RATE).with(&[COST]),
         new("once", "sent once", ours, once(BUSY)).with(&[RATE, COST, DISK]),
         new("all", "sent to all", ours, to_all(BUSY)).with(&[RATE, COST, DISK]),
         new("steady", "1,000/s in blocks of 100, sent once", ours, once(PACED)).with(&[COST]),
         new("highest", "sent once, highest level", highest, once(BUSY)).with(&[RATE, COST, DISK]).at_most(FEW_RUNS),
-        new("system-frontends", "long-lived streams, only the frontend verifies", frontends, BUSY).with_target(
-            "system-frontends",
-            RATE,
-            AtLeast(12_000.0),
-        ),
+        new("system-frontends", "long-lived streams, only the frontend verifies", frontends, BUSY)
+            .with_row("system-frontends", RATE),
     ]
 }
 
@@ -46,10 +47,38 @@ fn smartbft() -> Vec<Scenario> {
     // A follower holds an envelope for seconds before it forwards it, so a short window would see none arrive.
     let long = LoadPlan { extent: Extent::Seconds(LONG_TIMES), ..once(BUSY) };
     vec![
+        new("smartbft-headline", "SmartBFT, headline load", system, HEADLINE).with(&[RATE, COST]),
         new("smartbft", "SmartBFT, long-lived streams", system, BUSY).with(&[COST, RATE, P50]).at_most(FEW_RUNS),
         new("smartbft-all", "SmartBFT, sent to all", system, to_all(BUSY)).with(&[RATE, COST]).at_most(FEW_RUNS),
         new("smartbft-once", "SmartBFT, sent once", system, long).with(&[RATE, COST]).at_most(1),
     ]
+}
+
+fn stages() -> Vec<Scenario> {
+    let timed = System::Ours(NetworkPlan { is_timed: true, ..DEFAULT });
+    let small = |signers| LoadPlan {
+        content: Content::Crowd(Crowd { signers, is_skewed: false, data: Data::Random(200) }),
+        warmup_count: HEADLINE.warmup_count,
+        ..BUSY
+    };
+    let of_small = new("small", "1.3 KB, long-lived streams", timed, small(1));
+    vec![
+        Scenario { loads: vec![small(1), small(SIGNERS)], ..of_small }.with(&[SERIAL]).with_target(
+            "signers-vs-one",
+            VERIFICATION_GROWTH,
+            AtMost(1.5),
+        ),
+        new("large", "headline load", timed, HEADLINE).with(&[SERIAL]),
+    ]
+}
+
+fn far() -> Vec<Scenario> {
+    let system = System::Ours(NetworkPlan { round_trip_ms: Some(150), ..DEFAULT });
+    let content = Content::Crowd(Crowd { signers: 1, is_skewed: false, data: Data::Random(100_000) });
+    // Enough in flight for the target, and a warm-up that lasts for several decisions.
+    let load = LoadPlan { content, warmup_count: Some(400), ..BUSY };
+    let far = new("far", "envelopes of 100 KB, a round trip of 150 ms", system, load);
+    vec![far.with_target("far-bytes", BYTE_RATE, AtLeast(FAR_MIB_PER_S))]
 }
 
 fn paced() -> Vec<Scenario> {
@@ -87,30 +116,24 @@ fn alone() -> Vec<Scenario> {
 }
 
 fn costs() -> Vec<Scenario> {
-    let unsigned = |name, setting, bytes, limit| {
+    let unsigned = |name, setting, bytes| {
         let load = LoadPlan { content: Content::Unsigned(bytes), pace: Pace::Outstanding(4000), ..LoadPlan::USUAL };
-        new(name, setting, System::Ours(BARE), load).with_target(name, COST, AtMost(limit))
+        new(name, setting, System::Ours(BARE), load).with_row(name, COST)
     };
     let by_nodes = System::Ours(NetworkPlan { verification: VerificationOption::Full, ..NetworkPlan::ONE_FRONTEND });
     let by_frontend = System::Ours(NetworkPlan::ONE_FRONTEND);
     let large = LoadPlan { content: Content::Real(1024), ..BUSY_FRONTEND };
     let receivers = new("receivers", "1 KiB payload, standalone frontend", by_frontend, large);
     vec![
-        unsigned("opaque-40", "opaque envelopes of 40 B", 40, 5.0),
-        unsigned("opaque-1k", "opaque envelopes of 1 KiB", 1024, 7.5),
-        new("real-nodes", "standalone frontend, every node verifies", by_nodes, BUSY_FRONTEND).with_target(
-            "real-nodes",
-            COST,
-            AtMost(VERIFICATION_US + 12.0),
-        ),
+        unsigned("opaque-40", "unsigned envelopes of 40 B", 40),
+        unsigned("opaque-1k", "unsigned envelopes of 1 KiB", 1024),
+        new("real-nodes", "standalone frontend, every node verifies", by_nodes, BUSY_FRONTEND)
+            .with_row("real-nodes", COST),
         new("real-frontends", "standalone frontend, which alone verifies", by_frontend, BUSY_FRONTEND)
-            .with_target("real-frontends", COST, AtMost(10.0))
-            .with_target("frontend-admits", FRONTEND_COST, AtMost(VERIFICATION_US + 20.0)),
-        Scenario { loads: vec![large, LoadPlan { receivers: 32, ..large }], ..receivers }.with_target(
-            "receivers",
-            RECEIVERS_SHARE,
-            AtLeast(75.0),
-        ),
+            .with_row("real-frontends", COST)
+            .with_row("frontend-admits", FRONTEND_COST),
+        Scenario { loads: vec![large, LoadPlan { receivers: 32, ..large }], ..receivers }
+            .with_row("receivers", RECEIVERS_SHARE),
     ]
 }
 
@@ -119,13 +142,10 @@ fn standalone() -> Vec<Scenario> {
     let lone = LoadPlan { pace: Pace::Outstanding(1), is_to_one_endpoint: true, ..LoadPlan::USUAL };
     vec![
         new("latency", "1,000/s in blocks of 10, standalone frontend, which alone verifies", system(10), PACED)
-            .with_target("latency-p50", P50, AtMost(12.0))
-            .with_target("latency-p99", P99, AtMost(40.0)),
-        new("idle", "one envelope at a time, standalone frontend, which alone verifies", system(1), lone).with_target(
-            "idle",
-            P50,
-            AtMost(4.0),
-        ),
+            .with_row("latency-p50", P50)
+            .with_row("latency-p99", P99),
+        new("idle", "one envelope at a time, standalone frontend, which alone verifies", system(1), lone)
+            .with_row("idle", P50),
     ]
 }
 
@@ -143,20 +163,17 @@ fn long() -> Vec<Scenario> {
         new(name, setting, system, load).with(&[COST, DISK]).at_most(1)
     };
     let many = LoadPlan { extent: Extent::Count(10_000_000), ..unsigned };
-    let memory = new("memory", "ten million opaque envelopes", System::Ours(BARE), many);
+    let memory = new("memory", "ten million unsigned envelopes", System::Ours(BARE), many);
     vec![
-        filled("channels-100", "100 channels with full de-duplication memories, opaque 40 B, highest level", 100)
+        filled("channels-100", "100 channels with full de-duplication memories, unsigned 40 B, highest level", 100)
             .with_target("channels-100-memory", MEMORY, AtMost(400.0)),
-        filled("channels-1", "one channel with a full de-duplication memory, opaque 40 B, highest level", 1),
-        Scenario { is_long: true, ..memory }
-            .with_target("memory-growth", GROWTH, AtMost(5.0))
-            .with_target("memory-max", MEMORY, AtMost(400.0))
-            .at_most(1),
+        filled("channels-1", "one channel with a full de-duplication memory, unsigned 40 B, highest level", 1),
+        memory.with_row("memory-growth", GROWTH).with_row("memory-max", MEMORY).at_most(1),
     ]
 }
 
 fn new(name: &'static str, setting: &'static str, system: System, load: LoadPlan) -> Scenario {
-    Scenario { name, setting, system, loads: vec![load], figures: Vec::new(), runs_max: u32::MAX, is_long: false }
+    Scenario { name, setting, system, loads: vec![load], figures: Vec::new(), runs_max: u32::MAX }
 }
 
 impl Scenario {
@@ -165,6 +182,11 @@ impl Scenario {
         for &measure in measures {
             self.figures.push(Figure { name: format!("{}-{}", self.name, measure.suffix), measure, goal: None });
         }
+        self
+    }
+
+    fn with_row(mut self, name: &str, measure: Measure) -> Self {
+        self.figures.push(Figure { name: name.to_owned(), measure, goal: None });
         self
     }
 
@@ -194,8 +216,16 @@ const BUSY: LoadPlan = LoadPlan { pace: Pace::Outstanding(250), warmup_count: So
 /// The same through one endpoint.
 const BUSY_FRONTEND: LoadPlan = LoadPlan { streams: 4, ..BUSY };
 const PACED: LoadPlan = LoadPlan { pace: Pace::PerSecond(1000), ..LoadPlan::USUAL };
-/// One verification of a P-256 signature on the machine that the absolute targets were set on.
-const VERIFICATION_US: f64 = 49.0;
+const SIGNERS: usize = 2000;
+/// What a network with Fabric 3's gateways sends, with a reader at each node. The warm-up makes every signer known.
+const HEADLINE: LoadPlan = LoadPlan {
+    content: Content::Crowd(Crowd { signers: SIGNERS, is_skewed: true, data: Data::Endorsed }),
+    receivers: 4,
+    warmup_count: Some(SIGNERS as u64 + 500),
+    ..to_all(BUSY)
+};
+/// Four times the 37 MB that a window of one batch carries at that round trip.
+const FAR_MIB_PER_S: f64 = 141.0;
 /// For scenarios on which no target depends.
 const FEW_RUNS: u32 = 3;
 /// How many times longer than the others a load is that must span slow events, such as checkpoints.

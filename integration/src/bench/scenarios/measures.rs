@@ -1,5 +1,7 @@
 //! The figures that can be taken from the loads of a scenario.
 
+use replica_host::stages::Stage;
+
 use crate::bench::load::Outcome;
 use crate::bench::table::Unit;
 use crate::loadgen::ProcessCost;
@@ -19,6 +21,46 @@ pub(super) const RATE: Measure = Measure {
     what: "throughput",
     unit: Unit::EnvelopesPerS,
     of: |outcomes| Some(outcomes.first()?.delivered_per_s()),
+};
+
+pub(super) const BYTE_RATE: Measure = Measure {
+    suffix: "bytes",
+    what: "ordered in a second",
+    unit: Unit::MiB,
+    of: |outcomes| {
+        let outcome = outcomes.first()?;
+        Some(outcome.delivered_per_s() * outcome.report.conditions.envelope_bytes / f64::from(1 << 20))
+    },
+};
+
+/// More processors do not shorten it, so it bounds the throughput of any machine.
+pub(super) const SERIAL: Measure = Measure {
+    suffix: "serial",
+    what: "processor time of the busiest serial task at any node",
+    unit: Unit::CpuUsPerEnvelope,
+    of: |outcomes| {
+        let outcome = outcomes.first()?;
+        SERIAL_TASKS.iter().flat_map(|stages| outcome.stage_costs(stages)).reduce(f64::max)
+    },
+};
+
+/// The stages of each task that a group has only once.
+const SERIAL_TASKS: [&[Stage]; 5] = [
+    &[Stage::Relay, Stage::Seal],
+    &[Stage::Order],
+    &[Stage::Journal],
+    &[Stage::Perform, Stage::SignVote, Stage::Cut],
+    &[Stage::Ledger],
+];
+
+pub(super) const VERIFICATION_GROWTH: Measure = Measure {
+    suffix: "growth",
+    what: "time to verify a client's signature with 2,000 known signers, to that with one",
+    unit: Unit::Ratio,
+    of: |outcomes| {
+        let cost = |outcome: &Outcome| outcome.stage_costs(&[Stage::VerifyClient]).sum::<f64>();
+        Some(cost(outcomes.get(1)?) / cost(outcomes.first()?))
+    },
 };
 
 pub(super) const COST: Measure = Measure {

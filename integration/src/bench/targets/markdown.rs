@@ -1,4 +1,4 @@
-//! The table of targets in the form of docs/benchmarks.md.
+//! The table of targets as Markdown.
 
 use std::fmt::Write as _;
 

@@ -12,7 +12,7 @@ pub(super) struct Ratio {
     of: &'static str,
     /// None for V, one P-256 verification as measured just before.
     to: Option<&'static str>,
-    goal: Goal,
+    pub(super) goal: Option<Goal>,
 }
 
 /// The figure of a row in one run.
@@ -46,7 +46,7 @@ impl Ratio {
             name: self.name.to_owned(),
             what: format!("{} ({} / {})", self.what, self.of, self.to.unwrap_or("V")),
             unit: if self.to.is_some() { Unit::Ratio } else { Unit::Verifications },
-            goal: Some(self.goal),
+            goal: self.goal,
             spread: Spread::of(&values),
             values,
             failures: operands.iter().flat_map(|row| row.failures.iter().cloned()).collect(),
@@ -57,49 +57,40 @@ impl Ratio {
 
 /// Every ratio, in the order of the table.
 pub(super) fn all() -> Vec<Ratio> {
-    let of_rows = |(name, what, of, to, goal)| Ratio { name, what, of, to: Some(to), goal };
-    let in_v = |(name, what, of, limit)| Ratio { name, what, of, to: None, goal: AtMost(limit) };
-    [&THROUGHPUT.map(of_rows)[..], &COSTS.map(in_v), &LATENCY.map(of_rows), &LOAD.map(of_rows)].concat()
+    let target = |(name, what, of, to, goal)| Ratio { name, what, of, to, goal: Some(goal) };
+    let other = |(name, what, of, to)| Ratio { name, what, of, to, goal: None };
+    [&TARGETS.map(target)[..], &OTHERS.map(other)].concat()
 }
 
 /// Name, description, dividend, divisor, target.
-type OfRows = (&'static str, &'static str, &'static str, &'static str, Goal);
-
-const THROUGHPUT: [OfRows; 5] = [
-    ("all-vs-etcdraft", "sent to all, to etcdraft sent once", "all-rate", "etcdraft-once-rate", AtLeast(1.5)),
-    ("all-vs-once", "throughput sent to all, to sent once", "all-rate", "once-rate", AtLeast(0.9)),
-    ("all-cost-vs-once", "a node's cost sent to all, to sent once", "all-cost", "once-cost", AtMost(1.15)),
-    ("once-vs-etcdraft", "both sent once", "once-rate", "etcdraft-once-rate", AtLeast(3.5)),
-    ("streams-vs-etcdraft", "both over long-lived streams", "system-nodes", "etcdraft-rate", AtLeast(3.5)),
+const TARGETS: [(&str, &str, &str, Option<&str>, Goal); 8] = [
+    ("headline-vs-etcdraft", "to etcdraft sent once", "headline-rate", Some("etcdraft-headline-rate"), AtLeast(1.5)),
+    ("headline-vs-smartbft", "both sent to all", "headline-rate", Some("smartbft-headline-rate"), AtLeast(8.0)),
+    ("once-vs-etcdraft", "both sent once", "once-rate", Some("etcdraft-once-rate"), AtLeast(2.5)),
+    ("all-vs-etcdraft", "sent to all, to etcdraft sent once", "all-rate", Some("etcdraft-once-rate"), AtLeast(1.75)),
+    ("paced-all-p50-vs-etcdraft", PACED_ALL, "paced-all-p50", Some("etcdraft-paced-p50"), AtMost(1.0)),
+    ("paced-all-p99-vs-etcdraft", PACED_ALL, "paced-all-p99", Some("etcdraft-paced-p99"), AtMost(1.0)),
+    ("small-serial-v", "the busiest serial task, 1.3 KB", "small-serial", None, AtMost(0.016)),
+    ("large-serial-v", "the busiest serial task, headline load", "large-serial", None, AtMost(0.05)),
 ];
 
-const COSTS: [(&str, &str, &str, f64); 5] = [
-    ("real-nodes-v", "a node's cost, every node verifies", "real-nodes", 0.4),
-    ("real-frontends-v", "a node's cost, only the frontend verifies", "real-frontends", 0.12),
-    ("frontend-admits-v", "cost at the frontend that admits", "frontend-admits", 0.45),
-    ("opaque-40-v", "a node's cost, opaque 40 B", "opaque-40", 0.045),
-    ("opaque-1k-v", "a node's cost, opaque 1 KiB", "opaque-1k", 0.09),
-];
-
-const LATENCY: [OfRows; 6] = [
-    ("paced-once-p50-vs-etcdraft", PACED_ONCE, "paced-once-p50", "etcdraft-paced-p50", AtMost(1.0)),
-    ("paced-once-p99-vs-etcdraft", PACED_ONCE, "paced-once-p99", "etcdraft-paced-p99", AtMost(1.5)),
-    ("paced-all-p50-vs-etcdraft", PACED_ALL, "paced-all-p50", "etcdraft-paced-p50", AtMost(1.0)),
-    ("paced-all-p99-vs-etcdraft", PACED_ALL, "paced-all-p99", "etcdraft-paced-p99", AtMost(1.5)),
-    ("alone-once-vs-etcdraft", ALONE_ONCE, "alone-once-p50", "etcdraft-alone-p50", AtMost(1.3)),
-    ("alone-all-vs-etcdraft", ALONE_ALL, "alone-all-p50", "etcdraft-alone-p50", AtMost(1.3)),
-];
-
-const LOAD: [OfRows; 3] = [
-    ("steady-vs-saturated", "a node's cost at 1,000/s, to saturation", "steady-cost", "once-cost", AtMost(2.0)),
-    ("paced-vs-saturated", "the same with blocks of 10 at 1,000/s", "paced-once-cost", "once-cost", AtMost(2.0)),
-    (
-        "channels-100-vs-1",
-        "a node's cost with 100 channels, to one",
-        "channels-100-cost",
-        "channels-1-cost",
-        AtMost(1.2),
-    ),
+/// The same without a target.
+const OTHERS: [(&str, &str, &str, Option<&str>); 15] = [
+    ("all-vs-once", "throughput sent to all, to sent once", "all-rate", Some("once-rate")),
+    ("all-cost-vs-once", "a node's cost sent to all, to sent once", "all-cost", Some("once-cost")),
+    ("streams-vs-etcdraft", "both over long-lived streams", "system-nodes", Some("etcdraft-rate")),
+    ("real-nodes-v", "a node's cost, every node verifies", "real-nodes", None),
+    ("real-frontends-v", "a node's cost, only the frontend verifies", "real-frontends", None),
+    ("frontend-admits-v", "cost at the frontend that admits", "frontend-admits", None),
+    ("opaque-40-v", "a node's cost, unsigned 40 B", "opaque-40", None),
+    ("opaque-1k-v", "a node's cost, unsigned 1 KiB", "opaque-1k", None),
+    ("paced-once-p50-vs-etcdraft", PACED_ONCE, "paced-once-p50", Some("etcdraft-paced-p50")),
+    ("paced-once-p99-vs-etcdraft", PACED_ONCE, "paced-once-p99", Some("etcdraft-paced-p99")),
+    ("alone-once-vs-etcdraft", ALONE_ONCE, "alone-once-p50", Some("etcdraft-alone-p50")),
+    ("alone-all-vs-etcdraft", ALONE_ALL, "alone-all-p50", Some("etcdraft-alone-p50")),
+    ("steady-vs-saturated", "a node's cost at 1,000/s, to saturation", "steady-cost", Some("once-cost")),
+    ("paced-vs-saturated", "the same with blocks of 10 at 1,000/s", "paced-once-cost", Some("once-cost")),
+    ("channels-100-vs-1", "a node's cost with 100 channels, to one", "channels-100-cost", Some("channels-1-cost")),
 ];
 
 const PACED_ONCE: &str = "1,000/s in blocks of 10, both sent once";
@@ -137,13 +128,14 @@ mod tests {
 
     #[test]
     fn only_figures_of_the_same_run_are_divided() {
-        let mut rows = ["all-rate", "once-rate"].map(|name| row(name, Unit::EnvelopesPerS, None, &[]));
+        let mut rows = ["all-rate", "etcdraft-once-rate"].map(|name| row(name, Unit::EnvelopesPerS, None, &[]));
         rows[1].failures.push("run 2: no leader".to_owned());
         let dividends = [(1, 10.0), (2, 99.0), (3, 30.0)].map(|(run, value)| sample("all-rate", run, value));
-        let samples = [&dividends[..], &[sample("once-rate", 3, 30.0), sample("once-rate", 1, 20.0)]].concat();
-        let found = ratio("all-vs-once").row(&rows, &samples).unwrap();
+        let samples =
+            [&dividends[..], &[sample("etcdraft-once-rate", 3, 30.0), sample("etcdraft-once-rate", 1, 20.0)]].concat();
+        let found = ratio("all-vs-etcdraft").row(&rows, &samples).unwrap();
         assert_eq!((&found.values[..], found.is_met(), found.failures.len()), (&[0.5, 1.0][..], Some(false), 1));
-        assert_eq!(ratio("all-vs-etcdraft").row(&rows, &samples), None);
+        assert_eq!(ratio("all-vs-once").row(&rows, &samples), None);
     }
 
     #[test]

@@ -1,7 +1,4 @@
-//! Restarts a network that `dev` has prepared, without embedded frontends.
-//!
-//! `dev` follows its nodes as a client, so it needs their frontends. The cost of an ordering node alone is measured
-//! without them.
+//! Restarts a network that `dev` has prepared, with settings for which `dev` has no option.
 
 use std::fs;
 use std::path::Path;
@@ -14,14 +11,30 @@ use crate::dev_network::run::{DevRun, restart_node};
 use crate::loadgen::result_files::write_json;
 use crate::process::Process;
 
+/// `dev` follows its nodes as a client, so it needs their frontends. The cost of a node alone is measured without them.
+pub(super) async fn without_frontends(run: &mut DevRun) -> anyhow::Result<()> {
+    restart(run, without_frontend)?;
+    let sockets = run.file.frontends.iter().map(|frontend| frontend.status_socket.clone()).collect();
+    run.wait_until_open(sockets).await
+}
+
+/// Sampling misses too many of the few visits to a serial stage in a short load.
+pub(super) async fn timing_every_visit(run: &mut DevRun) -> anyhow::Result<()> {
+    restart(run, |mut config| {
+        config.insert("stage_times_exact".to_owned(), true.into());
+        Ok(config)
+    })?;
+    let sockets = run.file.nodes.iter().map(|node| node.status_socket.clone()).collect();
+    run.wait_until_open(sockets).await
+}
+
+type Change = fn(Table) -> anyhow::Result<Table>;
+
 /// Stops `dev`, starts its nodes and frontends again, and notes the new processes in its `network.json`.
-///
-/// # Errors
-/// A configuration cannot be changed, or a process does not start.
-pub(super) async fn restart(run: &mut DevRun) -> anyhow::Result<()> {
+fn restart(run: &mut DevRun, change: Change) -> anyhow::Result<()> {
     run.stop();
     for node in &mut run.file.nodes {
-        serve_no_clients(&node.config).with_context(|| node.config.display().to_string())?;
+        rewrite(&node.config, change).with_context(|| node.config.display().to_string())?;
         let process = restart_node(node)?;
         node.pid = process.id();
         run.processes.push(process);
@@ -33,13 +46,11 @@ pub(super) async fn restart(run: &mut DevRun) -> anyhow::Result<()> {
         frontend.pid = process.id();
         run.processes.push(process);
     }
-    write_json(&run.file, &run.network_file())?;
-    let sockets = run.file.frontends.iter().map(|frontend| frontend.status_socket.clone()).collect();
-    run.wait_until_open(sockets).await
+    write_json(&run.file, &run.network_file())
 }
 
-fn serve_no_clients(config: &Path) -> anyhow::Result<()> {
-    let changed = without_frontend(fs::read_to_string(config)?.parse()?)?;
+fn rewrite(config: &Path, change: Change) -> anyhow::Result<()> {
+    let changed = change(fs::read_to_string(config)?.parse()?)?;
     Ok(fs::write(config, toml::to_string(&changed)?)?)
 }
 
