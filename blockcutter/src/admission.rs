@@ -142,12 +142,13 @@ impl Rules {
         members: Option<&Members>,
         verification: Verification,
     ) -> Result<Vec<Command>, Objection> {
-        let (commands, parts) = self.parts(body, origin, members)?;
+        let (commands, parts) = self.parts(body, origin, members, &[])?;
         validate_parts(parts, (&self.configurations, self.level), verification).map(|()| commands)
     }
 
     /// Like [`Self::admit`], for a body that comes from its frontend and not from a member. It may be refused although
-    /// it is valid, so no vote may depend on this.
+    /// it is valid, so no vote may depend on this. `admitted` tells of the body's ordinary envelopes, in their order,
+    /// whether this process has verified them under the configuration that the body names.
     ///
     /// # Errors
     /// The same.
@@ -156,9 +157,9 @@ impl Rules {
         &self,
         body: &Bytes,
         origin: Client,
-        verification: Verification,
+        (verification, admitted): (Verification, &[bool]),
     ) -> Result<Vec<Command>, Objection> {
-        let (commands, parts) = self.parts(body, origin, None)?;
+        let (commands, parts) = self.parts(body, origin, None, admitted)?;
         for (channel, sequence, what) in &parts {
             if let Ordered::Config(envelope) = what
                 && let Some(config) = self.configurations.get(channel).filter(|it| it.sequence() == *sequence)
@@ -176,10 +177,15 @@ impl Rules {
         body: &Bytes,
         origin: Client,
         members: Option<&Members>,
+        mut admitted: &[bool],
     ) -> Result<(Vec<Command>, Vec<Part>), Objection> {
         let (commands, named) = read(body, origin, members, (self.marks, self.level))?;
         let mut parts = Vec::with_capacity(named.len());
-        for (channel, sequence, what) in named {
+        for (channel, sequence, mut what) in named {
+            if let Ordered::Envelopes(envelopes) = &mut what {
+                let admitted = admitted.split_off(..envelopes.len()).unwrap_or_default();
+                envelopes.retain(|(index, _)| admitted.get(*index) != Some(&true));
+            }
             if !self.has_reached(&channel, sequence) {
                 return Err(Objection::Ahead { channel, sequence });
             }
@@ -225,10 +231,10 @@ fn validate_parts(
         if config.sequence() > sequence {
             continue;
         }
-        let permitted = match &what {
+        let permitted = match what {
             Ordered::Envelopes(envelopes) => first_not_permitted(config, envelopes, verification),
-            Ordered::Config(envelope) if cost::check_transaction(level, config, envelope).is_err() => None,
-            Ordered::Config(envelope) => match config_transaction::verify(config, envelope) {
+            Ordered::Config(envelope) if cost::check_transaction(level, config, &envelope).is_err() => None,
+            Ordered::Config(envelope) => match config_transaction::verify(config, &envelope) {
                 Ok(next) => (!level.allows(config, &next)).then_some((0, EnvelopeReject::FirstMark)),
                 Err(reject) => Some((0, reject.into())),
             },
@@ -380,7 +386,7 @@ pub fn permit(config: &ChannelConfig, envelope: &Envelope) -> Result<(), Envelop
 /// The first envelope that the configuration does not permit, with its index.
 fn first_not_permitted(
     config: &ChannelConfig,
-    envelopes: &[Envelope],
+    envelopes: Vec<(usize, Envelope)>,
     verification: Verification,
 ) -> Option<(usize, EnvelopeReject)> {
     if filters::is_in_maintenance(config) {
@@ -389,13 +395,15 @@ fn first_not_permitted(
     if verification == Verification::Frontends {
         return None;
     }
-    let mut results = filters::check_all(config, envelopes, None).enumerate();
+    let (indices, envelopes): (Vec<usize>, Vec<Envelope>) = envelopes.into_iter().unzip();
+    let mut results = indices.into_iter().zip(filters::check_all(config, &envelopes, None));
     results.find_map(|(index, result)| Some((index, result.err()?.into())))
 }
 
 /// The decoded content of a command.
 enum Ordered {
-    Envelopes(Vec<Envelope>),
+    /// Those that are to be verified, each with its position in the command.
+    Envelopes(Vec<(usize, Envelope)>),
     Config(Box<Envelope>),
 }
 
@@ -469,16 +477,13 @@ fn read_command(
     }
 }
 
-fn read_envelopes(channel: &ChannelId, envelopes: Vec<Bytes>) -> Result<Vec<Envelope>, CommandReject> {
+fn read_envelopes(channel: &ChannelId, envelopes: Vec<Bytes>) -> Result<Vec<(usize, Envelope)>, CommandReject> {
     if envelopes.is_empty() {
         return Err(CommandReject::NoEnvelopes { channel: channel.clone() });
     }
     let admitted = envelopes.into_iter().enumerate().map(|(index, envelope)| {
-        admit_envelope(channel, envelope).map_err(|reject| CommandReject::Envelope {
-            channel: channel.clone(),
-            index,
-            reject,
-        })
+        let refuse = |reject| CommandReject::Envelope { channel: channel.clone(), index, reject };
+        Ok((index, admit_envelope(channel, envelope).map_err(refuse)?))
     });
     admitted.collect()
 }

@@ -77,6 +77,15 @@ pub enum Command {
     },
 }
 
+impl Command {
+    /// Its envelopes, unless they are CONFIG envelopes.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn ordinary_envelopes(&self) -> &[Bytes] {
+        if let Self::Envelopes { envelopes, .. } = self { envelopes } else { &[] }
+    }
+}
+
 /// Why bytes are not a list of commands.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CommandError {

@@ -91,6 +91,19 @@ impl Ordering {
         out: &mut Vec<Output>,
         note: &mut Note<'_>,
     ) {
+        self.apply_digested(at, (client, body, &[]), out, note);
+    }
+
+    /// Like [`Self::apply_noting`], for a caller that has hashed the body's ordinary envelopes, in their order.
+    /// Execution is serial, so that is better done before. Without digests they are computed here.
+    #[doc(hidden)]
+    pub fn apply_digested(
+        &mut self,
+        at: InstanceId,
+        (client, body, mut digests): (Client, &Bytes, &[EnvelopeDigest]),
+        out: &mut Vec<Output>,
+        note: &mut Note<'_>,
+    ) {
         let commands = match ClosingVote::decode(body) {
             Some(Ok(vote)) => return self.on_closing_vote(client, vote, out),
             Some(Err(error)) => Err(error),
@@ -101,8 +114,9 @@ impl Ordering {
             Err(error) => return out.push(Output::Skipped { channel: None, reason: error.into() }),
         };
         for command in commands {
+            let digests = digests.split_off(..command.ordinary_envelopes().len()).unwrap_or_default();
             match self.closings.localise(command) {
-                Ok(command) => self.on_command(at, client, command, out, note),
+                Ok(command) => self.on_command(at, client, (command, digests), out, note),
                 Err(channel) => skip(out, channel, SkipReason::ChannelNotOpen),
             }
         }
@@ -177,13 +191,13 @@ impl Ordering {
         &mut self,
         at: InstanceId,
         client: Client,
-        command: Command,
+        (command, digests): (Command, &[EnvelopeDigest]),
         out: &mut Vec<Output>,
         note: &mut Note<'_>,
     ) {
         match (command, client) {
             (Command::Envelopes { channel, sequence, envelopes }, _) => {
-                self.on_envelopes(at, (channel, sequence), envelopes, out, note);
+                self.on_envelopes(at, (channel, sequence), (envelopes, digests), out, note);
             }
             (Command::Config { channel, sequence, envelope }, _) => {
                 self.on_config(at, (channel, sequence), envelope, out);
@@ -225,7 +239,7 @@ impl Ordering {
         &mut self,
         at: InstanceId,
         (channel, sequence): (ChannelId, u64),
-        envelopes: Vec<Bytes>,
+        (envelopes, digests): (Vec<Bytes>, &[EnvelopeDigest]),
         out: &mut Vec<Output>,
         note: &mut Note<'_>,
     ) {
@@ -237,10 +251,11 @@ impl Ordering {
         };
         let open_before = chain.open_cut();
         let mut backlog = Vec::new();
-        for envelope in envelopes {
+        for (index, envelope) in envelopes.into_iter().enumerate() {
             let admitted = admit_envelope(&channel, envelope).map_err(SkipReason::from);
             let ordered = admitted.and_then(|envelope| {
-                let digest = envelope.digest();
+                let digest = digests.get(index).copied().unwrap_or_else(|| envelope.digest());
+                debug_assert!(digests.is_empty() || digest == envelope.digest(), "the digest of another envelope");
                 match chain.on_digested(at, (&envelope, digest), sequence) {
                     Err(SkipReason::Moved) => {
                         backlog.push(envelope.bytes().clone());

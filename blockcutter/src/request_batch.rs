@@ -11,15 +11,23 @@ use mod_smart::codec::Writer;
 
 use crate::command::{config_bytes, envelope_bytes, group_bytes, write_config, write_envelopes};
 use crate::limits::{BODY_BYTES_MAX, COMMANDS_MAX, ENVELOPES_MAX};
+use crate::ordered::EnvelopeDigest;
 
 /// Collects envelopes into the body of one request.
 #[derive(Debug, Default)]
 pub struct RequestBatchBuilder {
     /// By channel, and the config sequence they were admitted under.
-    groups: BTreeMap<(ChannelId, u64), Vec<Bytes>>,
+    groups: BTreeMap<(ChannelId, u64), Group>,
     configs: Vec<(ChannelId, u64, Bytes)>,
     envelopes: usize,
     bytes: usize,
+}
+
+#[derive(Debug, Default)]
+struct Group {
+    envelopes: Vec<Bytes>,
+    /// Of those envelopes that came with one.
+    digests: Vec<EnvelopeDigest>,
 }
 
 impl RequestBatchBuilder {
@@ -51,13 +59,33 @@ impl RequestBatchBuilder {
 
     /// Appends an ordinary envelope, admitted under this config sequence, to those of its channel.
     pub fn push(&mut self, channel: &ChannelId, sequence: u64, envelope: Bytes) {
+        self.push_digested(channel, sequence, (envelope, None));
+    }
+
+    /// The same with the envelope's digest, if the caller has it.
+    #[doc(hidden)]
+    pub fn push_digested(
+        &mut self,
+        channel: &ChannelId,
+        sequence: u64,
+        (envelope, digest): (Bytes, Option<EnvelopeDigest>),
+    ) {
         self.envelopes += 1;
         self.bytes += envelope_bytes(&envelope);
         let group = self.groups.entry((channel.clone(), sequence)).or_insert_with(|| {
             self.bytes += group_bytes(channel);
-            Vec::new()
+            Group::default()
         });
-        group.push(envelope);
+        group.envelopes.push(envelope);
+        group.digests.extend(digest);
+    }
+
+    /// The digests of the ordinary envelopes in the order of the body, if all came with one.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn digests(&self) -> Option<Vec<EnvelopeDigest>> {
+        let digests: Vec<_> = self.groups.values().flat_map(|group| &group.digests).copied().collect();
+        (digests.len() == self.envelopes).then_some(digests)
     }
 
     /// Adds a CONFIG envelope that updates this config sequence. It is encoded after all ordinary envelopes.
@@ -88,7 +116,7 @@ impl RequestBatchBuilder {
     #[must_use]
     pub fn finish(self) -> Bytes {
         let mut writer = Writer::with_capacity(self.bytes);
-        for ((channel, sequence), envelopes) in &self.groups {
+        for ((channel, sequence), Group { envelopes, .. }) in &self.groups {
             write_envelopes(&mut writer, channel, *sequence, envelopes);
         }
         for (channel, sequence, envelope) in &self.configs {
@@ -105,6 +133,22 @@ impl RequestBatchBuilder {
 mod tests {
     use super::*;
     use crate::command::{Command, decode};
+
+    #[test]
+    fn digests_have_the_order_of_the_body_or_are_absent() {
+        let mut batch = RequestBatchBuilder::new();
+        for (number, name, sequence) in [(1, "b", 0), (2, "a", 1), (3, "b", 0), (4, "a", 0)] {
+            batch.push_digested(&channel(name), sequence, (vec![number].into(), Some([number; 32])));
+        }
+        batch.push_config(&channel("a"), 1, Bytes::new());
+        let digests = batch.digests().unwrap();
+        let commands = decode(batch.finish()).unwrap();
+        assert!(commands.iter().flat_map(Command::ordinary_envelopes).map(|it| [it[0]; 32]).eq(digests));
+        let mut partial = RequestBatchBuilder::new();
+        partial.push(&channel("a"), 0, Bytes::new());
+        partial.push_digested(&channel("a"), 0, (Bytes::new(), Some([0; 32])));
+        assert_eq!(partial.digests(), None);
+    }
 
     fn channel(name: &str) -> ChannelId {
         ChannelId::new(name).unwrap()

@@ -3,6 +3,8 @@
 mod chains;
 mod collector;
 pub mod counters;
+#[doc(hidden)]
+pub mod digests;
 pub mod dispatch;
 pub mod frame;
 pub mod frontend;

@@ -101,8 +101,8 @@ pub enum Arithmetic {
 }
 
 impl Arithmetic {
-    /// Drops all tables of the process and makes later wide ones for this arithmetic, so that a test can run each. False
-    /// if the processor lacks it.
+    /// Drops all tables of the process and makes later wide ones for this arithmetic, so that a test can run each.
+    /// False if the processor lacks it.
     #[must_use]
     pub fn select(self) -> bool {
         IS_PORTABLE.store(self == Self::Portable, Ordering::Relaxed);

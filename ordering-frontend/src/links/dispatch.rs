@@ -17,7 +17,8 @@ use tokio::sync::{Notify, Semaphore};
 use tokio_util::sync::CancellationToken;
 
 use crate::admission::order::Order;
-use crate::links::hint::Hint;
+use crate::links::digests::RequestDigests;
+use crate::links::hint::{Abridged, Arrived, Hint, Incomplete};
 use crate::links::node_handle::NodeHandle;
 use crate::links::relay::{Queue, Waiting};
 
@@ -74,19 +75,29 @@ impl Dispatch {
 
     /// A valid request has reached our node. Hashes its envelopes, unless it is this frontend's own.
     pub fn on_request(&self, request: &Sealed<Request>, is_own: bool) {
-        self.on_commands(request, command::decode(request.value().body.clone()).unwrap_or_default(), is_own);
+        let commands = command::decode(request.value().body.clone()).unwrap_or_default();
+        let digests = if is_own { Arc::default() } else { self.digests().of(request.digest(), &commands, &[]) };
+        self.on_commands(request, commands, &digests);
     }
 
-    /// The same from a node that has decoded the request's body.
+    /// Where this frontend and its node keep the digests of requests' envelopes.
     #[doc(hidden)]
-    pub fn on_commands(&self, request: &Sealed<Request>, commands: Vec<Command>, is_own: bool) {
+    #[must_use]
+    pub const fn digests(&self) -> &RequestDigests {
+        self.queue.digests()
+    }
+
+    /// Like [`Self::on_request`], from a node that has decoded the body. `all` has the digests of its ordinary
+    /// envelopes, or none if it is this frontend's own.
+    #[doc(hidden)]
+    pub fn on_commands(&self, request: &Sealed<Request>, commands: Vec<Command>, mut all: &[EnvelopeDigest]) {
         let mut channels: BTreeMap<ChannelId, (Amount, Vec<EnvelopeDigest>)> = BTreeMap::new();
         for command in commands {
             let Command::Envelopes { channel, envelopes, .. } = command else { continue };
             let (amount, digests) = channels.entry(channel).or_default();
             amount.envelopes += envelopes.len();
             amount.bytes += envelopes.iter().map(Bytes::len).sum::<usize>();
-            digests.extend(envelopes.iter().filter(|_| !is_own).map(|envelope| Envelope::digest_of(envelope)));
+            digests.extend(all.split_off(..envelopes.len()).unwrap_or_default());
         }
         self.with(|dispatcher, now, outlet| {
             for (channel, (amount, digests)) in &channels {
@@ -112,7 +123,9 @@ impl Dispatch {
         let digest = Envelope::digest_of(&envelope);
         let waiting = Waiting::forwarded(channel, Order::Envelope { sequence, envelope }, permit);
         self.stay_active();
-        self.with(|dispatcher, now, outlet| dispatcher.on_forwarded(waiting, (digest, member), now, outlet));
+        self.with(|dispatcher, now, outlet| {
+            dispatcher.on_forwarded(waiting.digested(digest), (digest, member), now, outlet)
+        });
     }
 
     /// See [`Dispatcher::on_copy_reported`].
@@ -128,16 +141,33 @@ impl Dispatch {
     /// The bytes of an envelope that waits here, and that this member may refer to.
     #[must_use]
     pub fn refer_to(&self, member: ReplicaId, digest: &EnvelopeDigest) -> Option<Bytes> {
+        self.with_referred(member, digest, |waiting| waiting.order().envelope().clone())
+    }
+
+    /// Completes a request of this member from the envelopes that wait here.
+    #[doc(hidden)]
+    pub fn restore(&self, member: ReplicaId, abridged: &Abridged) -> Result<Arrived, Incomplete> {
+        abridged.restore(|digest, named| {
+            self.with_referred(member, digest, |waiting| {
+                let (channel, order) = (frontend_client::dispatch::Envelope::channel(waiting), waiting.order());
+                (order.envelope().clone(), (channel, order.sequence()) == named)
+            })
+        })
+    }
+
+    fn with_referred<T>(&self, member: ReplicaId, digest: &EnvelopeDigest, read: impl Fn(&Waiting) -> T) -> Option<T> {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         let waiting = state.as_mut()?.dispatcher.refer_to((digest, member))?;
         self.queue.counters().restored.fetch_add(1, Ordering::Relaxed);
-        Some(waiting.order().envelope().clone())
+        Some(read(waiting))
     }
 
     pub(crate) fn on_client(&self, waiting: Waiting, source: Source) {
         let digest = Envelope::digest_of(waiting.order().envelope());
         self.stay_active();
-        self.with(|dispatcher, now, outlet| dispatcher.on_client(waiting, (digest, source), now, outlet));
+        self.with(|dispatcher, now, outlet| {
+            dispatcher.on_client(waiting.digested(digest), (digest, source), now, outlet)
+        });
     }
 
     /// The group's state has this base for a name.
@@ -223,9 +253,7 @@ impl Outlet<Waiting> for Exits<'_> {
     }
 
     fn submit_batch(&mut self, batch: Vec<(Waiting, EnvelopeDigest, Voters)>) {
-        self.0
-            .queue
-            .push(batch.into_iter().map(|(waiting, digest, holders)| waiting.gathered(digest, holders)).collect());
+        self.0.queue.push(batch.into_iter().map(|(waiting, _, holders)| waiting.gathered(holders)).collect());
     }
 
     fn acknowledge(&mut self, envelope: Waiting) {

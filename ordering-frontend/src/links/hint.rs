@@ -6,6 +6,7 @@
 use blockcutter::command::{self, Command, CommandError};
 use blockcutter::limits::BODY_BYTES_MAX;
 use bytes::Bytes;
+use fabric_proto::ChannelId;
 use frontend_client::dispatch::EnvelopeDigest;
 use frontend_client::limits::{ANNOUNCED_ENVELOPES_MAX, BATCH_BYTES_MAX};
 use frontend_client::message::RequestAnswer;
@@ -38,6 +39,32 @@ pub struct Abridged {
     /// The bytes of the sealed request before its body.
     head: Bytes,
     body: Bytes,
+}
+
+/// A sealed request that is still to be verified, with what this process knows of its envelopes.
+#[doc(hidden)]
+#[derive(Clone, Debug)]
+pub struct Arrived {
+    /// As its frontend has sealed it, if that is correct.
+    pub bytes: Bytes,
+    /// The body that `admitted` tells of.
+    body: Bytes,
+    admitted: Vec<Option<EnvelopeDigest>>,
+}
+
+impl From<Bytes> for Arrived {
+    fn from(bytes: Bytes) -> Self {
+        Self { bytes, body: Bytes::new(), admitted: Vec::new() }
+    }
+}
+
+impl Arrived {
+    /// For the ordinary envelopes of the opened request, in their order: the digest of each that this process has
+    /// admitted. A faulty sender can hide the start of the body in the head, which would shift the positions.
+    #[must_use]
+    pub fn admitted(&self, opened: &Request) -> &[Option<EnvelopeDigest>] {
+        if opened.body == self.body { &self.admitted } else { &[] }
+    }
 }
 
 /// Why an abridged request cannot be completed.
@@ -112,26 +139,41 @@ impl Abridged {
     /// # Errors
     /// See [`Incomplete`].
     pub fn complete(&self, find: impl Fn(&EnvelopeDigest) -> Option<Bytes>) -> Result<Bytes, Incomplete> {
+        self.restore(|digest, _| Some((find(digest)?, false))).map(|arrived| arrived.bytes)
+    }
+
+    /// The same, where `find` also tells whether this process has admitted the envelope for that channel and config
+    /// sequence.
+    #[doc(hidden)]
+    pub fn restore(
+        &self,
+        find: impl Fn(&EnvelopeDigest, (&ChannelId, u64)) -> Option<(Bytes, bool)>,
+    ) -> Result<Arrived, Incomplete> {
         // A request that is larger than a batch has one envelope, and that is not in this body.
         if self.body.len() > 2 * BATCH_BYTES_MAX {
             return Err(Incomplete::TooLong(self.body.len()));
         }
         let mut commands = command::decode(self.body.clone())?;
-        let (mut references, mut bytes) = (0, self.body.len());
+        let (mut references, mut bytes, mut admitted) = (0, self.body.len(), Vec::new());
         for command in &mut commands {
-            let Command::Envelopes { envelopes, .. } = command else { continue };
+            let Command::Envelopes { channel, sequence, envelopes } = command else { continue };
             for envelope in envelopes {
-                if let Some(digest) = envelope.strip_prefix(&[REFERENCE]).and_then(|rest| rest.try_into().ok()) {
-                    *envelope = find(digest).ok_or(Incomplete::Missing)?;
-                    (references, bytes) = (references + 1, bytes + envelope.len());
-                }
+                let Some(digest) = envelope.strip_prefix(&[REFERENCE]).and_then(|rest| rest.try_into().ok()) else {
+                    admitted.push(None);
+                    continue;
+                };
+                let (found, is_admitted) = find(&digest, (channel, *sequence)).ok_or(Incomplete::Missing)?;
+                admitted.push(is_admitted.then_some(digest));
+                (references, bytes) = (references + 1, bytes + found.len());
+                *envelope = found;
             }
         }
         // Only a request of one envelope is larger than a batch.
         if bytes > if references > 1 { 2 * BATCH_BYTES_MAX } else { BODY_BYTES_MAX } {
             return Err(Incomplete::TooLong(bytes));
         }
-        Ok([&self.head[..], &command::encode(&commands)].concat().into())
+        let bytes = Bytes::from([&self.head[..], &command::encode(&commands)].concat());
+        Ok(Arrived { body: bytes.slice(self.head.len()..), bytes, admitted })
     }
 
     /// The answer that has the frontend send the whole request.
@@ -165,7 +207,6 @@ const HEAD_BYTES_MAX: usize = 256;
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
-    use fabric_proto::ChannelId;
     use mod_smart::{Client, GroupId, RequestId};
     use replica_host::keys::frontend::FrontendKey;
 
@@ -207,6 +248,18 @@ mod tests {
         );
         assert_eq!(abridged.complete(|_| None), Err(Incomplete::Missing));
         assert_eq!((abridged.refusal().digest, abridged.refusal().sequence), (request.digest(), Sequence(9)));
+    }
+
+    #[test]
+    fn admitted_envelopes_are_named_by_position_and_only_for_the_body_that_was_restored() {
+        let (known, other) = (Bytes::from_static(b"\x0aknown"), Bytes::from_static(b"\x0aother"));
+        let request = sealed(vec![other.clone(), known.clone()]);
+        let abridged = Abridged::new(&request, body(vec![other.clone(), reference(&[7; 32])]));
+        let admitted_under = |wanted| abridged.restore(|_, (_, sequence)| Some((known.clone(), sequence == wanted)));
+        assert_eq!(admitted_under(3).unwrap().admitted(request.value()), [None, Some([7; 32])]);
+        assert_eq!(admitted_under(2).unwrap().admitted(request.value()), [None, None]);
+        let shifted = sealed(vec![other.clone(), other, known.clone()]);
+        assert!(admitted_under(3).unwrap().admitted(shifted.value()).is_empty());
     }
 
     #[test]

@@ -11,6 +11,7 @@
 //! One task owns the table; clients reach it through a queue that the byte bound keeps short, nodes through one that
 //! makes their links wait.
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -36,6 +37,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::admission::order::{Order, SubmitError};
 use crate::links::chains::Chains;
+use crate::links::digests::RequestDigests;
 use crate::links::hint::{Abridged, Hint, reference};
 use crate::links::node_handle::NodeHandle;
 
@@ -54,6 +56,7 @@ pub(crate) struct Queue {
     waiting: mpsc::UnboundedSender<Vec<Waiting>>,
     counters: Arc<RelayCounters>,
     chains: Arc<Chains>,
+    digests: RequestDigests,
 }
 
 /// Counts of envelopes, for the status page.
@@ -93,6 +96,7 @@ pub(crate) struct RelayTask {
     /// Has the last session that there can be ended?
     is_shut_out: bool,
     chains: Arc<Chains>,
+    digests: RequestDigests,
     /// When to look for abandoned requests next, and until when.
     sweep: Option<(Instant, Instant)>,
     counters: Arc<RelayCounters>,
@@ -106,8 +110,10 @@ pub(crate) struct Waiting {
     since: Instant,
     deadline: Instant,
     waiter: Waiter,
-    /// If it was gathered into a batch already: its digest, and the nodes that have it from its client.
-    gathered: Option<(EnvelopeDigest, Voters)>,
+    /// If it came through the dispatcher.
+    digest: Option<EnvelopeDigest>,
+    /// If it was gathered into a batch already: the nodes that have it from its client.
+    gathered: Option<Voters>,
 }
 
 /// A client that waits, and the quota its envelope takes.
@@ -124,12 +130,18 @@ pub(crate) fn relay(
     nodes: Vec<Arc<NodeHandle>>,
 ) -> (Relay, mpsc::Sender<LinkEvent>, RelayTask) {
     let (counters, chains) = (Arc::<RelayCounters>::default(), Arc::<Chains>::default());
+    let digests = RequestDigests::default();
     let (waiting_sender, waiting) = mpsc::unbounded_channel();
     let (link_sender, links) = mpsc::channel(ANSWERS_WAITING_MAX);
     let relay = Relay {
         view: origin.view.clone(),
         nodes: nodes.clone(),
-        queue: Queue { waiting: waiting_sender, counters: counters.clone(), chains: chains.clone() },
+        queue: Queue {
+            waiting: waiting_sender,
+            counters: counters.clone(),
+            chains: chains.clone(),
+            digests: digests.clone(),
+        },
         quota: Arc::new(Semaphore::new(SUBMITTED_BYTES_MAX)),
     };
     let table = InFlight::new(origin, nodes, counters.requests.clone());
@@ -143,6 +155,7 @@ pub(crate) fn relay(
         sessions: SessionPace::default(),
         is_shut_out: false,
         chains,
+        digests,
         sweep: None,
         counters,
     };
@@ -153,11 +166,15 @@ impl Waiting {
     /// An envelope that another member has forwarded, with its part of that member's quota.
     pub(crate) fn forwarded(channel: ChannelId, order: Order, permit: OwnedSemaphorePermit) -> Self {
         let (deadline, waiter) = (order.deadline().into(), Waiter { done: None, _permit: permit });
-        Self { channel, order, since: Instant::now(), deadline, waiter, gathered: None }
+        Self { channel, order, since: Instant::now(), deadline, waiter, digest: None, gathered: None }
     }
 
-    pub(crate) fn gathered(self, digest: EnvelopeDigest, holders: Voters) -> Self {
-        Self { gathered: Some((digest, holders)), ..self }
+    pub(crate) fn digested(self, digest: EnvelopeDigest) -> Self {
+        Self { digest: Some(digest), ..self }
+    }
+
+    pub(crate) fn gathered(self, holders: Voters) -> Self {
+        Self { gathered: Some(holders), ..self }
     }
 
     pub(crate) const fn order(&self) -> &Order {
@@ -194,11 +211,18 @@ impl Queue {
         &self.chains
     }
 
+    pub(crate) const fn digests(&self) -> &RequestDigests {
+        &self.digests
+    }
+
     /// A queue without a relay, and its other end.
     #[cfg(test)]
     pub(crate) fn apart() -> (Self, mpsc::UnboundedReceiver<Vec<Waiting>>) {
         let (waiting, receiver) = mpsc::unbounded_channel();
-        (Self { waiting, counters: Arc::default(), chains: Arc::default() }, receiver)
+        (
+            Self { waiting, counters: Arc::default(), chains: Arc::default(), digests: RequestDigests::default() },
+            receiver,
+        )
     }
 }
 
@@ -268,7 +292,18 @@ impl Relay {
         };
         let (done, held) = oneshot::channel();
         let waiter = Waiter { done: Some(done), _permit: permit };
-        Ok((Waiting { channel: channel.clone(), order, since: Instant::now(), deadline, waiter, gathered: None }, held))
+        Ok((
+            Waiting {
+                channel: channel.clone(),
+                order,
+                since: Instant::now(),
+                deadline,
+                waiter,
+                digest: None,
+                gathered: None,
+            },
+            held,
+        ))
     }
 }
 
@@ -373,12 +408,17 @@ impl RelayTask {
                 && let Some(next) = self.queue.pop_front()
             {
                 self.queued_bytes -= next.bytes();
-                push(&mut batch, &next.channel, next.order.clone());
+                push(&mut batch, &next);
                 envelopes.push(next);
             }
             let abridged = abridged_bodies(&envelopes);
             let waiters = envelopes.into_iter().map(|sent| sent.waiter).collect();
+            let digests = Cell::new(batch.digests());
             self.table.submit_abridged(batch.finish(), waiters, now, |replica, request| {
+                // Before any node is sent the request, so that ours finds them.
+                if let Some(digests) = digests.take() {
+                    self.digests.insert(request.digest(), &digests.into());
+                }
                 Some(Hint::Abridged(Abridged::new(request, abridged.get(&replica)?.clone())).encode())
             });
         }
@@ -394,13 +434,13 @@ impl RelayTask {
 
 /// For each node that has some of these envelopes, the body with references in their place.
 fn abridged_bodies(envelopes: &[Waiting]) -> BTreeMap<ReplicaId, Bytes> {
-    let holders = envelopes.iter().filter_map(|it| it.gathered).fold(0, |all, (_, holders)| all | holders.bits());
+    let holders = envelopes.iter().filter_map(|it| it.gathered).fold(0, |all, holders| all | holders.bits());
     let body_for = |node| {
         let mut batch = RequestBatchBuilder::new();
-        for Waiting { channel, order, gathered, .. } in envelopes {
-            match gathered.filter(|(_, holders)| holders.contains(node)) {
-                Some((digest, _)) => batch.push(channel, order.sequence(), reference(&digest)),
-                None => push(&mut batch, channel, order.clone()),
+        for waiting @ Waiting { channel, order, digest, gathered, .. } in envelopes {
+            match digest.filter(|_| gathered.is_some_and(|holders| holders.contains(node))) {
+                Some(digest) => batch.push(channel, order.sequence(), reference(&digest)),
+                None => push(&mut batch, waiting),
             }
         }
         (node, batch.finish())
@@ -423,9 +463,9 @@ fn has_space_for(batch: &RequestBatchBuilder, channel: &ChannelId, order: &Order
     }
 }
 
-fn push(batch: &mut RequestBatchBuilder, channel: &ChannelId, order: Order) {
-    match order {
-        Order::Envelope { sequence, envelope } => batch.push(channel, sequence, envelope),
+fn push(batch: &mut RequestBatchBuilder, Waiting { channel, order, digest, .. }: &Waiting) {
+    match order.clone() {
+        Order::Envelope { sequence, envelope } => batch.push_digested(channel, sequence, (envelope, *digest)),
         Order::Config { sequence, envelope } => batch.push_config(channel, sequence, envelope),
     }
 }

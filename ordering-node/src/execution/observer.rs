@@ -7,42 +7,53 @@ use blockcutter::closing::Closings;
 use blockcutter::config_block::cut_timeout;
 use blockcutter::{Chain, Command, Ordering, Output};
 use fabric_proto::ChannelId;
-use frontend_client::dispatch::{Amount, OpenBlock};
+use frontend_client::dispatch::{Amount, EnvelopeDigest, OpenBlock};
 use mod_smart::{Decision, Request, Sealed};
+use ordering_frontend::links::digests::RequestDigests;
 use ordering_frontend::links::dispatch::Dispatch;
 
 /// Who follows the requests and decisions of a group at this node: its frontend, or by default nobody. A group is given
 /// one when it starts.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Observer(Option<Arc<Dispatch>>);
+pub(crate) struct Observer {
+    dispatch: Option<Arc<Dispatch>>,
+    digests: RequestDigests,
+}
 
 impl Observer {
-    pub(crate) const fn of(dispatch: Arc<Dispatch>) -> Self {
-        Self(Some(dispatch))
+    pub(crate) fn of(dispatch: Arc<Dispatch>) -> Self {
+        Self { digests: dispatch.digests().clone(), dispatch: Some(dispatch) }
     }
 
     /// Takes the dispatch messages of other members' frontends.
     pub(crate) const fn dispatch(&self) -> Option<&Arc<Dispatch>> {
-        self.0.as_ref()
+        self.dispatch.as_ref()
     }
 
-    /// A valid request with these commands has reached the node.
-    pub(crate) fn on_request(&self, request: &Sealed<Request>, commands: Vec<Command>, is_own: bool) {
+    /// A valid request with these commands has reached the node. Hashes its envelopes unless they are `known`, so that
+    /// the execution need not.
+    pub(crate) fn on_request(
+        &self,
+        (request, commands): (&Sealed<Request>, Vec<Command>),
+        known: &[Option<EnvelopeDigest>],
+        is_own: bool,
+    ) {
+        let digests = self.digests.of(request.digest(), &commands, known);
         if let Some(dispatch) = self.active() {
-            dispatch.on_commands(request, commands, is_own);
+            dispatch.on_commands(request, commands, if is_own { &[] } else { &digests });
         }
     }
 
     /// The group's state has these bases.
     pub(super) fn on_closings(&self, closings: &Closings) {
-        if let Some(dispatch) = &self.0 {
+        if let Some(dispatch) = &self.dispatch {
             closings.bases().for_each(|(channel, base)| dispatch.on_base(channel, base));
         }
     }
 
     /// A frontend without clients is told nothing.
     fn active(&self) -> Option<&Dispatch> {
-        self.0.as_deref().filter(|dispatch| dispatch.is_active())
+        self.dispatch.as_deref().filter(|dispatch| dispatch.is_active())
     }
 }
 
@@ -58,8 +69,10 @@ pub(super) fn execute(ordering: &mut Ordering, decision: &Decision, outputs: &mu
             }
         }
     };
-    for request in decision.requests.iter().map(Sealed::value) {
-        ordering.apply_noting(decision.instance, (request.id.client, &request.body), outputs, &mut note);
+    for request in &decision.requests {
+        let (Request { id, body }, digests) = (request.value(), observer.digests.get(&request.digest()));
+        let digests = digests.as_deref().unwrap_or_default();
+        ordering.apply_digested(decision.instance, (id.client, body, digests), outputs, &mut note);
     }
     let Some(dispatch) = dispatch else { return };
     changed.extend(outputs.iter().filter_map(|output| match output {

@@ -87,12 +87,18 @@ impl BodyValidator {
         self.validate_with(body, origin, Verification::Full)
     }
 
-    /// As [`Self::validate_body`], for a body that comes straight from another process's frontend.
+    /// As [`Self::validate_body`], for a body that comes straight from another process's frontend. See
+    /// [`Rules::admit_arriving`] for `admitted`.
     ///
     /// # Errors
     /// What is wrong with it.
-    pub(crate) fn validate_arriving(&self, body: &Bytes, origin: Client) -> Result<Vec<Command>, Objection> {
-        self.within(self.verification, |rules| rules.admit_arriving(body, origin, self.verification))
+    pub(crate) fn validate_arriving(
+        &self,
+        body: &Bytes,
+        origin: Client,
+        admitted: &[bool],
+    ) -> Result<Vec<Command>, Objection> {
+        self.within(self.verification, |rules| rules.admit_arriving(body, origin, (self.verification, admitted)))
     }
 
     fn validate_with(

@@ -12,7 +12,7 @@ use mod_smart::{Client, FrontendId, ReplicaId};
 use ordering_frontend::admission::is_of_level;
 use ordering_frontend::links::dispatch::Dispatch;
 use ordering_frontend::links::frame::ToFrontend;
-use ordering_frontend::links::hint::{Hint, Incomplete};
+use ordering_frontend::links::hint::{Arrived, Hint, Incomplete};
 use replica_host::stages::Stage;
 use replica_host::work_pool::ClientWork;
 use tokio::sync::mpsc;
@@ -43,12 +43,12 @@ impl DispatchMessages {
         message: Hint,
         work: &ClientWork,
         answers: &mpsc::Sender<Bytes>,
-    ) -> Result<Option<Bytes>, SessionEnd> {
+    ) -> Result<Option<Arrived>, SessionEnd> {
         match message {
             Hint::Forward(body) => self.forward(body, work).await,
             Hint::Copy(digest) => self.dispatch.on_copy_reported(self.member, digest),
             Hint::Announce(digests) => self.dispatch.on_announced(self.member, &digests),
-            Hint::Abridged(abridged) => match abridged.complete(|digest| self.dispatch.refer_to(self.member, digest)) {
+            Hint::Abridged(abridged) => match self.dispatch.restore(self.member, &abridged) {
                 Ok(request) => return Ok(Some(request)),
                 Err(Incomplete::Missing) => drop(answers.try_send(ToFrontend::Answer(abridged.refusal()).encode())),
                 Err(error) => return Err(SessionEnd::Garbage(error.to_string())),

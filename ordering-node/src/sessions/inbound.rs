@@ -12,7 +12,7 @@ use frontend_client::message::Bodies;
 use mod_smart::FrontendId;
 use mod_smart::id::Sponsor;
 use ordering_frontend::links::frame::{HEARTBEAT, HEARTBEAT_INTERVAL, HEARTBEATS_WANTED, ToFrontend, ToNode};
-use ordering_frontend::links::hint::{COOPERATES, Hint};
+use ordering_frontend::links::hint::{Arrived, COOPERATES, Hint};
 use ordering_frontend::release::{Notice, RELEASE_NOTICE};
 use replica_host::net::framing::{FIRST_NOTICE, Frame, FrameReader, encode_frame};
 use replica_host::replica::waiting_room::WaitingRoom;
@@ -64,17 +64,15 @@ impl Session {
             // The permit for a large frame is held until the pool has capacity for it.
             let (frame, _turn) = self.work.read_frame(&mut reader).await?;
             let Some(frame) = frame else { return Ok(()) };
-            let message = match frame.kind {
-                FIRST_NOTICE.. => self.on_control_message(frame).await?.map(ToNode::Submit),
-                _ => Some(decode(frame)?),
-            };
-            let Some(message) = message else { continue };
-            match message {
+            if frame.kind >= FIRST_NOTICE {
+                if let Some(request) = self.on_control_message(frame).await? {
+                    self.submit(request, is_late).await;
+                }
+                continue;
+            }
+            match decode(frame)? {
                 ToNode::Hello(_) | ToNode::Read(_) => return Err(SessionEnd::Garbage("a second hello".to_owned())),
-                // Such a group may never have a quorum again, so it promises nothing to a frontend that does not know
-                // of the move yet.
-                ToNode::Submit(_) if is_late && self.host.is_deserted() => {}
-                ToNode::Submit(request) => self.submit(request).await,
+                ToNode::Submit(request) => self.submit(request.into(), is_late).await,
                 ToNode::Subscribe { channel, from, until } => self.subscribe(channel, from, until),
                 // The pusher ends when its credit's sender is dropped.
                 ToNode::Unsubscribe { channel } => drop(self.credits.remove(&channel)),
@@ -90,7 +88,7 @@ impl Session {
     }
 
     /// Returns the request that the control message stands for, if any.
-    async fn on_control_message(&mut self, frame: Frame) -> Result<Option<Bytes>, SessionEnd> {
+    async fn on_control_message(&mut self, frame: Frame) -> Result<Option<Arrived>, SessionEnd> {
         if frame.kind == RELEASE_NOTICE {
             let theirs = Notice::decode(frame.payload).map_err(|error| SessionEnd::Garbage(error.to_string()))?;
             let ours = Notice::in_session(self.host.validator.level());
@@ -115,12 +113,19 @@ impl Session {
     }
 
     /// Checks a request in the pool and hands it to the replica; while there is no capacity this session is not read.
-    async fn submit(&self, bytes: Bytes) {
+    /// `is_late` says that the group was deserted when the session began.
+    async fn submit(&self, request: Arrived, is_late: bool) {
+        // Such a group may never have a quorum again, so it promises nothing to a frontend that does not know of the
+        // move yet.
+        if is_late && self.host.is_deserted() {
+            return;
+        }
+        let bytes = request.bytes.clone();
         let Some(permit) = self.work.room(bytes.len()).await else { return };
         let (host, waiting, work) = (Arc::clone(&self.host), self.waiting.clone(), self.work.clone());
         let sender = Sender { frontend: self.frontend, is_ours: self.caller.is_ours(), sponsor: self.sponsor };
         tokio::spawn(Stage::Intake.follow(async move {
-            match host.take(&permit, sender, bytes.clone()).await {
+            match host.take(&permit, sender, request).await {
                 Err(NotTaken::Body(Objection::Ahead { channel, sequence })) => {
                     drop(permit);
                     host.take_in_time(&work, sender, bytes, &waiting, (channel, sequence)).await;

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use fabric_proto::ChannelId;
 use mod_smart::id::Sponsor;
 use mod_smart::{Client, Event, FrontendId, Keyring, Reject, ReplicaId, Request, Sealed, Signature};
+use ordering_frontend::links::hint::Arrived;
 use replica_host::replica::waiting_room::WaitingRoom;
 use replica_host::stages::Stage;
 use replica_host::work_pool::{ClientRoom, ClientWork};
@@ -28,17 +29,17 @@ pub(super) struct Sender {
 impl SessionHost {
     /// Verifies a request in the pool and hands it to the replica. If the disk is almost full, requests of external
     /// frontends are dropped; they send them again, and to the other nodes too.
-    pub(super) async fn take(&self, permit: &ClientRoom, sender: Sender, bytes: Bytes) -> Result<(), NotTaken> {
+    pub(super) async fn take(&self, permit: &ClientRoom, sender: Sender, arrived: Arrived) -> Result<(), NotTaken> {
         if !sender.is_ours && !self.has_disk_space() {
             return Ok(());
         }
         let (keyring, group, validator) = (Arc::clone(&self.keyring), self.view.group(), self.validator.clone());
-        let is_cheap = sender.is_ours && bytes.len() <= CHECKED_AT_ONCE_BYTES_MAX;
+        let is_cheap = sender.is_ours && arrived.bytes.len() <= CHECKED_AT_ONCE_BYTES_MAX;
         let (observer, channels, departures) =
             (self.observer.clone(), self.channels.clone(), self.departures.load_full());
         let check = move || {
             let _entered = Stage::Decode.enter();
-            let (request, commands) = check(bytes, sender, group, &keyring, &validator)?;
+            let (request, commands) = check(&arrived, sender, group, &keyring, &validator)?;
             let rules = validator.rules();
             let passes_on = |id: &ChannelId| {
                 let moved = channels.get(id).zip(rules.stretch(id));
@@ -47,7 +48,7 @@ impl SessionHost {
             if !commands.iter().all(|command| rules.can_carry(command, |id| departures.has(id, group), passes_on)) {
                 return Ok(None);
             }
-            observer.on_request(&request, commands, sender.is_ours);
+            observer.on_request((&request, commands), arrived.admitted(request.value()), sender.is_ours);
             Ok::<_, NotTaken>(Some(request))
         };
         let checked = if is_cheap { Some(check()) } else { permit.run(check).await };
@@ -71,7 +72,7 @@ impl SessionHost {
             return tracing::debug!(frontend = %sender.frontend, %channel, sequence, "a frontend names a configuration that does not come");
         }
         let Some(permit) = work.room(bytes.len()).await else { return };
-        if let Err(reason) = self.take(&permit, sender, bytes).await {
+        if let Err(reason) = self.take(&permit, sender, bytes.into()).await {
             self.on_refused(sender.frontend, &reason);
         }
     }
@@ -105,7 +106,7 @@ pub(super) enum NotTaken {
 /// What every node checks of a request before its replica sees it: the seal, that it is the frontend's own, its form,
 /// and whether the configuration that it names permits what it holds.
 fn check(
-    bytes: Bytes,
+    arrived: &Arrived,
     Sender { frontend, is_ours, .. }: Sender,
     group: mod_smart::GroupId,
     keyring: &NodeKeyring,
@@ -113,7 +114,7 @@ fn check(
 ) -> Result<(Sealed<Request>, Vec<Command>), NotTaken> {
     let ours = OurFrontend(frontend);
     let keyring: &dyn Keyring = if is_ours { &ours } else { &**keyring.vote_keys() };
-    let request = Sealed::<Request>::open(bytes, group, keyring)?;
+    let request = Sealed::<Request>::open(arrived.bytes.clone(), group, keyring)?;
     let Request { id, body } = request.value();
     if id.client != Client::Frontend(frontend) {
         return Err(NotTaken::OtherClient);
@@ -121,7 +122,8 @@ fn check(
     let commands = if is_ours {
         validator.validate_verified(body, id.client)
     } else {
-        validator.validate_arriving(body, id.client)
+        let admitted = Vec::from_iter(arrived.admitted(request.value()).iter().map(Option::is_some));
+        validator.validate_arriving(body, id.client, &admitted)
     }?;
     Ok((request, commands))
 }

@@ -229,6 +229,26 @@ async fn an_abridged_request_with_a_missing_envelope_gets_overloaded_and_the_who
     assert_eq!(node.next_request().await.digest(), request.digest());
 }
 
+/// Forged envelopes show which ones are not verified.
+#[tokio::test]
+async fn of_an_arriving_request_exactly_the_envelopes_that_were_admitted_here_are_not_verified_again() {
+    let world = World::new();
+    let node = Node::start(&world, ReplicaId(0));
+    let (forged, valid) = (forged(&world), world.writer().transaction(b"valid"));
+    let second = Command::Envelopes { channel: channel(), sequence: IN_FORCE, envelopes: vec![forged.clone(); 2] };
+    let body = command::encode(&[envelopes(IN_FORCE - 1, valid), envelopes(IN_FORCE, forged), second]);
+    let client = Client::Frontend(node.frontend.id());
+    let refused = |admitted: &[bool]| match node.host.validator.validate_arriving(&body, client, admitted) {
+        Ok(_) => None,
+        Err(blockcutter::Objection::NotPermitted { index, .. }) => Some(index),
+        Err(other) => panic!("{other}"),
+    };
+    assert_eq!(refused(&[false, true, true, true]), None);
+    assert_eq!(refused(&[true, true, true, false]), Some(1));
+    assert_eq!(refused(&[true, false, true, true]), Some(0));
+    assert_eq!(refused(&[]), Some(0));
+}
+
 fn connect(host: &Arc<SessionHost>, caller: Caller) -> DuplexStream {
     let ((near, far), hosts) = (tokio::io::duplex(1 << 20), [Arc::clone(host)]);
     tokio::spawn(async move { serve(&hosts, far, caller).await });
