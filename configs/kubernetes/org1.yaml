@@ -95,7 +95,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: orderer
-          image: bft-orderer:0.2.0-slim
+          image: bft-orderer:0.3.0-slim
           envFrom:
             - configMapRef:
                 name: orderer-environment

@@ -55,7 +55,7 @@ pub struct InFlight<W, K, L> {
 }
 
 #[doc(hidden)]
-#[deprecated(since = "0.2.0", note = "use `RequestSender`")]
+#[deprecated(since = "0.3.0", note = "use `RequestSender`")]
 pub use self::RequestSender as Origin;
 
 /// The frontend from which requests originate.

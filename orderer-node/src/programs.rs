@@ -20,13 +20,13 @@ pub fn dev(arguments: DevArgs) -> LocalBoxFuture<'static, anyhow::Result<()>> {
 }
 
 #[doc(hidden)]
-#[deprecated(since = "0.2.0", note = "use `NodeBuilder::run`")]
+#[deprecated(since = "0.3.0", note = "use `NodeBuilder::run`")]
 pub fn node(config: Resolved, log: Arc<dyn LogSpec>) -> LocalBoxFuture<'static, anyhow::Result<()>> {
     NodeBuilder::new(config).with_log(log).run()
 }
 
 #[doc(hidden)]
-#[deprecated(since = "0.2.0", note = "use `NodeBuilder::run`")]
+#[deprecated(since = "0.3.0", note = "use `NodeBuilder::run`")]
 pub fn node_with_extras(
     config: Resolved,
     extras: Extras,

@@ -42,7 +42,7 @@ use mod_smart::{GroupId, InstanceId};
 use crate::disk::{Disk, DiskError, DiskFile};
 pub use file::StateSource;
 #[doc(hidden)]
-#[deprecated(since = "0.2.0", note = "use `StateSource`")]
+#[deprecated(since = "0.3.0", note = "use `StateSource`")]
 pub use file::StateSource as Origin;
 use file::{Content, Defect, Extent, Kind, Unusable, Version};
 use layout::{Layout, TABLE_BYTES_MAX};

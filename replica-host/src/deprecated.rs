@@ -21,7 +21,7 @@ pub type Judge = crate::net::listener::Classifier;
 
 impl Clock {
     /// A clock that runs slowly while these pools are overloaded.
-    #[deprecated(since = "0.2.0", note = "`ReplicaBuilder` makes the replica's clock")]
+    #[deprecated(since = "0.3.0", note = "`ReplicaBuilder` makes the replica's clock")]
     #[must_use]
     pub fn forgiving(pools: Vec<WorkPool>) -> Self {
         Self::slowed_by(pools)
@@ -29,7 +29,7 @@ impl Clock {
 }
 
 impl Progress {
-    #[deprecated(since = "0.2.0", note = "read `ReplicaHandle::status`")]
+    #[deprecated(since = "0.3.0", note = "read `ReplicaHandle::status`")]
     #[must_use]
     pub fn leader(&self) -> (ReplicaId, Regency) {
         let status = self.status();
@@ -38,7 +38,7 @@ impl Progress {
 }
 
 impl Serving {
-    #[deprecated(since = "0.2.0", note = "a replica of `ReplicaBuilder` answers the other members itself")]
+    #[deprecated(since = "0.3.0", note = "a replica of `ReplicaBuilder` answers the other members itself")]
     #[must_use]
     pub fn new(
         mesh: MeshHandle,

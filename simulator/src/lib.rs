@@ -50,7 +50,7 @@ use counts::{Counts, Course};
 pub use plan::Options;
 
 /// Moved to [`faults`].
-#[deprecated(since = "0.2.0", note = "use `faults`")]
+#[deprecated(since = "0.3.0", note = "use `faults`")]
 pub mod nemesis {
     pub use crate::faults::FaultKind;
 }

@@ -160,13 +160,13 @@ struct Following {
 
 impl Registrar {
     #[doc(hidden)]
-    #[deprecated(since = "0.2.0", note = "use `NodeBuilder::start`")]
+    #[deprecated(since = "0.3.0", note = "use `NodeBuilder::start`")]
     pub async fn start(setup: RegistrarSetup) -> anyhow::Result<Self> {
         Self::resume(setup, GroupLife::default()).await
     }
 
     #[doc(hidden)]
-    #[deprecated(since = "0.2.0", note = "use `NodeBuilder::start`")]
+    #[deprecated(since = "0.3.0", note = "use `NodeBuilder::start`")]
     pub async fn start_with(setup: RegistrarSetup, life: GroupLife) -> anyhow::Result<Self> {
         Self::resume(setup, life).await
     }

@@ -34,7 +34,7 @@ use ordering_frontend::traces::TraceSettings;
 use self::collect::Collection;
 pub use self::environment::Environment;
 #[doc(hidden)]
-#[deprecated(since = "0.2.0", note = "use `SettingSource`")]
+#[deprecated(since = "0.3.0", note = "use `SettingSource`")]
 pub use self::error::SettingSource as Origin;
 pub use self::error::{OrdererYamlError, SettingSource};
 pub(crate) use self::journals::holds_journals;
@@ -64,7 +64,7 @@ pub fn load(environment: &Environment, working_dir: &Path) -> Result<Loaded, Ord
 }
 
 #[doc(hidden)]
-#[deprecated(since = "0.2.0", note = "use `NodeBuilder::from_orderer_yaml`")]
+#[deprecated(since = "0.3.0", note = "use `NodeBuilder::from_orderer_yaml`")]
 pub fn load_and_check(environment: &Environment, working_dir: &Path) -> Result<Loaded, OrdererYamlError> {
     let (loaded, settings) = load_checked(environment, working_dir)?;
     match resolve::audit(&settings)? {
@@ -74,7 +74,7 @@ pub fn load_and_check(environment: &Environment, working_dir: &Path) -> Result<L
 }
 
 #[doc(hidden)]
-#[deprecated(since = "0.2.0", note = "use `NodeBuilder::from_orderer_yaml`")]
+#[deprecated(since = "0.3.0", note = "use `NodeBuilder::from_orderer_yaml`")]
 pub fn load_with_extras(environment: &Environment, working_dir: &Path) -> Result<(Loaded, Extras), OrdererYamlError> {
     load_to_start(environment, working_dir)
 }

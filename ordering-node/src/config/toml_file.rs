@@ -86,7 +86,7 @@ impl Config {
     }
 
     #[doc(hidden)]
-    #[deprecated(since = "0.2.0", note = "use `NodeBuilder::from_toml`")]
+    #[deprecated(since = "0.3.0", note = "use `NodeBuilder::from_toml`")]
     pub fn load_and_check(path: &Path) -> Result<Resolved, ConfigError> {
         match Self::load_to_start(path)? {
             loaded @ (_, Extras { audit: None, .. }) => Ok(without_extras(loaded)),
@@ -95,7 +95,7 @@ impl Config {
     }
 
     #[doc(hidden)]
-    #[deprecated(since = "0.2.0", note = "use `NodeBuilder::from_toml`")]
+    #[deprecated(since = "0.3.0", note = "use `NodeBuilder::from_toml`")]
     pub fn load_with_extras(path: &Path) -> Result<(Resolved, Extras), ConfigError> {
         Self::load_to_start(path)
     }

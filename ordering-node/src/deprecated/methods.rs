@@ -17,7 +17,7 @@ use crate::sessions::SessionTable;
 
 #[doc(hidden)]
 impl Application {
-    #[deprecated(since = "0.2.0", note = "keep a clone of what `Application::new` gets")]
+    #[deprecated(since = "0.3.0", note = "keep a clone of what `Application::new` gets")]
     #[must_use]
     pub const fn left_overs(&self) -> &Resubmissions {
         self.resubmissions()
@@ -26,17 +26,17 @@ impl Application {
 
 #[doc(hidden)]
 impl BodyValidator {
-    #[deprecated(since = "0.2.0", note = "use `replica_host::Validator::validate`")]
+    #[deprecated(since = "0.3.0", note = "use `replica_host::Validator::validate`")]
     pub fn judge(&self, body: &Bytes, origin: Client) -> Result<(), Objection> {
         self.validate_body(body, origin).map(drop)
     }
 
-    #[deprecated(since = "0.2.0", note = "use `replica_host::Validator::validate`")]
+    #[deprecated(since = "0.3.0", note = "use `replica_host::Validator::validate`")]
     pub fn judge_verified(&self, body: &Bytes, origin: Client) -> Result<(), Objection> {
         self.validate_verified(body, origin).map(drop)
     }
 
-    #[deprecated(since = "0.2.0", note = "use `replica_host::Validator::validate`")]
+    #[deprecated(since = "0.3.0", note = "use `replica_host::Validator::validate`")]
     pub fn judge_all(&self, requests: &[Sealed<Request>]) -> Result<(), Objection> {
         self.validate_all(requests)
     }
@@ -44,24 +44,24 @@ impl BodyValidator {
 
 #[doc(hidden)]
 impl NodeKeyring {
-    #[deprecated(since = "0.2.0", note = "call it on `vote_keys()`")]
+    #[deprecated(since = "0.3.0", note = "call it on `vote_keys()`")]
     #[must_use]
     pub const fn group(&self) -> GroupId {
         self.group
     }
 
-    #[deprecated(since = "0.2.0", note = "call it on `vote_keys()`")]
+    #[deprecated(since = "0.3.0", note = "call it on `vote_keys()`")]
     pub fn bind(&self, binding: &VoteBinding) -> Result<(), BindError> {
         self.vote_keys().bind(binding)
     }
 
-    #[deprecated(since = "0.2.0", note = "call it on `vote_keys()`")]
+    #[deprecated(since = "0.3.0", note = "call it on `vote_keys()`")]
     #[must_use]
     pub fn binding(&self, replica: ReplicaId) -> Option<VoteBinding> {
         self.vote_keys().binding(replica)
     }
 
-    #[deprecated(since = "0.2.0", note = "call it on `vote_keys()`")]
+    #[deprecated(since = "0.3.0", note = "call it on `vote_keys()`")]
     #[must_use]
     pub fn bindings(&self) -> Vec<VoteBinding> {
         self.vote_keys().bindings()

@@ -11,13 +11,13 @@ use crate::fault::Faults;
 use crate::operations::LogSpec;
 
 #[doc(hidden)]
-#[deprecated(since = "0.2.0", note = "use `NodeBuilder::run`")]
+#[deprecated(since = "0.3.0", note = "use `NodeBuilder::run`")]
 pub async fn run(config: Resolved, log: Arc<dyn LogSpec>) -> anyhow::Result<()> {
     NodeBuilder::new(config).with_log(log).run().await
 }
 
 #[doc(hidden)]
-#[deprecated(since = "0.2.0", note = "use `NodeBuilder::start`")]
+#[deprecated(since = "0.3.0", note = "use `NodeBuilder::start`")]
 pub async fn start(
     config: &Resolved,
     log: Arc<dyn LogSpec>,

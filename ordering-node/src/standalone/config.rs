@@ -126,7 +126,7 @@ impl Settings {
     }
 
     #[doc(hidden)]
-    #[deprecated(since = "0.2.0", note = "use `StandaloneBuilder::from_toml`")]
+    #[deprecated(since = "0.3.0", note = "use `StandaloneBuilder::from_toml`")]
     pub fn load_with_extras(path: &Path) -> Result<(Self, Extras), SettingsError> {
         Self::load_without_options(path)
     }
