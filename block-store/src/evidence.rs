@@ -1,10 +1,10 @@
 //! The file that proves that a consenter has voted twice (docs/audit.md#evidence-of-misbehaviour).
 //!
 //! ```text
-//! magic | incarnation | shared settings | vote key binding | vote | vote
+//! magic | move count | shared settings | vote key binding | vote | vote
 //! ```
 //!
-//! Incarnation and settings are what a channel's configuration lacks to give the id of its group. Nothing in the file
+//! Move count and settings are what a channel's configuration lacks to give the id of its group. Nothing in the file
 //! is trusted: the id is computed from the verifier's configuration, and all three signatures cover it.
 
 use bytes::Bytes;

@@ -1,10 +1,11 @@
 //! The ordering group of a channel: its consenters in the order of their ids are the replicas `0..n`.
 //!
-//! The group's id hashes the consenters' ids, their pinned keys and an incarnation. So channels with the same
-//! consenters share one group, and a renewed certificate, host or port changes nothing. The incarnation counts how
+//! The group's id hashes the consenters' ids, their pinned keys and a move count. So channels with the same
+//! consenters share one group, and a renewed certificate, host or port changes nothing. The move count says how
 //! often the chain has moved to other consenters ([`crate::consenter_history`]): a channel that returns to an earlier
 //! set gets a new group. Shared settings ([`replica_host::settings`]) are hashed too, unless they are the plain ones of
-//! groups that predate settings, and so are the configuration's group marks. Nodes and frontends compute the id with the same function.
+//! groups that predate settings, and so are the configuration's group marks. Nodes and frontends compute the id with
+//! the same function.
 
 pub mod policy;
 
@@ -244,7 +245,7 @@ pub fn contact_of(consenter: &Consenter) -> Contact {
     }
 }
 
-/// The hash that names a group: of every member's id and pinned key, in order, the incarnation, the group marks, and the
+/// The hash that names a group: of every member's id and pinned key, in order, the move count, the group marks, and the
 /// settings if they are not plain.
 pub(crate) fn group_id(
     consenters: &[Consenter],
@@ -276,7 +277,7 @@ pub(crate) fn group_id(
     GroupId(hash.finalize().into())
 }
 
-/// The incarnation of the set that a channel begins with.
+/// The move count of the set that a channel begins with.
 const FIRST_INCARNATION: u64 = 0;
 
 #[cfg(test)]

@@ -3,6 +3,9 @@
 //! Two copies of the state exist. One executes only decisions; everything durable comes from it. The other executes
 //! tentative deliveries, and only its blocks are used. They are the final blocks unless the regency ends too early. A
 //! rollback drops the whole copy, so it cannot miss a part of the state, such as the open cut.
+//!
+//! An undo log would have to cover everything that a batch can ever change. The copy shares the full pages of the
+//! de-duplication memory. It costs their index again, and about a microsecond for each envelope.
 
 use mod_smart::{InstanceId, Tentative};
 

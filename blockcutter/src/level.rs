@@ -12,6 +12,18 @@
 //! | 3 | those of level 2, with a compact state and journal | 4 |
 //! | 4 | those of level 3, and an update may bring a channel its first group mark | 5 |
 //! | 5 | those of level 4, and an update that fails [`channel_life::guard::check_rule`] is skipped, as is a configuration that is too costly to read; all members together can close a chain | 6 |
+//!
+//! From level 2 on, a group keeps about 100 bytes of a channel that has moved: its name, its first and last header hash
+//! in this group, and its last config sequence. So the channel cannot open there again, late envelopes are passed on,
+//! and a late member learns where the chain ends. A channel that was removed with `osnadmin` keeps its configuration
+//! and tip, because a removal concerns one node and the group is not told. When a channel opens and more than 1,000 are
+//! open, those beyond the 1,000 with the newest blocks lose their digests (2 MiB each), but only after 10,000 decisions
+//! without a block. One member has at most 1,000 votes for channels that never opened. One more clears them, and the
+//! member repeats those that it still wants.
+//!
+//! Releases without level 4 refuse every configuration with a group mark. So below it, members neither vote for the
+//! update that brings the first mark nor execute it. A channel that has a mark needs no level for later ones, because
+//! no such release can be in its group.
 
 pub(crate) mod cost;
 

@@ -3,6 +3,8 @@
 //! A client's gateway may send one envelope through several frontends, and each of them submits it; only the first copy
 //! enters the chain. The memory holds the digests of the last [`ORDERED_DIGESTS_MAX`] ordered envelopes and evicts the
 //! oldest first. So it is replicated state of bounded size, equal on every replica.
+//!
+//! A single B-tree was tried: its memory accesses cost more than all else that delivery does to a small envelope.
 
 mod runs;
 

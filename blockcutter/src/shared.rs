@@ -4,6 +4,34 @@
 //!
 //! A built-in parameter changes only with a new [`crate::Level`], and under a new name here. Members compare the names
 //! that both know. Settings that are hashed into the group's id, such as the window, are compared through that id.
+//!
+//! The log and `status` name a member that differs, and a frontend that differs is refused. A test holds the code to
+//! this table.
+//!
+//! | name | value | decides |
+//! |---|---|---|
+//! | `window` | 1 | the group's id (default) |
+//! | `checkpoint_interval` | 150 | when checkpoints are taken (default) |
+//! | `batch_requests_max` | 400 | only what a node proposes itself (default) |
+//! | `session_window` | 4,096 | which requests are skipped |
+//! | `sessions_max` | 16 | which requests are skipped |
+//! | `clients_max` | 1,024 | which requests are skipped |
+//! | `session_leap_max` | 4,503,599,627,370,496 | which sessions are admitted |
+//! | `session_step_max` | 60,000,000 | which sessions are admitted |
+//! | `batch_requests_accepted_max` | 4,096 | whether a leader is accused |
+//! | `batch_bytes_max` | 8,388,608 | whether a leader is accused |
+//! | `state_chunk_bytes` | 262,144 | the digest of a checkpoint |
+//! | `body_bytes_max` | 109,051,904 | which requests are well formed |
+//! | `commands_max` | 1,024 | which requests are well formed |
+//! | `envelopes_max` | 4,096 | which requests are well formed |
+//! | `config_block_bytes_max` | 4,194,304 | which configurations are ordered |
+//! | `channels_max` | 1,000 | which channels open |
+//! | `asks_per_replica_max` | 1,000 | which channels open |
+//! | `ordered_digests_max` | 65,536 | which envelopes are skipped as duplicates |
+//! | `idle_instances_min` | 10,000 | which envelopes are skipped as duplicates, from level 2 on |
+//! | `page_digests` | 8,192 | the digest of a checkpoint, at level 3 |
+//! | `run_digests_min` | 128 | the digest of a checkpoint, at level 3 |
+//! | `state_chunks_max` | 16,384 | whether a checkpoint reuses chunks, from level 3 on |
 
 use mod_smart::{Limits, limits as core};
 
@@ -46,11 +74,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn they_are_what_the_manual_promises() {
+    fn they_are_what_the_table_promises() {
         let limits = Limits::default();
         let defaults =
             [("window", limits.instances_open_max), ("batch_requests_max", limits.batch_requests_max as u64)];
-        let promised = include_str!("../../docs/versions.md").replace(',', "");
+        let promised = include_str!("shared.rs").replace(',', "");
         for (name, value) in of_members(&limits).into_iter().chain(defaults) {
             assert!(promised.contains(&format!("| `{name}` | {value} |")), "{name} is {value}: that needs a new level");
         }

@@ -1,7 +1,8 @@
 //! What a node tells the other members, and its frontends, about the work that it can do.
 //!
-//! Both reports are control messages (docs/versions.md#links): earlier releases ignore them, and bytes behind the known
-//! fields are ignored here. Nothing proves them, so they decide only what a node says about itself, and never a vote.
+//! Both reports are control messages (docs/internals/protocol.md#control-messages): earlier releases ignore them, and
+//! bytes behind the known fields are ignored here. Nothing proves them, so they decide only what a node says about
+//! itself, and never a vote.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,9 +1,9 @@
 //! Refuses input whose cost is out of proportion to its size, before any of it is decoded.
 //!
-//! Fabric's formats let a count multiply a size. Each signature of an update covers the whole update, and an entry of two
-//! bytes becomes a structure of a hundred. Peers accept such input, and earlier releases may have ordered it, so the
-//! parsers have to read it. These checks stand before them, wherever something new comes in: at admission, at a join, and
-//! for ordered commands from the level that has them. Stored blocks are not checked.
+//! Fabric's formats let a count multiply a size. Each signature of an update covers the whole update, and an entry of
+//! two bytes becomes a structure of a hundred. Peers accept such input, and earlier releases may have ordered it, so
+//! the parsers have to read it. These checks stand before them, wherever something new comes in: at admission, at a
+//! join, and for ordered commands from the level that has them. Stored blocks are not checked.
 //!
 //! Malformed input passes if its legible part does: the parser refuses it with the better reason.
 //! See docs/reference/limits.md#memory-and-hashing-for-one-input.
@@ -80,8 +80,8 @@ pub fn check_update(present: &Bundle, data: &[u8]) -> Result<(), Excess> {
     check(&sets, data.len(), &present)
 }
 
-/// How many signatures the data of a CONFIG_UPDATE envelope may have. Every organization may sign an update of any size,
-/// or a large channel could be unable to change.
+/// How many signatures the data of a CONFIG_UPDATE envelope may have. Every organization may sign an update of any
+/// size, or a large channel could be unable to change.
 #[must_use]
 pub fn update_signatures_max(present: &Msps, data: &[u8]) -> usize {
     signatures_max(last(data, 1).len(), data.len()).max(present.iter().count()).min(UPDATE_SIGNATURES_MAX)
@@ -98,9 +98,9 @@ pub fn check_transaction(present: &Bundle, envelope: &Envelope) -> Result<(), Ex
     Envelope::decode(canonical::encode(payload, &[])).map_or(Ok(()), |update| check_update(present, update.data()))
 }
 
-/// Checks a CONFIG envelope that may come from a correct frontend of an earlier release, which would send it for ever if
-/// it were refused. It fails only if its update has too many signatures and more than a few count for nothing. So the
-/// hashing that it causes takes as many valid identities.
+/// Checks a CONFIG envelope that may come from a correct frontend of an earlier release, which would send it for ever
+/// if it were refused. It fails only if its update has too many signatures and more than a few count for nothing. So
+/// the hashing that it causes takes as many valid identities.
 ///
 /// # Errors
 /// [`Excess::Signatures`].
@@ -125,8 +125,8 @@ pub fn check_block(block: &Bytes) -> Result<(), Excess> {
     envelope.filter(Envelope::is_config).map_or(Ok(()), |envelope| check_config(envelope.data()))
 }
 
-/// Checks the block in a marshalled `DeliverResponse`. A configuration counts only in block 0. Every later one is verified
-/// before it is read, and a chain must not end at one that was ordered.
+/// Checks the block in a marshalled `DeliverResponse`. A configuration counts only in block 0. Every later one is
+/// verified before it is read, and a chain must not end at one that was ordered.
 ///
 /// # Errors
 /// [`Excess`].
@@ -144,8 +144,8 @@ pub fn check_delivered(response: &Bytes) -> Result<(), Excess> {
     }
 }
 
-/// Checks the entries, the metadata slots and the signatures of a marshalled block. Every block that an orderer has made
-/// passes, whatever its configuration costs.
+/// Checks the entries, the metadata slots and the signatures of a marshalled block. Every block that an orderer has
+/// made passes, whatever its configuration costs.
 ///
 /// # Errors
 /// [`Excess`].

@@ -47,14 +47,34 @@
 //!   that do not parse, an empty consenter set, the consenter mapping without capability V3_0, a missing
 //!   BlockValidation policy.
 //! - Idemix identities are not read, and no update brings an Idemix MSP or changes one.
-//! - Some kinds and sizes of keys, and non-canonical encodings of a signer's certificate: `docs/identities.md` lists
-//!   them with their reasons.
+//! - Some kinds and sizes of keys, and non-canonical encodings of a signer's certificate: the table below
+//!   lists them with their reasons.
 //! - Updates: the type BFT may not come without capability V3_0 or without its derived BlockValidation policy, a
 //!   consenter that stays needs a TLS certificate of a known issuer even after expiry, and
 //!   [`ConfigChange::check_orderable`] refuses updates without any effect and all that [`ChannelConfig`] refuses.
 //!   Whether enough consenters of type etcdraft are running is not checked.
 //! - [`consenter_set`]: whether an update brings other ordering nodes, and whether enough of the present ones stay.
 //! - Bounds on nesting and numbers, see [`limits`].
+//!
+//! # Certificates that are refused here and not by Fabric
+//!
+//! Fabric tells identities apart by the hash of the whole certificate, and the authority's signature does not cover all
+//! of it. Another PEM text, or `n - s` in the place of `s`, gives the same identity. But extra data after the
+//! signature, or a signature that is shifted by unused bits, gives another, so one administrator could satisfy "2 of 2
+//! admins". An update with such a signer is refused. Signatures of envelopes and blocks are counted as peers count
+//! them.
+//!
+//! | what | effect | reason |
+//! |---|---|---|
+//! | a new or changed Idemix MSP | not ordered | Its proof is not checked here, and a wrong one stops every peer |
+//! | an Idemix identity | satisfies no policy | Its signatures need pairings |
+//! | an authority's signature that AWS-LC cannot verify | no chain | Peers might find a second chain there |
+//! | a revocation list with such a signature | counts unchecked | Peers might find a revocation there |
+//! | a TLS key that is not ECDSA, Ed25519 or RSA | invalid configuration | Go verifies no certificate with it either |
+//! | a certificate valid from the last second of the year 0 | no chain | Go uses its clock for it, so peers disagree |
+//! | a signing identity in an MSP | invalid configuration | Fabric's result depends on each peer's keys and clock |
+//! | nesting beyond 100 messages, 64 principals or 16 groups | unreadable, or never satisfied | The stack is bounded |
+//! | a negative duration | invalid configuration | No orderer could go on |
 #![forbid(unsafe_code)]
 
 pub mod authoring;

@@ -8,6 +8,9 @@
 //! With fast disks, nodes answer in time however small the batches are, and spend most of their processor time on seals
 //! and votes. So an envelope is also delayed briefly if it follows a batch sooner than a client could have had its last
 //! answer: that shows that several clients are sending.
+//!
+//! A fixed pause would slow an idle frontend, and a limit on requests in flight a distant one. Without the brief delay,
+//! a node spends 41 to 46 µs on each envelope instead of 23 to 27.
 
 use std::time::{Duration, Instant};
 

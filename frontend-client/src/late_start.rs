@@ -1,4 +1,4 @@
-//! Decides where a ledger goes on whose next block the orderers have pruned (docs/internals/pruning.md#a-late-start).
+//! Decides where a ledger goes on whose next block the orderers have pruned (docs/internals/pruning.md#fast-forward).
 //!
 //! The caller asks the sources for their first blocks, and passes the answers and the time. It then fetches the starts
 //! that the [`Attempt`] names, until one is confirmed. Up to `f` sources may lie.

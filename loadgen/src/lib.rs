@@ -21,6 +21,9 @@
 //!
 //! Otherwise nothing is sent twice unless the mix asks for it: refused envelopes are counted, and a stream that ends is
 //! reopened for other envelopes. So a duplicate in the chain is the orderer's fault.
+//!
+//! There are two other load generators. That of `dev` resends until SUCCESS, and that of the tests keeps every key and
+//! counts each node's refusals.
 #![forbid(unsafe_code)]
 
 mod args;

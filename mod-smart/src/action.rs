@@ -75,8 +75,9 @@ pub enum Action {
         /// The application's snapshot.
         application: bytes::Bytes,
     },
-    /// Look for chunks with these digests in the states that are kept here, and send [`crate::Event::ChunksFound`], also
-    /// if there are none. The state transfer waits for it. Occurs only after [`crate::Replica::enable_chunk_reuse`].
+    /// Look for chunks with these digests in the states that are kept here, and send [`crate::Event::ChunksFound`],
+    /// also if there are none. The state transfer waits for it. Occurs only after
+    /// [`crate::Replica::enable_chunk_reuse`].
     FindChunks {
         /// The instance of the checkpoint that is being transferred.
         instance: InstanceId,
@@ -112,7 +113,7 @@ pub enum Recipients {
 pub enum Statement {
     /// WRITE or ACCEPT: a quorum of them is a certificate.
     Vote(Vote),
-    /// STOPDATA: `n - f` of them are a SYNC.
+    /// STOPDATA: those of a quorum are a SYNC.
     StopData(StopData),
     /// A checkpoint vote: a quorum of them is a stable checkpoint.
     Checkpoint(CheckpointVote),

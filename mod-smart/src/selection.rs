@@ -1,9 +1,9 @@
 //! The one selection rule of the synchronization phase, as pure functions over the collects of a SYNC.
 //!
 //! *The valid WRITE certificate of the highest epoch among the collects binds the instance; if none of them has one,
-//! the instance is unbound.* A decision implies a quorum that held the certificate durably, and any `n - f` collects
-//! intersect every quorum in a correct replica, so a decided batch is always bound. Every replica computes this for
-//! itself.
+//! the instance is unbound.* A decision implies a quorum that held the certificate durably, and the collects of any
+//! quorum intersect every quorum in a correct replica, so a decided batch is always bound. Every replica computes this
+//! for itself.
 //!
 //! That holds above the last delivery that the collects prove ([`base`]). A replica that delivered an instance no
 //! longer reports a certificate for it, so an older certificate in another collect may be for another batch. Up to the

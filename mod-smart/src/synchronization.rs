@@ -1,4 +1,4 @@
-//! The messages of the synchronization phase: STOPDATA, of which `n - f` form a SYNC (thesis, algorithm 3).
+//! The messages of the synchronization phase: STOPDATA, and the SYNC that a quorum of them forms (thesis, algorithm 3).
 //!
 //! A STOPDATA is signed and names the regency that its sender enters, so it cannot be replayed in another one. A SYNC
 //! is transferable: it proves that its regency began and what every instance is bound to, so a replica may skip any
@@ -181,7 +181,7 @@ impl SignedStopData {
     }
 }
 
-/// SYNC: the STOPDATA of `n - f` replicas, all of one regency. Proves that the regency began (PBFT: new-view).
+/// SYNC: the STOPDATA of a quorum, all of one regency. Proves that the regency began (PBFT: new-view).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Sync {
     /// The regency that begins.

@@ -6,6 +6,14 @@
 //!
 //! There are two logs, each with its own queue, thread and share of the disk. So what anybody can cause never displaces
 //! what administrators did. Recording never waits: an entry that finds its queue full is lost, and counted.
+//!
+//! `administrators.log` has eight files and `others.log` two, each with a tenth of the bound. The first gets calls of
+//! `osnadmin` that come with a certificate or whose change succeeded, commands on the status socket, configurations
+//! that come into force, and the process's own events. It gets a Broadcast update only if the answer is SUCCESS or this
+//! is the first submission of a valid update since the start, because anybody can replay the rest.
+//!
+//! Nothing is recorded of an update that is refused unread, or whose stream ends before it is validated. A node records
+//! `in-force` only for blocks that it orders. A `start` without a `stop` before it marks a crash.
 
 mod entry;
 mod files;

@@ -1,4 +1,4 @@
-//! Traces of single transactions, for an OpenTelemetry collector (docs/traces.md).
+//! Traces of single transactions, for an OpenTelemetry collector (docs/monitoring.md#traces).
 //!
 //! ```text
 //! Broadcast stream: OpenTrace -> Table: waits for its block -> a thread: spans -> collector

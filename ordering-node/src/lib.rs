@@ -5,6 +5,21 @@
 //! frontend is such a process without a vote.
 //!
 //! Programs use it through `orderer-node` and `frontend-shim`, which export the released modules.
+//!
+//! # Why it differs from Fabric's orderer
+//!
+//! docs/differences-from-fabric.md lists the differences. These are the reasons that no single module holds:
+//!
+//! - Broadcast accepts envelopes during a leader change, because acknowledging needs no leader.
+//! - A duplicate gets SUCCESS. With 503, a gateway would report a failure for a committed transaction.
+//! - A `BFT` channel orders every message type that Raft does, because what is acknowledged must be ordered.
+//! - Its blocks are cut after the shorter of two timeouts, because an operator may have set either as the longest wait.
+//! - The dead leader of an idle channel stays, because deadlines belong to requests.
+//! - A node whose certificate has expired starts, so that the group keeps its quorum during the renewal.
+//! - A node that a channel does not accept answers updates with 503, because another orderer can serve the client.
+//! - A config block has at most 4 MiB, because every checkpoint holds it.
+//! - If TLS with the cluster's client certificate fails, blocks are pulled with the listener's settings, because
+//!   networks that were set up for 0.1.0 rely on that.
 #![forbid(unsafe_code)]
 
 pub mod channels;

@@ -1,5 +1,5 @@
 //! The command `verify` of both programs: it reads the data of a stopped node and changes nothing
-//! (docs/backup-and-recovery.md#verify-a-data-folder).
+//! (docs/backup-and-recovery.md#back-up).
 //!
 //! It runs what a start runs, on disks that keep every change in memory, and also reads the files that a start skips.
 

@@ -70,7 +70,8 @@ pub fn has_dpkg() -> bool {
     run(Command::new("dpkg-deb").arg("--version")).is_ok()
 }
 
-/// Runs a development network under load from the programs in this folder, away from any checkout. Gives what it printed.
+/// Runs a development network under load from the programs in this folder, away from any checkout. Gives what it
+/// printed.
 ///
 /// # Errors
 /// It fails.
@@ -105,7 +106,9 @@ fn stage_common(programs: &Path, bin: &Path, manual: &Path) -> anyhow::Result<()
             copy(&tree().join(&name), &manual.join(name))?;
         }
     }
-    Ok(())
+    // The manual links to these.
+    let pages = ["fabric-channel/CONTRACT.md", "fuzz/README.md", "replicated-service/README.md", "steeldb/README.md"];
+    pages.iter().try_for_each(|page| copy(&tree().join(page), &manual.join(page)))
 }
 
 fn copy(from: &Path, to: &Path) -> anyhow::Result<()> {

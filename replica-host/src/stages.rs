@@ -10,6 +10,8 @@
 //! figures are nearly exact over a second under load, but not over a few visits. Stages are entered per request, frame,
 //! decision, result or poll of a task, and per item of a request only where it may cost a signature. The process has
 //! one table for all its groups. [`time_every_visit`] turns sampling off, and [`switch_off`] all accounting.
+//!
+//! A sampling profiler would need privileges and symbols, which operators lack.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;

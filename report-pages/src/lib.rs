@@ -1,17 +1,17 @@
 //! Pages of results: what was measured, as one HTML file that needs nothing else.
 //!
-//! Data in, text out: a [`Page`] of [`Section`]s of charts, tables and facts is rendered to a `String`. No script, no font, no
-//! picture is fetched, so a page can be kept beside the figures it shows and opened in ten years. It follows the reader's choice
-//! of light or dark, fits a telephone, and prints.
+//! Data in, text out: a [`Page`] of [`Section`]s of charts, tables and facts is rendered to a `String`. No script, no
+//! font, no picture is fetched, so a page can be kept beside the figures it shows and opened in ten years. It follows
+//! the reader's choice of light or dark, fits a telephone, and prints.
 //!
-//! What a reader may rely on: each axis names its unit; solid lines are measured and dashed lines are bounds; series differ
-//! by marker as well as by colour; whatever is left out of a drawing is counted beneath it.
+//! What a reader may rely on: each axis names its unit; solid lines are measured and dashed lines are bounds; series
+//! differ by marker as well as by colour; whatever is left out of a drawing is counted beneath it.
 //!
 //! ```
 //! use report_pages::{Axis, Chart, Line, Page, Section, Series};
 //!
-//! let mut chart = Chart::new("Throughput", Axis::linear("Receivers", "streams"), Axis::linear("Delivered", "envelopes/s"));
-//! chart.series.push(Series::line("1 KiB", vec![(1.0, 9_000.0), (32.0, 7_100.0)]));
+//! let mut chart = Chart::new("Throughput", Axis::linear("Receivers", "streams"), Axis::linear("Delivered",
+//! "envelopes/s")); chart.series.push(Series::line("1 KiB", vec![(1.0, 9_000.0), (32.0, 7_100.0)]));
 //! chart.bounds.push(Line::horizontal("equation 6.1", 10_000.0));
 //! let mut section = Section::new("Receivers");
 //! section.parts.push(chart.into());
@@ -19,6 +19,9 @@
 //! page.sections.push(section);
 //! assert!(page.render().contains("Delivered (envelopes/s)"));
 //! ```
+//!
+//! No plotting library serves here: `plotters` writes fixed colours, so it has no dark mode, and `poloto` has neither a
+//! logarithmic axis nor stacked bars.
 #![forbid(unsafe_code)]
 
 mod axis;

@@ -4,6 +4,10 @@
 //! for ever if a Byzantine member refuses. So each data folder has a random id, and a founding state names the folder
 //! that each member had before the change. That folder was never lost since, and so it knows whether it has begun the
 //! group.
+//!
+//! The replicated state has each member's last id. It comes with the readings of that member's clock, and with the
+//! change, for which the administrator asks all new members. The named members vouch for nobody, and do not wait for a
+//! member that is not named.
 
 use std::collections::BTreeMap;
 

@@ -3,6 +3,10 @@
 //! A group of the consensus never changes its members. A change ends the group's work, and a new group goes on from
 //! the state at that point: its *founding state*. Whoever has not executed the change believes what `f + 1` members of
 //! the old group say.
+//!
+//! A node stores the last memberships also because it would otherwise take a group whose folder it has removed for a
+//! new one. It keeps a founding state until the next change, because a member that has lost its disk may have to replay
+//! from it.
 
 use std::collections::VecDeque;
 

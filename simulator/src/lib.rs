@@ -11,6 +11,16 @@
 //! found.
 //!
 //! Nothing reads a clock or depends on an unplanned order: two runs of a seed must have the same [`trace`] hash.
+//!
+//! A world shares the persist barrier and the routing of messages with the host, but differs from it in these points,
+//! which only the tests of `replica-host` and of real processes cover:
+//!
+//! - It recovers with the host's checks, but has its own loop over the records, and a flag in place of the file
+//!   `forgotten`.
+//! - A replica that detects forgotten votes always restarts. The host first checks that the group can spare it.
+//! - It handles one event at a time, where the host handles many before one sync. It sends a replica's own requests in
+//!   one message, and orders no empty requests in an idle group.
+//! - Its clocks do not stop for a slow disk. It has no bound on concurrent reads, and no queue for early requests.
 #![forbid(unsafe_code)]
 
 pub mod actor;

@@ -17,6 +17,9 @@
 //! the lines as they should never be
 //! >>>>
 //! ```
+//!
+//! A mutant is a replacement and no patch, because a patch breaks whenever a line moves. A test reports a replacement
+//! whose lines are gone.
 
 #[doc(hidden)]
 pub mod command;

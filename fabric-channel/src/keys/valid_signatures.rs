@@ -4,6 +4,8 @@
 //! changes a verdict. Wrong signatures take no space. The cache is set-associative, and first in, first out within a
 //! set: of a million entries, about five are evicted before 8,000 newer ones have come. `quick_cache` would evict the
 //! newest entries first, and those are the ones whose copies are in flight.
+//!
+//! Copies come by several paths, and one cache beneath all of them needs no coordination.
 
 #![allow(clippy::disallowed_types, reason = "threads share the cache, and no verdict depends on it")]
 

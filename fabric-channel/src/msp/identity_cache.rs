@@ -6,6 +6,8 @@
 //! (S3-FIFO), so frequent signers stay.
 //!
 //! The hasher has a random seed, against keys chosen to collide. The seed affects only the order of eviction.
+//!
+//! `quick_cache` is shared by threads, is bounded in bytes, and without its default features reads no clock.
 
 use std::fmt;
 use std::sync::Arc;

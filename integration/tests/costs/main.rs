@@ -1,7 +1,9 @@
 //! Guards the allocations on the path of an envelope: a measure of cost that needs no quiet machine.
 //!
-//! The inputs are fixed, there is one thread, and nothing of the paths measured depends on time or chance, so the figures
-//! are the same on every run. A figure that has doubled fails; so does a limit that would let one double.
+//! The inputs are fixed, there is one thread, and nothing of the paths measured depends on time or chance, so the
+//! figures are the same on every run. A figure that has doubled fails; so does a limit that would let one double.
+//!
+//! Allocations are counted instead of instructions, because the counts are exact on every machine and need no valgrind.
 #![forbid(unsafe_code)]
 #![allow(clippy::unwrap_used)]
 
@@ -40,8 +42,8 @@ fn no_path_of_an_envelope_allocates_much_more_than_it_did() {
 
 /// Not in the table, because new signatures and the spot checks among them make the figures vary by a few.
 ///
-/// Each arithmetic has its own figures. The portable one lists the 63 summands of each signature, 4 KiB, so that a batch
-/// shares its inversions; the lanes keep them on the stack.
+/// Each arithmetic has its own figures. The portable one lists the 63 summands of each signature, 4 KiB, so that a
+/// batch shares its inversions; the lanes keep them on the stack.
 #[test]
 fn verifying_signatures_allocates_not_much_more_than_it_did() {
     let _alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);

@@ -1,4 +1,4 @@
-//! A real peer on a channel whose orderers are pruned (docs/pruning.md#what-readers-see).
+//! A real peer on a channel whose orderers are pruned (docs/pruning.md#prune-a-ledger).
 
 use fabric_proto::ChannelId;
 use fabric_proto::common::Block;

@@ -6,6 +6,9 @@
 //! in its regency, and the followers join its STOP at once.
 //!
 //! `docs/internals/recovery.md#a-leader-that-restarts` has the argument.
+//!
+//! To learn its proposals back instead, a leader would need a new message and a reply from every member. An early
+//! proposal is no `Action`, so a host that does not ask for them keeps its persist barrier.
 
 use super::Replica;
 use super::leader_timeout::StopReason;

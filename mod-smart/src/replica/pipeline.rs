@@ -4,6 +4,9 @@
 //! and disk syncs that one larger batch would save. So proposals are spread over the decision time: with a window of
 //! `alpha`, one `alpha`-th of it apart. The minimum pause is negligible across continents and significant in one data
 //! centre. A full batch is proposed at once. The leader measures the decision time on its own recent proposals.
+//!
+//! Three times the last round of votes would be a worse estimate: with weights, a leader can get the ACCEPTs together
+//! with the last WRITE, so that round takes no time there.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,4 +1,11 @@
-//! The fields of an audit entry, and its line of JSON (docs/audit.md#entries).
+//! The fields of an audit entry, and its line of JSON (docs/audit.md#what-is-recorded).
+//!
+//! A field that does not apply is absent, and `time` is in UTC: for a call, the time of its answer. `caller.verified`
+//! says whether a trusted authority issued the certificate, which Broadcast checks only with `ClientAuthRequired`.
+//! `caller.pid` is 0 for a process in a namespace that this one cannot see. `answer.status` is that of HTTP or Fabric,
+//! `TLS` for a refused handshake, or `NONE` if the call ended first. A signer is `counted` if its signature verifies,
+//! and its identity is valid in the channel and has not signed before; otherwise `flaw` says why not. Signers that
+//! count stand first, and `signers_omitted` counts those beyond the bound.
 
 use std::fmt::{Display, Write as _};
 use std::sync::Arc;

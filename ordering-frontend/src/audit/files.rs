@@ -1,4 +1,7 @@
 //! The rotated files of one audit log: `NAME.log`, then `NAME.log.1` and so on, from new to old.
+//!
+//! `tracing-appender` does not serve here: it rotates by time, not by bytes, and drops lines without a trace in the
+//! file.
 
 use std::collections::VecDeque;
 use std::fs::{self, DirBuilder, File, OpenOptions};
@@ -61,8 +64,8 @@ impl Files {
         DirBuilder::new().recursive(true).mode(FOLDER_MODE).create(&self.dir)?;
         let (path, mut options) = (self.path(0), OpenOptions::new());
         options.read(true).append(true).mode(FILE_MODE);
-        // Whoever may write to the folder must not direct the lines into another file of this user. `create_new` follows
-        // no link, and a file that is exchanged after the first look has another inode.
+        // Whoever may write to the folder must not direct the lines into another file of this user. `create_new`
+        // follows no link, and a file that is exchanged after the first look has another inode.
         let mut file = match fs::symlink_metadata(&path) {
             Ok(seen) if seen.is_file() => {
                 let file = options.open(&path)?;

@@ -2,6 +2,9 @@
 //!
 //! Operators filter and search by a line's target, which `tracing` takes from the module path. A module that moves
 //! keeps its released target, through a table.
+//!
+//! Naming the target at each call instead would put the node's names into `replica-host`, which other applications use
+//! too.
 
 use std::borrow::Cow;
 use std::fmt;

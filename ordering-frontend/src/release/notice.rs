@@ -3,6 +3,9 @@
 //! Control messages of unknown kinds, bytes after the known fields and numbers with unknown names are ignored, so a
 //! later release can add them freely. Anything that the other end must understand needs a new protocol name in the TLS
 //! handshake.
+//!
+//! Both ends offer their protocols in the TLS handshake, and the newest common one is used. A new message may also be
+//! sent once its receiver has announced that it reads it. Any other unknown message is an error, and closes the link.
 
 use blockcutter::{Level, shared};
 use bytes::Bytes;

@@ -1,5 +1,8 @@
 //! The client of a collector: OTLP over HTTP/1.1 or gRPC, with or without TLS. It follows no redirect and uses no
 //! proxy.
+//!
+//! A `Retry-After` in seconds is honoured within the timeout. A longer one drops the batch, and does not delay the
+//! next. gRPC's `RetryInfo` is not read.
 
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;

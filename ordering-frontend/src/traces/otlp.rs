@@ -1,6 +1,13 @@
 //! Turns traces into spans, and writes them as an `ExportTraceServiceRequest` of OTLP.
 //!
-//! `docs/traces.md#spans` lists the spans and their attributes.
+//! `docs/monitoring.md#traces` lists the spans and their attributes.
+//!
+//! Each stage begins where the one before it ends, and has length 0 if it was over already, as for a duplicate. A
+//! refused envelope ends in its stage with an error. A configuration update has `Broadcast.ProcessConfigUpdateMsg` and
+//! `Broadcast.Configure`, and one from `osnadmin` is not traced. In a refused envelope the attributes are only claims.
+//! The names `ProcessNormalMsg`, `WaitReady` and `Order`, and `traceparent` in the call's metadata, follow a proposal
+//! for Fabric: <https://github.com/hyperledger/fabric/pull/5535>. A trace context inside a signed transaction is
+//! ignored.
 
 use std::time::{Instant, UNIX_EPOCH};
 

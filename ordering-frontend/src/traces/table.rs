@@ -2,6 +2,9 @@
 //!
 //! It knows blocks only by what they hold. So it does not matter which frontend submitted an envelope, how often it was
 //! wrapped or submitted, or which group ordered it.
+//!
+//! No id travels between nodes, and no block is hashed again. A faulty frontend can mislead a trace with a lookalike
+//! envelope, and affects nothing else by that.
 
 use std::collections::hash_map::Entry;
 use std::collections::{HashMap, VecDeque};

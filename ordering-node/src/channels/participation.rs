@@ -3,6 +3,9 @@
 //! This module knows paths, forms, statuses and texts (fabric-channel/CONTRACT.md#participation-api); a [`Registrar`]
 //! knows the channels. Requests are validated in the same order as by Fabric's orderer: method and content type,
 //! `Accept`, names, body, and last the channel itself.
+//!
+//! A request whose body is too long, is no form or comes too slowly changes nothing. A join or removal that has begun
+//! finishes even if its caller goes away.
 
 mod answer;
 mod audit;

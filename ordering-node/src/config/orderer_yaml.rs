@@ -10,6 +10,12 @@
 //! * An unknown key or variable is logged once and ignored, an impossible value is an error that names where it was
 //!   written.
 //! * Known keys that mean nothing here are listed in one line for each reason.
+//!
+//! Where this differs from Fabric, the reasons are these. An unknown key is only a warning, because the files of Fabric
+//! 1.4 to 3.1 differ in just such keys. No port opens unless it is configured. `ChannelParticipation.Enabled: false` is
+//! ignored, because the sample file of 2.5 has it and the API is the way to join channels. Ambiguous values are
+//! refused, because Fabric's reading of them is rarely what was meant. A throttled client is its public key, because
+//! anybody can state another's key identifier, and `cryptogen` writes none.
 
 mod bccsp;
 mod cluster;

@@ -1,4 +1,14 @@
 //! The levels ([`blockcutter::level`]) that the members of a group have announced.
+//!
+//! A group rises in these steps:
+//!
+//! 1. Each member announces its highest level, with a signature by its pinned key for each level to which it consents.
+//! 2. A member that is linked with all others and has their signatures submits `RaiseLevel` with them.
+//! 3. Members verify the signatures before they hold the request. The new rules apply from the next command on.
+//! 4. Nodes tell frontends the level in force every five seconds, and a frontend uses the level that `f + 1` report.
+//!
+//! A node packs its journal from the first start at which it consents to level 3, even before the group has risen. Its
+//! ledgers are packed only if its own operator has consented, not if it merely inherits the level.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};

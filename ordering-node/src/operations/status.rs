@@ -5,6 +5,24 @@
 //!
 //! The client side of the report is `ordering_frontend`'s, the sections about ordering, mesh, journal and listeners are
 //! added here.
+//!
+//! Scripts read these `sections` of the JSON, so their names stay until a major release:
+//!
+//! | section | content |
+//! |---|---|
+//! | `service`, `participation` | each channel's state with reason, cause and remedy, and what `osnadmin` shows of it |
+//! | `ordering`, `execution` | regency, leader, waiting requests and misbehaviour; decisions, blocks and envelopes |
+//! | `levels` | each group's level, and each member's release, highest level and consent |
+//! | `settings` | each channel's shared settings, and in `file_lacks` the lines in which the local file differs |
+//! | `round_trips` | the shortest recent round trip to each member, for the planner |
+//! | `resting_groups`, `ended_groups` | groups without a channel of this node, and those of them that have ended |
+//! | `left_over`, `block_catch_up` | envelopes of moved channels that wait, and blocks that are being fetched |
+//! | `mesh`, `mesh_door`, `listeners` | links to each node, refused links, and handshakes |
+//! | `journal`, `disk`, `pruned` | commits and syncs, free space, and the latest statement of each pruning |
+//! | `frontends` | pushes and faults by node, and certified blocks by channel |
+//! | `readiness`, `warnings`, `certificates` | the content of `/readyz`, the warnings, and the expiry of certificates |
+//! | `token`, `audit`, `traces` | whether the token, the audit log and the export of traces work |
+//! | `stages` | processor time by stage |
 
 mod damage;
 mod journal;

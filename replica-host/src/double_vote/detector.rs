@@ -2,6 +2,9 @@
 //!
 //! The core reports a double vote too, but only in an instance that is still open, and without the signatures. No
 //! decision depends on what is found here.
+//!
+//! It sees only the votes that a member sends directly, and remembers one of each kind for 64 instances. A member that
+//! sends a vote between the two which displaces the first is not caught.
 
 use std::sync::{Mutex, PoisonError};
 

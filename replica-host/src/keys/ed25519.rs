@@ -6,6 +6,13 @@
 //! The verdict is that of the library (aws-lc-rs), with or without a table: replicas must agree on every signature,
 //! also with those of releases that have no tables. To limit the harm of a bug, the library verifies again whatever a
 //! table refuses, and one in [`ACCEPTANCES_PER_CHECK`] of what it accepts. The first disagreement disables all tables.
+//!
+//! Large tables take up to 20 MiB for 64 keys, and small ones 128 MiB for 2,048 more. An admitted client that invents
+//! keys can keep all of them occupied, so that later keys are verified without a table. If it drops each key once that
+//! has a table, its signatures cost about a fifth more than without tables.
+//!
+//! With a table a verification takes about 15 µs instead of 37. The points are those of `crrl`, which adds two in 158
+//! ns where `curve25519-dalek` takes 244.
 
 mod multiples;
 mod prepared_key;

@@ -1,4 +1,7 @@
 //! Verifies the messages of other members in a pool of threads before the replica gets them.
+//!
+//! Longer messages always go to the pool, because even a short request may hold a configuration, which costs
+//! milliseconds.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! The bytes of version 1 of each format. Other bytes need another version: see `docs/versions.md#the-library`.
+//! The bytes of version 1 of each format. Other bytes need another version: see `docs/internals/library.md#formats`.
 
 use bytes::Bytes;
 use mod_smart::{Client, Digest, FrontendId, InstanceId, Manifest, ReplicaId, Request, RequestId, Sequence, SessionId};

@@ -1,7 +1,7 @@
 //! A new regency preserves every decision, whichever STOPDATA it starts from.
 //!
-//! Its leader waits for `n - f` of them, and timing or an adversary determines which. So the selection is run on every
-//! possible set, and compared with every decision of an earlier epoch that can be proven at any time.
+//! Its leader waits for only some of them, and timing or an adversary determines which. So the selection is run on
+//! every possible set, and compared with every decision of an earlier epoch that can be proven at any time.
 
 use std::collections::BTreeMap;
 

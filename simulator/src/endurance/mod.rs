@@ -4,6 +4,9 @@
 //! drawn strategy. A seed is a search: it draws some, and then varies the one that does the most harm.
 //! The replicas and the frontends' rules are real
 //! (docs/internals/testing.md#worlds-of-endurance).
+//!
+//! A seed screens strategies on a founding and in short runs, which go on only while something is late. Only the
+//! variations of the most harmful one run to the end.
 
 mod adversary;
 mod frontend;

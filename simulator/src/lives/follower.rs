@@ -74,7 +74,7 @@ impl World {
         let [lies, drips] =
             [Deed::Mislead, Deed::Withhold].map(|it| join.era.group.view().f() > 0 && self.would(source, it));
         // One that alone has the old blocks could delay by the length of the chain
-        // (docs/internals/pruning.md#a-late-start).
+        // (docs/internals/pruning.md#fast-forward).
         if drips && self.correct_holder(id, follower.next).is_none() {
             self.check_for_promotion(place, follower)?;
             return (now >= follower.block_at.after(follower.turns.timeout(follower.next))).then_some(End::Silent);

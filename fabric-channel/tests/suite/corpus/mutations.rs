@@ -72,7 +72,7 @@ pub fn explain(difference: String, kind: &str) -> Result<Outcome, String> {
 /// Marks a difference in which Fabric takes more than we do.
 pub const REFUSED: &str = "refused here alone";
 
-/// `docs/identities.md` has the reasons at length.
+/// The crate's documentation has the reasons at length.
 const STRICTER: [(&str, &str); 10] = [
     ("nested deeper", "nesting is bounded"),
     ("recursion limit", "nesting is bounded"),

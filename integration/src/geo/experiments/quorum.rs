@@ -1,4 +1,6 @@
 //! Smaller quorums by a spare replica (thesis, section 5.2.4, table 5.4).
+//!
+//! The spare replica gains more here than in the thesis, because Virginia is near every other site.
 
 use super::Conditions;
 use super::variants::{Variant, compare};

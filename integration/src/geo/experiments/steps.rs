@@ -1,4 +1,6 @@
 //! Fewer communication steps (thesis, section 5.2.2, table 5.2).
+//!
+//! As in the thesis, tentative execution gains more than fast execution, which waits for the slowest replica.
 
 use super::Conditions;
 use super::variants::{Variant, compare};

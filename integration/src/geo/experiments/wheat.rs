@@ -1,4 +1,8 @@
 //! WHEAT against BFT-SMaRt, under both fault models (thesis, table 5.8).
+//!
+//! Jitter raises the medians: a quorum takes the fastest of several messages, but each step waits for the later of two
+//! or three votes from similar distances. The published WHEAT medians are within 8 % of the floor, except Virginia's,
+//! which is 48 % above it.
 
 use serde_json::json;
 

@@ -2,6 +2,9 @@
 //!
 //! It also models quorums that need not intersect. Each request is handled by itself, so there is no window to wait
 //! for.
+//!
+//! Those patterns are fast, speculative and read-only execution. Where the service has a pattern too, a test holds the
+//! counters and the core to the same medians.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;

@@ -1,4 +1,6 @@
 //! Forms: a `multipart/form-data` body with exactly one part, a file of a given name.
+//!
+//! `multer` is used directly, so that the body can be bounded first and a long one gets Fabric's status and text.
 
 use std::convert::Infallible;
 

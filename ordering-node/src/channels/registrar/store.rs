@@ -21,14 +21,16 @@ use replica_host::disk::{DirDisk, Disk, DiskError, OverlayDisk};
 /// The folder of join blocks: `<channel>.block`, and `<channel>.removing` from the moment a removal begins until
 /// nothing of the channel is left. Beside them `<channel>.taken-over` says what became of a chain of Fabric's own
 /// orderer, and `<channel>.left` which groups the channel has left. `FENCED` and `SIGNED` hold what a
-/// [recovery](super::recovery) has committed the node to, `LEVEL` its operator's consent, and `NOTES` its other [`Notes`].
+/// [recovery](super::recovery) has committed the node to, `LEVEL` its operator's consent, and `NOTES` its other
+/// [`Notes`].
 #[derive(Debug)]
 pub(super) struct JoinStore {
     disk: Arc<dyn Disk>,
     /// Channels are prepared in parallel, and all files share one temporary name.
     writing: Mutex<()>,
     notes: ArcSwap<Notes>,
-    /// The join blocks that a frontend's configuration names. They are not stored, so each counts until it is taken out there.
+    /// The join blocks that a frontend's configuration names. They are not stored, so each counts until it is taken out
+    /// there.
     configured: BTreeMap<ChannelId, Bytes>,
 }
 
@@ -166,7 +168,7 @@ impl JoinStore {
         lines.with_context(|| {
             format!(
                 "joined/{name} in the data folder is damaged: copy it only from a consenter that has signed the same \
-                 proposals (docs/disaster-recovery.md#a-promise-is-damaged)"
+                 proposals (docs/disaster-recovery.md#when-something-goes-wrong)"
             )
         })
     }

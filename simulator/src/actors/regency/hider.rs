@@ -8,8 +8,8 @@
 //! counted where weight is meant (AWARE's `unbound`, delta >= 2), "no certificate" encoded as epoch 0. These are holes
 //! 1, 2 and 11 of `docs/internals/testing.md#known-holes`.
 //!
-//! *Defence.* A decision implies that a quorum held the certificate durably, and any `n - f` STOPDATA include a correct
-//! replica of that quorum. So every valid SYNC binds the decided batch, whichever replica chose its parts.
+//! *Defence.* A decision implies that a quorum held the certificate durably, and the STOPDATA of any quorum include a
+//! correct replica of that quorum. So every valid SYNC binds the decided batch, whichever replica chose its parts.
 
 use mod_smart::synchronization::SignedStopData;
 use mod_smart::{Epoch, Evidence, InstanceId, Message, Regency, ReplicaId, StopData, Sync, Voters};

@@ -4,7 +4,7 @@
 //! instances, or names a state that a quorum signed. All of that is authentic, but omits what came later.
 //!
 //! *Defence.* A proof says nothing about the instances that were open beside it, so it counts only together with
-//! theirs. Other replicas report what came later: any one of the `n - f` STOPDATA may be incomplete.
+//! theirs. Other replicas report what came later: any one STOPDATA of a SYNC may be incomplete.
 
 use mod_smart::certificate::VoteKind;
 use mod_smart::limits::INSTANCES_OPEN_MAX;

@@ -6,7 +6,7 @@
 //! stays in its regency).
 //!
 //! *Defence.* STOPDATA and SYNC name their regency under every signature and count only in it. Votes of past epochs are
-//! not counted. Any one of the `n - f` STOPDATA may be incomplete.
+//! not counted. Any one STOPDATA of a SYNC may be incomplete.
 
 use std::collections::VecDeque;
 use std::mem::discriminant;

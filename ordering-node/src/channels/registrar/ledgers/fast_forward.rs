@@ -1,7 +1,7 @@
 //! Lets a ledger go on at the start of the others' pruned ledgers, when nobody gives it the blocks before.
 //!
 //! It asks the channel's orderers over Deliver, whether this node orders or follows the channel.
-//! [`LateStart`] decides what follows from the answers (docs/internals/pruning.md#a-late-start).
+//! [`LateStart`] decides what follows from the answers (docs/internals/pruning.md#fast-forward).
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;

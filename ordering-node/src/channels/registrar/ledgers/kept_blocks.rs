@@ -1,7 +1,7 @@
 //! Collects and verifies the blocks that a pruned ledger keeps below its first one. It does no I/O.
 //!
 //! They are found downwards, because each block names the last config block. They are verified upwards, each under the
-//! configuration before it (docs/internals/pruning.md#a-late-start).
+//! configuration before it (docs/internals/pruning.md#fast-forward).
 
 use std::collections::BTreeMap;
 

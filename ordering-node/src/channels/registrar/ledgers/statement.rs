@@ -1,4 +1,4 @@
-//! The signed statement that a node stores with a pruned ledger (docs/pruning.md#the-statement).
+//! The signed statement that a node stores with a pruned ledger (docs/pruning.md#archives).
 
 use std::time::SystemTime;
 

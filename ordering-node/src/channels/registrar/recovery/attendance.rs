@@ -1,7 +1,7 @@
 //! Checks, before any node is fenced, that those who take part in a recovery can complete it.
 //!
-//! `gather` leaves each node's identity in the folder. These notes prove nothing. A false one can make a step refuse, or
-//! fail to refuse, and cannot make a node sign a block that it otherwise must not.
+//! `gather` leaves each node's identity in the folder. These notes prove nothing. A false one can make a step refuse,
+//! or fail to refuse, and cannot make a node sign a block that it otherwise must not.
 
 use anyhow::{Context as _, anyhow, ensure};
 use block_store::group::OrderingGroup;
@@ -44,7 +44,7 @@ impl StoppedNode {
 
         for config in configs.split_last().map_or(&[][..], |(_, signed_under)| signed_under) {
             guard::check_signers(config, known, &ids(config, &[true, false])).map_err(|why| {
-                anyhow!("the signatures could not count: {why} (docs/disaster-recovery.md#signatures-cannot-count)")
+                anyhow!("the signatures could not count: {why} (docs/disaster-recovery.md#when-something-goes-wrong)")
             })?;
         }
         let next = &proposal.end().config;
@@ -60,7 +60,7 @@ impl StoppedNode {
             new.view().is_founding_quorum(present),
             "the new group could not begin: it needs {} of its {} consenters, and `gather` has not been run for \
              {absent}. Have those operators run it. If a node's keys are lost, run `gather --without ID`, and have the \
-             update signed again (docs/disaster-recovery.md#keys-are-lost)",
+             update signed again (docs/disaster-recovery.md#when-something-goes-wrong)",
             founders(new.view()),
             new.view().n()
         );

@@ -59,7 +59,7 @@ impl Chain {
         anyhow::ensure!(
             newest.all(|number| self.block(number).is_ok()) && consenter_spans(&self.ledger).is_ok(),
             "this node's ledger lacks a configuration or one of its newest blocks ({damage}): name a source that has \
-             them (docs/disaster-recovery.md#a-ledger-is-damaged)"
+             them (docs/disaster-recovery.md#when-something-goes-wrong)"
         );
         Ok(())
     }

@@ -40,7 +40,7 @@ impl StoppedNode {
         let is_fenced = self.store.fenced()?.contains(&new.plain_id());
         ensure!(
             !is_fenced,
-            "the update leads to a group that was given up too (docs/disaster-recovery.md#a-channel-was-left-out)"
+            "the update leads to a group that was given up too (docs/disaster-recovery.md#when-something-goes-wrong)"
         );
         self.attend(chain)?;
         self.check_effect(chain, &proposal).map(drop)
@@ -99,7 +99,7 @@ impl StoppedNode {
         let Some(level) = chain.exchange.level()?.map(|level| level.min(Level::HIGHEST.0)) else {
             chain.say(
                 "WARNING: no journal has told the channel's level. It goes on at level 1, unless all nodes set \
-                 BFT.Ordering.Level (docs/levels.md)",
+                 BFT.Ordering.Level (docs/versions.md#levels)",
             );
             return Ok(());
         };
@@ -110,7 +110,7 @@ impl StoppedNode {
         let is_confirmed = self.confirmed.as_ref().is_none_or(|hashes| hashes.contains(&proposal.end().previous_hash));
         ensure!(
             is_confirmed,
-            "somebody has replaced the proposal that you confirmed (docs/disaster-recovery.md#an-operator-obstructs)"
+            "somebody has replaced the proposal that you confirmed (docs/disaster-recovery.md#when-something-goes-wrong)"
         );
         Ok(())
     }
@@ -151,7 +151,8 @@ impl StoppedNode {
     }
 }
 
-/// A proposal may begin far back in the certified chain. The groups that the channel has left there may still order others.
+/// A proposal may begin far back in the certified chain. The groups that the channel has left there may still order
+/// others.
 fn fence_of(chain: &Chain, proposal: &Proposal) -> anyhow::Result<Fence> {
     let tail = proposal.blocks().split_last().map_or(&[][..], |(_, tail)| tail);
     let settled = tail.iter().take_while(|block| block.header.number < chain.ledger.certified_height()).count();

@@ -25,7 +25,7 @@ use crate::channels::registrar::stopped::peers::FORBIDDEN;
 #[derive(Debug, thiserror::Error)]
 #[error(
     "two chains differ at block {number}: it has the hash {} here and {} there \
-     (docs/disaster-recovery.md#two-chains-differ)", hex::encode(.ours), hex::encode(.theirs)
+     (docs/disaster-recovery.md#when-something-goes-wrong)", hex::encode(.ours), hex::encode(.theirs)
 )]
 pub(super) struct Fork {
     pub(super) number: u64,
@@ -37,7 +37,7 @@ pub(super) struct Fork {
 #[derive(Debug, thiserror::Error)]
 #[error(
     "it lacks block {next}, which comes next here: name a source that has the blocks between, such as an archive with \
-     --blocks. Without one, move the shorter ledger away (docs/disaster-recovery.md#blocks-are-missing-in-between)"
+     --blocks. Without one, move the shorter ledger away (docs/disaster-recovery.md#when-something-goes-wrong)"
 )]
 struct Gap {
     next: u64,
@@ -166,7 +166,7 @@ impl StoppedNode {
             ensure!(
                 newest_config(chain)?.consenters().len() == 1,
                 "block {number} is damaged here, and the other nodes need it: name a source that has it, or let an \
-                 operator whose ledger is whole gather first (docs/disaster-recovery.md#a-ledger-is-damaged)"
+                 operator whose ledger is whole gather first (docs/disaster-recovery.md#when-something-goes-wrong)"
             );
             chain.say(format!("the folder gets no blocks, because block {number} is damaged here"));
             return Ok(());

@@ -92,7 +92,7 @@ impl StoppedNode {
             self.update(config, incarnation::unused(config, now).context("there is no higher incarnation")?)?;
         if !lost.is_empty() {
             let checked = outcome(config, &update).and_then(|next| Ok(consenter_set::check(config, &next)?));
-            checked.context("the channel cannot do without them (docs/disaster-recovery.md#keys-are-lost)")?;
+            checked.context("the channel cannot do without them (docs/disaster-recovery.md#when-something-goes-wrong)")?;
         }
         if drafted.is_some() {
             chain.say("the update in the folder is replaced: administrators must sign the new one");
@@ -165,7 +165,7 @@ pub(super) fn with_tails(chain: &Chain) -> anyhow::Result<(ChainEnd, Vec<Block>)
     let mut end = chain.end_before(chain.ledger.certified_height())?;
     let tail = merge_tails(end.next, chain.exchange.tails()?).map_err(differ)?;
     for block in &tail {
-        end.extend(block).context("a tail does not fit (docs/disaster-recovery.md#tails-differ)")?;
+        end.extend(block).context("a tail does not fit (docs/disaster-recovery.md#when-something-goes-wrong)")?;
     }
     Ok((end, tail))
 }
@@ -177,7 +177,7 @@ pub(super) fn nonce() -> anyhow::Result<[u8; 24]> {
 }
 
 fn differ(number: u64) -> anyhow::Error {
-    anyhow!("two tails differ at block {number} (docs/disaster-recovery.md#tails-differ)")
+    anyhow!("two tails differ at block {number} (docs/disaster-recovery.md#when-something-goes-wrong)")
 }
 
 /// The configuration that an update leads to once it is signed.
