@@ -1,4 +1,8 @@
 //! The report of a load: its results with their conditions.
+//!
+//! In the JSON, `timeline` has counts, latencies, processor use and memory for each tick. `events` has reopened
+//! streams, refusals and the marks of `--event`, `latency_distribution` the data for plots, and `stages` the processor
+//! time by stage of the processes in `network.json`.
 
 pub(crate) mod page;
 pub(crate) mod text;

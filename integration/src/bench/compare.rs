@@ -1,4 +1,7 @@
 //! `bench compare`: finds the costs that regressed between two tables of targets.
+//!
+//! Reports are refused, with exit code 2, if they differ in machine, build profile, conditions or schema, or share no
+//! row. Rows in only one report are named. A busy machine is not detected.
 
 use std::collections::BTreeMap;
 use std::fmt;

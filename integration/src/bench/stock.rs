@@ -1,6 +1,9 @@
 //! Runs Fabric's own orderers under the same load: SmartBFT with four nodes, etcdraft with three.
 //!
 //! They read the sample `orderer.yaml` of their release. Settings that differ between nodes come from the environment.
+//!
+//! They log only errors, because their default level writes lines for every stream. SmartBFT has the options of
+//! Fabric's sample channel. Its followers forward an envelope after 5 s, which bounds its rate when each is sent once.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

@@ -2,6 +2,16 @@
 //!
 //! A run goes through all scenarios once, and every second run does so backwards. The two figures of a ratio are
 //! therefore taken close in time, and neither always comes first.
+//!
+//! Each run starts new networks in empty folders, and neighbouring scenarios with the same settings share one. A load
+//! warms up for 2 s, or for 1 s if it lasts up to 3 s. A ratio is computed within each run, and its row is the median
+//! of those. The yardsticks are taken just before a network starts.
+//!
+//! Processor time is the user and system time of `/proc/PID/stat`, divided by the envelopes delivered meanwhile, and
+//! averaged over the nodes. The `disk` rows are `write_bytes` of `/proc/PID/io`: the kernel counts whole pages, and
+//! counts a page again if it changes after a sync. The `waiting` rows (`/proc/PID/task/*/schedstat`), a `single` node
+//! and a `light` load tell the delay of the protocol from a lack of processors. The `channels` rows are measured once,
+//! after 65,536 envelopes for each channel, on nodes without embedded frontends.
 
 mod markdown;
 mod ratios;

@@ -2,6 +2,12 @@
 //!
 //! Its asynchronous benchmark client neither bounds what it has in flight nor times the replies. So `Pipelined.java`
 //! makes the pipelined loads.
+//!
+//! Its folder holds `config`, and its jars in `lib`, as its `gradlew installDist` leaves them. Its settings are those
+//! that it ships with, but for a request timeout of 60 s, which keeps cold servers from replacing their leader. The
+//! signed servers also have `readonly_requests`. The servers get `--warmup` seconds of their first load, and a fifth of
+//! that for later ones. The time of Java's compiler threads is subtracted. Code that is not compiled yet still costs
+//! more, so on few processors a close ratio needs `--warmup 60`.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -2,6 +2,19 @@
 //!
 //! Both replicate a service that does nothing on four processes, as the microbenchmark of the thesis does (section
 //! 4.5.2). A fifth process holds the clients.
+//!
+//! BFT-SMaRt's benchmark is one process with 200 threads, each of which needs a proxy of its own. The `shared` loads
+//! are that program written with our library, so their ratio compares one connection with 200. The `waiting` and
+//! `query` loads give each task a key and connections of its own, as 200 programs would have. In the `pipelined` loads
+//! both systems share connections.
+//!
+//! Our clients sign with Ed25519, our journal is synced unless `--without-sync` is given, and all links have TLS. Our
+//! members allocate with mimalloc, and their service declares quick queries. BFT-SMaRt writes nothing and has TLS only
+//! between members. It runs once without signatures of clients, and once with ECDSA for each operation.
+//!
+//! Processor time is the mean over the four members. Only three of ours answer a read, so in the `shared-query` loads
+//! the busiest can take a third more. If `in flight` is far below the load's number, the clients could not send fast
+//! enough, and smaller batches raise the cost.
 
 mod bft_smart;
 mod measure;

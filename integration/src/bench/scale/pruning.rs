@@ -1,4 +1,8 @@
 //! `bench pruning`: what a long chain costs a node, before and after `orderer-node prune`.
+//!
+//! The chain is not ordered but written into the four ledgers, and the nodes go on after its last block. Each block is
+//! linked, is signed by three consenters, and holds unsigned envelopes. The ledgers lie in the system's temporary
+//! folder.
 
 use std::time::{Duration, Instant};
 

@@ -101,11 +101,11 @@ pub(super) fn render(families: &mut Families, snapshot: &Snapshot) {
         "1 while the audit log cannot be written.",
         audit.iter().map(|it| Sample::holds(it.failure.is_some()).label("log", &it.log)),
     );
-    let mut disk = |names: [&str; 2], what: &str, room: Option<DiskSpace>| {
+    let mut disk = |names: [&str; 2], what: &str, space: Option<DiskSpace>| {
         let (free, total) =
             (format!("Bytes free on the disk of the {what}."), format!("Size in bytes of the disk of the {what}."));
-        families.gauge(names[0], &free, room.map(|room| Sample::new(room.free_bytes)));
-        families.gauge(names[1], &total, room.map(|room| Sample::new(room.total_bytes)));
+        families.gauge(names[0], &free, space.map(|space| Sample::new(space.free_bytes)));
+        families.gauge(names[1], &total, space.map(|space| Sample::new(space.total_bytes)));
     };
     disk(["ordering_disk_free_bytes", "ordering_disk_total_bytes"], "data folder", snapshot.disk);
     let of_journal = ["ordering_journal_disk_free_bytes", "ordering_journal_disk_total_bytes"];

@@ -92,7 +92,8 @@ impl StoppedNode {
             self.update(config, incarnation::unused(config, now).context("there is no higher incarnation")?)?;
         if !lost.is_empty() {
             let checked = outcome(config, &update).and_then(|next| Ok(consenter_set::check(config, &next)?));
-            checked.context("the channel cannot do without them (docs/disaster-recovery.md#when-something-goes-wrong)")?;
+            checked
+                .context("the channel cannot do without them (docs/disaster-recovery.md#when-something-goes-wrong)")?;
         }
         if drafted.is_some() {
             chain.say("the update in the folder is replaced: administrators must sign the new one");
