@@ -176,7 +176,7 @@ BFT:
   # Serve Broadcast and Deliver from this process. Turn it off if only standalone frontends should.
   EmbeddedFrontend: true
 
-  # Verify the signatures of busy clients and frontends with this project's own, faster curve arithmetic. false leaves
+  # Verify the signatures of clients and busy frontends with this project's own, faster curve arithmetic. false leaves
   # them to AWS-LC, like votes and block signatures (docs/security.md#cryptography). Nodes may differ in it.
   SignatureTables: true
 

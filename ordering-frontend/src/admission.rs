@@ -126,7 +126,7 @@ pub fn judge_all(channels: &Channels, envelopes: Vec<Bytes>, rules: Rules<'_>) -
     judged
 }
 
-/// Logs one error if the precomputed tables for frequent keys and the library have disagreed about a signature.
+/// Logs one error if the precomputed tables and the library have disagreed about a signature.
 pub fn report_disagreement() {
     static REPORTED: AtomicBool = AtomicBool::new(false);
     if fabric_channel::table_disagreements() > 0 && !REPORTED.swap(true, Ordering::Relaxed) {
@@ -269,7 +269,7 @@ fn reject_here(channel: &str, why: &str) -> Refusal {
 }
 
 /// The verdict decides. A program that makes a frontend of these parts has only outages and the channel's state.
-fn check_ready(channel: &Channel, is_update: bool) -> Result<(), Refusal> {
+pub(crate) fn check_ready(channel: &Channel, is_update: bool) -> Result<(), Refusal> {
     if let Some(why) = channel.refusal(is_update) {
         return Err(reject_here(channel.id().as_str(), &why));
     }

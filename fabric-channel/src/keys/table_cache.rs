@@ -1,9 +1,9 @@
 //! The process-wide caches of precomputed tables for the keys of clients.
 //!
-//! There are two sizes of table, each with a budget in bytes, whatever the number of channels. A key gets a narrow one
-//! first, and a wide one if it signs often. Until a budget has been spent once, tables are made early. After that a
-//! table displaces another, so a key must sign until its table has paid for itself. The caches evict new entries first
-//! (S3-FIFO), so frequent signers stay. A table affects only speed, never a verdict.
+//! There are two sizes of table, each with a fixed budget of memory, whatever the number of channels. A key gets a
+//! narrow one first, and a wide one if it signs often. Until a budget has been spent once, tables are made early. After
+//! that a table displaces another, so a key must sign until its table has paid for itself. The caches evict new entries
+//! first (S3-FIFO), so frequent signers stay. A table affects only speed, never a verdict.
 
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering};
 use std::sync::{Arc, LazyLock};

@@ -134,7 +134,7 @@ impl Identity {
         self.0.certificate.public_key().verify_unless_own(self.0.signing_hash, message, signature)
     }
 
-    /// As [`Self::verify`], but uses the tables of frequent signers and defers the costly part for batching. Only for
+    /// As [`Self::verify`], but uses precomputed tables and defers the costly part for batching. Only for
     /// decisions that are local to one process.
     pub(crate) fn begin_verifying(&self, message: &[u8], signature: &[u8]) -> Verification {
         // Anybody can make invalid identities, and would spend the budget for tables with them.

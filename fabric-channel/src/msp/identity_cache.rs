@@ -1,4 +1,5 @@
-//! The cache of identities that one set of MSPs has validated, keyed by their serialised bytes.
+//! A cache of validated identities, keyed by their bytes. That of the process also has their MSP's definition in the
+//! key.
 //!
 //! An identity depends only on these bytes and the MSPs, so neither a hit nor an eviction changes a verdict. Only valid
 //! identities are cached: certificates that no authority of the channel has issued take no space. One valid certificate

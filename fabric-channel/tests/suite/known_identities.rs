@@ -65,7 +65,7 @@ fn clones_of_a_bundle_remember_together() {
     bundle.msps().deserialise(&client.creator).unwrap();
     assert_eq!(bundle.msps().known_identities(), known + 1);
     assert_eq!(copy.msps().known_identities(), known + 1);
-    // The next configuration begins anew, even if it is the same.
+    // The next configuration's own cache begins anew, even if it is the same.
     let next = Bundle::from_tree("made", bundle.tree().clone()).unwrap();
     assert_eq!(next.msps().known_identities(), known);
 }

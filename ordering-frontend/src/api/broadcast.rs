@@ -42,7 +42,7 @@ use crate::admission::batch_queue::BatchQueue;
 pub use crate::admission::order::{Order, Submit, SubmitError};
 use crate::admission::pool::ValidationPool;
 use crate::admission::update_tracker::UpdateTracker;
-use crate::admission::{Admissible, Admitted, Judged, Refusal, Signer};
+use crate::admission::{Admissible, Admitted, Judged, Refusal, Signer, check_ready};
 use crate::api::received::{Authorisation, Received, UnderWay};
 use crate::api::refusals::RefusalLog;
 use crate::audit::{Answer, AuditLog, Call, Caller, Entry};
@@ -375,7 +375,11 @@ where
     fn submit_validated(&mut self, cx: &mut Context<'_>) {
         while let Poll::Ready(Some(Validated { verdict, mut handling, entry })) = self.validated.poll_next(cx) {
             let call = entry.and_then(|entry| self.begin_call(*entry, verdict.is_ok()));
-            match verdict {
+            // A client that takes no answers can delay this at will. The name may stand for another chain by now, and
+            // the nodes would take the envelope as admitted there.
+            let is_still_ready =
+                |Admitted { channel, what }: &Admitted| check_ready(channel, matches!(what, Admissible::Update(_)));
+            match verdict.and_then(|valid| is_still_ready(&valid.0).map(|()| valid)) {
                 Ok((admitted, deadline)) => {
                     self.authorisation.on_accepted();
                     let (began, submitted) =

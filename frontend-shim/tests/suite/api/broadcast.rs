@@ -12,6 +12,7 @@ use fabric_proto::common::{
 };
 use fabric_proto::orderer::{BatchSize, ConsensusType, consensus_type};
 use frontend_shim::admission::order::{Order, SubmitError};
+use frontend_shim::api::broadcast::BroadcastHandler;
 use frontend_shim::api::client::{AtomicBroadcastClient, broadcast_response};
 use frontend_shim::api::deliver::ClientConnection;
 use frontend_shim::api::service::BROADCAST_PATH;
@@ -48,6 +49,22 @@ async fn is_silent(answers: &mut Streaming<Bytes>) -> bool {
 }
 
 pub(super) const SUCCESS: (Status, String) = (Status::Success, String::new());
+
+/// A client that takes no answers decides when its validated envelopes are submitted. By then their channel's name may
+/// stand for another chain, whose configuration has not been asked.
+#[tokio::test]
+async fn an_envelope_is_not_submitted_once_the_channel_that_admitted_it_is_gone() {
+    let submit = Arc::new(Scripted::default());
+    let server = Server::new(1, submit.clone());
+    let handler = BroadcastHandler::new(server.channels.clone(), submit.clone(), Arc::default());
+    let mut answers = handler.answer(futures::stream::iter([Ok::<_, ()>(normal(b"late"))]));
+    drop(futures::FutureExt::now_or_never(answers.next()));
+    tokio::time::sleep(SILENCE).await;
+    let before = submit.count.load(Ordering::SeqCst);
+    server.channels.remove(server.channel.id()).unwrap();
+    drop(tokio::time::timeout(SILENCE, answers.next()).await);
+    assert_eq!(submit.count.load(Ordering::SeqCst), before);
+}
 
 #[tokio::test]
 async fn envelopes_are_judged_as_fabric_does() {
