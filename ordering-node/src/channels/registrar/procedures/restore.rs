@@ -62,6 +62,9 @@ pub fn restore(config: &Resolved, arguments: &RestoreArgs) -> anyhow::Result<()>
         Err(error) => Err(error),
     }?;
     drop(owner);
+    if !was_stopped {
+        tell("the node runs already, so nothing is copied");
+    }
     if was_stopped && !arguments.then.start()? {
         return Ok(());
     }
