@@ -1,4 +1,4 @@
-# An ordering node, configured as a Fabric orderer is. An orderer.yaml of Fabric 2 or 3 works as it is. This one shows
+# An ordering node, configured as a Fabric orderer is. An orderer.yaml of Fabric 2 or 3 is read too. This one shows
 # the keys that have an effect here. Values are the defaults, unless a comment names another default.
 # docs/reference/settings.md is generated from these comments and values.
 #

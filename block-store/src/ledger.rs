@@ -167,8 +167,14 @@ impl Ledger {
     /// the ledger afterwards.
     #[must_use]
     pub fn with_packing(self) -> Self {
-        self.state().files.is_packing = true;
+        self.start_packing();
         self
+    }
+
+    /// The same for a ledger that is in use.
+    #[doc(hidden)]
+    pub fn start_packing(&self) {
+        self.state().files.is_packing = true;
     }
 
     /// How many blocks are stored.

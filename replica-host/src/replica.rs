@@ -32,6 +32,7 @@ pub mod waiting_room;
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use bytes::Bytes;
 use mod_smart::checkpoint::join_pieces;
@@ -126,6 +127,7 @@ pub struct ReplicaHandle<C> {
 pub struct ReplicaBuilder<F> {
     setup: ReplicaSetup<F>,
     format: Format,
+    may_pack: Option<Arc<AtomicBool>>,
     founding: Founding,
     bodies: Option<mpsc::Receiver<Bytes>>,
 }
@@ -134,7 +136,7 @@ impl<F> ReplicaBuilder<F> {
     /// A replica with the default of every option.
     #[must_use]
     pub const fn new(setup: ReplicaSetup<F>) -> Self {
-        Self { setup, format: Format::Plain, founding: Founding::Unknown, bodies: None }
+        Self { setup, format: Format::Plain, may_pack: None, founding: Founding::Unknown, bodies: None }
     }
 
     /// The format in which the journal is written, [`Format::Plain`] by default. A release that lacks the format cannot
@@ -142,6 +144,14 @@ impl<F> ReplicaBuilder<F> {
     #[must_use]
     pub const fn journal_format(mut self, format: Format) -> Self {
         self.format = format;
+        self
+    }
+
+    /// The journal changes to [`Format::Packed`] once this flag is set.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn packing_once(mut self, may_pack: Arc<AtomicBool>) -> Self {
+        self.may_pack = Some(may_pack);
         self
     }
 
@@ -188,7 +198,7 @@ impl<F> ReplicaBuilder<F> {
 }
 
 async fn launch<A: Application, E: From<A::Fault>>(
-    ReplicaBuilder { setup, format, founding, bodies }: ReplicaBuilder<A::Fault>,
+    ReplicaBuilder { setup, format, may_pack, founding, bodies }: ReplicaBuilder<A::Fault>,
     form: Form,
     make: impl Fn(Option<Vec<Bytes>>) -> Result<A, E>,
 ) -> Result<ReplicaHandle<A::Control>, StartError<E>> {
@@ -217,6 +227,7 @@ async fn launch<A: Application, E: From<A::Fault>>(
     let (decisions, truncator) = (journal.reader(), journal.truncator());
     let (released, durable) = mpsc::channel(BATCHES_MAX);
     let output = (released.downgrade(), durable);
+    let journal = journal.packing_once(may_pack);
     let (disk_thread, batches) = DiskThread::start(journal, BATCHES_MAX, released, clock.clone())?;
     let (mut batches, durable) = batch_queue(batches, output);
     let (inbox, outside) = mpsc::channel(INBOX_MAX);

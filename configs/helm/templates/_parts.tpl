@@ -95,7 +95,7 @@ metadata:
 spec:
   replicas: {{ .replicas }}
   serviceName: {{ $name }}-pods
-  # A pod is not ready before it has a channel.
+  # A pod that has channels is not ready before a quorum runs.
   podManagementPolicy: Parallel
   {{- if eq .component "node" }}
   # An upgrade would restart all nodes at once, and a disruption budget does not hold it back.

@@ -178,8 +178,8 @@ pub(crate) async fn start_in_node(
     // Without the consent, the earlier release must still be able to open the journal.
     let is_compact = keyring.levels().of(me).is_some_and(|message| message.consented() >= Level::COMPACT);
     let format = if is_compact { Format::Packed } else { Format::Plain };
-    let starting =
-        ReplicaBuilder::new(replica_setup).journal_format(format).founding(founding).submitting(bodies).start(make);
+    let builder = ReplicaBuilder::new(replica_setup).journal_format(format).packing_once(in_force.is_compact());
+    let starting = builder.founding(founding).submitting(bodies).start(make);
     let replica = starting.await.map_err(StartError::into_cause)?;
     if let Some(damage) = damage {
         replica.damage.count(&damage);

@@ -4,6 +4,7 @@
 //! bounds that apply to its sender alone.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use blockcutter::closing::ClosingVote;
@@ -22,6 +23,7 @@ use tokio::sync::watch;
 pub struct InForce {
     rules: watch::Sender<Arc<Rules>>,
     configurations: watch::Sender<Arc<Configurations>>,
+    is_compact: Arc<AtomicBool>,
 }
 
 /// Validates request bodies. Clones share their configurations.
@@ -37,7 +39,11 @@ impl BodyValidator {
     /// A validator without configurations, and the handle that supplies them.
     #[must_use]
     pub fn new(verification: Verification) -> (InForce, Self) {
-        let in_force = InForce { rules: watch::Sender::default(), configurations: watch::Sender::default() };
+        let in_force = InForce {
+            rules: watch::Sender::default(),
+            configurations: watch::Sender::default(),
+            is_compact: Arc::default(),
+        };
         let (rules, configurations) = (in_force.rules.subscribe(), in_force.configurations.subscribe());
         (in_force, Self { rules, configurations, members: None, verification })
     }
@@ -174,6 +180,11 @@ impl Validator for BodyValidator {
 }
 
 impl InForce {
+    /// Is set when the group reaches [`Level::COMPACT`].
+    pub(crate) fn is_compact(&self) -> Arc<AtomicBool> {
+        Arc::clone(&self.is_compact)
+    }
+
     /// These are in force now.
     pub fn set(&self, configurations: Configurations) {
         self.set_rules(configurations.into());
@@ -181,6 +192,7 @@ impl InForce {
 
     /// The same at any level.
     pub fn set_rules(&self, rules: Rules) {
+        self.is_compact.store(rules.level() >= Level::COMPACT, Ordering::Relaxed);
         self.configurations.send_replace(Arc::clone(rules.configurations()));
         self.rules.send_replace(Arc::new(rules));
     }

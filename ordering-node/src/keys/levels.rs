@@ -7,8 +7,8 @@
 //! 3. Members verify the signatures before they hold the request. The new rules apply from the next command on.
 //! 4. Nodes tell frontends the level in force every five seconds, and a frontend uses the level that `f + 1` report.
 //!
-//! A node packs its journal from the first start at which it consents to level 3, even before the group has risen. Its
-//! ledgers are packed only if its own operator has consented, not if it merely inherits the level.
+//! A node packs its journal and ledgers once the group has level 3. If it starts with its operator's consent to that
+//! level, it does so even before the group has risen.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};

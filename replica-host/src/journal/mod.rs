@@ -36,6 +36,7 @@ mod start;
 mod survey;
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use mod_smart::{GroupId, InstanceId, Record};
@@ -63,6 +64,8 @@ pub struct Journal {
     disk: Arc<dyn Disk>,
     group: GroupId,
     options: JournalOptions,
+    /// Raises the format of `options` once it is set.
+    may_pack: Option<Arc<AtomicBool>>,
     shared: Arc<Shared>,
     bodies: Bodies,
     segment: Arc<Segment>,
@@ -196,6 +199,7 @@ impl Journal {
             disk,
             group,
             options,
+            may_pack: None,
             shared,
             bodies: survey.bodies,
             segment,
@@ -213,6 +217,11 @@ impl Journal {
             is_stopped: false,
         };
         Ok((journal, replay))
+    }
+
+    /// Goes on in [`Format::Packed`] with the first commit after the flag is set.
+    pub(crate) fn packing_once(self, may_pack: Option<Arc<AtomicBool>>) -> Self {
+        Self { may_pack, ..self }
     }
 
     /// A reader of what is committed.
@@ -267,6 +276,9 @@ impl Journal {
     }
 
     fn try_append(&mut self, record: &Record) -> Result<(), JournalError> {
+        if self.may_pack.take_if(|flag| flag.load(Ordering::Relaxed)).is_some() {
+            self.options.format = Format::Packed;
+        }
         let is_full = self.committed as usize + self.saved >= self.options.segment_bytes as usize;
         if self.commit.records == 0 && (is_full || self.segment.format < self.options.format) {
             self.roll()?;

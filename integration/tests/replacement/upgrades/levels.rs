@@ -18,6 +18,28 @@ use crate::upgrades::upgrading::follow;
 
 pub const LEVEL: &str = "ORDERER_BFT_ORDERING_LEVEL";
 
+/// Plain, the journal and the ledger would each hold every byte.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_network_has_the_highest_level_and_compact_files_with_nothing_set_and_no_restart() {
+    fn bytes_in(path: &std::path::Path) -> u64 {
+        match fs::read_dir(path) {
+            Ok(entries) => entries.flatten().map(|entry| bytes_in(&entry.path())).sum(),
+            Err(_) => fs::metadata(path).map_or(0, |file| file.len()),
+        }
+    }
+    let orderers = Orderers::start_cutting(100, false).await;
+    for id in 1..=4 {
+        assert_eq!(join(orderers.admin(id), &orderers.genesis).await.status, 201);
+    }
+    orderers.reach_level(5).await;
+    let mut sent = orderers.order(1, 1).await;
+    let before = bytes_in(&orderers.data(2));
+    sent.extend(orderers.order(1, 400).await);
+    orderers.check_chain(&sent).await;
+    let (stored, ordered) = (bytes_in(&orderers.data(2)) - before, sent.concat().len() as u64);
+    assert!(stored < ordered * 5 / 4, "{stored} bytes for {ordered}");
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_group_rises_when_its_last_operator_consents_and_stays_there() {
     let mut orderers = Orderers::prepare_cutting(5, false).await;

@@ -19,8 +19,8 @@
 //! `General.Cluster.Server*`, `Consensus.WALDir` and the keystore at the working directory. `orderer` looks there if
 //! nothing is beside the file, and warns if both exist.
 //!
-//! In the TOML files, numbers and booleans take no quotes. A key that ends in `_ms` or `_s` also takes a duration such as
-//! `"1.5s"`.
+//! In the TOML files, numbers and booleans take no quotes. A key that ends in `_ms` or `_s` also takes a duration such
+//! as `"2m"`, if that is a whole number of its unit.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

@@ -10,9 +10,9 @@ use tokio::time::Instant;
 use super::JoinedChannel;
 
 impl JoinedChannel {
-    /// Puts a configuration of the chain in force for clients, the directory of members and the guard. Execution reports
-    /// each one. The registrar reports those that no group here executes: of a chain that is taken over, and of a move
-    /// that this member has missed. They may overtake each other, so an older one changes nothing.
+    /// Puts a configuration of the chain in force for clients, the directory of members and the guard. Execution
+    /// reports each one. The registrar reports those that no group here executes: of a chain that is taken over, and of
+    /// a move that this member has missed. They may overtake each other, so an older one changes nothing.
     pub(crate) fn on_config(&self, config: impl Into<Arc<ChannelConfig>>) {
         self.served.install_config(config);
     }
@@ -21,6 +21,10 @@ impl JoinedChannel {
     pub(crate) fn on_level(&self, level: Level) {
         if self.moved.borrow().is_none() {
             self.served.level().on_executed(level);
+            // A release that cannot read packed blocks cannot be in this group any more.
+            if level >= Level::COMPACT {
+                self.ledger.start_packing();
+            }
         }
     }
 
