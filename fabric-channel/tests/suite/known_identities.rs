@@ -29,7 +29,7 @@ fn an_identity_is_validated_once_for_all_channels_that_define_its_msp_alike() {
     let (organization, another) = (Organization::new("Org1MSP"), Organization::new("Org2MSP"));
     let hashed_by = |msps: &Msps, member: &Member| {
         let before = fabric_channel::hashed_bytes();
-        assert_eq!(validity(msps, member), Ok(()));
+        assert_eq!(msps.deserialise(&member.creator).unwrap().validity(), Ok(()));
         fabric_channel::hashed_bytes() - before
     };
     let (first, second) = (msps(&[&organization]), msps(&[&another, &organization]));

@@ -17,7 +17,8 @@ use super::chain::{Block, Era};
 use crate::queue::Place;
 
 impl Block {
-    /// As Deliver gives it, with the signatures of all who ordered it. Those are random, and no run depends on their bytes.
+    /// As Deliver gives it, with the signatures of all who ordered it. Those are random, and no run depends on their
+    /// bytes.
     pub(super) fn delivered(&self) -> anyhow::Result<common::Block> {
         let sign = |place: Place| {
             let signer = SignerHeader::from_identifier(place as u32 + 1, Bytes::new());
@@ -50,14 +51,14 @@ impl Era {
     }
 }
 
-pub(super) const SECOND_AUTHORITY: &str = include_str!("../../../integration/tests/data/crypto/renewed/ca.pem");
+pub(super) const SECOND_AUTHORITY: &str = include_str!("../../../integration/tests/data/renewed/ca.pem");
 
 /// Its certificates for the orderers' keys.
 pub(super) const RENEWED: [&str; NODES] = [
-    include_str!("../../../integration/tests/data/crypto/renewed/o1.pem"),
-    include_str!("../../../integration/tests/data/crypto/renewed/o2.pem"),
-    include_str!("../../../integration/tests/data/crypto/renewed/o3.pem"),
-    include_str!("../../../integration/tests/data/crypto/renewed/o4.pem"),
+    include_str!("../../../integration/tests/data/renewed/o1.pem"),
+    include_str!("../../../integration/tests/data/renewed/o2.pem"),
+    include_str!("../../../integration/tests/data/renewed/o3.pem"),
+    include_str!("../../../integration/tests/data/renewed/o4.pem"),
 ];
 
 macro_rules! key_of {

@@ -94,7 +94,7 @@ impl World {
                 let places = self.in_some_order().into_iter().take(self.random.usize(1..=2));
                 places.into_iter().try_for_each(|place| self.restore(place, drawer))?;
             }
-            (true, 8..10) => self.delete_former_group()?,
+            (true, 8..10) => self.delete_former_group(drawer)?,
             (true, 10..12) => self.remove_everywhere(&id, drawer)?,
             (true, 12..14) => self.join_again(place, &id)?,
             (true, 14) => (0..NODES).for_each(|place| self.crash(place)),
@@ -152,7 +152,7 @@ impl World {
             return Ok(());
         }
         self.begin(if earlier.is_none() { "channels created" } else { "names used again" });
-        // The manual rules the same genesis block out after a move, and after a restore.
+        // The manual rules the same genesis block out after a move, a restore or an upgrade.
         let same = earlier.filter(|(at, last)| last.era.group.moves() == 0 && *at >= drawer.removed_at_restore);
         let same = same.filter(|_| self.random.bool()).and_then(|(_, last)| last.at(0));
         let mut block = same.cloned().map_or_else(|| self.genesis(id, None), Ok)?;
@@ -285,7 +285,7 @@ impl World {
     }
 
     /// The manuals of earlier releases allowed it, and those kept no notes.
-    fn delete_former_group(&mut self) -> Done {
+    fn delete_former_group(&mut self, drawer: &mut Drawer) -> Done {
         let spans = |peer: &Peer| peer.newest.chain().map(|block| block.era.group.id()).collect::<Vec<_>>();
         let mut groups: Vec<_> = self.peers.values().flat_map(spans).collect();
         groups.retain(|group| self.peers.values().all(|peer| peer.newest.era.group.id() != *group));
@@ -299,6 +299,7 @@ impl World {
             self.nodes[place].disk.groups.remove(&group);
             if is_earlier_release {
                 self.nodes[place].disk.notes = Notes::default();
+                drawer.removed_at_restore = drawer.removed.len();
             }
             if !is_at_once {
                 self.start(place);

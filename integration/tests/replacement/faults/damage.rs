@@ -23,6 +23,7 @@ use crate::admin::{get, join};
 use crate::faults::disks::metric;
 use crate::faults::operators::Recovery;
 use crate::orderers::{CHANNEL, Orderers};
+use crate::upgrades::levels::LEVEL;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn damage_costs_the_blocks_that_it_hits_and_they_are_fetched_while_the_node_runs() {
@@ -43,7 +44,7 @@ async fn damage_costs_the_blocks_that_it_hits_and_they_are_fetched_while_the_nod
     orderers.stop(3, Signal::SIGTERM).await;
     assert!(verify(&orderers, 3).unwrap().contains("checkpoints are intact"));
     for block in [&config[..], &orderers.genesis] {
-        zero_in(&first_file(&orderers, 3), &Block::decode(block).unwrap().entries()[0][..200]);
+        zero_in(&first_file(&orderers, 3), &Block::decode(block).unwrap().entries()[0]);
     }
     let (before, findings) = (contents(&orderers.folder(3)), verify(&orderers, 3).unwrap_err());
     let number = Block::decode(&config[..]).unwrap().header.unwrap().number;
@@ -221,7 +222,7 @@ async fn a_lone_node_reports_a_damaged_journal_while_it_runs_and_is_recovered_wi
     wait_until("the scrub finds it", is_found).await.unwrap();
     orderers.stop(1, Signal::SIGTERM).await;
     zero_in(&first_file(&orderers, 1), &sent[1]);
-    zero_in(&first_file(&orderers, 1), &Block::decode(&config[..]).unwrap().entries()[0][..200]);
+    zero_in(&first_file(&orderers, 1), &Block::decode(&config[..]).unwrap().entries()[0]);
 
     let recovery = Recovery::new(&orderers, "recovery");
     recovery.is_refused(&orderers, ("gather", 1, ""), &format!("blocks 2, {number} cannot be read"));
@@ -239,6 +240,7 @@ async fn a_lone_node_reports_a_damaged_journal_while_it_runs_and_is_recovered_wi
 async fn lone() -> (Orderers, EnvelopeFactory) {
     let mut orderers = Orderers::prepare_cutting(1, false).await;
     orderers.set(1..=1, "ORDERER_BFT_ORDERING_CHECKPOINTINTERVAL", "4");
+    orderers.set(1..=1, LEVEL, "5");
     orderers.start_again(1).await;
     let port = orderers.address(1).rsplit(':').next().unwrap().parse().unwrap();
     for channel in [SECOND, CHANNEL] {
@@ -259,6 +261,7 @@ fn last_journal(orderers: &Orderers) -> PathBuf {
 async fn four_with_blocks() -> (Orderers, Vec<Bytes>) {
     let mut orderers = Orderers::prepare_cutting(1, false).await;
     orderers.set(1..=4, "ORDERER_BFT_ORDERING_CHECKPOINTINTERVAL", "4");
+    orderers.set(1..=4, LEVEL, "5");
     let orderers = orderers.started().await;
     for id in 1..=4 {
         assert_eq!(join(orderers.admin(id), &orderers.genesis).await.status, 201);
@@ -329,27 +332,33 @@ fn ledger_dir(orderers: &Orderers, id: u16) -> PathBuf {
     orderers.data(id).join("ledger").join(CHANNEL)
 }
 
+/// It has all blocks if the node consents to its level from the start. Otherwise a new file begins when the group
+/// rises.
 fn first_file(orderers: &Orderers, id: u16) -> PathBuf {
     ledger_dir(orderers, id).join("blocks-000000.seg")
 }
 
-/// Changes one bit in the middle of these bytes of a file.
+/// Changes one bit of these bytes of a file.
 fn flip_in(file: &Path, bytes: &[u8]) {
-    overwrite(file, bytes, &[bytes[bytes.len() / 2] ^ 1]);
+    overwrite(file, bytes, |old| vec![old ^ 1]);
 }
 
 /// Destroys more of them than a checksum can restore.
 fn zero_in(file: &Path, bytes: &[u8]) {
-    overwrite(file, bytes, &[0; 64]);
+    overwrite(file, bytes, |_| vec![0; 64]);
 }
 
-fn overwrite(file: &Path, bytes: &[u8], new: &[u8]) {
-    let middle = find(&fs::read(file).unwrap(), bytes) + bytes.len() / 2;
-    fs::File::options().write(true).open(file).unwrap().write_all_at(new, middle as u64).unwrap();
+fn overwrite(file: &Path, bytes: &[u8], new: impl Fn(u8) -> Vec<u8>) {
+    let content = fs::read(file).unwrap();
+    let at = find(&content, bytes);
+    fs::File::options().write(true).open(file).unwrap().write_all_at(&new(content[at]), at as u64).unwrap();
 }
 
+/// A place within these bytes: their middle, or their end if their certificates are packed.
 fn find(content: &[u8], bytes: &[u8]) -> usize {
-    content.windows(bytes.len()).position(|window| window == bytes).expect("they are stored")
+    let start_of = |part: &[u8]| content.windows(part.len()).position(|window| window == part);
+    let middle = start_of(bytes).map(|start| start + bytes.len() / 2);
+    middle.or_else(|| start_of(&bytes[bytes.len() - 64..])).expect("they are stored")
 }
 
 const SECOND: &str = "second";

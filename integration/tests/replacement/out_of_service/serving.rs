@@ -303,8 +303,11 @@ impl Orderers {
 async fn slow_down_ledger(orderers: &Orderers, id: u16) -> Option<Process> {
     const WRITES: &str = "pwrite64,pwritev,pwritev2,write,writev";
     let mut command = Command::new("strace");
-    command.args(["-f", "-o", "/dev/null", "-p", &orderers.process(id).id().to_string(), "-P"]);
-    command.arg(orderers.data(id).join(format!("ledger/{CHANNEL}/blocks-000000.seg")));
+    command.args(["-f", "-o", "/dev/null", "-p", &orderers.process(id).id().to_string()]);
+    // The second file begins when the new network has risen to its level.
+    for number in 0..2 {
+        command.arg("-P").arg(orderers.data(id).join(format!("ledger/{CHANNEL}/blocks-00000{number}.seg")));
+    }
     command.args(["-e", &format!("trace={WRITES}"), "-e", &format!("inject={WRITES}:delay_enter=200000")]);
     let mut strace = Process::start("strace", &mut command, orderers.file("strace.log").as_ref()).ok()?;
     let is_attached = async || strace.ensure_running().map(|()| strace.log().contains("attached"));
