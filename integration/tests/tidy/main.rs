@@ -429,7 +429,7 @@ fn the_figures_of_the_readme_are_those_of_the_benchmarks() {
     assert!(!headlines.is_empty());
     for headline in headlines {
         let (figure, name) = (headline[1], headline[2]);
-        let row = rows(&benchmarks).find(|row| row[0] == name).unwrap_or_else(|| panic!("no benchmark {name}"));
+        let row = rows(&benchmarks).find(|row| row.contains(&name)).unwrap_or_else(|| panic!("no benchmark {name}"));
         assert!(row.iter().any(|cell| cell.split(' ').next() == Some(figure)), "{name} is not {figure}: {row:?}");
     }
 }
