@@ -273,6 +273,20 @@ impl Ledger {
         Ok(())
     }
 
+    /// Makes everything durable, and begins a new segment. The next start then reads summaries and no block.
+    #[doc(hidden)]
+    pub fn close_segment(&self) -> Result<(), LedgerError> {
+        {
+            let files = &mut self.state().files;
+            if files.tail().1 > segment::HEAD_BYTES as u64 {
+                files.close_tail()?;
+            }
+        }
+        self.sync_files()?;
+        while self.write_summary() {}
+        Ok(())
+    }
+
     fn sync_files(&self) -> Result<(), LedgerError> {
         let _syncing = self.syncing.lock().unwrap_or_else(PoisonError::into_inner);
         let mut state = self.state();
@@ -290,13 +304,14 @@ impl Ledger {
     }
 
     /// Writes the summary of a full segment, so that the next start need not read it. One for each call, because the
-    /// syncing thread has other work.
-    fn write_summary(&self) {
-        let Some((disk, full)) = self.state().files.take_full() else { return };
+    /// syncing thread has other work. False if no segment lacked one.
+    fn write_summary(&self) -> bool {
+        let Some((disk, full)) = self.state().files.take_full() else { return false };
         // The next start must come upon damage that a read has found.
         if !self.flaws().files.contains_key(&full.head.number) {
             self.store_summary(&*disk, &full);
         }
+        true
     }
 
     fn store_summary(&self, disk: &dyn Disk, full: &files::Full) {

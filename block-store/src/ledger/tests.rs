@@ -419,6 +419,21 @@ fn a_start_reads_the_segments_that_have_no_summary() {
 }
 
 #[test]
+fn a_start_reads_no_block_after_the_last_segment_was_closed() {
+    let dir = dir();
+    let ledger = small(dir.path());
+    fill(&ledger, 1);
+    grow(&ledger, 30, 20_000);
+    let (tip, last) = (ledger.tip(), ledger.state().files.tail().0);
+    (0..2).for_each(|_| ledger.close_segment().unwrap());
+    drop(ledger);
+    assert!(segment(dir.path(), last + 1).exists() && !segment(dir.path(), last + 2).exists());
+    (0..=last).for_each(|number| flip(&segment(dir.path(), number), 40));
+    let ledger = small(dir.path());
+    assert_eq!((ledger.height(), ledger.certified_height(), ledger.tip()), (30, 30, tip));
+}
+
+#[test]
 fn the_summary_of_a_segment_that_was_filled_across_a_restart_is_the_one_that_reading_it_gives() {
     let dir = dir();
     fill(&small(dir.path()), 1);

@@ -123,6 +123,8 @@ impl Rehearsal<'_> {
         let height = stock::copy(id, dir, &ledger, |height| say(id, format!("copying, at height {height}")))?.next();
         let (tip, file) = (ledger.tip().context("there is no block")?, stock::digests_file(&self.config.data_dir, id));
         Recent::read(&ledger, tip, usize::MAX, Recent::load(&file))?.save(&file)?;
+        // The channel pauses while the takeover opens this copy.
+        ledger.close_segment()?;
         say(id, format!("verified and copied up to height {height}"));
         Ok(ledger)
     }
