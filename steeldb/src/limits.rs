@@ -41,7 +41,7 @@ pub const DEPOSERS_MAX: usize = 1024;
 /// The log keeps this much for members that lag, or a quarter of the database if that is more.
 pub const LOG_BYTES_MIN: u64 = 256 << 20;
 
-/// How long the master lets a statement run without a word, and wait for a lock.
+/// How long the master lets a statement take for each piece of its answer, and wait for a lock.
 pub const STATEMENT_TIME_MAX: Duration = Duration::from_secs(60);
 pub const LOCK_WAIT_MAX: Duration = Duration::from_secs(10);
 

@@ -19,7 +19,7 @@ use super::register::{Owner, owner};
 use super::run::{Dialect, Run};
 use super::runs::{Applying, Rank, Runs, Seen, Turn};
 use crate::limits::former::CHECKS_MAX;
-use crate::limits::{LOCK_WAIT_MAX, PART_BYTES, STATEMENT_TIME_MAX};
+use crate::limits::{LOCK_WAIT_MAX, PART_BYTES, PIECE_BYTES, STATEMENT_TIME_MAX};
 use crate::messages::{self, Failure, Outcome, Question, Verdict};
 use crate::postgres::EXPORT;
 use crate::protocol::{Answer, Fingerprint, Reply, Report, Request, Script, Status, Step, Wish, unmarked};
@@ -245,8 +245,11 @@ impl Shared {
         let Ok(piece) = timeout(STATEMENT_TIME_MAX, &mut reading).await else {
             self.precedence.cancel(process).await?;
             let (mut piece, seconds) = (reading.await?, STATEMENT_TIME_MAX.as_secs());
-            let hint =
-                format!("steeldb cancels a statement that is silent for {seconds} seconds. Do its work in parts.");
+            let hint = format!(
+                "steeldb cancels a statement that neither ends nor yields {} MiB of its answer in {seconds} seconds. \
+                 Do its work in parts.",
+                PIECE_BYTES >> 20
+            );
             piece.error = piece.error.map(|error| error.with_hint(&hint));
             return Ok(piece);
         };
