@@ -26,7 +26,7 @@ use fabric_channel::{ChannelConfig, Consenter, Policy, check_raft_metadata};
 use mod_smart::settings::GroupSettings;
 use thiserror::Error;
 
-pub use self::advice::{WeakPolicy, weak_policy};
+pub use self::advice::{WeakPolicy, weak_policy, weak_policy_warning};
 use self::roll::Roll;
 pub(crate) use self::roll::name;
 pub use self::warnings::{Authors, of_authors};

@@ -8,6 +8,6 @@ mod membership;
 
 pub use authorisation::{Signers, describe_authorisation};
 pub use changes::describe_changes;
-pub use effect::{check_effect, describe_authors, describe_flaws};
+pub use effect::{check_effect, check_genesis, describe_authors, describe_flaws};
 pub use marks::check_marks;
 pub use membership::{check_consenters, check_members};

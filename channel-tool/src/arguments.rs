@@ -27,7 +27,7 @@ pub enum Command {
     ///
     /// Blocks are verified in the order of their numbers, as a Fabric 3 peer does: number, previous hash, data hash,
     /// encoding and BlockValidation. Each config block is also recomputed from its update. The report names the first
-    /// fault, and says how far the chain is valid.
+    /// fault, and says how far the chain is valid. A genesis block alone also fails if nodes would refuse to join it.
     ///
     /// The time of the last valid block is shown if 2f + 1 consenters have validly signed their clocks, or one in a
     /// crash-only group. Unless the channel names its shared settings, f is taken as (n - 1) / 3, so the smallest

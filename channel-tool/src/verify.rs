@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail};
-use channel_report::explain::describe_flaws;
+use channel_report::explain::{check_genesis, describe_flaws};
 use fabric_proto::common::Block;
 use prost::Message as _;
 
@@ -57,7 +57,9 @@ pub(crate) fn run(arguments: &VerifyArgs, report: &mut Report) -> anyhow::Result
             "WARNING: block 0 has no data hash, so no later block vouches for it: compare it with the copies of others"
         );
     }
-    verdict
+    verdict?;
+    // A chain that has gone on is valid whatever its flaws, and nodes take it.
+    if chain.number == 0 { check_genesis(chain.config()) } else { Ok(()) }
 }
 
 fn describe(chain: &Chain, report: &mut Report) {

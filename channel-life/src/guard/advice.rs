@@ -6,7 +6,9 @@
 use std::fmt;
 
 use fabric_channel::{ChannelConfig, bft_quorum, name_consenters};
+use mod_smart::FaultModel;
 
+use super::Known;
 use super::roll::Roll;
 use crate::Signers;
 
@@ -25,6 +27,14 @@ pub fn weak_policy(config: &ChannelConfig) -> Option<WeakPolicy> {
     let enough = config.block_policy().policy().fewest_signers()?;
     // Two or three consenters tolerate no malicious node. If one signature suffices, they are less safe than one.
     (consenters > 1 && enough <= tolerated.max(1)).then_some(WeakPolicy { consenters, enough })
+}
+
+/// That weakness with its remedy, unless the group is crash-only and so trusts each of its members anyway.
+#[must_use]
+pub fn weak_policy_warning(config: &ChannelConfig, known: Known<'_>) -> Option<String> {
+    let weak = weak_policy(config)?;
+    let is_crash_only = Roll::call(config, known).view.is_some_and(|view| view.fault_model() == FaultModel::Crash);
+    (!is_crash_only).then(|| format!("{weak}: {}", weak.advice(config, known.signers)))
 }
 
 impl WeakPolicy {

@@ -44,6 +44,15 @@ pub fn describe_flaws(config: &ChannelConfig, report: &mut Report) {
     found.iter().for_each(|warning| line!(report, "WARNING: {warning}"));
 }
 
+/// Checks the configuration that a channel is to begin with.
+///
+/// # Errors
+/// The nodes refuse to join it.
+pub fn check_genesis(config: &ChannelConfig) -> anyhow::Result<()> {
+    offline(|known| guard::check_genesis(config, known))
+        .map_err(|flaw| anyhow::anyhow!("nodes refuse to begin this channel: {flaw}. Make a new genesis block"))
+}
+
 fn offline<T>(ask: impl FnOnce(Known<'_>) -> T) -> T {
     ask(Known { signers: &Signers::default(), settings: &Default::default() })
 }

@@ -96,8 +96,7 @@ impl Log {
         if judged == self.judged {
             return false;
         }
-        let mut found = findings(&config, Known { signers: &signers, settings: &self.settings });
-        found.extend(guard::weak_policy(&config).map(|weak| format!("{weak}: {}", weak.advice(&config, &signers))));
+        let found = findings(&config, Known { signers: &signers, settings: &self.settings });
         let new = found.iter().filter(|finding| !self.said.contains(finding));
         let count = new.inspect(|finding| tracing::warn!(channel = %self.channel.id(), "{finding}")).count();
         (self.judged, self.said) = (judged, found);
@@ -106,7 +105,8 @@ impl Log {
 }
 
 fn findings(config: &ChannelConfig, known: Known<'_>) -> Vec<String> {
-    [guard::flaws(config, known), guard::warnings(config, known)].concat()
+    let weak_policy = guard::weak_policy_warning(config, known);
+    guard::flaws(config, known).into_iter().chain(guard::warnings(config, known)).chain(weak_policy).collect()
 }
 
 const PAUSE_MIN: Duration = Duration::from_secs(1);

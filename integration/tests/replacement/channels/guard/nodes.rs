@@ -35,6 +35,8 @@ async fn the_advised_policy_works_without_node_ous_and_one_that_asks_for_orderer
         Ok(orderers.said(1).contains("BlockValidation to OutOf"))
     };
     wait_until("a policy is named", is_named).await.unwrap();
+    let warnings = async || orderers.section(1, "warnings").await.to_string();
+    assert!(warnings().await.contains("believe blocks signed by 1 of its 4 orderers"), "{}", warnings().await);
 
     let setting = |policy| |tree: &mut ConfigTree| set_policy(group(tree, &["Orderer"]), "BlockValidation", policy);
     let why = refusal(&orderers, &model, setting(out_of(3, &[(ORDERER_MSP_ID, Orderer); 4]))).await;
@@ -42,6 +44,7 @@ async fn the_advised_policy_works_without_node_ous_and_one_that_asks_for_orderer
     put_in_force(&orderers, &mut model, setting(advised(&orderers.said(1)))).await;
     sent.extend(orderers.order(2, 5).await);
     orderers.check_chain(&sent).await;
+    assert!(!warnings().await.contains("believe blocks"), "{}", warnings().await);
 
     // Only the nodes know whose certificates these are.
     let list = model.authorities[0].revoke(model.nodes[2..4].iter().map(|node| &node.signs_as.pem));
@@ -156,8 +159,8 @@ async fn a_genesis_block_under_which_the_channel_could_not_go_on_is_refused_and_
         assert!(refused.status == 400 && refused.text().contains(why), "{why}: {}", refused.text());
         let file = orderers.file("flawed.block");
         fs::write(&file, block).unwrap();
-        let report = channel(&["verify", "--genesis", &file, &file]).unwrap();
-        assert!(report.contains("WARNING") && report.contains(why), "{report}");
+        let error = channel(&["verify", "--genesis", &file, &file]).unwrap_err().root_cause().to_string();
+        assert!(error.contains("nodes refuse to begin this channel") && error.contains(why), "{error}");
     }
     assert_eq!(join(orderers.admin(1), &orderers.raft_genesis(&[1, 2, 3, 4])).await.status, 201);
 }
