@@ -6,6 +6,7 @@
 #![doc(hidden)]
 
 pub mod following;
+pub mod forks;
 pub mod guard;
 pub mod incarnation;
 pub mod isolation;

@@ -8,9 +8,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use fabric_proto::ChannelId;
+use fabric_proto::block::Tip;
 use mod_smart::codec::{CodecError, Reader, Writer};
 use mod_smart::{InstanceId, ReplicaId, View};
 
+use crate::forks::{self, SAMPLES_MAX};
 use crate::notes::Genesis;
 
 /// From a member of a group to the others.
@@ -26,6 +28,8 @@ pub struct MemberReport {
     pub client_key: Bytes,
     /// The channels whose next block it would sign.
     pub channels: BTreeSet<ChannelId>,
+    /// The [samples](forks::samples) of its chains.
+    pub samples: BTreeMap<ChannelId, Vec<Tip>>,
 }
 
 /// From a node to a frontend in another process.
@@ -55,6 +59,15 @@ impl MemberReport {
         writer.bool(self.votes);
         writer.u64(self.delivered.0);
         write(&mut writer, [&self.signer, &self.client_key], &self.channels);
+        writer.count(self.samples.len().min(CHANNELS_MAX));
+        for (channel, samples) in self.samples.iter().take(CHANNELS_MAX) {
+            writer.bytes(channel.as_str().as_bytes());
+            writer.count(samples.len().min(SAMPLES_MAX));
+            for sample in samples.iter().take(SAMPLES_MAX) {
+                writer.u64(sample.number);
+                writer.raw(&sample.header_hash);
+            }
+        }
         writer.finish()
     }
 
@@ -66,7 +79,23 @@ impl MemberReport {
         let mut reader = Reader::new(payload);
         let (votes, delivered) = (reader.bool()?, InstanceId(reader.u64()?));
         let ([signer, client_key], channels) = read(&mut reader)?;
-        Ok(Self { votes, delivered, signer, client_key, channels })
+        let sample = |reader: &mut Reader| Ok(Tip { number: reader.u64()?, header_hash: reader.array()? });
+        let samples = reader
+            .list(CHANNELS_MAX, 4 + 4, |reader| Ok((reader.bytes()?, reader.list(SAMPLES_MAX, 8 + 32, sample)?)))?;
+        let samples = samples.into_iter().filter_map(|(name, it)| Some((channel_named(&name)?, it))).collect();
+        Ok(Self { votes, delivered, signer, client_key, channels, samples })
+    }
+
+    /// Its samples of this channel.
+    #[must_use]
+    pub fn samples_of(&self, channel: &ChannelId) -> &[Tip] {
+        self.samples.get(channel).map_or(&[], Vec::as_slice)
+    }
+
+    /// Whether the two senders have different blocks of this channel under one number.
+    #[must_use]
+    pub fn contradicts(&self, other: &Self, channel: &ChannelId) -> bool {
+        forks::contradict(self.samples_of(channel), other.samples_of(channel))
     }
 }
 
@@ -162,11 +191,13 @@ mod tests {
             signer: Bytes::from_static(b"me"),
             client_key: Bytes::from_static(b"k"),
             channels: names(1),
+            samples: names(1).into_iter().zip([vec![Tip { number: 9, header_hash: [5; 32] }]]).collect(),
         };
-        let bytes = b"\x01\0\0\0\0\0\0\0\x07\0\0\0\x02me\0\0\0\x01k\0\0\0\x01\0\0\0\x02c0";
+        let work = b"\x01\0\0\0\0\0\0\0\x07\0\0\0\x02me\0\0\0\x01k\0\0\0\x01\0\0\0\x02c0";
+        let bytes = [&work[..], b"\0\0\0\x01\0\0\0\x02c0\0\0\0\x01\0\0\0\0\0\0\0\x09", &[5; 32]].concat();
         assert_eq!(report.encode(), bytes[..]);
-        assert_eq!(MemberReport::decode([bytes, &b"more"[..]].concat().into()), Ok(report));
-        assert!((0..bytes.len()).all(|length| MemberReport::decode(Bytes::from_static(&bytes[..length])).is_err()));
+        assert_eq!(MemberReport::decode([&bytes[..], b"more"].concat().into()), Ok(report));
+        assert!((0..bytes.len()).all(|length| MemberReport::decode(bytes[..length].to_vec().into()).is_err()));
     }
 
     #[test]

@@ -3,7 +3,7 @@
 //! A node serves a channel when all of this is shown:
 //!
 //! 1. It votes in the channel's present group, and has caught up with it.
-//! 2. The linked members that vote are a quorum, and those that sign the channel's blocks can certify one.
+//! 2. The linked members that vote are a quorum, and those that sign blocks of its own chain can certify one.
 //! 3. Nothing is overdue.
 //!
 //! The second rests on what members [report](crate::report). A false report of `f` members cannot take a working
@@ -227,6 +227,7 @@ fn of_follower(follower: &Follower, height: u64, was_well: bool, quiet_for: Dura
         _ if needs_blocks && follower.is_starved => Reason::BlocksUnavailable,
         _ if needs_blocks => Reason::Onboarding,
         Sources::Refuse => return None,
+        Sources::Contradict => Reason::Forked,
         Sources::Have(newest) if height > newest || was_well && quiet_for <= OVERDUE => return None,
         // On an idle channel no source has the next block either, so starving counts only below a known one.
         Sources::Have(_) if follower.is_starved => Reason::BlocksUnavailable,

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fabric_channel::ChannelConfig;
+use fabric_proto::ChannelId;
 use mod_smart::{InstanceId, ReplicaId, Voters};
 
 use super::OVERDUE;
@@ -71,6 +72,7 @@ impl Progress {
         let Some(group) = consenter.group else { return own_fault.or(Some(Reason::Starting.into())) };
         own_fault
             .or_else(|| unlinked(group, consenter))
+            .or_else(|| forked(group, consenter))
             .or_else(|| missing(Reason::BlocksUnavailable).filter(|_| consenter.is_starved))
             .or_else(|| not_voting(group))
             .or_else(|| missing(Reason::Fetching))
@@ -109,7 +111,8 @@ impl Progress {
             return None;
         }
         let Consenter { config, signers, .. } = consenter;
-        let willing = group.those(|report| report.channels.contains(config.channel_id()));
+        let id = config.channel_id();
+        let willing = group.those(|report| report.channels.contains(id) && !group.is_contradicted_by(report, id));
         let is_same = |known: &Signing| {
             Arc::ptr_eq(&known.config, config) && Arc::ptr_eq(&known.signers, signers) && known.willing == willing
         };
@@ -136,6 +139,15 @@ fn unlinked(group: &Group, consenter: &Consenter<'_>) -> Option<Obstacle> {
     });
     let all: Vec<String> = [what].into_iter().chain(consenter.link_fault.clone()).chain(refusals).collect();
     Some(Obstacle::new(Reason::NoQuorum, all.join("; ")))
+}
+
+/// A member that is away may have our chain.
+fn forked(group: &Group, consenter: &Consenter<'_>) -> Option<Obstacle> {
+    let id = consenter.config.channel_id();
+    let may_agree = |member: &ReplicaId| group.report(*member).is_none_or(|it| !group.is_contradicted_by(it, id));
+    let agreeing = group.view.replicas().filter(may_agree).collect();
+    let what = || format!("{} ({})", Reason::Forked.cause(), group.names_outside(agreeing));
+    (consenter.is_open && !group.view.is_quorum(agreeing)).then(|| Obstacle::new(Reason::Forked, what()))
 }
 
 fn not_voting(group: &Group) -> Option<Obstacle> {
@@ -176,7 +188,7 @@ fn uncertifiable(group: &Group, config: &ChannelConfig, signers: &Signers, willi
         return Some(Obstacle::new(Reason::Policy, what));
     }
     let absent = group.names_outside(willing);
-    let what = format!("too few of its consenters sign its blocks (away, or without the channel: {absent}){invalid}");
+    let what = format!("too few of its consenters sign its blocks (away, or without this chain: {absent}){invalid}");
     Some(Obstacle::new(Reason::TooFewSign, what))
 }
 
@@ -194,6 +206,10 @@ impl Group {
         };
         let members = self.view.replicas().zip(&self.members);
         members.filter(|(_, member)| counts(&member.presence)).map(|(replica, _)| replica).collect()
+    }
+
+    fn is_contradicted_by(&self, report: &MemberReport, channel: &ChannelId) -> bool {
+        self.report(self.me).is_some_and(|own| own.contradicts(report, channel))
     }
 
     fn report(&self, replica: ReplicaId) -> Option<&MemberReport> {

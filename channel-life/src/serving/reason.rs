@@ -25,6 +25,8 @@ pub enum Reason {
     Behind,
     /// The ledger has blocks that the group's state lacks.
     LedgerAhead,
+    /// Too many other nodes have different blocks under the same numbers.
+    Forked,
     /// The group has not opened the channel.
     NotOpen,
     /// The group has an earlier chain of the channel's name.
@@ -71,7 +73,7 @@ pub enum Reason {
 
 impl Reason {
     /// Every reason.
-    pub const ALL: [Self; 30] = [
+    pub const ALL: [Self; 31] = [
         Self::Starting,
         Self::NoQuorum,
         Self::TooFewVote,
@@ -81,6 +83,7 @@ impl Reason {
         Self::BlocksUnavailable,
         Self::Behind,
         Self::LedgerAhead,
+        Self::Forked,
         Self::NotOpen,
         Self::NameInUse,
         Self::TooFewSign,
@@ -117,6 +120,7 @@ impl Reason {
             Self::BlocksUnavailable => "blocks_unavailable",
             Self::Behind => "behind",
             Self::LedgerAhead => "ledger_ahead",
+            Self::Forked => "forked",
             Self::NotOpen => "not_open",
             Self::NameInUse => "name_in_use",
             Self::TooFewSign => "too_few_sign",
@@ -151,6 +155,7 @@ impl Reason {
             Self::JournalsLost
             | Self::BlocksUnavailable
             | Self::LedgerAhead
+            | Self::Forked
             | Self::Standstill
             | Self::OtherChain
             | Self::NotCertified => Some(OVERDUE),
@@ -172,6 +177,7 @@ impl Reason {
             Self::Fetching | Self::BlocksUnavailable => "blocks are missing here",
             Self::Behind => "this node is behind the others",
             Self::LedgerAhead => "the ledger has blocks that its ordering group does not know of here",
+            Self::Forked => "the chain has forked: other nodes have different blocks under the same numbers",
             Self::NotOpen => "it is not open: too few of its consenters have joined it",
             Self::TooFewSign | Self::Policy => "its consenters cannot certify a block",
             Self::Standstill => "requests wait, and nothing is ordered",
@@ -220,6 +226,10 @@ impl Reason {
                 "Wait: this node asks the others again, and looks for the start of a pruned ledger"
             }
             Self::Behind => "Wait. If it lasts, look for a slow disk, token or link",
+            Self::Forked => {
+                "Back up the ledgers of both branches, and ask the peers which one they have \
+                 (docs/troubleshooting.md#a-channel-is-stuck)"
+            }
             Self::NotOpen => "Join the other consenters with the same block (docs/channels.md#osnadmin)",
             Self::TooFewSign => "Start these nodes, or join them to the channel and let them catch up",
             Self::Policy => {

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use fabric_channel::ChannelConfig;
+use fabric_proto::block::Tip;
 use fabric_proto::common::Block;
 use mod_smart::{InstanceId, ReplicaId, View};
 use prost::Message as _;
@@ -55,6 +56,11 @@ impl World {
     fn says(&mut self, id: usize, change: impl FnOnce(&mut MemberReport)) {
         let Presence::Reporting(report) = &mut self.group.members[id - 1].presence else { unreachable!() };
         change(Arc::make_mut(report));
+    }
+
+    fn has_block_9(&mut self, id: usize, hash: u8) {
+        let channel = self.config.channel_id().clone();
+        self.says(id, |it| _ = it.samples.insert(channel, vec![Tip { number: 9, header_hash: [hash; 32] }]));
     }
 
     fn leaves(&mut self, id: usize) {
@@ -111,6 +117,18 @@ fn an_idle_channel_is_served_for_ever_whatever_one_member_says() {
         world.says(2, lie);
         assert_eq!(world.after(60), "serving");
     }
+}
+
+#[test]
+fn members_on_another_branch_do_not_count_and_one_of_them_stops_nothing() {
+    let mut world = World::serving();
+    [(1, 1), (2, 1), (3, 1), (4, 2)].into_iter().for_each(|(id, hash)| world.has_block_9(id, hash));
+    assert_eq!(world.after(60), "serving");
+    world.has_block_9(3, 2);
+    assert_eq!([world.after(0), world.after(15)], ["waiting forked", "stuck forked"]);
+    assert!(world.judge.verdict().to_string().contains("(node 3, node 4)"), "{}", world.judge.verdict());
+    world.leaves(3);
+    assert_eq!(world.after(0), "waiting too_few_sign");
 }
 
 #[test]
@@ -255,8 +273,12 @@ fn a_follower_is_well_only_with_all_that_its_sources_had_and_without_a_seat() {
     };
     let behind = |sources| verdict(Follower { sources, ..Follower::default() });
     assert_eq!([behind(Sources::Unasked), behind(Sources::Have(10))], ["waiting pulling"; 2]);
-    assert_eq!(behind(Sources::of(vec![9, u64::MAX, 9], 1)), "following");
-    assert_eq!(behind(Sources::of(Vec::new(), 1)), "waiting no_source");
+    let told = |tips: &[(u64, u8)]| {
+        let tips: Vec<_> = tips.iter().map(|&(number, hash)| Tip { number, header_hash: [hash; 32] }).collect();
+        behind(Sources::of(&tips, 1, &&[1; 10][..]))
+    };
+    assert_eq!([told(&[(9, 1), (u64::MAX, 1), (9, 1)]), told(&[(9, 1), (9, 2), (9, 1)])], ["following"; 2]);
+    assert_eq!([told(&[]), told(&[(9, 2), (3, 2), (9, 1)])], ["waiting no_source", "waiting forked"]);
     let starved =
         |newest| verdict(Follower { is_starved: true, sources: Sources::Have(newest), ..Follower::default() });
     assert_eq!(

@@ -48,7 +48,7 @@ impl Reports {
         Arc::clone(&self.own.borrow())
     }
 
-    /// The delivered instance changes all the time, so a report that differs only in it waits for the next ping.
+    /// The delivered instance and the samples change all the time, so a report that differs only in them waits for the next ping.
     pub(crate) fn set_own(&self, report: MemberReport) {
         let report = Arc::new(report);
         let before = self.own.send_replace(Arc::clone(&report));

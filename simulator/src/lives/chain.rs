@@ -7,6 +7,7 @@ use block_store::group::{OrderingGroup, ordering_group_after};
 use blockcutter::config_block::without_signatures;
 use blockcutter::{Command, CutBlock, Tip};
 use bytes::Bytes;
+use channel_life::forks;
 use fabric_channel::{ChannelConfig, consenter_set};
 use fabric_proto::block::data_hash;
 use fabric_proto::metadata::{is_ordered_by_group, metadata_value, signatures_slot};
@@ -213,6 +214,16 @@ impl Ledger {
         eras.dedup_by_key(|era| era.founded_at);
         eras.reverse();
         eras
+    }
+}
+
+impl forks::Chain for Ledger {
+    fn tip(&self) -> Option<Tip> {
+        self.newest.as_ref().map(|block| block.tip)
+    }
+
+    fn earlier_hash(&self, number: u64) -> Option<[u8; 32]> {
+        self.at(number).filter(|_| number + 1 >= self.first).map(|block| block.tip.header_hash)
     }
 }
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use channel_life::forks;
 use channel_life::life::Why;
 use channel_life::report::MemberReport;
 use channel_life::serving::{
@@ -55,17 +56,22 @@ impl World {
     pub(super) fn report_to_members(&mut self, seat: Seat) -> Option<()> {
         let (hosted, run) = (self.hosted(seat)?, self.run_of(seat)?);
         let has_blocks = |id: &&ChannelId| self.heights(seat, id).is_some_and(|it| it.stored >= it.taken_up);
+        let others = hosted.members.iter().filter(|other| **other != seat.0);
+        let heard: Vec<_> = others.filter_map(|other| self.run_of((*other, seat.1))?.report.as_ref()).collect();
+        let samples = |id| forks::samples(&self.ledger(seat.0, id), heard.iter().map(|report| report.samples_of(id)));
         let mut report = MemberReport {
             votes: !run.replica.is_silent(),
             delivered: run.replica.delivered(),
             channels: hosted.channels.keys().filter(has_blocks).cloned().collect(),
+            samples: hosted.channels.keys().map(|id| (id.clone(), samples(id))).collect(),
             ..MemberReport::default()
         };
         if self.does(seat, Deed::Boast) {
             (report.votes, report.delivered.0) = (true, u64::MAX);
             report.channels.extend(self.peers.keys().cloned());
         } else if self.does(seat, Deed::Deny) {
-            report = MemberReport::default();
+            report = MemberReport { samples: report.samples, ..MemberReport::default() };
+            report.samples.values_mut().flatten().for_each(|sample| sample.header_hash[0] ^= 1);
         }
         self.run_mut(seat)?.report = Some(Arc::new(report));
         Some(())
@@ -149,12 +155,13 @@ impl World {
         let (join, ledger) = (self.nodes[place].disk.joined.get(id)?, self.ledger(place, id));
         let is_onboarding = ledger.next <= join.tip.number;
         let era = &ledger.newest.as_ref().filter(|_| !is_onboarding).unwrap_or(join).era;
-        let newest = era.members().filter(|it| *it != place).filter_map(|it| self.served(it, id)?.next.checked_sub(1));
+        let sources = era.members().filter(|it| *it != place);
+        let tips: Vec<_> = sources.filter_map(|it| Some(self.served(it, id)?.certified()?.tip)).collect();
         Some(Follower {
             is_member: era.replica_at(place).is_some(),
             is_onboarding,
             is_fenced: self.process(place)?.followers.get(id)?.why == Why::Fenced,
-            sources: Sources::of(newest.collect(), era.group.view().f()),
+            sources: Sources::of(&tips, era.group.view().f(), &ledger),
             ..Follower::default()
         })
     }

@@ -21,6 +21,39 @@ use crate::clients::Clients;
 use crate::orderers::{CHANNEL, Orderers};
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_consenter_and_a_follower_say_so_when_wiped_nodes_have_gone_on_with_another_chain() {
+    let mut orderers = Orderers::prepare_with_spare_keys(1).await;
+    orderers.start_and_join(&[1, 2, 3, 4, 5]).await;
+    let sent = orderers.order(1, 1).await;
+    orderers.check_chain_at(&[1, 2, 3, 4], &sent).await;
+    wait_until("the follower has the block", async || Ok(orderers.info(5).await["height"] == 2)).await.unwrap();
+    for id in (1..=5).rev() {
+        orderers.stop(id, Signal::SIGTERM).await;
+    }
+    (1..=3).for_each(|id| orderers.wipe(id));
+    orderers.start_and_join(&[1, 2, 3]).await;
+    let mut sent = orderers.order(1, 1).await;
+    orderers.check_chain_at(&[1, 2, 3], &sent).await;
+    orderers.start_again(5).await;
+    assert_eq!(orderers.wait_for_page(5, "/readyz?all", "the chain has forked").await, 503);
+
+    // The new history outgrows the old one, or its members would execute the survivor's later decisions.
+    for _ in 0..10 {
+        sent.extend(orderers.order(1, 1).await);
+        orderers.check_chain_at(&[1], &sent).await;
+    }
+    orderers.start_again(4).await;
+    orderers.all_signals_say(4, ("stuck", "forked"), "(node 1, node 2, node 3)").await;
+    orderers.wait_for_page(1, "/status.json", "has other blocks than this node").await;
+
+    orderers.stop(4, Signal::SIGTERM).await;
+    orderers.wipe(4);
+    orderers.start_and_join(&[4]).await;
+    sent.extend(orderers.order(4, 1).await);
+    orderers.check_chain_at(&[1, 2, 3, 4], &sent).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn below_level_5_a_channel_that_was_removed_everywhere_and_joined_again_takes_nothing_and_harms_no_other() {
     let mut orderers = Orderers::prepare_cutting(1, false).await;
     orderers.set(1..=4, "ORDERER_BFT_ORDERING_CHECKPOINTINTERVAL", "8");

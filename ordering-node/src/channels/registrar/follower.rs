@@ -29,6 +29,7 @@ use tokio::time::{Instant, timeout};
 pub(super) use self::on_demand::Certificates;
 use super::Inner;
 use super::join_block::{JoinBlock, OurKeys, group_of};
+use super::serving::Headers;
 use super::sources::{OpenError, Puller, Source};
 use crate::client::{ClientError, Content, Position, Seek};
 use crate::operations::disk_space::is_full;
@@ -91,13 +92,15 @@ impl Progress {
 
     /// Asks the channel's orderers for their newest block, again and again: an answer may be false, and the
     /// follower may fall behind later.
-    pub(super) async fn ask_how_far(&self, puller: &Puller) {
+    pub(super) async fn ask_how_far(&self, puller: &Puller, ledger: &Arc<Ledger>) {
         let mut pause = PAUSE_MIN;
         loop {
             let config = Arc::clone(&self.config.borrow());
-            let answers = join_all(puller.sources(&config).iter().map(newest_of)).await;
+            let answers = join_all(puller.sources(&config).iter().map(tip_of)).await;
             let faults = group_of(&config).map_or(0, |group| group.view().f());
-            let sources = Sources::of(answers.into_iter().flatten().collect(), faults);
+            let (tips, ledger): (Vec<_>, _) = (answers.into_iter().flatten().collect(), Arc::clone(ledger));
+            let comparing = tokio::task::spawn_blocking(move || Sources::of(&tips, faults, &Headers(&ledger)));
+            let Ok(sources) = comparing.await else { return };
             self.sources.send_replace(sources);
             tokio::time::sleep(if sources == Sources::Silent { pause } else { ASKED_AGAIN_AFTER }).await;
             pause = (pause * 2).min(PAUSE_MAX);
@@ -363,10 +366,15 @@ fn verify(
 }
 
 pub(super) async fn newest_of(source: &Source) -> Result<u64, PullEnd> {
+    Ok(tip_of(source).await?.number)
+}
+
+async fn tip_of(source: &Source) -> Result<Tip, PullEnd> {
     let seek = Seek { from: Position::Newest, to: Position::Newest, content: Content::HeadersWithSignatures };
     let asking = async {
         let block = source.open(seek, NEWEST_WAIT_MAX).await?.next().await?;
-        Ok(block.and_then(|block| block.header).ok_or(PullEnd::Ended)?.number)
+        let header = block.and_then(|block| block.header).ok_or(PullEnd::Ended)?;
+        Ok(Tip { number: header.number, header_hash: header.hash() })
     };
     timeout(NEWEST_WAIT_MAX, asking).await.map_err(|_| PullEnd::Unreachable(format!("{} is silent", source.name())))?
 }

@@ -7,6 +7,7 @@ mod evidence;
 mod info;
 mod omissions;
 mod reporting;
+mod sampling;
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError, Weak};
@@ -18,6 +19,8 @@ use mod_smart::GroupId;
 use ordering_frontend::channels::{Channel, Outage};
 
 use self::evidence::Standing;
+use self::sampling::Samples;
+pub(super) use self::sampling::{Headers, sample_chains};
 use super::{Following, Inner, Registrar};
 use crate::channels::participation::ChannelInfo;
 
@@ -27,6 +30,7 @@ use crate::channels::participation::ChannelInfo;
 pub(super) struct Judges {
     epoch: Instant,
     by_channel: Mutex<BTreeMap<ChannelId, Judge>>,
+    samples: Samples,
 }
 
 /// What this node does for one channel at this moment.
@@ -48,7 +52,7 @@ struct Round<'a> {
 
 impl Judges {
     pub(super) fn new() -> Self {
-        Self { epoch: Instant::now(), by_channel: Mutex::default() }
+        Self { epoch: Instant::now(), by_channel: Mutex::default(), samples: Samples::default() }
     }
 
     /// Notes the channels that the node has at its start.

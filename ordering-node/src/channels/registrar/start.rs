@@ -168,6 +168,7 @@ impl Parts {
         Performer::new(&inner, &mut *inner.life.lock().await).start(joins).await?;
         inner.judges.resume(inner.joined());
         tokio::spawn(serving::watch(weak()));
+        tokio::spawn(serving::sample_chains(weak()));
         tokio::spawn(renewal::watch(weak()));
         tokio::spawn(performer::tick(weak(), life.rest_time));
         tokio::spawn(ledgers::watch(weak(), life));

@@ -68,8 +68,8 @@ impl Performer<'_> {
             tasks.push(tokio::spawn(inner.hosting.relays.clone().route(relayed.clone())));
             tasks.push(tokio::spawn(wait_for_move(reporter.clone(), relayed, sequence, Arc::clone(&progress))));
         } else {
-            let (asked, puller) = (Arc::clone(&progress), inner.puller.clone());
-            tasks.push(tokio::spawn(async move { asked.ask_how_far(&puller).await }));
+            let (asked, puller, ledger) = (Arc::clone(&progress), inner.puller.clone(), Arc::clone(&ledger));
+            tasks.push(tokio::spawn(async move { asked.ask_how_far(&puller, &ledger).await }));
         }
         let (keys, puller) = (inner.keys.clone(), inner.puller.clone());
         let (registrar, role) = (reporter.inner.clone(), Default::default());

@@ -28,20 +28,20 @@ impl Inner {
         let mut warnings = Vec::new();
         for hosted in self.hosting.list() {
             let (host, presences) = (&hosted.group.sessions, hosted.presences());
+            let own = host.keyring.reports().own();
             for (id, _) in
                 host.channels.list().iter().filter(|(_, it)| *it.open.borrow() && it.moved.borrow().is_none())
             {
-                let idle = presences.iter().filter(|(member, presence)| {
-                    *member != hosted.me
-                        && matches!(presence, Presence::Reporting(report) if !report.channels.contains(id))
-                });
-                warnings.extend(idle.filter_map(|(member, _)| host.group.consenter(*member)).map(|it| {
-                    format!(
-                        "channel {id}: consenter {} at {} signs none of its blocks: see its status",
-                        it.id,
-                        it.address()
-                    )
-                }));
+                for (member, presence) in presences.iter().filter(|(member, _)| *member != hosted.me) {
+                    let what = match presence {
+                        Presence::Reporting(it) if it.contradicts(&own, id) => "has other blocks than this node",
+                        Presence::Reporting(it) if !it.channels.contains(id) => "signs none of its blocks",
+                        _ => continue,
+                    };
+                    warnings.extend(host.group.consenter(*member).map(|it| {
+                        format!("channel {id}: consenter {} at {} {what}: see its status", it.id, it.address())
+                    }));
+                }
             }
         }
         warnings

@@ -15,12 +15,16 @@ impl Inner {
         let (host, status) = (&hosted.group.sessions, *hosted.group.replica.status.borrow());
         let (joined, can_sign) = (host.channels.list(), self.token_fault().is_none());
         let channels = joined.iter().filter(|(_, channel)| can_sign && would_sign(channel));
+        let samples = joined
+            .iter()
+            .filter_map(|(id, channel)| Some((id.clone(), self.judges.samples.of(hosted.id(), id, &channel.ledger)?)));
         host.keyring.reports().set_own(MemberReport {
             votes: !status.is_silent,
             delivered: status.delivered,
             signer: self.keys.serialised(),
             client_key: self.tls_keys.load().client_key(),
             channels: channels.map(|(id, _)| id.clone()).collect(),
+            samples: samples.collect(),
         });
         let Some(frontend) = &hosted.frontend else { return };
         for (member, report) in host.keyring.reports().all(hosted.me) {

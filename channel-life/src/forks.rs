@@ -1,0 +1,92 @@
+//! Finds out whether two nodes have different blocks under one number.
+//!
+//! Consensus excludes that, unless more than `f` members have lost their disks and gone on without the others. Heights
+//! and instances do not show it, so nodes compare *samples* of their chains: numbers with header hashes. A sample is a
+//! fact about its sender's own ledger, so a faulty member can contradict others only in its own name.
+
+use fabric_proto::block::Tip;
+
+/// A chain that can be sampled.
+pub trait Chain {
+    /// Its newest block.
+    fn tip(&self) -> Option<Tip>;
+
+    /// The header hash of an earlier block, if it is at hand.
+    fn earlier_hash(&self, number: u64) -> Option<[u8; 32]>;
+}
+
+/// What a member reports of its chain: the tip, and its own block where the samples of another member differ. So the
+/// member with the shorter chain learns of a fork too.
+pub fn samples<'a>(chain: &impl Chain, members: impl Iterator<Item = &'a [Tip]>) -> Vec<Tip> {
+    let Some(tip) = chain.tip() else { return Vec::new() };
+    // Tips move on while reports travel, but both sides keep answering the lowest difference.
+    let answer = |theirs: &[Tip]| theirs.iter().filter_map(|it| differing(chain, *it)).min_by_key(|own| own.number);
+    let mut samples = vec![tip];
+    for own in members.filter_map(answer) {
+        if samples.len() < SAMPLES_MAX && !samples.contains(&own) {
+            samples.push(own);
+        }
+    }
+    samples
+}
+
+/// The chain's own block with that number, if it is another one.
+pub fn differing(chain: &impl Chain, Tip { number, header_hash }: Tip) -> Option<Tip> {
+    let tip = chain.tip().filter(|tip| number <= tip.number)?;
+    let own = if number == tip.number { tip.header_hash } else { chain.earlier_hash(number)? };
+    (own != header_hash).then_some(Tip { number, header_hash: own })
+}
+
+/// Whether these cannot be samples of one chain.
+#[must_use]
+pub fn contradict(one: &[Tip], other: &[Tip]) -> bool {
+    one.iter().any(|one| other.iter().any(|other| one.number == other.number && one != other))
+}
+
+/// One for the tip, and one for each of a few branches.
+pub(crate) const SAMPLES_MAX: usize = 8;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// One byte for each block's hash.
+    impl Chain for &[u8] {
+        fn tip(&self) -> Option<Tip> {
+            Some(Tip { number: self.len().checked_sub(1)? as u64, header_hash: [*self.last()?; 32] })
+        }
+
+        fn earlier_hash(&self, number: u64) -> Option<[u8; 32]> {
+            Some([self[number as usize]; 32])
+        }
+    }
+
+    /// Whether two members see a fork after some rounds of reports, while the first one's chain grows by a block a
+    /// round.
+    fn is_found(growing: &[u8], other: &[u8]) -> bool {
+        let (mut first, mut second) = (Vec::new(), Vec::new());
+        for height in growing.len() - 2..=growing.len() {
+            let heard = [first, second];
+            first = samples(&&growing[..height], [&heard[1][..]].into_iter());
+            second = samples(&other, [&heard[0][..]].into_iter());
+        }
+        contradict(&first, &second)
+    }
+
+    #[test]
+    fn a_fork_is_found_whichever_branch_is_longer_and_a_shorter_chain_is_none() {
+        for other in [&b"aB"[..], b"aBCDE", b"aBCDEFGHIJ"] {
+            assert!(is_found(b"abcde", other), "{other:?}");
+            assert!(!is_found(b"abcde", &other.to_ascii_lowercase()), "{other:?}");
+        }
+    }
+
+    #[test]
+    fn false_samples_get_true_answers_within_the_bound() {
+        let chain = &b"abcdefghijklmnop"[..];
+        let lies: Vec<_> = (0..20).chain([u64::MAX]).map(|number| [Tip { number, header_hash: [0; 32] }]).collect();
+        let answers = samples(&chain, lies.iter().map(|lie| &lie[..]));
+        assert_eq!(answers.len(), SAMPLES_MAX);
+        assert!(answers.iter().all(|answer| differing(&chain, *answer).is_none()));
+    }
+}
