@@ -80,8 +80,9 @@ impl MemberReport {
         let (votes, delivered) = (reader.bool()?, InstanceId(reader.u64()?));
         let ([signer, client_key], channels) = read(&mut reader)?;
         let sample = |reader: &mut Reader| Ok(Tip { number: reader.u64()?, header_hash: reader.array()? });
-        let samples = reader
-            .list(CHANNELS_MAX, 4 + 4, |reader| Ok((reader.bytes()?, reader.list(SAMPLES_MAX, 8 + 32, sample)?)))?;
+        let of_channel = |reader: &mut Reader| Ok((reader.bytes()?, reader.list(SAMPLES_MAX, 8 + 32, sample)?));
+        // A malformed report would close the link to a build that sends none.
+        let samples = if reader.left() == 0 { Vec::new() } else { reader.list(CHANNELS_MAX, 4 + 4, of_channel)? };
         let samples = samples.into_iter().filter_map(|(name, it)| Some((channel_named(&name)?, it))).collect();
         Ok(Self { votes, delivered, signer, client_key, channels, samples })
     }
@@ -197,7 +198,8 @@ mod tests {
         let bytes = [&work[..], b"\0\0\0\x01\0\0\0\x02c0\0\0\0\x01\0\0\0\0\0\0\0\x09", &[5; 32]].concat();
         assert_eq!(report.encode(), bytes[..]);
         assert_eq!(MemberReport::decode([&bytes[..], b"more"].concat().into()), Ok(report));
-        assert!((0..bytes.len()).all(|length| MemberReport::decode(bytes[..length].to_vec().into()).is_err()));
+        let whole = (0..bytes.len()).filter(|length| MemberReport::decode(bytes[..*length].to_vec().into()).is_ok());
+        assert_eq!(whole.collect::<Vec<_>>(), [work.len()], "only the samples may be missing");
     }
 
     #[test]

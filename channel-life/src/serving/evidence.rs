@@ -3,11 +3,9 @@
 use std::sync::Arc;
 
 use fabric_channel::ChannelConfig;
-use fabric_proto::block::Tip;
 use mod_smart::{GroupId, InstanceId, ReplicaId, View};
 
 use crate::Signers;
-use crate::forks::{self, Chain};
 use crate::report::MemberReport;
 
 /// All that a verdict rests on.
@@ -193,18 +191,14 @@ pub enum Sources {
     Refuse,
     /// They have the block with this number.
     Have(u64),
-    /// Their newest block is another than the follower's block of that number.
+    /// The newest block of a correct one is another than the follower's block of that number.
     Contradict,
 }
 
 impl Sources {
     /// From the newest block of each source that has answered, where so many may lie.
     #[must_use]
-    pub fn of(tips: &[Tip], faults: usize, own: &impl Chain) -> Self {
-        if tips.iter().filter_map(|tip| forks::differing(own, *tip)).count() > faults {
-            return Self::Contradict;
-        }
-        let mut newest: Vec<u64> = tips.iter().map(|tip| tip.number).collect();
+    pub fn of(mut newest: Vec<u64>, faults: usize) -> Self {
         newest.sort_unstable_by(|one, other| other.cmp(one));
         newest.get(faults).or(newest.last()).map_or(Self::Silent, |number| Self::Have(*number))
     }

@@ -273,12 +273,9 @@ fn a_follower_is_well_only_with_all_that_its_sources_had_and_without_a_seat() {
     };
     let behind = |sources| verdict(Follower { sources, ..Follower::default() });
     assert_eq!([behind(Sources::Unasked), behind(Sources::Have(10))], ["waiting pulling"; 2]);
-    let told = |tips: &[(u64, u8)]| {
-        let tips: Vec<_> = tips.iter().map(|&(number, hash)| Tip { number, header_hash: [hash; 32] }).collect();
-        behind(Sources::of(&tips, 1, &&[1; 10][..]))
-    };
-    assert_eq!([told(&[(9, 1), (u64::MAX, 1), (9, 1)]), told(&[(9, 1), (9, 2), (9, 1)])], ["following"; 2]);
-    assert_eq!([told(&[]), told(&[(9, 2), (3, 2), (9, 1)])], ["waiting no_source", "waiting forked"]);
+    assert_eq!(behind(Sources::of(vec![9, u64::MAX, 9], 1)), "following");
+    assert_eq!(behind(Sources::of(Vec::new(), 1)), "waiting no_source");
+    assert_eq!(behind(Sources::Contradict), "waiting forked");
     let starved =
         |newest| verdict(Follower { is_starved: true, sources: Sources::Have(newest), ..Follower::default() });
     assert_eq!(

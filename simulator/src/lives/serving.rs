@@ -155,13 +155,12 @@ impl World {
         let (join, ledger) = (self.nodes[place].disk.joined.get(id)?, self.ledger(place, id));
         let is_onboarding = ledger.next <= join.tip.number;
         let era = &ledger.newest.as_ref().filter(|_| !is_onboarding).unwrap_or(join).era;
-        let sources = era.members().filter(|it| *it != place);
-        let tips: Vec<_> = sources.filter_map(|it| Some(self.served(it, id)?.certified()?.tip)).collect();
+        let newest = era.members().filter(|it| *it != place).filter_map(|it| self.served(it, id)?.next.checked_sub(1));
         Some(Follower {
             is_member: era.replica_at(place).is_some(),
             is_onboarding,
             is_fenced: self.process(place)?.followers.get(id)?.why == Why::Fenced,
-            sources: Sources::of(&tips, era.group.view().f(), &ledger),
+            sources: Sources::of(newest.collect(), era.group.view().f()),
             ..Follower::default()
         })
     }

@@ -7,6 +7,7 @@
 
 mod on_demand;
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
@@ -16,6 +17,7 @@ use block_store::consenter_history::HistoryError;
 use block_store::ledger::{Ledger, LedgerError, Tip};
 use block_store::verified_chain::{VerifiedBlock, VerifiedChain};
 use channel_life::following::{End, Next, PAUSE_MAX, PAUSE_MIN, Turns};
+use channel_life::forks;
 use channel_life::life::{Role, Survey};
 use channel_life::serving::Sources;
 use fabric_channel::ChannelConfig;
@@ -30,7 +32,7 @@ pub(super) use self::on_demand::Certificates;
 use super::Inner;
 use super::join_block::{JoinBlock, OurKeys, group_of};
 use super::serving::Headers;
-use super::sources::{OpenError, Puller, Source};
+use super::sources::{OpenError, Puller, Source, witnesses};
 use crate::client::{ClientError, Content, Position, Seek};
 use crate::operations::disk_space::is_full;
 
@@ -96,11 +98,12 @@ impl Progress {
         let mut pause = PAUSE_MIN;
         loop {
             let config = Arc::clone(&self.config.borrow());
-            let answers = join_all(puller.sources(&config).iter().map(tip_of)).await;
-            let faults = group_of(&config).map_or(0, |group| group.view().f());
-            let (tips, ledger): (Vec<_>, _) = (answers.into_iter().flatten().collect(), Arc::clone(ledger));
-            let comparing = tokio::task::spawn_blocking(move || Sources::of(&tips, faults, &Headers(&ledger)));
-            let Ok(sources) = comparing.await else { return };
+            let named_tip = async |source: Source| Some((source.name().to_owned(), tip_of(&source).await.ok()?));
+            let answers = join_all(puller.sources(&config).into_iter().map(named_tip)).await;
+            let (tips, ledger) = (answers.into_iter().flatten().collect(), Arc::clone(ledger));
+            let Ok(sources) = tokio::task::spawn_blocking(move || compare(&tips, &ledger, &config)).await else {
+                return;
+            };
             self.sources.send_replace(sources);
             tokio::time::sleep(if sources == Sources::Silent { pause } else { ASKED_AGAIN_AFTER }).await;
             pause = (pause * 2).min(PAUSE_MAX);
@@ -363,6 +366,15 @@ fn verify(
         return Err(refused(format!("it does not name config block {config_block}")));
     }
     Ok(verified)
+}
+
+/// What the newest blocks at these addresses say about our chain. Several addresses may lead to one orderer.
+fn compare(tips: &BTreeMap<String, Tip>, ledger: &Ledger, config: &ChannelConfig) -> Sources {
+    let differing = tips.iter().filter(|(_, tip)| forks::differing(&Headers(ledger), **tip).is_some());
+    if witnesses(config).is_ok_and(|it| it.include_correct(differing.map(|(address, _)| address.as_str()))) {
+        return Sources::Contradict;
+    }
+    Sources::of(tips.values().map(|tip| tip.number).collect(), group_of(config).map_or(0, |group| group.view().f()))
 }
 
 pub(super) async fn newest_of(source: &Source) -> Result<u64, PullEnd> {
