@@ -20,6 +20,7 @@ mod changing;
 mod peers;
 pub mod reach;
 mod roll;
+mod typos;
 mod warnings;
 
 use fabric_channel::{ChannelConfig, Consenter, Policy, check_raft_metadata};
@@ -116,10 +117,31 @@ fn flaws_among(config: &ChannelConfig, known: Known<'_>, counts: &dyn Fn(&Policy
     metadata.into_iter().chain(certifying).chain(changing::flaws(&roll, counts)).collect()
 }
 
-/// What costs a channel fault tolerance: each consenter whose signature does not count, and what follows from that.
+/// What a channel goes on with, and should not: signatures that do not count, and mistyped names and addresses.
 #[must_use]
 pub fn warnings(config: &ChannelConfig, known: Known<'_>) -> Vec<String> {
-    warnings::of_signers(&Roll::call(config, known))
+    warnings::of_config(&Roll::call(config, known))
+}
+
+/// Whether the signers leave the channel all its fault tolerance.
+#[must_use]
+pub fn has_sound_signers(config: &ChannelConfig, known: Known<'_>) -> bool {
+    warnings::of_signers(&Roll::call(config, known)).is_empty()
+}
+
+/// Checks that the signature of this serialized identity can count for some change of the orderers' configuration.
+///
+/// # Errors
+/// Why it cannot.
+pub fn check_administrator(config: &ChannelConfig, serialized: &[u8]) -> Result<(), String> {
+    let (identity, mut counts) = (roll::validate(config, serialized)?, false);
+    changing::for_each_element(config, &mut |element| {
+        let is_of_orderers = element.key.contains(" /Channel/Orderer");
+        counts = counts || is_of_orderers && element.policy.is_some_and(|policy| policy.has_use_for(&identity));
+    });
+    counts
+        .then_some(())
+        .ok_or_else(|| format!("as a member of {}, it may change nothing of /Channel/Orderer", identity.msp_id()))
 }
 
 /// Checks that these consenters are a quorum that can certify blocks. Unknown signers get the benefit of the doubt.

@@ -94,7 +94,7 @@ fn closed(config: &ChannelConfig, name: &str) -> Option<String> {
     }
 }
 
-fn is_open_to(policy: &Policy, msp_id: &str) -> bool {
+pub(super) fn is_open_to(policy: &Policy, msp_id: &str) -> bool {
     policy.signers_lacking(&[], &|other| other == msp_id).is_some_and(|lacking| lacking <= 1)
 }
 

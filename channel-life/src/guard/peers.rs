@@ -28,7 +28,10 @@ fn untrusted(config: &ChannelConfig) -> Option<&'static str> {
 }
 
 fn unknown(config: &ChannelConfig) -> Option<&'static str> {
-    let has_port = |endpoint: &str| endpoint.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
     (!config.endpoints().any(has_port))
         .then_some("it has no orderer endpoint of the form HOST:PORT: add one (`channel update endpoints`)")
+}
+
+pub(super) fn has_port(endpoint: &str) -> bool {
+    endpoint.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok())
 }

@@ -8,6 +8,7 @@ use fabric_channel::{ChannelConfig, Consenter, Identity, name_consenters};
 use super::changing::{self, READERS, Scope, WRITERS};
 use super::peers::has_tls_issuer;
 use super::roll::{Roll, name, validate};
+use super::typos;
 
 /// Who has made an update, and when.
 #[derive(Clone, Copy, Debug)]
@@ -78,8 +79,8 @@ fn groups_above(key: &str) -> impl Iterator<Item = String> {
 
 /// What is new after an update.
 pub(super) fn of_update(now: &Roll<'_>, then: &Roll<'_>) -> Vec<String> {
-    let before = of_signers(now);
-    let mut warnings = of_signers(then);
+    let before = of_config(now);
+    let mut warnings = of_config(then);
     warnings.retain(|warning| !before.contains(warning));
     let newcomers: Vec<u32> = then.seats.iter().filter(|it| !now.has(it.consenter)).map(|it| it.consenter.id).collect();
     if now.is_bft() == then.is_bft() && then.can_certify() && !then.only(|it| now.has(it)).can_certify() {
@@ -97,6 +98,10 @@ pub(super) fn of_update(now: &Roll<'_>, then: &Roll<'_>) -> Vec<String> {
     let frozen = changing::frozen(then.config, Some(now.config), Scope::Organization);
     warnings.extend(frozen.map(|why| format!("{why}; else it changes only if its organisation is removed")));
     warnings
+}
+
+pub(super) fn of_config(roll: &Roll<'_>) -> Vec<String> {
+    [of_signers(roll), typos::find(roll.config)].concat()
 }
 
 pub(super) fn of_signers(roll: &Roll<'_>) -> Vec<String> {

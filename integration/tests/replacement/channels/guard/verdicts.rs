@@ -14,8 +14,10 @@ use integration::material::ORDERER_MSP_ID;
 use mod_smart::settings::GroupSettings;
 use prost::Message as _;
 
+use super::authorities::Holder;
 use super::edits::{
-    FIRST, add_organization, advised, drop_node_ous, edit_msp, group, implicit, make_raft, out_of, set_policy,
+    FIRST, add_organization, advised, drop_node_ous, edit_msp, edit_raft, group, implicit, make_raft, out_of,
+    set_policy,
 };
 use super::model::{Kind, Model, SECOND};
 
@@ -182,6 +184,38 @@ fn peers_keep_an_endpoint_and_a_tls_authority_of_the_orderers() {
     let why =
         refused(&|organization| organization.values.get_mut("Endpoints").unwrap().value = portless.clone().into());
     assert!(why.contains("HOST:PORT"), "{why}");
+}
+
+#[test]
+fn a_shared_address_an_endpoint_without_a_port_and_writers_without_an_application_are_warned_of() {
+    let model = Model::new(Kind::Raft);
+    let signers = model.all_signers();
+    let warnings = |edit: &dyn Fn(&mut ConfigTree)| {
+        guard::warnings(&model.edited(edit), Known { signers: &signers, settings: &GroupSettings::default() }).concat()
+    };
+    assert_eq!(warnings(&|_| {}), "");
+    let shared = warnings(&|tree| {
+        edit_raft(group(tree, &["Orderer"]), |raft| raft.consenters[3].port = raft.consenters[2].port);
+    });
+    assert!(shared.contains("consenters 3 and 4 have one address"), "{shared}");
+    let addresses = OrdererAddresses { addresses: vec!["a:7050".to_owned(), "b".to_owned()] }.encode_to_vec();
+    let portless =
+        warnings(&|tree| group(tree, &FIRST).values.get_mut("Endpoints").unwrap().value = addresses.clone().into());
+    assert!(portless.contains("endpoint \"b\" has no port") && !portless.contains("a:7050"), "{portless}");
+    let closed = warnings(&|tree| {
+        for organization in group(tree, &["Application"]).groups.values_mut() {
+            set_policy(organization, "Writers", out_of(1, &[("Typo", Member)]));
+        }
+    });
+    assert!(closed.contains("can satisfy /Channel/Writers") && !closed.contains("Readers"), "{closed}");
+}
+
+#[test]
+fn neither_a_node_nor_a_client_passes_for_an_administrator_of_the_orderers() {
+    let model = Model::new(Kind::Bft);
+    let passes = |holder: &Holder| guard::check_administrator(&model.config, &holder.creator()).is_ok();
+    let client = model.authorities[0].enrol("client");
+    assert_eq!([&model.administrators[0], &model.nodes[0].signs_as, &client].map(passes), [true, false, false]);
 }
 
 #[test]

@@ -18,7 +18,7 @@ use fabric_channel::authoring::UpdateDraft;
 use fabric_channel::authoring::edit::{make_marks_portable, set_incarnation};
 use fabric_channel::join_block::JoinBlockError;
 use fabric_proto::ChannelId;
-use mod_smart::GroupId;
+use mod_smart::{FaultModel, GroupId};
 use ordering_frontend::extras::Extras;
 
 use super::stock::{self, Found, REHEARSAL};
@@ -150,8 +150,9 @@ impl Rehearsal<'_> {
             obstacles.push(self.draft_move(config)?);
         }
         warnings.extend(guard::warnings(config, known));
-        warnings.extend(guard::weak_policy(config).map(|weak| format!("{weak}: raise it after the takeover")));
         let view = group.view();
+        let weak_policy = guard::weak_policy(config).filter(|_| view.fault_model() == FaultModel::Byzantine);
+        warnings.extend(weak_policy.map(|weak| format!("{weak}: raise it after the takeover")));
         if !view.is_founding_quorum(view.replicas().skip(1).collect()) {
             warnings.push("the takeover waits for every consenter: remove one that is lost before".to_owned());
         }

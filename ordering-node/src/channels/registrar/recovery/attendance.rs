@@ -49,7 +49,7 @@ impl StoppedNode {
         }
         let next = &proposal.end().config;
         let mut warnings = guard::check_update(&last.config, next, known).context("the update is refused")?;
-        let is_flawless = configs.iter().all(|config| guard::warnings(config, known).is_empty());
+        let is_flawless = configs.iter().all(|config| guard::has_sound_signers(config, known));
         // Then `apply` waits for enough operators by itself, and without them no other proposal would do better.
         if is_flawless && have_same_consenters(old, new) && any_quorum_founds(old.view(), new.view()) {
             return Ok(warnings);

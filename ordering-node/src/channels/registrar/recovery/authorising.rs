@@ -3,9 +3,9 @@
 
 use std::time::{Duration, SystemTime};
 
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, anyhow, ensure};
 use bytes::Bytes;
-use channel_life::incarnation;
+use channel_life::{guard, incarnation};
 use fabric_channel::ChannelConfig;
 use fabric_channel::authoring::SignedUpdate;
 use fabric_proto::common::SignatureHeader;
@@ -34,6 +34,9 @@ impl StoppedNode {
         if headers.any(|header| header.creator == admin.serialised()) {
             return Ok(());
         }
+        guard::check_administrator(config, admin.serialised()).map_err(|why| {
+            anyhow!("its signature would not count: {why}: correct --admin-msp-dir or --admin-msp-id")
+        })?;
         self.check_drafted(config, &bytes, SystemTime::now())?;
         let header =
             SignatureHeader { creator: admin.serialised().clone(), nonce: nonce()?.to_vec().into() }.encode_to_vec();
