@@ -16,13 +16,17 @@ pub trait Chain {
 }
 
 /// What a member reports of its chain: the tip, and its own block where the samples of another member differ. So the
-/// member with the shorter chain learns of a fork too.
-pub fn samples<'a>(chain: &impl Chain, members: impl Iterator<Item = &'a [Tip]>) -> Vec<Tip> {
+/// member with the shorter chain learns of a fork too. `before` are the samples of its last report.
+pub fn samples<'a>(chain: &impl Chain, before: &[Tip], members: impl Iterator<Item = &'a [Tip]>) -> Vec<Tip> {
     let Some(tip) = chain.tip() else { return Vec::new() };
-    // Tips move on while reports travel, but both sides keep answering the lowest difference.
     let answer = |theirs: &[Tip]| theirs.iter().filter_map(|it| differing(chain, *it)).min_by_key(|own| own.number);
+    let mut answers: Vec<Tip> = members.filter_map(answer).collect();
+    // Reports cross, so without the earlier answers two members could swap two numbers for ever.
+    if !answers.is_empty() {
+        answers.extend(before.iter().skip(1).filter_map(|earlier| sample(chain, earlier.number)));
+    }
     let mut samples = vec![tip];
-    for own in members.filter_map(answer) {
+    for own in answers {
         if samples.len() < SAMPLES_MAX && !samples.contains(&own) {
             samples.push(own);
         }
@@ -31,10 +35,13 @@ pub fn samples<'a>(chain: &impl Chain, members: impl Iterator<Item = &'a [Tip]>)
 }
 
 /// The chain's own block with that number, if it is another one.
-pub fn differing(chain: &impl Chain, Tip { number, header_hash }: Tip) -> Option<Tip> {
+pub fn differing(chain: &impl Chain, theirs: Tip) -> Option<Tip> {
+    sample(chain, theirs.number).filter(|own| *own != theirs)
+}
+
+fn sample(chain: &impl Chain, number: u64) -> Option<Tip> {
     let tip = chain.tip().filter(|tip| number <= tip.number)?;
-    let own = if number == tip.number { tip.header_hash } else { chain.earlier_hash(number)? };
-    (own != header_hash).then_some(Tip { number, header_hash: own })
+    if number == tip.number { Some(tip) } else { Some(Tip { number, header_hash: chain.earlier_hash(number)? }) }
 }
 
 /// Whether these cannot be samples of one chain.
@@ -65,10 +72,10 @@ mod tests {
     /// round.
     fn is_found(growing: &[u8], other: &[u8]) -> bool {
         let (mut first, mut second) = (Vec::new(), Vec::new());
-        for height in growing.len() - 2..=growing.len() {
+        for height in 3..=growing.len() {
             let heard = [first, second];
-            first = samples(&&growing[..height], [&heard[1][..]].into_iter());
-            second = samples(&other, [&heard[0][..]].into_iter());
+            first = samples(&&growing[..height], &heard[0], [&heard[1][..]].into_iter());
+            second = samples(&other, &heard[1], [&heard[0][..]].into_iter());
         }
         contradict(&first, &second)
     }
@@ -76,7 +83,7 @@ mod tests {
     #[test]
     fn a_fork_is_found_whichever_branch_is_longer_and_a_shorter_chain_is_none() {
         for other in [&b"aB"[..], b"aBCDE", b"aBCDEFGHIJ"] {
-            assert!(is_found(b"abcde", other), "{other:?}");
+            assert!(is_found(b"abcde", other) && is_found(b"abcdef", other), "{other:?}");
             assert!(!is_found(b"abcde", &other.to_ascii_lowercase()), "{other:?}");
         }
     }
@@ -85,7 +92,7 @@ mod tests {
     fn false_samples_get_true_answers_within_the_bound() {
         let chain = &b"abcdefghijklmnop"[..];
         let lies: Vec<_> = (0..20).chain([u64::MAX]).map(|number| [Tip { number, header_hash: [0; 32] }]).collect();
-        let answers = samples(&chain, lies.iter().map(|lie| &lie[..]));
+        let answers = samples(&chain, &[], lies.iter().map(|lie| &lie[..]));
         assert_eq!(answers.len(), SAMPLES_MAX);
         assert!(answers.iter().all(|answer| differing(&chain, *answer).is_none()));
     }

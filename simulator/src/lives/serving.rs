@@ -58,7 +58,10 @@ impl World {
         let has_blocks = |id: &&ChannelId| self.heights(seat, id).is_some_and(|it| it.stored >= it.taken_up);
         let others = hosted.members.iter().filter(|other| **other != seat.0);
         let heard: Vec<_> = others.filter_map(|other| self.run_of((*other, seat.1))?.report.as_ref()).collect();
-        let samples = |id| forks::samples(&self.ledger(seat.0, id), heard.iter().map(|report| report.samples_of(id)));
+        let samples = |id| {
+            let before = run.report.as_ref().map_or(&[][..], |report| report.samples_of(id));
+            forks::samples(&self.ledger(seat.0, id), before, heard.iter().map(|report| report.samples_of(id)))
+        };
         let mut report = MemberReport {
             votes: !run.replica.is_silent(),
             delivered: run.replica.delivered(),

@@ -64,10 +64,11 @@ pub(in crate::channels::registrar) async fn sample_chains(registrar: Weak<Inner>
     }
 }
 
-/// One ledger, with the samples that the other members have reported.
+/// One ledger, with the samples that this node and the other members have reported.
 struct Job {
     key: (GroupId, ChannelId),
     ledger: Weak<Ledger>,
+    own: Vec<Tip>,
     theirs: Vec<Vec<Tip>>,
 }
 
@@ -77,9 +78,11 @@ fn jobs_of(hosted: &HostedGroup) -> Vec<Job> {
         _ => None,
     };
     let reports: Vec<_> = hosted.presences().into_iter().filter_map(of_other).collect();
+    let own = hosted.group.sessions.keyring.reports().own();
     let job = |id: &ChannelId, ledger| Job {
         key: (hosted.id(), id.clone()),
         ledger: Arc::downgrade(ledger),
+        own: own.samples_of(id).to_vec(),
         theirs: reports.iter().map(|report| report.samples_of(id).to_vec()).collect(),
     };
     hosted.group.sessions.channels.list().iter().map(|(id, channel)| job(id, &channel.ledger)).collect()
@@ -87,7 +90,8 @@ fn jobs_of(hosted: &HostedGroup) -> Vec<Job> {
 
 impl Job {
     fn run(self) -> Option<((GroupId, ChannelId), Taken)> {
-        let samples = forks::samples(&Headers(&*self.ledger.upgrade()?), self.theirs.iter().map(Vec::as_slice));
+        let samples =
+            forks::samples(&Headers(&*self.ledger.upgrade()?), &self.own, self.theirs.iter().map(Vec::as_slice));
         Some((self.key, Taken { from: self.ledger, samples }))
     }
 }
