@@ -8,23 +8,23 @@ use super::certifying::describe;
 use super::changing::{READERS, WRITERS, is_open_to};
 use super::peers::has_port;
 
-/// Each with its remedy.
+/// The first of each kind, with its remedy. A configuration can have thousands.
 pub(super) fn find(config: &ChannelConfig) -> Vec<String> {
-    let portless = config.endpoints().filter(|endpoint| !has_port(endpoint)).map(|endpoint| {
-        format!("the orderer endpoint {endpoint:?} has no port, so peers cannot use it (`channel update endpoints`)")
-    });
-    let closed = [READERS, WRITERS].into_iter().filter_map(|name| closed_to_applications(config, name));
-    shared_addresses(config).into_iter().chain(portless).chain(closed).collect()
+    let closed = |name| closed_to_applications(config, name);
+    [shared_address(config), portless(config), closed(READERS), closed(WRITERS)].into_iter().flatten().collect()
 }
 
-fn shared_addresses(config: &ChannelConfig) -> Vec<String> {
+fn shared_address(config: &ChannelConfig) -> Option<String> {
     let mut seen = BTreeMap::new();
-    let shared = config.consenters().iter().filter_map(|consenter| {
-        let (address, second) = (consenter.address(), consenter.id);
-        let first = seen.insert(address.to_ascii_lowercase(), second)?;
-        Some(format!("consenters {first} and {second} have one address, {address}, so one is out of reach: correct it"))
-    });
-    shared.collect()
+    config.consenters().iter().find_map(|consenter| {
+        let (first, second) = (seen.insert(consenter.address().to_ascii_lowercase(), consenter.id)?, consenter.id);
+        Some(format!("consenters {first} and {second} have one address, so one is out of reach: correct it"))
+    })
+}
+
+fn portless(config: &ChannelConfig) -> Option<String> {
+    let endpoint: String = config.endpoints().find(|endpoint| !has_port(endpoint))?.chars().take(255).collect();
+    Some(format!("the orderer endpoint {endpoint:?} has no port, so peers cannot use it (`channel update endpoints`)"))
 }
 
 /// A single organisation may be left out on purpose.
