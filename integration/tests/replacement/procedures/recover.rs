@@ -157,8 +157,10 @@ async fn with_a_peer(fabric: &Fabric) {
     let options = joining(stage.orderers.file("genesis.block")) + "--yes ";
     let with_sources = |id| options.clone() + if id == 3 { &peer } else { "" };
     let all = (1..=4).map(|id| Running::start(&stage.orderers, RECOVER, id, &with_sources(id))).collect();
+    // A node that comes after the others have stored the block is shown no heights.
     let printed = all_succeed(&mut stage.orderers, all).await;
-    assert!(printed[0].contains(&format!("peer {address} had height ")), "{}", printed[0]);
+    let shown = printed.iter().filter(|it| it.contains(&format!("peer {address} had height "))).count();
+    assert!(shown >= 3, "each signer sees the peer's height: {}", printed.join("\n---\n"));
     stage.order(3, 20).await;
     assert!(stage.check().await > height + 1);
 }
