@@ -119,7 +119,7 @@ pub fn run(tree: &Tree, mutant: &Mutant, budget: Budget) -> anyhow::Result<Verdi
     let failed = text.lines().find_map(failed_seed);
     let (seed, why) =
         failed.with_context(|| format!("the simulator ended without a failed seed: {}", output.status))?;
-    Ok(Verdict::Killed { seeds: seed + 1, why: why.trim().to_owned(), took })
+    Ok(Verdict::Killed { seeds: seed + 1 - mutant.first_seed(), why: why.trim().to_owned(), took })
 }
 
 fn run_test(tree: &Tree, arguments: &[String]) -> anyhow::Result<Verdict> {

@@ -89,6 +89,12 @@ impl Mutant {
         Ok(mutant)
     }
 
+    /// Where the search begins. A mutant that few seeds find names one of them with `--from`.
+    pub(super) fn first_seed(&self) -> u64 {
+        let mut after = self.arguments.iter().skip_while(|argument| *argument != "--from").skip(1);
+        after.next().and_then(|seed| seed.parse().ok()).unwrap_or(0)
+    }
+
     /// The changed files, read by `read`.
     ///
     /// # Errors
@@ -129,5 +135,11 @@ mod tests {
         assert!(mutant.apply(|_| Ok("x > 1 x > 1".to_owned())).is_err());
         assert!(mutant.apply(|_| Ok(String::new())).is_err());
         assert!(Mutant::parse("m".to_owned(), "# only prose").is_err());
+    }
+
+    #[test]
+    fn seeds_are_counted_from_the_one_that_the_mutant_names() {
+        let first_seed = |text: &str| Mutant::parse("m".to_owned(), text).unwrap().first_seed();
+        assert_eq!((first_seed(TEXT), first_seed(&TEXT.replace("--n 6", "--n 6 --from 110"))), (0, 110));
     }
 }
