@@ -60,6 +60,8 @@ class Item:
         self.is_public: bool = entry["visibility"] in ("public", "default")
         self.is_hidden: bool = HIDDEN in entry["attrs"]
         self.is_open: bool = "non_exhaustive" in entry["attrs"]
+        # Methods, fields and `impl`s have none of their own, and get one that a function may have too.
+        self.has_path: bool = entry["id"] in crate.paths
         self.path: str = "::".join(crate.paths.get(entry["id"], {"path": [crate.name, self.name]})["path"])
 
     def parts(self, ids: Iterable[int]) -> list[Item]:
@@ -102,7 +104,7 @@ class Tree:
         if not self.crates:
             sys.exit(f"{folder} holds no JSON of rustdoc")
         self.items = [item for crate in self.crates.values() for item in crate.items.values()]
-        self.defined = {(item.path, item.kind): item for item in self.items}
+        self.defined = {(item.path, item.kind): item for item in self.items if item.has_path}
 
 
 def exports(module: Item, outer: tuple[Item, ...] = ()) -> Exports:

@@ -70,6 +70,15 @@ CASES: list[tuple[str, str, str, str | None]] = [
         "let _: a::S = a::m::S;",
         "a::m::S: was",
     ),
+    # A method is not the function of its name. There are many, because rustdoc lists items in no order.
+    (
+        "pub fn f() {}",
+        "pub fn f() {}"
+        + "".join(f"struct S{n}; impl S{n} {{ fn f(self) {{}} }}" for n in range(20))
+        + "| pub use b::f;",
+        "a::f();",
+        None,
+    ),
 ]
 
 
