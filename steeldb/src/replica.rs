@@ -83,6 +83,11 @@ impl Replica {
     }
 }
 
+/// A release has promised it. The fields clean up after themselves.
+impl Drop for Replica {
+    fn drop(&mut self) {}
+}
+
 fn or_stop<T>(result: Result<T>) -> T {
     result.unwrap_or_else(|error| panic!("the replica cannot go on with its PostgreSQL: {error:#}"))
 }
