@@ -42,8 +42,7 @@ pub fn run(arguments: &Arguments) -> anyhow::Result<bool> {
         }
         match mutants::run(&tree, &mutant, budget)? {
             Verdict::Killed { seeds, why, took } => {
-                let (name, first, took) = (&mutant.name, mutant.first_seed(), took.as_secs_f64());
-                println!("| {name} | killed | {seeds} seeds from {first}, {took:.1} s | {why} |");
+                println!("| {} | killed | {seeds} seeds, {:.1} s | {why} |", mutant.name, took.as_secs_f64());
             }
             Verdict::KilledByTest { test, took } => {
                 println!("| {} | killed | {:.1} s | test `{test}` |", mutant.name, took.as_secs_f64());
