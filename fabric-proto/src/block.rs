@@ -64,10 +64,12 @@ pub fn header_hash(number: u64, previous_hash: &[u8], data_hash: &[u8]) -> [u8; 
 
 /// SHA-256 of the entries one after the other, without separators.
 pub fn data_hash<E: AsRef<[u8]>>(entries: impl IntoIterator<Item = E>) -> [u8; 32] {
-    let mut hash = Sha256::new();
+    let (mut hash, mut bytes) = (Sha256::new(), 0);
     for entry in entries {
         hash.update(entry.as_ref());
+        bytes += entry.as_ref().len();
     }
+    crate::hashed::count(bytes);
     hash.finalize().into()
 }
 

@@ -105,6 +105,7 @@ impl Envelope {
 
     /// The same without decoding them.
     pub fn digest_of(bytes: &[u8]) -> [u8; 32] {
+        crate::hashed::count(bytes.len());
         Sha256::digest(bytes).into()
     }
 

@@ -14,6 +14,8 @@ pub mod canonical;
 pub mod der;
 pub mod ecdsa;
 pub mod go;
+#[doc(hidden)]
+pub mod hashed;
 pub mod low_s;
 pub mod metadata;
 pub mod wire;

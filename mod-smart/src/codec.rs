@@ -188,6 +188,10 @@ impl Writer {
         self.bytes.freeze()
     }
 
+    pub(crate) fn written(&mut self) -> &mut [u8] {
+        &mut self.bytes
+    }
+
     /// Appends one byte.
     pub fn u8(&mut self, value: u8) {
         self.bytes.put_u8(value);

@@ -85,8 +85,8 @@ pub struct Limits {
     pub request_timeout: Duration,
     /// The cap of that timeout.
     pub request_timeout_max: Duration,
-    /// The average decision time that never counts as slow. For groups whose latency exceeds the accept time that is
-    /// trusted under a single leader. Zero disables it.
+    /// The average decision time that never counts as slow, if that is more than two of the round trips that the host
+    /// measures.
     pub decision_time: Duration,
     /// A leader is never too slow while an instance takes less than this on average.
     pub pace_floor: Duration,

@@ -8,6 +8,7 @@
 mod catch_up;
 mod checkpoints;
 mod deadlines;
+mod distance;
 mod dropped;
 mod early_proposals;
 mod hand_over;
@@ -41,6 +42,8 @@ use crate::request::Request;
 use crate::seal::Sealed;
 use crate::sessions::{RequestState, Sessions};
 
+#[doc(hidden)]
+pub use distance::LargeBatches;
 pub use dropped::{DropReason, Dropped};
 pub use leader_timeout::StopReason;
 #[doc(hidden)]
@@ -67,6 +70,7 @@ pub struct Replica {
     fetching: repair::Fetching,
     leader_timeout: leader_timeout::LeaderTimeout,
     deadlines: deadlines::Deadlines,
+    distance: distance::Distance,
     shares: shares::Shares,
     pipeline: pipeline::Pipeline,
     early_proposals: early_proposals::EarlyProposals,
@@ -112,6 +116,7 @@ impl Replica {
             fetching: repair::Fetching::default(),
             leader_timeout: leader_timeout::LeaderTimeout::default(),
             deadlines: deadlines::Deadlines::default(),
+            distance: distance::Distance::default(),
             shares: shares::Shares::default(),
             pipeline: pipeline::Pipeline::default(),
             early_proposals: early_proposals::EarlyProposals::default(),

@@ -1,5 +1,7 @@
 //! A client's request as the protocol sees it: opaque bytes under an id.
 
+use std::sync::atomic::{AtomicU64, Ordering};
+
 use bytes::Bytes;
 use sha2::{Digest as _, Sha256};
 
@@ -31,11 +33,7 @@ impl Request {
     /// Identifies id and body together. Two bodies under one id have two digests.
     #[must_use]
     pub fn digest(&self) -> Digest {
-        let mut hash = Sha256::new();
-        hash.update(b"mod-smart request 1");
-        hash.update(codec::encode(&self.id, 64));
-        hash.update(&self.body);
-        Digest(hash.finalize().into())
+        digest_of(self.id, &self.body)
     }
 
     /// Seals the request with its client's key.
@@ -47,6 +45,37 @@ impl Request {
         (self.id, signature).write(&mut writer);
         writer.bytes(&self.body);
         Sealed::assemble(self, Seal::Request { digest }, writer.finish())
+    }
+
+    /// Builds and seals a request in one buffer, which begins with the `head` for a sealed request of that length.
+    /// Returns the buffer too.
+    ///
+    /// # Panics
+    /// `write` does not write `body_bytes`.
+    #[doc(hidden)]
+    pub fn seal_in_frame<const HEAD: usize>(
+        head: impl FnOnce(usize) -> [u8; HEAD],
+        (id, body_bytes, write): (RequestId, usize, impl FnOnce(&mut Writer)),
+        group: GroupId,
+        signer: &dyn Signer,
+    ) -> (Bytes, Sealed<Self>) {
+        let unsigned = codec::encode(&(id, Signature([0; 64])), 128);
+        let signature_end = HEAD + unsigned.len();
+        let body_at = signature_end + size_of::<u32>();
+        let mut writer = Writer::with_capacity(body_at + body_bytes);
+        writer.raw(&head(body_at - HEAD + body_bytes));
+        writer.raw(&unsigned);
+        writer.count(body_bytes);
+        write(&mut writer);
+        let written = writer.written();
+        assert_eq!(written.len(), body_at + body_bytes, "the body has the size that was announced");
+        let digest = digest_of(id, &written[body_at..]);
+        let Signature(signature) = signer.sign(&preimage(group, digest));
+        written[signature_end - signature.len()..signature_end].copy_from_slice(&signature);
+        let frame = writer.finish();
+        let request = Self { id, body: frame.slice(body_at..) };
+        let sealed = Sealed::assemble(request, Seal::Request { digest }, frame.slice(HEAD..));
+        (frame, sealed)
     }
 }
 
@@ -99,6 +128,24 @@ impl Sealed<Request> {
     }
 }
 
+fn digest_of(id: RequestId, body: &[u8]) -> Digest {
+    HASHED.fetch_add(body.len() as u64, Ordering::Relaxed);
+    let mut hash = Sha256::new();
+    hash.update(b"mod-smart request 1");
+    hash.update(codec::encode(&id, 64));
+    hash.update(body);
+    Digest(hash.finalize().into())
+}
+
+/// The bytes of bodies that this process has hashed, for measurements. No decision depends on it.
+#[doc(hidden)]
+#[must_use]
+pub fn hashed_bytes() -> u64 {
+    HASHED.load(Ordering::Relaxed)
+}
+
+static HASHED: AtomicU64 = AtomicU64::new(0);
+
 fn parse(bytes: Bytes) -> Result<(Request, Signature), CodecError> {
     let mut reader = Reader::new(bytes);
     let (id, signature) = Wire::read(&mut reader)?;
@@ -124,6 +171,15 @@ mod tests {
         fn sign(&self, _: &[u8]) -> Signature {
             Signature([1; 64])
         }
+    }
+
+    #[test]
+    fn a_request_that_is_sealed_in_its_frame_is_the_same_request() {
+        let id = RequestId { client: Client::Replica(ReplicaId(9)), session: SessionId(3), sequence: NO_REQUEST };
+        let (group, write) = (GroupId([0; 32]), |writer: &mut Writer| writer.raw(b"body"));
+        let (frame, sealed) = Request::seal_in_frame(|bytes| [7, bytes as u8], (id, 4, write), group, &Unsigned);
+        assert_eq!(sealed, Request { id, body: Bytes::from_static(b"body") }.seal(group, &Unsigned));
+        assert_eq!(frame, [&[7, sealed.bytes().len() as u8], &sealed.bytes()[..]].concat());
     }
 
     #[test]

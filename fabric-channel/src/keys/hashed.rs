@@ -1,7 +1,7 @@
 //! Counts the bytes that this crate hashes to check signatures and certificates.
 //!
 //! Tests bound the work that an input causes by this count, which needs no clock. No verdict depends on it. Each thread
-//! has its own, so that verifying threads share no cache line.
+//! has its own, so that tests can run side by side.
 
 use std::cell::Cell;
 
@@ -15,6 +15,7 @@ pub fn hashed_bytes() -> u64 {
 
 /// Notes that these bytes are hashed once.
 pub(crate) fn count(bytes: &[u8]) {
+    fabric_proto::hashed::count(bytes.len());
     HASHED.set(HASHED.get().wrapping_add(bytes.len() as u64));
 }
 

@@ -199,6 +199,13 @@ impl Msps {
         Ok(identity)
     }
 
+    /// As [`Self::deserialise`], if that costs only a lookup.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn cached(&self, serialised: &[u8]) -> Option<Identity> {
+        self.known.get(serialised)
+    }
+
     /// Reads an identity from its MSP ID and its PEM certificate.
     ///
     /// # Errors

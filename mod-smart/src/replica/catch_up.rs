@@ -195,7 +195,9 @@ impl Replica {
 
     fn ask_for_decisions(&mut self, now: Time, peer: ReplicaId, actions: &mut Vec<Action>) {
         self.catch_up.asked.insert(peer);
-        self.catch_up.due.get_or_insert(now.after(self.limits.fetch_interval));
+        // A grown decision takes longer to arrive, and each further source would send it again.
+        let turn = self.limits.fetch_interval * self.batch_growth() as u32;
+        self.catch_up.due.get_or_insert(now.after(turn));
         send(peer, Message::FetchDecisions(self.delivered.next()), actions);
     }
 

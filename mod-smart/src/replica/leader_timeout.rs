@@ -181,13 +181,15 @@ impl Replica {
         if proof.epoch() == self.epoch() && !self.is_bound(proof.instance()) && self.leader() != self.me {
             self.charge_leader(now, batch);
         }
+        let promised = || batch.iter().filter(|request| self.pending.is_promised(request.digest()));
+        let (bytes, growth) = (promised().map(|request| request.bytes().len()).sum(), self.batch_growth());
         if self.has_backlog(now) {
-            let promised = batch.iter().filter(|request| self.pending.is_promised(request.digest()));
-            return self.leader_timeout.paced(now, Time(0), Work::of(promised, &self.limits));
+            let work = Work::of(promised(), &self.limits).or_by_size(bytes, growth, &self.limits);
+            return self.leader_timeout.paced(now, Time(0), work);
         }
         let promised_since = batch.iter().filter_map(|request| self.pending.promised_since(request.digest()));
         if let Some(since) = promised_since.chain(self.deadlines.owed_since()).min() {
-            self.leader_timeout.paced(now, since, Work::INSTANCE);
+            self.leader_timeout.paced(now, since, Work::INSTANCE.or_by_size(bytes, growth, &self.limits));
         }
     }
 
@@ -195,7 +197,7 @@ impl Replica {
     pub(super) fn timeout(&self) -> Duration {
         let Limits { request_timeout: floor, request_timeout_max: cap, .. } = self.limits;
         let measured = self.trusted_accept_time().saturating_mul(ACCEPT_TIMES_PER_TIMEOUT);
-        let floor = floor.max(self.limits.decision_time);
+        let floor = floor.max(self.decision_time());
         let base = measured.clamp(floor, cap.max(floor));
         base.saturating_mul(1 << self.leader_timeout.fruitless.saturating_sub(1).min(FRUITLESS_MAX)).min(cap.max(floor))
     }

@@ -209,7 +209,7 @@ impl Replica {
         if complete {
             self.write(now, id, actions);
         } else {
-            self.fetch_missing(now, Some(self.leader()), actions);
+            self.fetch_proposed(now, actions);
         }
     }
 
@@ -235,7 +235,7 @@ impl Replica {
         let bytes: usize = bodies().map(|request| request.bytes().len()).sum();
         let mut ids = BTreeSet::new();
         bodies().all(|request| self.is_fresh(request) && ids.insert(request.value().id))
-            && (requests.len() == 1 || bytes <= self.limits.batch_bytes_max)
+            && (requests.len() == 1 || bytes <= self.accepted_bytes_max())
     }
 
     /// Processes the leader's own proposal as a follower would. It skips the network, because the proposal is durable

@@ -8,10 +8,10 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use super::Replica;
 use super::pending::Entrance;
 use super::readmission::{Founding, Readmission};
 use super::synchronization::{Asked, Regencies};
+use super::{LargeBatches, Replica};
 use crate::action::{Action, Recipients, Statement};
 use crate::certificate::{Vote, VoteKind, WriteCertificate};
 use crate::checkpoint::{Manifest, StableCheckpoint};
@@ -143,6 +143,14 @@ impl Recovered {
     #[must_use]
     pub fn knowing(self, founding: Founding) -> Self {
         Self { founding, ..self }
+    }
+
+    /// See [`Replica::allow_large_batches`]. The journal may hold a proposal of one.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn allowing(mut self, large_batches: LargeBatches) -> Self {
+        self.replica.allow_large_batches(large_batches);
+        self
     }
 
     /// Replays one record, in journal order. The journal may start where it was truncated, and may lack decisions that

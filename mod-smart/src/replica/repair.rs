@@ -23,6 +23,8 @@ use crate::selection::Binding;
 pub(crate) struct Fetching {
     due: Option<Time>,
     asked: Voters,
+    /// Nobody was asked yet: the bodies may be about to come from their clients.
+    is_delayed: bool,
 }
 
 impl Fetching {
@@ -45,8 +47,11 @@ impl Replica {
             self.status_due = now.after(self.limits.status_interval);
             actions.push(Action::Send(Recipients::Others, Message::Status(self.status())));
         }
-        if self.fetching.due.is_some_and(|due| now >= due) {
-            self.fetch_again(now, actions);
+        if self.fetching.due.take_if(|due| now >= *due).is_some() {
+            match std::mem::take(&mut self.fetching.is_delayed) {
+                true => self.fetch_missing(now, Some(self.leader()).filter(|leader| *leader != self.me), actions),
+                false => self.fetch_again(now, actions),
+            }
         }
         self.catch_up_when_due(now, actions);
         self.transfer_when_due(now, actions);
@@ -100,6 +105,17 @@ impl Replica {
     /// Rate-limits retransmissions to a peer, because a reply costs more than a request.
     pub(super) fn may_repair(&mut self, now: Time, peer: ReplicaId) -> bool {
         self.peers.entry(peer).or_default().repairs.take_one(now, self.limits.fetch_interval, REPAIRS_MAX as usize)
+    }
+
+    /// Fetches from the leader the bodies that its proposal lacks, unless they come by themselves soon. A copy would
+    /// cost the leader's link and a second validation.
+    pub(super) fn fetch_proposed(&mut self, now: Time, actions: &mut Vec<Action>) {
+        let delay = self.bodies_delay();
+        if delay.is_zero() {
+            self.fetch_missing(now, Some(self.leader()), actions);
+        } else if self.fetching.due.is_none() {
+            (self.fetching.due, self.fetching.is_delayed) = (Some(now.after(delay)), true);
+        }
     }
 
     /// Fetches what open instances lack, unless a fetch is in progress: from `from`, or else from a replica that must
@@ -229,7 +245,7 @@ impl Replica {
         requests: &[Sealed<Request>],
         actions: &mut Vec<Action>,
     ) -> Handled {
-        let (mut is_regained, mut handled) = (false, Err(DropReason::Invalid));
+        let (mut is_regained, mut handled, mut needed_bytes) = (false, Err(DropReason::Invalid), 0);
         for request in requests {
             let digest = request.digest();
             let entrance = match (self.is_missing(digest), self.promises.lacks(digest)) {
@@ -237,6 +253,7 @@ impl Replica {
                 (false, true) => Ok(Entrance::Asked(None)),
                 (false, false) => self.charge(sender, request),
             };
+            needed_bytes += if entrance == Ok(Entrance::Needed) { request.bytes().len() } else { 0 };
             let is_new = entrance.and_then(|it| self.admit(now, request, it).map_err(DropReason::of_refused_body));
             handled = handled.or(is_new.and_then(|is_new| drop_if(!is_new, DropReason::Duplicate)));
             if is_new == Ok(true) {
@@ -247,6 +264,10 @@ impl Replica {
         }
         if is_regained {
             self.fetch_rest(sender, actions);
+        }
+        // A grown batch takes several replies. One that was far from full earns its sender no further turn.
+        if handled.is_ok() && needed_bytes > BODIES_PER_MESSAGE_BYTES_MAX / 2 {
+            self.ask_for_missing(now, sender, actions);
         }
         handled
     }
@@ -284,6 +305,7 @@ impl Replica {
             return;
         }
         self.fetching.asked.insert(from);
+        self.fetching.is_delayed = false;
         self.fetching.due = Some(now.after(self.limits.fetch_interval));
         if !missing.is_empty() {
             send(from, Message::FetchBodies(missing), actions);

@@ -12,6 +12,7 @@ use super::Replica;
 use super::dropped::{DropReason, drop_if};
 use super::pending::{Candidate, Entrance, Lane, Selection};
 use crate::id::{Client, Digest, InstanceId, ReplicaId, RequestId, Time};
+use crate::limits::Limits;
 use crate::quorum::View;
 use crate::request::Request;
 use crate::seal::Sealed;
@@ -101,6 +102,8 @@ impl Replica {
         proposed: &[Digest],
         later: Option<&Sessions>,
     ) -> Vec<Digest> {
+        let batch_bytes_max = self.limits.batch_bytes_max.saturating_mul(self.batch_growth());
+        let limits = Limits { batch_bytes_max, ..self.limits.clone() };
         let (view, sessions) = (&self.view, later.unwrap_or(&self.sessions));
         let admits = |Candidate { lane, name, promised_since, .. }| {
             promised_since.is_some()
@@ -110,7 +113,7 @@ impl Replica {
         // The members take turns, so each offer is ordered within `n` instances, whatever else waits.
         let first = ReplicaId((id.0 % view.n() as u64) as u16);
         self.pending.trim_offers(&self.sessions);
-        self.pending.next_batch(Selection::new(sessions, &self.limits, view.n()), proposed, first, admits)
+        self.pending.next_batch(Selection::new(sessions, &limits, view.n()), proposed, first, admits)
     }
 
     /// The next offer of this replica. In a period it has the names of a few clients that have waited too long, and one name

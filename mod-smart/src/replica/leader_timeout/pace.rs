@@ -49,6 +49,12 @@ impl Work {
         let part = |amount: usize, most: usize| 2 * Self::INSTANCE.0 * amount as u64 / most.max(1) as u64;
         Self(part(count, limits.batch_requests_max).max(part(bytes, limits.batch_bytes_max)).min(Self::INSTANCE.0))
     }
+
+    /// A batch that has grown counts as several instances, and any other as `self`.
+    pub(in crate::replica) fn or_by_size(self, bytes: usize, growth: usize, limits: &Limits) -> Self {
+        let batches = Self::INSTANCE.0 * bytes as u64 / limits.batch_bytes_max.max(1) as u64;
+        Self(self.0.max(batches.min(Self::INSTANCE.0 * growth as u64)))
+    }
 }
 
 impl Pace {
@@ -136,9 +142,9 @@ impl Replica {
         is_slow
     }
 
-    /// The configured allowance for every leader: a third more than `Limits::decision_time`.
+    /// The allowance for every leader: a third more than the distance explains, or than the operator says.
     fn allowed(&self) -> Duration {
-        self.limits.decision_time / 3 * 4
+        self.decision_time() / 3 * 4
     }
 
     /// The limit on the average instance time over a long window: what the votes explain or, once every replica has
