@@ -203,8 +203,8 @@ BFT:
     # change. Slow decisions raise the timeout, up to the maximum.
     RequestTimeout: 400ms
     RequestTimeoutMax: 10s
-    # For distant nodes: four times the longest one-way delay between two of them (docs/wide-area.md). 0 for nodes
-    # that are near each other. Without it, each distant node is replaced once as a slow leader after the group starts.
+    # A leader whose decisions take this long is not replaced as slow. It counts only if it is more than two round
+    # trips, which the nodes measure (docs/wide-area.md).
     DecisionTime: 0s
     # Decisions between two checkpoints, unless the channel sets it. Keep it equal on all nodes of a group, or few
     # checkpoints become stable and journals grow. The log and the status name a member that differs. A node that lost

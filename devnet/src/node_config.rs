@@ -33,8 +33,6 @@ struct NodeToml<'a> {
 #[derive(Serialize)]
 struct OrderingToml<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
-    decision_time_ms: Option<u64>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     level: Option<u16>,
     #[serde(flatten)]
     settings: &'a GroupSettings,
@@ -94,11 +92,7 @@ pub(super) fn write(
         log,
         msp: MspToml { dir: node.folder.join("msp"), id: &node.msp_id },
         tls: TlsToml { certificate: tls.join("server.crt"), key: tls.join("server.key") },
-        ordering: OrderingToml {
-            decision_time_ms: node.placement.decision_time_ms,
-            level: level.map(|level| level.0),
-            settings,
-        },
+        ordering: OrderingToml { level: level.map(|level| level.0), settings },
         sockets: SocketsToml { broadcast: &files.broadcast_socket, status: &files.status_socket },
         node: NodeAddressToml::of(&node.placement),
     };

@@ -9,6 +9,4 @@ pub(super) struct Placement {
     pub(super) site: Option<String>,
     /// The relay to dial instead of a node's `host:port`.
     pub(super) addresses: BTreeMap<String, String>,
-    /// The time a decision may take at these distances.
-    pub(super) decision_time_ms: Option<u64>,
 }

@@ -22,6 +22,10 @@ pub trait Application: Send + 'static {
     /// A local instruction, which takes effect between two decisions. `()` if there are none.
     type Control: Send + 'static;
 
+    /// Whether [`Self::on_accepting`] is called. An ACCEPT then waits until the earlier decisions are executed.
+    #[doc(hidden)]
+    const WATCHES_ACCEPTS: bool = true;
+
     /// Executes the next decision.
     fn deliver(&mut self, decision: Decision) -> impl Future<Output = Result<(), Self::Fault>> + Send;
 

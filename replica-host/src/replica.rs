@@ -1,8 +1,8 @@
 //! Runs one replica as a pipeline of tasks, from the state that its disk holds.
 //!
 //! ```text
-//! mesh -> inbound pool -> replica task -> disk thread -> effects task -> application
-//!         clients --------^  ^------------ its own events -----------|
+//! mesh -> inbound pool -> replica task -> disk thread -> effects task -> executor -> application
+//!         clients --------^  ^------------ its own events -----|--------------|
 //! ```
 //! All arrows are bounded. The arrow back has a queue of its own, so that a full inbox never keeps a replica from
 //! getting its own votes. Early proposals go from the replica task straight to the mesh.
@@ -10,10 +10,14 @@
 pub mod actions;
 mod checkpointing;
 pub mod clock;
+#[doc(hidden)]
+pub mod commit_queue;
 pub mod decision_budget;
 pub mod disk_thread;
+mod distances;
 mod drop_pace;
 mod effects;
+mod executor;
 mod inbound;
 pub mod misbehaviour;
 pub mod observation;
@@ -37,17 +41,20 @@ use std::sync::atomic::AtomicBool;
 use bytes::Bytes;
 use mod_smart::checkpoint::join_pieces;
 use mod_smart::own_votes::Retreat;
-use mod_smart::replica::Founding;
+use mod_smart::replica::{Founding, LargeBatches};
 use mod_smart::{Event, Limits, Message, ReplicaId, View};
 use tokio::sync::{mpsc, watch};
 
 use self::actions::Deferred;
 use self::checkpointing::Checkpointing;
 use self::clock::Clock;
+use self::commit_queue::CommitQueue;
 use self::decision_budget::DecisionBudget;
 use self::disk_thread::queue::batch_queue;
 use self::disk_thread::{DiskMetrics, DiskThread};
+use self::distances::Distances;
 use self::effects::{Inputs, Performer};
+use self::executor::{Executor, Jobs};
 use self::inbound::Inbound;
 use self::misbehaviour::MisbehaviourCounts;
 use self::observation::{Observer, ProtocolMetrics};
@@ -128,6 +135,7 @@ pub struct ReplicaBuilder<F> {
     setup: ReplicaSetup<F>,
     format: Format,
     may_pack: Option<Arc<AtomicBool>>,
+    may_enlarge: Option<Arc<AtomicBool>>,
     founding: Founding,
     bodies: Option<mpsc::Receiver<Bytes>>,
 }
@@ -136,7 +144,14 @@ impl<F> ReplicaBuilder<F> {
     /// A replica with the default of every option.
     #[must_use]
     pub const fn new(setup: ReplicaSetup<F>) -> Self {
-        Self { setup, format: Format::Plain, may_pack: None, founding: Founding::Unknown, bodies: None }
+        Self {
+            setup,
+            format: Format::Plain,
+            may_pack: None,
+            may_enlarge: None,
+            founding: Founding::Unknown,
+            bodies: None,
+        }
     }
 
     /// The format in which the journal is written, [`Format::Plain`] by default. A release that lacks the format cannot
@@ -152,6 +167,14 @@ impl<F> ReplicaBuilder<F> {
     #[must_use]
     pub fn packing_once(mut self, may_pack: Arc<AtomicBool>) -> Self {
         self.may_pack = Some(may_pack);
+        self
+    }
+
+    /// The replica votes for [large batches](LargeBatches), and proposes them once this flag says that all members do.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn enlarging_batches_once(mut self, may_enlarge: Arc<AtomicBool>) -> Self {
+        self.may_enlarge = Some(may_enlarge);
         self
     }
 
@@ -198,7 +221,7 @@ impl<F> ReplicaBuilder<F> {
 }
 
 async fn launch<A: Application, E: From<A::Fault>>(
-    ReplicaBuilder { setup, format, may_pack, founding, bodies }: ReplicaBuilder<A::Fault>,
+    ReplicaBuilder { setup, format, may_pack, may_enlarge, founding, bodies }: ReplicaBuilder<A::Fault>,
     form: Form,
     make: impl Fn(Option<Vec<Bytes>>) -> Result<A, E>,
 ) -> Result<ReplicaHandle<A::Control>, StartError<E>> {
@@ -218,6 +241,7 @@ async fn launch<A: Application, E: From<A::Fault>>(
         journal_options,
         form,
         founding,
+        large_batches: if may_enlarge.is_some() { LargeBatches::Accepted } else { LargeBatches::Refused },
         damage: Arc::clone(&damage),
         make,
     };
@@ -228,7 +252,8 @@ async fn launch<A: Application, E: From<A::Fault>>(
     let (released, durable) = mpsc::channel(BATCHES_MAX);
     let output = (released.downgrade(), durable);
     let journal = journal.packing_once(may_pack);
-    let (disk_thread, batches) = DiskThread::start(journal, BATCHES_MAX, released, clock.clone())?;
+    let queue = (CommitQueue::default(), BATCHES_MAX);
+    let (disk_thread, batches) = DiskThread::start_with(journal, queue, released, clock.clone())?;
     let (mut batches, durable) = batch_queue(batches, output);
     let (inbox, outside) = mpsc::channel(INBOX_MAX);
     let (own_sender, own) = mpsc::channel(OWN_MAX);
@@ -251,6 +276,17 @@ async fn launch<A: Application, E: From<A::Fault>>(
     let checkpointing = Checkpointing::new(Arc::clone(checkpoints), truncator, own_sender.clone(), faults.clone());
     pending_checkpoint.into_iter().for_each(|pending| checkpointing.save(pending));
     let deferred = Deferred::new(setup.clients.need_acknowledgements());
+    let ((to_executor, jobs), (requested, requests)) = (Jobs::new(), mpsc::channel(CONTROLS_MAX));
+    let (progress, own_events) = (Progress::new(handle.status.clone()), own_sender.clone());
+    let executor = Executor {
+        application,
+        jobs,
+        control: controls,
+        checkpointing,
+        progress,
+        own: own_events,
+        requests: requested,
+    };
     let performer = Performer {
         me,
         vote_key: setup.vote_key,
@@ -258,29 +294,30 @@ async fn launch<A: Application, E: From<A::Fault>>(
         own: own_sender,
         clients: setup.clients,
         serving: Serving::with_budget(mesh.clone(), decisions, Arc::clone(checkpoints), damage, clock.clone(), budget),
-        checkpointing,
+        jobs: to_executor,
+        reports_accepts: A::WATCHES_ACCEPTS,
         misbehaviour: Arc::clone(&handle.misbehaviour),
         observer: Observer::new(Arc::clone(&handle.protocol)),
         timeliness: effects::timeliness::Timeliness::after(&resends, std::time::Instant::now()),
         own_requests: OwnRequests::new(me, session_of_now()),
-        progress: Progress::new(handle.status.clone()),
         taken_over: 0,
     };
     // What was sent before the restart is sent again, before anything new.
-    for again in actions::split(resends).into_iter().flatten() {
+    for again in commit_queue::batches(resends) {
         batches.send(again).await.map_err(|_| HostFault::Ended("disk"))?;
     }
     let (orphan_sender, orphans) = mpsc::channel(1);
     let bodies = bodies.unwrap_or_else(|| mpsc::channel(1).1);
-    let inputs = Inputs { durable, control: controls, orphans, bodies };
-    tokio::spawn(Stage::Perform.follow(perform(performer, application, inputs, faults.clone())));
+    tokio::spawn(Stage::Perform.follow(performer.run(Inputs { durable, requests, orphans, bodies })));
+    tokio::spawn(Stage::Perform.follow(execute(executor, faults.clone())));
 
     let vote_guard = VoteGuard { votes, retreat: Retreat::new(me, view.clone()), lost_votes, faults: faults.clone() };
     let links = mesh.clone();
     let send_early = move |message: Message| links.send_others(&message.encode());
     let outbox = Outbox { send_early, batches, deferred, orphans: orphan_sender, vote_guard };
     let metrics = Arc::clone(&handle.protocol);
-    let ordering = task::run(replica, clock, Inbox { outside, own }, outbox, status_sender, metrics);
+    let distances = Distances::of(&mesh, &view, may_enlarge);
+    let ordering = task::run(replica, (clock, distances), Inbox { outside, own }, outbox, status_sender, metrics);
     tokio::spawn(mesh.until_closed(Stage::Order.follow(ordering)));
 
     let inbound = Inbound {
@@ -299,13 +336,8 @@ async fn launch<A: Application, E: From<A::Fault>>(
 }
 
 /// The fault is reported before the queues close, so that it comes before the faults that follow from it.
-async fn perform<A: Application>(
-    mut performer: Performer<A>,
-    mut application: A,
-    mut inputs: Inputs<A::Control>,
-    faults: Faults<A::Fault>,
-) {
-    if let Err(fault) = performer.run(&mut application, &mut inputs).await {
+async fn execute<A: Application>(mut executor: Executor<A>, faults: Faults<A::Fault>) {
+    if let Err(fault) = executor.run().await {
         faults.report(fault);
     }
 }
@@ -345,7 +377,7 @@ pub async fn start_from_pieces<A: Application>(
 /// The folder of checkpoints, within [`ReplicaSetup::dir`].
 pub const CHECKPOINTS: &str = "checkpoints";
 
-/// Instructions that may wait for the application.
+/// Instructions that may wait for the application, and its requests that may wait for the effects task.
 const CONTROLS_MAX: usize = 16;
 
 /// Events that may wait for the replica.
@@ -357,4 +389,4 @@ const INBOX_MAX: usize = 1024;
 const OWN_MAX: usize = 4096;
 
 /// Batches that may wait on either side of the disk.
-const BATCHES_MAX: usize = 64;
+const BATCHES_MAX: usize = 256;

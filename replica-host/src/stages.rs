@@ -36,7 +36,7 @@ pub enum Stage {
     VerifyClient,
     /// A frontend batches clients' messages into requests and follows the answers of the nodes.
     Relay,
-    /// A frontend seals a request.
+    /// A frontend builds and seals a request.
     Seal,
     /// Sessions between frontends and nodes, either side: TLS, frames, their sockets.
     SessionSocket,
@@ -58,9 +58,9 @@ pub enum Stage {
     SignVote,
     /// Links between nodes: TLS, frames, their sockets.
     MeshSocket,
-    /// Decisions are executed: for example, blocks are cut, hashed and chained.
+    /// Decisions are executed: for example, blocks are cut and chained, and some of them hashed.
     Cut,
-    /// Results, such as blocks, are encoded and signed.
+    /// Results, such as blocks, are hashed, encoded and signed.
     SignBlock,
     /// The application's store, such as a ledger, is written, synced and read.
     Ledger,

@@ -46,6 +46,7 @@ pub(crate) struct Plan {
     /// Do some nodes propose less at once than others?
     pub has_batches_of_its_own: bool,
     pub journal: JournalOptions,
+    pub host: Host,
     /// Each adversary with its strategy.
     pub liars: Vec<(ReplicaId, Make)>,
     pub delays: Delays,
@@ -88,6 +89,33 @@ pub(crate) struct Plan {
     pub hand_over_every: Option<Duration>,
     /// Deliveries are counted over so long each; not at all if none.
     pub interval: Option<Duration>,
+}
+
+/// How a node's host runs its replica.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Host {
+    /// See [`replica_host::replica::commit_queue::CommitQueue::new`].
+    pub commit_requests_bytes_max: usize,
+    /// How long an action usually waits for the executor at most.
+    pub execution_lag: Duration,
+    /// What it measures to a correct member, if anything. Pings can take longer than messages.
+    pub round_trip: Option<Duration>,
+}
+
+impl Host {
+    /// No limit of its own shows.
+    pub const PROMPT: Self =
+        Self { commit_requests_bytes_max: usize::MAX, execution_lag: Duration::ZERO, round_trip: None };
+
+    fn draw(random: &mut Rng) -> Self {
+        Self {
+            commit_requests_bytes_max: [0, 1_000, usize::MAX][random.usize(..3)],
+            execution_lag: if random.bool() { micros(random, 100..20_000) } else { Duration::ZERO },
+            round_trip: random
+                .bool()
+                .then(|| [micros(random, 100..10_000), millis(random, 10..150)][random.usize(..2)]),
+        }
+    }
 }
 
 /// When the clients of a frontend ask.
@@ -167,6 +195,7 @@ impl Plan {
             limits,
             has_batches_of_its_own: true,
             journal,
+            host: Host::draw(&mut apart),
             liars,
             delays,
             distances: [Duration::ZERO, micros(random, 1_000..20_000)][usize::from(random.u8(..4) == 0)],

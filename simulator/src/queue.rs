@@ -33,6 +33,7 @@ pub(crate) enum Happening {
     Wake(Place, Life),
     Tick(Place, Life),
     Synced(Place, Life),
+    Executed(Place, Life),
     Saved(Place, Life, Box<Saving>),
     Installing(Place, Life, Box<Installing>),
     CutTimer(Place, Life),

@@ -77,6 +77,9 @@ impl World {
             if replica.pending().0 > 0 && self.coalition.is_empty() {
                 unsettled.push(format!("{} requests wait at replica {place}", replica.pending().0));
             }
+            if !process.executing.is_empty() && self.coalition.is_empty() {
+                unsettled.push(format!("replica {place} has not executed all that it has decided"));
+            }
             if !process.application.is_all_cut() {
                 unsettled.push(format!("a cut is open at replica {place}"));
             }

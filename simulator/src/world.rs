@@ -228,6 +228,7 @@ impl World {
             Happening::Wake(place, life) => self.wake(place, life),
             Happening::Tick(place, life) => self.tick(place, life),
             Happening::Synced(place, life) => self.synced(place, life),
+            Happening::Executed(place, life) => self.executed(place, life),
             Happening::Saved(place, life, saving) => self.saved(place, life, *saving),
             Happening::Installing(place, life, installing) => self.install(place, life, *installing),
             Happening::CutTimer(place, life) => self.cut_timer(place, life),

@@ -90,8 +90,6 @@ impl WanOptions {
             placement: &mut frontend.placement,
         });
         let mut placed: Vec<Placed<'_>> = placed_nodes.chain(placed_frontends).collect();
-        let decision_time_ms = u64::try_from(matrix.decision_time(&sites).as_millis()).ok();
-        placed.iter_mut().for_each(|process| process.placement.decision_time_ms = decision_time_ms);
         let relays = self.link(&matrix, &mut placed, &targets).await?;
         let described = placed.iter().map(|it| format!("{} {}", it.name, matrix.sites()[it.place]));
         let mut description = format!("wide-area delays of {name}: {}", described.collect::<Vec<_>>().join(", "));

@@ -47,3 +47,7 @@ pub const COMMIT_BATCHES_MAX: usize = 1024;
 
 /// Bytes of records after which the disk thread takes no further batch into a commit.
 pub const COMMIT_BYTES_MAX: u64 = 32 << 20;
+
+/// Bytes of requests that share a commit without being named in it, unless a single one is larger. A vote waits for the
+/// commit in progress and for its own.
+pub(crate) const COMMIT_REQUESTS_BYTES_MAX: usize = 1 << 20;

@@ -35,7 +35,7 @@ pub struct MeshLimits {
 impl Default for MeshLimits {
     fn default() -> Self {
         Self {
-            queue_bytes_max: 32 << 20,
+            queue_bytes_max: 64 << 20,
             queue_frames_max: 1 << 16,
             inflight_bytes_max: 32 << 20,
             inflight_frames_max: 4096,

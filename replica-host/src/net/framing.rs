@@ -209,15 +209,28 @@ impl<W: AsyncWrite + Unpin> FrameWriter<W> {
 /// The payload is longer than [`FRAME_BYTES_MAX`], which the application's bounds must exclude.
 #[must_use]
 pub fn encode_frame(kind: u8, parts: &[&[u8]]) -> Bytes {
-    let length = 1 + parts.iter().map(|part| part.len()).sum::<usize>();
-    assert!(length <= FRAME_BYTES_MAX, "a frame of {length} bytes");
-    let mut frame = BytesMut::with_capacity(LENGTH_BYTES + length);
-    frame.put_u32(length as u32);
-    frame.put_u8(kind);
+    let payload_bytes = parts.iter().map(|part| part.len()).sum();
+    let head = frame_head(kind, payload_bytes);
+    let mut frame = BytesMut::with_capacity(head.len() + payload_bytes);
+    frame.put_slice(&head);
     for part in parts {
         frame.put_slice(part);
     }
     frame.freeze()
+}
+
+/// What precedes a payload of so many bytes.
+///
+/// # Panics
+/// As for [`encode_frame`].
+#[doc(hidden)]
+#[must_use]
+pub fn frame_head(kind: u8, payload_bytes: usize) -> [u8; LENGTH_BYTES + 1] {
+    let length = 1 + payload_bytes;
+    assert!(length <= FRAME_BYTES_MAX, "a frame of {length} bytes");
+    let mut head = [kind; LENGTH_BYTES + 1];
+    head[..LENGTH_BYTES].copy_from_slice(&(length as u32).to_be_bytes());
+    head
 }
 
 fn cut_off() -> io::Error {

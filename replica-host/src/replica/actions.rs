@@ -1,7 +1,8 @@
 //! The rules for a replica's actions that need no I/O, so that simulations can share them.
 //!
 //! A host passes the actions of each step through [`name_open_sessions`] and [`split`], makes the records of each
-//! batch durable, and then performs the rest in order. It sends messages with [`Links::send`]. Only
+//! batch durable, and then performs the rest in order. Ours lets votes pass requests on the way to the journal, and
+//! lets execution lag behind the messages. It sends messages with [`Links::send`]. Only
 //! [early proposals](mod_smart::Replica::take_early_proposals) leave at once.
 
 use std::collections::BTreeMap;
@@ -193,6 +194,31 @@ impl Unacknowledged {
 
 /// More bytes of requests are written at once, so that the vote for them need not wait as long.
 const UNACKNOWLEDGED_BYTES_MAX: usize = 1 << 20;
+
+/// Whether the action concerns the application's state or its checkpoints. These keep their order among themselves, and
+/// no other action waits for them.
+#[doc(hidden)]
+#[must_use]
+pub const fn is_execution(action: &Action) -> bool {
+    match action {
+        Action::Deliver(_)
+        | Action::DeliverTentatively(_)
+        | Action::Retract
+        | Action::TakeCheckpoint { .. }
+        | Action::KeepStable(_)
+        | Action::Truncate(_)
+        | Action::FindChunks { .. }
+        | Action::InstallState { .. }
+        | Action::InstallPieces { .. } => true,
+        Action::Persist(_)
+        | Action::Sign(..)
+        | Action::Send(..)
+        | Action::Answer(..)
+        | Action::SendDecisions { .. }
+        | Action::SendChunk { .. }
+        | Action::Report(_) => false,
+    }
+}
 
 /// The instance in which this action casts an ACCEPT, if it does.
 #[must_use]

@@ -1,7 +1,7 @@
 //! The thread that makes records durable before it releases the actions that depend on them.
 //!
-//! Batches arrive over a bounded queue. The thread takes all that are waiting, makes them durable with one sync (group
-//! commit), and releases them in order. More batches queue up during the sync, so a slower disk has larger commits. A
+//! Batches arrive over a bounded queue. The thread makes those that are waiting durable with one sync (group
+//! commit), and releases them, in the order of its [`CommitQueue`]. More batches queue up during the sync, so a slower disk has larger commits. A
 //! commit of request bodies alone is delayed briefly, so that it can share a sync with the vote that needs them: at a
 //! thousand small requests a second that saves most syncs.
 //!
@@ -20,9 +20,10 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout_at};
 
 use crate::histogram::{Distribution, Histogram};
-use crate::journal::limits::{BODIES_WAIT_MAX, COMMIT_BATCHES_MAX, COMMIT_BYTES_MAX};
+use crate::journal::limits::{BODIES_WAIT_MAX, COMMIT_BATCHES_MAX, COMMIT_BYTES_MAX, COMMIT_REQUESTS_BYTES_MAX};
 use crate::journal::{Commit, Durability, Journal, JournalError};
 use crate::replica::clock::Clock;
+use crate::replica::commit_queue::CommitQueue;
 use crate::stages::Stage;
 
 /// Records, with the actions that must wait until they are durable.
@@ -101,6 +102,15 @@ impl DiskThread {
         durable: mpsc::Sender<T>,
         clock: Clock,
     ) -> Result<(Self, mpsc::Sender<Batch<T>>), DiskFault> {
+        Self::start_with(journal, (CommitQueue::in_order(COMMIT_REQUESTS_BYTES_MAX), queue_max), durable, clock)
+    }
+
+    pub(super) fn start_with<T: Send + 'static>(
+        journal: Journal,
+        (queue, queue_max): (CommitQueue<T>, usize),
+        durable: mpsc::Sender<T>,
+        clock: Clock,
+    ) -> Result<(Self, mpsc::Sender<Batch<T>>), DiskFault> {
         if journal.durability() == Durability::None {
             tracing::warn!("durability is off: a loss of power can make this replica break its word");
         }
@@ -108,7 +118,7 @@ impl DiskThread {
         let (reason, stopped) = oneshot::channel();
         let metrics = Arc::new(DiskMetrics::default());
         metrics.count_segments(&journal);
-        let mut worker = Worker { journal, input, output: durable, metrics: Arc::clone(&metrics), clock };
+        let mut worker = Worker { journal, input, queue, output: durable, metrics: Arc::clone(&metrics), clock };
         let run = move || {
             let timer = Builder::new_current_thread().enable_time().build().map_err(DiskFault::Start);
             let ended = timer.and_then(|timer| worker.run(&timer).map_err(DiskFault::Journal));
@@ -178,75 +188,67 @@ impl DiskMetrics {
 struct Worker<T> {
     journal: Journal,
     input: mpsc::Receiver<Batch<T>>,
+    queue: CommitQueue<T>,
     output: mpsc::Sender<T>,
     metrics: Arc<DiskMetrics>,
     clock: Clock,
 }
 
-impl<T> Batch<T> {
-    /// Whether the commit may be delayed: the batch holds only request bodies, perhaps behind a decision. A
-    /// batch without records is released as soon as the earlier ones are durable.
-    fn can_wait(&self) -> bool {
-        let bodies = match &self.records[..] {
-            [Record::Decided(_), rest @ ..] => rest,
-            all => all,
-        };
-        !bodies.is_empty() && bodies.iter().all(|record| matches!(record, Record::Body(_)))
-    }
-}
-
 impl<T> Worker<T> {
     /// `timer` provides the timeouts.
     fn run(&mut self, timer: &Runtime) -> Result<(), JournalError> {
-        let mut durable = Vec::new();
-        while let Some(first) = self.input.blocking_recv() {
+        loop {
+            if self.queue.size().0 == 0 {
+                let Some(first) = self.input.blocking_recv() else { return Ok(()) };
+                self.queue.push(first);
+            }
             let _entered = Stage::Journal.enter();
-            // All earlier batches are durable, and this one has no records.
-            if first.records.is_empty() {
-                if self.output.blocking_send(first.then).is_err() {
-                    return Ok(());
-                }
+            let Some(batches) = self.gather(timer) else { return Ok(()) };
+            if batches.is_empty() {
                 continue;
             }
-            self.gather(first, &mut durable, timer)?;
+            batches.iter().flat_map(|batch| &batch.records).try_for_each(|record| self.journal.append(record))?;
             self.clock.commit_begins();
             let commit = self.journal.commit();
             self.clock.commit_ends();
-            let commit = commit?;
-            self.metrics.on_commit(commit);
+            self.metrics.on_commit(commit?);
             self.metrics.count_segments(&self.journal);
-            for then in durable.drain(..) {
-                if self.output.blocking_send(then).is_err() {
-                    return Ok(());
-                }
+            if batches.into_iter().any(|batch| self.output.blocking_send(batch.then).is_err()) {
+                return Ok(());
             }
         }
-        Ok(())
     }
 
-    /// Takes the waiting batches. While they hold only bodies, it waits briefly for more.
-    fn gather(&mut self, first: Batch<T>, durable: &mut Vec<T>, timer: &Runtime) -> Result<(), JournalError> {
+    /// The batches of the next commit, or `None` if the output is closed. While only requests wait, it waits briefly for
+    /// more. What needs no commit is released meanwhile.
+    fn gather(&mut self, timer: &Runtime) -> Option<Vec<Batch<T>>> {
         let until = Instant::now() + BODIES_WAIT_MAX;
-        let (mut next, mut can_wait) = (Some(first), true);
-        while let Some(batch) = next {
-            can_wait &= batch.can_wait();
-            self.take(batch, durable)?;
-            if durable.len() >= COMMIT_BATCHES_MAX || self.journal.uncommitted_bytes() >= COMMIT_BYTES_MAX {
-                break;
+        loop {
+            while self.has_room()
+                && let Ok(batch) = self.input.try_recv()
+            {
+                self.queue.push(batch);
             }
-            next = self.input.try_recv().ok();
-            if next.is_none() && can_wait {
-                // The wait is bounded, because no further batch may ever come.
-                next = timer.block_on(async { timeout_at(until, self.input.recv()).await }).ok().flatten();
+            while let Some(then) = self.queue.pop_free() {
+                self.output.blocking_send(then).ok()?;
+            }
+            if !self.has_room() {
+                // A vote may wait unseen behind them, and small commits would only add syncs to its wait.
+                self.queue.make_all_due();
+                return Some(self.queue.take_commit());
+            }
+            let waits = self.queue.size().0 > 0 && self.queue.can_wait() && Instant::now() < until;
+            // The wait is bounded, because no further batch may ever come.
+            match waits.then(|| timer.block_on(async { timeout_at(until, self.input.recv()).await })) {
+                Some(Ok(Some(batch))) => self.queue.push(batch),
+                _ => return Some(self.queue.take_commit()),
             }
         }
-        Ok(())
     }
 
-    fn take(&mut self, batch: Batch<T>, durable: &mut Vec<T>) -> Result<(), JournalError> {
-        batch.records.iter().try_for_each(|record| self.journal.append(record))?;
-        durable.push(batch.then);
-        Ok(())
+    fn has_room(&self) -> bool {
+        let (batches, bytes) = self.queue.size();
+        batches < COMMIT_BATCHES_MAX && (bytes as u64) < COMMIT_BYTES_MAX
     }
 }
 
@@ -407,10 +409,12 @@ mod tests {
         let _entered = timer.enter();
         let (batches, input) = mpsc::channel(16);
         let (journal, output) = (journal(MemDisk::default(), Durability::Full), mpsc::channel(1).0);
-        let mut worker = Worker { journal, input, output, metrics: Arc::default(), clock: Clock::start() };
+        let queue = CommitQueue::in_order(COMMIT_REQUESTS_BYTES_MAX);
+        let mut worker = Worker { journal, input, queue, output, metrics: Arc::default(), clock: Clock::start() };
         let mut gather = |first| {
-            let (began, mut commit) = (Instant::now(), Vec::new());
-            worker.gather(body(first), &mut commit, &timer).unwrap();
+            let began = Instant::now();
+            worker.queue.push(body(first));
+            let commit = Vec::from_iter(worker.gather(&timer).unwrap().into_iter().map(|batch| batch.then));
             (commit, began.elapsed() >= BODIES_WAIT_MAX)
         };
         assert_eq!(gather(0), (vec![0], true));
@@ -423,6 +427,19 @@ mod tests {
         assert_eq!(gather(1), (vec![1, 2, 3], false));
         drop(batches);
         assert_eq!(gather(4), (vec![4], false), "nothing can come any more");
+    }
+
+    #[test]
+    fn requests_share_small_commits_until_they_fill_the_queue() {
+        let timer = Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
+        let (journal, output) = (journal(MemDisk::default(), Durability::Full), mpsc::channel(1).0);
+        let (input, queue) = (mpsc::channel(1).1, CommitQueue::in_order(0));
+        let mut worker = Worker { journal, input, queue, output, metrics: Arc::default(), clock: Clock::start() };
+        let request = body(0);
+        for (waiting, taken) in [(2, 1), (COMMIT_BATCHES_MAX - 1, COMMIT_BATCHES_MAX)] {
+            (0..waiting).for_each(|_| worker.queue.push(request.clone()));
+            assert_eq!(worker.gather(&timer).unwrap().len(), taken);
+        }
     }
 
     #[tokio::test]

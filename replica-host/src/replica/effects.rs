@@ -1,4 +1,6 @@
 //! Performs the actions of a replica, in order, once the records before them are durable.
+//!
+//! It sends messages and answers itself, and passes all that concerns the application on to the executor.
 
 pub(super) mod timeliness;
 
@@ -7,24 +9,23 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use mod_smart::{Action, Event, GroupId, Message, Misbehaviour, Recipients, ReplicaId, Request, Sealed};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
 use self::timeliness::Timeliness;
-use super::actions::{Links, Peers, accepted_in};
-use super::checkpointing::{Checkpointing, PendingCheckpoint};
+use super::actions::{Links, Peers, accepted_in, is_execution};
 use super::disk_thread::queue::BatchReceiver;
+use super::executor::{Job, Jobs};
 use super::misbehaviour::MisbehaviourCounts;
 use super::observation::Observer;
 use super::own_requests::OwnRequests;
-use super::progress::Progress;
 use super::serving::Serving;
-use crate::application::{Application, Clients};
+use crate::application::Clients;
 use crate::keys::VoteKey;
 use crate::mesh::MeshHandle;
 use crate::session_number::session_of_now;
 
-pub(super) struct Performer<A: Application> {
+pub(super) struct Performer {
     pub me: ReplicaId,
     pub vote_key: Arc<VoteKey>,
     pub mesh: MeshHandle,
@@ -32,20 +33,22 @@ pub(super) struct Performer<A: Application> {
     pub own: mpsc::Sender<Event>,
     pub clients: Arc<dyn Clients>,
     pub serving: Serving,
-    pub checkpointing: Checkpointing<A::Fault>,
+    pub jobs: Jobs,
+    /// See [`crate::Application::WATCHES_ACCEPTS`].
+    pub reports_accepts: bool,
     pub misbehaviour: Arc<MisbehaviourCounts>,
     pub observer: Observer,
     pub timeliness: Timeliness,
     pub own_requests: OwnRequests,
-    pub progress: Progress,
     /// How many requests this replica has submitted in the place of their clients.
     pub taken_over: u64,
 }
 
-pub(super) struct Inputs<C> {
+pub(super) struct Inputs {
     /// Actions whose records the disk thread has made durable.
     pub durable: BatchReceiver<Vec<Action>>,
-    pub control: mpsc::Receiver<C>,
+    /// What the application wants ordered.
+    pub requests: mpsc::Receiver<Vec<Bytes>>,
     /// Acknowledged requests whose sessions ended before they were ordered.
     pub orphans: mpsc::Receiver<Sealed<Request>>,
     /// What the host wants ordered.
@@ -55,90 +58,69 @@ pub(super) struct Inputs<C> {
 /// The interval at which own requests are submitted again while the local replica does not hold them.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-impl<A: Application> Performer<A> {
-    /// Runs until the disk thread has ended.
-    pub(super) async fn run(&mut self, application: &mut A, inputs: &mut Inputs<A::Control>) -> Result<(), A::Fault> {
-        let mut retry_at = Instant::now() + RETRY_INTERVAL;
+impl Performer {
+    /// Runs until the disk thread or the executor has ended.
+    pub(super) async fn run(mut self, mut inputs: Inputs) {
+        let mut retries = tokio::time::interval_at(Instant::now() + RETRY_INTERVAL, RETRY_INTERVAL);
+        retries.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
             self.timeliness.wake(Instant::now().into_std());
-            let timer = self.progress.due().min(retry_at);
-            let timer = application.deadline().map_or(timer, |due| due.min(timer));
             tokio::select! {
-                Some(control) = inputs.control.recv() => {
-                    if let Some(body) = application.on_control(control, &self.progress.status()) {
-                        self.request(vec![body]);
-                    }
-                }
                 actions = inputs.durable.recv() => {
-                    let Some(actions) = actions else { return Ok(()) };
+                    let Some(actions) = actions else { return };
                     for action in actions {
-                        self.perform(action, application).await?;
+                        if self.perform(action).await.is_none() {
+                            return;
+                        }
                     }
                 }
+                Some(bodies) = inputs.requests.recv() => self.request(bodies),
                 Some(orphan) = inputs.orphans.recv(), if self.own_requests.has_room() => self.take_over(orphan),
                 Some(body) = inputs.bodies.recv() => self.request(vec![body]),
-                () = tokio::time::sleep_until(timer) => {
-                    self.request(application.on_timer());
-                    if retry_at <= Instant::now() {
-                        // The local replica offers the requests that it holds to the others.
-                        for request in self.own_requests.not_held() {
-                            self.loop_back(Event::Request(request));
-                        }
-                        retry_at = Instant::now() + RETRY_INTERVAL;
-                    }
-                    if self.progress.is_wanted() {
-                        self.request(vec![application.no_op()]);
+                // The local replica offers the requests that it holds to the others.
+                _ = retries.tick() => {
+                    for request in self.own_requests.not_held() {
+                        self.loop_back(Event::Request(request));
                     }
                 }
+                () = self.jobs.closed() => return,
             }
         }
     }
 
-    async fn perform(&mut self, action: Action, application: &mut A) -> Result<(), A::Fault> {
+    /// `None` if the executor has ended.
+    async fn perform(&mut self, action: Action) -> Option<()> {
         self.observer.observe(&action);
-        if let Some(is_timely) = self.timeliness.judge(&action, Instant::now().into_std()) {
-            application.set_timely(is_timely);
+        let timely_until = self.timeliness.judge(&action, Instant::now().into_std());
+        if is_execution(&action) {
+            return self.jobs.send(Job::Perform(action, timely_until)).await;
         }
-        if let Some(instance) = accepted_in(&action) {
-            application.on_accepting(instance);
+        if let Some(instance) = accepted_in(&action).filter(|_| self.reports_accepts) {
+            let (told, is_told) = oneshot::channel();
+            self.jobs.send(Job::Accepting(instance, told)).await?;
+            is_told.await.ok()?;
         }
         match action {
-            Action::Persist(_) => unreachable!("records go to the disk thread before this"),
             Action::Sign(to, statement) => self.send(to, statement.sign(self.group(), self.me, &*self.vote_key)),
-            Action::Send(to, message) => self.send(to, message),
+            Action::Send(to, message) => {
+                // A new link is followed by a STATUS, and may be what the application waits for.
+                if matches!(message, Message::Status(_)) {
+                    self.jobs.wake();
+                }
+                self.send(to, message);
+            }
             Action::Answer(id, digest, answer) => {
                 if self.own_requests.on_answer(id, answer) {
                     self.begin_session();
                 }
                 self.clients.answer(id, digest, answer);
             }
-            Action::Deliver(decision) => {
-                application.deliver(decision).await?;
-                if let Some(hand_over) = application.take_hand_over() {
-                    self.loop_back(hand_over);
-                }
-            }
-            Action::DeliverTentatively(tentative) => application.deliver_tentatively(&tentative).await?,
-            Action::Retract => application.retract(),
             Action::SendDecisions { to, from } => self.serving.send_decisions(to, from),
             Action::SendChunk { to, instance, index } => self.serving.send_chunk(to, instance, index),
-            // A snapshot costs time, so it is taken only if it will be used.
-            Action::TakeCheckpoint { instance, sessions } if self.checkpointing.is_free() => {
-                self.checkpointing.save(PendingCheckpoint::now(instance, sessions, application));
-            }
-            Action::TakeCheckpoint { instance, .. } => {
-                tracing::debug!(%instance, "a checkpoint was left out: the one before it is still being saved");
-            }
-            Action::KeepStable(stable) => self.checkpointing.keep_stable(stable),
-            Action::Truncate(mark) => self.checkpointing.truncate(mark),
-            Action::FindChunks { instance, digests } => self.checkpointing.find_chunks(instance, digests),
-            Action::InstallPieces { checkpoint, sessions, pieces } => {
-                self.checkpointing.install(checkpoint, (sessions, pieces), application)?;
-            }
-            Action::InstallState { .. } => unreachable!("the replica task enables the reuse of chunks"),
             Action::Report(Misbehaviour { replica, kind }) => self.misbehaviour.note(replica, &kind.to_string()),
+            _ => unreachable!("records go to the disk thread, and the rest to the executor"),
         }
-        Ok(())
+        Some(())
     }
 
     fn group(&self) -> GroupId {
@@ -148,10 +130,8 @@ impl<A: Application> Performer<A> {
     /// Submits requests with this replica as the client. If a copy is lost, the replica offers it again from its
     /// pending requests.
     fn request(&mut self, bodies: Vec<Bytes>) {
-        if !bodies.is_empty() {
-            let requests = self.own_requests.ask_all(self.group(), &*self.vote_key, bodies);
-            self.submit(requests);
-        }
+        let requests = self.own_requests.ask_all(self.group(), &*self.vote_key, bodies);
+        self.submit(requests);
     }
 
     /// Resubmits a request that was acknowledged, and whose session ended before it was ordered.
@@ -184,7 +164,7 @@ impl<A: Application> Performer<A> {
     }
 }
 
-impl<A: Application> Links for Performer<A> {
+impl Links for Performer {
     fn me(&self) -> ReplicaId {
         self.me
     }

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use aws_lc_rs::rand;
 use bytes::Bytes;
 use mod_smart::own_votes::OwnVotes;
-use mod_smart::replica::Founding;
+use mod_smart::replica::{Founding, LargeBatches};
 use mod_smart::{Action, Limits, Recovered, Replica, ReplicaId, View};
 
 use super::checkpointing::PendingCheckpoint;
@@ -36,6 +36,7 @@ pub(super) struct Recovery<M> {
     pub(super) journal_options: JournalOptions,
     pub(super) form: Form,
     pub(super) founding: Founding,
+    pub(super) large_batches: LargeBatches,
     /// Takes the damage that is found.
     pub(super) damage: Arc<DamageSeen>,
     /// Makes the application from the pieces of a snapshot, or in its initial state.
@@ -208,8 +209,9 @@ impl<A: Application, E: From<A::Fault>, M: Fn(Option<Vec<Bytes>>) -> Result<A, E
     /// The state at the checkpoint, before any replay.
     fn restore(&self, newest: Option<&Found>, pieces: &[Bytes]) -> Result<Replayed<A>, StartError<E>> {
         let restored = newest.map(past::restored);
-        let recovered =
-            Recovered::new(self.me, self.view.clone(), self.limits.clone(), restored)?.knowing(self.founding);
+        let recovered = Recovered::new(self.me, self.view.clone(), self.limits.clone(), restored)?
+            .knowing(self.founding)
+            .allowing(self.large_batches);
         let application = (self.make)(newest.map(|_| pieces.to_vec())).map_err(StartError::Application)?;
         if newest.is_some_and(|found| found.origin == StateSource::Ours) {
             application.on_own_checkpoint();

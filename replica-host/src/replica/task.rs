@@ -1,7 +1,7 @@
 //! The task that owns a replica: it turns events into batches of actions for the disk thread.
 //!
-//! It makes no protocol decision. The records from one run of events form one batch, and the actions after them are
-//! performed only when the records are durable. Early proposals wait for nothing, so this task sends them itself.
+//! It makes no protocol decision. The actions after a record are performed only when it is durable.
+//! Early proposals wait for nothing, so this task sends them itself.
 
 use std::sync::Arc;
 use std::time::{Instant, SystemTime};
@@ -11,10 +11,12 @@ use mod_smart::{Action, Dropped, Event, InstanceId, Message, Regency, Replica, R
 use tokio::sync::{mpsc, watch};
 
 use crate::fault::HostFault;
-use crate::replica::actions::{Deferred, name_open_sessions, split};
+use crate::replica::actions::{Deferred, name_open_sessions};
 use crate::replica::clock::Clock;
+use crate::replica::commit_queue::batches;
 use crate::replica::disk_thread::Batch;
 use crate::replica::disk_thread::queue::BatchSender;
+use crate::replica::distances::Distances;
 use crate::replica::drop_pace::DropPace;
 use crate::replica::observation::ProtocolMetrics;
 use crate::replica::own_votes::VoteGuard;
@@ -123,7 +125,7 @@ pub(crate) struct Outbox<F, S> {
 /// Offers the journal the last decision. If the process ends first, that instance is decided again after the restart.
 impl<F, S> Drop for Outbox<F, S> {
     fn drop(&mut self) {
-        split(self.deferred.take()).into_iter().flatten().for_each(|batch| self.batches.try_send(batch));
+        batches(self.deferred.take()).into_iter().for_each(|batch| self.batches.try_send(batch));
     }
 }
 
@@ -133,7 +135,7 @@ const EVENTS_PER_BATCH_MAX: usize = 256;
 /// Runs a replica until its inbox is closed or the disk thread has stopped.
 pub(crate) async fn run<F: From<HostFault>>(
     mut replica: Replica,
-    clock: Clock,
+    (clock, mut distances): (Clock, Distances),
     mut inbox: Inbox,
     mut outbox: Outbox<F, impl FnMut(Message)>,
     status: watch::Sender<ReplicaStatus>,
@@ -163,8 +165,10 @@ pub(crate) async fn run<F: From<HostFault>>(
             },
             () = tokio::time::sleep_until(deadline) => Event::Wake,
         };
+        let now = clock.now();
+        distances.tell(&mut replica, now);
         outbox.vote_guard.retreat.note_received(&event);
-        handle(&mut replica, clock.now(), event, &mut drops, &mut actions);
+        handle(&mut replica, now, event, &mut drops, &mut actions);
         for _ in 1..EVENTS_PER_BATCH_MAX {
             let Ok(event) = inbox.own.try_recv().or_else(|_| inbox.outside.try_recv()) else { break };
             outbox.vote_guard.retreat.note_received(&event);
@@ -190,7 +194,7 @@ pub(crate) async fn run<F: From<HostFault>>(
         }
         replica.take_early_proposals().for_each(&mut outbox.send_early);
         name_open_sessions(|client| replica.next_session(client), &mut actions);
-        for batch in split(outbox.deferred.defer(std::mem::take(&mut actions))).into_iter().flatten() {
+        for batch in batches(outbox.deferred.defer(std::mem::take(&mut actions))) {
             if outbox.batches.send(batch).await.is_err() {
                 return;
             }
@@ -365,9 +369,16 @@ mod tests {
         };
         let status = watch::channel(ReplicaStatus::default()).0;
         events.send(request(Sequence(1))).await.unwrap();
-        let task = tokio::spawn(run(replica, stuck_clock(), Inbox { outside, own }, outbox, status, Arc::default()));
+        let task = tokio::spawn(run(
+            replica,
+            (stuck_clock(), Distances::default()),
+            Inbox { outside, own },
+            outbox,
+            status,
+            Arc::default(),
+        ));
 
-        let first = disk.recv().await.unwrap();
+        let (_request, first) = (disk.recv().await.unwrap(), disk.recv().await.unwrap());
         assert!(first.records.contains(&Record::Stopped(Regency(1))) && sent.is_empty());
         assert!(first.then.iter().any(|action| matches!(action, Action::Send(_, Message::Propose(_)))));
         for action in first.then {
@@ -400,7 +411,8 @@ mod tests {
             orphans: mpsc::channel(1).0,
             vote_guard,
         };
-        run(replica, stuck_clock(), Inbox { outside, own }, outbox, status, Arc::default()).await;
+        run(replica, (stuck_clock(), Distances::default()), Inbox { outside, own }, outbox, status, Arc::default())
+            .await;
         let mut actions = Vec::new();
         while let Some(batch) = done.recv().await {
             actions.extend(batch.then);

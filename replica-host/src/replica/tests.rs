@@ -14,14 +14,17 @@ use crate::journal::JournalError;
 use crate::keys::frontend::FrontendKey;
 use crate::mesh::tests::world::{GROUP, Node, World, until};
 
-/// Adds the one byte of each request. The test reads the sum through the same cell.
-struct Counter(Arc<AtomicU64>);
+/// Adds the one byte of each request. The test reads the sum through the same cell, and stalls it by the lock.
+struct Counter(Arc<AtomicU64>, Arc<tokio::sync::Mutex<()>>);
 
 impl Application for Counter {
     type Fault = HostFault;
     type Control = ();
 
+    const WATCHES_ACCEPTS: bool = false;
+
     async fn deliver(&mut self, decision: Decision) -> Result<(), HostFault> {
+        drop(self.1.lock().await);
         let bytes = decision.requests.iter().flat_map(|request| &request.value().body);
         self.0.fetch_add(bytes.map(|byte| u64::from(*byte)).sum(), Ordering::SeqCst);
         Ok(())
@@ -58,6 +61,7 @@ impl Clients for Held {
 struct Member {
     replica: ReplicaHandle<()>,
     sum: Arc<AtomicU64>,
+    gate: Arc<tokio::sync::Mutex<()>>,
     held: Arc<Held>,
     node: Node,
 }
@@ -87,14 +91,14 @@ async fn setup(world: &World, me: u16, dir: &TempDir) -> (ReplicaSetup<HostFault
 impl Member {
     async fn start(world: &World, me: u16, dir: &TempDir) -> Self {
         let (setup, held, node) = setup(world, me, dir).await;
-        let sum = Arc::new(AtomicU64::new(0));
+        let (sum, gate) = (Arc::new(AtomicU64::new(0)), Arc::default());
         let make = |snapshot: Option<Bytes>| {
-            let mut counter = Counter(Arc::clone(&sum));
+            let mut counter = Counter(Arc::clone(&sum), Arc::clone(&gate));
             counter.restore(snapshot.unwrap_or(Bytes::from_static(&[0; 8])))?;
             Ok::<_, HostFault>(counter)
         };
         let replica = ReplicaBuilder::new(setup).start(make).await.unwrap();
-        Self { replica, sum, held, node }
+        Self { replica, sum, gate, held, node }
     }
 
     /// The application is dropped when the last task that writes has ended. Other threads may hold the folders longer.
@@ -153,6 +157,25 @@ async fn a_counter_recovers_from_its_own_disk_and_from_the_state_of_others() {
     until(|| members[3].sum() == 30).await;
     count(&members, &key, 31..=32).await;
     assert!(members.iter().all(|member| member.replica.misbehaviour.read().is_empty()));
+}
+
+#[tokio::test]
+async fn a_group_decides_and_acknowledges_while_no_member_executes() {
+    let (world, key) = (World::new(4), FrontendKey::generate().unwrap());
+    let (members, _dirs) = group(&world).await;
+    let stalls = futures::future::join_all(members.iter().map(|member| member.gate.lock())).await;
+    for sequence in 1..=3 {
+        let before = members.iter().map(|member| member.replica.status.borrow().delivered).max().unwrap();
+        for member in &members {
+            member.replica.inbox.send(Event::Request(request(&key, sequence, &[1]))).await.unwrap();
+        }
+        let is_held = |member: &Member| member.held.0.lock().unwrap().iter().any(|id| id.sequence.0 == sequence);
+        until(|| members.iter().all(|member| is_held(member) && member.replica.status.borrow().delivered > before))
+            .await;
+    }
+    assert!(members.iter().all(|member| member.sum() == 0));
+    drop(stalls);
+    until(|| members.iter().all(|member| member.sum() == 3)).await;
 }
 
 #[tokio::test]

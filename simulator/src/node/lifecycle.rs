@@ -102,6 +102,7 @@ impl World {
         if let Some(process) = &mut self.nodes[place].process {
             (process.wake_at, process.timer_at) = (None, None);
         }
+        self.plan_execution(place);
         self.plan_wake(place);
         self.plan_cut_timer(place);
     }

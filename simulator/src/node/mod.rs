@@ -5,6 +5,7 @@ mod blocks;
 mod checkpoints;
 pub(crate) mod describe;
 pub(crate) mod disk;
+mod executor;
 pub(crate) mod ledger;
 pub(crate) mod lifecycle;
 pub(crate) mod perform;
@@ -19,7 +20,8 @@ use mod_smart::own_votes::OwnVotes;
 use mod_smart::{Action, Event, Record, Replica, ReplicaId, Request, Sealed, Time};
 use replica_host::checkpoint::CheckpointStore;
 use replica_host::journal::{Journal, JournalReader};
-use replica_host::replica::actions::{LastDecision, split};
+use replica_host::replica::actions::LastDecision;
+use replica_host::replica::commit_queue::{CommitQueue, batches};
 use replica_host::replica::disk_thread;
 use replica_host::replica::own_requests::OwnRequests;
 
@@ -76,9 +78,12 @@ pub(crate) struct Process {
     pub ledger: NodeLedger,
     pub votes: OwnVotes,
     /// What waits for the disk, and what the disk works on.
-    pub waiting: VecDeque<Batch>,
+    pub waiting: CommitQueue<Vec<Action>>,
     pub last_decision: LastDecision,
     pub syncing: Option<Vec<Batch>>,
+    /// What waits for the executor.
+    pub executing: VecDeque<Action>,
+    pub is_execution_planned: bool,
     /// Events that wait for the replica, its own messages among them.
     pub own: VecDeque<Event>,
     /// When the next wake is planned.
@@ -167,6 +172,6 @@ impl Process {
 
     /// Queues the actions of one step for the disk.
     pub fn enqueue(&mut self, actions: Vec<Action>) {
-        self.waiting.extend(split(self.last_decision.defer(actions)).into_iter().flatten());
+        batches(self.last_decision.defer(actions)).into_iter().for_each(|batch| self.waiting.push(batch));
     }
 }

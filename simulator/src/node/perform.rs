@@ -8,10 +8,10 @@ use mod_smart::{
     Action, Client, Decision, Dropped, Event, InstanceId, Message, Recipients, Record, ReplicaId, Sealed, Tentative,
 };
 use replica_host::checkpoint::Checkpoint;
-use replica_host::replica::actions::name_open_sessions;
+use replica_host::replica::actions::{is_execution, name_open_sessions};
 use replica_host::replica::decision_budget::DecisionBudget;
 
-use super::{Batch, End};
+use super::End;
 use crate::checkers::{Health, Observation};
 use crate::keys::body_of;
 use crate::queue::{Happening, Installing, Life, Place, SharedBlock};
@@ -29,17 +29,16 @@ impl World {
     pub fn work(&mut self, place: Place) {
         loop {
             let Some(process) = &mut self.nodes[place].process else { return };
-            if process.syncing.is_none()
-                && let Some(batch) = process.waiting.pop_front()
-            {
-                if batch.records.is_empty() {
-                    self.perform_all(place, batch.then);
-                } else {
-                    let batches: Vec<Batch> = [batch].into_iter().chain(process.waiting.drain(..)).collect();
-                    process.syncing = Some(batches);
-                    self.plan_sync(place);
+            if process.syncing.is_none() {
+                if let Some(free) = process.waiting.pop_free() {
+                    self.perform_all(place, free);
+                    continue;
                 }
-                continue;
+                process.syncing = Some(process.waiting.take_commit()).filter(|commit| !commit.is_empty());
+                if process.syncing.is_some() {
+                    self.plan_sync(place);
+                    continue;
+                }
             }
             let Some(event) = process.own.pop_front() else { break };
             let mut actions = Vec::new();
@@ -147,6 +146,17 @@ impl World {
     }
 
     fn perform_all(&mut self, place: Place, actions: Vec<Action>) {
+        self.perform_now(place, actions, |world, place, action| {
+            if is_execution(&action) && !world.plan.host.execution_lag.is_zero() {
+                world.execute_later(place, action);
+            } else {
+                world.perform(place, action);
+            }
+        });
+    }
+
+    /// The process may die before each action.
+    pub(super) fn perform_now(&mut self, place: Place, actions: Vec<Action>, perform: fn(&mut Self, Place, Action)) {
         for action in actions {
             match &mut self.nodes[place].dies_in {
                 Some(0) => {
@@ -156,14 +166,14 @@ impl World {
                 Some(left) => *left -= 1,
                 None => {}
             }
-            self.perform(place, action);
+            perform(self, place, action);
             if self.nodes[place].process.is_none() {
                 return;
             }
         }
     }
 
-    fn perform(&mut self, place: Place, action: Action) {
+    pub(super) fn perform(&mut self, place: Place, action: Action) {
         match action {
             Action::Persist(_) => {}
             Action::Sign(to, statement) => self.sign(place, to, statement),

@@ -2,13 +2,16 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use mod_smart::own_votes::OwnVotes;
-use mod_smart::{Action, Decision, Recovered, Replica};
+use mod_smart::replica::LargeBatches;
+use mod_smart::{Action, Decision, Recovered, Replica, ReplicaId};
 use replica_host::checkpoint::{CheckpointStore, Found, SharedCheckpoint};
 use replica_host::disk::Disk;
 use replica_host::journal::{Journal, Replay};
 use replica_host::replica::actions::LastDecision;
+use replica_host::replica::commit_queue::CommitQueue;
 use replica_host::replica::own_requests::OwnRequests;
 use replica_host::replica::past::{self, Unusable};
 
@@ -72,6 +75,7 @@ impl World {
         };
         replica.enable_early_proposals();
         replica.enable_chunk_reuse();
+        replica.set_round_trips(self.round_trips_at(place));
         self.update_health(place, replica.is_silent());
         let (records, torn) = summary.map_or((0, None), |summary| (summary.records, summary.torn));
         self.trace.note(self.now, [3, place as u64, replica.delivered().0, records], || {
@@ -93,6 +97,13 @@ impl World {
         Ok(said)
     }
 
+    /// What a node measures. A liar answers its pings as late as it likes.
+    fn round_trips_at(&self, place: Place) -> Vec<(ReplicaId, Duration)> {
+        let Some(round_trip) = self.plan.host.round_trip else { return Vec::new() };
+        let others = self.plan.view.replicas().filter(|peer| peer.index() != place);
+        others.map(|peer| (peer, round_trip * if self.is_honest(peer.index()) { 1 } else { 1000 })).collect()
+    }
+
     /// The state at the checkpoint, before any replay.
     fn restore(&mut self, place: Place, newest: Option<&Found>, blocks: Vec<SharedBlock>) -> Result<Replayed, String> {
         let mut application = match newest {
@@ -109,6 +120,8 @@ impl World {
             limits.batch_requests_max = limits.batch_requests_max.saturating_sub(place % 3).max(1);
         }
         let recovered = Recovered::new(me, self.plan.view.clone(), limits, newest.map(past::restored)).map_err(text)?;
+        // Some have not executed the rise of the level yet.
+        let recovered = recovered.allowing([LargeBatches::Proposed, LargeBatches::Accepted][place % 3 / 2]);
         self.observe(&Observation::Started(me, past::instance_of(newest)));
         Ok(Replayed { recovered, application, votes: OwnVotes::new(me), passed: None })
     }
@@ -212,7 +225,9 @@ impl World {
             application,
             ledger,
             votes,
-            waiting: std::collections::VecDeque::new(),
+            waiting: CommitQueue::new(self.plan.host.commit_requests_bytes_max),
+            executing: std::collections::VecDeque::new(),
+            is_execution_planned: false,
             last_decision: LastDecision::default(),
             syncing: None,
             own: std::collections::VecDeque::new(),

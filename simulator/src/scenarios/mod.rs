@@ -5,6 +5,7 @@
 //! time of a decision.
 
 mod dead_leaders;
+mod far;
 mod idle;
 mod overload;
 mod place;
@@ -98,6 +99,7 @@ const ALL: &[Scenario] = &[
     Scenario { name: "idle", about: "an idle hour, n = 4", run: idle::flat },
     Scenario { name: "idle-weighted", about: "an idle hour, n = 6 with weights 3-3-1-1-1-1", run: idle::weighted },
     Scenario { name: "overload", about: "an hour at twice the load the group carries, n = 4", run: overload::flat },
+    Scenario { name: "far", about: "a round trip of 200 ms with default settings, n = 4", run: far::unconfigured },
     Scenario {
         name: "dead-leaders",
         about: "up to three dead leaders in a row, n = 7 and 10",

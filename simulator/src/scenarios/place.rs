@@ -11,7 +11,7 @@ use crate::channel::genesis::Writers;
 use crate::clients::access::FrontendAccess;
 use crate::clocks::Clocks;
 use crate::network::Delays;
-use crate::plan::{Plan, Rhythm};
+use crate::plan::{Host, Plan, Rhythm};
 use crate::world::World;
 
 pub const SECOND: Duration = Duration::from_secs(1);
@@ -38,6 +38,7 @@ pub fn wide_area(view: View, lives: Duration) -> Plan {
         limits,
         has_batches_of_its_own: false,
         journal: JournalOptions { segment_bytes: 1 << 18, ..JournalOptions::default() },
+        host: Host { round_trip: Some(Duration::from_millis(40)), ..Host::PROMPT },
         liars: Vec::new(),
         delays: Delays { min: Duration::from_millis(20), spread: Duration::from_millis(20), stragglers: 0 },
         distances: Duration::ZERO,

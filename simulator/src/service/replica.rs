@@ -13,7 +13,8 @@ use mod_smart::{
 };
 use replica_host::checkpoint::{CheckpointStore, SharedCheckpoint};
 use replica_host::journal::Journal;
-use replica_host::replica::actions::{Links, Peers, Unacknowledged, accepted_in, name_open_sessions, split};
+use replica_host::replica::actions::{Links, Peers, Unacknowledged, accepted_in, name_open_sessions};
+use replica_host::replica::commit_queue::{CommitQueue, batches};
 use replica_host::replica::own_requests::OwnRequests;
 use service_protocol::command::{Reading, validate};
 use service_protocol::executor::Image;
@@ -52,7 +53,7 @@ pub(super) struct Hosted {
 pub(super) struct Work {
     pub events: VecDeque<Event>,
     /// What waits for the disk, and what the disk works on.
-    waiting: VecDeque<Batch>,
+    waiting: CommitQueue<Vec<Action>>,
     pub syncing: Vec<Batch>,
     unacknowledged: Unacknowledged,
     allowances: BTreeMap<ReplicaId, Allowance>,
@@ -74,7 +75,7 @@ pub(super) struct Work {
 
 impl Hosted {
     pub fn enqueue(&mut self, actions: Vec<Action>) {
-        self.work.waiting.extend(split(self.work.unacknowledged.defer(actions)).into_iter().flatten());
+        batches(self.work.unacknowledged.defer(actions)).into_iter().for_each(|batch| self.work.waiting.push(batch));
     }
 
     /// Whether it votes, and would after a restart.
@@ -149,16 +150,16 @@ impl World {
     pub(super) fn work(&mut self, run: Run) {
         while let Some(hosted) = self.replicas.get_mut(&run) {
             let (place, now, work) = (hosted.place, hosted.clock(self.now), &mut hosted.work);
-            if work.syncing.is_empty()
-                && let Some(batch) = work.waiting.pop_front()
-            {
-                if batch.records.is_empty() {
-                    batch.then.into_iter().for_each(|action| self.perform(run, action));
-                } else {
-                    work.syncing = [batch].into_iter().chain(work.waiting.drain(..)).collect();
-                    self.after_work(place, Happening::Synced(run));
+            if work.syncing.is_empty() {
+                if let Some(free) = work.waiting.pop_free() {
+                    free.into_iter().for_each(|action| self.perform(run, action));
+                    continue;
                 }
-                continue;
+                work.syncing = work.waiting.take_commit();
+                if !work.syncing.is_empty() {
+                    self.after_work(place, Happening::Synced(run));
+                    continue;
+                }
             }
             let Some(event) = work.events.pop_front() else {
                 let deadline = Time(hosted.replica.deadline().0.saturating_add(hosted.since.0)).max(self.now);

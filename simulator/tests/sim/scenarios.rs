@@ -54,3 +54,8 @@ fn a_leader_just_under_the_limit_of_the_pace_costs_three_tenths_at_most() {
 fn a_leader_that_raises_its_own_limits_costs_a_bounded_share() {
     holds("slow-leader-raised");
 }
+
+#[test]
+fn a_distant_group_keeps_its_leader_and_enlarges_its_batches_by_itself() {
+    holds("far");
+}

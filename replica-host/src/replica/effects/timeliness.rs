@@ -35,8 +35,8 @@ impl Timeliness {
         }
     }
 
-    /// Notes an action that is about to be performed. If it executes a batch, returns whether that is timely.
-    pub(super) fn judge(&mut self, action: &Action, now: Instant) -> Option<bool> {
+    /// Notes an action that is about to be performed. If it executes a batch, returns until when that is timely.
+    pub(super) fn judge(&mut self, action: &Action, now: Instant) -> Option<Instant> {
         self.wake(now);
         let voted = match action {
             Action::DeliverTentatively(tentative) => self.voted.get(&tentative.instance).copied(),
@@ -46,7 +46,7 @@ impl Timeliness {
                 return None;
             }
         };
-        Some(is_recent(voted, now))
+        voted.map(|at| at + DELAY_MAX)
     }
 
     fn vote(&mut self, instance: InstanceId, now: Instant) {
@@ -60,10 +60,6 @@ impl Timeliness {
         self.voted.retain(|open, _| *open > instance);
         voted
     }
-}
-
-fn is_recent(voted: Option<Instant>, now: Instant) -> bool {
-    voted.is_some_and(|at| now <= at + DELAY_MAX)
 }
 
 const fn voted_in(action: &Action) -> Option<InstanceId> {
@@ -90,7 +86,11 @@ mod tests {
     fn only_a_batch_that_follows_a_fresh_vote_is_timely() {
         let start = Instant::now();
         let mut timeliness = Timeliness::after(&[vote(1)], start);
-        let mut at = |second, action| timeliness.judge(&action, start + Duration::from_secs(second));
+        let mut at = |second, action| {
+            let now = start + Duration::from_secs(second);
+            let is_timely = timeliness.judge(&action, now).is_some_and(|until| now <= until);
+            voted_in(&action).is_none().then_some(is_timely)
+        };
         assert_eq!((at(0, vote(1)), at(0, execute(1))), (None, Some(false)), "repeated after a restart");
         assert_eq!(at(1, execute(2)), Some(false), "fetched");
         assert_eq!((at(1, vote(3)), at(3, execute(3))), (None, Some(true)));

@@ -1,0 +1,217 @@
+//! The order in which waiting batches reach the journal. The disk thread and the simulator share it.
+//!
+//! A vote needs only the bodies of its own batch. So it passes the requests that have come since, and shares its commit
+//! with few of them. Everything else keeps its place. A STATUS passes nothing, so no request waits longer than for that.
+//!
+//! Recovery does not depend on whether a body precedes a decision that does not name it: a checkpoint's mark writes
+//! bodies again after such decisions too.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use mod_smart::{Action, Digest, Epoch, InstanceId, Message, Record, Statement};
+
+use super::actions::split;
+use super::disk_thread::Batch;
+use crate::journal::limits::COMMIT_REQUESTS_BYTES_MAX;
+
+/// What a batch may pass, and be passed by.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Kind {
+    /// Requests of clients, and answers to them.
+    Requests,
+    /// The record of a decision, for which nothing waits.
+    Decision,
+    /// A step of an instance. It passes requests that it does not name.
+    Voting,
+    /// It passes nothing.
+    Barrier,
+}
+
+/// The batches that wait for a commit.
+#[derive(Debug)]
+pub struct CommitQueue<T> {
+    kind_of: fn(&Batch<T>) -> Kind,
+    /// The next commit takes all of these.
+    due: VecDeque<Batch<T>>,
+    is_urgent: bool,
+    /// These follow them.
+    requests: VecDeque<Batch<T>>,
+    bytes: usize,
+    /// The requests that the proposals of open instances name.
+    proposed: BTreeMap<InstanceId, (Epoch, BTreeSet<Digest>)>,
+    requests_bytes_max: usize,
+}
+
+impl CommitQueue<Vec<Action>> {
+    /// A queue whose commits have at most so many bytes of requests that nothing names, or else one batch of them.
+    #[must_use]
+    pub fn new(requests_bytes_max: usize) -> Self {
+        Self::with_kinds(kind_of_actions, requests_bytes_max)
+    }
+}
+
+impl Default for CommitQueue<Vec<Action>> {
+    fn default() -> Self {
+        Self::new(COMMIT_REQUESTS_BYTES_MAX)
+    }
+}
+
+impl<T> CommitQueue<T> {
+    /// A queue that knows nothing of what waits for the records, and so keeps their order.
+    pub(super) fn in_order(requests_bytes_max: usize) -> Self {
+        let kind_of = |batch: &Batch<T>| match batch.records.iter().all(|it| matches!(it, Record::Body(_))) {
+            true if !batch.records.is_empty() => Kind::Requests,
+            _ => Kind::Barrier,
+        };
+        Self::with_kinds(kind_of, requests_bytes_max)
+    }
+
+    fn with_kinds(kind_of: fn(&Batch<T>) -> Kind, requests_bytes_max: usize) -> Self {
+        let (due, requests, proposed) = (VecDeque::new(), VecDeque::new(), BTreeMap::new());
+        Self { kind_of, due, is_urgent: false, requests, bytes: 0, proposed, requests_bytes_max }
+    }
+
+    /// Adds the next batch.
+    pub fn push(&mut self, batch: Batch<T>) {
+        self.bytes += body_bytes(&batch);
+        let kind = (self.kind_of)(&batch);
+        if kind == Kind::Requests {
+            return self.requests.push_back(batch);
+        }
+        let needed = batch.records.iter().map(|record| self.requests_needed_by(record)).max().unwrap_or(0);
+        let needed = if kind == Kind::Barrier { self.requests.len() } else { needed };
+        self.due.extend(self.requests.drain(..needed));
+        self.due.push_back(batch);
+        self.is_urgent |= kind != Kind::Decision;
+    }
+
+    /// Takes what waits behind no record. No commit may be in progress.
+    pub fn pop_free(&mut self) -> Option<T> {
+        let queue = if self.due.is_empty() { &mut self.requests } else { &mut self.due };
+        queue.front().filter(|batch| batch.records.is_empty())?;
+        let free = queue.pop_front()?;
+        self.is_urgent &= !self.due.is_empty();
+        Some(free.then)
+    }
+
+    /// Takes the batches of the next commit, in order. None only if it is empty.
+    pub fn take_commit(&mut self) -> Vec<Batch<T>> {
+        let (mut commit, mut bytes) = (Vec::from(std::mem::take(&mut self.due)), 0);
+        let mut may_exceed = !std::mem::take(&mut self.is_urgent);
+        let fitting = self.requests.iter().take_while(|batch| {
+            bytes += body_bytes(batch);
+            std::mem::take(&mut may_exceed) || bytes <= self.requests_bytes_max
+        });
+        let count = fitting.count();
+        commit.extend(self.requests.drain(..count));
+        self.bytes -= commit.iter().map(body_bytes).sum::<usize>();
+        commit
+    }
+
+    /// Makes all that waits part of the next commit.
+    pub(super) fn make_all_due(&mut self) {
+        self.due.append(&mut self.requests);
+    }
+
+    /// The batches that wait.
+    pub fn iter(&self) -> impl Iterator<Item = &Batch<T>> {
+        self.due.iter().chain(&self.requests)
+    }
+
+    /// How many batches wait, and the bytes of their bodies.
+    pub(super) fn size(&self) -> (usize, usize) {
+        (self.due.len() + self.requests.len(), self.bytes)
+    }
+
+    /// Whether the next commit may be delayed: only acknowledgements wait for it, and it is not full.
+    pub(super) const fn can_wait(&self) -> bool {
+        !self.is_urgent && self.bytes < self.requests_bytes_max
+    }
+
+    /// How many of the oldest waiting batches of requests must precede this record.
+    fn requests_needed_by(&mut self, record: &Record) -> usize {
+        match record {
+            Record::Proposed(propose) => {
+                let named = propose.requests.iter().copied().collect();
+                let needed = self.requests_through(&named);
+                self.proposed.insert(propose.instance, (propose.epoch, named));
+                needed
+            }
+            // The bodies of a bound batch can come between the proposal and the vote.
+            Record::Voted(vote) => match self.proposed.get(&vote.instance) {
+                Some((epoch, named)) if *epoch == vote.epoch => self.requests_through(named),
+                _ => self.requests.len(),
+            },
+            Record::Decided(decided) => {
+                self.proposed.retain(|open, _| *open > decided.proof.instance());
+                self.requests_through(&decided.requests.iter().copied().collect())
+            }
+            _ => 0,
+        }
+    }
+
+    fn requests_through(&self, named: &BTreeSet<Digest>) -> usize {
+        let is_named = |record: &Record| matches!(record, Record::Body(body) if named.contains(&body.digest()));
+        self.requests.iter().rposition(|batch| batch.records.iter().any(is_named)).map_or(0, |last| last + 1)
+    }
+}
+
+/// Like [`split`], but clients' requests with their answers get batches of their own.
+#[must_use]
+pub fn batches(actions: Vec<Action>) -> Vec<Batch<Vec<Action>>> {
+    let (mut batches, mut run, mut actions) = (Vec::new(), Vec::new(), actions.into_iter().peekable());
+    let (mut is_run_of_requests, mut bytes) = (false, 0);
+    while let Some(action) = actions.next() {
+        let body_bytes = match (&action, actions.peek()) {
+            (Action::Persist(Record::Body(body)), Some(Action::Answer(_, digest, _))) if body.digest() == *digest => {
+                Some(body.bytes().len())
+            }
+            _ => None,
+        };
+        let is_of_request = body_bytes.is_some() || matches!(action, Action::Answer(..));
+        if is_of_request != is_run_of_requests || body_bytes.is_some_and(|more| bytes + more > RUN_BYTES_MAX) {
+            batches.extend(split(std::mem::take(&mut run)).into_iter().flatten());
+            (is_run_of_requests, bytes) = (is_of_request, 0);
+        }
+        bytes += body_bytes.unwrap_or(0);
+        run.push(action);
+    }
+    batches.extend(split(run).into_iter().flatten());
+    batches
+}
+
+#[allow(clippy::ptr_arg, reason = "the queue is generic in what waits")]
+fn kind_of_actions(Batch { records, then }: &Batch<Vec<Action>>) -> Kind {
+    let is_voting = |action: &Action| {
+        matches!(
+            action,
+            Action::Sign(_, Statement::Vote(_))
+                | Action::Send(_, Message::Propose(_) | Message::FetchBodies(_))
+                | Action::Deliver(_)
+                | Action::DeliverTentatively(_)
+        )
+    };
+    let is_of_instance = |record: &Record| {
+        matches!(record, Record::Proposed(_) | Record::Voted(_) | Record::Certified(_) | Record::Decided(_))
+    };
+    let are_answers = !then.is_empty() && then.iter().all(|action| matches!(action, Action::Answer(..)));
+    if are_answers && records.iter().all(|record| matches!(record, Record::Body(_))) {
+        Kind::Requests
+    } else if then.is_empty() && matches!(records[..], [Record::Decided(_)]) {
+        Kind::Decision
+    } else if records.iter().all(is_of_instance) && then.iter().all(is_voting) {
+        Kind::Voting
+    } else {
+        Kind::Barrier
+    }
+}
+
+fn body_bytes<T>(batch: &Batch<T>) -> usize {
+    batch.records.iter().map(|record| if let Record::Body(body) = record { body.bytes().len() } else { 0 }).sum()
+}
+
+/// Most bytes of bodies in a batch of several requests, which reach the journal together.
+const RUN_BYTES_MAX: usize = 256 << 10;
