@@ -172,6 +172,14 @@ impl Rules {
         validate_parts(parts, (&self.configurations, self.level), verification).map(|()| commands)
     }
 
+    /// The configuration that a command names, if it is in force.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn in_force(&self, channel: &ChannelId, sequence: u64) -> Option<&Arc<ChannelConfig>> {
+        let config = self.configurations.get(channel).filter(|_| !self.moved.contains_key(channel))?;
+        (sequence.checked_sub(self.closings.base(channel)) == Some(config.sequence())).then_some(config)
+    }
+
     fn parts(
         &self,
         body: &Bytes,

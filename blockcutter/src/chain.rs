@@ -26,7 +26,7 @@ use crate::admission::{EnvelopeReject, permit};
 use crate::config_block::{ConfigBlock, check_length, cut_timeout, without_signatures};
 use crate::cutter::{Cuts, Cutter};
 use crate::level::{Level, cost};
-use crate::ordered::{EnvelopeDigest, OrderedDigests};
+use crate::ordered::{EnvelopeDigest, OrderedDigests, RecentShare};
 use crate::output::{CutBlock, SkipReason};
 
 /// One channel's tip, configuration and open cut.
@@ -44,6 +44,8 @@ pub struct Chain {
     pub(crate) cutter: Cutter<Bytes>,
     pub(crate) askers: Voters,
     pub(crate) ordered: OrderedDigests,
+    /// Its part of the group's newest envelopes, which it remembers in any case.
+    pub(crate) share: RecentShare,
     /// Whether the last config block moved the channel to other nodes. This group then orders nothing more for it.
     pub(crate) is_moved: bool,
     /// The instance that opened the channel or cut its last block. Not part of the state at level 1.
@@ -85,6 +87,7 @@ impl Chain {
             cutter: Cutter::new(last_config.config.batch_size()),
             askers: Voters::NONE,
             ordered,
+            share: RecentShare::default(),
             is_moved: false,
             active_at: InstanceId(0),
         }
@@ -103,6 +106,7 @@ impl Chain {
             cutter: Cutter::new(self.config.batch_size()),
             askers: Voters::NONE,
             ordered: OrderedDigests::default(),
+            share: RecentShare::default(),
             is_moved: self.is_moved,
             active_at: InstanceId(0),
         }
@@ -167,10 +171,14 @@ impl Chain {
         envelope: &Envelope,
         sequence: u64,
     ) -> Result<Vec<CutBlock>, SkipReason> {
-        self.on_digested(at, (envelope, envelope.digest()), sequence)
+        let mut blocks = self.on_digested(at, (envelope, envelope.digest()), sequence)?;
+        self.copy_newest(1);
+        self.link_all(&mut blocks);
+        Ok(blocks)
     }
 
-    /// Like [`Self::on_envelope`], for a caller that has the envelope's digest.
+    /// Like [`Self::on_envelope`], for a caller that has the envelope's digest. The caller must [link](Self::link) the
+    /// blocks, and [copy](Self::copy_newest) what stays open.
     pub(crate) fn on_digested(
         &mut self,
         at: InstanceId,
@@ -192,9 +200,15 @@ impl Chain {
             permit(&self.config, envelope)?;
         }
         self.remember(digest)?;
-        // Copied, so that a waiting envelope does not keep the whole request body in memory.
-        let cuts = self.cutter.on_envelope(size, Bytes::copy_from_slice(envelope.bytes()));
-        Ok(self.chain_all(at, cuts))
+        let cuts = self.cutter.on_envelope(size, envelope.bytes().clone());
+        Ok(self.number_all(at, cuts))
+    }
+
+    /// Copies what is open of the last `count` envelopes, so that they do not keep their request's body in memory.
+    pub(crate) fn copy_newest(&mut self, count: usize) {
+        for envelope in self.cutter.newest_mut(count) {
+            *envelope = Bytes::copy_from_slice(envelope);
+        }
     }
 
     /// Executes a CONFIG envelope that updates this config sequence. The configuration is always recomputed from the
@@ -242,7 +256,8 @@ impl Chain {
         }
         self.remember(envelope.digest())?;
         let cuts = self.cutter.on_config(Bytes::copy_from_slice(envelope.bytes()));
-        let mut blocks = self.chain_all(at, cuts);
+        let mut blocks = self.number_all(at, cuts);
+        self.link_all(&mut blocks);
         if let Some(block) = blocks.last_mut() {
             self.enter_config(config, block);
         }
@@ -261,6 +276,19 @@ impl Chain {
         replica: ReplicaId,
         number: u64,
     ) -> Result<Option<CutBlock>, SkipReason> {
+        let mut block = self.count_cut_vote(at, view, replica, number)?;
+        self.link_all(block.as_mut_slice());
+        Ok(block)
+    }
+
+    /// Like [`Self::on_cut_ask`], for a caller that [links](Self::link) the block.
+    pub(crate) fn count_cut_vote(
+        &mut self,
+        at: InstanceId,
+        view: &View,
+        replica: ReplicaId,
+        number: u64,
+    ) -> Result<Option<CutBlock>, SkipReason> {
         if !self.cutter.is_open() || number != self.next_number() {
             return Err(SkipReason::NotOpenCut(number));
         }
@@ -269,7 +297,7 @@ impl Chain {
             return Ok(None);
         }
         let cuts = self.cutter.on_timeout();
-        Ok(self.chain_all(at, cuts).pop())
+        Ok(self.number_all(at, cuts).pop())
     }
 
     fn next_number(&self) -> u64 {
@@ -278,32 +306,40 @@ impl Chain {
     }
 
     fn remember(&mut self, digest: EnvelopeDigest) -> Result<(), SkipReason> {
-        if self.ordered.insert(digest) { Ok(()) } else { Err(SkipReason::Duplicate) }
+        if self.ordered.insert_keeping(digest, self.share.digests_kept()) { Ok(()) } else { Err(SkipReason::Duplicate) }
     }
 
-    fn chain_all(&mut self, at: InstanceId, cuts: Cuts<Bytes>) -> Vec<CutBlock> {
-        cuts.into_iter().map(|data| self.chain(at, data)).collect()
-    }
-
-    /// Makes the next block from this data. The signed metadata names the instance that completed the block, so that
-    /// tentative signatures cannot be combined with signatures over the same header from another instance.
-    fn chain(&mut self, at: InstanceId, data: Vec<Bytes>) -> CutBlock {
-        assert!(!data.is_empty(), "an empty block");
-        let number = self.next_number();
+    /// Completes the header of the oldest block that lacks its hashes. The tip is whole again after the last one.
+    pub(crate) fn link(&mut self, block: &mut CutBlock, data_hash: [u8; 32]) {
         let previous_hash = self.tip.header_hash;
-        let data_hash = data_hash(&data);
-        let header_hash = header_hash(number, &previous_hash, &data_hash);
-        self.tip = Tip { number, header_hash };
+        block.header.previous_hash = Bytes::copy_from_slice(&previous_hash);
+        block.header.data_hash = Bytes::copy_from_slice(&data_hash);
+        block.header_hash = header_hash(block.header.number, &previous_hash, &data_hash);
+        self.tip.header_hash = block.header_hash;
+    }
+
+    fn link_all(&mut self, blocks: &mut [CutBlock]) {
+        for block in blocks {
+            self.link(block, data_hash(&block.data));
+        }
+    }
+
+    fn number_all(&mut self, at: InstanceId, cuts: Cuts<Bytes>) -> Vec<CutBlock> {
+        cuts.into_iter().map(|data| self.number(at, data)).collect()
+    }
+
+    /// Makes the next block from this data, without its hashes. The signed metadata names the instance that completed
+    /// the block, so that tentative signatures cannot be combined with signatures over the same header from another
+    /// instance.
+    fn number(&mut self, at: InstanceId, data: Vec<Bytes>) -> CutBlock {
+        assert!(!data.is_empty(), "an empty block");
+        self.tip.number = self.next_number();
         self.active_at = at;
         self.askers = Voters::NONE;
         CutBlock {
             channel: self.channel.clone(),
-            header: BlockHeader {
-                number,
-                previous_hash: Bytes::copy_from_slice(&previous_hash),
-                data_hash: Bytes::copy_from_slice(&data_hash),
-            },
-            header_hash,
+            header: BlockHeader { number: self.tip.number, ..BlockHeader::default() },
+            header_hash: [0; 32],
             data,
             metadata_value: metadata_value(self.last_config, ordered_by(at.0)),
             last_config: self.last_config,

@@ -123,7 +123,15 @@ pub enum CommandError {
 /// The caller must stay within [`crate::limits`]; every decoder rejects a body that exceeds them.
 #[must_use]
 pub fn encode(commands: &[Command]) -> Bytes {
-    let mut writer = Writer::with_capacity(commands.iter().map(encoded_bytes).sum());
+    encode_behind(&[], commands)
+}
+
+/// The same in one buffer with `head`.
+#[doc(hidden)]
+#[must_use]
+pub fn encode_behind(head: &[u8], commands: &[Command]) -> Bytes {
+    let mut writer = Writer::with_capacity(head.len() + commands.iter().map(encoded_bytes).sum::<usize>());
+    writer.raw(head);
     for command in commands {
         match command {
             Command::Envelopes { channel, sequence, envelopes } => {

@@ -112,6 +112,12 @@ impl<T> Cutter<T> {
         &self.open
     }
 
+    /// The newest entries of the open cut, at most so many.
+    pub(crate) fn newest_mut(&mut self, count: usize) -> &mut [T] {
+        let first = self.open.len().saturating_sub(count);
+        &mut self.open[first..]
+    }
+
     /// The total size of the open cut.
     #[must_use]
     pub const fn open_bytes(&self) -> u64 {

@@ -1,18 +1,20 @@
 //! The de-duplication memory of one channel: its most recently ordered envelopes.
 //!
 //! A client's gateway may send one envelope through several frontends, and each of them submits it; only the first copy
-//! enters the chain. The memory holds the digests of the last [`ORDERED_DIGESTS_MAX`] ordered envelopes and evicts the
-//! oldest first. So it is replicated state of bounded size, equal on every replica.
+//! enters the chain. The memory holds the digests of the last [`ORDERED_DIGESTS_MAX`] ordered envelopes, or more in a busy
+//! channel from level 5 on, and evicts the oldest first. So it is replicated state of bounded size, equal on every replica.
 //!
 //! A single B-tree was tried: its memory accesses cost more than all else that delivery does to a small envelope.
 
 mod runs;
+mod share;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 pub(crate) use self::runs::Runs;
-use crate::limits::ORDERED_DIGESTS_MAX;
+pub(crate) use self::share::RecentShare;
+use crate::limits::{ORDERED_DIGESTS_MAX, REMEMBERED_DIGESTS_MAX};
 
 /// SHA-256 of the bytes of an envelope.
 pub type EnvelopeDigest = [u8; 32];
@@ -23,7 +25,7 @@ pub type EnvelopeDigest = [u8; 32];
 pub struct OrderedDigests {
     digests: Runs,
     /// The ticket (running number) of the oldest digest; later digests have the following ones.
-    oldest: u16,
+    oldest: Ticket,
     index: Arc<Index>,
 }
 
@@ -31,28 +33,48 @@ impl OrderedDigests {
     /// Whether this envelope was ordered recently.
     #[must_use]
     pub fn contains(&self, digest: &EnvelopeDigest) -> bool {
-        let is_it = |ticket: u16| self.digests.at(ticket.wrapping_sub(self.oldest).into()) == digest;
+        let is_it = |ticket: Ticket| self.digests.at((ticket.wrapping_sub(self.oldest) & TICKETS) as usize) == digest;
         self.index.candidates(digest).any(is_it) || self.index.crowded.contains(digest)
     }
 
     /// Adds a digest and returns whether it was new. A known digest keeps its age.
     pub fn insert(&mut self, digest: EnvelopeDigest) -> bool {
+        self.insert_keeping(digest, ORDERED_DIGESTS_MAX)
+    }
+
+    /// The same for a memory of `capacity` digests, which is at least [`ORDERED_DIGESTS_MAX`].
+    pub(crate) fn insert_keeping(&mut self, digest: EnvelopeDigest, capacity: usize) -> bool {
         if self.contains(&digest) {
             return false;
         }
-        let is_full = self.digests.len() == ORDERED_DIGESTS_MAX;
-        if !is_full && self.digests.len() >= self.index.digests_usual() {
-            self.grow();
+        self.evict_beyond(capacity - 1);
+        if self.digests.len() >= self.index.digests_usual() {
+            self.rebuild_index(self.digests.len() + 1);
         }
-        let index = Arc::make_mut(&mut self.index);
-        if is_full {
-            index.remove(self.digests.at(0), self.oldest);
-            self.digests.pop();
-            self.oldest = self.oldest.wrapping_add(1);
-        }
-        index.insert(&digest, self.oldest.wrapping_add(self.digests.len() as u16));
+        let ticket = self.ticket_at(self.digests.len());
+        Arc::make_mut(&mut self.index).insert(&digest, ticket);
         self.digests.push(digest);
         true
+    }
+
+    /// Evicts all but so many digests, at least [`ORDERED_DIGESTS_MAX`], and frees an index that is far too large.
+    pub(crate) fn keep_newest(&mut self, count: usize) {
+        self.evict_beyond(count);
+        if self.index.digests_usual() >= 4 * count {
+            self.rebuild_index(count);
+        }
+    }
+
+    fn evict_beyond(&mut self, count: usize) {
+        while self.digests.len() > count {
+            Arc::make_mut(&mut self.index).remove(self.digests.at(0), self.oldest);
+            self.digests.pop();
+            self.oldest = self.ticket_at(1);
+        }
+    }
+
+    const fn ticket_at(&self, place: usize) -> Ticket {
+        (self.oldest + place as Ticket) & TICKETS
     }
 
     /// The digests, oldest first.
@@ -84,11 +106,11 @@ impl OrderedDigests {
         self.digests.share_with(&other.digests);
     }
 
-    fn grow(&mut self) {
-        let buckets = vec![Bucket::default(); (2 * self.index.buckets.len()).max(BUCKETS_MIN)];
-        let mut index = Index { buckets, crowded: BTreeSet::new() };
+    fn rebuild_index(&mut self, digests: usize) {
+        let buckets = (2 * digests).div_ceil(BUCKET_ENTRIES).next_power_of_two().max(BUCKETS_MIN);
+        let mut index = Index { buckets: vec![Bucket::default(); buckets], crowded: BTreeSet::new() };
         for (place, digest) in self.iter().enumerate() {
-            index.insert(digest, self.oldest.wrapping_add(place as u16));
+            index.insert(digest, self.ticket_at(place));
         }
         self.index = Arc::new(index);
     }
@@ -118,11 +140,11 @@ struct Index {
 /// Entries that begin with the same bits.
 #[derive(Clone, Debug, Default)]
 #[repr(align(64))]
-struct Bucket {
-    /// Bits of the digest that do not choose the bucket, or [`FREE`].
-    tags: [u16; BUCKET_ENTRIES],
-    tickets: [u16; BUCKET_ENTRIES],
-}
+struct Bucket([u32; BUCKET_ENTRIES]);
+
+/// The lower bits of an entry. The upper ones are its *tag*: bits of the digest that do not choose the bucket, or
+/// [`FREE`].
+type Ticket = u32;
 
 impl Index {
     /// The number of digests at which the index grows.
@@ -135,28 +157,28 @@ impl Index {
     }
 
     /// Tickets of digests that may be this one.
-    fn candidates(&self, digest: &EnvelopeDigest) -> impl Iterator<Item = u16> {
+    fn candidates(&self, digest: &EnvelopeDigest) -> impl Iterator<Item = Ticket> {
         let (bucket, tag) = (self.buckets.get(self.bucket_of(digest)), tag_of(digest));
-        bucket.into_iter().flat_map(move |bucket| bucket.entries(tag).map(|entry| bucket.tickets[entry]))
+        bucket.into_iter().flat_map(move |bucket| bucket.entries(tag).map(|entry| bucket.0[entry] & TICKETS))
     }
 
-    fn insert(&mut self, digest: &EnvelopeDigest, ticket: u16) {
+    fn insert(&mut self, digest: &EnvelopeDigest, ticket: Ticket) {
         let bucket = self.bucket_of(digest);
         if let Some(bucket) = self.buckets.get_mut(bucket)
             && let Some(free) = bucket.entries(FREE).next()
         {
-            (bucket.tags[free], bucket.tickets[free]) = (tag_of(digest), ticket);
+            bucket.0[free] = tag_of(digest) | ticket;
         } else {
             self.crowded.insert(*digest);
         }
     }
 
-    fn remove(&mut self, digest: &EnvelopeDigest, ticket: u16) {
+    fn remove(&mut self, digest: &EnvelopeDigest, ticket: Ticket) {
         let bucket = self.bucket_of(digest);
         if let Some(bucket) = self.buckets.get_mut(bucket)
-            && let Some(entry) = bucket.entries(tag_of(digest)).find(|entry| bucket.tickets[*entry] == ticket)
+            && let Some(entry) = bucket.entries(tag_of(digest)).find(|entry| bucket.0[*entry] & TICKETS == ticket)
         {
-            bucket.tags[entry] = FREE;
+            bucket.0[entry] = FREE;
         } else {
             self.crowded.remove(digest);
         }
@@ -165,8 +187,9 @@ impl Index {
 
 impl Bucket {
     /// The entries with this tag. All are compared at once, so that no branch waits for the cache line.
-    fn entries(&self, tag: u16) -> impl Iterator<Item = usize> + use<> {
-        let mut found = (0..BUCKET_ENTRIES).fold(0_u16, |found, at| found | u16::from(self.tags[at] == tag) << at);
+    fn entries(&self, tag: u32) -> impl Iterator<Item = usize> + use<> {
+        let has_tag = |at: usize| u16::from(self.0[at] & !TICKETS == tag);
+        let mut found = (0..BUCKET_ENTRIES).fold(0_u16, |found, at| found | has_tag(at) << at);
         std::iter::from_fn(move || {
             let entry = (found != 0).then(|| found.trailing_zeros() as usize)?;
             found &= found - 1;
@@ -175,16 +198,19 @@ impl Bucket {
     }
 }
 
-fn tag_of(digest: &EnvelopeDigest) -> u16 {
-    u16::from_be_bytes([digest[4], digest[5]]).max(FREE + 1)
+fn tag_of(digest: &EnvelopeDigest) -> u32 {
+    (u32::from_be_bytes([digest[4], digest[5], 0, 0]) & !TICKETS).max(TICKETS + 1)
 }
 
 const BUCKET_ENTRIES: usize = 16;
 
 /// The tag of an entry that is not in use.
-const FREE: u16 = 0;
+const FREE: u32 = 0;
 
-const _: () = assert!(ORDERED_DIGESTS_MAX <= 1 << u16::BITS, "tickets tell all digests apart");
+/// The bits of a ticket, enough to tell all digests apart.
+const TICKETS: Ticket = REMEMBERED_DIGESTS_MAX as Ticket - 1;
+
+const _: () = assert!(REMEMBERED_DIGESTS_MAX.is_power_of_two());
 
 /// The initial size, small so that a quiet channel uses little memory.
 const BUCKETS_MIN: usize = 64;
@@ -254,6 +280,19 @@ mod tests {
         check(repeats().zip(repeats()).flat_map(|(one, other)| [one, other]));
         // Evicted digests are inserted again.
         check(repeats().chain(repeats()));
+    }
+
+    #[test]
+    fn a_memory_grows_to_its_capacity_and_shrinks_again() {
+        let (mut ordered, count) = (OrderedDigests::default(), REMEMBERED_DIGESTS_MAX + 5000);
+        let digests = Vec::from_iter(scattered(count as u64));
+        digests.iter().for_each(|digest| assert!(ordered.insert_keeping(*digest, REMEMBERED_DIGESTS_MAX)));
+        let forgotten = |ordered: &OrderedDigests| digests.iter().take_while(|it| !ordered.contains(it)).count();
+        assert!(forgotten(&ordered) == 5000 && digests[5000..].iter().all(|digest| ordered.contains(digest)));
+        ordered.keep_newest(ORDERED_DIGESTS_MAX);
+        assert_eq!(forgotten(&ordered), count - ORDERED_DIGESTS_MAX);
+        assert!(ordered.iter().all(|digest| ordered.contains(digest)));
+        assert_eq!(size_of_val(&ordered.index.buckets[..]), 512 << 10);
     }
 
     #[test]

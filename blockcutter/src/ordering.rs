@@ -8,6 +8,7 @@
 //! replicas vote for it (`docs/internals/membership.md`, `docs/internals/protocol.md#cuts-by-time`).
 
 mod closing;
+mod execution;
 pub(crate) mod forgetting;
 
 use std::collections::BTreeMap;
@@ -18,10 +19,12 @@ use fabric_proto::ChannelId;
 use fabric_proto::block::Tip;
 use mod_smart::{Client, InstanceId, ReplicaId, View};
 
+#[doc(hidden)]
+pub use self::execution::Execution;
 use crate::admission::{Configurations, Rules, admit_config, admit_envelope};
 use crate::chain::{Chain, OpenCut};
-use crate::closing::{ClosingVote, Closings};
-use crate::command::{self, Command};
+use crate::closing::Closings;
+use crate::command::Command;
 use crate::config_block::ConfigBlockReject;
 use crate::level::{Level, cost};
 use crate::limits::CHANNELS_MAX;
@@ -41,6 +44,8 @@ pub struct Ordering {
     pub(crate) level: Level,
     pub(crate) tombstones: BTreeMap<ChannelId, Tombstone>,
     pub(crate) closings: Closings,
+    /// The envelopes of the current [period](crate::ordered::RecentShare), in all channels.
+    pub(crate) period_envelopes: u16,
     /// Fixed with the group, like the view, and so not in snapshots.
     pub(crate) marks: Marks,
 }
@@ -59,6 +64,7 @@ impl Ordering {
             level: Level::FIRST,
             tombstones: BTreeMap::new(),
             closings: Closings::default(),
+            period_envelopes: 0,
             marks: Marks::Any,
         }
     }
@@ -91,35 +97,9 @@ impl Ordering {
         out: &mut Vec<Output>,
         note: &mut Note<'_>,
     ) {
-        self.apply_digested(at, (client, body, &[]), out, note);
-    }
-
-    /// Like [`Self::apply_noting`], for a caller that has hashed the body's ordinary envelopes, in their order.
-    /// Execution is serial, so that is better done before. Without digests they are computed here.
-    #[doc(hidden)]
-    pub fn apply_digested(
-        &mut self,
-        at: InstanceId,
-        (client, body, mut digests): (Client, &Bytes, &[EnvelopeDigest]),
-        out: &mut Vec<Output>,
-        note: &mut Note<'_>,
-    ) {
-        let commands = match ClosingVote::decode(body) {
-            Some(Ok(vote)) => return self.on_closing_vote(client, vote, out),
-            Some(Err(error)) => Err(error),
-            None => command::decode(body.clone()),
-        };
-        let commands = match commands {
-            Ok(commands) => commands,
-            Err(error) => return out.push(Output::Skipped { channel: None, reason: error.into() }),
-        };
-        for command in commands {
-            let digests = digests.split_off(..command.ordinary_envelopes().len()).unwrap_or_default();
-            match self.closings.localise(command) {
-                Ok(command) => self.on_command(at, client, (command, digests), out, note),
-                Err(channel) => skip(out, channel, SkipReason::ChannelNotOpen),
-            }
-        }
+        let mut execution = self.execute(at, out);
+        execution.apply((client, body), &[], note);
+        execution.finish(&[]);
     }
 
     /// The membership of the group.
@@ -198,6 +178,7 @@ impl Ordering {
         match (command, client) {
             (Command::Envelopes { channel, sequence, envelopes }, _) => {
                 self.on_envelopes(at, (channel, sequence), (envelopes, digests), out, note);
+                self.end_period_if_due();
             }
             (Command::Config { channel, sequence, envelope }, _) => {
                 self.on_config(at, (channel, sequence), envelope, out);
@@ -250,7 +231,7 @@ impl Ordering {
             };
         };
         let open_before = chain.open_cut();
-        let mut backlog = Vec::new();
+        let (mut backlog, mut taken) = (Vec::new(), 0);
         for (index, envelope) in envelopes.into_iter().enumerate() {
             let admitted = admit_envelope(&channel, envelope).map_err(SkipReason::from);
             let ordered = admitted.and_then(|envelope| {
@@ -263,6 +244,11 @@ impl Ordering {
                     }
                     ordered @ (Ok(_) | Err(SkipReason::Duplicate)) => {
                         note(&channel, digest);
+                        taken += usize::from(ordered.is_ok());
+                        if ordered.is_ok() && self.level >= Level::GUARDED {
+                            chain.share.count();
+                            self.period_envelopes += 1;
+                        }
                         ordered
                     }
                     skipped => skipped,
@@ -273,6 +259,7 @@ impl Ordering {
                 Err(reason) => skip(out, channel.clone(), reason),
             }
         }
+        chain.copy_newest(taken);
         if !backlog.is_empty() {
             return out.push(Output::LeftOver { channel, sequence, envelopes: backlog });
         }
@@ -319,7 +306,7 @@ impl Ordering {
         let Some(chain) = self.chains.get_mut(&channel) else {
             return self.skip_without_chain(channel, SkipReason::NotOpenCut(number), out);
         };
-        match chain.on_cut_ask(at, &self.view, replica, number) {
+        match chain.count_cut_vote(at, &self.view, replica, number) {
             Ok(block) => out.extend(block.map(Output::Block)),
             Err(reason) => skip(out, channel, reason),
         }

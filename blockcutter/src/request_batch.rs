@@ -116,15 +116,21 @@ impl RequestBatchBuilder {
     #[must_use]
     pub fn finish(self) -> Bytes {
         let mut writer = Writer::with_capacity(self.bytes);
-        for ((channel, sequence), Group { envelopes, .. }) in &self.groups {
-            write_envelopes(&mut writer, channel, *sequence, envelopes);
-        }
-        for (channel, sequence, envelope) in &self.configs {
-            write_config(&mut writer, channel, *sequence, envelope);
-        }
+        self.write(&mut writer);
         let body = writer.finish();
         assert_eq!(body.len(), self.bytes, "the size kept is not the size written");
         body
+    }
+
+    /// Appends the body, which has [`Self::bytes`].
+    #[doc(hidden)]
+    pub fn write(&self, writer: &mut Writer) {
+        for ((channel, sequence), Group { envelopes, .. }) in &self.groups {
+            write_envelopes(writer, channel, *sequence, envelopes);
+        }
+        for (channel, sequence, envelope) in &self.configs {
+            write_config(writer, channel, *sequence, envelope);
+        }
     }
 }
 

@@ -26,7 +26,7 @@ use crate::command::{CommandError, read_channel, write_channel};
 use crate::config_block::{ConfigBlock, ConfigBlockReject};
 use crate::cutter::Cutter;
 use crate::level::Level;
-use crate::limits::{CHANNELS_MAX, OPENING_VOTES_PER_REPLICA_MAX};
+use crate::limits::{CHANNELS_MAX, OPENING_VOTES_PER_REPLICA_MAX, PERIOD_ENVELOPES_MIN};
 use crate::opening_votes::{OpeningVote, OpeningVotes};
 use crate::ordering::Ordering;
 use crate::ordering::forgetting::Tombstone;
@@ -101,6 +101,7 @@ impl Ordering {
             write_past(writer, self);
         }
         if self.level >= Level::GUARDED {
+            write_shares(writer, self);
             write_closings(writer, &self.closings);
         }
         pieces.finish()
@@ -132,7 +133,7 @@ impl Ordering {
         let mut lasting = Lasting::split_off(&mut reader, level)?;
         let forgets = level >= Level::FORGETTING;
         for _ in 0..read_count(&mut reader, if forgets { usize::MAX } else { CHANNELS_MAX })? {
-            let chain = read_chain(&mut reader, &mut lasting, self)?;
+            let chain = read_chain(&mut reader, (&mut lasting, level), self)?;
             ordering.chains.insert(chain.channel.clone(), chain);
         }
         ordering.opening_votes = read_opening_votes(&mut reader, &ordering)?;
@@ -140,6 +141,7 @@ impl Ordering {
             read_past(&mut reader, &mut ordering)?;
         }
         if level >= Level::GUARDED {
+            read_shares(&mut reader, &mut ordering)?;
             ordering.closings = read_closings(&mut reader, &ordering)?;
         }
         reader.finish()?;
@@ -197,6 +199,25 @@ fn read_past(reader: &mut Reader, ordering: &mut Ordering) -> Result<(), Restore
     Ok(())
 }
 
+fn write_shares(writer: &mut Writer, ordering: &Ordering) {
+    writer.u16(ordering.period_envelopes);
+    ordering.chains.values().flat_map(|chain| chain.share.0).for_each(|envelopes| writer.u16(envelopes));
+}
+
+fn read_shares(reader: &mut Reader, ordering: &mut Ordering) -> Result<(), RestoreError> {
+    ordering.period_envelopes = reader.u16()?;
+    for envelopes in ordering.chains.values_mut().flat_map(|chain| &mut chain.share.0) {
+        *envelopes = reader.u16()?;
+    }
+    let is_beyond = |chain: &Chain| {
+        chain.share.0[0] > ordering.period_envelopes || chain.ordered.iter().len() > chain.share.digests_kept()
+    };
+    if usize::from(ordering.period_envelopes) >= PERIOD_ENVELOPES_MIN || ordering.chains.values().any(is_beyond) {
+        return Err(RestoreError::Contradiction("a channel has more than its part of the newest envelopes"));
+    }
+    Ok(())
+}
+
 fn write_closings(writer: &mut Writer, closings: &Closings) {
     writer.count(closings.0.len());
     for (channel, Closing { base, votes }) in &*closings.0 {
@@ -235,7 +256,11 @@ fn read_tip(reader: &mut Reader) -> Result<Tip, CodecError> {
     Ok(Tip { number: reader.u64()?, header_hash: reader.array()? })
 }
 
-fn read_chain(reader: &mut Reader, lasting: &mut Lasting, before: &Ordering) -> Result<Chain, RestoreError> {
+fn read_chain(
+    reader: &mut Reader,
+    (lasting, level): (&mut Lasting, Level),
+    before: &Ordering,
+) -> Result<Chain, RestoreError> {
     let view = &before.view;
     let mut chain = read_configured(&lasting.config_block(reader)?, before)?;
     let config_number = chain.last_config;
@@ -253,7 +278,8 @@ fn read_chain(reader: &mut Reader, lasting: &mut Lasting, before: &Ordering) -> 
     if view.is_any_correct(chain.askers) || chain.askers.iter().any(|replica| !view.has(replica)) {
         return Err(RestoreError::Contradiction("replicas ask for a cut that was made, or are no members"));
     }
-    chain.ordered = lasting.ordered(reader)?.ok_or(RestoreError::Contradiction("an envelope was ordered twice"))?;
+    chain.ordered =
+        lasting.ordered(reader, level)?.ok_or(RestoreError::Contradiction("an envelope was ordered twice"))?;
     chain.is_moved = read_flag(reader)?;
     let is_quiescent = !chain.cutter.is_open() && chain.ordered.iter().len() == 0;
     if chain.is_moved && !(is_quiescent && chain.last_config == chain.tip.number) {

@@ -20,6 +20,8 @@ use crate::limits::{BATCH_FOLLOWED_WITHIN, BATCH_WAIT_MAX, BATCHES_APART};
 #[derive(Debug, Default)]
 pub(crate) struct BatchingDelay {
     acknowledgements: Latencies,
+    /// The fastest ever. A recent one may include a queue that this frontend has built itself.
+    round_trip: Option<Duration>,
     sent_at: Option<Instant>,
 }
 
@@ -42,6 +44,12 @@ impl BatchingDelay {
     /// Records the latency of an acknowledgement.
     pub(crate) fn on_held(&mut self, took: Duration, now: Instant) {
         self.acknowledgements.add(took, now);
+        self.round_trip = Some(self.round_trip.map_or(took, |shortest| shortest.min(took)));
+    }
+
+    /// The fastest acknowledgement; zero before the first.
+    pub(crate) fn round_trip(&self) -> Duration {
+        self.round_trip.unwrap_or_default()
     }
 
     /// Until when a partial batch waits whose first envelope came at `first`; `None` if it does not wait.

@@ -22,8 +22,8 @@ use mod_smart::{
 
 use crate::batching_delay::BatchingDelay;
 use crate::limits::{
-    REQUESTS_UNHELD_MAX, RESEND_AFTER, RETRY_AFTER_MAX, RETRY_AFTER_MIN, RETRY_BYTES_MAX, SETTLED_BYTES_MAX,
-    SETTLED_KEPT,
+    BATCH_BYTES_MAX, REQUESTS_UNHELD_MAX, RESEND_AFTER, RETRY_AFTER_MAX, RETRY_AFTER_MIN, RETRY_BYTES_MAX,
+    ROUND_TRIP_PER_REQUEST, SETTLED_BYTES_MAX, SETTLED_KEPT, SUBMITTED_BYTES_MAX,
 };
 use crate::link::{Link, Observation};
 use crate::message::RequestAnswer;
@@ -39,6 +39,8 @@ pub struct InFlight<W, K, L> {
     session: SessionId,
     session_window: u64,
     next: Sequence,
+    /// How many of the numbers before `next` belong to requests that are being sealed.
+    sealing: u64,
     requests: BTreeMap<Sequence, Outstanding<W>>,
     /// The requests that are not held yet.
     unheld: BTreeSet<Sequence>,
@@ -122,6 +124,7 @@ impl<W, K: Signer, L: Link> InFlight<W, K, L> {
             session,
             session_window,
             next: Sequence(1),
+            sealing: 0,
             requests: BTreeMap::new(),
             unheld: BTreeSet::new(),
             settled: VecDeque::new(),
@@ -137,8 +140,26 @@ impl<W, K: Signer, L: Link> InFlight<W, K, L> {
     /// May another request go out now?
     #[must_use]
     pub fn has_room(&self) -> bool {
-        let lowest = self.unheld.first().copied().unwrap_or(self.next);
-        self.unheld.len() < REQUESTS_UNHELD_MAX && self.next.0 - lowest.0 < self.session_window
+        self.has_room_among(REQUESTS_UNHELD_MAX)
+    }
+
+    /// The same for a full request. So many bytes may be in flight that a long round trip does not bound the rate,
+    /// while the links to a quorum take them.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_room_for_full(&self) -> bool {
+        let by_distance = self.delay.round_trip().as_micros() / ROUND_TRIP_PER_REQUEST.as_micros();
+        let nodes = self.view.replicas().zip(&self.states);
+        let prompt = nodes.filter(|(_, state)| state.is_connected && state.owed.is_empty()).map(|(node, _)| node);
+        self.view.is_quorum(prompt.collect())
+            && self.has_room_among(
+                (by_distance as usize).clamp(REQUESTS_UNHELD_MAX, SUBMITTED_BYTES_MAX / BATCH_BYTES_MAX),
+            )
+    }
+
+    fn has_room_among(&self, requests_max: usize) -> bool {
+        let lowest = self.unheld.first().map_or(self.next.0 - self.sealing, |lowest| lowest.0);
+        self.unheld.len() + (self.sealing as usize) < requests_max && self.next.0 - lowest < self.session_window
     }
 
     /// Until when a batch that is not full, whose first envelope came at `first`, should wait for more, if it should.
@@ -169,17 +190,38 @@ impl<W, K: Signer, L: Link> InFlight<W, K, L> {
         now: Instant,
         abridge: impl Fn(ReplicaId, &Sealed<Request>) -> Option<Bytes>,
     ) {
+        let sealed = Request { id: self.number(now), body }.seal(self.view.group(), &*self.key);
+        self.send_sealed((L::frame(sealed.bytes()), &sealed), waiters, now, |replica| abridge(replica, &sealed));
+    }
+
+    /// Numbers a request that the caller seals. It must [send](Self::send_sealed) such requests in this order, and before
+    /// another session begins.
+    #[doc(hidden)]
+    pub fn number(&mut self, now: Instant) -> RequestId {
         let sequence = self.next;
-        self.next = sequence.next();
-        let request = Request { id: RequestId { client: self.client, session: self.session, sequence }, body };
-        let sealed = request.seal(self.view.group(), &*self.key);
-        let frame = L::frame(sealed.bytes());
+        (self.next, self.sealing) = (sequence.next(), self.sealing + 1);
+        self.delay.on_sent(now);
+        RequestId { client: self.client, session: self.session, sequence }
+    }
+
+    /// Sends a numbered request, given with its [frame](Link::frame). `abridge` may give a shorter frame for a node.
+    #[doc(hidden)]
+    pub fn send_sealed(
+        &mut self,
+        (frame, sealed): (Bytes, &Sealed<Request>),
+        waiters: Vec<W>,
+        now: Instant,
+        mut abridge: impl FnMut(ReplicaId) -> Option<Bytes>,
+    ) {
+        let sequence = sealed.value().id.sequence;
+        debug_assert_eq!((sealed.value().id.session, sequence.0), (self.session, self.next.0 - self.sealing));
+        self.sealing -= 1;
         let request_at = frame.len() - sealed.bytes().len();
         let digest = sealed.digest();
         let request =
             Outstanding { digest, frame, request_at, held: Voters::NONE, is_settled: false, sent_at: now, waiters };
         for ((node, state), replica) in self.nodes.iter().zip(&mut self.states).zip(self.view.replicas()) {
-            if state.is_connected && !node.send(abridge(replica, &sealed).unwrap_or_else(|| request.frame.clone())) {
+            if state.is_connected && !node.send(abridge(replica).unwrap_or_else(|| request.frame.clone())) {
                 state.owe(sequence, now);
                 node.observe(Observation::Lagging(true));
             }
@@ -187,7 +229,6 @@ impl<W, K: Signer, L: Link> InFlight<W, K, L> {
         self.requests.insert(sequence, request);
         self.unheld.insert(sequence);
         self.resend_due.get_or_insert(now + RESEND_AFTER);
-        self.delay.on_sent(now);
         self.counters.sent.fetch_add(1, Ordering::Relaxed);
         self.count();
     }

@@ -69,8 +69,11 @@ pub const SOURCES_MAX: usize = 4096;
 pub const UNDER_WAY_MAX: usize = 1024;
 
 /// Requests that may be in flight at a time without an acknowledgement. What arrives meanwhile is batched, so the
-/// batchs grow with the load and an idle frontend adds no delay.
+/// batches grow with the load and an idle frontend adds no delay.
 pub const REQUESTS_UNHELD_MAX: usize = 16;
+
+/// Far from the nodes, one full request may be in flight for each such part of the round trip, which allows 400 MiB/s.
+pub(crate) const ROUND_TRIP_PER_REQUEST: Duration = Duration::from_micros(2500);
 
 /// How long after the arrival of a small envelope its client is told that no acknowledgement came. A gateway waits 10 s
 /// for an orderer unless it is configured otherwise (fabric-channel/CONTRACT.md#gateway).

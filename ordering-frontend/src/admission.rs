@@ -15,6 +15,7 @@
 pub mod authentication;
 pub(crate) mod batch_queue;
 pub mod config_update;
+pub(crate) mod copies;
 pub(crate) mod idemix;
 pub mod order;
 pub(crate) mod pool;

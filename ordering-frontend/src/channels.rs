@@ -7,6 +7,8 @@
 mod audit_trail;
 mod config_difference;
 mod governed;
+#[doc(hidden)]
+pub mod known;
 mod level;
 mod outage;
 pub mod room;
@@ -34,6 +36,7 @@ use tracing::{error, info};
 
 use self::audit_trail::AuditTrail;
 use self::governed::Governed;
+use self::known::KnownEnvelopes;
 pub use self::level::ChannelLevel;
 pub use self::outage::Outage;
 use self::outage::Outages;
@@ -64,8 +67,9 @@ struct Registry {
     /// The first ledger that could not be made durable.
     unsynced: watch::Sender<Option<UnsyncedLedger>>,
     expected: OnceLock<Expected>,
-    /// Each new channel is given these two.
+    /// Each new channel is given these three.
     recorders: Recorders,
+    known: KnownEnvelopes,
     room: Room,
 }
 
@@ -106,6 +110,7 @@ pub struct Channel {
     /// Shared with the registry.
     revision: watch::Sender<u64>,
     room: Room,
+    known: KnownEnvelopes,
     tracer: Option<Tracer>,
 }
 
@@ -217,6 +222,7 @@ impl Channels {
             traffic: ChannelTraffic::default(),
             revision: self.registry.revision.clone(),
             room: self.registry.room.clone(),
+            known: self.registry.known.clone(),
             tracer: self.recorders().tracer.clone(),
         });
         let _change = self.registry.change.lock().unwrap_or_else(PoisonError::into_inner);
@@ -260,6 +266,10 @@ impl Channels {
     #[must_use]
     pub fn audit(&self) -> Option<&AuditLog> {
         self.recorders().audit.as_ref()
+    }
+
+    pub(crate) fn known(&self) -> &KnownEnvelopes {
+        &self.registry.known
     }
 
     /// For released constructors, which are given the channels alone. They take the recorders out once.
@@ -415,6 +425,13 @@ impl Channel {
     #[must_use]
     pub const fn tentative(&self) -> &TentativeBlocks {
         &self.tentative
+    }
+
+    /// The cache that all channels of the process share.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn known(&self) -> &KnownEnvelopes {
+        &self.known
     }
 
     /// Which config blocks are known to be in force.

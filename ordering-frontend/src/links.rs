@@ -8,6 +8,7 @@ pub mod digests;
 pub mod dispatch;
 pub mod frame;
 pub mod frontend;
+mod hand_off;
 pub mod hint;
 mod inbox;
 mod node_handle;
@@ -16,6 +17,7 @@ mod quorum_watch;
 mod reach;
 mod relay;
 pub mod router;
+mod sealing;
 mod subscriptions;
 #[doc(hidden)]
 pub mod trial;

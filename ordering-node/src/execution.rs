@@ -1,6 +1,7 @@
 //! Executes a group's decisions, turning them into the signed blocks of its channels.
 
 pub mod application;
+mod block_hashes;
 mod cut_times;
 pub mod embedded;
 pub(crate) mod evidence;

@@ -1,4 +1,4 @@
-//! Garbage collection of old channels, from [`crate::Level::FORGETTING`] on.
+//! Garbage collection of old channels, from [`crate::Level::FORGETTING`] on, and of their digests.
 //!
 //! Without it, past channels would fill a group's state and prevent new channels from opening.
 
@@ -11,7 +11,7 @@ use mod_smart::InstanceId;
 
 use crate::admission::admit_envelope;
 use crate::chain::Chain;
-use crate::limits::{CHANNELS_MAX, IDLE_INSTANCES_MIN};
+use crate::limits::{CHANNELS_MAX, IDLE_INSTANCES_MIN, PERIOD_ENVELOPES_MIN};
 use crate::ordered::OrderedDigests;
 use crate::ordering::Ordering;
 use crate::output::Output;
@@ -54,6 +54,18 @@ impl Ordering {
             }
             !chain.is_moved
         });
+    }
+
+    /// Lets every channel forget what is no longer among the group's newest envelopes, nor among its own.
+    pub(crate) fn end_period_if_due(&mut self) {
+        if usize::from(self.period_envelopes) < PERIOD_ENVELOPES_MIN {
+            return;
+        }
+        self.period_envelopes = 0;
+        for chain in self.chains.values_mut() {
+            chain.share.end_period();
+            chain.ordered.keep_newest(chain.share.digests_kept());
+        }
     }
 
     /// A node serves at most [`CHANNELS_MAX`] channels. If the group has more, administrators have removed some, and

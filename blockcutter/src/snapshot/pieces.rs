@@ -8,7 +8,7 @@ use mod_smart::checkpoint::{Chunking, Snapshot};
 use mod_smart::codec::{CodecError, Reader, Writer};
 
 use crate::level::Level;
-use crate::limits::{ORDERED_DIGESTS_MAX, PAGE_DIGESTS, RUN_DIGESTS_MIN};
+use crate::limits::{ORDERED_DIGESTS_MAX, PAGE_DIGESTS, REMEMBERED_DIGESTS_MAX, RUN_DIGESTS_MIN};
 use crate::ordered::{EnvelopeDigest, OrderedDigests, Runs};
 
 /// Writes a snapshot without copying its lasting parts.
@@ -16,11 +16,12 @@ pub(super) struct PieceWriter {
     pub(super) fields: Writer,
     pieces: Vec<Bytes>,
     is_compact: bool,
+    level: Level,
 }
 
 impl PieceWriter {
     pub(super) fn new(level: Level) -> Self {
-        Self { fields: Writer::default(), pieces: Vec::new(), is_compact: level >= Level::COMPACT }
+        Self { fields: Writer::default(), pieces: Vec::new(), is_compact: level >= Level::COMPACT, level }
     }
 
     pub(super) fn config_block(&mut self, block: &Bytes) {
@@ -32,6 +33,9 @@ impl PieceWriter {
     pub(super) fn ordered(&mut self, runs: &Runs) {
         if self.is_compact {
             self.fields.count(runs.stored());
+            if self.level >= Level::GUARDED {
+                self.fields.count(runs.len());
+            }
             runs.sealed().for_each(|run| self.lasting(run.clone()));
         } else {
             self.fields.count(runs.len());
@@ -80,9 +84,12 @@ impl Lasting {
     }
 
     /// Reads a de-duplication memory; none if it holds a digest twice.
-    pub(super) fn ordered(&mut self, reader: &mut Reader) -> Result<Option<OrderedDigests>, CodecError> {
+    pub(super) fn ordered(&mut self, reader: &mut Reader, level: Level) -> Result<Option<OrderedDigests>, CodecError> {
         let stored = reader.u32()? as usize;
-        if stored > ORDERED_DIGESTS_MAX + if self.0.is_some() { PAGE_DIGESTS - 1 } else { 0 } {
+        let least = stored.min(ORDERED_DIGESTS_MAX);
+        let kept = if level >= Level::GUARDED { reader.u32()? as usize } else { least };
+        let evicted_max = if self.0.is_some() { PAGE_DIGESTS - 1 } else { 0 };
+        if !(least..=stored.min(REMEMBERED_DIGESTS_MAX)).contains(&kept) || stored - kept > evicted_max {
             return Err(CodecError::Count(stored as u64));
         }
         let sealed = match &mut self.0 {
@@ -90,10 +97,10 @@ impl Lasting {
             None => Bytes::new(),
         };
         let (sealed, _) = sealed.as_chunks();
-        let (evicted, live) = sealed.split_at(stored.saturating_sub(ORDERED_DIGESTS_MAX));
+        let (evicted, live) = sealed.split_at(stored - kept);
         let mut ordered = OrderedDigests::after(evicted);
         for digest in live.iter().copied().map(Ok).chain((sealed.len()..stored).map(|_| reader.array())) {
-            if !ordered.insert(digest?) {
+            if !ordered.insert_keeping(digest?, REMEMBERED_DIGESTS_MAX) {
                 return Ok(None);
             }
         }

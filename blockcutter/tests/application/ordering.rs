@@ -6,8 +6,8 @@ use bytes::Bytes;
 use mod_smart::{Client, FrontendId, InstanceId};
 
 use crate::world::{
-    FRONTEND, Genesis, ask_open, bftch, blocks, channel, envelope, envelope_of, opened, order, order_envelopes,
-    real_genesis, skips,
+    FRONTEND, Genesis, ask_open, bftch, blocks, channel, envelope, envelope_of, next_config, opened, order,
+    order_envelopes, real_genesis, replica, skips,
 };
 
 #[test]
@@ -88,4 +88,39 @@ fn a_body_that_is_no_list_of_commands_is_skipped_whole() {
     out.clear();
     ordering.apply(InstanceId(1), FRONTEND, &Bytes::new(), &mut out);
     assert!(out.is_empty() && ordering.open_cut(&bftch()).is_none());
+}
+
+#[test]
+fn blocks_that_are_hashed_after_their_decision_are_those_that_are_hashed_one_by_one() {
+    let mut serial = opened(&Genesis { count: 2, ..Genesis::free() }.block());
+    let (mut deferred, update) = (serial.clone(), next_config(serial.chain(&bftch()).unwrap().config(), 3));
+    let envelopes = |sequence, numbers: std::ops::Range<u64>| {
+        (FRONTEND, Command::Envelopes { channel: bftch(), sequence, envelopes: numbers.map(envelope).collect() })
+    };
+    let cut = |by| (replica(by), Command::CutAfterTimeout { channel: bftch(), number: 7 });
+    let config = (FRONTEND, Command::Config { channel: bftch(), sequence: 0, envelope: update });
+    let requests = [envelopes(0, 0..5), config, envelopes(1, 5..12), cut(0), cut(1), envelopes(1, 12..16)];
+    let (mut expected, mut out) = (Vec::new(), Vec::new());
+    let mut execution = deferred.execute(InstanceId(1), &mut out);
+    for (client, command) in requests {
+        execution.apply((client, &command::encode(std::slice::from_ref(&command))), &[], &mut |_, _| {});
+        expected.extend(order(&mut serial, client, command));
+    }
+    let hashes = Vec::from_iter(execution.unhashed().map(fabric_proto::block::data_hash));
+    assert_eq!(hashes.len(), 4, "those after the config block, which needs the tip");
+    execution.finish(&hashes);
+    assert_eq!((blocks(&out), deferred.snapshot()), (blocks(&expected), serial.snapshot()));
+    assert!(blocks(&out).windows(2).all(|pair| pair[1].header.previous_hash == pair[0].header.hash()[..]));
+}
+
+#[test]
+fn only_envelopes_that_stay_open_are_copied_out_of_their_request() {
+    let mut ordering = opened(&Genesis { count: 2, ..Genesis::default() }.block());
+    let envelopes = (0..3).map(envelope).collect();
+    let (body, mut out) =
+        (command::encode(&[Command::Envelopes { channel: bftch(), sequence: 0, envelopes }]), Vec::new());
+    ordering.apply(InstanceId(1), FRONTEND, &body, &mut out);
+    assert!(blocks(&out)[0].data.iter().all(|envelope| body.as_ptr_range().contains(&envelope.as_ptr())));
+    drop(out);
+    assert!(body.is_unique() && ordering.open_cut(&bftch()).is_some());
 }

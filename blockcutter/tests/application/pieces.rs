@@ -9,7 +9,9 @@ use mod_smart::Manifest;
 use mod_smart::checkpoint::{ChunkedState, Chunking};
 use sha2::{Digest as _, Sha256};
 
-use crate::world::{Genesis, bftch, envelope, opened, order, order_envelopes, replica, skips};
+use crate::world::{
+    FRONTEND, Genesis, ask_open, bftch, channel, envelope, envelope_of, opened, order, order_envelopes, replica, skips,
+};
 
 const FULL: u64 = ORDERED_DIGESTS_MAX as u64;
 
@@ -111,4 +113,33 @@ fn a_snapshot_of_level_3_with_a_wrong_byte_is_refused_or_is_another_state() {
         }
     }
     assert!(0 < others && others < pieces[0].len(), "{others} are accepted");
+}
+
+#[test]
+fn at_level_5_a_busy_channel_remembers_until_its_group_has_ordered_a_million_more() {
+    let mut running = opened(&Genesis::free().block());
+    let other = channel("other");
+    for by in 0..3 {
+        ask_open(&mut running, by, &other, &Genesis { channel: other.clone(), ..Genesis::free() }.block());
+    }
+    raise(&mut running, Level::GUARDED);
+    send(&mut running, 0..3 * FULL);
+    let mut restarted = restored(&running);
+    let is_known = |ordering: &Ordering, number| {
+        skips(&order_envelopes(&mut ordering.clone(), vec![envelope(number)])) == [SkipReason::Duplicate]
+    };
+    let mut next = 0;
+    // Until 921,600 have followed the first, and until the periods of all have ended.
+    for (until, oldest) in [(921_600 - 3 * FULL, 0), (16 * FULL, 2 * FULL)] {
+        while next < until {
+            let envelopes = (next..until.min(next + 4096)).map(|number| envelope_of(&other, 3, number, 1)).collect();
+            order(&mut running, FRONTEND, Command::Envelopes { channel: other.clone(), sequence: 0, envelopes });
+            next = until.min(next + 4096);
+        }
+        assert!(is_known(&running, oldest) && (oldest == 0 || !is_known(&running, oldest - 1)), "after {until}");
+    }
+    assert_eq!(manifest(&restored(&running)), manifest(&running));
+    assert!(is_known(&restarted, 0));
+    send(&mut restarted, 3 * FULL..4 * FULL);
+    assert!(is_known(&restarted, 0), "a restored channel goes on growing");
 }

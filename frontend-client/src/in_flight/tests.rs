@@ -316,3 +316,18 @@ fn one_node_alone_is_its_own_f_plus_one() {
     assert_eq!(world.answer(0, 1, Answer::Held), ["a"]);
     assert!(world.table.requests.is_empty());
 }
+
+#[test]
+fn the_full_requests_in_flight_follow_the_round_trip_and_not_a_queue() {
+    let room_after = |acknowledgements_ms: &[u64]| {
+        let mut world = world(4);
+        world.table.session_window = 4096;
+        for (sequence, ms) in (1..).zip(acknowledgements_ms) {
+            world.submit("a");
+            world.now += Duration::from_millis(*ms);
+            (0..4).for_each(|node| drop(world.answer(node, sequence, Answer::Held)));
+        }
+        std::iter::from_fn(|| world.table.has_room_for_full().then(|| world.table.number(world.now))).count()
+    };
+    assert_eq!([&[][..], &[1], &[150], &[2000], &[1, 6000, 6000, 6000]].map(room_after), [16, 16, 60, 64, 16]);
+}

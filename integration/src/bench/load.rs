@@ -89,6 +89,8 @@ pub(super) struct Outcome {
     pub(super) report: Report,
     /// The whole of it, with what only some versions of the load generator tell.
     pub(super) json: Value,
+    /// The most that one of our nodes has hashed during the whole load.
+    pub(super) hashed_bytes: Option<u64>,
 }
 
 impl LoadPlan {
@@ -307,7 +309,7 @@ pub(super) async fn run(target: &Target, plan: &LoadPlan, folder: &Path) -> anyh
 async fn run_with(arguments: Vec<String>, plan: &LoadPlan, folder: &Path) -> anyhow::Result<Outcome> {
     let json: Value = ChildLoad::start("report", &arguments, folder, plan.timeout())?.finish_as().await?;
     let report = serde_json::from_value(json.clone()).context("not a report of this version of loadgen")?;
-    Ok(Outcome { report, json })
+    Ok(Outcome { report, json, hashed_bytes: None })
 }
 
 const WARMUP_S: u64 = 2;
@@ -387,9 +389,9 @@ mod tests {
         let tick =
             |mib: f64| json!({"processes": [process("o1", mib), process("f1", 999.0), process("o2", mib + 1.0)]});
         let json = json!({"timeline": [tick(10.0), json!({}), tick(20.0)]});
-        let outcome = Outcome { report: empty_report(), json };
+        let outcome = Outcome { report: empty_report(), json, hashed_bytes: None };
         assert_eq!(outcome.node_memory(), [[10.0, 11.0], [20.0, 21.0]]);
-        assert!(Outcome { report: empty_report(), json: json!({}) }.node_memory().is_empty());
+        assert!(Outcome { report: empty_report(), json: json!({}), hashed_bytes: None }.node_memory().is_empty());
     }
 
     #[test]
@@ -406,9 +408,9 @@ mod tests {
             process("f1", Some(50.0)),
             process("f2", Some(7.0)),
         ];
-        let outcome = Outcome { report, json: json!({}) };
+        let outcome = Outcome { report, json: json!({}), hashed_bytes: None };
         assert_eq!((outcome.node_cost(), outcome.frontend_cost()), (Some(5.0), Some(57.0)));
-        let nobody = Outcome { report: empty_report(), json: json!({}) };
+        let nobody = Outcome { report: empty_report(), json: json!({}), hashed_bytes: None };
         assert_eq!((nobody.node_cost(), nobody.frontend_cost()), (None, None));
     }
 

@@ -91,9 +91,8 @@ impl DevProcess {
             restart::timing_every_visit(&mut run).await?;
         }
         let network = Self(run);
-        if let Some(level) = plan.level {
-            wait_until(&format!("every node is at level {level}"), async || Ok(network.is_at(level).await)).await?;
-        }
+        let level = plan.level.unwrap_or(Level::HIGHEST);
+        wait_until(&format!("every node is at level {level}"), async || Ok(network.is_at(level).await)).await?;
         Ok(network)
     }
 
@@ -106,6 +105,16 @@ impl DevProcess {
             }
         }
         true
+    }
+
+    /// The bytes that each node has hashed since its start, if it answers.
+    pub(super) async fn hashed_bytes(&self) -> Vec<Option<u64>> {
+        let mut hashed = Vec::new();
+        for node in &self.0.file.nodes {
+            let report = status::fetch(&node.status_socket).await.ok();
+            hashed.push(report.and_then(|report| section(&report, "hashed_bytes").ok()?.as_u64()));
+        }
+        hashed
     }
 
     /// Where files of a measurement may be put.

@@ -116,7 +116,8 @@ fn with_default_rows(args: &TargetsArgs) -> TargetsArgs {
     let ratios = ratios::all().into_iter().filter(|ratio| ratio.goal.is_some()).map(|ratio| ratio.name.to_owned());
     let figures = scenarios::all().into_iter().flat_map(|scenario| scenario.figures);
     let figures = figures.filter(|figure| figure.goal.is_some()).map(|figure| figure.name);
-    TargetsArgs { only: ratios.chain(figures).collect(), ..args.clone() }
+    // It shows whether the processors or the protocol limit the bytes on long links.
+    TargetsArgs { only: ratios.chain(figures).chain(["far-busy".to_owned()]).collect(), ..args.clone() }
 }
 
 /// Measures every scenario that is due once. Returns the yardsticks, taken before each network starts.
@@ -199,7 +200,18 @@ impl Running {
 
     async fn load(&self, plan: &LoadPlan) -> anyhow::Result<Outcome> {
         match self {
-            Self::Ours(network) => load::run(&network.target()?, plan, network.folder()).await,
+            Self::Ours(network) => {
+                let before = network.hashed_bytes().await;
+                let outcome = load::run(&network.target()?, plan, network.folder()).await?;
+                let hashed = before
+                    .iter()
+                    .zip(network.hashed_bytes().await)
+                    .map(|(before, after)| after?.checked_sub((*before)?));
+                Ok(Outcome {
+                    hashed_bytes: hashed.collect::<Option<Vec<_>>>().and_then(|all| all.into_iter().max()),
+                    ..outcome
+                })
+            }
             Self::Stock(orderers) => load::run(orderers.target(), plan, orderers.folder()).await,
         }
     }
@@ -334,7 +346,7 @@ pub(super) mod tests {
                 ..report()
             };
             report.machine.load_average_before = Some(load);
-            series.take_figures(&[Outcome { report, json: json!({}) }], 1, 50.0);
+            series.take_figures(&[Outcome { report, json: json!({}), hashed_bytes: None }], 1, 50.0);
         }
         let rows = series.rows;
         assert_eq!(rows[0].spread, Some(Spread { median: 8.0, min: 7.0, max: 9.0 }));
@@ -346,7 +358,7 @@ pub(super) mod tests {
     fn a_figure_that_is_not_there_is_a_failure() {
         let scenario = scenarios::all().into_iter().find(|scenario| scenario.name == "opaque-40").unwrap();
         let mut series = Series::new(scenario, 10);
-        series.take_figures(&[Outcome { report: report(), json: json!({}) }], 1, 50.0);
+        series.take_figures(&[Outcome { report: report(), json: json!({}), hashed_bytes: None }], 1, 50.0);
         let rows = series.rows;
         assert!(rows[0].values.is_empty() && rows[0].failures.len() == 1);
     }

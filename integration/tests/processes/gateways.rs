@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
 use fabric_proto::common::Status;
 use integration::client::{Key, Load, LoadPlan, key_of, occurrences};
 use integration::material::Cutting;
@@ -73,6 +74,39 @@ async fn a_client_that_sent_to_all_is_still_served_when_it_sends_to_one_follower
     gateway.assert_ordered_once().await;
 }
 
+/// The formats demand four digests: for the signature, for duplicates, for the request and for the block.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_hashes_each_byte_four_times_whichever_copy_comes_first() {
+    const DATA_BYTES: usize = 30 << 10;
+    let network = with_lasting_leader().await;
+    let mut gateway = Gateway::connect(&network).await;
+    let leader = leader(&network).await;
+    let follower = leader % 4 + 1;
+    for waves in [&[&ALL[..]][..], &[&[follower]], &[&[leader], &ALL]] {
+        // The first envelopes of a connection are submitted more than once, and so are those that a stall delays.
+        let is_frugal = async || {
+            let before = hashed_bytes(&network).await;
+            for _ in 0..10 {
+                gateway.send_in_waves(waves, DATA_BYTES).await;
+            }
+            gateway.assert_ordered_once().await;
+            let hashed = hashed_bytes(&network).await.into_iter().zip(before).map(|(after, before)| after - before);
+            let passes = Vec::from_iter(hashed.map(|bytes| bytes / (10 * DATA_BYTES as u64)));
+            println!("sent to {waves:?}: {passes:?}");
+            Ok(passes == [4; 4])
+        };
+        wait_until("each node hashes a byte four times", is_frugal).await.unwrap();
+    }
+}
+
+async fn hashed_bytes(site: &Site) -> Vec<u64> {
+    let mut hashed = Vec::new();
+    for id in ALL {
+        hashed.push(section(&site.status(id).await.unwrap(), "hashed_bytes").unwrap().as_u64().unwrap());
+    }
+    hashed
+}
+
 /// A network in which followers stay followers, also when the machine stalls.
 async fn with_lasting_leader() -> Network {
     let mut network = Network::prepare(&Cutting::default()).await.unwrap();
@@ -141,8 +175,19 @@ impl<'a> Gateway<'a> {
 
     /// Each of these nodes must answer SUCCESS.
     async fn send(&mut self, ids: &[NodeId], data_bytes: usize) {
+        self.send_in_waves(&[ids], data_bytes).await;
+    }
+
+    /// Sends one envelope to the next nodes when those before have answered.
+    async fn send_in_waves(&mut self, waves: &[&[NodeId]], data_bytes: usize) {
         let envelope = self.site.user().transaction_of_size(data_bytes);
         self.sent.push(key_of(&envelope));
+        for ids in waves {
+            self.submit(ids, &envelope).await;
+        }
+    }
+
+    async fn submit(&self, ids: &[NodeId], envelope: &Bytes) {
         let mut answers = Vec::new();
         for id in ids {
             answers.push((id, self.streams[id].submit(envelope.clone()).await.unwrap()));

@@ -40,6 +40,17 @@ pub trait Submit: Send + Sync {
         self.submit_until(channel, order, deadline)
     }
 
+    /// Like [`Self::submit_from`], from a caller that may have the envelope's digest.
+    #[doc(hidden)]
+    fn submit_digested(
+        &self,
+        (connection, _digest): (u64, Option<[u8; 32]>),
+        order: (&ChannelId, Order),
+        deadline: Instant,
+    ) -> BoxFuture<'static, Result<(), SubmitError>> {
+        self.submit_from(connection, order, deadline)
+    }
+
     /// Checks that enough of the new consenters in `next` are reachable to continue `channel`. Only admission checks
     /// this: at ordering, the nodes could come to different answers.
     fn check_move(&self, channel: &ChannelId, next: Arc<ChannelConfig>) -> BoxFuture<'static, Result<(), SubmitError>> {

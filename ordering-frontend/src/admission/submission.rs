@@ -14,13 +14,17 @@ pub(crate) struct Submission<'a> {
     pub(crate) deadline: Instant,
     /// The number of the client connection that it came on.
     pub(crate) connection: Option<u64>,
+    /// That of its envelope.
+    pub(crate) digest: Option<[u8; 32]>,
 }
 
 impl Submission<'_> {
     /// Calls the method of `submitter` that takes all of it.
     pub(crate) fn pass_to(self, submitter: &dyn Submit) -> BoxFuture<'static, Result<(), SubmitError>> {
         match self.connection {
-            Some(connection) => submitter.submit_from(connection, (self.channel, self.order), self.deadline),
+            Some(connection) => {
+                submitter.submit_digested((connection, self.digest), (self.channel, self.order), self.deadline)
+            }
             None => submitter.submit_until(self.channel, self.order, self.deadline),
         }
     }
@@ -31,7 +35,7 @@ macro_rules! impl_submit {
     ($submitter:ty) => {
         impl Submit for $submitter {
             fn submit(&self, channel: &ChannelId, order: Order) -> BoxFuture<'static, Result<(), SubmitError>> {
-                self.take(Submission { channel, deadline: order.deadline(), order, connection: None })
+                self.take(Submission { channel, deadline: order.deadline(), order, connection: None, digest: None })
             }
 
             fn submit_until(
@@ -40,7 +44,7 @@ macro_rules! impl_submit {
                 order: Order,
                 deadline: Instant,
             ) -> BoxFuture<'static, Result<(), SubmitError>> {
-                self.take(Submission { channel, order, deadline, connection: None })
+                self.take(Submission { channel, order, deadline, connection: None, digest: None })
             }
 
             fn submit_from(
@@ -49,7 +53,16 @@ macro_rules! impl_submit {
                 (channel, order): (&ChannelId, Order),
                 deadline: Instant,
             ) -> BoxFuture<'static, Result<(), SubmitError>> {
-                self.take(Submission { channel, order, deadline, connection: Some(connection) })
+                self.submit_digested((connection, None), (channel, order), deadline)
+            }
+
+            fn submit_digested(
+                &self,
+                (connection, digest): (u64, Option<[u8; 32]>),
+                (channel, order): (&ChannelId, Order),
+                deadline: Instant,
+            ) -> BoxFuture<'static, Result<(), SubmitError>> {
+                self.take(Submission { channel, order, deadline, connection: Some(connection), digest })
             }
 
             fn check_move(

@@ -25,6 +25,7 @@ use std::task::{Context, Poll};
 use bytes::Bytes;
 use fabric_proto::common::Status;
 use fabric_proto::orderer::BroadcastResponse;
+use frontend_client::dispatch::EnvelopeDigest;
 use frontend_client::limits::submit_timeout;
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -36,13 +37,13 @@ use tokio::time::{Instant, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
 
 use self::in_order::InOrder;
-use self::validator::{Job, Validation, Validator, refused};
+use self::validator::{Job, Validation, Validator, Verdict, refused};
 use crate::admission::authentication::{Authentication, Clock, Timing};
 use crate::admission::batch_queue::BatchQueue;
 pub use crate::admission::order::{Order, Submit, SubmitError};
 use crate::admission::pool::ValidationPool;
 use crate::admission::update_tracker::UpdateTracker;
-use crate::admission::{Admissible, Admitted, Judged, Refusal, Signer, check_ready};
+use crate::admission::{Admissible, Admitted, Judged, Refusal, Signer, check_ready, copies};
 use crate::api::received::{Authorisation, Received, UnderWay};
 use crate::api::refusals::RefusalLog;
 use crate::audit::{Answer, AuditLog, Call, Caller, Entry};
@@ -169,7 +170,7 @@ impl BroadcastHandler {
         self.refusals.note(&self.channels, refused(&self.client, &refusal, Bytes::new()));
         let with = CountedWith::Unknown(self.counters.clone());
         let handling = Handling { with, header_type: None, times: BroadcastTimes::default(), trace };
-        Box::pin(std::future::ready(Validated { verdict: Err(refusal), handling, entry: None }))
+        Box::pin(std::future::ready(Validated { verdict: Err(refusal), handling, entry: None, digest: None }))
     }
 
     /// Validates an envelope as soon as there is capacity, or refuses it while its client can still try another
@@ -194,17 +195,13 @@ impl BroadcastHandler {
         deadline: Instant,
         mut trace: Traced,
     ) -> BoxFuture<'static, Validated> {
-        let validator = Validator {
-            channels: self.channels.clone(),
-            is_audited: self.audit.is_some(),
-            timing: self.timing.clone(),
-            signer: self.signer.clone(),
-            refusals: Arc::clone(&self.refusals),
+        let (began, subject) = (Instant::now(), trace.as_deref_mut().and_then(OpenTrace::on_ready));
+        // A copy costs less than the trip to the pool.
+        let is_short = subject.is_none() && bytes.len() <= COPY_IN_TASK_BYTES_MAX;
+        let validating = match is_short.then(|| copies::admit(&self.channels, &bytes, &self.timing)).flatten() {
+            Some(copy) => std::future::ready(Some(Validation::Done(copy.into()))).boxed(),
+            None => self.validate_in_pool(permit, Job { bytes, subject, client: Arc::clone(&self.client) }),
         };
-        let began = Instant::now();
-        let (lane, subject) = (self.lane(bytes.len()), trace.as_deref_mut().and_then(OpenTrace::on_ready));
-        let job = Job { bytes, subject, client: Arc::clone(&self.client) };
-        let validating = lane.validating.run(permit, job, move |batch| validator.validate(batch));
         let counters = self.counters.clone();
         Box::pin(async move {
             let finishing = async {
@@ -213,12 +210,13 @@ impl BroadcastHandler {
                     Validation::Deferred(result) => result.await,
                 }
             };
-            let refused = |refusal| (Judged { channel: None, header_type: None, verdict: Err(refusal) }, None);
-            let (Judged { channel, header_type, verdict }, entry) = match timeout_at(deadline, finishing).await {
+            let refused = |refusal| Verdict::from(Judged { channel: None, header_type: None, verdict: Err(refusal) });
+            let Verdict { judged, entry, digest } = match timeout_at(deadline, finishing).await {
                 Ok(Some(result)) => result,
                 Ok(None) => refused(Refusal::new(Status::InternalServerError, "the message could not be judged")),
                 Err(_) => refused(SubmitError::Overloaded.into()),
             };
+            let Judged { channel, header_type, verdict } = judged;
             let with = channel.map_or(CountedWith::Unknown(counters), CountedWith::Channel);
             let times = BroadcastTimes { validate: began.elapsed(), enqueue: None };
             if let (Some(trace), Ok(Admitted { channel, what })) = (&mut trace, &verdict) {
@@ -228,13 +226,24 @@ impl BroadcastHandler {
                 }
             }
             let verdict = verdict.map(|admitted| (admitted, deadline));
-            Validated { verdict, handling: Handling { with, header_type, times, trace }, entry }
+            Validated { verdict, handling: Handling { with, header_type, times, trace }, entry, digest }
         })
+    }
+
+    fn validate_in_pool(&self, permit: OwnedSemaphorePermit, job: Job) -> BoxFuture<'static, Option<Validation>> {
+        let validator = Validator {
+            channels: self.channels.clone(),
+            is_audited: self.audit.is_some(),
+            timing: self.timing.clone(),
+            signer: self.signer.clone(),
+            refusals: Arc::clone(&self.refusals),
+        };
+        self.lane(job.bytes.len()).validating.run(permit, job, move |batch| validator.validate(batch))
     }
 
     fn submit(
         &self,
-        connection: u64,
+        source: (u64, Option<EnvelopeDigest>),
         admitted: Admitted,
         deadline: Instant,
     ) -> BoxFuture<'static, Result<(), Refusal>> {
@@ -249,7 +258,7 @@ impl BroadcastHandler {
             (Admissible::Update(update), None) => update.order(),
             (Admissible::Ordinary(order), _) => order,
         };
-        let submitted = self.submit.submit_from(connection, (admitted.channel.id(), order), deadline);
+        let submitted = self.submit.submit_digested(source, (admitted.channel.id(), order), deadline);
         Box::pin(async move { submitted.await.map_err(Refusal::from) })
     }
 }
@@ -270,6 +279,7 @@ struct Validated {
     handling: Handling,
     /// For the audit log, if it is a config update.
     entry: Option<Box<Entry>>,
+    digest: Option<EnvelopeDigest>,
 }
 
 /// The final result for an envelope.
@@ -373,7 +383,7 @@ where
 
     /// Submits validated envelopes in order of arrival, up to the first refusal.
     fn submit_validated(&mut self, cx: &mut Context<'_>) {
-        while let Poll::Ready(Some(Validated { verdict, mut handling, entry })) = self.validated.poll_next(cx) {
+        while let Poll::Ready(Some(Validated { verdict, mut handling, entry, digest })) = self.validated.poll_next(cx) {
             let call = entry.and_then(|entry| self.begin_call(*entry, verdict.is_ok()));
             // A client that takes no answers can delay this at will. The name may stand for another chain by now, and
             // the nodes would take the envelope as admitted there.
@@ -382,8 +392,8 @@ where
             match verdict.and_then(|valid| is_still_ready(&valid.0).map(|()| valid)) {
                 Ok((admitted, deadline)) => {
                     self.authorisation.on_accepted();
-                    let (began, submitted) =
-                        (Instant::now(), self.handler.submit(self.authorisation.connection(), admitted, deadline));
+                    let source = (self.authorisation.connection(), digest);
+                    let (began, submitted) = (Instant::now(), self.handler.submit(source, admitted, deadline));
                     self.waiting.push_back(Box::pin(async move {
                         let result = submitted.await;
                         handling.times.enqueue = Some(began.elapsed());
@@ -462,6 +472,9 @@ where
         }
     }
 }
+
+/// A longer envelope is compared with the known ones in the pool.
+const COPY_IN_TASK_BYTES_MAX: usize = 64 << 10;
 
 /// `BroadcastResponse{status: SUCCESS}`.
 const SUCCESS: &[u8] = &[0x08, 0xc8, 0x01];

@@ -17,6 +17,7 @@ mod health;
 mod lenient;
 mod message_quotas;
 mod messages;
+mod streams;
 mod transport;
 
 use std::convert::Infallible;

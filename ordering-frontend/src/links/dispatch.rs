@@ -77,7 +77,7 @@ impl Dispatch {
     pub fn on_request(&self, request: &Sealed<Request>, is_own: bool) {
         let commands = command::decode(request.value().body.clone()).unwrap_or_default();
         let digests = if is_own { Arc::default() } else { self.digests().of(request.digest(), &commands, &[]) };
-        self.on_commands(request, commands, &digests);
+        self.on_commands(request, &commands, &digests);
     }
 
     /// Where this frontend and its node keep the digests of requests' envelopes.
@@ -90,11 +90,11 @@ impl Dispatch {
     /// Like [`Self::on_request`], from a node that has decoded the body. `all` has the digests of its ordinary
     /// envelopes, or none if it is this frontend's own.
     #[doc(hidden)]
-    pub fn on_commands(&self, request: &Sealed<Request>, commands: Vec<Command>, mut all: &[EnvelopeDigest]) {
+    pub fn on_commands(&self, request: &Sealed<Request>, commands: &[Command], mut all: &[EnvelopeDigest]) {
         let mut channels: BTreeMap<ChannelId, (Amount, Vec<EnvelopeDigest>)> = BTreeMap::new();
         for command in commands {
             let Command::Envelopes { channel, envelopes, .. } = command else { continue };
-            let (amount, digests) = channels.entry(channel).or_default();
+            let (amount, digests) = channels.entry(channel.clone()).or_default();
             amount.envelopes += envelopes.len();
             amount.bytes += envelopes.iter().map(Bytes::len).sum::<usize>();
             digests.extend(all.split_off(..envelopes.len()).unwrap_or_default());
@@ -155,6 +155,18 @@ impl Dispatch {
         })
     }
 
+    /// The request of this frontend that a reference in the session with its own node stands for.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn take_own(&self, reference: &Abridged) -> Option<Arrived> {
+        self.queue.hand_off().take(reference.digest()).map(Arrived::from)
+    }
+
+    /// Our node calls [`Self::take_own`].
+    pub(crate) fn hand_off_requests(&self) {
+        self.queue.hand_off().open_to(self.me);
+    }
+
     fn with_referred<T>(&self, member: ReplicaId, digest: &EnvelopeDigest, read: impl Fn(&Waiting) -> T) -> Option<T> {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         let waiting = state.as_mut()?.dispatcher.refer_to((digest, member))?;
@@ -162,8 +174,8 @@ impl Dispatch {
         Some(read(waiting))
     }
 
-    pub(crate) fn on_client(&self, waiting: Waiting, source: Source) {
-        let digest = Envelope::digest_of(waiting.order().envelope());
+    pub(crate) fn on_client(&self, waiting: Waiting, digest: Option<EnvelopeDigest>, source: Source) {
+        let digest = digest.unwrap_or_else(|| Envelope::digest_of(waiting.order().envelope()));
         self.stay_active();
         self.with(|dispatcher, now, outlet| {
             dispatcher.on_client(waiting.digested(digest), (digest, source), now, outlet)

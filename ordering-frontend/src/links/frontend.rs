@@ -179,6 +179,7 @@ impl MemberFrontend {
     #[must_use]
     pub fn start(self, leader: LeaderOf) -> FrontendHandle {
         let running = &self.prepared.handle.0;
+        self.dispatch.hand_off_requests();
         running.dispatch.get_or_init(|| running.run_dispatch(self.dispatch, leader));
         self.prepared.start()
     }
@@ -285,6 +286,9 @@ impl FrontendHandle {
         let mut collectors = running.collectors();
         if collectors.contains_key(&id) {
             return Err(FrontendError::Exists(id));
+        }
+        if running.dispatch.get().is_some() {
+            channel.known().enable();
         }
         let stats = Arc::<CollectorStats>::default();
         let (inbox, collector) = self.collector(channel, stats.clone())?;
@@ -442,12 +446,13 @@ impl_submit!(FrontendHandle);
 impl FrontendHandle {
     /// Takes the envelopes of its channels.
     fn take(&self, submission: Submission<'_>) -> BoxFuture<'static, Result<(), SubmitError>> {
-        let (Submission { channel, order, deadline, connection }, relay) = (submission, &self.0.relay);
+        let (Submission { channel, order, deadline, connection, digest }, relay) = (submission, &self.0.relay);
         let order = relay.queue().chains().name(channel, order);
         match (&order, self.0.dispatch.get(), connection) {
             (Order::Envelope { .. }, Some(dispatch), Some(connection)) => {
                 let source = Source(self.0.sources.hash_one((connection, channel)));
-                return relay.submit_by((channel, order), deadline, |waiting| dispatch.on_client(waiting, source));
+                return relay
+                    .submit_by((channel, order), deadline, |waiting| dispatch.on_client(waiting, digest, source));
             }
             // Envelopes that were admitted before a configuration are ordered before it.
             (Order::Config { .. }, Some(dispatch), _) => dispatch.flush(),

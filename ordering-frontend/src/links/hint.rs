@@ -47,6 +47,8 @@ pub struct Abridged {
 pub struct Arrived {
     /// As its frontend has sealed it, if that is correct.
     pub bytes: Bytes,
+    /// The same, if the frontend in this process has handed it over.
+    pub sealed: Option<Sealed<Request>>,
     /// The body that `admitted` tells of.
     body: Bytes,
     admitted: Vec<Option<EnvelopeDigest>>,
@@ -54,7 +56,14 @@ pub struct Arrived {
 
 impl From<Bytes> for Arrived {
     fn from(bytes: Bytes) -> Self {
-        Self { bytes, body: Bytes::new(), admitted: Vec::new() }
+        Self { bytes, sealed: None, body: Bytes::new(), admitted: Vec::new() }
+    }
+}
+
+impl From<Sealed<Request>> for Arrived {
+    fn from(request: Sealed<Request>) -> Self {
+        let arrived = Self::from(request.bytes().clone());
+        Self { sealed: Some(request), ..arrived }
     }
 }
 
@@ -63,7 +72,8 @@ impl Arrived {
     /// admitted. A faulty sender can hide the start of the body in the head, which would shift the positions.
     #[must_use]
     pub fn admitted(&self, opened: &Request) -> &[Option<EnvelopeDigest>] {
-        if opened.body == self.body { &self.admitted } else { &[] }
+        let is_same = std::ptr::eq(&opened.body[..], &self.body[..]) || opened.body == self.body;
+        if is_same { &self.admitted } else { &[] }
     }
 }
 
@@ -172,8 +182,12 @@ impl Abridged {
         if bytes > if references > 1 { 2 * BATCH_BYTES_MAX } else { BODY_BYTES_MAX } {
             return Err(Incomplete::TooLong(bytes));
         }
-        let bytes = Bytes::from([&self.head[..], &command::encode(&commands)].concat());
-        Ok(Arrived { body: bytes.slice(self.head.len()..), bytes, admitted })
+        let bytes = command::encode_behind(&self.head, &commands);
+        Ok(Arrived { body: bytes.slice(self.head.len()..), bytes, sealed: None, admitted })
+    }
+
+    pub(crate) const fn digest(&self) -> Digest {
+        self.digest
     }
 
     /// The answer that has the frontend send the whole request.

@@ -11,14 +11,12 @@
 //! One task owns the table; clients reach it through a queue that the byte bound keeps short, nodes through one that
 //! makes their links wait.
 
-use std::cell::Cell;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use blockcutter::RequestBatchBuilder;
-use bytes::Bytes;
 use fabric_proto::ChannelId;
 use frontend_client::dispatch::{Envelope, EnvelopeDigest};
 use frontend_client::in_flight::{Answered, InFlight, RequestCounters, RequestSender};
@@ -29,17 +27,20 @@ use frontend_client::limits::{
 use frontend_client::message::RequestAnswer;
 use frontend_client::session_pace::SessionPace;
 use futures::future::BoxFuture;
+use futures::stream::{FuturesOrdered, StreamExt as _};
 use mod_smart::{ReplicaId, View, Voters};
 use replica_host::keys::frontend::FrontendKey;
 use replica_host::session_number::{NO_SESSION_LEFT, session_of_now};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
+use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use crate::admission::order::{Order, SubmitError};
 use crate::links::chains::Chains;
 use crate::links::digests::RequestDigests;
-use crate::links::hint::{Abridged, Hint, reference};
+use crate::links::hand_off::HandOff;
 use crate::links::node_handle::NodeHandle;
+use crate::links::sealing::{Entry, Ready, Sealer};
 
 /// Where clients put envelopes.
 #[derive(Debug)]
@@ -57,6 +58,7 @@ pub(crate) struct Queue {
     counters: Arc<RelayCounters>,
     chains: Arc<Chains>,
     digests: RequestDigests,
+    hand_off: HandOff,
 }
 
 /// Counts of envelopes, for the status page.
@@ -96,7 +98,10 @@ pub(crate) struct RelayTask {
     /// Has the last session that there can be ended?
     is_shut_out: bool,
     chains: Arc<Chains>,
-    digests: RequestDigests,
+    sealer: Sealer,
+    /// The requests that have a number and are not sent yet.
+    sealing: FuturesOrdered<JoinHandle<Ready<Vec<Waiter>>>>,
+    hand_off: HandOff,
     /// When to look for abandoned requests next, and until when.
     sweep: Option<(Instant, Instant)>,
     counters: Arc<RelayCounters>,
@@ -105,15 +110,10 @@ pub(crate) struct RelayTask {
 /// An envelope that has not been sent yet.
 #[derive(Debug)]
 pub(crate) struct Waiting {
-    channel: ChannelId,
-    order: Order,
+    entry: Entry,
     since: Instant,
     deadline: Instant,
     waiter: Waiter,
-    /// If it came through the dispatcher.
-    digest: Option<EnvelopeDigest>,
-    /// If it was gathered into a batch already: the nodes that have it from its client.
-    gathered: Option<Voters>,
 }
 
 /// A client that waits, and the quota its envelope takes.
@@ -130,7 +130,7 @@ pub(crate) fn relay(
     nodes: Vec<Arc<NodeHandle>>,
 ) -> (Relay, mpsc::Sender<LinkEvent>, RelayTask) {
     let (counters, chains) = (Arc::<RelayCounters>::default(), Arc::<Chains>::default());
-    let digests = RequestDigests::default();
+    let (digests, hand_off) = (RequestDigests::default(), HandOff::default());
     let (waiting_sender, waiting) = mpsc::unbounded_channel();
     let (link_sender, links) = mpsc::channel(ANSWERS_WAITING_MAX);
     let relay = Relay {
@@ -141,9 +141,11 @@ pub(crate) fn relay(
             counters: counters.clone(),
             chains: chains.clone(),
             digests: digests.clone(),
+            hand_off: hand_off.clone(),
         },
         quota: Arc::new(Semaphore::new(SUBMITTED_BYTES_MAX)),
     };
+    let sealer = Sealer { group: origin.view.group(), key: Arc::clone(&origin.key), digests };
     let table = InFlight::new(origin, nodes, counters.requests.clone());
     let task = RelayTask {
         waiting,
@@ -155,7 +157,9 @@ pub(crate) fn relay(
         sessions: SessionPace::default(),
         is_shut_out: false,
         chains,
-        digests,
+        sealer,
+        sealing: FuturesOrdered::new(),
+        hand_off,
         sweep: None,
         counters,
     };
@@ -166,19 +170,25 @@ impl Waiting {
     /// An envelope that another member has forwarded, with its part of that member's quota.
     pub(crate) fn forwarded(channel: ChannelId, order: Order, permit: OwnedSemaphorePermit) -> Self {
         let (deadline, waiter) = (order.deadline().into(), Waiter { done: None, _permit: permit });
-        Self { channel, order, since: Instant::now(), deadline, waiter, digest: None, gathered: None }
+        Self::new(channel, order, deadline, waiter)
     }
 
-    pub(crate) fn digested(self, digest: EnvelopeDigest) -> Self {
-        Self { digest: Some(digest), ..self }
+    fn new(channel: ChannelId, order: Order, deadline: Instant, waiter: Waiter) -> Self {
+        Self { entry: Entry { channel, order, digest: None, gathered: None }, since: Instant::now(), deadline, waiter }
     }
 
-    pub(crate) fn gathered(self, holders: Voters) -> Self {
-        Self { gathered: Some(holders), ..self }
+    pub(crate) const fn digested(mut self, digest: EnvelopeDigest) -> Self {
+        self.entry.digest = Some(digest);
+        self
+    }
+
+    pub(crate) const fn gathered(mut self, holders: Voters) -> Self {
+        self.entry.gathered = Some(holders);
+        self
     }
 
     pub(crate) const fn order(&self) -> &Order {
-        &self.order
+        &self.entry.order
     }
 
     /// Gives its client SUCCESS. Returns whether it has one at this frontend.
@@ -215,12 +225,22 @@ impl Queue {
         &self.digests
     }
 
+    pub(crate) const fn hand_off(&self) -> &HandOff {
+        &self.hand_off
+    }
+
     /// A queue without a relay, and its other end.
     #[cfg(test)]
     pub(crate) fn apart() -> (Self, mpsc::UnboundedReceiver<Vec<Waiting>>) {
         let (waiting, receiver) = mpsc::unbounded_channel();
         (
-            Self { waiting, counters: Arc::default(), chains: Arc::default(), digests: RequestDigests::default() },
+            Self {
+                waiting,
+                counters: Arc::default(),
+                chains: Arc::default(),
+                digests: RequestDigests::default(),
+                hand_off: HandOff::default(),
+            },
             receiver,
         )
     }
@@ -228,11 +248,11 @@ impl Queue {
 
 impl Envelope for Waiting {
     fn channel(&self) -> &ChannelId {
-        &self.channel
+        &self.entry.channel
     }
 
     fn bytes(&self) -> usize {
-        self.order.envelope().len()
+        self.order().envelope().len()
     }
 }
 
@@ -292,18 +312,7 @@ impl Relay {
         };
         let (done, held) = oneshot::channel();
         let waiter = Waiter { done: Some(done), _permit: permit };
-        Ok((
-            Waiting {
-                channel: channel.clone(),
-                order,
-                since: Instant::now(),
-                deadline,
-                waiter,
-                digest: None,
-                gathered: None,
-            },
-            held,
-        ))
+        Ok((Waiting::new(channel.clone(), order, deadline, waiter), held))
     }
 }
 
@@ -330,11 +339,24 @@ impl RelayTask {
                         self.on_link_event(event);
                     }
                 }
+                Some(sealed) = self.sealing.next() => match sealed {
+                    Ok(ready) => self.send(ready),
+                    // The runtime is going down.
+                    Err(_) => return,
+                },
                 () = sleep_until(deadline), if deadline.is_some() => self.table.on_wake(Instant::now()),
                 () = self.chains.is_doubted() => self.sweep = Some((Instant::now(), Instant::now() + SWEEP_FOR)),
             }
-            self.sweep_if_due(Instant::now());
-            self.begin_session_if_due(Instant::now());
+            let now = Instant::now();
+            // Both may begin a session, which numbers anew what was sent.
+            if [self.sessions.due(), self.sweep.map(|(due, _)| due)].into_iter().flatten().any(|due| due <= now) {
+                while let Some(sealed) = self.sealing.next().await {
+                    let Ok(ready) = sealed else { return };
+                    self.send(ready);
+                }
+                self.sweep_if_due(now);
+                self.begin_session_if_due(now);
+            }
             self.send_batches();
         }
     }
@@ -390,11 +412,12 @@ impl RelayTask {
         let now = Instant::now();
         self.forget_given_up(now);
         self.batches_until = None;
-        while self.table.has_room()
-            && let Some((first, last)) = self.queue.front().zip(self.queue.back())
-        {
+        while let Some((first, last)) = self.queue.front().zip(self.queue.back()) {
             let is_full = self.queue.len() >= BATCH_ENVELOPES_MAX || self.queued_bytes >= BATCH_BYTES_MAX;
-            let waits_until = match last.gathered {
+            if !(self.table.has_room() || is_full && self.table.has_room_for_full()) {
+                return;
+            }
+            let waits_until = match last.entry.gathered {
                 Some(_) => self.table.gathered_waits_until(now),
                 None => self.table.waits_until(first.since, now),
             };
@@ -402,26 +425,22 @@ impl RelayTask {
                 self.batches_until = Some(until);
                 return;
             }
-            let mut batch = RequestBatchBuilder::new();
-            let mut envelopes = Vec::new();
-            while self.queue.front().is_some_and(|next| fits(&batch, next))
+            let (mut batch, mut entries, mut waiters) = (RequestBatchBuilder::new(), Vec::new(), Vec::new());
+            while self.queue.front().is_some_and(|next| fits(&batch, &next.entry))
                 && let Some(next) = self.queue.pop_front()
             {
                 self.queued_bytes -= next.bytes();
-                push(&mut batch, &next);
-                envelopes.push(next);
+                next.entry.add_to(&mut batch);
+                entries.push(next.entry);
+                waiters.push(next.waiter);
             }
-            let abridged = abridged_bodies(&envelopes);
-            let waiters = envelopes.into_iter().map(|sent| sent.waiter).collect();
-            let digests = Cell::new(batch.digests());
-            self.table.submit_abridged(batch.finish(), waiters, now, |replica, request| {
-                // Before any node is sent the request, so that ours finds them.
-                if let Some(digests) = digests.take() {
-                    self.digests.insert(request.digest(), &digests.into());
-                }
-                Some(Hint::Abridged(Abridged::new(request, abridged.get(&replica)?.clone())).encode())
-            });
+            self.sealing.push_back(self.sealer.start(self.table.number(now), (batch, entries), waiters));
         }
+    }
+
+    fn send(&mut self, Ready { frame, request, mut abridged, waiters }: Ready<Vec<Waiter>>) {
+        let shorter = |node| self.hand_off.put(node, &request).or_else(|| abridged.remove(&node));
+        self.table.send_sealed((frame, &request), waiters, Instant::now(), shorter);
     }
 
     /// Drops unsent envelopes whose clients have timed out, which frees their quota.
@@ -432,24 +451,8 @@ impl RelayTask {
     }
 }
 
-/// For each node that has some of these envelopes, the body with references in their place.
-fn abridged_bodies(envelopes: &[Waiting]) -> BTreeMap<ReplicaId, Bytes> {
-    let holders = envelopes.iter().filter_map(|it| it.gathered).fold(0, |all, holders| all | holders.bits());
-    let body_for = |node| {
-        let mut batch = RequestBatchBuilder::new();
-        for waiting @ Waiting { channel, order, digest, gathered, .. } in envelopes {
-            match digest.filter(|_| gathered.is_some_and(|holders| holders.contains(node))) {
-                Some(digest) => batch.push(channel, order.sequence(), reference(&digest)),
-                None => push(&mut batch, waiting),
-            }
-        }
-        (node, batch.finish())
-    };
-    Voters::from_bits(holders).iter().map(body_for).collect()
-}
-
 /// The first envelope always fits: admission keeps it within the bounds of a request's body.
-fn fits(batch: &RequestBatchBuilder, next: &Waiting) -> bool {
+fn fits(batch: &RequestBatchBuilder, next: &Entry) -> bool {
     batch.is_empty()
         || (batch.len() < BATCH_ENVELOPES_MAX
             && batch.bytes() + next.order.envelope().len() <= BATCH_BYTES_MAX
@@ -460,13 +463,6 @@ fn has_space_for(batch: &RequestBatchBuilder, channel: &ChannelId, order: &Order
     match order {
         Order::Envelope { sequence, envelope } => batch.has_room_for(channel, *sequence, envelope),
         Order::Config { envelope, .. } => batch.has_room_for_config(channel, envelope),
-    }
-}
-
-fn push(batch: &mut RequestBatchBuilder, Waiting { channel, order, digest, .. }: &Waiting) {
-    match order.clone() {
-        Order::Envelope { sequence, envelope } => batch.push_digested(channel, sequence, (envelope, *digest)),
-        Order::Config { sequence, envelope } => batch.push_config(channel, sequence, envelope),
     }
 }
 
@@ -486,6 +482,7 @@ const SWEEP_FOR: Duration = SUBMIT_TIMEOUT_MAX.saturating_add(SESSIONS_APART);
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use bytes::Bytes;
     use frontend_client::limits::SESSIONS_APART;
     use mod_smart::{Answer, GroupId, RequestId, SessionId};
 

@@ -249,10 +249,8 @@ impl Application {
         self.counts.decisions += 1;
         self.counts.requests += decision.requests.len() as u64;
         self.counts.requests_skipped += decision.skipped as u64;
-        let entered = Stage::Cut.enter();
-        observer::execute(&mut self.ordering, &decision, &mut self.outputs, &self.observer);
+        Stage::Cut.follow(observer::execute(&mut self.ordering, &decision, &mut self.outputs, &self.observer)).await;
         self.ahead.on_delivered(decision.instance);
-        drop(entered);
         if !self.ordering.closings().is_same(&self.closings) {
             self.on_closings()?;
         }

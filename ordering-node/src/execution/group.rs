@@ -179,6 +179,7 @@ pub(crate) async fn start_in_node(
     let is_compact = keyring.levels().of(me).is_some_and(|message| message.consented() >= Level::COMPACT);
     let format = if is_compact { Format::Packed } else { Format::Plain };
     let builder = ReplicaBuilder::new(replica_setup).journal_format(format).packing_once(in_force.is_compact());
+    let builder = builder.enlarging_batches_once(in_force.has_large_batches());
     let starting = builder.founding(founding).submitting(bodies).start(make);
     let replica = starting.await.map_err(StartError::into_cause)?;
     if let Some(damage) = damage {

@@ -73,6 +73,8 @@ impl replica_host::Application for OrderingService {
     type Fault = Fault;
     type Control = Control;
 
+    const WATCHES_ACCEPTS: bool = false;
+
     async fn deliver(&mut self, decision: Decision) -> Result<(), Fault> {
         let (instance, level) = (decision.instance, self.application.level());
         let is_witnessed = Witness::sees(self.me, &decision);

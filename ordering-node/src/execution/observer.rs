@@ -12,6 +12,8 @@ use mod_smart::{Decision, Request, Sealed};
 use ordering_frontend::links::digests::RequestDigests;
 use ordering_frontend::links::dispatch::Dispatch;
 
+use super::block_hashes;
+
 /// Who follows the requests and decisions of a group at this node: its frontend, or by default nobody. A group is given
 /// one when it starts.
 #[derive(Clone, Debug, Default)]
@@ -30,18 +32,19 @@ impl Observer {
         self.dispatch.as_ref()
     }
 
-    /// A valid request with these commands has reached the node. Hashes its envelopes unless they are `known`, so that
-    /// the execution need not.
+    /// A valid request with these commands has reached the node. Returns the digests of its envelopes. It hashes those
+    /// that are not `known`, so that the execution need not.
     pub(crate) fn on_request(
         &self,
-        (request, commands): (&Sealed<Request>, Vec<Command>),
+        (request, commands): (&Sealed<Request>, &[Command]),
         known: &[Option<EnvelopeDigest>],
         is_own: bool,
-    ) {
-        let digests = self.digests.of(request.digest(), &commands, known);
+    ) -> Arc<[EnvelopeDigest]> {
+        let digests = self.digests.of(request.digest(), commands, known);
         if let Some(dispatch) = self.active() {
             dispatch.on_commands(request, commands, if is_own { &[] } else { &digests });
         }
+        digests
     }
 
     /// The group's state has these bases.
@@ -52,13 +55,18 @@ impl Observer {
     }
 
     /// A frontend without clients is told nothing.
-    fn active(&self) -> Option<&Dispatch> {
+    pub(crate) fn active(&self) -> Option<&Dispatch> {
         self.dispatch.as_deref().filter(|dispatch| dispatch.is_active())
     }
 }
 
 /// Executes a decision, and reports it.
-pub(super) fn execute(ordering: &mut Ordering, decision: &Decision, outputs: &mut Vec<Output>, observer: &Observer) {
+pub(super) async fn execute(
+    ordering: &mut Ordering,
+    decision: &Decision,
+    outputs: &mut Vec<Output>,
+    observer: &Observer,
+) {
     let dispatch = observer.active();
     let (mut ordered, mut changed) = (Vec::new(), BTreeSet::new());
     let mut note = |channel: &ChannelId, digest| {
@@ -69,11 +77,13 @@ pub(super) fn execute(ordering: &mut Ordering, decision: &Decision, outputs: &mu
             }
         }
     };
+    let mut execution = ordering.execute(decision.instance, outputs);
     for request in &decision.requests {
         let (Request { id, body }, digests) = (request.value(), observer.digests.get(&request.digest()));
-        let digests = digests.as_deref().unwrap_or_default();
-        ordering.apply_digested(decision.instance, (id.client, body, digests), outputs, &mut note);
+        execution.apply((id.client, body), digests.as_deref().unwrap_or_default(), &mut note);
     }
+    let hashes = block_hashes::start(&execution).await;
+    execution.finish(&hashes);
     let Some(dispatch) = dispatch else { return };
     changed.extend(outputs.iter().filter_map(|output| match output {
         Output::Block(block) => Some(block.channel.clone()),

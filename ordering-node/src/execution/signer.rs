@@ -200,10 +200,15 @@ pub async fn run(mut jobs: mpsc::Receiver<SigningJob>, signer: BlockSigner, pool
         let job = std::task::ready!(jobs.poll_recv(cx));
         Poll::Ready(job.map(|job| signer.clone().finish_in(pool.clone(), job, jobs.is_empty())))
     });
-    let mut signed = signing.buffered(BLOCKS_SIGNING_MAX);
+    let mut signed = signing.buffered(BLOCKS_SIGNING_MAX).ready_chunks(BLOCKS_KEPT_AT_ONCE_MAX);
     while let Some(signed) = signed.next().await {
-        if let Err(fault) = signed.and_then(|signed| signed.keep().map_err(Fault::Ledger)) {
-            return faults.report(fault);
+        // The ledger writes, and syncs whenever a segment is full.
+        let keep = || signed.into_iter().try_for_each(|signed| signed?.keep().map_err(Fault::Ledger));
+        match tokio::task::spawn_blocking(keep).await {
+            Ok(Ok(())) => {}
+            Ok(Err(fault)) => return faults.report(fault),
+            Err(error) if error.is_cancelled() => return,
+            Err(_) => return faults.report(Fault::Ended("ledger")),
         }
     }
 }
@@ -234,6 +239,8 @@ impl Signed {
 }
 
 const SIGNED_AT_ONCE_BYTES_MAX: usize = 256 << 10;
+
+const BLOCKS_KEPT_AT_ONCE_MAX: usize = 16;
 
 const NONCE_BYTES: usize = 24;
 

@@ -24,6 +24,7 @@ pub struct InForce {
     rules: watch::Sender<Arc<Rules>>,
     configurations: watch::Sender<Arc<Configurations>>,
     is_compact: Arc<AtomicBool>,
+    has_large_batches: Arc<AtomicBool>,
 }
 
 /// Validates request bodies. Clones share their configurations.
@@ -43,6 +44,7 @@ impl BodyValidator {
             rules: watch::Sender::default(),
             configurations: watch::Sender::default(),
             is_compact: Arc::default(),
+            has_large_batches: Arc::default(),
         };
         let (rules, configurations) = (in_force.rules.subscribe(), in_force.configurations.subscribe());
         (in_force, Self { rules, configurations, members: None, verification })
@@ -62,6 +64,11 @@ impl BodyValidator {
     /// What the group's state says of its channels, as of the last change that is more than a further block.
     pub(crate) fn rules(&self) -> Arc<Rules> {
         Arc::clone(&self.rules.borrow())
+    }
+
+    /// Whether this node verifies the signatures in other processes' requests.
+    pub(crate) fn verifies_clients(&self) -> bool {
+        self.verification == Verification::Full
     }
 
     /// The configurations of the channels that are open in the group's state, joined here or not.
@@ -185,6 +192,11 @@ impl InForce {
         Arc::clone(&self.is_compact)
     }
 
+    /// Is set at [`Level::GUARDED`], where no member refuses a large batch any more.
+    pub(crate) fn has_large_batches(&self) -> Arc<AtomicBool> {
+        Arc::clone(&self.has_large_batches)
+    }
+
     /// These are in force now.
     pub fn set(&self, configurations: Configurations) {
         self.set_rules(configurations.into());
@@ -193,6 +205,7 @@ impl InForce {
     /// The same at any level.
     pub fn set_rules(&self, rules: Rules) {
         self.is_compact.store(rules.level() >= Level::COMPACT, Ordering::Relaxed);
+        self.has_large_batches.store(rules.level() >= Level::GUARDED, Ordering::Relaxed);
         self.configurations.send_replace(Arc::clone(rules.configurations()));
         self.rules.send_replace(Arc::new(rules));
     }

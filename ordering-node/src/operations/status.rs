@@ -22,7 +22,7 @@
 //! | `frontends` | pushes and faults by node, and certified blocks by channel |
 //! | `readiness`, `warnings`, `certificates` | the content of `/readyz`, the warnings, and the expiry of certificates |
 //! | `token`, `audit`, `traces` | whether the token, the audit log and the export of traces work |
-//! | `stages` | processor time by stage |
+//! | `stages`, `hashed_bytes` | processor time by stage, and the bytes of envelopes, requests and blocks that were hashed |
 
 mod damage;
 mod journal;
@@ -115,6 +115,8 @@ impl NodeStatus {
         }
         let round_trips: Vec<_> = working.iter().filter_map(|group| RoundTripReport::of(group)).collect();
         section(&mut client_side.sections, RoundTripReport::SECTION, &round_trips);
+        let hashed_bytes = fabric_proto::hashed::bytes() + mod_smart::request::hashed_bytes();
+        section(&mut client_side.sections, "hashed_bytes", &hashed_bytes);
         section(&mut client_side.sections, "levels", &levels);
         section(&mut client_side.sections, "ended_groups", &ended);
         // In the order of the groups at work, so that the status page can pair them.

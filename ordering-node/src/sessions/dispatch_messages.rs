@@ -97,11 +97,10 @@ impl SessionHost {
         let rules = self.validator.rules();
         commands.retain(|command| {
             let Command::Envelopes { channel, sequence, envelopes } = command else { return false };
-            let (Some(config), Some(joined)) = (rules.configurations().get(channel), self.channels.get(channel)) else {
+            let Some((config, joined)) = rules.in_force(channel, *sequence).zip(self.channels.get(channel)) else {
                 return false;
             };
-            sequence.checked_sub(rules.closings().base(channel)) == Some(config.sequence())
-                && envelopes.iter().all(|it| is_of_level(&joined.served, config, it.clone()))
+            envelopes.iter().all(|it| is_of_level(&joined.served, config, it.clone()))
         });
         commands
     }

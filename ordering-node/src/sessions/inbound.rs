@@ -104,6 +104,13 @@ impl Session {
                     drop(self.answers.try_send(encode_frame(COOPERATES, &[])));
                 }
             }
+        } else if let Some(dispatch) = self.host.observer.dispatch().filter(|_| self.caller.is_ours()) {
+            let Ok(Some(Hint::Abridged(reference))) = Hint::decode(frame) else { return Ok(None) };
+            let request = dispatch.take_own(&reference);
+            if request.is_none() {
+                drop(self.answers.try_send(ToFrontend::Answer(reference.refusal()).encode()));
+            }
+            return Ok(request);
         } else if let Some(dispatch_messages) = &mut self.dispatch_messages
             && let Some(message) = Hint::decode(frame).map_err(|error| SessionEnd::Garbage(error.to_string()))?
         {

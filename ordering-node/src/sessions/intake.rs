@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use blockcutter::{Command, Objection};
+use blockcutter::Objection;
 use bytes::Bytes;
 use fabric_proto::ChannelId;
 use mod_smart::id::Sponsor;
@@ -12,9 +12,8 @@ use replica_host::replica::waiting_room::WaitingRoom;
 use replica_host::stages::Stage;
 use replica_host::work_pool::{ClientRoom, ClientWork};
 
-use super::SessionHost;
+use super::{SessionHost, copies};
 use crate::execution::joined::JoinedChannel;
-use crate::execution::validator::BodyValidator;
 use crate::keys::NodeKeyring;
 
 /// Whose requests a session brings.
@@ -39,7 +38,17 @@ impl SessionHost {
             (self.observer.clone(), self.channels.clone(), self.departures.load_full());
         let check = move || {
             let _entered = Stage::Decode.enter();
-            let (request, commands) = check(&arrived, sender, group, &keyring, &validator)?;
+            let request = open(&arrived, sender, group, &keyring)?;
+            let (Request { id, body }, restored) = (request.value(), arrived.admitted(request.value()));
+            // Only a frontend with clients gets copies.
+            let may_be_copies = !sender.is_ours && observer.active().is_some();
+            let found = may_be_copies.then(|| copies::find(body, restored, (&validator.rules(), &channels)));
+            let admitted = found.as_deref().unwrap_or(restored);
+            let commands = if sender.is_ours {
+                validator.validate_verified(body, id.client)
+            } else {
+                validator.validate_arriving(body, id.client, &Vec::from_iter(admitted.iter().map(Option::is_some)))
+            }?;
             let rules = validator.rules();
             let passes_on = |id: &ChannelId| {
                 let moved = channels.get(id).zip(rules.stretch(id));
@@ -48,7 +57,10 @@ impl SessionHost {
             if !commands.iter().all(|command| rules.can_carry(command, |id| departures.has(id, group), passes_on)) {
                 return Ok(None);
             }
-            observer.on_request((&request, commands), arrived.admitted(request.value()), sender.is_ours);
+            let digests = observer.on_request((&request, &commands), admitted, sender.is_ours);
+            if may_be_copies && validator.verifies_clients() {
+                copies::remember((body, &commands), (&digests, admitted), (&rules, &channels));
+            }
             Ok::<_, NotTaken>(Some(request))
         };
         let checked = if is_cheap { Some(check()) } else { permit.run(check).await };
@@ -103,29 +115,18 @@ pub(super) enum NotTaken {
     Panicked,
 }
 
-/// What every node checks of a request before its replica sees it: the seal, that it is the frontend's own, its form,
-/// and whether the configuration that it names permits what it holds.
-fn check(
+/// Checks the seal of a request, and that it is the frontend's own.
+fn open(
     arrived: &Arrived,
     Sender { frontend, is_ours, .. }: Sender,
     group: mod_smart::GroupId,
     keyring: &NodeKeyring,
-    validator: &BodyValidator,
-) -> Result<(Sealed<Request>, Vec<Command>), NotTaken> {
+) -> Result<Sealed<Request>, NotTaken> {
     let ours = OurFrontend(frontend);
     let keyring: &dyn Keyring = if is_ours { &ours } else { &**keyring.vote_keys() };
-    let request = Sealed::<Request>::open(arrived.bytes.clone(), group, keyring)?;
-    let Request { id, body } = request.value();
-    if id.client != Client::Frontend(frontend) {
-        return Err(NotTaken::OtherClient);
-    }
-    let commands = if is_ours {
-        validator.validate_verified(body, id.client)
-    } else {
-        let admitted = Vec::from_iter(arrived.admitted(request.value()).iter().map(Option::is_some));
-        validator.validate_arriving(body, id.client, &admitted)
-    }?;
-    Ok((request, commands))
+    let request =
+        arrived.sealed.clone().map_or_else(|| Sealed::<Request>::open(arrived.bytes.clone(), group, keyring), Ok)?;
+    if request.value().id.client == Client::Frontend(frontend) { Ok(request) } else { Err(NotTaken::OtherClient) }
 }
 
 /// The frontend in our own process seals with its own key, over memory that only this process writes to.

@@ -7,8 +7,8 @@ use blockcutter::limits::ORDERED_DIGESTS_MAX;
 use orderer_node::dev::VerificationOption;
 
 use super::measures::{
-    BYTE_RATE, COST, DISK, FRONTEND_COST, GROWTH, MEMORY, Measure, P50, P99, RATE, RECEIVERS_SHARE, SERIAL,
-    VERIFICATION_GROWTH, WAITING,
+    BUSY_SHARE, BYTE_RATE, COST, DISK, FRONTEND_COST, GROWTH, HASHES, MEMORY, Measure, P50, P99, RATE, RECEIVERS_SHARE,
+    SERIAL, VERIFICATION_GROWTH, WAITING,
 };
 use super::{Figure, Scenario, System};
 use crate::bench::load::{Content, Crowd, Data, Extent, LoadPlan, Pace};
@@ -68,7 +68,7 @@ fn stages() -> Vec<Scenario> {
             VERIFICATION_GROWTH,
             AtMost(1.5),
         ),
-        new("large", "headline load", timed, HEADLINE).with(&[SERIAL]),
+        new("large", "headline load", timed, HEADLINE).with(&[SERIAL]).with_target("hash-passes", HASHES, AtMost(3.0)),
     ]
 }
 
@@ -78,7 +78,7 @@ fn far() -> Vec<Scenario> {
     // Enough in flight for the target, and a warm-up that lasts for several decisions.
     let load = LoadPlan { content, warmup_count: Some(400), ..BUSY };
     let far = new("far", "envelopes of 100 KB, a round trip of 150 ms", system, load);
-    vec![far.with_target("far-bytes", BYTE_RATE, AtLeast(FAR_MIB_PER_S))]
+    vec![far.with_target("far-bytes", BYTE_RATE, AtLeast(FAR_MIB_PER_S)).with(&[BUSY_SHARE])]
 }
 
 fn paced() -> Vec<Scenario> {

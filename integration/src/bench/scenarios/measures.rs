@@ -44,14 +44,36 @@ pub(super) const SERIAL: Measure = Measure {
     },
 };
 
-/// The stages of each task that a group has only once.
+/// The stages of each task that a group has only once. The effects task and the executor count together.
 const SERIAL_TASKS: [&[Stage]; 5] = [
-    &[Stage::Relay, Stage::Seal],
+    &[Stage::Relay],
     &[Stage::Order],
     &[Stage::Journal],
     &[Stage::Perform, Stage::SignVote, Stage::Cut],
     &[Stage::Ledger],
 ];
+
+pub(super) const HASHES: Measure = Measure {
+    suffix: "hashes",
+    what: "times that the busiest node hashes a byte with SHA-256",
+    unit: Unit::Ratio,
+    of: |outcomes| {
+        let Outcome { report, hashed_bytes, .. } = outcomes.first()?;
+        Some((*hashed_bytes)? as f64 / (report.counts.sent as f64 * report.conditions.envelope_bytes))
+    },
+};
+
+pub(super) const BUSY_SHARE: Measure = Measure {
+    suffix: "busy",
+    what: "use of the machine's processors, by all processes",
+    unit: Unit::Percent,
+    of: |outcomes| {
+        let Outcome { report, .. } = outcomes.first()?;
+        let measured = report.nodes.iter().chain([&report.loadgen]).filter_map(|process| process.cpu_us_per_envelope);
+        let processors = measured.sum::<f64>() * report.rates.delivered_per_s / 1e6;
+        Some(100.0 * (processors + report.machine.processors_used_by_others?) / report.machine.processors as f64)
+    },
+};
 
 pub(super) const VERIFICATION_GROWTH: Measure = Measure {
     suffix: "growth",

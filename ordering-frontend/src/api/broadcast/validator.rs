@@ -6,12 +6,13 @@ use bytes::Bytes;
 use fabric_channel::config_transaction::EnvelopeSigner;
 use fabric_proto::Envelope;
 use fabric_proto::common::HeaderType;
+use frontend_client::dispatch::EnvelopeDigest;
 use futures::future::BoxFuture;
 use replica_host::stages::Stage;
 
 use crate::admission::authentication::Timing;
 use crate::admission::pool::ValidationPool;
-use crate::admission::{Admissible, Admitted, Judged, Refusal, Rules, Signer, judge_all};
+use crate::admission::{Admissible, Admitted, Judged, Refusal, Rules, Signer, copies, judge_all};
 use crate::api::refusals::{RefusalLog, Refused};
 use crate::audit::{Entry, Scrutiny, Text, Update, Way};
 use crate::channels::Channels;
@@ -50,27 +51,56 @@ impl Job {
 
 /// The result for one envelope of a batch.
 pub(super) enum Validation {
-    Done(Audited),
+    Done(Verdict),
     /// It is a config update. Gives `None` if its validation panicked.
-    Deferred(BoxFuture<'static, Option<Audited>>),
+    Deferred(BoxFuture<'static, Option<Verdict>>),
 }
 
-/// A result, with its entry if it is of a config update and the process has an audit log.
-pub(super) type Audited = (Judged, Option<Box<Entry>>);
+/// A result with what else was found.
+pub(super) struct Verdict {
+    pub(super) judged: Judged,
+    /// If it is of a config update, and the process has an audit log.
+    pub(super) entry: Option<Box<Entry>>,
+    /// If it admits an ordinary envelope in a member.
+    pub(super) digest: Option<EnvelopeDigest>,
+}
+
+impl From<Judged> for Verdict {
+    fn from(judged: Judged) -> Self {
+        Self { judged, entry: None, digest: None }
+    }
+}
+
+impl From<(Judged, EnvelopeDigest)> for Verdict {
+    fn from((judged, digest): (Judged, EnvelopeDigest)) -> Self {
+        Self { judged, entry: None, digest: Some(digest) }
+    }
+}
 
 impl Validator {
     /// Keeps the order of the envelopes.
     pub(super) fn validate(&self, jobs: Vec<Job>) -> Vec<Validation> {
+        let _entered = Stage::Admission.enter();
+        let copies = Vec::from_iter(jobs.iter().map(|job| copies::admit(&self.channels, &job.begin(), &self.timing)));
+        let new = jobs.iter().zip(&copies).filter(|(_, copy)| copy.is_none()).map(|(job, _)| job.bytes.clone());
         // Without a signer, a config update is refused as soon as its type is known.
-        let results = self.validate_with(jobs.iter().map(Job::begin).collect(), None);
-        let finish = |(result, job): (Judged, Job)| match &self.signer {
+        let mut results = self.validate_with(new.collect(), None).into_iter();
+        let finish = |(job, copy): (Job, Option<(Judged, EnvelopeDigest)>)| match copy {
+            Some(copy) => Some(Validation::Done(copy.into())),
+            None => results.next().map(|result| self.finish(result, job)),
+        };
+        jobs.into_iter().zip(copies).filter_map(finish).collect()
+    }
+
+    fn finish(&self, result: Judged, job: Job) -> Validation {
+        match &self.signer {
             _ if result.header_type != Some(HeaderType::ConfigUpdate.into()) => {
-                Validation::Done((self.logged(result, &job), None))
+                let digest = copies::remember(&result);
+                Validation::Done(Verdict { judged: self.logged(result, &job), entry: None, digest })
             }
             Some((signer, pool)) => self.defer(job, signer.clone(), pool),
             None => Validation::Done(self.audited(self.logged(result, &job), job.bytes)),
-        };
-        results.into_iter().zip(jobs).map(finish).collect()
+        }
     }
 
     fn logged(&self, result: Judged, job: &Job) -> Judged {
@@ -93,9 +123,9 @@ impl Validator {
         }
     }
 
-    fn audited(&self, result: Judged, update: Bytes) -> Audited {
+    fn audited(&self, result: Judged, update: Bytes) -> Verdict {
         let Some(envelope) = self.is_audited.then(|| Envelope::decode(update).ok()).flatten() else {
-            return (result, None);
+            return result.into();
         };
         let mut entry = Entry::new(Way::Broadcast, "update");
         entry.channel = Some(Text::name(envelope.channel_id()));
@@ -106,7 +136,7 @@ impl Validator {
         }
         let config = result.channel.as_ref().map(|channel| channel.config());
         entry.update = Some(Update::examine(config.as_deref(), &envelope, scrutiny));
-        (result, Some(Box::new(entry)))
+        Verdict { judged: result, entry: Some(Box::new(entry)), digest: None }
     }
 
     fn validate_with(&self, envelopes: Vec<Bytes>, signer: Option<&dyn EnvelopeSigner>) -> Vec<Judged> {

@@ -1,13 +1,11 @@
 //! Serves client connections with HTTP/2 (fabric-channel/CONTRACT.md#transport).
 
-use std::future::{Future, poll_fn};
+use std::future::Future;
 use std::io;
-use std::pin::{Pin, pin};
+use std::pin::pin;
 use std::sync::Arc;
-use std::task::Poll;
 use std::time::Duration;
 
-use hyper::rt::Executor;
 use hyper::server::conn::http2;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -21,6 +19,7 @@ use tracing::{debug, warn};
 
 use super::connections::Connection;
 use super::lenient::Lenient;
+use super::streams::{NewStreams, Streams};
 use super::{Service, TransportLimits};
 use crate::api::allowance::Host;
 use crate::api::deliver::ClientConnection;
@@ -104,8 +103,8 @@ impl Service {
             None => self.clone().called_by(|| Caller::at(&client.address)),
         };
         service.broadcast = Arc::new(self.broadcast.for_client(&client.address));
-        let (service, client, transport) = (Arc::new(service), Arc::new(client), http2_with(self.transport));
-        let (ending, shared) = (served.ending.clone(), Arc::clone(&served));
+        let (service, client, mut streams) = (Arc::new(service), Arc::new(client), Streams::default());
+        let (ending, transport) = (served.ending.clone(), http2_with(self.transport, streams.executor()));
         // Boxed, because hyper and the runtime move the future several times.
         let answer = service_fn(move |request| {
             Box::pin(Arc::clone(&service).answer(request, Arc::clone(&client), Arc::clone(&served)))
@@ -113,31 +112,11 @@ impl Service {
         async move {
             let mut connection = pin!(transport.serve_connection(TokioIo::new(Lenient::new(io)), answer));
             tokio::select! {
-                ended = after_other_tasks(connection.as_mut(), || shared.has_many_streams()) => return ended,
+                ended = streams.run(connection.as_mut()) => return ended,
                 () = ending.cancelled() => connection.as_mut().graceful_shutdown(),
             }
             // Streams that wait for the next block never end by themselves.
-            timeout(SHUTDOWN_GRACE, connection).await.unwrap_or(Ok(()))
-        }
-    }
-}
-
-/// Polls a connection only after the other tasks that are ready, while `is_worth_it`.
-///
-/// The runtime runs a task right after the one that woke it. Each stream's answer would then be a system call of its
-/// own, although one decision answers a hundred streams.
-async fn after_other_tasks<F: Future>(mut connection: Pin<&mut F>, is_worth_it: impl Fn() -> bool) -> F::Output {
-    loop {
-        let mut is_woken = false;
-        let polled = poll_fn(|cx| match std::mem::replace(&mut is_woken, true) {
-            false => connection.as_mut().poll(cx).map(Some),
-            true => Poll::Ready(None),
-        });
-        if let Some(ended) = polled.await {
-            return ended;
-        }
-        if is_worth_it() {
-            tokio::task::yield_now().await;
+            timeout(SHUTDOWN_GRACE, streams.run(connection)).await.unwrap_or(Ok(()))
         }
     }
 }
@@ -173,8 +152,8 @@ impl Accept for UnixListener {
     }
 }
 
-fn http2_with(limits: TransportLimits) -> http2::Builder<StreamExecutor> {
-    let mut builder = http2::Builder::new(StreamExecutor);
+fn http2_with(limits: TransportLimits, executor: NewStreams) -> http2::Builder<NewStreams> {
+    let mut builder = http2::Builder::new(executor);
     builder
         .timer(TokioTimer::new())
         .auto_date_header(false)
@@ -188,19 +167,6 @@ fn http2_with(limits: TransportLimits) -> http2::Builder<StreamExecutor> {
         .keep_alive_interval(limits.keepalive_interval)
         .keep_alive_timeout(limits.keepalive_timeout);
     builder
-}
-
-/// Runs the streams of a connection as tasks of their own.
-#[derive(Clone, Copy)]
-struct StreamExecutor;
-
-impl<F> Executor<F> for StreamExecutor
-where
-    F: Future<Output: Send> + Send + 'static,
-{
-    fn execute(&self, stream: F) {
-        tokio::spawn(Stage::ClientSocket.follow(stream));
-    }
 }
 
 /// Space for the first bytes, which are looked at before HTTP/2 begins; longer reads bypass it.

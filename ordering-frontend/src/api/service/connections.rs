@@ -161,11 +161,6 @@ impl Served {
 }
 
 impl Connection {
-    /// Could several of its streams have something to send at once?
-    pub(super) fn has_many_streams(&self) -> bool {
-        self.streams().open > 2
-    }
-
     /// `None` if it is in use. An unauthorised connection counts as idle from its start, whatever streams it has.
     fn idle_since(&self) -> Option<Instant> {
         if self.sender.authorisation.is_unauthorised() {

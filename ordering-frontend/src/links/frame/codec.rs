@@ -7,12 +7,17 @@ use mod_smart::codec::{CodecError, Reader, Writer};
 use mod_smart::{Answer, Digest, GroupId, Regency, ReplicaId, Sequence, SessionId};
 use replica_host::keys::frontend::Credential;
 use replica_host::log::printable::truncated;
-use replica_host::net::framing::{Frame, REASON_BYTES_MAX, encode_frame, small_bytes};
+use replica_host::net::framing::{Frame, REASON_BYTES_MAX, encode_frame, frame_head, small_bytes};
 use replica_host::settings::handshake::HandshakeParameters;
 
 use super::{CHANNELS_MAX, Hello, Opened, Read, ToFrontend, ToNode, Welcome};
 
 impl ToNode {
+    /// What precedes a sealed request of this length in the frame of [`Self::Submit`].
+    pub(crate) fn submit_head(request_bytes: usize) -> [u8; 5] {
+        frame_head(kind::SUBMIT, request_bytes)
+    }
+
     /// The frame of this message.
     #[must_use]
     pub fn encode(&self) -> Bytes {

@@ -1,0 +1,90 @@
+//! The execution of one decision, which leaves the hashing of its blocks to the caller.
+//!
+//! Only the chain of headers is serial. So blocks are numbered as they are cut, and linked when the hashes of their data
+//! are known. A command that reads or changes a tip has the blocks before it linked first.
+
+use bytes::Bytes;
+use fabric_proto::block::data_hash;
+use mod_smart::{Client, InstanceId};
+
+use super::{Note, Ordering, skip};
+use crate::closing::ClosingVote;
+use crate::command::{self, Command};
+use crate::ordered::EnvelopeDigest;
+use crate::output::{Output, SkipReason};
+
+/// A decision in progress. The state is whole only after [`Self::finish`].
+#[derive(Debug)]
+#[must_use]
+pub struct Execution<'a> {
+    ordering: &'a mut Ordering,
+    at: InstanceId,
+    out: &'a mut Vec<Output>,
+    /// The blocks from this place of `out` on lack their hashes.
+    linked: usize,
+}
+
+impl Ordering {
+    /// Begins to execute what instance `at` ordered. The results are appended to `out`.
+    #[doc(hidden)]
+    pub const fn execute<'a>(&'a mut self, at: InstanceId, out: &'a mut Vec<Output>) -> Execution<'a> {
+        Execution { ordering: self, at, linked: out.len(), out }
+    }
+}
+
+impl Execution<'_> {
+    /// Executes a request body. `digests` are those of its ordinary envelopes, in their order; without them they are
+    /// computed here. Notes each ordinary envelope that is ordered now or was ordered before.
+    pub fn apply(&mut self, (client, body): (Client, &Bytes), mut digests: &[EnvelopeDigest], note: &mut Note<'_>) {
+        let commands = match ClosingVote::decode(body) {
+            Some(Ok(vote)) => return self.at_whole_tips(|ordering, out| ordering.on_closing_vote(client, vote, out)),
+            Some(Err(error)) => Err(error),
+            None => command::decode(body.clone()),
+        };
+        let commands = match commands {
+            Ok(commands) => commands,
+            Err(error) => return self.out.push(Output::Skipped { channel: None, reason: error.into() }),
+        };
+        for command in commands {
+            let (at, digests) = (self.at, digests.split_off(..command.ordinary_envelopes().len()).unwrap_or_default());
+            match self.ordering.closings.localise(command) {
+                Ok(command @ (Command::Envelopes { .. } | Command::CutAfterTimeout { .. })) => {
+                    self.ordering.on_command(at, client, (command, digests), self.out, note);
+                }
+                Ok(command) => {
+                    self.at_whole_tips(|ordering, out| ordering.on_command(at, client, (command, digests), out, note));
+                }
+                Err(channel) => skip(self.out, channel, SkipReason::ChannelNotOpen),
+            }
+        }
+    }
+
+    /// The data of the blocks that lack their hashes, in order.
+    pub fn unhashed(&self) -> impl Iterator<Item = &[Bytes]> {
+        self.out[self.linked..].iter().filter_map(|output| match output {
+            Output::Block(block) => Some(&block.data[..]),
+            _ => None,
+        })
+    }
+
+    /// Links the blocks. `hashes` are the data hashes of [`Self::unhashed`]; those that it lacks are computed here.
+    pub fn finish(mut self, hashes: &[[u8; 32]]) {
+        self.link(hashes);
+    }
+
+    fn at_whole_tips(&mut self, execute: impl FnOnce(&mut Ordering, &mut Vec<Output>)) {
+        self.link(&[]);
+        execute(self.ordering, self.out);
+        self.linked = self.out.len();
+    }
+
+    fn link(&mut self, hashes: &[[u8; 32]]) {
+        let mut hashes = hashes.iter().copied();
+        for output in &mut self.out[self.linked..] {
+            let Output::Block(block) = output else { continue };
+            let hash = hashes.next().unwrap_or_else(|| data_hash(&block.data));
+            let chain = self.ordering.chains.get_mut(&block.channel);
+            chain.expect("no chain ends before its blocks are linked").link(block, hash);
+        }
+    }
+}
