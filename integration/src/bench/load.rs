@@ -295,7 +295,8 @@ pub(super) async fn run(target: &Target, plan: &LoadPlan, folder: &Path) -> anyh
     let mut rate = plan.expected_rate.unwrap_or(crowd.rate_guess()).max(1);
     loop {
         let count = plan.envelopes_at(rate);
-        let file = tokio::task::block_in_place(|| crowd.write(target, folder, count))?;
+        let file =
+            tokio::task::block_in_place(|| crowd.write(target, folder, (count, plan.warmup_count.unwrap_or(0))))?;
         let arguments = [plan.arguments(target), vec!["--from".to_owned(), file.display().to_string()]].concat();
         let outcome = run_with(arguments, plan, folder).await?;
         // A file that ends early leaves the orderers idle for a part of the measurement.

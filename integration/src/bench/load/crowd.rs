@@ -18,7 +18,7 @@ use crate::loadgen::result_files::{read_json, write_json};
 /// Who signs, and what.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::bench) struct Crowd {
-    /// Each of them signs once at the start.
+    /// Each of them signs once at the start, if the warm-up is long enough.
     pub(in crate::bench) signers: usize,
     /// Does the k-th signer then sign 1/k as often as the first (Zipf's law)? Otherwise they go on taking turns.
     pub(in crate::bench) is_skewed: bool,
@@ -35,12 +35,14 @@ pub(in crate::bench) enum Data {
 }
 
 impl Crowd {
-    /// Writes `count` envelopes for the target's first channel into `folder`. Gives the file.
-    pub(super) fn write(self, target: &Target, folder: &Path, count: u64) -> anyhow::Result<PathBuf> {
+    /// Writes `count` envelopes for the target's first channel into `folder`, of which so many at least are for the
+    /// warm-up. Gives the file.
+    pub(super) fn write(self, target: &Target, folder: &Path, (count, warmup): (u64, u64)) -> anyhow::Result<PathBuf> {
         let channel = ChannelId::new(target.channels.first().context("a load without a channel")?)?;
         let maker = Maker::new(self, target, &channel, folder)?;
         let threads = thread::available_parallelism().map_or(1, usize::from);
-        let numbers: Vec<usize> = (0..usize::try_from(count)?).collect();
+        let first = if warmup >= self.signers as u64 { 0 } else { self.signers };
+        let numbers: Vec<usize> = (first..first + usize::try_from(count)?).collect();
         let make_all = |numbers: &[usize]| numbers.iter().map(|number| maker.make(*number)).collect::<Vec<_>>();
         let envelopes = numbers.chunks(threads * SIGNED_AT_ONCE).flat_map(|round| {
             thread::scope(|scope| {

@@ -46,8 +46,10 @@ fn smartbft() -> Vec<Scenario> {
     let system = System::Stock(SmartBft, 100);
     // A follower holds an envelope for seconds before it forwards it, so a short window would see none arrive.
     let long = LoadPlan { extent: Extent::Seconds(LONG_TIMES), ..once(BUSY) };
+    // Fabric remembers 100 signers, so it would gain nothing from ten seconds in which each signs once.
+    let headline = LoadPlan { warmup_count: BUSY.warmup_count, ..HEADLINE };
     vec![
-        new("smartbft-headline", "SmartBFT, headline load", system, HEADLINE).with(&[RATE, COST]),
+        new("smartbft-headline", "SmartBFT, headline load", system, headline).with(&[RATE, COST]),
         new("smartbft", "SmartBFT, long-lived streams", system, BUSY).with(&[COST, RATE, P50]).at_most(FEW_RUNS),
         new("smartbft-all", "SmartBFT, sent to all", system, to_all(BUSY)).with(&[RATE, COST]).at_most(FEW_RUNS),
         new("smartbft-once", "SmartBFT, sent once", system, long).with(&[RATE, COST]).at_most(1),
@@ -76,7 +78,7 @@ fn far() -> Vec<Scenario> {
     let system = System::Ours(NetworkPlan { round_trip_ms: Some(150), ..DEFAULT });
     let content = Content::Crowd(Crowd { signers: 1, is_skewed: false, data: Data::Random(100_000) });
     // Enough in flight for the target, and a warm-up that lasts for several decisions.
-    let load = LoadPlan { content, warmup_count: Some(400), ..BUSY };
+    let load = LoadPlan { content, pace: Pace::Outstanding(200), warmup_count: Some(400), ..BUSY };
     let far = new("far", "envelopes of 100 KB, a round trip of 150 ms", system, load);
     vec![far.with_target("far-bytes", BYTE_RATE, AtLeast(FAR_MIB_PER_S)).with(&[BUSY_SHARE])]
 }
