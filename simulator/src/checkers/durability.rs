@@ -13,6 +13,7 @@ pub(super) struct Durability {
     words: BTreeMap<ReplicaId, Word>,
     /// What is ordered needs no holder any more, and another body under its number will never be ordered.
     ordered: BTreeSet<RequestId>,
+    ids: BTreeMap<Digest, RequestId>,
 }
 
 /// What one replica has persisted and sent.
@@ -41,7 +42,17 @@ impl Checker for Durability {
 
     fn observe(&mut self, scene: &Scene<'_>, seen: &Observation<'_>) -> Result<(), String> {
         match seen {
-            Observation::Durable(replica, record) => self.word(*replica).on_durable(record),
+            Observation::Durable(replica, record) => {
+                match record {
+                    Record::Body(request) => _ = self.ids.insert(request.digest(), request.value().id),
+                    // Its execution may come later.
+                    Record::Decided(decided) => {
+                        self.ordered.extend(decided.requests.iter().filter_map(|digest| self.ids.get(digest)));
+                    }
+                    _ => {}
+                }
+                self.word(*replica).on_durable(record);
+            }
             Observation::Lost(replica) => self.word(*replica).on_lost(),
             Observation::Held(replica, id, digest) if scene.health[replica.index()] != Health::Amnesiac => {
                 let is_durable = self.word(*replica).bodies_durable.contains(digest) || self.ordered.contains(id);
