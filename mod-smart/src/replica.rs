@@ -8,7 +8,6 @@
 mod catch_up;
 mod checkpoints;
 mod deadlines;
-mod distance;
 mod dropped;
 mod early_proposals;
 mod hand_over;
@@ -31,6 +30,7 @@ use std::collections::BTreeMap;
 
 use self::instance::{Instance, Instances};
 use self::pending::{Entrance, Pending};
+use self::pipeline::distance::Distance;
 use crate::action::{Action, Answer, Decision, Misbehaviour, MisbehaviourKind, Recipients};
 use crate::event::Event;
 use crate::id::{Client, Digest, Epoch, InstanceId, Regency, ReplicaId, SessionId, Time};
@@ -42,10 +42,10 @@ use crate::request::Request;
 use crate::seal::Sealed;
 use crate::sessions::{RequestState, Sessions};
 
-#[doc(hidden)]
-pub use distance::LargeBatches;
 pub use dropped::{DropReason, Dropped};
 pub use leader_timeout::StopReason;
+#[doc(hidden)]
+pub use pipeline::distance::LargeBatches;
 #[doc(hidden)]
 pub use readmission::Founding;
 pub use recovery::{Recovered, RecoveryError, Restored};
@@ -70,7 +70,7 @@ pub struct Replica {
     fetching: repair::Fetching,
     leader_timeout: leader_timeout::LeaderTimeout,
     deadlines: deadlines::Deadlines,
-    distance: distance::Distance,
+    distance: Distance,
     shares: shares::Shares,
     pipeline: pipeline::Pipeline,
     early_proposals: early_proposals::EarlyProposals,
@@ -116,7 +116,7 @@ impl Replica {
             fetching: repair::Fetching::default(),
             leader_timeout: leader_timeout::LeaderTimeout::default(),
             deadlines: deadlines::Deadlines::default(),
-            distance: distance::Distance::default(),
+            distance: Distance::default(),
             shares: shares::Shares::default(),
             pipeline: pipeline::Pipeline::default(),
             early_proposals: early_proposals::EarlyProposals::default(),

@@ -10,14 +10,10 @@
 pub mod actions;
 mod checkpointing;
 pub mod clock;
-#[doc(hidden)]
-pub mod commit_queue;
 pub mod decision_budget;
 pub mod disk_thread;
-mod distances;
 mod drop_pace;
 mod effects;
-mod executor;
 mod inbound;
 pub mod misbehaviour;
 pub mod observation;
@@ -48,13 +44,12 @@ use tokio::sync::{mpsc, watch};
 use self::actions::Deferred;
 use self::checkpointing::Checkpointing;
 use self::clock::Clock;
-use self::commit_queue::CommitQueue;
 use self::decision_budget::DecisionBudget;
+use self::disk_thread::commit_queue::CommitQueue;
 use self::disk_thread::queue::batch_queue;
 use self::disk_thread::{DiskMetrics, DiskThread};
-use self::distances::Distances;
+use self::effects::executor::{Executor, Jobs};
 use self::effects::{Inputs, Performer};
-use self::executor::{Executor, Jobs};
 use self::inbound::Inbound;
 use self::misbehaviour::MisbehaviourCounts;
 use self::observation::{Observer, ProtocolMetrics};
@@ -63,6 +58,7 @@ use self::own_votes::{LostVotesMarker, VoteGuard};
 use self::progress::Progress;
 use self::recovery::{Form, Recovery, Restored};
 use self::serving::{DamageSeen, Serving};
+use self::task::distances::Distances;
 use self::task::{Inbox, Outbox, ReplicaStatus};
 use self::vote_arrivals::VoteArrivals;
 use crate::application::{Application, Clients, Validator};
@@ -303,7 +299,7 @@ async fn launch<A: Application, E: From<A::Fault>>(
         taken_over: 0,
     };
     // What was sent before the restart is sent again, before anything new.
-    for again in commit_queue::batches(resends) {
+    for again in actions::batches(resends) {
         batches.send(again).await.map_err(|_| HostFault::Ended("disk"))?;
     }
     let (orphan_sender, orphans) = mpsc::channel(1);

@@ -27,7 +27,7 @@ pub const TABLE: [Row; 9] = [
     row("judged, frontends trusted", 215, 102856),
     row("judged in full", 317, 120256),
     row("agreed on by four", 268, 60490),
-    row("ordered into a block", 325, 164407),
+    row("ordered into a block", 226, 37131),
     row("body of a block read", 8, 130988),
     row("stored and delivered", 31, 142171),
 ];

@@ -93,7 +93,8 @@ async fn a_node_hashes_each_byte_four_times_whichever_copy_comes_first() {
             let hashed = hashed_bytes(&network).await.into_iter().zip(before).map(|(after, before)| after - before);
             let passes = Vec::from_iter(hashed.map(|bytes| bytes / (10 * DATA_BYTES as u64)));
             println!("sent to {waves:?}: {passes:?}");
-            Ok(passes == [4; 4])
+            // A debug assertion of the block cutter computes one of them again.
+            Ok(passes == [4 + u64::from(cfg!(debug_assertions)); 4])
         };
         wait_until("each node hashes a byte four times", is_frugal).await.unwrap();
     }

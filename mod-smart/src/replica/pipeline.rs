@@ -8,6 +8,8 @@
 //! Three times the last round of votes would be a worse estimate: with weights, a leader can get the ACCEPTs together
 //! with the last WRITE, so that round takes no time there.
 
+pub(super) mod distance;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 

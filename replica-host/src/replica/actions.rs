@@ -85,6 +85,34 @@ pub fn split(actions: Vec<Action>) -> [Option<Batch<Vec<Action>>>; 2] {
     [free, held]
 }
 
+/// Like [`split`], but clients' requests with their answers get batches of their own.
+#[doc(hidden)]
+#[must_use]
+pub fn batches(actions: Vec<Action>) -> Vec<Batch<Vec<Action>>> {
+    let (mut batches, mut run, mut actions) = (Vec::new(), Vec::new(), actions.into_iter().peekable());
+    let (mut is_run_of_requests, mut bytes) = (false, 0);
+    while let Some(action) = actions.next() {
+        let body_bytes = match (&action, actions.peek()) {
+            (Action::Persist(Record::Body(body)), Some(Action::Answer(_, digest, _))) if body.digest() == *digest => {
+                Some(body.bytes().len())
+            }
+            _ => None,
+        };
+        let is_of_request = body_bytes.is_some() || matches!(action, Action::Answer(..));
+        if is_of_request != is_run_of_requests || body_bytes.is_some_and(|more| bytes + more > RUN_BYTES_MAX) {
+            batches.extend(split(std::mem::take(&mut run)).into_iter().flatten());
+            (is_run_of_requests, bytes) = (is_of_request, 0);
+        }
+        bytes += body_bytes.unwrap_or(0);
+        run.push(action);
+    }
+    batches.extend(split(run).into_iter().flatten());
+    batches
+}
+
+/// Most bytes of bodies in a batch of several requests, which reach the journal together.
+const RUN_BYTES_MAX: usize = 256 << 10;
+
 /// The records that wait for a later action.
 #[derive(Debug)]
 pub(crate) enum Deferred {

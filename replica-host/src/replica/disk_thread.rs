@@ -8,6 +8,8 @@
 //! A failed write ends the thread. The batches of that commit and all later ones are never released;
 //! [`DiskThread::stopped`] returns the reason.
 
+#[doc(hidden)]
+pub mod commit_queue;
 pub(crate) mod queue;
 
 use std::sync::Arc;
@@ -19,11 +21,11 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout_at};
 
+use self::commit_queue::CommitQueue;
 use crate::histogram::{Distribution, Histogram};
 use crate::journal::limits::{BODIES_WAIT_MAX, COMMIT_BATCHES_MAX, COMMIT_BYTES_MAX, COMMIT_REQUESTS_BYTES_MAX};
 use crate::journal::{Commit, Durability, Journal, JournalError};
 use crate::replica::clock::Clock;
-use crate::replica::commit_queue::CommitQueue;
 use crate::stages::Stage;
 
 /// Records, with the actions that must wait until they are durable.

@@ -2,6 +2,7 @@
 //!
 //! It sends messages and answers itself, and passes all that concerns the application on to the executor.
 
+pub(super) mod executor;
 pub(super) mod timeliness;
 
 use std::sync::Arc;
@@ -12,10 +13,10 @@ use mod_smart::{Action, Event, GroupId, Message, Misbehaviour, Recipients, Repli
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
+use self::executor::{Job, Jobs};
 use self::timeliness::Timeliness;
 use super::actions::{Links, Peers, accepted_in, is_execution};
 use super::disk_thread::queue::BatchReceiver;
-use super::executor::{Job, Jobs};
 use super::misbehaviour::MisbehaviourCounts;
 use super::observation::Observer;
 use super::own_requests::OwnRequests;

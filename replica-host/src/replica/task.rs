@@ -3,6 +3,8 @@
 //! It makes no protocol decision. The actions after a record are performed only when it is durable.
 //! Early proposals wait for nothing, so this task sends them itself.
 
+pub(super) mod distances;
+
 use std::sync::Arc;
 use std::time::{Instant, SystemTime};
 
@@ -10,13 +12,12 @@ use mod_smart::replica::StopReason;
 use mod_smart::{Action, Dropped, Event, InstanceId, Message, Regency, Replica, ReplicaId, Request, Sealed, Time};
 use tokio::sync::{mpsc, watch};
 
+use self::distances::Distances;
 use crate::fault::HostFault;
-use crate::replica::actions::{Deferred, name_open_sessions};
+use crate::replica::actions::{Deferred, batches, name_open_sessions};
 use crate::replica::clock::Clock;
-use crate::replica::commit_queue::batches;
 use crate::replica::disk_thread::Batch;
 use crate::replica::disk_thread::queue::BatchSender;
-use crate::replica::distances::Distances;
 use crate::replica::drop_pace::DropPace;
 use crate::replica::observation::ProtocolMetrics;
 use crate::replica::own_votes::VoteGuard;

@@ -20,9 +20,9 @@ use mod_smart::own_votes::OwnVotes;
 use mod_smart::{Action, Event, Record, Replica, ReplicaId, Request, Sealed, Time};
 use replica_host::checkpoint::CheckpointStore;
 use replica_host::journal::{Journal, JournalReader};
-use replica_host::replica::actions::LastDecision;
-use replica_host::replica::commit_queue::{CommitQueue, batches};
+use replica_host::replica::actions::{LastDecision, batches};
 use replica_host::replica::disk_thread;
+use replica_host::replica::disk_thread::commit_queue::CommitQueue;
 use replica_host::replica::own_requests::OwnRequests;
 
 use self::application::Application;

@@ -11,7 +11,7 @@ use replica_host::checkpoint::{CheckpointStore, Found, SharedCheckpoint};
 use replica_host::disk::Disk;
 use replica_host::journal::{Journal, Replay};
 use replica_host::replica::actions::LastDecision;
-use replica_host::replica::commit_queue::CommitQueue;
+use replica_host::replica::disk_thread::commit_queue::CommitQueue;
 use replica_host::replica::own_requests::OwnRequests;
 use replica_host::replica::past::{self, Unusable};
 

@@ -13,8 +13,8 @@ use mod_smart::{
 };
 use replica_host::checkpoint::{CheckpointStore, SharedCheckpoint};
 use replica_host::journal::Journal;
-use replica_host::replica::actions::{Links, Peers, Unacknowledged, accepted_in, name_open_sessions};
-use replica_host::replica::commit_queue::{CommitQueue, batches};
+use replica_host::replica::actions::{Links, Peers, Unacknowledged, accepted_in, batches, name_open_sessions};
+use replica_host::replica::disk_thread::commit_queue::CommitQueue;
 use replica_host::replica::own_requests::OwnRequests;
 use service_protocol::command::{Reading, validate};
 use service_protocol::executor::Image;

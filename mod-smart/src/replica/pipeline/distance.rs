@@ -5,8 +5,8 @@
 
 use std::time::Duration;
 
-use super::Replica;
 use crate::id::ReplicaId;
+use crate::replica::Replica;
 
 /// Whether a group has batches above [`crate::Limits::batch_bytes_max`].
 #[doc(hidden)]
@@ -22,7 +22,7 @@ pub enum LargeBatches {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Distance {
+pub(in crate::replica) struct Distance {
     round_trip: Duration,
     large_batches: LargeBatches,
 }
@@ -41,13 +41,13 @@ impl Replica {
     }
 
     /// The average time of a decision that never counts as slow: its three message delays and one more.
-    pub(super) fn decision_time(&self) -> Duration {
+    pub(in crate::replica) fn decision_time(&self) -> Duration {
         self.limits.decision_time.max(2 * self.distance.round_trip)
     }
 
     /// How long the bodies of a proposal may still be on their way from their clients. They travel beside the proposal,
     /// and take longer to verify.
-    pub(super) fn bodies_delay(&self) -> Duration {
+    pub(in crate::replica) fn bodies_delay(&self) -> Duration {
         match self.distance.round_trip {
             Duration::ZERO => Duration::ZERO,
             round_trip => (BODIES_DELAY_MIN + round_trip / 8).min(self.limits.fetch_interval),
@@ -55,13 +55,13 @@ impl Replica {
     }
 
     /// Most bytes of a valid batch. It must not depend on what a replica has measured.
-    pub(super) fn accepted_bytes_max(&self) -> usize {
+    pub(in crate::replica) fn accepted_bytes_max(&self) -> usize {
         let growth = if self.distance.large_batches >= LargeBatches::Accepted { GROWTH_MAX } else { 1 };
         self.limits.batch_bytes_max.saturating_mul(growth)
     }
 
     /// How many times the usual bytes a batch may have here. The open instances together follow the round trip.
-    pub(super) fn batch_growth(&self) -> usize {
+    pub(in crate::replica) fn batch_growth(&self) -> usize {
         if self.distance.large_batches < LargeBatches::Proposed {
             return 1;
         }

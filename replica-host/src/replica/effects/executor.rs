@@ -9,13 +9,13 @@ use mod_smart::{Action, Event, InstanceId};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::time::Instant;
 
-use super::checkpointing::{Checkpointing, PendingCheckpoint};
-use super::progress::Progress;
 use crate::application::Application;
+use crate::replica::checkpointing::{Checkpointing, PendingCheckpoint};
+use crate::replica::progress::Progress;
 
 /// What the effects task passes on.
-pub(super) enum Job {
-    /// With the time until which the execution of its batch is [timely](super::effects::timeliness).
+pub(in crate::replica) enum Job {
+    /// With the time until which the execution of its batch is [timely](super::timeliness).
     Perform(Action, Option<std::time::Instant>),
     /// An ACCEPT for this instance waits until the application has been told.
     Accepting(InstanceId, oneshot::Sender<()>),
@@ -24,12 +24,12 @@ pub(super) enum Job {
 }
 
 /// The way to the executor.
-pub(super) struct Jobs {
+pub(in crate::replica) struct Jobs {
     sender: mpsc::UnboundedSender<(Job, OwnedSemaphorePermit)>,
     room: Arc<Semaphore>,
 }
 
-pub(super) struct Executor<A: Application> {
+pub(in crate::replica) struct Executor<A: Application> {
     pub application: A,
     pub jobs: mpsc::UnboundedReceiver<(Job, OwnedSemaphorePermit)>,
     pub control: mpsc::Receiver<A::Control>,
@@ -42,41 +42,41 @@ pub(super) struct Executor<A: Application> {
 }
 
 impl Jobs {
-    pub(super) fn new() -> (Self, mpsc::UnboundedReceiver<(Job, OwnedSemaphorePermit)>) {
+    pub(in crate::replica) fn new() -> (Self, mpsc::UnboundedReceiver<(Job, OwnedSemaphorePermit)>) {
         let (sender, receiver) = mpsc::unbounded_channel();
-        (Self { sender, room: Arc::new(Semaphore::new(WAITING_BYTES_MAX)) }, receiver)
+        (Self { sender, room: Arc::new(Semaphore::new(UNEXECUTED_BYTES_MAX)) }, receiver)
     }
 
     /// Waits while the executor is too far behind. `None` if it has ended.
-    pub(super) async fn send(&self, job: Job) -> Option<()> {
+    pub(in crate::replica) async fn send(&self, job: Job) -> Option<()> {
         let requests = match &job {
             Job::Perform(Action::Deliver(decision), _) => &decision.requests[..],
             Job::Perform(Action::DeliverTentatively(tentative), _) => &tentative.requests,
             _ => &[],
         };
         let bytes = requests.iter().map(|request| request.bytes().len()).sum::<usize>();
-        let share = bytes.clamp(JOB_BYTES_MIN, WAITING_BYTES_MAX) as u32;
+        let share = bytes.clamp(JOB_BYTES_MIN, UNEXECUTED_BYTES_MAX) as u32;
         let permit = Arc::clone(&self.room).acquire_many_owned(share).await.ok()?;
         self.sender.send((job, permit)).ok()
     }
 
     /// Wakes an idle executor.
-    pub(super) fn wake(&self) {
+    pub(in crate::replica) fn wake(&self) {
         if let Ok(permit) = Arc::clone(&self.room).try_acquire_many_owned(JOB_BYTES_MIN as u32)
-            && self.room.available_permits() == WAITING_BYTES_MAX - JOB_BYTES_MIN
+            && self.room.available_permits() == UNEXECUTED_BYTES_MAX - JOB_BYTES_MIN
         {
             drop(self.sender.send((Job::Wake, permit)));
         }
     }
 
-    pub(super) async fn closed(&self) {
+    pub(in crate::replica) async fn closed(&self) {
         self.sender.closed().await;
     }
 }
 
 impl<A: Application> Executor<A> {
     /// Runs until the effects task has ended and all its jobs are done.
-    pub(super) async fn run(&mut self) -> Result<(), A::Fault> {
+    pub(in crate::replica) async fn run(&mut self) -> Result<(), A::Fault> {
         loop {
             let timer = self.application.deadline().into_iter().fold(self.progress.due(), Instant::min);
             tokio::select! {
@@ -143,7 +143,7 @@ impl<A: Application> Executor<A> {
 }
 
 /// Bytes of decisions that may wait for their execution, unless a single one is larger. Beyond that the replica waits.
-const WAITING_BYTES_MAX: usize = 128 << 20;
+const UNEXECUTED_BYTES_MAX: usize = 128 << 20;
 
 /// What a job counts for at least, so that their number is bounded too.
-const JOB_BYTES_MIN: usize = WAITING_BYTES_MAX / 64;
+const JOB_BYTES_MIN: usize = UNEXECUTED_BYTES_MAX / 64;

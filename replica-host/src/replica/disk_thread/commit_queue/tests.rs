@@ -1,3 +1,4 @@
+//! Which records share a commit, and in which order.
 #![allow(clippy::unwrap_used)]
 
 use mod_smart::certificate::{Vote, VoteKind};
@@ -6,6 +7,7 @@ use mod_smart::{Answer, Client, GroupId, Recipients, ReplicaId, Request, Request
 
 use super::*;
 use crate::keys::VoteKey;
+use crate::replica::actions::batches;
 
 const MIB: usize = 1 << 20;
 

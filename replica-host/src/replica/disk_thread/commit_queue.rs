@@ -13,8 +13,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use mod_smart::{Action, Digest, Epoch, InstanceId, Message, Record, Statement};
 
-use super::actions::split;
-use super::disk_thread::Batch;
+use super::Batch;
 use crate::journal::limits::COMMIT_REQUESTS_BYTES_MAX;
 
 /// What a batch may pass, and be passed by.
@@ -159,31 +158,6 @@ impl<T> CommitQueue<T> {
     }
 }
 
-/// Like [`split`], but clients' requests with their answers get batches of their own.
-#[must_use]
-pub fn batches(actions: Vec<Action>) -> Vec<Batch<Vec<Action>>> {
-    let (mut batches, mut run, mut actions) = (Vec::new(), Vec::new(), actions.into_iter().peekable());
-    let (mut is_run_of_requests, mut bytes) = (false, 0);
-    while let Some(action) = actions.next() {
-        let body_bytes = match (&action, actions.peek()) {
-            (Action::Persist(Record::Body(body)), Some(Action::Answer(_, digest, _))) if body.digest() == *digest => {
-                Some(body.bytes().len())
-            }
-            _ => None,
-        };
-        let is_of_request = body_bytes.is_some() || matches!(action, Action::Answer(..));
-        if is_of_request != is_run_of_requests || body_bytes.is_some_and(|more| bytes + more > RUN_BYTES_MAX) {
-            batches.extend(split(std::mem::take(&mut run)).into_iter().flatten());
-            (is_run_of_requests, bytes) = (is_of_request, 0);
-        }
-        bytes += body_bytes.unwrap_or(0);
-        run.push(action);
-    }
-    batches.extend(split(run).into_iter().flatten());
-    batches
-}
-
-#[allow(clippy::ptr_arg, reason = "the queue is generic in what waits")]
 fn kind_of_actions(Batch { records, then }: &Batch<Vec<Action>>) -> Kind {
     let is_voting = |action: &Action| {
         matches!(
@@ -212,6 +186,3 @@ fn kind_of_actions(Batch { records, then }: &Batch<Vec<Action>>) -> Kind {
 fn body_bytes<T>(batch: &Batch<T>) -> usize {
     batch.records.iter().map(|record| if let Record::Body(body) = record { body.bytes().len() } else { 0 }).sum()
 }
-
-/// Most bytes of bodies in a batch of several requests, which reach the journal together.
-const RUN_BYTES_MAX: usize = 256 << 10;

@@ -18,7 +18,7 @@ pub(crate) struct Distances {
 }
 
 impl Distances {
-    pub(super) fn of(mesh: &MeshHandle, view: &View, may_enlarge: Option<Arc<AtomicBool>>) -> Self {
+    pub(crate) fn of(mesh: &MeshHandle, view: &View, may_enlarge: Option<Arc<AtomicBool>>) -> Self {
         Self { source: Some((mesh.clone(), view.clone())), may_enlarge, due: Time(0) }
     }
 
