@@ -28,7 +28,7 @@ async fn deliver_clients_that_do_not_read_cost_a_bounded_amount_of_memory() {
     send_a_lot(&network, &[1, 2, 3, 4]).await;
     let chain = chain_with(&network, &[1, 2, 3, 4], ENVELOPES).await;
     assert_eq!(chain.iter().flat_map(|block| &block.envelopes).filter(|it| !is_probe(it)).count(), ENVELOPES);
-    assert_memory(&network, &[1, 2, 3, 4]);
+    assert_memory(&network, &[1, 2, 3, 4], RESIDENT_BYTES_MAX);
     assert_eq!(unread.len(), CONNECTIONS * STREAMS_PER_CONNECTION);
 }
 
@@ -39,7 +39,7 @@ async fn a_stopped_node_costs_the_others_a_bounded_amount_of_memory_and_catches_
     send_a_lot(&network, &[1, 2, 3]).await;
     let chain = chain_with(&network, &[1, 2, 3], ENVELOPES).await;
     assert_eq!(chain.iter().flat_map(|block| &block.envelopes).filter(|it| !is_probe(it)).count(), ENVELOPES);
-    assert_memory(&network, &[1, 2, 3]);
+    assert_memory(&network, &[1, 2, 3], RESIDENT_BYTES_MAX + QUEUED_BYTES_MAX);
     for id in [1, 2, 3] {
         let report = network.status(id).await.unwrap();
         for peer in section(&report, "mesh").unwrap()[0].as_array().unwrap() {
@@ -53,7 +53,7 @@ async fn a_stopped_node_costs_the_others_a_bounded_amount_of_memory_and_catches_
     load.wait_for_more(100).await.unwrap();
     load.stop().await.unwrap();
     one_chain(&network, &[1, 2, 3, 4]).await.unwrap();
-    assert_memory(&network, &[4]);
+    assert_memory(&network, &[4], RESIDENT_BYTES_MAX);
 }
 
 /// The short form of the campaign `quiet`.
@@ -86,11 +86,11 @@ async fn send_a_lot(network: &Network, ids: &[NodeId]) {
     futures::future::try_join_all(sending).await.unwrap();
 }
 
-fn assert_memory(network: &Network, ids: &[NodeId]) {
+fn assert_memory(network: &Network, ids: &[NodeId], bytes_max: u64) {
     for &id in ids {
         let bytes = network.node(id).unwrap().resident_bytes().unwrap();
         println!("node {id} has {} MiB of memory in use", bytes >> 20);
-        assert!(bytes < RESIDENT_BYTES_MAX, "node {id} has {} MiB of memory in use", bytes >> 20);
+        assert!(bytes < bytes_max, "node {id} has {} MiB of memory in use", bytes >> 20);
     }
 }
 
@@ -98,8 +98,9 @@ const CONNECTIONS: usize = 10;
 const STREAMS_PER_CONNECTION: usize = 60;
 const ENVELOPE_BYTES: usize = 64 << 10;
 const AT_A_TIME: usize = 16;
-/// 384 MiB in all: more than a node may have in use, and twelve times what may wait for one peer.
-const ENVELOPES: usize = 6144;
+/// 448 MiB in all: more than a node may have in use, and seven times what may wait for one peer.
+const ENVELOPES: usize = 7168;
+/// Without what waits for a peer that is stopped.
 const RESIDENT_BYTES_MAX: u64 = 350 << 20;
 /// What may wait for one peer of the mesh.
-const QUEUED_BYTES_MAX: u64 = 32 << 20;
+const QUEUED_BYTES_MAX: u64 = 64 << 20;
