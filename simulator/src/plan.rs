@@ -94,7 +94,7 @@ pub(crate) struct Plan {
 /// How a node's host runs its replica.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Host {
-    /// See [`replica_host::replica::commit_queue::CommitQueue::new`].
+    /// See [`replica_host::replica::disk_thread::commit_queue::CommitQueue::new`].
     pub commit_requests_bytes_max: usize,
     /// How long an action usually waits for the executor at most.
     pub execution_lag: Duration,

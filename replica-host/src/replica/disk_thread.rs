@@ -1,9 +1,9 @@
 //! The thread that makes records durable before it releases the actions that depend on them.
 //!
 //! Batches arrive over a bounded queue. The thread makes those that are waiting durable with one sync (group
-//! commit), and releases them, in the order of its [`CommitQueue`]. More batches queue up during the sync, so a slower disk has larger commits. A
-//! commit of request bodies alone is delayed briefly, so that it can share a sync with the vote that needs them: at a
-//! thousand small requests a second that saves most syncs.
+//! commit), and releases them, in the order of its [`CommitQueue`]. More batches queue up during the sync, so a slower
+//! disk has larger commits. A commit of request bodies alone is delayed briefly, so that it can share a sync with the
+//! vote that needs them: at a thousand small requests a second that saves most syncs.
 //!
 //! A failed write ends the thread. The batches of that commit and all later ones are never released;
 //! [`DiskThread::stopped`] returns the reason.
