@@ -16,7 +16,7 @@ use super::chains::chain_with;
 /// Hundreds of Deliver streams, on one connection and on several, none of which is ever read.
 #[tokio::test(flavor = "multi_thread")]
 async fn deliver_clients_that_do_not_read_cost_a_bounded_amount_of_memory() {
-    let network = Network::start(&large_blocks()).await.unwrap();
+    let network = measured_network().await;
     let endpoint = network.endpoint(2).unwrap();
     let mut unread = Vec::new();
     for _ in 0..CONNECTIONS {
@@ -28,18 +28,18 @@ async fn deliver_clients_that_do_not_read_cost_a_bounded_amount_of_memory() {
     send_a_lot(&network, &[1, 2, 3, 4]).await;
     let chain = chain_with(&network, &[1, 2, 3, 4], ENVELOPES).await;
     assert_eq!(chain.iter().flat_map(|block| &block.envelopes).filter(|it| !is_probe(it)).count(), ENVELOPES);
-    assert_memory(&network, &[1, 2, 3, 4], RESIDENT_BYTES_MAX);
+    assert_memory(&network, &[1, 2, 3, 4]);
     assert_eq!(unread.len(), CONNECTIONS * STREAMS_PER_CONNECTION);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stopped_node_costs_the_others_a_bounded_amount_of_memory_and_catches_up() {
-    let network = Network::start(&large_blocks()).await.unwrap();
+    let network = measured_network().await;
     network.node(4).unwrap().pause().unwrap();
     send_a_lot(&network, &[1, 2, 3]).await;
     let chain = chain_with(&network, &[1, 2, 3], ENVELOPES).await;
     assert_eq!(chain.iter().flat_map(|block| &block.envelopes).filter(|it| !is_probe(it)).count(), ENVELOPES);
-    assert_memory(&network, &[1, 2, 3], RESIDENT_BYTES_MAX + QUEUED_BYTES_MAX);
+    assert_memory(&network, &[1, 2, 3]);
     for id in [1, 2, 3] {
         let report = network.status(id).await.unwrap();
         for peer in section(&report, "mesh").unwrap()[0].as_array().unwrap() {
@@ -53,7 +53,7 @@ async fn a_stopped_node_costs_the_others_a_bounded_amount_of_memory_and_catches_
     load.wait_for_more(100).await.unwrap();
     load.stop().await.unwrap();
     one_chain(&network, &[1, 2, 3, 4]).await.unwrap();
-    assert_memory(&network, &[4], RESIDENT_BYTES_MAX);
+    assert_memory(&network, &[4]);
 }
 
 /// The short form of the campaign `quiet`.
@@ -65,8 +65,17 @@ async fn no_regency_changes_under_half_load_while_another_program_takes_a_proces
     print!("{}", quiet(&plan).await.unwrap());
 }
 
-fn large_blocks() -> Cutting {
-    Cutting { message_count_max: 50, block_bytes_preferred: 4 << 20, ..Cutting::default() }
+/// Nodes with large blocks, whose resident memory is what they hold. Otherwise it includes what the allocator has not
+/// returned yet, which depends on the scheduling of threads and can be as much again.
+async fn measured_network() -> Network {
+    let cutting = Cutting { message_count_max: 50, block_bytes_preferred: 4 << 20, ..Cutting::default() };
+    let mut network = Network::prepare(&cutting).await.unwrap();
+    for id in network.ids() {
+        network.set_variables(id, &[("MIMALLOC_PURGE_DELAY", "0"), ("MIMALLOC_ALLOW_THP", "0")]);
+    }
+    network.start_all().unwrap();
+    network.wait_until_open().await.unwrap();
+    network
 }
 
 /// Through the frontends of these nodes, each its share, and never much at a time: what waits to be ordered may take
@@ -86,11 +95,11 @@ async fn send_a_lot(network: &Network, ids: &[NodeId]) {
     futures::future::try_join_all(sending).await.unwrap();
 }
 
-fn assert_memory(network: &Network, ids: &[NodeId], bytes_max: u64) {
+fn assert_memory(network: &Network, ids: &[NodeId]) {
     for &id in ids {
         let bytes = network.node(id).unwrap().resident_bytes().unwrap();
         println!("node {id} has {} MiB of memory in use", bytes >> 20);
-        assert!(bytes < bytes_max, "node {id} has {} MiB of memory in use", bytes >> 20);
+        assert!(bytes < RESIDENT_BYTES_MAX, "node {id} has {} MiB of memory in use", bytes >> 20);
     }
 }
 
@@ -98,9 +107,8 @@ const CONNECTIONS: usize = 10;
 const STREAMS_PER_CONNECTION: usize = 60;
 const ENVELOPE_BYTES: usize = 64 << 10;
 const AT_A_TIME: usize = 16;
-/// 448 MiB in all: more than a node may have in use, and seven times what may wait for one peer.
-const ENVELOPES: usize = 7168;
-/// Without what waits for a peer that is stopped.
+/// 384 MiB in all: more than a node may have in use, and six times what may wait for one peer.
+const ENVELOPES: usize = 6144;
 const RESIDENT_BYTES_MAX: u64 = 350 << 20;
 /// What may wait for one peer of the mesh.
 const QUEUED_BYTES_MAX: u64 = 64 << 20;
