@@ -28,7 +28,7 @@ use tokio::sync::watch;
 
 use super::frontend_admission::{self, AdmitError, FrontendAdmission};
 use super::frontends::Frontends;
-use super::levels::Levels;
+use super::levels::{LevelMessage, Levels};
 use super::reports::Reports;
 
 /// The keys that one replica accepts.
@@ -41,6 +41,8 @@ pub struct NodeKeyring {
     levels: Levels,
     reports: Reports,
     changes: watch::Sender<u64>,
+    /// Grows when this node's notices have changed and must not wait for the next ping.
+    urgent: watch::Sender<u64>,
 }
 
 impl NodeKeyring {
@@ -49,14 +51,16 @@ impl NodeKeyring {
     /// frontends.
     #[must_use]
     pub fn new(group: GroupId, pins: Vec<PublicKey>, authorities: Vec<Msp>) -> Self {
+        let urgent = watch::Sender::new(0);
         Self {
             group,
             vote_keys: Arc::new(VoteKeys::new(group, pins.iter().cloned().map(verifier_of_bindings).collect())),
             levels: Levels::new(group, pins),
-            reports: Reports::new(),
+            reports: Reports::new(urgent.clone()),
             admission: FrontendAdmission::new(group, authorities),
             frontends: Frontends::default(),
             changes: watch::Sender::new(0),
+            urgent,
         }
     }
 
@@ -76,6 +80,12 @@ impl NodeKeyring {
     /// What the members have signed about levels.
     pub(crate) const fn levels(&self) -> &Levels {
         &self.levels
+    }
+
+    /// Records this node's consents, and has them sent at once: a new network has the oldest rules until they arrive.
+    pub(crate) fn announce_level(&self, me: ReplicaId, message: LevelMessage) {
+        self.levels.record(me, Some(message));
+        self.urgent.send_modify(|count| *count += 1);
     }
 
     /// What the members say about the work that they can do.
@@ -191,7 +201,7 @@ impl Announcements for NodeKeyring {
     }
 
     fn urgent_notices(&self) -> Option<watch::Receiver<u64>> {
-        Some(self.reports.news())
+        Some(self.urgent.subscribe())
     }
 
     fn on_notice(&self, me: ReplicaId, from: ReplicaId, message: Frame) -> Result<Option<String>, CodecError> {
@@ -276,6 +286,16 @@ mod tests {
         }
         assert_eq!(mesh.credentials().len(), FRONTENDS_PER_CERTIFICATE_MAX);
         assert!(changes.has_changed().unwrap());
+    }
+
+    #[test]
+    fn a_consent_does_not_wait_for_the_next_ping() {
+        let ((key, public), me) = (pinned(), ReplicaId(0));
+        let keyring = NodeKeyring::new(GROUP, vec![public], Vec::new());
+        let (urgent, before) = (keyring.urgent_notices().unwrap(), keyring.notices(me));
+        let levels = (blockcutter::Level::HIGHEST, blockcutter::Level::FIRST);
+        keyring.announce_level(me, LevelMessage::inheriting(GROUP, me, levels, &key).unwrap());
+        assert!(urgent.has_changed().unwrap() && keyring.notices(me) != before);
     }
 
     #[test]

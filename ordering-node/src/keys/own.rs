@@ -43,7 +43,7 @@ impl OwnMember {
         self.check_unchanged(keyring, &secret, vote_key.public())?;
         self.vote_secret().keep(&secret)?;
         let binding = VoteBinding::try_sign(group, me, &vote_key, |statement| pinned.try_sign(statement))?;
-        keyring.levels().record(me, Some(LevelMessage::inheriting(group, me, self.levels, pinned)?));
+        keyring.announce_level(me, LevelMessage::inheriting(group, me, self.levels, pinned)?);
         Ok((Arc::new(vote_key), binding))
     }
 

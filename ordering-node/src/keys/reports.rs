@@ -18,8 +18,8 @@ use tokio::sync::watch;
 pub(crate) struct Reports {
     /// Until the first judgement it says that this node does nothing.
     own: watch::Sender<Arc<MemberReport>>,
-    /// Grows when the others must have the own report at once.
-    news: watch::Sender<u64>,
+    /// Raised when the others must have the own report at once.
+    urgent: watch::Sender<u64>,
     for_frontends: watch::Sender<Arc<FrontendReport>>,
     heard: Mutex<BTreeMap<ReplicaId, Heard>>,
     /// The last instance executed; `u64::MAX` while the state is as it was restored.
@@ -34,10 +34,10 @@ enum Heard {
 }
 
 impl Reports {
-    pub(super) fn new() -> Self {
+    pub(super) fn new(urgent: watch::Sender<u64>) -> Self {
         Self {
             own: watch::Sender::default(),
-            news: watch::Sender::default(),
+            urgent,
             for_frontends: watch::Sender::default(),
             heard: Mutex::default(),
             executed: AtomicU64::new(u64::MAX),
@@ -53,7 +53,7 @@ impl Reports {
         let report = Arc::new(report);
         let before = self.own.send_replace(Arc::clone(&report));
         if (before.votes, &before.signer, &before.channels) != (report.votes, &report.signer, &report.channels) {
-            self.news.send_modify(|news| *news += 1);
+            self.urgent.send_modify(|count| *count += 1);
         }
     }
 
@@ -102,10 +102,6 @@ impl Reports {
 
     pub(super) fn frame(&self) -> Bytes {
         encode_frame(MemberReport::KIND, &[&self.own().encode()])
-    }
-
-    pub(super) fn news(&self) -> watch::Receiver<u64> {
-        self.news.subscribe()
     }
 
     pub(super) fn on_link(&self, member: ReplicaId) {

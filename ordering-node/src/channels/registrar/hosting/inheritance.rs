@@ -52,8 +52,8 @@ impl Hosting {
         let of = |running: &Running| (running.hosted.clone(), running.origin.membership.pinned.clone());
         let running: Vec<_> = self.groups().values().map(of).collect();
         for (hosted, pinned) in running {
-            let (group, me, levels) = (hosted.id(), hosted.me, hosted.group.sessions.keyring.levels());
-            let Some(said) = levels.of(me) else { continue };
+            let (group, me, keyring) = (hosted.id(), hosted.me, &hosted.group.sessions.keyring);
+            let Some(said) = keyring.levels().of(me) else { continue };
             let inherited = match self.newly_inherited(&hosted) {
                 Some(level) => self.inherit(group, level).await,
                 None if said.consented() < self.level() => said.inherited,
@@ -63,7 +63,7 @@ impl Hosting {
             let signing = tokio::task::spawn_blocking(move || LevelMessage::inheriting(group, me, wanted, &pinned));
             // A token that fails has logged that, and the level stays due.
             if let Ok(Ok(message)) = signing.await {
-                levels.record(me, Some(message));
+                keyring.announce_level(me, message);
             }
         }
     }
