@@ -27,6 +27,18 @@ pub struct Cli {
     pub load: LoadgenArgs,
 }
 
+// The released `Cli` can be written out, so it takes no further fields. Doc comments here would become help texts.
+#[derive(Clone, Debug, Parser)]
+#[command(name = "loadgen")]
+#[doc(hidden)]
+pub struct CommandLine {
+    #[command(flatten)]
+    pub(crate) cli: Cli,
+    // For `bench`, where it takes no latencies from a load.
+    #[arg(long, hide = true, conflicts_with = "rates")]
+    pub(crate) no_cool_down: bool,
+}
+
 /// What else there is.
 #[derive(Clone, Debug, Subcommand)]
 pub enum Command {

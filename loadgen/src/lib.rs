@@ -46,6 +46,8 @@ mod sign;
 mod streams;
 mod target;
 
+#[doc(hidden)]
+pub use args::CommandLine;
 pub use args::{Cli, Command, Frontends, LoadgenArgs, ReportArgs, SignArgs, Submit};
 pub use command::{run, run_all};
 #[doc(hidden)]

@@ -23,9 +23,7 @@ use super::envelopes::replay::Replay;
 use super::envelopes::source::{Source, Sources};
 use super::envelopes::stock::{Maker, Stock};
 use super::envelopes::unsigned::UnsignedMaker;
-use super::limits::{
-    COOL_DOWN_MAX, COOL_DOWN_USUAL, DRAIN_TIMEOUT, SETTLE_MAX, SETTLE_USUAL, STALL_TIMEOUT, WATCH_INTERVAL,
-};
+use super::limits::{COOL_DOWN_USUAL, DRAIN_TIMEOUT, SETTLE_MAX, SETTLE_USUAL, STALL_TIMEOUT, WATCH_INTERVAL};
 use super::metrics::matching::Tally;
 use super::metrics::stages::StageSnapshot;
 use super::metrics::usage;
@@ -111,7 +109,7 @@ impl Load {
     ///
     /// # Errors
     /// The system does not say what this process has used.
-    pub(crate) async fn run(&self) -> anyhow::Result<Report> {
+    pub(crate) async fn run(&self, cool_down_max: Duration) -> anyhow::Result<Report> {
         let Self { plan, target, shared, .. } = self;
         let (endpoints, factories) = (&target.endpoints, &target.factories);
         let mut receivers = self.route.start_receivers(plan, &self.chains, endpoints, factories, shared);
@@ -133,7 +131,7 @@ impl Load {
         failures.extend(self.watch(&from, &lanes).await);
         let measured = Measured { from, until: self.close_window()? };
         let stages = (stages, StageSnapshot::take(&target.status_sockets).await);
-        self.cool_down().await;
+        self.cool_down(cool_down_max).await;
         self.drain(lanes).await;
         ticker.stop().await;
         sleep(self.settle_time()).await;
@@ -216,9 +214,9 @@ impl Load {
     }
 
     /// The load goes on until what was due within the window is delivered.
-    async fn cool_down(&self) {
+    async fn cool_down(&self, time_max: Duration) {
         let since = Instant::now();
-        while self.shared.matching().tally().in_flight_measured > 0 && since.elapsed() < COOL_DOWN_MAX {
+        while self.shared.matching().tally().in_flight_measured > 0 && since.elapsed() < time_max {
             sleep(WATCH_INTERVAL).await;
         }
         self.shared.stop.cancel();

@@ -52,6 +52,8 @@ pub(super) struct LoadPlan {
     /// Envelopes per second to sign in advance for a closed loop, if an earlier run tells.
     pub(super) expected_rate: Option<u64>,
     pub(super) extent: Extent,
+    /// The load goes on until the envelopes of the window are delivered. Only their latency depends on that.
+    pub(super) cools_down: bool,
 }
 
 /// What envelopes are.
@@ -106,6 +108,7 @@ impl LoadPlan {
         warmup_count: None,
         expected_rate: None,
         extent: Extent::Seconds(1),
+        cools_down: true,
     };
 
     /// With its seconds taken as multiples of these.
@@ -217,6 +220,7 @@ impl LoadPlan {
             give("--warmup-count", &count);
         }
         give("--settle-ms", &SETTLE_MS);
+        arguments.extend((!self.cools_down).then(|| "--no-cool-down".to_owned()));
         arguments
     }
 
@@ -330,7 +334,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::loadgen::LoadgenArgs;
+    use crate::loadgen::{CommandLine, LoadgenArgs};
 
     pub(super) fn target() -> Target {
         Target {
@@ -375,6 +379,8 @@ mod tests {
         let args = parsed(&LoadPlan { submit: Some(Submit::All), expected_rate: Some(7), ..plan() });
         assert_eq!((args.submit, args.peers.map(usize::from), args.expected_rate), (Some(Submit::All), Some(4), 7));
         assert_eq!(parsed(&LoadPlan { warmup_count: Some(5), expected_rate: Some(7), ..one }).warmup_count, 5);
+        let hurried = LoadPlan { cools_down: false, ..plan() }.arguments(&target());
+        CommandLine::try_parse_from(std::iter::once("loadgen".to_owned()).chain(hurried)).unwrap();
     }
 
     #[test]

@@ -11,7 +11,7 @@ use self::measures::Measure;
 use super::load::{Content, Extent, LoadPlan};
 use super::network::{BLOCK_TIMEOUT_MS, NetworkPlan};
 use super::stock::StockKind;
-use super::table::{Circumstances, Conditions, Goal, Row};
+use super::table::{Circumstances, Conditions, Goal, Row, Unit};
 
 /// A network and what is done to it.
 #[derive(Clone, Debug)]
@@ -25,6 +25,8 @@ pub(super) struct Scenario {
     pub(super) figures: Vec<Figure>,
     /// It is left out of later runs.
     pub(super) runs_max: u32,
+    /// No ratio compares it with another network, so its runs follow each other on one.
+    pub(super) is_unpaired: bool,
 }
 
 /// What orders.
@@ -85,6 +87,10 @@ impl Scenario {
     /// Whether the two can follow each other on one network. An unsigned load would first collect the whole chain.
     pub(super) fn shares_network_with(&self, other: &Self) -> bool {
         self.system == other.system && !self.is_unsigned() && !other.is_unsigned()
+    }
+
+    pub(super) fn measures_latency(&self) -> bool {
+        self.figures.iter().any(|figure| figure.measure.unit == Unit::Milliseconds)
     }
 
     fn is_unsigned(&self) -> bool {

@@ -1,11 +1,12 @@
 //! `bench targets`: the medians of several runs of every scenario.
 //!
-//! A run goes through all scenarios once, and every second run does so backwards. The two figures of a ratio are
-//! therefore taken close in time, and neither always comes first.
+//! A run goes through the scenarios once, and every second run does so backwards. The two figures of a ratio are
+//! therefore taken close in time, and neither always comes first. Each run starts new networks in empty folders, and
+//! neighbouring scenarios with the same settings share one. Scenarios that are compared with no other network come
+//! last, and have all their runs on one.
 //!
-//! Each run starts new networks in empty folders, and neighbouring scenarios with the same settings share one. A load
-//! warms up for 2 s, or for 1 s if it lasts up to 3 s. A ratio is computed within each run, and its row is the median
-//! of those. The yardsticks are taken just before a network starts.
+//! A load warms up for 2 s, or for 1 s if it lasts up to 3 s. A ratio is computed within each run, and its row is the
+//! median of those. The yardsticks are taken just before each run on a network.
 //!
 //! Processor time is the user and system time of `/proc/PID/stat`, divided by the envelopes delivered meanwhile, and
 //! averaged over the nodes. The `disk` rows are `write_bytes` of `/proc/PID/io`: the kernel counts whole pages, and
@@ -16,6 +17,7 @@
 mod markdown;
 mod ratios;
 
+use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail};
@@ -101,8 +103,15 @@ pub(super) async fn measure(args: &TargetsArgs) -> anyhow::Result<TargetsTable> 
     }
     let mut measured = Vec::new();
     for run in 1..=args.runs {
-        measured.extend(measure_run(&mut all, run, args, programs.as_deref()).await?);
+        let is_due = |series: &&mut Series| !series.scenario.is_unpaired && run <= series.scenario.runs_max;
+        let mut due: Vec<_> = all.iter_mut().filter(is_due).collect();
+        if run.is_multiple_of(2) {
+            due.reverse();
+        }
+        measured.extend(measure_runs(&mut due, run..=run, args, programs.as_deref()).await?);
     }
+    let mut unpaired: Vec<_> = all.iter_mut().filter(|series| series.scenario.is_unpaired).collect();
+    measured.extend(measure_runs(&mut unpaired, 1..=args.runs, args, programs.as_deref()).await?);
     table.yardsticks = Yardsticks::of(&measured);
     fill(&mut table, &all, args);
     Ok(table)
@@ -120,31 +129,33 @@ fn with_default_rows(args: &TargetsArgs) -> TargetsArgs {
     TargetsArgs { only: ratios.chain(figures).chain(["far-busy".to_owned()]).collect(), ..args.clone() }
 }
 
-/// Measures every scenario that is due once. Returns the yardsticks, taken before each network starts.
-async fn measure_run(
-    all: &mut [Series],
-    run: u32,
+/// Starts each network that these scenarios need once, for all these runs. Returns the yardsticks.
+async fn measure_runs(
+    due: &mut [&mut Series],
+    runs: RangeInclusive<u32>,
     args: &TargetsArgs,
     programs: Option<&Path>,
 ) -> anyhow::Result<Vec<Measured>> {
     let dir = args.place.dir.clone().unwrap_or_else(std::env::temp_dir);
-    let mut due: Vec<&mut Series> = all.iter_mut().filter(|series| run <= series.scenario.runs_max).collect();
-    if run.is_multiple_of(2) {
-        due.reverse();
-    }
     let mut measured = Vec::new();
     for sharing in due.chunk_by_mut(|one, next| one.scenario.shares_network_with(&next.scenario)) {
-        let yardsticks = Measured::now(&dir)?;
-        measured.push(yardsticks);
-        let network = Running::start(sharing[0].scenario.system, &args.place, programs).await;
-        for series in sharing {
-            eprintln!("{} {run}/{}", series.scenario.name, args.runs.min(series.scenario.runs_max));
-            match &network {
-                Ok(network) => match series.load(network, args.seconds).await {
-                    Ok(outcomes) => series.take_figures(&outcomes, run, yardsticks.verification_us),
-                    Err(error) => series.fail(run, &error),
-                },
-                Err(error) => series.fail(run, error),
+        let mut network = None;
+        for run in runs.clone() {
+            let yardsticks = Measured::now(&dir)?;
+            measured.push(yardsticks);
+            let network = match &mut network {
+                Some(network) => network,
+                none => none.insert(Running::start(sharing[0].scenario.system, &args.place, programs).await),
+            };
+            for series in &mut *sharing {
+                eprintln!("{} {run}/{}", series.scenario.name, args.runs.min(series.scenario.runs_max));
+                match &network {
+                    Ok(network) => match series.load(network, args.seconds).await {
+                        Ok(outcomes) => series.take_figures(&outcomes, run, yardsticks.verification_us),
+                        Err(error) => series.fail(run, &error),
+                    },
+                    Err(error) => series.fail(run, error),
+                }
             }
         }
     }
@@ -225,9 +236,9 @@ impl Series {
     async fn load(&self, network: &Running, seconds: u64) -> anyhow::Result<Vec<Outcome>> {
         // Too many signatures in advance prolong the run, and too few take processor time from the orderers.
         let expected_rate = self.rate_max.map(|rate| rate as u64);
-        let mut outcomes = Vec::new();
+        let (cools_down, mut outcomes) = (self.scenario.measures_latency(), Vec::new());
         for load in &self.scenario.loads {
-            outcomes.push(network.load(&LoadPlan { expected_rate, ..load.lasting(seconds) }).await?);
+            outcomes.push(network.load(&LoadPlan { expected_rate, cools_down, ..load.lasting(seconds) }).await?);
         }
         Ok(outcomes)
     }

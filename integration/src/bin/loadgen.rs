@@ -4,7 +4,7 @@
 use std::process::ExitCode;
 
 use clap::Parser as _;
-use integration::loadgen::{self, Cli, Command};
+use integration::loadgen::CommandLine;
 use mimalloc::MiMalloc;
 
 /// The load generator shares processors with what it measures, so it should take little.
@@ -15,13 +15,7 @@ static ALLOCATOR: MiMalloc = MiMalloc;
 /// arguments make no sense.
 #[tokio::main]
 async fn main() -> ExitCode {
-    let Cli { command, load } = Cli::parse();
-    let outcome = match command {
-        Some(Command::Sign(args)) => loadgen::sign(&args).map(|()| Vec::new()),
-        Some(Command::Report(args)) => loadgen::render_report(&args).map(|()| Vec::new()),
-        None => loadgen::run_all(&load).await,
-    };
-    let failures = outcome.unwrap_or_else(|error| vec![format!("{error:#}")]);
+    let failures = CommandLine::parse().run().await.unwrap_or_else(|error| vec![format!("{error:#}")]);
     for failure in &failures {
         eprintln!("loadgen: {failure}");
     }

@@ -116,7 +116,8 @@ impl Maker {
         self.frequencies.partition_point(|sum| *sum < drawn)
     }
 
-    /// A `Transaction` that sets one key. No orderer reads it, but its bytes compress as those of a real one do.
+    /// A `Transaction` that sets one key. No orderer reads it, so hashes and signatures in it are random bytes, which
+    /// compress as the real ones do.
     fn endorsed(&self, client: &SigningIdentity) -> Vec<u8> {
         let (key, value) = (hex::encode(random(8)), hex::encode(random(64)));
         let (key, value, chaincode) = (key.as_bytes(), value.as_bytes(), message(&[(2, b"basic")]));
@@ -127,8 +128,7 @@ impl Maker {
         let response = message(&[(1, &random(32)), (2, &message(&[(1, &results), (4, &chaincode)]))]);
         let mut action = message(&[(1, &response)]);
         for endorser in &self.endorsers {
-            let signature = endorser.sign(&[&response[..], endorser.serialised()].concat());
-            action.extend(message(&[(2, &message(&[(1, endorser.serialised()), (2, &signature)]))]));
+            action.extend(message(&[(2, &message(&[(1, endorser.serialised()), (2, &random(SIGNATURE_BYTES))]))]));
         }
         let header = message(&[(1, client.serialised()), (2, &random(24))]);
         let payload = message(&[(1, &message(&[(1, &invocation)])), (2, &action)]);
@@ -165,6 +165,9 @@ fn random(count: usize) -> Vec<u8> {
     fastrand::fill(&mut bytes);
     bytes
 }
+
+/// Of ECDSA over P-256, in DER.
+const SIGNATURE_BYTES: usize = 71;
 
 /// By one thread, before the envelopes are written.
 const SIGNED_AT_ONCE: usize = 256;

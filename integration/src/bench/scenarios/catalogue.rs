@@ -63,14 +63,15 @@ fn stages() -> Vec<Scenario> {
         warmup_count: HEADLINE.warmup_count,
         ..BUSY
     };
-    let of_small = new("small", "1.3 KB, long-lived streams", timed, small(1));
+    let of_small = new("small", "1.3 KB, long-lived streams", timed, small(1)).unpaired();
+    let large = new("large", "headline load", timed, HEADLINE).unpaired();
     vec![
         Scenario { loads: vec![small(1), small(SIGNERS)], ..of_small }.with(&[SERIAL]).with_target(
             "signers-vs-one",
             VERIFICATION_GROWTH,
             AtMost(1.5),
         ),
-        new("large", "headline load", timed, HEADLINE).with(&[SERIAL]).with_target("hash-passes", HASHES, AtMost(3.0)),
+        large.with(&[SERIAL]).with_target("hash-passes", HASHES, AtMost(3.0)),
     ]
 }
 
@@ -79,7 +80,7 @@ fn far() -> Vec<Scenario> {
     let content = Content::Crowd(Crowd { signers: 1, is_skewed: false, data: Data::Random(100_000) });
     // Enough in flight for the target, and a warm-up that lasts for several decisions.
     let load = LoadPlan { content, pace: Pace::Outstanding(200), warmup_count: Some(400), ..BUSY };
-    let far = new("far", "envelopes of 100 KB, a round trip of 150 ms", system, load);
+    let far = new("far", "envelopes of 100 KB, a round trip of 150 ms", system, load).unpaired();
     vec![far.with_target("far-bytes", BYTE_RATE, AtLeast(FAR_MIB_PER_S)).with(&[BUSY_SHARE])]
 }
 
@@ -175,7 +176,7 @@ fn long() -> Vec<Scenario> {
 }
 
 fn new(name: &'static str, setting: &'static str, system: System, load: LoadPlan) -> Scenario {
-    Scenario { name, setting, system, loads: vec![load], figures: Vec::new(), runs_max: u32::MAX }
+    Scenario { name, setting, system, loads: vec![load], figures: Vec::new(), runs_max: u32::MAX, is_unpaired: false }
 }
 
 impl Scenario {
@@ -199,6 +200,10 @@ impl Scenario {
 
     fn at_most(self, runs_max: u32) -> Self {
         Self { runs_max, ..self }
+    }
+
+    fn unpaired(self) -> Self {
+        Self { is_unpaired: true, ..self }
     }
 }
 

@@ -116,6 +116,15 @@ mod tests {
     }
 
     #[test]
+    fn no_ratio_of_two_rows_takes_one_from_an_unpaired_scenario() {
+        let unpaired: Vec<_> = scenarios::all().into_iter().filter(|scenario| scenario.is_unpaired).collect();
+        assert!(!unpaired.is_empty());
+        for operand in all().iter().filter(|ratio| ratio.to.is_some()).flat_map(Ratio::operands) {
+            assert!(!unpaired.iter().any(|scenario| scenario.is_called(operand)), "{operand}");
+        }
+    }
+
+    #[test]
     fn every_ratio_divides_like_by_like_and_has_a_name_of_its_own() {
         let rows: Vec<Row> = scenarios::all().iter().flat_map(|scenario| scenario.rows(1)).collect();
         let mut names: BTreeSet<&str> = rows.iter().map(|row| row.name.as_str()).collect();
