@@ -1,4 +1,4 @@
-//! Channels move beside nodes of the last release, and after its operators have deleted former groups.
+//! Groups with nodes of the last release: channels move, its data opens, and an upgrade leaves the way back open.
 //!
 //! `EARLIER_BIN` names the folder with that release's `orderer`. `.ci/long upgrade` builds it.
 
@@ -9,7 +9,7 @@ use std::process::Command;
 
 use nix::sys::signal::Signal;
 
-use super::levels::LEVEL;
+use super::levels::{LEVEL, wait_for_line};
 use crate::admin::join;
 use crate::orderers::Orderers;
 
@@ -58,14 +58,39 @@ async fn the_data_of_the_last_release_opens_however_many_operators_deleted_a_for
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the programs of the last release"]
+async fn an_upgrade_raises_no_level_in_a_group_that_both_releases_have_founded() {
+    let Some(mut orderers) = joined_with_earlier(&[1, 4], None).await else { return };
+    orderers.wait_until_ready(2).await;
+    let mut sent = orderers.order(2, 5).await;
+    orderers.check_chain(&sent).await;
+    for id in [1, 4] {
+        orderers.stop(id, Signal::SIGTERM).await;
+        orderers.start_again(id).await;
+        orderers.wait_until_ready(id).await;
+        sent.extend(orderers.order(id, 5).await);
+    }
+    orderers.check_chain(&sent).await;
+    wait_for_line(&orderers, 4, "level 1; level 2 waits for node 1 (level not set), node 4 (level not set)").await;
+}
+
 /// Four nodes at the level that lets an update mark a channel. These run the last release.
 async fn founded_with_earlier(earlier: &[u16]) -> Option<Orderers> {
+    let orderers = joined_with_earlier(earlier, Some("4")).await?;
+    orderers.reach_level(4).await;
+    Some(orderers)
+}
+
+async fn joined_with_earlier(earlier: &[u16], level: Option<&str>) -> Option<Orderers> {
     let Some(programs) = std::env::var_os("EARLIER_BIN") else {
         skips::missing("EARLIER_BIN names no folder with the programs of the last release");
         return None;
     };
     let mut orderers = Orderers::prepare_cutting(5, false).await;
-    orderers.set(1..=4, LEVEL, "4");
+    if let Some(level) = level {
+        orderers.set(1..=4, LEVEL, level);
+    }
     for id in 1..=4 {
         match earlier.contains(&id) {
             true => orderers.start_by(id, Command::new(Path::new(&programs).join("orderer"))).await,
@@ -73,7 +98,6 @@ async fn founded_with_earlier(earlier: &[u16]) -> Option<Orderers> {
         }
         assert_eq!(join(orderers.admin(id), &orderers.genesis).await.status, 201);
     }
-    orderers.reach_level(4).await;
     Some(orderers)
 }
 

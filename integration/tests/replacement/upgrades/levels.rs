@@ -41,6 +41,21 @@ async fn a_new_network_has_the_highest_level_and_compact_files_with_nothing_set_
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_joins_a_new_network_late_goes_along_to_the_highest_level() {
+    let mut orderers = Orderers::prepare_cutting(5, false).await;
+    for id in 1..=3 {
+        orderers.start_again(id).await;
+        assert_eq!(join(orderers.admin(id), &orderers.genesis).await.status, 201);
+    }
+    orderers.wait_until_ready(1).await;
+    orderers.order(1, 5).await;
+    orderers.start_again(4).await;
+    assert_eq!(join(orderers.admin(4), &orderers.genesis).await.status, 201);
+    orderers.crash(4).await;
+    wait_for_line(&orderers, 4, "level 5").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_group_rises_when_its_last_operator_consents_and_stays_there() {
     let mut orderers = Orderers::prepare_cutting(5, false).await;
     orderers.set(1..=4, "ORDERER_BFT_ORDERING_CHECKPOINTINTERVAL", "8");
@@ -140,7 +155,7 @@ fn administrator_with_a_teletex_unit(orderers: &Orderers) -> Person {
     (msp, msp_id)
 }
 
-async fn wait_for_line(orderers: &Orderers, id: u16, wanted: &str) {
+pub(super) async fn wait_for_line(orderers: &Orderers, id: u16, wanted: &str) {
     let is_shown = async || {
         let report = serde_json::from_value(get(orderers.operations(id), "/status.json").await.json())?;
         Ok(orderer_node::operations::status::text(&report).lines().any(|line| line.trim() == wanted))

@@ -5,7 +5,8 @@
 //! whose release lacks the level still holds it back.
 //!
 //! A new network begins at the highest level in the same way: its founders announce that level. Only members whose
-//! operators have set none go along, and none beyond the level of its other groups.
+//! operators have set none go along, and none beyond the level of its other groups. A member that ran the group under
+//! an earlier release does not, because its upgrade would then end its rollback.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, MutexGuard, PoisonError};
@@ -68,11 +69,20 @@ impl Hosting {
         }
     }
 
-    async fn inherit(&self, group: GroupId, level: Level) -> Level {
+    /// Notes that this release has made the group's folder. Earlier ones have no such file in a channel's first group.
+    pub(super) async fn note_first_start(&self, group: GroupId) {
+        self.store_inherited(group, Level::FIRST).await;
+    }
+
+    async fn store_inherited(&self, group: GroupId, level: Level) {
         let folder = self.inheritance_folder(group);
         if let Ok(Err(error)) = tokio::task::spawn_blocking(move || keep(&folder, level)).await {
             tracing::warn!(%group, %error, "cannot store the level that a channel has brought along");
         }
+    }
+
+    async fn inherit(&self, group: GroupId, level: Level) -> Level {
+        self.store_inherited(group, level).await;
         tracing::info!(%group, %level, "this node consents to the level that a channel brings along or a new network begins with");
         level
     }
@@ -111,9 +121,10 @@ impl Hosting {
             here.clone().for_each(|channel| channel.served.level().carry(said(host.me)));
             here.map(|channel| channel.served.level().carried()).max()?.max(vouched)
         } else {
-            let first =
-                if hosted.may_be_new && hosted.group.replica.protocol.is_founder() { Level::HIGHEST } else { vouched };
-            let goes_along = self.consent().is_none() && first > known;
+            let is_founder = hosted.may_be_new && hosted.group.replica.protocol.is_founder();
+            let first = if is_founder { Level::HIGHEST } else { vouched };
+            let is_new_here = || is_founder || self.inheritance_folder(hosted.id()).join(FILE).exists();
+            let goes_along = self.consent().is_none() && first > known && is_new_here();
             goes_along.then(|| first.min(self.level_elsewhere(hosted.id())))?
         };
         (level > known).then_some(level)
