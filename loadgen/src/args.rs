@@ -131,10 +131,12 @@ pub struct LoadgenArgs {
         value_parser = parse_unsigned
     )]
     pub opaque: Option<usize>,
-    /// Send what `loadgen sign` has written, to its end unless --count or --for say less
+    /// Send what `loadgen sign` has written, to its end unless --count or --for say less. Send a file only once: an
+    /// orderer that skips duplicates does not deliver it again, which counts as loss
     #[arg(long, value_name = "FILE", conflicts_with_all = ["size", "unsigned"])]
     pub from: Option<PathBuf>,
-    /// Shares in percent, as signed=90,unsigned=5,duplicate=5. Duplicates are sent again to another frontend
+    /// Shares in percent, as signed=90,unsigned=5,duplicate=5. Duplicates are sent again to another frontend. Not with
+    /// --submit
     #[arg(long, value_name = "SHARES", conflicts_with = "unsigned")]
     pub mix: Option<Mix>,
     /// Send so many envelopes after the warm-up

@@ -10,7 +10,7 @@ use super::report::page::render_report;
 use super::report::text::table_of_rates;
 use super::run::Load;
 use super::sign::sign;
-use crate::result_files::{write_json, write_text};
+use crate::result_files::{check_paths, write_json, write_text};
 
 impl CommandLine {
     /// Does what it says. Returns the failures of its loads.
@@ -37,6 +37,7 @@ pub async fn run(args: &LoadgenArgs) -> anyhow::Result<Report> {
 }
 
 async fn run_one(args: &LoadgenArgs, cool_down_max: Duration) -> anyhow::Result<Report> {
+    check_paths(&[&args.json, &args.csv])?;
     let report = Load::prepare(args).await?.run(cool_down_max).await?;
     print!("{report}");
     if let Some(file) = &args.json {
@@ -57,6 +58,7 @@ pub async fn run_all(args: &LoadgenArgs) -> anyhow::Result<Vec<String>> {
     if args.rates.is_empty() {
         return Ok(run(args).await?.failures);
     }
+    check_paths(&[&args.json])?;
     let mut reports = Vec::new();
     for &rate in &args.rates {
         eprintln!("loadgen: {rate} envelopes/s");

@@ -1,10 +1,20 @@
 //! The files in which the measuring tools keep their results.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-use anyhow::Context as _;
+use anyhow::{Context as _, ensure};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+
+/// Refuses a mistyped path before the measurement whose results it is to take.
+pub fn check_paths(files: &[&Option<PathBuf>]) -> anyhow::Result<()> {
+    for file in files.iter().copied().flatten() {
+        ensure!(!file.is_dir(), "cannot write {}: it is a folder; name a file", file.display());
+        let missing = file.parent().filter(|folder| !folder.as_os_str().is_empty() && !folder.is_dir());
+        ensure!(missing.is_none(), "cannot write {}: its folder does not exist; create it first", file.display());
+    }
+    Ok(())
+}
 
 pub fn write_json(value: &impl Serialize, file: &Path) -> anyhow::Result<()> {
     let text = serde_json::to_string_pretty(value).context("the figures cannot be written as JSON")?;

@@ -22,7 +22,7 @@ use super::network::{DevProcess, NetworkPlan};
 use super::receivers::Receivers;
 use super::signing;
 use super::table::SCHEMA;
-use crate::loadgen::result_files::{write_json, write_text};
+use crate::loadgen::result_files::{check_paths, write_json, write_text};
 
 /// Both figures.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -106,6 +106,7 @@ impl Grid {
 /// # Errors
 /// Signing fails, or a file cannot be written.
 pub(super) async fn run(args: &LanArgs) -> anyhow::Result<bool> {
+    check_paths(&[&args.point.json, &args.point.html])?;
     let grid = Grid::of(args);
     let signing = tokio::task::block_in_place(|| signing_points(grid.seconds.min(3)))?;
     let best = signing.iter().filter(|point| point.block_envelopes == 10).map(|point| point.signatures_per_s);

@@ -18,7 +18,7 @@ use super::network::{DevProcess, NetworkPlan};
 use super::numbers::Line;
 use super::receivers::Receivers;
 use super::table::SCHEMA;
-use crate::loadgen::result_files::{write_json, write_text};
+use crate::loadgen::result_files::{check_paths, write_json, write_text};
 
 /// All curves.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -69,6 +69,7 @@ pub struct ScalePoint {
 /// # Errors
 /// A file cannot be written.
 pub(super) async fn run(args: &ScaleArgs) -> anyhow::Result<bool> {
+    check_paths(&[&args.point.json, &args.point.html])?;
     let mut curves = Vec::new();
     for curve in CURVES {
         if args.only.is_empty() || args.only.contains(&curve) {

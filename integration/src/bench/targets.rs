@@ -20,7 +20,7 @@ mod ratios;
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, bail, ensure};
 use blockcutter::Level;
 
 use self::ratios::{Ratio, Sample};
@@ -34,7 +34,7 @@ use super::scenarios::{self, Scenario, System};
 use super::stock::StockOrderers;
 use super::table::{Row, TargetsTable};
 use super::yardsticks::{Measured, Yardsticks};
-use crate::loadgen::result_files::{write_json, write_text};
+use crate::loadgen::result_files::{check_paths, write_json, write_text};
 
 /// A scenario, and what its runs have shown so far.
 struct Series {
@@ -66,6 +66,7 @@ pub(super) async fn run(args: &TargetsArgs) -> anyhow::Result<bool> {
         }
         return Ok(true);
     }
+    check_paths(&[&args.json, &args.csv, &args.html, &args.markdown])?;
     let table = measure(args).await?;
     print!("{}", console::targets(&table));
     if let Some(file) = &args.json {
@@ -101,6 +102,7 @@ pub(super) async fn measure(args: &TargetsArgs) -> anyhow::Result<TargetsTable> 
             all.push(Series::new(scenario, args.seconds));
         }
     }
+    ensure!(!all.is_empty(), "nothing can be measured: set FABRIC_BIN and FABRIC_CFG_PATH, or ask for other rows");
     let mut measured = Vec::new();
     for run in 1..=args.runs {
         let is_due = |series: &&mut Series| !series.scenario.is_unpaired && run <= series.scenario.runs_max;

@@ -9,7 +9,7 @@ use super::experiments::{self, Conditions};
 use super::finding::Finding;
 use super::measure::measure;
 use super::plan_finding::plan;
-use crate::loadgen::result_files::write_text;
+use crate::loadgen::result_files::{check_paths, write_text};
 use crate::page::Page;
 
 /// Runs a command. Returns whether every target was met.
@@ -17,6 +17,7 @@ use crate::page::Page;
 /// # Errors
 /// The arguments are invalid, a simulation failed, or a file cannot be written.
 pub fn run(args: &GeoArgs) -> anyhow::Result<bool> {
+    check_paths(&[&args.json, &args.html])?;
     let conditions = args.world.conditions()?;
     let findings = match &args.command {
         GeoCommand::Steps => named("steps", &conditions)?,

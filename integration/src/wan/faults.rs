@@ -16,7 +16,7 @@ use super::reigns::{Beginning, Reigns};
 use crate::campaign::{Audit, Watch};
 use crate::child_load::ChildLoad;
 use crate::loadgen::Report;
-use crate::loadgen::result_files::{write_json, write_text};
+use crate::loadgen::result_files::{check_paths, write_json, write_text};
 use crate::site::NodeId;
 
 /// Runs it.
@@ -24,6 +24,7 @@ use crate::site::NodeId;
 /// # Errors
 /// It cannot be run.
 pub(super) async fn run(args: &FaultsArgs) -> anyhow::Result<Vec<String>> {
+    check_paths(&[&args.json, &args.html])?;
     let layout = Layout::of(&args.setting)?;
     let mut network = WanNetwork::start(&args.setting, &layout, args.block).await?;
     let ids = network.nodes.ids();

@@ -13,7 +13,7 @@ use super::network::{ClientSite, Reign, WanNetwork};
 use super::outcome::{LatencyOutcome, SiteLatency};
 use crate::child_load::ChildLoad;
 use crate::loadgen::Report;
-use crate::loadgen::result_files::{read_json, write_json};
+use crate::loadgen::result_files::{check_paths, read_json, write_json};
 
 /// Medians by site.
 type Laboratory = BTreeMap<String, f64>;
@@ -23,6 +23,7 @@ type Laboratory = BTreeMap<String, f64>;
 /// # Errors
 /// It cannot be measured.
 pub(super) async fn run(args: &LatencyArgs) -> anyhow::Result<Vec<String>> {
+    check_paths(&[&args.json])?;
     let layout = Layout::of(&args.setting)?;
     let read = |file| read_json(file, "an object of sites and ms");
     let laboratory: Laboratory = args.against.as_deref().map(read).transpose()?.unwrap_or_default();

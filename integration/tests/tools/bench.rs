@@ -41,6 +41,21 @@ fn one_row_is_measured_written_and_not_compared_with_what_it_says_nothing_about(
 }
 
 #[test]
+fn a_run_that_would_leave_no_figures_is_refused_before_it_begins() {
+    let folder = tempfile::tempdir().unwrap();
+    let refusal = |row: &str, json: &Path| {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_bench"));
+        command.env_remove("FABRIC_BIN").args(["targets", "--runs", "1", "--only", row, "--json"]).arg(json);
+        let output = command.output().unwrap();
+        assert_eq!((output.status.code(), &output.stdout[..]), (Some(2), &b""[..]), "{row}");
+        String::from_utf8(output.stderr).unwrap()
+    };
+    assert!(refusal("etcdraft-headline-rate", &folder.path().join("table.json")).contains("set FABRIC_BIN"));
+    assert!(refusal("idle", &folder.path().join("absent/table.json")).contains("its folder does not exist"));
+    assert!(refusal("idle", folder.path()).contains("it is a folder"));
+}
+
+#[test]
 fn the_library_is_measured_and_bft_smart_is_skipped_without_its_folder() {
     let folder = tempfile::tempdir().unwrap();
     let mut command = Command::new(env!("CARGO_BIN_EXE_bench"));
