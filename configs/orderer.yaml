@@ -203,8 +203,8 @@ BFT:
     # change. Slow decisions raise the timeout, up to the maximum.
     RequestTimeout: 400ms
     RequestTimeoutMax: 10s
-    # A leader whose decisions take this long is not replaced as slow. It counts only if it is more than two round
-    # trips, which the nodes measure (docs/wide-area.md).
+    # A leader whose decisions take this long is not replaced as slow, and a dead one only after twice as long. It
+    # counts only if it is more than two round trips, which the nodes measure (docs/wide-area.md).
     DecisionTime: 0s
     # Decisions between two checkpoints, unless the channel sets it. Keep it equal on all nodes of a group, or few
     # checkpoints become stable and journals grow. The log and the status name a member that differs. A node that lost

@@ -46,7 +46,7 @@ pub fn plan(conditions: &Conditions, args: &PlanArgs) -> anyhow::Result<Finding>
         Some(live) => (
             "The proposal for administrators to sign",
             format!(
-                "{}\n# In the file of every node: decision_time_ms = {}\n",
+                "{}\n{ONLY_EARLIER}\n# In the file of every node: decision_time_ms = {}\n",
                 live.proposal(&plan.deployment, conditions.window),
                 matrix.decision_time_ms(&plan.deployment.replicas)
             ),
@@ -172,11 +172,13 @@ pub fn configuration(matrix: &Matrix, deployment: &Deployment, window: u64) -> S
     let _ = writeln!(text, "delta = {}", deployment.delta());
     let _ = writeln!(text, "heavy = [{}]", list(&mut deployment.heavy.iter().copied()));
     let _ = writeln!(text, "leaders = [{}]", list(&mut (0..deployment.n())));
-    let _ = writeln!(text, "decision_time_ms = {}", matrix.decision_time_ms(&deployment.replicas));
+    let _ = writeln!(text, "{ONLY_EARLIER}\ndecision_time_ms = {}", matrix.decision_time_ms(&deployment.replicas));
     let _ = writeln!(text, "window = {window}");
     let _ = writeln!(text, "tentative = {}", deployment.pattern == Pattern::Tentative);
     text
 }
+
+const ONLY_EARLIER: &str = "# Only nodes of 0.2.0 need the next line. Later ones measure their round trips.";
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
