@@ -21,6 +21,7 @@ use mod_smart::{
 use nix::sys::signal::Signal;
 use replica_host::net::framing::encode_frame;
 
+use super::levels::LEVEL;
 use crate::admin::join;
 use crate::caller::Caller;
 use crate::orderers::Orderers;
@@ -58,6 +59,8 @@ const CHANGES: [(&str, Change); 9] = [
 async fn what_is_unknown_stops_a_node_with_the_release_to_start_and_is_not_touched() {
     let mut orderers = Orderers::prepare_cutting(1, false).await;
     orderers.set(1..=4, "ORDERER_BFT_ORDERING_CHECKPOINTINTERVAL", "4");
+    // `append_decision` reads the journal, which higher levels pack.
+    orderers.set(1..=4, LEVEL, "1");
     for id in 1..=4 {
         orderers.start_again(id).await;
         assert_eq!(join(orderers.admin(id), &orderers.genesis).await.status, 201);
