@@ -382,10 +382,10 @@ impl Hosting {
         if let Some(misfit) = ordering.misfit() {
             tracing::warn!(group = %id, "this ordering group has no weights: {misfit}");
         }
-        if ordering.moves() == 0 && traces.new_folders.contains(&self.folders(id).0) {
+        stored_settings::keep(&setup.dir, &ordering)?;
+        if ordering.moves() == 0 && !stored_settings::has_decided(&setup.dir, id) {
             self.note_first_start(id).await;
         }
-        stored_settings::keep(&setup.dir, &ordering)?;
         let keyring = Arc::new(keyring(&config, &ordering).with_members(Arc::clone(&directory)));
         let own = OwnMember { me, pinned, levels: (self.level(), self.inherited(id)), folders: self.folders(id) };
         let (vote_key, binding) = own.enter(&keyring).await?;

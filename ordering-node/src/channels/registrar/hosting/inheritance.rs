@@ -71,7 +71,13 @@ impl Hosting {
 
     /// Notes that this release has made the group's folder. Earlier ones have no such file in a channel's first group.
     pub(super) async fn note_first_start(&self, group: GroupId) {
-        self.store_inherited(group, Level::FIRST).await;
+        if !self.has_inheritance(group) {
+            self.store_inherited(group, Level::FIRST).await;
+        }
+    }
+
+    fn has_inheritance(&self, group: GroupId) -> bool {
+        self.inheritance_folder(group).join(FILE).exists()
     }
 
     async fn store_inherited(&self, group: GroupId, level: Level) {
@@ -123,7 +129,7 @@ impl Hosting {
         } else {
             let is_founder = hosted.may_be_new && hosted.group.replica.protocol.is_founder();
             let first = if is_founder { Level::HIGHEST } else { vouched };
-            let is_new_here = || is_founder || self.inheritance_folder(hosted.id()).join(FILE).exists();
+            let is_new_here = || is_founder || self.has_inheritance(hosted.id());
             let goes_along = self.consent().is_none() && first > known && is_new_here();
             goes_along.then(|| first.min(self.level_elsewhere(hosted.id())))?
         };
