@@ -39,6 +39,7 @@ pub mod sessions;
 pub mod standalone;
 #[doc(hidden)]
 pub mod stop_signals;
+mod tasks;
 #[doc(hidden)]
 pub mod verify;
 

@@ -47,6 +47,7 @@ use crate::keys::VoteSecret;
 use crate::operations::disk_space::Disks;
 use crate::operations::status::NodeStatus;
 use crate::operations::{LogSpec, WatchedCertificate, hand_over, level, prune};
+use crate::tasks::spawn;
 
 /// What is read before the first socket opens.
 struct Node {
@@ -146,12 +147,12 @@ impl Node {
             let security = Security::Tls(tls::server_config(&self.mesh_identity, &protocols, ClientAuth::Requested)?);
             listeners.push(cluster.start(security, private, limits));
         }
-        tokio::spawn(mesh_acceptor.clone().run(accepted_mesh));
-        tokio::spawn(serve_frontends(accepted_frontends, registrar.clone()));
-        tokio::spawn(serve_clients(accepted_grpc, service.clone(), binds, shutdown.clone()));
+        spawn(mesh_acceptor.clone().run(accepted_mesh));
+        spawn(serve_frontends(accepted_frontends, registrar.clone()));
+        spawn(serve_clients(accepted_grpc, service.clone(), binds, shutdown.clone()));
         if let Some(path) = &config.sockets.broadcast {
             let (socket, service, shutdown) = (bind_unix(path)?, service.clone(), shutdown.clone());
-            tokio::spawn(async move { service.serve_unix(socket, shutdown).await });
+            spawn(async move { service.serve_unix(socket, shutdown).await });
         }
         let watched = self.watched_certificates(config)?;
         let status = NodeStatus {
@@ -168,16 +169,14 @@ impl Node {
             let others = others.merge(crate::operations::settings::routes(self.channels.clone()));
             let others = others.merge(renew::routes(registrar.clone()));
             let others = audit::http::commands(others, self.audit.clone());
-            tokio::spawn(
-                shutdown.clone().run_until_cancelled_owned(Arc::clone(&observer).serve_status(socket, others)),
-            );
+            spawn(shutdown.clone().run_until_cancelled_owned(Arc::clone(&observer).serve_status(socket, others)));
         }
-        tokio::spawn(report_unsynced(self.channels.clone(), faults));
+        spawn(report_unsynced(self.channels.clone(), faults));
         let (disks, room, stopped) = (Disks::of(config), self.room.clone(), shutdown.clone());
-        tokio::spawn(async move { stopped.run_until_cancelled(disks.watch(room)).await });
+        spawn(async move { stopped.run_until_cancelled(disks.watch(room)).await });
         // Listeners, frontends and extras live as long as the node.
         let extras = self.extras;
-        tokio::spawn(async move {
+        spawn(async move {
             shutdown.cancelled().await;
             drop((observer, closing, extras));
         });

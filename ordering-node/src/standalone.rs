@@ -39,6 +39,7 @@ use crate::node::services::Services;
 use crate::operations::disk_space::Disks;
 use crate::operations::status::NodeStatus;
 use crate::operations::{FixedLogSpec, LogSpec, WatchedCertificate, prune};
+use crate::tasks::spawn_blocking;
 
 /// A running standalone frontend.
 pub struct Standalone {
@@ -157,9 +158,9 @@ impl Standalone {
         self.registrar.stop_frontend().await;
         self.tasks.close();
         self.tasks.wait().await;
-        drop(tokio::task::spawn_blocking(move || drop(self.extras)).await);
+        drop(spawn_blocking(move || drop(self.extras)).await);
         if let Some(key) = self.key {
-            drop(tokio::task::spawn_blocking(move || key.token().map(TokenKey::close)).await);
+            drop(spawn_blocking(move || key.token().map(TokenKey::close)).await);
         }
         for socket in &self.sockets {
             // A socket that is gone already is as good.

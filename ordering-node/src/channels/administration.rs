@@ -16,6 +16,7 @@ use crate::channels::participation::{
     UpdateError,
 };
 use crate::channels::registrar::Registrar;
+use crate::tasks::spawn_blocking;
 
 /// What an administrator of this node can do.
 #[derive(Clone)]
@@ -90,7 +91,7 @@ impl crate::channels::participation::Registrar for Administration {
                 ConsensusRelation::Consenter => FetchError::NotFound,
                 _ => FetchError::Follower,
             })?;
-            let reading = tokio::task::spawn_blocking(move || read(&channel, which));
+            let reading = spawn_blocking(move || read(&channel, which));
             reading.await.unwrap_or_else(|_| Err(FetchError::Unreadable("this node is stopping".to_owned())))
         })
     }

@@ -52,6 +52,7 @@ pub use self::tip_sync::TipAnswers;
 pub use crate::deprecated::renamed::Heard;
 use crate::execution::signer::{BlockSigner, SignatureStyle};
 use crate::fault::{Fault, Faults};
+use crate::tasks::spawn;
 
 /// What fetching blocks needs.
 #[derive(Debug)]
@@ -188,7 +189,7 @@ impl BlockCatchUp {
             let (ledger, stop) = (Arc::clone(ledger), self.stop.child_token());
             let fetching = ChannelCatchUp::new(&self.shared, channel.clone(), Arc::clone(&ledger), style, taken_up_at);
             let is_starved = Arc::clone(&fetching.is_starved);
-            tokio::spawn(run(fetching, refuse, channel.clone(), Arc::clone(&self.running), stop.clone()));
+            spawn(run(fetching, refuse, channel.clone(), Arc::clone(&self.running), stop.clone()));
             running.insert(channel.clone(), Running { ledger, is_starved, stop });
         }
         Ok(true)

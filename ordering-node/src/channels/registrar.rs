@@ -64,6 +64,7 @@ use self::store::JoinStore;
 use crate::channels::participation::{ChannelInfo, ConsensusRelation, JOIN_LATER, JoinError, RemoveError};
 use crate::config::GroupLife;
 use crate::execution::joined::JoinedChannel;
+use crate::tasks::spawn;
 
 /// What a registrar begins with.
 #[derive(Debug)]
@@ -228,7 +229,7 @@ impl Registrar {
     pub async fn join(&self, block: Bytes) -> Result<ChannelInfo, JoinError> {
         // In a task, so that a caller that goes away leaves nothing half done.
         let registrar = self.clone();
-        let joining = tokio::spawn(async move { registrar.join_in_turn(block).await });
+        let joining = spawn(async move { registrar.join_in_turn(block).await });
         joining.await.unwrap_or_else(|error| Err(JoinError::Refused(error.to_string())))
     }
 
@@ -260,7 +261,7 @@ impl Registrar {
     /// [`RemoveError`]. After a disk error the removal resumes at the next start.
     pub async fn remove(&self, id: &ChannelId) -> Result<(), RemoveError> {
         let (registrar, id) = (self.clone(), id.clone());
-        let removing = tokio::spawn(async move { registrar.remove_in_turn(&id).await });
+        let removing = spawn(async move { registrar.remove_in_turn(&id).await });
         removing.await.unwrap_or_else(|error| Err(RemoveError::Failed(error.to_string())))
     }
 

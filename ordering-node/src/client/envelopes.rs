@@ -20,6 +20,7 @@ use sha2::{Digest as _, Sha256};
 use tokio::sync::mpsc;
 
 use super::seek::Seek;
+use crate::tasks::spawn_blocking;
 
 /// Envelopes signed ahead of the time they fall due.
 const SIGNED_AHEAD_MAX: usize = 4096;
@@ -124,7 +125,7 @@ impl EnvelopeFactory {
         let payload = self.payload(HeaderType::DeliverSeekInfo, &seek.message(self.error_response).encode_to_vec());
         let key = Arc::clone(self.identity.key());
         let signing = move || key.try_sign(&payload).map(|signature| canonical::encode(&payload, &signature));
-        let signed = tokio::task::spawn_blocking(signing).await.map_err(|error| error.to_string())?;
+        let signed = spawn_blocking(signing).await.map_err(|error| error.to_string())?;
         signed.map_err(|error| format!("the request cannot be signed: {error}"))
     }
 

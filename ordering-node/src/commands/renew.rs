@@ -26,6 +26,7 @@ use crate::operations::prune::admit_owner;
 use crate::operations::settings::config_in_force;
 use crate::operations::socket::Socket;
 use crate::operations::socket::waiting::{Wait, tell};
+use crate::tasks::spawn_blocking;
 
 /// The arguments of the command.
 #[derive(Debug, clap::Args)]
@@ -133,7 +134,7 @@ pub(crate) fn routes(registrar: Registrar) -> Router {
 }
 
 async fn on_renew(State(registrar): State<Registrar>) -> Result<String, (StatusCode, String)> {
-    let reading = tokio::task::spawn_blocking(move || anyhow::Ok(serde_json::to_string(&registrar.renew_now()?)?));
+    let reading = spawn_blocking(move || anyhow::Ok(serde_json::to_string(&registrar.renew_now()?)?));
     reading
         .await
         .unwrap_or_else(|error| Err(error.into()))

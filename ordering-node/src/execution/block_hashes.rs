@@ -5,6 +5,8 @@ use bytes::Bytes;
 use fabric_proto::block::data_hash;
 use replica_host::stages::Stage;
 
+use crate::tasks::spawn_blocking;
+
 /// The data hashes of the blocks that lack them, or none if that is too little work to hand out.
 pub(super) fn start(execution: &Execution<'_>) -> impl Future<Output = Vec<[u8; 32]>> + use<> {
     let sizes = Vec::from_iter(execution.unhashed().map(|data| data.iter().map(Bytes::len).sum()));
@@ -13,7 +15,7 @@ pub(super) fn start(execution: &Execution<'_>) -> impl Future<Output = Vec<[u8; 
         // The executor waits for as long as one part takes, so that counts as its own time.
         let stage = if at == 0 { Stage::Cut } else { Stage::SignBlock };
         let part = Vec::from_iter(blocks.by_ref().take(count).map(<[Bytes]>::to_vec));
-        tokio::task::spawn_blocking(move || stage.within(|| Vec::from_iter(part.into_iter().map(data_hash))))
+        spawn_blocking(move || stage.within(|| Vec::from_iter(part.into_iter().map(data_hash))))
     };
     let jobs = Vec::from_iter(parts(&sizes, *PROCESSORS).into_iter().enumerate().map(start));
     // If the runtime is going down, the execution computes them.

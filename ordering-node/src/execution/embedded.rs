@@ -26,6 +26,7 @@ use tokio::sync::watch;
 
 use super::observer::Observer;
 use crate::sessions::{self, Caller, SessionHost};
+use crate::tasks::spawn;
 
 /// A frontend of one group, running in this process.
 #[derive(Clone)]
@@ -83,7 +84,7 @@ impl Prepared {
             None => self.frontend.start_alone(),
         };
         let session = self.session;
-        tokio::spawn(async move {
+        spawn(async move {
             if let Err(end) = Stage::SessionSocket.follow(sessions::serve(&[host], session, Caller::Embedded)).await {
                 tracing::error!(%end, "the session with our own frontend ended");
             }
@@ -93,7 +94,7 @@ impl Prepared {
         frontend.follow_links(move || linked_among(me, counters()));
         for replica in replicas {
             if let Some(signs) = mesh.signs_of_life(replica) {
-                tokio::spawn(mesh.until_closed(pass_on(signs, replica, frontend.clone())));
+                spawn(mesh.until_closed(pass_on(signs, replica, frontend.clone())));
             }
         }
         EmbeddedFrontend(frontend)

@@ -10,6 +10,8 @@ use replica_host::disk::{DirDisk, Disk as _, DiskError};
 use replica_host::double_vote::{DOUBLE_VOTES_MAX, DoubleVote, Subject};
 use tokio::sync::watch;
 
+use crate::tasks::spawn_blocking;
+
 /// Writes each finding of a group once. A disk that fails delays only this task.
 pub(crate) async fn keep(dir: PathBuf, group: OrderingGroup, mut found: watch::Receiver<Vec<DoubleVote>>) {
     for at in 0_usize.. {
@@ -22,7 +24,7 @@ pub(crate) async fn keep(dir: PathBuf, group: OrderingGroup, mut found: watch::R
         let content = Evidence::new(&group, double_vote).encode();
         loop {
             let (dir, prefix, content) = (dir.clone(), prefix.clone(), content.clone());
-            let Ok(written) = tokio::task::spawn_blocking(move || write(&dir, &prefix, subject, &content)).await else {
+            let Ok(written) = spawn_blocking(move || write(&dir, &prefix, subject, &content)).await else {
                 return;
             };
             match written {

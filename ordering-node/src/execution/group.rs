@@ -38,6 +38,7 @@ use crate::fault::Faults;
 use crate::keys::NodeKeyring;
 use crate::sessions::credential_store::CredentialStore;
 use crate::sessions::{SessionHost, SessionTable};
+use crate::tasks::spawn;
 
 /// What hosting a group needs.
 #[derive(Debug)]
@@ -117,7 +118,7 @@ pub(crate) async fn start_in_node(
     let (view, mesh) = (group.view().clone(), setup.mesh.0.clone());
     let (signer, cut_times) = (BlockSigner::new(setup.identity), CutTimes::default());
     let (signing, jobs) = mpsc::channel(BLOCKS_SIGNING_MAX);
-    tokio::spawn(signer::run(jobs, signer.clone().timed_by(cut_times.clone()), sign.clone(), faults.clone()));
+    spawn(signer::run(jobs, signer.clone().timed_by(cut_times.clone()), sign.clone(), faults.clone()));
 
     let disk = DirDisk::open(setup.dir.join(FRONTENDS)).context("cannot use the folder of frontends' credentials")?;
     let damage = CredentialStore::set_damage_aside(&disk, view.group())?;
@@ -208,7 +209,7 @@ pub(crate) async fn start_in_node(
         observer,
     });
     let following = Arc::clone(&sessions);
-    tokio::spawn(async move { following.follow_configurations().await });
+    spawn(async move { following.follow_configurations().await });
     Ok((GroupHandle { replica, sessions, counts, catch_up }, own_requests))
 }
 

@@ -21,6 +21,7 @@ use super::opening_votes::OpeningVotes;
 use super::own_requests::Witness;
 use crate::fault::Fault;
 use crate::keys::NodeKeyring;
+use crate::tasks::spawn_blocking;
 
 /// The application of one group, with the commands that this node orders for it.
 pub(super) struct OrderingService {
@@ -139,7 +140,7 @@ impl replica_host::Application for OrderingService {
                     stored.push(Arc::clone(&channel.ledger));
                 }
             }
-            let synced = tokio::task::spawn_blocking(move || stored.iter().try_for_each(|ledger| ledger.sync()));
+            let synced = spawn_blocking(move || stored.iter().try_for_each(|ledger| ledger.sync()));
             Ok(synced.await.map_err(|_| Fault::Ended("checkpoint"))??)
         })
     }

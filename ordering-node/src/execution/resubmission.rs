@@ -25,6 +25,8 @@ use replica_host::replica::task::ReplicaStatus;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio::time::{Instant, timeout_at};
 
+use crate::tasks::spawn_blocking;
+
 pub use self::spool::Spool;
 
 /// The sending end of a group's resubmission queue. Clones share it.
@@ -192,7 +194,7 @@ async fn resubmit_or_spool(
         limit = spool.after;
         let (on_disk, keeping) = (Arc::clone(spool), attempt.what.clone());
         let Envelopes { channel, envelopes, .. } = &attempt.what;
-        match tokio::task::spawn_blocking(move || on_disk.keep(&keeping)).await {
+        match spawn_blocking(move || on_disk.keep(&keeping)).await {
             Ok(Ok(true)) => {
                 tracing::info!(%channel, envelopes = envelopes.len(), "left over by a channel that moved, and its new ordering group does not take it: kept on the disk until it does");
                 return;
@@ -245,7 +247,7 @@ async fn on_disk<T: Default + Send + 'static>(
     work: impl FnOnce(&Spool) -> Result<T, DiskError> + Send + 'static,
 ) -> Result<T, DiskError> {
     let spool = Arc::clone(spool);
-    tokio::task::spawn_blocking(move || work(&spool)).await.unwrap_or_else(|_| Ok(T::default()))
+    spawn_blocking(move || work(&spool)).await.unwrap_or_else(|_| Ok(T::default()))
 }
 
 /// Something on its way to the new group.

@@ -33,6 +33,7 @@ use crate::execution::cut_times::{CutTimes, READINGS_MAX};
 use crate::execution::joined::JoinedChannel;
 pub use crate::execution::signature_style::SignatureStyle;
 use crate::fault::{Fault, Faults};
+use crate::tasks::spawn_blocking;
 
 /// Blocks that may be waiting for their signature or for the ledger, for all channels of a group together.
 pub const BLOCKS_SIGNING_MAX: usize = 64;
@@ -204,7 +205,7 @@ pub async fn run(mut jobs: mpsc::Receiver<SigningJob>, signer: BlockSigner, pool
     while let Some(signed) = signed.next().await {
         // The ledger writes, and syncs whenever a segment is full.
         let keep = || signed.into_iter().try_for_each(|signed| signed?.keep().map_err(Fault::Ledger));
-        match tokio::task::spawn_blocking(keep).await {
+        match spawn_blocking(keep).await {
             Ok(Ok(())) => {}
             Ok(Err(fault)) => return faults.report(fault),
             Err(error) if error.is_cancelled() => return,

@@ -15,6 +15,7 @@ use replica_host::keys::{VoteBinding, VoteKey, VotePublicKey, stored_vote_keys};
 use super::keyring::NodeKeyring;
 use super::levels::LevelMessage;
 use super::vote_secret::VoteSecret;
+use crate::tasks::spawn_blocking;
 
 /// This node as a member of a group.
 pub(crate) struct OwnMember {
@@ -33,7 +34,7 @@ impl OwnMember {
     /// The token fails, or may give another vote key than the one that this node has used.
     pub(crate) async fn enter(self, keyring: &Arc<NodeKeyring>) -> anyhow::Result<(Arc<VoteKey>, VoteBinding)> {
         let keyring = Arc::clone(keyring);
-        tokio::task::spawn_blocking(move || self.sign(&keyring)).await?
+        spawn_blocking(move || self.sign(&keyring)).await?
     }
 
     fn sign(&self, keyring: &NodeKeyring) -> anyhow::Result<(Arc<VoteKey>, VoteBinding)> {

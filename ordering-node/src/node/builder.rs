@@ -21,6 +21,7 @@ use crate::fault::{Faults, is_of_later_release};
 use crate::operations::disk_space::Disks;
 use crate::operations::{FixedLogSpec, LogSpec};
 use crate::stop_signals::{StopSignals, Terminal, ignore_other_signals};
+use crate::tasks::spawn_blocking;
 
 /// A node before it starts: `NodeBuilder::from_toml(path)?.run().await` is the whole of a program.
 #[must_use]
@@ -108,7 +109,7 @@ impl NodeBuilder {
             let stamp = Stamp::read(&config.data_dir)?;
             let owned = config.clone();
             // A token may take long to answer.
-            let node = tokio::task::spawn_blocking(move || Node::prepare(&owned, &extras)).await??;
+            let node = spawn_blocking(move || Node::prepare(&owned, &extras)).await??;
             let started = node.start(&config, log, faults, shutdown).await;
             let advise =
                 |error| if is_of_later_release(&error) { anyhow::Error::context(error, stamp.advice()) } else { error };

@@ -21,6 +21,7 @@ use crate::channels::registrar::Registrar;
 use crate::config::Resolved;
 use crate::operations::socket::{ShortPath, default_socket, socket_note};
 use crate::sessions::{self, Caller, Greeting, SessionEnd, priority};
+use crate::tasks::spawn;
 
 /// Serves the connections of applications and peers.
 pub(super) async fn serve_clients(
@@ -34,7 +35,7 @@ pub(super) async fn serve_clients(
         let client = client_showing(peer.to_string(), &certificates, binding);
         let service = service.clone().called_by(|| caller_showing(&client.address, &certificates, binding));
         let shutdown = shutdown.clone();
-        tokio::spawn(async move { service.serve_connection(socket, client, shutdown).await });
+        spawn(async move { service.serve_connection(socket, client, shutdown).await });
     }
 }
 
@@ -55,7 +56,7 @@ pub(super) async fn serve_frontends(mut accepted: mpsc::Receiver<Accepted>, regi
         let Some(certificate) = certificates.into_iter().next() else { continue };
         let registrar = registrar.clone();
         let pace = Arc::clone(if priority == Priority::Stranger { &of_strangers } else { &of_others });
-        tokio::spawn(async move {
+        spawn(async move {
             let hosts = |group| {
                 if priority != Priority::Stranger {
                     registrar.hosting().ask_for(group);

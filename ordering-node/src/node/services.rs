@@ -21,6 +21,7 @@ use crate::operations::certificate_expiry;
 use crate::operations::http_server::HttpTls;
 use crate::operations::status::NodeStatus;
 use crate::operations::{self, LogSpec, NodeObserver, Operations, Surroundings, Version, WatchedCertificate, version};
+use crate::tasks::spawn;
 
 /// Warns of settings that cannot be honoured.
 pub(super) fn warn_of_ignored_settings(config: &Resolved) {
@@ -173,7 +174,7 @@ async fn operate(
 ) -> anyhow::Result<()> {
     let watched = Arc::clone(&observed);
     let watch = certificate_expiry::watch(move || watched.certificates(), config.certificate_expiry_warning);
-    tokio::spawn(shutdown.clone().run_until_cancelled_owned(watch));
+    spawn(shutdown.clone().run_until_cancelled_owned(watch));
     let operations = Operations {
         observed,
         log_spec,
@@ -182,7 +183,7 @@ async fn operate(
     };
     if let MetricsProvider::Statsd(statsd) = &config.metrics {
         tracing::info!(address = %statsd.address, prefix = statsd.prefix, "sending metrics to StatsD");
-        tokio::spawn(operations::push(statsd.clone(), operations.clone(), shutdown.clone()));
+        spawn(operations::push(statsd.clone(), operations.clone(), shutdown.clone()));
     }
     let Some(listener) = &config.operations else { return Ok(()) };
     let tls = http_tls(("operations", listener), registrar)?;

@@ -28,6 +28,7 @@ pub(crate) use self::client_auth::ClientCertificate;
 pub use self::client_auth::{Visitor, require_certificate};
 use self::connection::{Handshake, OnRefused};
 pub use self::tls::HttpTls;
+use crate::tasks::spawn;
 
 /// Bounds of one server.
 #[derive(Clone, Copy, Debug)]
@@ -122,7 +123,7 @@ impl HttpServer {
     /// Serves until `stop` is cancelled. Must be called inside a tokio runtime.
     #[must_use]
     pub fn start(self, router: Router, limits: HttpLimits, stop: CancellationToken) -> HttpHandle {
-        HttpHandle { address: self.address, accepting: tokio::spawn(self.accept_all(router, limits, stop)) }
+        HttpHandle { address: self.address, accepting: spawn(self.accept_all(router, limits, stop)) }
     }
 
     async fn accept_all(self, router: Router, limits: HttpLimits, stop: CancellationToken) {

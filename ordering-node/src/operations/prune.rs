@@ -17,6 +17,7 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
 
 use crate::channels::registrar::Registrar;
+use crate::tasks::spawn;
 
 /// The route that asks for a pruning.
 #[must_use]
@@ -53,7 +54,7 @@ struct Asked {
 
 async fn on_prune(State(registrar): State<Registrar>, Path(asked): Path<Asked>) -> (StatusCode, String) {
     // In a task, so that it is finished and logged even if the operator hangs up.
-    let pruning = tokio::spawn(async move {
+    let pruning = spawn(async move {
         registrar.prune(ChannelId::new(&asked.channel)?, asked.first, asked.archive.map(PathBuf::from)).await
     });
     match pruning.await.unwrap_or_else(|error| Err(error.into())) {
@@ -84,7 +85,7 @@ mod tests {
             || post(async |_: ConnectInfo<Caller>| "done").route_layer(from_fn_with_state("prune", admit_owner));
         let as_other = guarded().route_layer(Extension(PeerUser(Some(u32::MAX - 7))));
         let routes = Router::new().route("/own", guarded()).route("/other", as_other);
-        tokio::spawn(serve_with(UnixListener::bind(&socket).unwrap(), Arc::new(|| unreachable!()), routes));
+        spawn(serve_with(UnixListener::bind(&socket).unwrap(), Arc::new(|| unreachable!()), routes));
         assert_eq!(order(&socket, "/own").await.unwrap().unwrap(), "done");
         assert!(order(&socket, "/other").await.unwrap().unwrap_err().starts_with("only root"));
     }

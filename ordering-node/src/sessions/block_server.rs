@@ -22,6 +22,7 @@ use tokio::time::timeout;
 use crate::execution::joined::JoinedChannel;
 use crate::sessions::rights::{Reader, Right};
 use crate::sessions::{Caller, SessionEnd, SessionHost};
+use crate::tasks::spawn_blocking;
 
 /// Serves a reader until either side ends it.
 pub(crate) async fn serve<R, W>(
@@ -183,7 +184,7 @@ fn check(caller: &Reader, channel: &JoinedChannel) -> Result<(), String> {
 async fn off_task<T: Send + 'static>(
     reading: impl FnOnce() -> Result<T, LedgerError> + Send + 'static,
 ) -> Result<T, SessionEnd> {
-    let read = tokio::task::spawn_blocking(reading).await.map_err(std::io::Error::other)?;
+    let read = spawn_blocking(reading).await.map_err(std::io::Error::other)?;
     Ok(read.map_err(|error| {
         tracing::error!(%error, "cannot read blocks for another node");
         std::io::Error::other(error)

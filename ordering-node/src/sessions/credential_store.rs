@@ -19,6 +19,7 @@ use replica_host::keys::frontend::Credential;
 use tokio::time::Instant;
 
 use crate::keys::{FRONTENDS_MAX, NodeKeyring};
+use crate::tasks::spawn_blocking;
 
 /// The file of one ordering group.
 #[derive(Debug)]
@@ -127,7 +128,7 @@ impl CredentialStore {
         }
         tokio::time::sleep_until(pace.next(Instant::now())).await;
         let (store, keyring) = (Arc::clone(self), Arc::clone(keyring));
-        let written = tokio::task::spawn_blocking(move || {
+        let written = spawn_blocking(move || {
             let written = store.keep(&keyring);
             pace.last = Some(Instant::now());
             written

@@ -19,6 +19,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
 use super::{SessionEnd, SessionHost};
+use crate::tasks::spawn;
 
 /// The dispatch messages of one session.
 pub(super) struct DispatchMessages {
@@ -67,7 +68,7 @@ impl DispatchMessages {
         let (host, dispatch, member, frontend) =
             (Arc::clone(&self.host), Arc::clone(&self.dispatch), self.member, self.frontend);
         let previous = self.last_forward.take();
-        self.last_forward = Some(tokio::spawn(Stage::Intake.follow(async move {
+        self.last_forward = Some(spawn(Stage::Intake.follow(async move {
             let valid = permit.run(move || host.valid_envelopes(&body, frontend)).await;
             if let Some(previous) = previous {
                 drop(previous.await);

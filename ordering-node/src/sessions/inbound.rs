@@ -29,6 +29,7 @@ use super::pusher::Pusher;
 use super::rights::Reader;
 use super::{ANSWERS_MAX, SessionEnd, SessionHost, decode};
 use crate::execution::joined::JoinedChannel;
+use crate::tasks::spawn;
 
 /// The reading half of a session, with what it started.
 pub(super) struct Session {
@@ -79,7 +80,7 @@ impl Session {
                 ToNode::FetchBlock { channel, number } => self.push_again(&channel, number),
                 // Our own frontend gets none, so that it never takes this node for silent.
                 ToNode::Ping(HEARTBEATS_WANTED) if !self.caller.is_ours() => {
-                    let start = || AbortOnDropHandle::new(tokio::spawn(send_heartbeats(self.answers.clone())));
+                    let start = || AbortOnDropHandle::new(spawn(send_heartbeats(self.answers.clone())));
                     heartbeats.get_or_insert_with(start);
                 }
                 ToNode::Ping(number) => drop(self.answers.try_send(ToFrontend::Pong(number).encode())),
@@ -94,7 +95,7 @@ impl Session {
             let ours = Notice::in_session(self.host.validator.level());
             if self.reporting.is_none() && self.bodies != Bodies::SharedLedger {
                 let sending = send_reports(Arc::clone(&self.host), Arc::clone(&self.caller), self.answers.clone());
-                self.reporting = Some(AbortOnDropHandle::new(tokio::spawn(sending)));
+                self.reporting = Some(AbortOnDropHandle::new(spawn(sending)));
             }
             if let Some(difference) = ours.difference(&theirs) {
                 self.refusal.send_replace(Some(format!("release {} has other rules: {difference}", theirs.release)));
@@ -131,7 +132,7 @@ impl Session {
         let Some(permit) = self.work.room(bytes.len()).await else { return };
         let (host, waiting, work) = (Arc::clone(&self.host), self.waiting.clone(), self.work.clone());
         let sender = Sender { frontend: self.frontend, is_ours: self.caller.is_ours(), sponsor: self.sponsor };
-        tokio::spawn(Stage::Intake.follow(async move {
+        spawn(Stage::Intake.follow(async move {
             match host.take(&permit, sender, request).await {
                 Err(NotTaken::Body(Objection::Ahead { channel, sequence })) => {
                     drop(permit);
@@ -160,7 +161,7 @@ impl Session {
         self.credits.insert(channel.clone(), credit);
         let pusher = self.pusher(channel, joined);
         let (pushes, refusal) = (self.pushes.clone(), self.refusal.clone());
-        tokio::spawn(Stage::Push.follow(async move {
+        spawn(Stage::Push.follow(async move {
             // It ends with the session, whose credit's sender or queue is gone then, or with the channel.
             tokio::select! {
                 lost = pusher.run_while_permitted(from, until.clone()) => if let Some(no_right) = lost {
@@ -178,7 +179,7 @@ impl Session {
         // A frontend that asks for more than it takes is not served more; it asks again, or asks another node.
         let Ok(permit) = Arc::clone(&self.fetches).try_acquire_owned() else { return };
         let pusher = self.pusher(channel.clone(), joined);
-        tokio::spawn(Stage::Push.follow(async move {
+        spawn(Stage::Push.follow(async move {
             if number > 0 {
                 pusher.push_again(number).await;
             }
@@ -202,7 +203,7 @@ impl Session {
     /// Tells the frontend of channels that open during its session, those that are joined meanwhile included.
     fn announce_openings(&self) {
         let (channels, answers, caller) = (self.host.channels.clone(), self.answers.clone(), Arc::clone(&self.caller));
-        tokio::spawn(async move {
+        spawn(async move {
             let mut changes = channels.watch();
             let mut followed: BTreeMap<ChannelId, Arc<JoinedChannel>> = BTreeMap::new();
             loop {
@@ -212,7 +213,7 @@ impl Session {
                 for (id, channel) in &*joined {
                     if followed.insert(id.clone(), Arc::clone(channel)).is_none() {
                         let (channel, caller) = (Arc::clone(channel), Arc::clone(&caller));
-                        tokio::spawn(announce_opening(id.clone(), channel, caller, answers.clone()));
+                        spawn(announce_opening(id.clone(), channel, caller, answers.clone()));
                     }
                 }
                 tokio::select! {

@@ -18,6 +18,7 @@ use tokio::time::timeout;
 
 use crate::channels::catch_up::tests::world::World;
 use crate::sessions::{self, Caller, SessionHost};
+use crate::tasks::spawn;
 
 /// The system takes twice as many.
 const SOCKET_BYTES: u32 = 128 << 10;
@@ -40,7 +41,7 @@ impl Session {
         let far = listener.accept().await.unwrap().0;
         let caller = Caller::Tls(CertificateDer::from(identity.certificate().to_vec()));
         let hosts = [Arc::clone(host)];
-        tokio::spawn(async move { sessions::serve(&hosts, far, caller).await });
+        spawn(async move { sessions::serve(&hosts, far, caller).await });
         let (near, writer) = near.into_split();
         let mut session = Self { reader: FrameReader::new(near, 2 << 20), writer };
         let hello = Hello {
@@ -95,7 +96,7 @@ async fn a_frontend_fills_neither_the_memory_of_a_node_nor_the_quota_of_others_b
     // Nothing is checked meanwhile.
     let (done, working) = std::sync::mpsc::channel::<()>();
     let checks = host.verify.clone();
-    let checking = tokio::spawn(async move { checks.run(move || working.recv()).await });
+    let checking = spawn(async move { checks.run(move || working.recv()).await });
 
     let greedy = world.tls_of(0);
     let (mut sessions, mut taken) = (Vec::new(), 0);

@@ -24,6 +24,7 @@ use super::source::SourceChoice;
 use super::store::BlockStore;
 use crate::execution::signer::SignatureStyle;
 use crate::fault::Fault;
+use crate::tasks::spawn;
 
 /// The work for one channel.
 pub(super) struct ChannelCatchUp {
@@ -219,7 +220,7 @@ impl ChannelCatchUp {
     /// Closes the connection, if there is one, in the background.
     fn hang_up(&mut self) {
         if let Some(reading) = self.reading.take() {
-            tokio::spawn(reading.close());
+            spawn(reading.close());
         }
     }
 

@@ -23,6 +23,7 @@ use tokio::time::timeout;
 use super::BlockCatchUp;
 use super::reading::{Reading, ReadingError};
 use super::source::BlockSource;
+use crate::tasks::spawn_blocking;
 
 /// What the other members answered about their blocks.
 #[derive(Debug, Default)]
@@ -139,5 +140,5 @@ async fn off_task<T: Send + 'static>(
     work: impl FnOnce(&Ledger) -> anyhow::Result<T> + Send + 'static,
 ) -> anyhow::Result<T> {
     let ledger = Arc::clone(ledger);
-    tokio::task::spawn_blocking(move || work(&ledger)).await?
+    spawn_blocking(move || work(&ledger)).await?
 }

@@ -16,6 +16,7 @@ use ordering_frontend::channels::Channels;
 
 use super::answer::CHANNELS;
 use crate::operations::http_server::{ClientCertificate, HttpServer, Visitor};
+use crate::tasks::spawn_blocking;
 
 /// The audit log, with the channels under whose configurations the signatures of updates are verified.
 #[derive(Clone)]
@@ -86,7 +87,7 @@ pub(super) async fn note_update(request: &Extensions, channel: &str, envelope: B
     audited.note(|entry| entry.channel = Some(Text::name(channel)));
     let config = auditor.channels.find(channel).map(|channel| channel.config());
     let examine = move || Some(Update::examine(config.as_deref(), &Envelope::decode(envelope).ok()?, Scrutiny::Full));
-    let update = tokio::task::spawn_blocking(examine).await.unwrap_or_default();
+    let update = spawn_blocking(examine).await.unwrap_or_default();
     audited.note(|entry| entry.update = update);
 }
 

@@ -20,6 +20,7 @@ use super::stored_settings::former_group;
 use crate::execution::embedded::EmbeddedFrontend;
 use crate::execution::joined::JoinedChannel;
 use crate::execution::resubmission::Destinations;
+use crate::tasks::spawn_blocking;
 
 /// The groups of the channels. Clones share them.
 #[derive(Clone)]
@@ -97,7 +98,7 @@ impl Destinations for ChannelDestinations {
         let Some(ledger) = found.filter(|ledger| ledger.first() > 0) else { return false };
         let (groups, settings) = (self.groups.clone(), self.settings.clone());
         let looking = move || matches!(last_block_of(&ledger, group, &groups, &settings), Ok(Some(last)) if ledger.first() > last + 1);
-        tokio::task::spawn_blocking(looking).await.unwrap_or(false)
+        spawn_blocking(looking).await.unwrap_or(false)
     }
 
     async fn not_ordered(&self, channel: &ChannelId, group: GroupId, envelopes: Vec<Bytes>) -> Vec<Bytes> {
@@ -108,7 +109,7 @@ impl Destinations for ChannelDestinations {
         }
         let (ledger, settings) = (Arc::clone(&joined.ledger), self.settings.clone());
         let (given, groups) = (envelopes.clone(), self.groups.clone());
-        let looking = tokio::task::spawn_blocking(move || {
+        let looking = spawn_blocking(move || {
             // Without such a block they belong to another chain of this name.
             let last = last_block_of(&ledger, group, &groups, &settings)?;
             let Some(last) = last else { return Ok(Vec::new()) };

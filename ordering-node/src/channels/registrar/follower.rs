@@ -35,6 +35,7 @@ use super::serving::Headers;
 use super::sources::{OpenError, Puller, Source, witnesses};
 use crate::client::{ClientError, Content, Position, Seek};
 use crate::operations::disk_space::is_full;
+use crate::tasks::spawn_blocking;
 
 /// One channel that is followed.
 #[derive(Debug)]
@@ -101,7 +102,7 @@ impl Progress {
             let named_tip = async |source: Source| Some((source.name().to_owned(), tip_of(&source).await.ok()?));
             let answers = join_all(puller.sources(&config).into_iter().map(named_tip)).await;
             let (tips, ledger) = (answers.into_iter().flatten().collect(), Arc::clone(ledger));
-            let Ok(sources) = tokio::task::spawn_blocking(move || compare(&tips, &ledger, &config)).await else {
+            let Ok(sources) = spawn_blocking(move || compare(&tips, &ledger, &config)).await else {
                 return;
             };
             self.sources.send_replace(sources);
@@ -395,7 +396,7 @@ async fn tip_of(source: &Source) -> Result<Tip, PullEnd> {
 /// ledger refuses the block, and is none the worse for it.
 async fn store(ledger: &Arc<Ledger>, number: u64, block: VerifiedBlock) -> Result<VerifiedBlock, PullEnd> {
     let written = Arc::clone(ledger);
-    let storing = tokio::task::spawn_blocking(move || block.store(&written).map(|()| block));
+    let storing = spawn_blocking(move || block.store(&written).map(|()| block));
     let stored = storing.await.map_err(|_| PullEnd::Stopping)?;
     if number < ledger.first() {
         return Err(PullEnd::Overtaken);

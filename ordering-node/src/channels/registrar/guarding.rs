@@ -16,6 +16,7 @@ use ordering_frontend::channels::Channel;
 
 use super::join_block::{JoinBlock, group_of};
 use super::{Entry, Inner};
+use crate::tasks::spawn_blocking;
 
 impl Inner {
     /// Refuses to begin a channel that could not work, while its name is still free.
@@ -67,7 +68,7 @@ pub(super) async fn remark_on_policy(group: OrderingGroup, channel: Arc<Channel>
     loop {
         sequences.mark_unchanged();
         let (group, config) = (group.clone(), channel.config());
-        let Ok(remarks) = tokio::task::spawn_blocking(move || group.remarks_on_policy(&config)).await else { return };
+        let Ok(remarks) = spawn_blocking(move || group.remarks_on_policy(&config)).await else { return };
         if remarks != said {
             for remark in &remarks {
                 tracing::warn!(channel = %channel.id(), "{remark}");

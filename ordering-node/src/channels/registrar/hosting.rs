@@ -55,6 +55,7 @@ use crate::execution::resubmission::{self, Resubmissions};
 use crate::fault::Faults;
 use crate::keys::{NodeKeyring, OwnMember};
 use crate::sessions::SessionHost;
+use crate::tasks::spawn;
 
 /// What every group of this process works with.
 #[derive(Debug)]
@@ -245,12 +246,7 @@ impl Hosting {
                 Arrival::Here => router.add(id, frontend.as_submit()),
                 Arrival::Moving => {
                     router.hold(id.clone());
-                    tokio::spawn(self.destinations.clone().route(
-                        id,
-                        hosted.id(),
-                        frontend.clone(),
-                        Arc::clone(router),
-                    ));
+                    spawn(self.destinations.clone().route(id, hosted.id(), frontend.clone(), Arc::clone(router)));
                 }
             }
         }
@@ -410,7 +406,7 @@ impl Hosting {
         let spool =
             DirDisk::open(dir.join(SPOOL_FOLDER)).context("cannot use the folder of what channels left over")?;
         let spool = Arc::new(resubmission::Spool::open(Arc::new(spool), resubmission::KEPT_AFTER)?);
-        tokio::spawn(resubmission::pass_on(queue, id, Arc::new(self.destinations.clone()), Arc::clone(&spool)));
+        spawn(resubmission::pass_on(queue, id, Arc::new(self.destinations.clone()), Arc::clone(&spool)));
         setup.mesh_door.open(&mesh);
         let group = GroupSetup {
             me,
@@ -442,7 +438,7 @@ impl Hosting {
         resubmissions.follow(group.replica.status.clone());
         let folder = setup.dir.with_file_name(evidence::FOLDER);
         let found = group.replica.misbehaviour.double_votes().watch();
-        tokio::spawn(mesh.until_closed(evidence::keep(folder, ordering.clone(), found)));
+        spawn(mesh.until_closed(evidence::keep(folder, ordering.clone(), found)));
         let settings = ordering.settings();
         tracing::info!(group = %id, replica = %me, of = view.n(), %settings, "hosting an ordering group");
         let frontend = frontend.map(|frontend| frontend.start(Arc::clone(&group.sessions), &mesh));

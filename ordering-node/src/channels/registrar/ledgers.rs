@@ -26,6 +26,7 @@ use self::repair::REMEDY;
 pub(super) use self::upkeep::watch;
 use super::join_block::JoinBlock;
 use super::{Entry, Inner};
+use crate::tasks::spawn_blocking;
 
 /// What a change of a ledger's files affects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,7 +71,7 @@ impl Inner {
         anyhow::ensure!(self.is_open(id, ledger), "channel {id} has been removed meanwhile");
         let in_use = self.folders.of(id).read_owned().await;
         let (locks, ledger) = ((in_use, (kind == Change::NewestBlocks).then_some(turn)), Arc::clone(ledger));
-        let changing = tokio::task::spawn_blocking(move || {
+        let changing = spawn_blocking(move || {
             let _locks = locks;
             change(&ledger)
         });

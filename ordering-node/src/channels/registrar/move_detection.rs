@@ -30,6 +30,7 @@ use super::performer::Reporter;
 use super::sources::Source;
 use crate::client::{Content, DeliverClient, Position, Seek};
 use crate::execution::joined::JoinedChannel;
+use crate::tasks::spawn_blocking;
 
 /// Runs for as long as the group orders the channel here.
 pub(super) async fn watch_for_move(reporter: Reporter, group: GroupId, channel: Arc<JoinedChannel>) {
@@ -72,7 +73,7 @@ impl Inner {
         }
         let (ledger, opened, collects) =
             (Arc::clone(&channel.ledger), channel.opened_at.number, self.hosting.collects());
-        let reading = tokio::task::spawn_blocking(move || {
+        let reading = spawn_blocking(move || {
             let next = if collects { ledger.certified_height() } else { ledger.height() };
             let is_configured_since = last_config(&ledger, ledger.height().saturating_sub(1))? > opened;
             let spans = if is_configured_since { consenter_spans(&ledger)? } else { Vec::new() };

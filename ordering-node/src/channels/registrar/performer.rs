@@ -29,6 +29,7 @@ use crate::channels::participation::ConsensusRelation;
 use crate::execution::group::LOST_END_REMEDY;
 use crate::fault::{Fault, is_of_later_release};
 use crate::operations::disk_space::is_lack_of_room;
+use crate::tasks::spawn;
 
 /// The steps that follow from one input.
 pub(super) struct Performer<'a> {
@@ -55,7 +56,7 @@ impl Reporter {
     pub(super) fn report(&self, event: Event) {
         if let Some(inner) = self.inner.upgrade() {
             // In a new task, because the reporting one is aborted when its stint ends.
-            tokio::spawn(inner.tell(Input::Event(self.id.clone(), self.stint, event)));
+            spawn(inner.tell(Input::Event(self.id.clone(), self.stint, event)));
         }
     }
 }

@@ -20,6 +20,7 @@ use serde::{Deserialize, Serialize};
 use super::join_block::group_of;
 use super::{Inner, Registrar};
 use crate::operations::WatchedCertificate;
+use crate::tasks::spawn_blocking;
 
 /// What a certificate is for.
 #[derive(Clone, Debug)]
@@ -267,7 +268,7 @@ pub(super) async fn watch(registrar: Weak<Inner>) {
     loop {
         tokio::time::sleep(LOOK_INTERVAL).await;
         let Some(inner) = registrar.upgrade() else { return };
-        drop(tokio::task::spawn_blocking(move || inner.renew()).await);
+        drop(spawn_blocking(move || inner.renew()).await);
     }
 }
 

@@ -29,6 +29,7 @@ use super::sources::Puller;
 use super::store::JoinStore;
 use super::{Entry, Inner, JOINED, Registrar, RegistrarSetup, trial};
 use crate::config::GroupLife;
+use crate::tasks::spawn;
 
 /// What the registrar of a standalone frontend begins with.
 pub(crate) struct FrontendSetup {
@@ -167,11 +168,11 @@ impl Parts {
         });
         Performer::new(&inner, &mut *inner.life.lock().await).start(joins).await?;
         inner.judges.resume(inner.joined());
-        tokio::spawn(serving::watch(weak()));
-        tokio::spawn(serving::sample_chains(weak()));
-        tokio::spawn(renewal::watch(weak()));
-        tokio::spawn(performer::tick(weak(), life.rest_time));
-        tokio::spawn(ledgers::watch(weak(), life));
+        spawn(serving::watch(weak()));
+        spawn(serving::sample_chains(weak()));
+        spawn(renewal::watch(weak()));
+        spawn(performer::tick(weak(), life.rest_time));
+        spawn(ledgers::watch(weak(), life));
         Ok(Registrar(inner))
     }
 }

@@ -32,6 +32,7 @@ use super::opening::take_up_at;
 use super::store::StoredJoins;
 use crate::channels::catch_up::TipAnswers;
 use crate::execution::joined::JoinedChannel;
+use crate::tasks::spawn_blocking;
 
 impl Inner {
     /// Joins the channels whose chains a Fabric orderer left here. Returns those that fail, with the causes. Blocks the
@@ -187,7 +188,7 @@ impl Asking {
         if self.asked != Some(tip) {
             self.mark(inner, tip).await?;
             let (id, rehearsed) = (self.id.clone(), stock::digests_file(&inner.data_dir, &self.id));
-            let command = tokio::task::spawn_blocking(move || take_up_at(&id, &ledger, tip, &rehearsed)).await??;
+            let command = spawn_blocking(move || take_up_at(&id, &ledger, tip, &rehearsed)).await??;
             self.channel.opening.store(Some(Arc::new(command)));
             self.asked = Some(tip);
             tracing::info!(channel = %self.id, after = tip.number, silent = heard.silent.len(),

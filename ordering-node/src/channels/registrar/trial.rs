@@ -28,6 +28,7 @@ use super::join_block::JoinBlock;
 use super::{Entry, HostedGroup, Inner, Registrar};
 use crate::sessions::rights::{self, Right};
 use crate::sessions::{Caller, Greeting, SessionEnd};
+use crate::tasks::{spawn, spawn_blocking};
 
 /// The proposals of one consenter are read and verified one at a time, and so are those of all standalone frontends. So
 /// a faulty member delays only its own.
@@ -85,7 +86,7 @@ pub(super) fn own_node(registrar: Weak<Inner>) -> OwnNode {
     Arc::new(move || {
         let (ours, theirs) = tokio::io::duplex(HELLO_FRAME_BYTES_MAX);
         if let Some(registrar) = registrar.upgrade().map(Registrar) {
-            tokio::spawn(async move { registrar.serve_trial(Greeting::read(ours).await?, &Caller::Embedded).await });
+            spawn(async move { registrar.serve_trial(Greeting::read(ours).await?, &Caller::Embedded).await });
         }
         theirs
     })
@@ -192,7 +193,7 @@ impl Inner {
                 // The thread goes on after a timeout, so it has the turn.
                 let inner = Arc::clone(self);
                 let checking = move || (inner.coming_group(&config, &ledger, &proposal.0), proposal);
-                let (joining, given_back) = tokio::task::spawn_blocking(checking).await?;
+                let (joining, given_back) = spawn_blocking(checking).await?;
                 match joining? {
                     Some(joining) => return Ok(joining),
                     None => proposal = given_back,

@@ -17,6 +17,7 @@ use crate::channels::catch_up::reading::Reading;
 use crate::channels::catch_up::section::{Expected, Section};
 use crate::channels::catch_up::store::{BlockStore, Rules, Stored};
 use crate::fault::Fault;
+use crate::tasks::{spawn, spawn_blocking};
 
 impl ChannelCatchUp {
     /// Fetches the blocks of a section that the ledger does not have.
@@ -147,7 +148,7 @@ impl ChannelCatchUp {
         self.usual_block_bytes = (self.usual_block_bytes * 7 / 8).max(bytes);
         let (verify, store, rules) = (self.shared.verify.clone(), Arc::clone(&self.store), Arc::clone(&flow.rules));
         let source = self.shared.sources[self.source].record().replica();
-        let verifying = tokio::spawn(verify_block(verify, store, rules, expected, (given, source)));
+        let verifying = spawn(verify_block(verify, store, rules, expected, (given, source)));
         flow.on_block(bytes, verifying.map(|verified| verified.unwrap_or_else(|_| Err(ended()))).boxed());
         Ok(())
     }
@@ -219,7 +220,7 @@ async fn off_task<T: Send + 'static>(
     work: impl FnOnce(&BlockStore) -> T + Send + 'static,
 ) -> Result<T, Failure> {
     let store = Arc::clone(store);
-    tokio::task::spawn_blocking(move || work(&store)).await.map_err(|_| ended())
+    spawn_blocking(move || work(&store)).await.map_err(|_| ended())
 }
 
 fn ended() -> Failure {

@@ -19,6 +19,7 @@ use replica_host::disk::{DirDisk, Disk as _, DiskError};
 use super::{HostedGroup, Hosting, Running};
 use crate::channels::registrar::Registrar;
 use crate::keys::LevelMessage;
+use crate::tasks::spawn_blocking;
 
 impl Registrar {
     /// Consents to a level in all groups, for good. Returns the highest level to which the operator has consented.
@@ -30,7 +31,7 @@ impl Registrar {
         let (_change, hosting) = (self.0.life.lock().await, &self.0.hosting);
         let store = Arc::clone(&hosting.store);
         let keep = move || store.note_consent(store.consent().map_or(level, |kept| kept.max(level)));
-        tokio::task::spawn_blocking(keep).await?.context("cannot store the consent")?;
+        spawn_blocking(keep).await?.context("cannot store the consent")?;
         let highest = level.max(hosting.level());
         *hosting.consent() = Some(highest);
         hosting.announce_levels().await;
@@ -61,7 +62,7 @@ impl Hosting {
                 None => continue,
             };
             let wanted = (self.level(), inherited);
-            let signing = tokio::task::spawn_blocking(move || LevelMessage::inheriting(group, me, wanted, &pinned));
+            let signing = spawn_blocking(move || LevelMessage::inheriting(group, me, wanted, &pinned));
             // A token that fails has logged that, and the level stays due.
             if let Ok(Ok(message)) = signing.await {
                 keyring.announce_level(me, message);
@@ -82,7 +83,7 @@ impl Hosting {
 
     async fn store_inherited(&self, group: GroupId, level: Level) {
         let folder = self.inheritance_folder(group);
-        if let Ok(Err(error)) = tokio::task::spawn_blocking(move || keep(&folder, level)).await {
+        if let Ok(Err(error)) = spawn_blocking(move || keep(&folder, level)).await {
             tracing::warn!(%group, %error, "cannot store the level that a channel has brought along");
         }
     }

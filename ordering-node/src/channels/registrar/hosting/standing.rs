@@ -5,6 +5,7 @@ use channel_life::trial::Standing;
 use mod_smart::GroupId;
 
 use super::{Hosting, stored_settings};
+use crate::tasks::spawn_blocking;
 
 impl Hosting {
     /// Looks at the folder of a group that does not run.
@@ -29,7 +30,7 @@ impl Hosting {
     pub(in crate::channels::registrar) async fn note_begun(&self, group: GroupId) {
         let (store, groups) = (self.store.clone(), self.dir().to_owned());
         let votes = self.standing(group).votes;
-        let noting = tokio::task::spawn_blocking(move || {
+        let noting = spawn_blocking(move || {
             store.note([Note::Begun(group)])?;
             if votes { stored_settings::note_decided(&groups, group) } else { Ok(()) }
         });

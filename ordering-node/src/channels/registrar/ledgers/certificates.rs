@@ -21,13 +21,13 @@ use fabric_proto::common::Block;
 use fabric_proto::metadata::{parse_signatures_slot, signatures_slot};
 use futures::future::select_ok;
 use prost::Message as _;
-use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use super::Change;
 use crate::channels::registrar::Inner;
 use crate::channels::registrar::sources::Source;
 use crate::client::{Content, Seek};
+use crate::tasks::spawn_blocking;
 
 impl Inner {
     /// Asks all orderers at once, so that a slow one delays nothing that another has. After a move, those of the

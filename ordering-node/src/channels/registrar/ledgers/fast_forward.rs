@@ -29,6 +29,7 @@ use crate::channels::registrar::move_detection::the_one;
 use crate::channels::registrar::sources::{Source, witnesses};
 use crate::channels::registrar::{Entry, Inner};
 use crate::client::{Content, Position, Seek};
+use crate::tasks::spawn_blocking;
 
 /// A ledger that waits for a block.
 pub(super) struct Want {
@@ -151,7 +152,7 @@ impl Inner {
     /// The join block, or the newest config block here once the ledger holds the join block.
     async fn known_config(self: &Arc<Self>, id: &ChannelId, want: &Want) -> anyhow::Result<Tip> {
         let (inner, id, ledger, next) = (Arc::clone(self), id.clone(), Arc::clone(&want.ledger), want.next);
-        let reading = tokio::task::spawn_blocking(move || {
+        let reading = spawn_blocking(move || {
             let join = JoinBlock::decode(inner.store.read(&id)?).map_err(anyhow::Error::msg)?;
             if next <= join.number {
                 return Ok(Tip { number: join.number, header_hash: join.header_hash });
@@ -172,7 +173,7 @@ impl Inner {
     ) -> anyhow::Result<()> {
         let (inner, channel, ledger) = (Arc::clone(self), id.clone(), Arc::clone(&want.ledger));
         let (next, last) = (want.next, start.last);
-        let preparing = tokio::task::spawn_blocking(move || {
+        let preparing = spawn_blocking(move || {
             let join = JoinBlock::decode(inner.store.read(&channel)?).map_err(anyhow::Error::msg)?;
             // This may be the last node that has them, and its operator has not asked to drop them.
             if keeps_own && next > join.number {
@@ -221,7 +222,7 @@ async fn fetch(source: &Source, id: &ChannelId, first: u64, known: Tip) -> anyho
         blocks.seek(Seek::range(number, number)).await?;
     }
     let id = id.clone();
-    tokio::task::spawn_blocking(move || kept.verify(&id, known)).await?
+    spawn_blocking(move || kept.verify(&id, known)).await?
 }
 
 /// Succeeds if this source has the blocks that need confirmation.

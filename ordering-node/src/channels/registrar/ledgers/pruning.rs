@@ -16,6 +16,7 @@ use prost::Message as _;
 
 use super::{Change, archive, statement};
 use crate::channels::registrar::{Entry, HostedGroup, Inner, Registrar};
+use crate::tasks::spawn_blocking;
 
 /// The highest block that a ledger may begin with.
 struct Limit {
@@ -85,7 +86,7 @@ impl Inner {
         archive: Option<PathBuf>,
     ) -> anyhow::Result<Option<String>> {
         let (inner, channel, read) = (Arc::clone(self), id.clone(), Arc::clone(ledger));
-        let preparing = tokio::task::spawn_blocking(move || {
+        let preparing = spawn_blocking(move || {
             let last = read.read(first - 1)?.context("the ledger has been pruned meanwhile")?;
             let last = Tip { number: last.number, header_hash: last.header.hash() };
             let statement = statement::sign(inner.keys.identity.as_deref(), &channel, last)?;
@@ -103,7 +104,7 @@ impl Inner {
 
     async fn limit(self: &Arc<Self>, id: &ChannelId, ledger: &Arc<Ledger>) -> anyhow::Result<Limit> {
         let (inner, id, ledger) = (Arc::clone(self), id.clone(), Arc::clone(ledger));
-        tokio::task::spawn_blocking(move || inner.find_limit(&id, &ledger)).await?
+        spawn_blocking(move || inner.find_limit(&id, &ledger)).await?
     }
 
     /// Reads files.

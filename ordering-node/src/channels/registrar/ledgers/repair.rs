@@ -21,7 +21,6 @@ use fabric_proto::metadata::last_config_index;
 use futures::future::join_all;
 use prost::Message as _;
 use tokio::sync::Semaphore;
-use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
 use super::fast_forward::{ANSWER_TIMEOUT, FETCH_TIMEOUT, confirm, first_of};
@@ -32,6 +31,7 @@ use crate::channels::registrar::move_detection::the_one;
 use crate::channels::registrar::sources::{Source, witnesses};
 use crate::channels::registrar::{Entry, Inner, Registrar};
 use crate::client::{Content, Seek};
+use crate::tasks::{spawn, spawn_blocking};
 
 /// The ledger that was last opened for each channel. That of a failed channel is held nowhere else.
 #[derive(Debug, Default)]
@@ -69,7 +69,7 @@ pub(super) async fn run(registrar: Weak<Inner>, id: ChannelId, ledger: Weak<Ledg
         let after = ledger.damage_report();
         if (after.lost, after.repairs) != (before.lost, before.repairs) {
             // In a new task, because this one may be aborted.
-            drop(tokio::spawn(Arc::clone(&inner).tell(Input::Repaired(id.clone()))).await);
+            drop(spawn(Arc::clone(&inner).tell(Input::Repaired(id.clone()))).await);
         }
         let Err(error) = outcome else { return };
         ledger.note_obstacle(format!("this node keeps trying to repair it: {error:#}; {REMEDY}"));

@@ -13,6 +13,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::{fast_forward, repair};
 use crate::channels::registrar::Inner;
 use crate::config::GroupLife;
+use crate::tasks::{spawn, spawn_blocking};
 
 /// Runs for as long as the registrar lives.
 pub(in crate::channels::registrar) async fn watch(registrar: Weak<Inner>, life: GroupLife) {
@@ -20,8 +21,8 @@ pub(in crate::channels::registrar) async fn watch(registrar: Weak<Inner>, life: 
     let (bytes_max, scrubbed) = (life.ledger_bytes_max, registrar.clone());
     let ledgers =
         move || scrubbed.upgrade().iter().flat_map(|inner| inner.open_ledgers.all().clone().into_values()).collect();
-    let _scrubbing = AbortOnDropHandle::new(tokio::spawn(Scrub::run(ledgers, life.scrub_bytes_per_second)));
-    let _groups = AbortOnDropHandle::new(tokio::spawn(scrub_groups(registrar.clone(), life.scrub_bytes_per_second)));
+    let _scrubbing = AbortOnDropHandle::new(spawn(Scrub::run(ledgers, life.scrub_bytes_per_second)));
+    let _groups = AbortOnDropHandle::new(spawn(scrub_groups(registrar.clone(), life.scrub_bytes_per_second)));
     loop {
         sleep(INTERVAL).await;
         let Some(inner) = registrar.upgrade() else { return };
@@ -55,7 +56,7 @@ async fn scrub_groups(registrar: Weak<Inner>, bytes_per_second: u64) {
             for step in 0.. {
                 let Some(hosted) = group.upgrade() else { break };
                 let read = move || hosted.group.replica.damage.scrub(&hosted.group.replica.checkpoints, step);
-                let Ok(Some(bytes)) = tokio::task::spawn_blocking(read).await else { break };
+                let Ok(Some(bytes)) = spawn_blocking(read).await else { break };
                 sleep(Duration::from_secs_f64(bytes as f64 / bytes_per_second as f64)).await;
             }
         }
@@ -70,7 +71,7 @@ impl Tasks {
     fn begin(&mut self, id: &ChannelId, work: impl Future<Output = ()> + Send + 'static) {
         if self.0.get(id).is_none_or(AbortOnDropHandle::is_finished) {
             self.0.retain(|_, task| !task.is_finished());
-            self.0.insert(id.clone(), AbortOnDropHandle::new(tokio::spawn(work)));
+            self.0.insert(id.clone(), AbortOnDropHandle::new(spawn(work)));
         }
     }
 }

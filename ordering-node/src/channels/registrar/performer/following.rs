@@ -14,6 +14,7 @@ use crate::channels::registrar::follower::{Certificates, Follower, Outcome, Prog
 use crate::channels::registrar::join_block::group_of;
 use crate::channels::registrar::relays::Relayed;
 use crate::channels::registrar::{Entry, Following, fitness};
+use crate::tasks::spawn;
 
 impl Performer<'_> {
     /// Serves the channel through the group of this span. Also returns the config sequence that names that group.
@@ -62,14 +63,14 @@ impl Performer<'_> {
         let certificates = relay.is_some().then(|| Certificates::new(inner.hosting.settings().clone()));
         let mut tasks = Vec::new();
         if inner.keys.may_vote {
-            tasks.push(tokio::spawn(fitness::watch_follower(reporter.inner.clone(), following.clone())));
+            tasks.push(spawn(fitness::watch_follower(reporter.inner.clone(), following.clone())));
         }
         if let Some((relayed, sequence)) = relay {
-            tasks.push(tokio::spawn(inner.hosting.relays.clone().route(relayed.clone())));
-            tasks.push(tokio::spawn(wait_for_move(reporter.clone(), relayed, sequence, Arc::clone(&progress))));
+            tasks.push(spawn(inner.hosting.relays.clone().route(relayed.clone())));
+            tasks.push(spawn(wait_for_move(reporter.clone(), relayed, sequence, Arc::clone(&progress))));
         } else {
             let (asked, puller, ledger) = (Arc::clone(&progress), inner.puller.clone(), Arc::clone(&ledger));
-            tasks.push(tokio::spawn(async move { asked.ask_how_far(&puller, &ledger).await }));
+            tasks.push(spawn(async move { asked.ask_how_far(&puller, &ledger).await }));
         }
         let (keys, puller) = (inner.keys.clone(), inner.puller.clone());
         let (registrar, role) = (reporter.inner.clone(), Default::default());
@@ -87,7 +88,7 @@ impl Performer<'_> {
             is_onboarding,
             certificates,
         };
-        tasks.push(tokio::spawn(follow_to_the_end(reporter, follower)));
+        tasks.push(spawn(follow_to_the_end(reporter, follower)));
         let tasks = tasks.into_iter().map(AbortOnDropHandle::new).collect();
         inner.entries().insert(id, Entry::Follower { following, _tasks: tasks });
         Ok(())

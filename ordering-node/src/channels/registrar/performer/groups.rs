@@ -14,6 +14,7 @@ use tokio::time::Instant;
 use super::Performer;
 use crate::channels::registrar::hosting::holds_requests;
 use crate::channels::registrar::{HostedGroup, Inner};
+use crate::tasks::spawn;
 
 /// The former groups that this node may have to rejoin.
 #[derive(Debug, Default)]
@@ -81,7 +82,7 @@ pub(in crate::channels::registrar) async fn tick(registrar: Weak<Inner>, quiesce
         let states: Vec<_> = running.into_iter().map(|hosted| inner.state_of(&hosted)).collect();
         for state in &states {
             if inner.remembered.follow(state) && !inner.hosting.standing(state.id).votes {
-                tokio::spawn(Arc::clone(&inner).can_readmit(state.id));
+                spawn(Arc::clone(&inner).can_readmit(state.id));
             }
         }
         inner.hosting.announce_levels().await;
@@ -142,7 +143,7 @@ impl Inner {
     }
 
     fn inquire(self: Arc<Self>, id: GroupId) {
-        tokio::spawn(async move {
+        spawn(async move {
             if Arc::clone(&self).can_readmit(id).await {
                 self.remembered.expect(id, true);
                 self.tell(Input::CanReadmit(id)).await;

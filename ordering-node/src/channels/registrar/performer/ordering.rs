@@ -24,6 +24,7 @@ use crate::channels::registrar::opening::opening_vote;
 use crate::channels::registrar::takeover::ask_to_go_on;
 use crate::channels::registrar::{Entry, Inner, fitness, guarding, move_detection};
 use crate::execution::joined::{JoinedChannel, NewestConfig};
+use crate::tasks::spawn;
 
 impl Performer<'_> {
     pub(super) async fn order(
@@ -90,7 +91,7 @@ impl Performer<'_> {
     pub(super) fn await_token(&self, reporter: Reporter) {
         let keys = self.inner.keys.clone();
         tracing::warn!(channel = %reporter.id, "the channel's ordering group starts when the token signs again");
-        tokio::spawn(async move {
+        spawn(async move {
             tokio::time::sleep(RETRY_AFTER).await;
             while reporter.inner.strong_count() > 0 && keys.token().is_some_and(|token| token.failure().is_some()) {
                 tokio::time::sleep(RETRY_AFTER).await;
@@ -132,16 +133,16 @@ impl Inner {
     ) -> Vec<AbortOnDropHandle<()>> {
         let (served, joined) = (|| Arc::clone(&channel.served), || Arc::clone(channel));
         let mut tasks = vec![
-            tokio::spawn(wait_for_end(reporter.clone(), self.hosting.collects(), joined())),
-            tokio::spawn(move_detection::watch_for_move(reporter.clone(), group.id(), joined())),
-            tokio::spawn(fitness::watch_consenter(self.keys.clone(), joined())),
-            tokio::spawn(guarding::log_findings(served(), self.hosting.settings().clone())),
+            spawn(wait_for_end(reporter.clone(), self.hosting.collects(), joined())),
+            spawn(move_detection::watch_for_move(reporter.clone(), group.id(), joined())),
+            spawn(fitness::watch_consenter(self.keys.clone(), joined())),
+            spawn(guarding::log_findings(served(), self.hosting.settings().clone())),
         ];
         if awaits_takeover {
-            tasks.push(tokio::spawn(ask_to_go_on(reporter.inner.clone(), reporter.id.clone(), group.id(), joined())));
+            tasks.push(spawn(ask_to_go_on(reporter.inner.clone(), reporter.id.clone(), group.id(), joined())));
         }
         if group.settings().concern_policies() {
-            tasks.push(tokio::spawn(guarding::remark_on_policy(group.clone(), served())));
+            tasks.push(spawn(guarding::remark_on_policy(group.clone(), served())));
         }
         tasks.into_iter().map(AbortOnDropHandle::new).collect()
     }

@@ -12,6 +12,7 @@ use super::survey::Material;
 use super::{Performer, ends_start};
 use crate::channels::registrar::Inner;
 use crate::channels::registrar::store::StoredJoins;
+use crate::tasks::spawn_blocking;
 
 type Surveyed = (ChannelId, anyhow::Result<(Survey, Material)>);
 
@@ -23,7 +24,7 @@ impl Performer<'_> {
             self.run(Input::ResumeRemoval(id.clone())).await?;
         }
         let inner = Arc::clone(self.inner);
-        let reading = tokio::task::spawn_blocking(move || {
+        let reading = spawn_blocking(move || {
             let failed = inner.take_over(&mut joins)?;
             anyhow::Ok((failed, inner.survey_all(&joins.joined)))
         });

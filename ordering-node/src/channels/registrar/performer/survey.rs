@@ -18,6 +18,7 @@ use crate::channels::registrar::Inner;
 use crate::channels::registrar::join_block::JoinBlock;
 use crate::channels::registrar::ledgers::repair::REMEDY;
 use crate::operations::disk_space::is_lack_of_room;
+use crate::tasks::spawn_blocking;
 
 /// What a survey was made from, for the steps that follow it.
 pub(super) struct Material {
@@ -29,7 +30,7 @@ pub(super) struct Material {
 impl Performer<'_> {
     pub(super) async fn survey(&mut self, id: &ChannelId) -> anyhow::Result<Survey> {
         let (inner, channel, joining) = (Arc::clone(self.inner), id.clone(), self.joining.clone());
-        let reading = tokio::task::spawn_blocking(move || {
+        let reading = spawn_blocking(move || {
             let stored = || JoinBlock::decode(inner.store.read(&channel)?).map_err(anyhow::Error::msg);
             inner.survey_checked(joining.map_or_else(stored, Ok)?, inner.opened_ledger(&channel)?)
         });

@@ -14,6 +14,7 @@ use mod_smart::GroupId;
 
 use super::IDLE_SHARE;
 use crate::channels::registrar::{HostedGroup, Inner};
+use crate::tasks::spawn_blocking;
 
 /// The latest samples of each channel in each group.
 #[derive(Debug, Default)]
@@ -55,7 +56,7 @@ pub(in crate::channels::registrar) async fn sample_chains(registrar: Weak<Inner>
         let began = Instant::now();
         let jobs: Vec<_> = inner.hosting.list().iter().flat_map(|hosted| jobs_of(hosted)).collect();
         drop(inner);
-        let taking = tokio::task::spawn_blocking(|| jobs.into_iter().filter_map(Job::run).collect());
+        let taking = spawn_blocking(|| jobs.into_iter().filter_map(Job::run).collect());
         let (Ok(taken), Some(inner)) = (taking.await, registrar.upgrade()) else { return };
         inner.judges.samples.0.store(Arc::new(taken));
         drop(inner);
