@@ -19,7 +19,9 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [suite, ignored, serving, campaigns, upgrade, seeds, mutants, lives, fuzz, packages, image, arm64, semver, doc, oldest-rust, advisories]
+        part:
+          [suite, slow, serving, idle-machine, optimised, campaigns, upgrade, seeds, mutants, lives, fuzz, packages, image, arm64,
+           semver, generated, doc, oldest-rust, advisories]
     env:
       PART: ${{ matrix.part }}
     steps:
@@ -30,7 +32,7 @@ jobs:
           persist-credentials: false
 
       - name: Install the programs that tests need
-        if: contains(fromJSON('["suite", "ignored", "serving", "lives"]'), matrix.part)
+        if: contains(fromJSON('["suite", "slow", "serving", "idle-machine", "optimised", "lives"]'), matrix.part)
         run: |
           sudo apt-get update
           sudo apt-get install --yes --no-install-recommends softhsm2 opensc postgresql prometheus strace

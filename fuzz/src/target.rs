@@ -15,7 +15,7 @@ pub struct Target {
     pub seeds: fn() -> Vec<Seed>,
     /// How much memory an input may cost at its peak.
     pub heap: Heap,
-    /// Mutations of the whole corpus in the test command: fewer where a run is slow.
+    /// Mutations of the whole corpus in the slow tests: fewer where a run is slow.
     pub test_runs: usize,
 }
 

@@ -1,4 +1,4 @@
-//! Runs a short, repeatable campaign on every target.
+//! Runs a short, repeatable campaign on every target. The gate runs a part of it.
 
 #![allow(clippy::unwrap_used)]
 
@@ -6,13 +6,23 @@ use std::fs;
 use std::sync::{Mutex, PoisonError};
 
 use fuzz::campaign::{self, Until};
-use fuzz::{SEED, TARGETS, corpus, products, runner};
+use fuzz::{SEED, TARGETS, Target, corpus, products, runner};
 
 /// Memory is counted for the whole process, so tests must not overlap.
 static ALONE: Mutex<()> = Mutex::new(());
 
 #[test]
 fn no_kept_input_and_nothing_like_one_breaks_a_decoder() {
+    mutate_the_corpus(|target| target.test_runs / 5);
+}
+
+#[test]
+#[ignore = "long tier: slow"]
+fn nothing_in_the_whole_campaign_breaks_a_decoder() {
+    mutate_the_corpus(|target| target.test_runs);
+}
+
+fn mutate_the_corpus(runs: impl Fn(&Target) -> usize) {
     let _alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
     let mut failed = Vec::new();
     for target in TARGETS {
@@ -25,7 +35,7 @@ fn no_kept_input_and_nothing_like_one_breaks_a_decoder() {
                 Err(failure) => failed.push(runner::report(target, &entry.bytes, &failure).unwrap()),
             }
         }
-        let report = campaign::run(target, 1, Until::Runs(target.test_runs)).unwrap();
+        let report = campaign::run(target, 1, Until::Runs(runs(target))).unwrap();
         println!("{:20} {report}", target.name);
         if let Some((input, failure)) = &report.failure {
             failed.push(runner::report(target, input, failure).unwrap());
@@ -35,12 +45,24 @@ fn no_kept_input_and_nothing_like_one_breaks_a_decoder() {
 }
 
 #[test]
+fn no_known_input_multiplies_a_nodes_memory_or_hashing_and_ordinary_ones_pass() {
+    try_doors(|door| (!door.name.starts_with("door_tool_")).then_some(0));
+}
+
+#[test]
+#[ignore = "long tier: slow"]
 fn no_input_multiplies_memory_or_hashing_and_ordinary_ones_pass() {
+    try_doors(|door| Some(door.test_runs));
+}
+
+/// `inflations` says how many inputs a door gets besides the known ones. `None` leaves the door out.
+fn try_doors(inflations: impl Fn(&Target) -> Option<usize>) {
     let _alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
     let mut failed = Vec::new();
     for door in products::DOORS {
+        let Some(runs) = inflations(door) else { continue };
         let known = (door.seeds)();
-        for input in known.iter().cloned().chain(products::inflated(&known, 1, door.test_runs)) {
+        for input in known.iter().cloned().chain(products::inflated(&known, 1, runs)) {
             match runner::run(door, &input.bytes) {
                 Ok(outcome) if input.name.starts_with(SEED) && !outcome.is_accepted() => {
                     failed.push(format!("{} {}: {outcome}", door.name, input.name));

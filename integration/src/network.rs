@@ -1,6 +1,6 @@
 //! Four nodes as four processes, each of which can be killed, stopped or restarted.
 //!
-//! All files are in a temporary folder. Networks run one at a time, because tests share two processors. When a test
+//! All files are in a temporary folder. Two networks run at a time, because tests share two processors. When a test
 //! fails, its error and the ends of all logs are printed, and the folder is kept. Node 1 is the first leader.
 
 mod long_chain;
@@ -18,7 +18,7 @@ use anyhow::{Context as _, bail, ensure};
 use fabric_channel::GenesisProfile;
 use replica_host::settings::WrittenSettings;
 use tempfile::TempDir;
-use tokio::sync::{Mutex, OwnedMutexGuard};
+use tokio::sync::{Mutex, OwnedMutexGuard, Semaphore, SemaphorePermit};
 
 pub use self::long_chain::Filler;
 pub use self::pruning::{output_of, verify_archive};
@@ -40,7 +40,7 @@ pub struct Network {
     variables: BTreeMap<NodeId, Variables>,
     /// The error that [`Network::judged`] has passed on.
     failure: Option<String>,
-    _alone: OwnedMutexGuard<()>,
+    _turn: SemaphorePermit<'static>,
 }
 
 impl Deref for Network {
@@ -52,7 +52,7 @@ impl Deref for Network {
 }
 
 impl Network {
-    /// Writes everything that four nodes need and starts none of them. Waits until no other network runs.
+    /// Writes everything that four nodes need and starts none of them. Waits while two other networks run.
     ///
     /// # Errors
     /// The program cannot be built, or files cannot be written.
@@ -76,7 +76,8 @@ impl Network {
         settings: &WrittenSettings,
         profile: impl FnOnce(u16) -> anyhow::Result<GenesisProfile>,
     ) -> anyhow::Result<Self> {
-        let (alone, keys) = (alone().await, CryptoFolder::at(keys));
+        static AT_ONCE: Semaphore = Semaphore::const_new(2);
+        let (turn, keys) = (AT_ONCE.acquire().await?, CryptoFolder::at(keys));
         // It may take as long as a build.
         tokio::task::spawn_blocking(orderer_node).await??;
         let folder = temporary_folder()?;
@@ -98,7 +99,7 @@ impl Network {
         }
         let site = Site { genesis, user: material::user(CHANNEL)?, access: accesses };
         let (nodes, variables) = (BTreeMap::new(), BTreeMap::new());
-        Ok(Self { site, folder, keys, nodes, variables, failure: None, _alone: alone })
+        Ok(Self { site, folder, keys, nodes, variables, failure: None, _turn: turn })
     }
 
     /// A network whose nodes all run and take envelopes.
@@ -330,7 +331,7 @@ pub(crate) fn keep_for_inspection(folder: &mut TempDir, logs: &[(String, String)
     folder.disable_cleanup(true);
 }
 
-/// Waits until nothing else in this test program runs nodes, and keeps it so.
+/// Keeps out every other caller in this test program. It is for nodes whose ports cannot be chosen.
 pub async fn alone() -> OwnedMutexGuard<()> {
     static ALONE: std::sync::LazyLock<Arc<Mutex<()>>> = std::sync::LazyLock::new(Arc::default);
     Arc::clone(&ALONE).lock_owned().await

@@ -165,7 +165,7 @@ mod tests {
 
     /// Other programs make trips late but never early, so the test checks the fastest tenth.
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    #[ignore = "long tier: a measurement that needs an idle machine"]
+    #[ignore = "long tier: idle-machine"]
     async fn a_round_trip_takes_twice_the_delay_within_a_millisecond() {
         let delay = Duration::from_micros(7_300);
         let trips = round_trips(delay).await;

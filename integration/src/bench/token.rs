@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[tokio::test]
-    #[ignore = "long tier: a measurement that needs an idle machine"]
+    #[ignore = "long tier: idle-machine"]
     async fn the_pool_hides_the_latency_of_a_token() {
         // So long that a busy machine adds little.
         let signer = signer(Some(Duration::from_millis(200))).unwrap();

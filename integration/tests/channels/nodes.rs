@@ -11,7 +11,7 @@ use fabric_proto::common::{Block, Status};
 use integration::administration;
 use integration::client::{assert_same, blocks, broadcast};
 use integration::material::{self, Cutting, ORDERER_MSP_ID};
-use integration::network::{alone, temporary_folder};
+use integration::network::temporary_folder;
 use integration::ports::free_ports;
 use integration::site::PATIENCE;
 use integration::verifier::{VerifiedBlock, Verifier};
@@ -23,7 +23,6 @@ use orderer_node::fault::Faults;
 use orderer_node::node::NodeBuilder;
 use prost::Message as _;
 use tempfile::TempDir;
-use tokio::sync::OwnedMutexGuard;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 /// Nodes without channels, at ports in a row.
@@ -33,12 +32,10 @@ pub struct Nodes {
     genesis: std::sync::Mutex<BTreeMap<String, Bytes>>,
     folder: TempDir,
     _stop: DropGuard,
-    _alone: OwnedMutexGuard<()>,
 }
 
 impl Nodes {
     pub async fn start(ids: &[u16]) -> Self {
-        let alone = alone().await;
         let (folder, port) = (temporary_folder().unwrap(), free_ports(material::ORDERERS).unwrap());
         let stop = CancellationToken::new();
         let mut registrars = BTreeMap::new();
@@ -54,7 +51,7 @@ impl Nodes {
             registrars.insert(id, NodeBuilder::new(config).start(faults, stop.clone()).await.unwrap());
         }
         let genesis = std::sync::Mutex::default();
-        Self { port, registrars, genesis, folder, _stop: stop.drop_guard(), _alone: alone }
+        Self { port, registrars, genesis, folder, _stop: stop.drop_guard() }
     }
 
     /// The registrar of a node.

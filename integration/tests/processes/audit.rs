@@ -31,6 +31,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use super::chains::chain_after;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn every_way_of_administration_leaves_its_entry_while_clients_send() {
     let mut network = Network::prepare(&Cutting::default()).await.unwrap();
     let admin = format!("127.0.0.1:{}", free_ports(1).unwrap());

@@ -12,6 +12,7 @@ use integration::client::{blocks, broadcast, key_of, occurrences, one_chain};
 use integration::dev_network::DevNetwork;
 use integration::material::{self, Cutting};
 use integration::network::{CHANNEL, Network};
+use integration::ports::free_ports;
 use integration::site::{NodeId, PATIENCE, wait_until};
 use orderer_node::client::{ClientError, DeliverClient, EnvelopeFactory, Seek};
 
@@ -19,7 +20,7 @@ use super::chains::chain_with;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn updates_made_by_the_tool_take_effect_at_the_same_block_on_all_nodes() {
-    let network = DevNetwork::start(&[]).await.unwrap();
+    let network = DevNetwork::start(&["--base-port", &free_ports(4).unwrap().to_string()]).await.unwrap();
     let office = Administration::of(&network);
     let orderers = [office.orderer_administrator()];
     let peers = [office.peer_administrator()];
@@ -112,7 +113,7 @@ async fn read_until_refused(mut stream: DeliverClient) -> Vec<u64> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn of_two_updates_that_race_both_come_into_force() {
-    let network = DevNetwork::start(&[]).await.unwrap();
+    let network = DevNetwork::start(&["--base-port", &free_ports(4).unwrap().to_string()]).await.unwrap();
     let office = Administration::of(&network);
     // Made for the same configuration, of different elements: whichever comes second is wrapped again for the other's
     // result.

@@ -37,6 +37,7 @@ async fn a_stopped_leader_is_replaced_in_time_and_corrected_without_another_rege
 
 /// A node counts each regency that begins by its reason, which is `stalled` if the leader before it timed out.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn seven_nodes_pass_over_the_dead_successor_of_a_dead_leader_without_a_second_timeout() {
     let port = free_ports(7).unwrap().to_string();
     let network = DevNetwork::start(&["--base-port", &port, "--nodes", "7"]).await.unwrap();
@@ -83,6 +84,7 @@ async fn seven_nodes_pass_over_the_dead_successor_of_a_dead_leader_without_a_sec
 
 /// Nobody has to wait for a timeout, so the timeout is the bound.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn the_lead_is_handed_over_by_name_without_a_timeout_or_an_accusation() {
     let gap_max = Duration::from_secs(20);
     print!(
@@ -92,6 +94,7 @@ async fn the_lead_is_handed_over_by_name_without_a_timeout_or_an_accusation() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn a_node_that_lost_its_disk_catches_up_and_votes_again_for_one_regency_change() {
     let plan = WipedPlan { rounds: 1, blocks_before: 50, load: LoadPlan { rate_per_s: 25, ..LOAD } };
     print!("{}", with_decision_time(5_000, wiped(&plan)).await.unwrap());
@@ -108,6 +111,7 @@ async fn four_nodes_on_one_disk_go_on_by_themselves_after_it_was_full_and_lose_n
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn nothing_acknowledged_is_lost_and_nothing_forks_when_nodes_are_killed_at_random_points() {
     let plan = KillingsPlan { rounds: 5, seed: SEED, load: LOAD, settings: WrittenSettings::default() };
     print!("{}", killings(&plan).await.unwrap());

@@ -75,6 +75,7 @@ async fn a_renewed_tls_root_beside_the_old_one_keeps_nobody_out_after_a_restart_
 /// Two nodes have been told of as many frontends of one certificate as they remember when another one comes to the
 /// other two.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn a_certificate_with_more_frontends_than_nodes_remember_does_not_keep_the_group_from_ordering() {
     let keys = OwnTls::new();
     let mut network = start(&keys, Vec::new()).await;

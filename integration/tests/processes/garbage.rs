@@ -18,6 +18,7 @@ use tokio::net::TcpStream;
 use super::chains::chain_after;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn garbage_changes_nothing_and_is_counted() {
     let network = Network::start(&Cutting::default()).await.unwrap();
     let load = Load::start(&network, &[1, 2, 3, 4], LoadPlan { rate_per_s: 50, data_bytes: 200 }).unwrap();

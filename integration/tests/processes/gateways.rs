@@ -13,6 +13,7 @@ use orderer_node::client::BroadcastClient;
 use super::chains::{chain_after, chain_with};
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn what_is_sent_to_all_is_submitted_once_and_survives_the_death_of_the_leader() {
     let mut network = Network::start(&Cutting::default()).await.unwrap();
     let plan = LoadPlan { rate_per_s: 100, data_bytes: 200 };
@@ -76,6 +77,7 @@ async fn a_client_that_sent_to_all_is_still_served_when_it_sends_to_one_follower
 
 /// The formats demand four digests: for the signature, for duplicates, for the request and for the block.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn a_node_hashes_each_byte_four_times_whichever_copy_comes_first() {
     const DATA_BYTES: usize = 30 << 10;
     let network = with_lasting_leader().await;

@@ -63,6 +63,7 @@ fn together(outcomes: impl IntoIterator<Item = Outcome>) -> Outcome {
 
 /// "Back up" and "Restore": blocks and join blocks from an older copy, nothing of what the replica said.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn a_node_is_restored_from_an_older_copy_of_its_blocks_without_its_groups() {
     let mut network = Network::start(&Cutting::default()).await.unwrap();
     let ids = network.ids();
@@ -117,6 +118,7 @@ async fn certificates_that_no_quorum_signs_again_come_from_one_member_that_has_t
 /// What the manual forbids, done by mistake: a snapshot of the volume is started, and the node has voted since. The
 /// others tell it so.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn an_older_copy_of_a_data_folder_is_noticed_and_its_node_comes_back_like_one_that_lost_its_disk() {
     let mut network = Network::start(&Cutting::default()).await.unwrap();
     let ids = network.ids();
@@ -148,6 +150,7 @@ async fn an_older_copy_of_a_data_folder_is_noticed_and_its_node_comes_back_like_
 
 /// Two of four: nothing is acknowledged or ordered, and nothing is lost. With one of the two back as it was all goes on.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn more_than_f_lost_disks_stop_the_group_until_one_is_had_back() {
     let mut network = Network::start(&Cutting::default()).await.unwrap();
     let ids = network.ids();

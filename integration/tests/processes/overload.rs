@@ -15,6 +15,7 @@ use super::chains::chain_with;
 
 /// Hundreds of Deliver streams, on one connection and on several, none of which is ever read.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn deliver_clients_that_do_not_read_cost_a_bounded_amount_of_memory() {
     let network = measured_network().await;
     let endpoint = network.endpoint(2).unwrap();
@@ -33,6 +34,7 @@ async fn deliver_clients_that_do_not_read_cost_a_bounded_amount_of_memory() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn a_stopped_node_costs_the_others_a_bounded_amount_of_memory_and_catches_up() {
     let network = measured_network().await;
     network.node(4).unwrap().pause().unwrap();
@@ -59,7 +61,7 @@ async fn a_stopped_node_costs_the_others_a_bounded_amount_of_memory_and_catches_
 /// The short form of the campaign `quiet`.
 /// A proposal that waits behind all clients' requests makes a correct leader look slow.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs two processors for itself: -- --ignored, or `campaign quiet`"]
+#[ignore = "long tier: idle-machine"]
 async fn no_regency_changes_under_half_load_while_another_program_takes_a_processor() {
     let plan = QuietPlan { time: Duration::from_secs(20), calibration: Duration::from_secs(4) };
     print!("{}", quiet(&plan).await.unwrap());

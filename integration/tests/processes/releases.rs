@@ -21,6 +21,7 @@ async fn nodes_are_upgraded_taken_back_and_raised_under_load_and_nothing_is_lost
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn a_development_network_runs_from_a_package() {
     let (_alone, folder) = (alone().await, temporary_folder().unwrap());
     let root = folder.path();

@@ -25,6 +25,7 @@ use rustls::ClientConfig;
 
 /// The four nodes and the frontends inside them are idle meanwhile, and so forgotten.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn numbers_from_the_future_under_many_names_shut_out_neither_newcomers_nor_who_was_idle() {
     let network = Network::start(&Cutting::default()).await.unwrap();
     let envelope = || [network.user().transaction_of_size(200)];

@@ -18,6 +18,7 @@ use orderer_node::dev::NodeEntry;
 use super::chains::chain_with;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn weighted_nodes_with_a_window_order_and_refuse_one_with_other_settings_by_name() {
     let port = free_ports(5).unwrap().to_string();
     let shared = ["--nodes", "5", "--window", "4", "--delta", "1", "--heavy", "1,2", "--leaders", "3"];

@@ -26,7 +26,7 @@ async fn each_stage_has_its_share_of_what_a_node_under_load_uses_and_no_more_tha
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "a measurement: the share depends on the processor and on what else runs"]
+#[ignore = "long tier: idle-machine"]
 async fn the_stages_explain_more_than_a_third_of_what_a_node_under_load_uses() {
     for (id, _, now) in around_a_load().await {
         let claimed: u64 = now.stages.iter().map(|stage| stage.processor_ns).sum();

@@ -89,7 +89,7 @@ async fn garbage_on_a_stream_that_takes_no_answers_holds_up_nobody() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long tier: needs an idle machine"]
+#[ignore = "long tier: idle-machine"]
 async fn an_envelope_behind_a_hundred_mebibytes_of_garbage_does_not_wait_for_it() {
     let node = Node::alone().await;
     let (client, mut waits) = (node.client().await, Vec::new());
@@ -167,7 +167,7 @@ async fn a_thousand_clients_that_never_finish_their_handshake_keep_nobody_out_of
 
 /// They are closed after five seconds, which no setting changes.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long tier: needs an idle machine"]
+#[ignore = "long tier: idle-machine"]
 async fn a_client_of_a_standalone_frontend_does_not_wait_until_unfinished_handshakes_time_out() {
     connect_behind_silent_clients(Duration::from_secs(3)).await;
 }
@@ -229,7 +229,7 @@ async fn ten_thousand_streams_of_one_gateway_are_served_at_a_time() {
 
 /// The node has to confirm all envelopes within the deadline of one.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long tier: needs an idle machine"]
+#[ignore = "long tier: idle-machine"]
 async fn ten_thousand_streams_that_one_gateway_opens_in_a_burst_are_served() {
     open_ten_thousand_streams(10_000).await;
 }

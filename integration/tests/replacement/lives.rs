@@ -8,8 +8,8 @@
 //! many, starting at `LIFE` if it is set:
 //!
 //! ```text
-//! LIVES=1000 cargo test -p integration --test replacement lives -- --nocapture
-//! LIFE=17,40 cargo test -p integration --test replacement lives -- --nocapture
+//! LIVES=1000 cargo test -p integration --test replacement lives -- --ignored --nocapture
+//! LIFE=17,40 cargo test -p integration --test replacement lives -- --ignored --nocapture
 //! ```
 
 mod beginning;
@@ -43,12 +43,13 @@ use crate::orderers::{EMBEDDED_FRONTEND, Orderers};
 use crate::upgrades::levels::LEVEL;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn some_lives_of_a_channel_end_with_one_chain_and_everything_in_it() {
     let number = |text: &str| text.parse::<u64>().unwrap();
     let lives: Vec<u64> = match (std::env::var("LIFE"), std::env::var("LIVES")) {
         (first, Ok(count)) => (first.map_or(1, |first| number(&first))..).take(number(&count) as usize).collect(),
         (Ok(list), _) => list.split(',').map(number).collect(),
-        _ => IN_EVERY_RUN.to_vec(),
+        _ => BY_DEFAULT.to_vec(),
     };
     for life in lives {
         let since = Instant::now();
@@ -250,7 +251,7 @@ impl Drop for Life {
 
 /// Together they follow every procedure of the manual. In the second a node gets clients when its first group is
 /// deleted.
-const IN_EVERY_RUN: [u64; 2] = [23, 34];
+const BY_DEFAULT: [u64; 2] = [23, 34];
 
 const BYSTANDER: &str = "bystander";
 

@@ -31,6 +31,8 @@ use crate::orderers::new_tls::NewTls;
 
 pub const CHANNEL: &str = "testchannel";
 pub const EMBEDDED_FRONTEND: &str = "ORDERER_BFT_EMBEDDEDFRONTEND";
+/// Where the nodes of the stock chain in the test data are. It stands in its signed blocks, so it cannot be chosen.
+pub const FIXTURE_PORT: u16 = 19_400;
 
 pub struct Orderers {
     pub genesis: Bytes,

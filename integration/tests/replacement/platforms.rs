@@ -17,7 +17,7 @@ use crate::admin::join;
 use crate::orderers::{CHANNEL, Orderers};
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long tier: downloads Debian's packages, and needs root"]
+#[ignore = "long tier: image"]
 async fn a_node_orders_from_the_image_as_its_user_by_its_own_command_and_by_a_start_script() {
     if !has_image_tools() || !nix::unistd::geteuid().is_root() {
         return skips::missing("a node from the image needs root, mmdebstrap and umoci");
@@ -63,7 +63,7 @@ async fn a_node_orders_from_the_image_as_its_user_by_its_own_command_and_by_a_st
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long tier: needs programs for arm64 and qemu-user"]
+#[ignore = "long tier: arm64"]
 async fn two_nodes_from_the_image_for_arm64_order_equal_blocks_with_two_others_and_data_moves_between_them() {
     let Some(programs) = std::env::var_os("ARM64_BIN").filter(|_| has_image_tools()) else {
         return skips::missing("ARM64_BIN names no folder with programs for arm64, or mmdebstrap or umoci is missing");

@@ -3,6 +3,8 @@
 use std::fs;
 use std::process::Command;
 
+use integration::binary::workspace;
+
 use crate::{complain, files};
 
 /// The test runs itself under the harness, which swallows the output of a test that passes.
@@ -38,4 +40,28 @@ fn no_test_prints_a_skip_by_itself() {
         }
     }
     complain("these should call the crate `skips`", &complaints);
+}
+
+/// `.ci/long` finds these tests by the attribute and by the function on the next line.
+#[test]
+fn a_test_that_the_gate_leaves_out_names_the_part_of_the_long_tier_that_runs_it() {
+    let long = fs::read_to_string(workspace().join(".ci/long")).unwrap();
+    let mut complaints = Vec::new();
+    for path in files(".rs") {
+        let text = fs::read_to_string(&path).unwrap();
+        let lines = || text.lines().map(str::trim);
+        for (line, next) in lines().zip(lines().skip(1)).filter(|(line, _)| line.starts_with("#[ignore")) {
+            let is_run = match line.split('"').nth(1).and_then(|reason| reason.split_once(": ")) {
+                // This part runs the same scenarios through the simulator's program, which is optimised.
+                Some(("long tier", "seeds")) => path.ends_with("sim/scenarios.rs"),
+                Some(("long tier", part)) => long.contains(&format!("marked {part} ")) && next.contains("fn "),
+                Some(("not a test", _)) => true,
+                _ => false,
+            };
+            if !is_run {
+                complaints.push(format!("{}: {line}", path.display()));
+            }
+        }
+    }
+    complain("nothing runs these tests", &complaints);
 }

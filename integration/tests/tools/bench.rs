@@ -8,6 +8,7 @@ use integration::bench::{TargetsTable, Unit};
 use integration::binary;
 
 #[test]
+#[ignore = "long tier: slow"]
 fn one_row_is_measured_written_and_not_compared_with_what_it_says_nothing_about() {
     // The nodes' program is another package's, which cargo does not build for this test.
     binary::orderer_node().unwrap();

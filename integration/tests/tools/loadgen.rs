@@ -13,6 +13,7 @@ use orderer_node::dev::{ClientEntry, NodeEntry};
 use serde_json::json;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn a_mix_is_answered_as_it_should_be_and_nothing_is_ordered_twice() {
     let network = Network::start(&Cutting::default()).await.unwrap();
     let folder = tempfile::tempdir().unwrap();
@@ -40,6 +41,7 @@ async fn a_mix_is_answered_as_it_should_be_and_nothing_is_ordered_twice() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn unsigned_envelopes_go_straight_to_nodes_that_leave_signatures_to_frontends() {
     let cutting = Cutting { message_count_max: 100, ..Cutting::default() };
     let mut network = Network::prepare(&cutting).await.unwrap();
@@ -74,6 +76,7 @@ async fn unsigned_envelopes_go_straight_to_nodes_that_leave_signatures_to_fronte
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn gateways_need_a_quorum_or_any_one_orderer() {
     let mut network = Network::start(&Cutting::default()).await.unwrap();
     let report = load(&network, "--submit all --peers 2 --warmup 0 -n 300 --settle-ms 100").await;

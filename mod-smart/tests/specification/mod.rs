@@ -18,7 +18,8 @@
 //! i1: a quorum writes the batch of r0, accepted by [1, 2]    decided a second time
 //! ```
 //!
-//! `cargo test -p mod-smart --test consensus specification:: -- --nocapture` prints states and stories.
+//! `cargo test -p mod-smart --test consensus specification:: -- --include-ignored --nocapture` prints states and
+//! stories.
 //! `SPECIFICATION=large` widens the bounds, and takes twice as long.
 
 mod synchronization;
@@ -102,6 +103,7 @@ fn keep_their_promises(groups: &[(&str, Group)]) {
 }
 
 #[test]
+#[ignore = "long tier: slow"]
 fn every_group_agrees_and_goes_on() {
     let small = |group| Group { instances: 2, ..group };
     keep_their_promises(&[("four", FOUR), ("weighted", WEIGHTED)]);

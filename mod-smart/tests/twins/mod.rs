@@ -81,7 +81,7 @@ fn rounds(default: u32) -> u32 {
 }
 
 #[test]
-#[ignore = "takes more than a minute: -- --ignored"]
+#[ignore = "long tier: slow"]
 fn in_every_schedule_of_three_rounds_one_twinned_replica_of_four_divides_nobody_and_delays_nothing_for_long() {
     let rounds = rounds(ROUNDS);
     for place in PLACES {
@@ -152,6 +152,7 @@ fn in_every_schedule_of_two_rounds_no_twin_makes_a_block_final_that_is_not_decid
 /// Two instances are open. Of the first, one process holds a certificate that nobody else knows of, and another one has
 /// delivered something else: the last regency must not bring back what was passed over.
 #[test]
+#[ignore = "long tier: slow"]
 fn in_every_schedule_of_three_regencies_with_a_window_of_two_what_one_process_alone_knows_stands() {
     let of = |view, twins| Group { view, window: 2, ..four(twins) };
     let three = Regencies::all(of(View::flat(GROUP, 3).unwrap(), vec![]), rounds(3));

@@ -47,6 +47,7 @@ fn a_batch_is_foretold_while_its_decision_is_in_flight() {
 }
 
 #[test]
+#[ignore = "long tier: slow"]
 fn leaders_cut_off_in_the_middle_of_a_vote_make_nodes_take_back_but_nothing_that_was_final() {
     let (mut retractions, mut views) = (0, vec![View::flat(GROUP, 4).unwrap(), View::flat(GROUP, 5).unwrap()]);
     for delta in 1..=3 {

@@ -208,7 +208,7 @@ async fn a_member_that_was_away_receives_a_fraction_of_the_state_also_across_a_c
 
 /// Prints the figures of `docs/internals/recovery.md`. [`LATE`] is a process of its own, which runs this test too.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "a measurement, with 256 MiB at each of four members"]
+#[ignore = "long tier: optimised"]
 async fn costs_of_a_large_state() {
     const FOLDER: &str = "LARGE_STATE_FOLDER";
     const KEYS: u32 = 256 << 10;

@@ -10,6 +10,7 @@ fn no_strategy_that_a_short_search_finds_stops_or_starves_the_order() {
 }
 
 #[test]
+#[ignore = "long tier: slow"]
 fn other_groups_go_on_after_a_lost_disk_and_with_a_bare_quorum() {
     let summary = OTHER_GROUPS.series(3..4, 1, 1, false);
     assert!(summary.failures.is_empty() && summary.counts["strategies screened"] > 0, "{}", summary.report());

@@ -23,6 +23,7 @@ fn run(campaign: &Campaign) -> Summary {
 /// Leaders that have ordered what the channel forbids are refused: nothing of it is in a block (the checker
 /// *permission* looks at each), they lose their regency, and order goes on.
 #[test]
+#[ignore = "long tier: slow"]
 fn nothing_that_the_rules_of_the_channel_forbid_is_smuggled_into_it() {
     let campaign = Campaign {
         from: 0,

@@ -4,6 +4,7 @@ use crate::driver::Driver;
 use crate::support::{Group, PROXY, PROXY_TO_ALL};
 
 #[test]
+#[ignore = "long tier: slow"]
 fn applications_meet_what_postgres_gives_them() {
     let Some(mut group) = Group::start() else {
         return skips::missing("steeldb's applications: PostgreSQL 15 or later is not installed");

@@ -37,6 +37,7 @@ struct Transaction {
 }
 
 #[test]
+#[ignore = "long tier: slow"]
 fn a_history_with_faults_is_snapshot_isolated_and_every_database_has_what_was_acknowledged() {
     let Some(mut group) = Group::start() else {
         return skips::missing("steeldb's history: PostgreSQL 15 or later is not installed");

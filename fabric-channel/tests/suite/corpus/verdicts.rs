@@ -128,7 +128,7 @@ fn corpus_expiry_decides_at_admission_only() {
 
 /// Writes the packed form of a published corpus; compress it afterwards.
 #[test]
-#[ignore = "changes files of this repository"]
+#[ignore = "not a test: changes files of this repository"]
 fn repack() {
     let source = folder::folder().expect("FABRIC_CORPUS is not set");
     let write = |name: &str, bytes: Vec<u8>, unreadable: &[String]| {

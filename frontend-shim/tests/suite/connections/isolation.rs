@@ -172,7 +172,7 @@ fn messages_that_are_never_finished_take_a_bounded_part_of_the_memory() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "measures the memory of its process, see `run_alone`"]
+#[ignore = "not a test: the process that `run_alone` measures"]
 async fn unfinished_messages() {
     let server = Server::new(1, Arc::new(Accepting));
     let address = server.endpoint().await.uri().authority().unwrap().to_string();

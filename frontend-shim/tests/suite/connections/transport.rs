@@ -75,6 +75,7 @@ async fn ten_thousand_broadcast_streams_of_one_connection_are_answered() {
 
 /// Every reader is at another block, so that sharing saves nothing.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier: slow"]
 async fn fifty_readers_that_stop_cost_a_block_each_and_harm_nobody() {
     const STUCK: usize = 50;
     const BLOCK_BYTES: usize = 2_000_000;

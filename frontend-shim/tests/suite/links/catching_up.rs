@@ -37,6 +37,7 @@ enum Node {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn a_frontend_ten_thousand_blocks_behind_catches_up_while_the_nodes_go_on() {
     let (missed, meanwhile) = (10_000, 500);
     let network = Network::new(&[7050, 7051, 7052, 7053]);

@@ -26,6 +26,7 @@ use tonic::codegen::Service as _;
 use self::collector::{Collector, Span};
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn each_stage_of_an_envelope_is_a_span_of_its_clients_trace_and_no_collector_holds_up_ordering() {
     let (mut network, collector) = (Network::prepare(&Cutting::default()).await.unwrap(), Collector::start().await);
     let authority = material::tls_authority();

@@ -40,6 +40,7 @@ async fn after_two_moves() -> (Orderers, OsString, Bytes) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn restored_nodes_rejoin_a_former_group_so_that_another_channel_can_move_there() {
     let (mut orderers, between, other) = after_two_moves().await;
     for id in [3, 4] {
@@ -61,6 +62,7 @@ async fn restored_nodes_rejoin_a_former_group_so_that_another_channel_can_move_t
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn a_move_into_a_group_whose_journals_are_lost_is_refused_and_the_remedy_works() {
     let (mut orderers, between, other) = after_two_moves().await;
     orderers.lose_group(&[3, 4], &between).await;

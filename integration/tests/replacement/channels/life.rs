@@ -50,6 +50,7 @@ async fn a_group_whose_folder_was_deleted_does_not_begin_its_channels_anew() {
 
 /// Backups are older than moves, and operators delete what others still need.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn a_node_restored_from_before_a_move_finds_its_channel_though_the_old_group_is_gone() {
     let mut orderers = Orderers::start(false).await;
     let genesis = orderers.genesis.clone();
@@ -101,6 +102,7 @@ async fn a_node_that_is_given_a_wrong_first_block_begins_again_with_another_sour
 
 /// Of the old group one member is gone and one has lost its disk: the other two can hold a request, and never order it.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn a_node_restored_from_before_a_move_acknowledges_nothing_in_a_group_without_a_quorum() {
     let mut orderers = Orderers::start(false).await;
     for id in 1..=4 {
@@ -129,6 +131,7 @@ async fn a_node_restored_from_before_a_move_acknowledges_nothing_in_a_group_with
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn a_restored_node_does_not_wait_for_a_former_group_that_cannot_readmit_it() {
     let mut orderers = Orderers::prepare_with_spare_keys(1).await;
     orderers.genesis = orderers.bft_genesis(&[1, 2, 3, 4, 5]);

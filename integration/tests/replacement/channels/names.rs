@@ -36,6 +36,7 @@ async fn make_again(orderers: &mut Orderers, genesis: Bytes) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn a_name_is_used_again_with_the_same_and_with_another_genesis_block_and_restarts_replay_no_old_block() {
     let mut orderers = first_chain().await;
     for genesis in [orderers.genesis.clone(), orderers.another_genesis()] {

@@ -17,6 +17,7 @@ pub const QUIESCENCE_TIME: &str = "ORDERER_BFT_ORDERING_RESTTIME";
 pub const SHORT_QUIESCENCE: Duration = Duration::from_secs(3);
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn a_group_without_channels_ends_and_starts_again_for_a_late_member_a_new_channel_and_a_new_frontend() {
     let mut orderers = Orderers::prepare_cutting(5, false).await;
     orderers.set(1..=4, LEVEL, "2");

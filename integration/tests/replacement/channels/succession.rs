@@ -18,6 +18,7 @@ fn words(words: &[String]) -> Vec<&str> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn a_fifth_consenter_comes_one_goes_and_one_gets_new_keys_under_load_and_nothing_is_lost() {
     let mut orderers = Orderers::start_with_spare_keys().await;
     let genesis = orderers.genesis.clone();
@@ -119,6 +120,7 @@ async fn all_nodes_crash_while_a_channel_moves_and_what_was_acknowledged_is_in_i
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn a_node_that_was_away_or_lost_everything_finds_where_its_channel_has_gone() {
     let mut orderers = Orderers::start_with_spare_keys().await;
     let genesis = orderers.genesis.clone();

@@ -11,6 +11,7 @@ use super::renewal::{expire_tls, renew_tls_key};
 use crate::orderers::Orderers;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn a_channel_orders_heals_and_moves_after_all_tls_keys_have_changed_unannounced() {
     let mut orderers = Orderers::prepare_with_spare_keys(5).await;
     orderers.start_and_join(&[1, 2, 3, 4]).await;

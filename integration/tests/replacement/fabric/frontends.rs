@@ -30,14 +30,14 @@ use crate::orderers::{CHANNEL, Orderers, user_of};
 use crate::out_of_service::with_tree;
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long tier: slow, and it bounds real time"]
+#[ignore = "long tier: idle-machine"]
 async fn peers_of_v3_behind_two_frontends_never_stall_for_long() {
     let Some(fabric) = Fabric::v3(WHAT) else { return };
     peers_never_stall_for_long(&fabric).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long tier: slow, and it bounds real time"]
+#[ignore = "long tier: idle-machine"]
 async fn peers_of_v2_5_behind_two_frontends_never_stall_for_long() {
     let Some(fabric) = Fabric::v2_5(WHAT) else { return };
     peers_never_stall_for_long(&fabric).await;

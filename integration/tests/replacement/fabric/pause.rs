@@ -19,7 +19,7 @@ use super::takeover::stock_chain;
 use crate::orderers::Orderers;
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long tier: a measurement that needs an idle machine and optimised programs"]
+#[ignore = "long tier: optimised"]
 async fn the_pause_with_100_000_blocks_is_at_most_one_and_a_half_times_that_with_100() {
     let (short, long) = (pause_with(100).await, pause_with(100_000).await);
     println!("from the start of the nodes to the next block: {short:.2?} with 100 blocks, {long:.2?} with 100,000");

@@ -23,7 +23,7 @@ use crate::fabric::osnadmin::Osnadmin;
 use crate::fabric::release::Fabric;
 use crate::keys::reissue::{Kind, Maker};
 use crate::keys::softhsm::{SoftHsm, Token, Usage};
-use crate::orderers::{CHANNEL, Orderers};
+use crate::orderers::{CHANNEL, FIXTURE_PORT, Orderers};
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long tier: slow"]
@@ -355,6 +355,3 @@ pub const MIGRATION: &str = "docs/migrate-from-fabric.md";
 const OTHER_KEYS: &str = "taking over a network with keys from OpenSSL and in tokens";
 
 const TAKEOVER: &str = "taking the place of Fabric's own orderers";
-
-/// Where the nodes of the channel in the test data are. It stands in its signed blocks, so it cannot be chosen.
-const FIXTURE_PORT: u16 = 19_400;

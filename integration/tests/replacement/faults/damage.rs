@@ -26,6 +26,7 @@ use crate::orderers::{CHANNEL, Orderers};
 use crate::upgrades::levels::LEVEL;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn damage_costs_the_blocks_that_it_hits_and_they_are_fetched_while_the_node_runs() {
     let (mut orderers, mut sent) = four_with_blocks().await;
     let mut frontend = StandaloneFrontend::for_channel(&orderers.genesis).unwrap();
@@ -106,6 +107,7 @@ async fn a_ledger_that_is_gone_or_cut_short_fails_verify_and_raises_the_alert() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn the_only_node_with_the_old_blocks_keeps_and_serves_all_that_the_damage_has_spared() {
     let (mut orderers, mut sent) = four_with_blocks().await;
     orderers.change(1, &["batch-size", "--preferred-bytes", "100000"]).await;

@@ -25,6 +25,7 @@ use crate::fabric::stage::Stage;
 use crate::orderers::{CHANNEL, Orderers};
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn four_nodes_lose_three_disks_and_order_again_and_nobody_forks_them_afterwards() {
     let mut orderers = Orderers::prepare_cutting(5, false).await;
     let audit = orderers.file("audit");
@@ -95,6 +96,7 @@ async fn four_nodes_lose_three_disks_and_order_again_and_nobody_forks_them_after
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn a_channel_is_not_recovered_into_the_group_that_another_has_lost() {
     let mut orderers = Orderers::start_cutting(5, false).await;
     let second_genesis = orderers.genesis_of(SECOND);

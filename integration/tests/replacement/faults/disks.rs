@@ -83,6 +83,7 @@ async fn a_node_whose_disk_is_full_warns_before_waits_and_goes_on_by_itself_when
 
 /// Whoever connects again and again takes no descriptor that the next file of the journal needs.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn a_node_whose_clients_take_all_connections_still_opens_its_own_files() {
     let mut orderers = started().await;
     orderers.stop(4, Signal::SIGTERM).await;

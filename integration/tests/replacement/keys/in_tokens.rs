@@ -30,6 +30,7 @@ const CKR_DEVICE_ERROR: u32 = 0x30;
 const CKR_FUNCTION_NOT_SUPPORTED: u32 = 0x54;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn a_member_with_a_token_votes_again_after_a_lost_disk_and_after_a_failure_of_the_token() {
     let Some(softhsm) = SoftHsm::find(TOKENS) else { return };
     let mut orderers = Orderers::prepare_with_spare_keys(5).await;

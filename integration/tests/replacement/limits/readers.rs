@@ -19,6 +19,7 @@ use crate::orderers::CHANNEL;
 /// Every one is at another block, so that sharing saves nothing, and all ask at once. A block is longer than the window
 /// of its stream.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn readers_that_stop_take_a_bounded_part_of_the_memory_and_get_every_block() {
     // No field begins with a 7: other bytes would be read as millions of them.
     let entries = [Bytes::from(vec![7; 6 * MIB])];

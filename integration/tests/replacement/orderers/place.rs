@@ -10,7 +10,7 @@ use integration::ports::free_ports;
 use tempfile::TempDir;
 use tokio::sync::{OwnedMutexGuard, Semaphore, SemaphorePermit};
 
-use super::{CHANNEL, PLACES};
+use super::{CHANNEL, FIXTURE_PORT, PLACES};
 use crate::fabric::release::Fabric;
 
 pub(super) struct Place {
@@ -55,6 +55,7 @@ impl Place {
 
     /// Where a channel says that its nodes are.
     pub(super) async fn at(port: u16) -> Self {
-        Self { port, _alone: Some(alone().await), ..Self::find().await }
+        let alone = if port == FIXTURE_PORT { Some(alone().await) } else { None };
+        Self { port, _alone: alone, ..Self::find().await }
     }
 }

@@ -20,6 +20,7 @@ use crate::admin::{delete, get, join, try_get};
 use crate::orderers::{CHANNEL, Orderers};
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn a_frontend_catches_up_after_new_tls_keys_and_behind_pruned_nodes() {
     let mut orderers = four_nodes().await;
     let mut frontend = frontend_of(&orderers, &orderers.genesis);
@@ -145,6 +146,7 @@ async fn the_socket_of_a_frontend_can_carry_tls() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn a_follower_serves_clients_before_and_after_it_is_a_consenter() {
     let mut orderers = four_nodes().await;
     orderers.set(5..=5, "ORDERER_BFT_ORDERING_SERVEFOLLOWED", "true");

@@ -45,7 +45,7 @@ async fn a_node_without_a_quorum_ends_strict_streams_and_refuses_envelopes_until
 
 /// With one node gone, any other that stalls for the election timeout costs the quorum.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long tier: needs an idle machine"]
+#[ignore = "long tier: idle-machine"]
 async fn a_strict_stream_outlasts_one_node_and_ends_an_election_timeout_after_the_second() {
     let mut orderers = Orderers::prepare_with_spare_keys(5).await;
     orderers.genesis = orderers.raft_genesis(&[1, 2, 3, 4]);

@@ -21,6 +21,7 @@ use crate::clients::Clients;
 use crate::orderers::{CHANNEL, Orderers};
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn a_consenter_and_a_follower_say_so_when_wiped_nodes_have_gone_on_with_another_chain() {
     let mut orderers = Orderers::prepare_with_spare_keys(1).await;
     orderers.start_and_join(&[1, 2, 3, 4, 5]).await;
@@ -54,6 +55,7 @@ async fn a_consenter_and_a_follower_say_so_when_wiped_nodes_have_gone_on_with_an
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn below_level_5_a_channel_that_was_removed_everywhere_and_joined_again_takes_nothing_and_harms_no_other() {
     let mut orderers = Orderers::prepare_cutting(1, false).await;
     orderers.set(1..=4, "ORDERER_BFT_ORDERING_CHECKPOINTINTERVAL", "8");
@@ -104,6 +106,7 @@ async fn below_level_5_a_channel_that_was_removed_everywhere_and_joined_again_ta
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn a_node_restored_from_before_a_move_is_ready_only_when_it_votes_in_the_present_group() {
     let mut orderers = Orderers::prepare_with_spare_keys(1).await;
     orderers.genesis = orderers.bft_genesis(&[1, 2, 3, 4, 5]);
@@ -146,6 +149,7 @@ async fn nodes_that_all_come_back_from_backups_do_not_begin_the_chain_again() {
 
 /// No block that the group would cut again could be compared with a stored one.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn nodes_that_all_come_back_with_pruned_ledgers_do_not_begin_the_chain_again() {
     come_back_from_backups(Some(4)).await;
 }
@@ -197,6 +201,7 @@ async fn a_node_whose_ledger_is_slow_says_that_it_is_behind_and_lets_its_peers_g
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn a_group_whose_members_hang_stops_taking_envelopes_and_orders_those_that_it_took() {
     let mut orderers = Orderers::prepare_cutting(5, false).await;
     orderers.start_and_join(&[1, 2, 3, 4]).await;

@@ -60,6 +60,7 @@ async fn one_command_at_each_node_brings_two_channels_back_though_all_are_killed
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn a_folder_is_passed_round_and_nothing_is_signed_unasked_or_with_a_foreign_update() {
     let (mut orderers, mut sent) = after_a_disaster().await;
     let options = joining(orderers.file("genesis.block")) + &format!("--channel {CHANNEL} --wait 0 ");

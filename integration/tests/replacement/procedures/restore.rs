@@ -15,6 +15,7 @@ use crate::orderers::{CHANNEL, Orderers};
 const RESTORE: (&str, &str) = ("backup-and-recovery.md", "restore");
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn it_ends_only_when_the_node_votes_in_all_its_channels_and_refuses_what_would_harm() {
     let mut orderers = Orderers::prepare_with_spare_keys(5).await;
     orderers.start_and_join(&[1, 2, 3, 4]).await;

@@ -63,6 +63,7 @@ async fn a_plain_network_opens_and_orders_past_its_next_checkpoint_on_either_lev
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn a_weighted_network_that_was_killed_opens_and_orders_on_either_level() {
     let tar = WEIGHTED.decompress();
     let run = async |level| order_on(&open(&WEIGHTED, &tar, level).await).await;
@@ -70,6 +71,7 @@ async fn a_weighted_network_that_was_killed_opens_and_orders_on_either_level() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn a_network_with_a_frontend_and_a_moved_channel_that_was_killed_opens_and_orders_on_either_level() {
     let tar = LEVEL_4.decompress();
     let run = async |level| {

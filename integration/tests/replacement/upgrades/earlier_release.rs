@@ -14,7 +14,7 @@ use crate::admin::join;
 use crate::orderers::Orderers;
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs the programs of the last release"]
+#[ignore = "long tier: upgrade"]
 async fn a_group_with_two_nodes_of_the_last_release_moves_a_channel_by_an_update_at_either() {
     let Some(mut orderers) = founded_with_earlier(&[1, 4]).await else { return };
     let mut sent = Vec::new();
@@ -33,7 +33,7 @@ async fn a_group_with_two_nodes_of_the_last_release_moves_a_channel_by_an_update
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs the programs of the last release"]
+#[ignore = "long tier: upgrade"]
 async fn the_data_of_the_last_release_opens_however_many_operators_deleted_a_former_group() {
     for deleters in 1..=4 {
         let Some(mut orderers) = founded_with_earlier(&[1, 2, 3, 4]).await else { return };
@@ -59,7 +59,7 @@ async fn the_data_of_the_last_release_opens_however_many_operators_deleted_a_for
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs the programs of the last release"]
+#[ignore = "long tier: upgrade"]
 async fn an_upgrade_raises_no_level_in_a_group_that_both_releases_have_founded() {
     let Some(mut orderers) = joined_with_earlier(&[1, 4], None).await else { return };
     orderers.wait_until_ready(2).await;

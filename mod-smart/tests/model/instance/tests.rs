@@ -31,6 +31,7 @@ fn leaving_out_dead_history_changes_no_verdict() {
 }
 
 #[test]
+#[ignore = "long tier: slow"]
 fn five_and_six_replicas_agree_flat_and_weighted_whoever_lies() {
     for (n, regencies) in [(5, 3), (6, 2)] {
         for (weights, name) in [(Weights::Flat, "flat"), (Weights::Wheat, "weighted")] {

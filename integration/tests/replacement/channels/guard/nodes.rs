@@ -166,6 +166,7 @@ async fn a_genesis_block_under_which_the_channel_could_not_go_on_is_refused_and_
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn a_recovery_without_one_key_is_refused_before_any_fence_and_succeeds_without_that_consenter() {
     let mut orderers = Orderers::prepare_with_spare_keys(5).await;
     orderers.set(1..=5, "ORDERER_BFT_ORDERING_FAULTMODEL", "crash");
