@@ -6,7 +6,8 @@
 //! reachable state breaks a property; with one off, the explorer finds the shortest run that does, of a length that the
 //! test states.
 //!
-//! Run `cargo test -p mod-smart --test consensus model:: -- --nocapture` to read states, depths and traces.
+//! Run `cargo test -p mod-smart --test consensus model:: -- --include-ignored --nocapture` to read states, depths and
+//! traces.
 //!
 //! | model | what it covers | bounds (all: one adversary, `f = 1`) |
 //! |---|---|---|

@@ -33,13 +33,13 @@
 //! tentatively is delivered or taken back; decisions come in order, and no request twice; regencies only grow; no
 //! correct replica contradicts itself, across restarts too, or is named as an adversary; no panic, and the parts of
 //! each replica fit. And once the network is whole, everything that a correct replica holds is delivered by all of them
-//! within [`world::regained_max`].
+//! within [`world::regained_max`] and the pauses between offers.
 //!
 //! *It can fail.* With two replicas of four twinned, more than `f`, a single round suffices for a fork. And it has
 //! failed: it found that a new leader left out requests that stood in a lost proposal of an earlier regency, for ever.
 //!
-//! Run `cargo test -p mod-smart --test consensus twins:: -- --nocapture` to read the counts. `TWINS_ROUNDS=4`
-//! enumerates more rounds than three; each costs about twenty times as much.
+//! Run `cargo test -p mod-smart --test consensus twins:: -- --include-ignored --nocapture` to read the counts.
+//! `TWINS_ROUNDS=4` enumerates more rounds than three; each costs about twenty times as much.
 
 mod regencies;
 mod schedule;
@@ -115,6 +115,14 @@ fn two_twinned_replicas_of_four_divide_the_others_in_one_round() {
     let expected = "{0 1 2 | 0' 1' 3}, then whole without the second copies";
     assert!(forked.iter().any(|schedule| schedule == expected), "{forked:?}");
     assert!(forked.iter().all(|schedule| !schedule.contains("{0 0'")), "copies on one side do no harm: {forked:?}");
+}
+
+/// A sample of the slow tests, so that the gate notices when the core and these bounds part.
+#[test]
+fn in_every_schedule_of_three_replicas_with_a_window_crashes_divide_nobody_and_lose_nothing() {
+    let group = Group { view: View::crash_only(GROUP, 3).unwrap(), window: 3, ..four([]) };
+    let space = Space { group, rounds: 2 };
+    assert_eq!(explore(&space).schedules, space.schedules());
 }
 
 /// Tentative batches, windows and weights: what each is called, and who is there twice in turn.

@@ -64,7 +64,9 @@ pub fn run(schedule: &Schedule) -> Result<Outcome, Violation> {
     world.heal(schedule.ending);
     world.submit(schedule.rounds.len() as u64 + 1);
     let healed = world.now;
-    let is_live = world.run_until(regained_max(schedule.rounds.len() as u32), |world| world.witness.is_nothing_owed());
+    let rounds = schedule.rounds.len() as u32;
+    let bound = regained_max(rounds) + pauses_between_offers(&world.limits, rounds);
+    let is_live = world.run_until(bound, |world| world.witness.is_nothing_owed());
     world.check()?;
     if !is_live {
         return Err(world.witness.stuck());
@@ -95,6 +97,13 @@ fn length(length: Length, view: &View) -> Duration {
 /// to be stopped. The rest of the time is for statements of standing and for fetching.
 pub const fn regained_max(rounds: u32) -> Duration {
     Duration::from_millis(((2 * REQUEST_TIMEOUT_MS) << rounds.saturating_sub(1)) + 1_000)
+}
+
+/// What one replica alone holds reaches the leader by offers of one batch each, a quarter of the timeout apart. That
+/// counts where a batch is one request: in each round, the clients of both sides have sent a window of them.
+fn pauses_between_offers(limits: &Limits, rounds: u32) -> Duration {
+    let offers = if limits.batch_requests_max == 1 { 2 * limits.instances_open_max as u32 * rounds } else { 0 };
+    limits.request_timeout / 4 * offers
 }
 
 /// The default request timeout.

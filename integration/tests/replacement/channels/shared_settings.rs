@@ -69,7 +69,7 @@ async fn settings_change_again_and_again_while_clients_send_and_nothing_is_lost_
     file_follows(&mut orderers, &first_group).await;
     sent.extend(orderers.order(3, 3).await);
 
-    // A new frontend begins at block 0, when the group that ordered the first blocks has ended.
+    // A new frontend with the default file begins at block 0, when the group that ordered the first blocks has ended.
     for id in [1, 2, 4] {
         assert_eq!(delete(orderers.admin(id), BYSTANDER).await.status, 204);
     }
@@ -77,7 +77,8 @@ async fn settings_change_again_and_again_while_clients_send_and_nothing_is_lost_
         let has_ended = async || Ok(orderers.section(id, "ended_groups").await[0].is_string());
         wait_until("the first group has ended", has_ended).await.unwrap();
     }
-    let mut frontend = start_frontend(&orderers).await;
+    let keys = orderers.keys.orderer(1);
+    let mut frontend = StandaloneFrontend::start_with(&frontend_shim().unwrap(), &keys, &orderers.genesis).unwrap();
     orderers.shows(&frontend.file("status.sock").display().to_string(), &source).await;
     orderers.frontend = Some(frontend.endpoints().unwrap()[0].clone());
     let at_frontend = Clients::wandering(&orderers, &[1], 1, PAUSE);
@@ -106,11 +107,9 @@ async fn settings_change_again_and_again_while_clients_send_and_nothing_is_lost_
     orderers.send_proposal(1).await;
     sent.extend(all_order_under(&orderers, "window = 3").await);
 
-    // The frontend no longer needs the first settings, and neither does a node without a disk.
+    // A frontend that starts again does not need the first settings, and neither does a node without a disk.
     let socket = frontend.file("status.sock").display().to_string();
     orderers.shows(&socket, "window = 3").await;
-    let file = fs::read_to_string(frontend.file("frontend.toml")).unwrap();
-    fs::write(frontend.file("frontend.toml"), file.split_once("[ordering]").unwrap().0).unwrap();
     frontend.restart().unwrap();
     orderers.shows(&socket, "window = 3").await;
     sent.extend(at_frontend.stop().await);
@@ -125,27 +124,6 @@ async fn settings_change_again_and_again_while_clients_send_and_nothing_is_lost_
     let height = orderers.check_chain_at(&[1, 2, 3, 4, 5], &sent).await;
     wait_until("the frontend has all blocks", async || Ok(frontend.height().await >= height)).await.unwrap();
     (1..=5).for_each(|id| assert!(!orderers.said(id).contains("no correct replica does this")));
-}
-
-/// It has the default file at first, and then the lines that its refusal names.
-async fn start_frontend(orderers: &Orderers) -> StandaloneFrontend {
-    let keys = orderers.keys.orderer(1);
-    let mut frontend = StandaloneFrontend::start_with(&frontend_shim().unwrap(), &keys, &orderers.genesis).unwrap();
-    let advice = "set under [ordering]: ";
-    wait_until("the frontend is told how to follow", async || Ok(frontend.log().contains(advice))).await.unwrap();
-    let lines = frontend
-        .log()
-        .split_once(advice)
-        .unwrap()
-        .1
-        .split_inclusive("tentative = false")
-        .next()
-        .unwrap()
-        .replace("; ", "\n");
-    let file = fs::read_to_string(frontend.file("frontend.toml")).unwrap();
-    fs::write(frontend.file("frontend.toml"), format!("{file}[ordering]\n{lines}\n")).unwrap();
-    frontend.restart().unwrap();
-    frontend
 }
 
 async fn refusals(orderers: &Orderers) {
