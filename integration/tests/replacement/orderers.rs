@@ -56,6 +56,7 @@ pub struct Orderers {
     stock: Option<PathBuf>,
     /// The folder of the `orderer.yaml` that all nodes read.
     sample_file: PathBuf,
+    is_checked_before_steps: bool,
     processes: BTreeMap<u16, Process>,
     place: Place,
 }

@@ -74,6 +74,7 @@ async fn an_envelope_that_the_old_chain_has_ordered_is_new_to_the_next() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_chain_goes_on_as_long_as_one_member_holds_it() {
     let mut orderers = first_chain().await;
+    orderers.keep_quiet_between_steps();
     let height = orderers.blocks(1).await.unwrap().len() as u64;
     orderers.kill(4);
     for id in 1..=3 {
@@ -116,6 +117,7 @@ async fn a_frontend_of_the_old_chain_gets_nothing_into_the_new_one_and_a_new_fro
 #[tokio::test(flavor = "multi_thread")]
 async fn the_administrator_gets_the_remedy_for_a_move_whose_trial_runs_out_of_time() {
     let mut orderers = first_chain().await;
+    orderers.keep_quiet_between_steps();
     orderers.change(1, &["incarnation"]).await;
     let sent = orderers.order(1, 1).await;
     orderers.check_chain(&sent).await;

@@ -86,6 +86,7 @@ async fn a_join_that_fabrics_orderer_has_begun_is_finished_once() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_export_is_whole_or_says_what_it_lacks_and_its_node_stays_down() {
     let mut orderers = Orderers::prepare_with_spare_keys(1).await;
+    orderers.keep_quiet_between_steps();
     orderers.start_and_join(&[1, 2, 3, 4]).await;
     let (mut sent, to) = (orderers.order(1, 3).await, orderers.file("export"));
     let export = |orderers: &Orderers, more: &[&str]| orderers.command(4, &[&["export", "--to", &to], more].concat());

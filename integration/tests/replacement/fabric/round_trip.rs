@@ -43,6 +43,7 @@ fn has_orderer(fabric: &Fabric) -> bool {
 }
 
 async fn there_and_back(fabric: &Fabric, mut orderers: Orderers) {
+    orderers.keep_quiet_between_steps();
     let (osnadmin, genesis) = (Osnadmin::new(&fabric.programs, &orderers), orderers.file("genesis.block"));
     for id in ALL {
         let said = osnadmin.run(id, &["join", "--channelID", CHANNEL, "--config-block", &genesis]);

@@ -10,6 +10,7 @@ use crate::orderers::{CHANNEL, Orderers};
 #[tokio::test(flavor = "multi_thread")]
 async fn a_source_without_any_channel_fails_the_step_and_an_archive_fills_the_gap_before_the_folder() {
     let mut orderers = Orderers::prepare_with_spare_keys(1).await;
+    orderers.keep_quiet_between_steps();
     orderers.start_and_join(&[1, 2, 3, 4, 5]).await;
     let mut sent = orderers.order(1, 2).await;
     orderers.check_chain(&sent).await;

@@ -1,7 +1,8 @@
 //! Takes the nodes at their word: one that says that it serves the test channel must deliver an envelope.
 
 use frontend_shim::process::status::StatusReport;
-use integration::client::serving::{assert_all, check, is_checked_at_every_step};
+use integration::client::serving::{assert_all, check};
+use integration::process::tail;
 use orderer_node::client::Endpoint;
 
 use super::Orderers;
@@ -21,9 +22,14 @@ impl Orderers {
         assert_all(|| nodes.iter().map(&at).collect());
     }
 
+    /// For a test that counts blocks, or needs a channel to which nobody sends: only its end is checked.
+    pub fn keep_quiet_between_steps(&mut self) {
+        self.is_checked_before_steps = false;
+    }
+
     /// Checks the state that a step is about to end.
     pub(super) fn before_step(&self) {
-        if is_checked_at_every_step() {
+        if self.is_checked_before_steps {
             self.assert_serving_is_true();
         }
     }
@@ -31,6 +37,11 @@ impl Orderers {
 
 impl Drop for Orderers {
     fn drop(&mut self) {
+        if std::thread::panicking() {
+            for id in self.processes.keys() {
+                eprintln!("--- the end of what orderer {id} said:\n{}", tail(&self.said(*id), 30));
+            }
+        }
         self.assert_serving_is_true();
     }
 }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use integration::binary;
+use integration::client::serving::is_checked_at_every_step;
 use integration::crypto_folder::CryptoFolder;
 use integration::fabric::{BlockSigners, cryptogen};
 use integration::material::{self, Cutting, ORDERERS};
@@ -130,6 +131,7 @@ impl Orderers {
             proxies: BTreeMap::new(),
             stock: None,
             sample_file: binary::workspace().join("configs"),
+            is_checked_before_steps: is_checked_at_every_step(),
             processes,
             place,
         }
