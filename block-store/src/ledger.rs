@@ -223,6 +223,9 @@ impl Ledger {
         check_size(number, encoded.len())?;
         let block = StoredBlock::decode_new(&encoded).map_err(|source| LedgerError::Malformed { number, source })?;
         let mut state = self.state();
+        if state.files.is_retired {
+            return Ok(());
+        }
         let height = state.index.height();
         if block.number != number {
             return Err(LedgerError::WrongNumber { number: block.number, given: number, height });
@@ -248,7 +251,7 @@ impl Ledger {
     pub fn certify(&self, number: u64, slot0: Bytes) -> Result<(), LedgerError> {
         let _entered = Stage::Ledger.enter();
         let mut state = self.state();
-        if number < state.index.first() {
+        if number < state.index.first() || state.files.is_retired {
             return Ok(());
         }
         let height = state.index.height();
@@ -287,9 +290,20 @@ impl Ledger {
         Ok(())
     }
 
+    /// Must be called before the folder is moved or deleted. Those who still hold the ledger would otherwise fail, which
+    /// stops a node, or write into the next folder of that name. From now on blocks and certificates are dropped.
+    #[doc(hidden)]
+    pub fn retire(&self) {
+        let _syncing = self.syncing.lock().unwrap_or_else(PoisonError::into_inner);
+        self.state().files.retire();
+    }
+
     fn sync_files(&self) -> Result<(), LedgerError> {
         let _syncing = self.syncing.lock().unwrap_or_else(PoisonError::into_inner);
         let mut state = self.state();
+        if state.files.is_retired {
+            return Ok(());
+        }
         let (step, spooled, height) = (state.files.begin_sync()?, state.spool.take_dirty(), state.index.height());
         drop(state);
         if let Some(file) = spooled {

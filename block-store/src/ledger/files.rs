@@ -28,6 +28,8 @@ pub(super) struct Files {
     segment_bytes: u64,
     /// Are new blocks packed?
     pub is_packing: bool,
+    /// Has the folder been given up?
+    pub is_retired: bool,
     /// The base, if the ledger is pruned.
     base: Option<Arc<dyn DiskFile>>,
     /// The lengths of the segments before the tail, without the dropped ones.
@@ -79,6 +81,7 @@ impl Files {
             dir,
             segment_bytes,
             is_packing: false,
+            is_retired: false,
             base: None,
             lengths: VecDeque::new(),
             head,
@@ -91,6 +94,12 @@ impl Files {
             open: BTreeMap::new(),
             opened: OPEN.share(),
         })
+    }
+
+    /// Writes no segment and no summary any more.
+    pub fn retire(&mut self) {
+        (self.is_retired, self.failure) = (true, Some(io::ErrorKind::NotFound));
+        self.full.clear();
     }
 
     /// Adds what lies before the last segment.

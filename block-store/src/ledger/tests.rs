@@ -526,3 +526,23 @@ fn a_ledger_that_expects_blocks_stores_what_follows_them_after_them() {
     let reopened = small(dir.path());
     assert_eq!((reopened.height(), reopened.missing()), (8, None), "what it expects, its node says again");
 }
+
+/// Packing makes the next block begin a segment, which is created by its path.
+#[test]
+fn a_retired_ledger_fails_nobody_and_leaves_the_next_folder_of_its_name_alone() {
+    let parent = dir();
+    let (place, aside) = (parent.path().join("channel"), parent.path().join("removed"));
+    let ledger = Ledger::open(&place).unwrap();
+    ledger.append(0, bare(&real(0))).unwrap();
+    ledger.start_packing();
+    ledger.retire();
+    fs::rename(&place, aside).unwrap();
+    ledger.append(1, bare(&real(1))).unwrap();
+
+    fs::create_dir(&place).unwrap();
+    ledger.append(2, bare(&real(2))).unwrap();
+    ledger.certify(2, slot0(&real(2))).unwrap();
+    ledger.sync().unwrap();
+    assert!(ledger.close_segment().is_err());
+    assert_eq!(fs::read_dir(&place).unwrap().count(), 0);
+}

@@ -141,7 +141,7 @@ impl Inner {
     /// Deletes the blocks of a channel. They are moved aside first, so that the place is free for a channel of the same
     /// name even while a reader still has a file open.
     pub(super) fn throw_away_ledger(&self, id: &ChannelId) -> anyhow::Result<()> {
-        self.close_ledger(id);
+        self.retire_ledger(id);
         if !self.ledger_dir(id).exists() {
             return Ok(());
         }
@@ -151,10 +151,18 @@ impl Inner {
 
     /// Frees the place of a channel's blocks, and keeps them for the operator.
     pub(super) fn set_ledger_aside(&self, id: &ChannelId) -> anyhow::Result<()> {
-        self.close_ledger(id);
+        self.retire_ledger(id);
         let to = self.move_ledger(id, SET_ASIDE)?;
         tracing::warn!(channel = %id, "the blocks that were here do not lead to the join block, and are now in {}", to.display());
         Ok(())
+    }
+
+    /// Lets go of a ledger whose folder is about to go. Blocks may still be on their way to it.
+    fn retire_ledger(&self, id: &ChannelId) {
+        let ledger = self.open_ledgers.all().remove(id);
+        if let Some(ledger) = ledger {
+            ledger.retire();
+        }
     }
 
     fn move_ledger(&self, id: &ChannelId, folder: &str) -> anyhow::Result<PathBuf> {
