@@ -1,7 +1,7 @@
 //! Starts tasks through a box.
 //!
 //! Tokio's task code is compiled four times for each type of future, and twice for each closure. With the node's many
-//! tasks that would be a fifth of this crate's functions. Boxed, all tasks with the same result share one copy.
+//! tasks that is thousands of functions. Boxed, all tasks with the same result share one copy.
 
 use futures::future::BoxFuture;
 use tokio::task::JoinHandle;
