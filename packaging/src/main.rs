@@ -72,7 +72,7 @@ fn install_newest(target: &Path) -> anyhow::Result<()> {
 
 fn cargo(target: &Path, subcommand: &str) -> Command {
     let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-    cargo.current_dir(tree()).env("CARGO_TARGET_DIR", target).env("CARGO_PROFILE_DIST_DEBUG", "0").arg(subcommand);
+    cargo.current_dir(tree()).env("CARGO_TARGET_DIR", target).arg(subcommand);
     cargo
 }
 
