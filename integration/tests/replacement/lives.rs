@@ -21,6 +21,7 @@ mod steps;
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
+use std::panic::AssertUnwindSafe;
 use std::time::{Duration, Instant};
 
 use blockcutter::Level;
@@ -28,6 +29,7 @@ use blockcutter::limits::ORDERED_DIGESTS_MAX;
 use bytes::Bytes;
 use fabric_proto::ChannelId;
 use fastrand::Rng;
+use futures::FutureExt as _;
 use integration::client::blocks;
 use integration::process::tail;
 use integration::site::wait_until;
@@ -51,11 +53,15 @@ async fn some_lives_of_a_channel_end_with_one_chain_and_everything_in_it() {
         (Ok(list), _) => list.split(',').map(number).collect(),
         _ => BY_DEFAULT.to_vec(),
     };
+    let mut failed = Vec::new();
     for life in lives {
         let since = Instant::now();
-        Life::begin(life).await.live().await;
-        println!("life {life}: well after {:.0} s", since.elapsed().as_secs_f64());
+        match AssertUnwindSafe(async { Life::begin(life).await.live().await }).catch_unwind().await {
+            Ok(()) => println!("life {life}: well after {:.0} s", since.elapsed().as_secs_f64()),
+            Err(_) => failed.push(life),
+        }
     }
+    assert!(failed.is_empty(), "these lives failed, and LIFE repeats them: {failed:?}");
 }
 
 struct Life {

@@ -22,6 +22,7 @@ use orderer_node::client::{BroadcastClient, Connection, EnvelopeFactory};
 use tokio::time::timeout;
 
 use super::Life;
+use super::plan::Oddity;
 use crate::admin::{delete, get};
 use crate::orderers::{CHANNEL, Orderers};
 
@@ -77,8 +78,8 @@ impl Life {
             tokio::task::block_in_place(|| orderers.command(id, &["restore", "--from", backup, "--wait", "120"]))
                 .unwrap()
         };
-        // A proxy answers with the keys of its stopped node, so the command would refuse.
-        match self.orderers.has_proxy(id) {
+        // The command would refuse: a proxy answers with the keys of its stopped node, and a withholder seems to be down.
+        match self.orderers.has_proxy(id) || matches!(self.plan.oddity, Oddity::Withholds(_)) {
             true => integration::folder::copy(backup.as_ref(), &self.orderers.data(id)).unwrap(),
             false => drop(restore(&self.orderers)),
         }
