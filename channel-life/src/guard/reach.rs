@@ -28,6 +28,8 @@ pub enum Session {
     None,
     /// It stands, and nothing in it contradicts the configuration.
     Stands,
+    /// The node answers, but has not told its TLS client key. A wrong one would keep it from telling.
+    UnknownClientKey,
     /// The node has told of another TLS client key.
     OtherClientKey,
     /// The node at its address has it as a member with another enrolment key.
@@ -50,7 +52,9 @@ pub fn needs_sightings(current: &ChannelConfig, next: &ChannelConfig) -> bool {
 /// # Errors
 /// Who is missing, and the remedy.
 pub fn check_move(view: &View, founders: Voters, sightings: &[(&Consenter, Sighting)]) -> Result<(), String> {
-    check(sightings, Sighting::absence, |there| can_begin(view, founders, there))
+    // A member that has just restarted may lack a link yet, and the trial shows whether its key is right.
+    let absence = |it: Sighting| it.absence().filter(|_| !it.is_unchanged || it.session != Session::UnknownClientKey);
+    check(sightings, absence, |there| can_begin(view, founders, there))
 }
 
 /// Checks an update that gives members of the group `view` other addresses or TLS keys. A node that is only down takes
@@ -91,6 +95,7 @@ impl Sighting {
     /// What is said after the name of a consenter that could not take part; none if it could.
     const fn absence(self) -> Option<&'static str> {
         match self.session {
+            Session::UnknownClientKey => Some(" (its node has no link that shows its TLS client key)"),
             Session::OtherClientKey => Some(" (its node has another TLS client key)"),
             Session::OtherSigningKey => Some(" (its node has another enrolment key)"),
             Session::Stands if !self.answers => Some(" (its node has another address or TLS server key)"),
@@ -117,6 +122,8 @@ mod tests {
     const MISNAMED_BEFORE: Sighting = Sighting { answers: false, ..WELL };
     const MISNAMED: Sighting = Sighting { is_unchanged: false, ..MISNAMED_BEFORE };
     const CLIENT_KEY: Sighting = Sighting { session: Session::OtherClientKey, ..WELL };
+    const UNLINKED: Sighting = Sighting { session: Session::UnknownClientKey, ..WELL };
+    const UNPROVEN: Sighting = Sighting { is_unchanged: false, ..UNLINKED };
     const SIGNING_KEY: Sighting = Sighting { session: Session::OtherSigningKey, ..STARTED_FIRST };
 
     type Check = fn(&View, &[(&Consenter, Sighting)]) -> Result<(), String>;
@@ -131,21 +138,22 @@ mod tests {
     #[test]
     fn a_new_group_counts_only_nodes_that_could_begin_it() {
         let check_move: Check = |view, sightings| check_move(view, Voters::NONE, sightings);
-        for absent in [DOWN, FOLLOWING, MISNAMED, MISNAMED_BEFORE, CLIENT_KEY, SIGNING_KEY] {
+        for absent in [DOWN, FOLLOWING, MISNAMED, MISNAMED_BEFORE, CLIENT_KEY, UNPROVEN, SIGNING_KEY] {
             assert_eq!(judged(check_move, &[WELL, WELL, STARTED_FIRST, absent]), Ok(()));
             assert!(judged(check_move, &[WELL, WELL, absent]).is_err());
             let why = judged(check_move, &[WELL, WELL, SIGNING_KEY, absent]).unwrap_err();
             assert!(why.contains("of its 4 consenters 2 are in reach") && why.contains("consenter 4 at"), "{why}");
         }
+        assert_eq!(judged(check_move, &[WELL, WELL, UNLINKED]), Ok(()));
     }
 
     #[test]
     fn a_second_node_is_named_otherwise_only_when_the_first_is_what_the_channel_says() {
-        for second in [MISNAMED, CLIENT_KEY] {
+        for second in [MISNAMED, CLIENT_KEY, UNPROVEN] {
             for first in [WELL, DOWN, STARTED_FIRST] {
                 assert_eq!(judged(check_relink, &[WELL, WELL, second, first]), Ok(()));
             }
-            for first in [MISNAMED, MISNAMED_BEFORE, CLIENT_KEY] {
+            for first in [MISNAMED, MISNAMED_BEFORE, CLIENT_KEY, UNLINKED, UNPROVEN] {
                 assert!(judged(check_relink, &[WELL, WELL, second, first]).is_err());
             }
             assert_eq!(judged(check_relink, &[second]), Ok(()), "a lone node can change its keys");

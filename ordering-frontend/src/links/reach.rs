@@ -110,18 +110,26 @@ impl Lookout<'_> {
             self.level >= Level::GUARDED || !self.nodes.iter().any(|node| node.is_of_earlier_release());
         let vouching = self.directory.long_term_key(node.replica).filter(|_| keeps_keys && all_take_delegates);
         // Many a node cannot reach its own public address.
-        let answers =
-            node.is_in_process() && self.is_at(node.replica, &contact) || self.answers(&contact, vouching).await;
-        if answers && is_unchanged {
-            // Its session may just be opening, as after a crash or a move.
-            drop(timeout(ANSWER_TIMEOUT, connected(node)).await);
-        }
-        let session = match node.client_key() {
+        let is_in_place = self.is_at(node.replica, &contact);
+        let answers = node.is_in_process() && is_in_place || self.answers(&contact, vouching).await;
+        let session = || match node.client_key() {
+            _ if !node.is_connected() && answers && is_in_place && !is_unchanged => Session::UnknownClientKey,
             _ if !node.is_connected() => Session::None,
-            Some(key) if vouching.is_none() && key != *contact.client_key.der() => Session::OtherClientKey,
+            _ if vouching.is_some() => Session::Stands,
+            Some(key) if key != *contact.client_key.der() => Session::OtherClientKey,
+            None if answers && !node.is_of_earlier_release() => Session::UnknownClientKey,
             _ => Session::Stands,
         };
-        Sighting { answers, is_unchanged, session }
+        // Its session may just be opening and its report on the way, as after a crash or a move.
+        let is_pending = || session() == Session::UnknownClientKey || answers && is_in_place && !node.is_connected();
+        let settled = async {
+            while is_pending() {
+                node.show_up();
+                sleep(LOOK_AGAIN_AFTER).await;
+            }
+        };
+        drop(timeout(ANSWER_TIMEOUT, settled).await);
+        Sighting { answers, is_unchanged, session: session() }
     }
 
     fn member(&self, is_it: impl Fn(&Consenter, ReplicaId) -> bool) -> Option<&NodeHandle> {
@@ -137,13 +145,6 @@ impl Lookout<'_> {
     async fn answers(&self, contact: &Contact, vouching: Option<&Spki>) -> bool {
         let dialling = contact.dial_member(vouching, self.directory.shown(self.identity), ALPN_FRONTEND);
         timeout(ANSWER_TIMEOUT, dialling).await.is_ok_and(|dialled| dialled.is_ok())
-    }
-}
-
-async fn connected(node: &NodeHandle) {
-    while !node.is_connected() {
-        node.show_up();
-        sleep(LOOK_AGAIN_AFTER).await;
     }
 }
 
