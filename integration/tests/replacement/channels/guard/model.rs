@@ -161,10 +161,12 @@ impl Model {
         self.further_update(config).map(drop).ok_or("no further update passes")
     }
 
-    /// An update of the batch size.
+    /// An update of the batch size, and of the timeout, which the administrators of all of `/Channel/Orderer` govern.
     pub fn further_update(&self, config: &ChannelConfig) -> Option<Update> {
         let max_message_count = Some(config.batch_size().max_message_count + 1);
-        self.update(config, |tree| BatchEdit { max_message_count, ..BatchEdit::default() }.apply(tree).unwrap())
+        let timeout = Some(format!("{}ms", config.batch_timeout().as_millis() + 1));
+        let edit = BatchEdit { max_message_count, timeout, ..BatchEdit::default() };
+        self.update(config, |tree| edit.apply(tree).unwrap())
     }
 
     pub fn node(&self, consenter: &Consenter) -> &Node {
