@@ -39,6 +39,8 @@ struct State {
     /// For each replica, the channels that it reports as open. Also channels that we do not
     /// have yet: a node reports each once.
     opened: Vec<BTreeMap<ChannelId, Opened>>,
+    /// The channels that were removed here. Blocks that were asked for before may still come.
+    removed: BTreeSet<ChannelId>,
     /// Our channels that have been open in this group.
     were_open: BTreeSet<ChannelId>,
     /// For each replica, the highest level that it has reported as in force.
@@ -63,6 +65,7 @@ impl Subscriptions {
         let state = State {
             inboxes: BTreeMap::new(),
             opened,
+            removed: BTreeSet::new(),
             were_open: BTreeSet::new(),
             levels,
             reports,
@@ -92,6 +95,7 @@ impl Subscriptions {
         let mut state = self.lock();
         state.were_open.remove(id);
         let removed = state.inboxes.remove(id);
+        state.removed.extend(removed.as_ref().map(|_| id.clone()));
         drop(state);
         if let Some(inbox) = removed {
             inbox.channel().set_outage(Outage::Unserved, false);
@@ -254,7 +258,7 @@ impl Subscriptions {
         let inbox = self.lock().inboxes.get(&push.channel).cloned();
         match inbox {
             Some(inbox) => inbox.put(node, push),
-            // Normal for a moment after a channel was removed here; otherwise a block that was not requested.
+            None if self.lock().removed.contains(&push.channel) => {}
             None => node.record.complain(Misbehaviour::BeyondCredit, &format!("channel {}", push.channel)),
         }
     }

@@ -369,14 +369,18 @@ async fn a_frontend_goes_on_where_its_ledger_ends() {
 }
 
 #[tokio::test]
-async fn a_removed_channel_is_collected_no_more() {
+async fn a_removed_channel_is_collected_no_more_and_nobody_is_blamed_for_its_late_blocks() {
     let mut world = World::new(Bodies::Pushed).await;
     let block = world.network.chain(1, 100).remove(0);
     world.frontend.remove_channel(&channel_id());
     world.push_all(&[0, 1, 2, 3], &block).await;
     world.stays(1).await;
-    assert_eq!(world.seen_of(0).beyond_credit, 1);
+    assert_eq!(world.seen_of(0).beyond_credit, 0, "the block was asked for");
     assert!(world.frontend.counters().channels.is_empty());
+
+    let foreign = Push { channel: "another".parse().unwrap(), ..world.network.push(0, &block) };
+    world.send(0, foreign).await;
+    eventually("a block of a channel that was never here is refused", || world.seen_of(0).beyond_credit == 1).await;
 }
 
 #[tokio::test]
