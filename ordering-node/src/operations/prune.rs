@@ -89,4 +89,13 @@ mod tests {
         assert_eq!(order(&socket, "/own").await.unwrap().unwrap(), "done");
         assert!(order(&socket, "/other").await.unwrap().unwrap_err().starts_with("only root"));
     }
+
+    #[tokio::test]
+    async fn a_command_that_a_node_lacks_ends_with_the_remedy() {
+        let folder = tempfile::tempdir().unwrap();
+        let socket = folder.path().join("status.sock");
+        spawn(serve_with(UnixListener::bind(&socket).unwrap(), Arc::new(|| unreachable!()), Router::new()));
+        let error = order(&socket, "/level/5").await.unwrap_err().to_string();
+        assert!(error.contains("HTTP 404: that process lacks the command") && error.contains("upgrade"), "{error}");
+    }
 }

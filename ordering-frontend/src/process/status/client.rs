@@ -75,7 +75,7 @@ pub enum FetchError {
         source: Box<dyn std::error::Error + Send + Sync>,
     },
     /// An answer other than 200.
-    #[error("the status request was answered with HTTP {0}")]
+    #[error("the status request was answered with HTTP {code}{}", remedy(*.0), code = .0)]
     Answer(u16),
     /// The answer broke off, or was too long.
     #[error("the status report could not be read: {0}")]
@@ -87,3 +87,12 @@ pub enum FetchError {
 
 /// Longest report a client of ours reads.
 const REPORT_BYTES_MAX: usize = 16 * 1024 * 1024;
+
+const fn remedy(code: u16) -> &'static str {
+    match code {
+        404 => {
+            ": that process lacks the command. Name the socket of a node, and upgrade the node if its release is older"
+        }
+        _ => "",
+    }
+}
