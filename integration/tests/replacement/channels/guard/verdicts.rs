@@ -66,7 +66,7 @@ fn an_old_flaw_refuses_only_the_update_that_makes_it_worse() {
     let mut model = Model::new(Kind::Raft);
     model.config = revoking(&model, &[1, 2]);
     model.config = model.edited(|tree| {
-        "Nobody".clone_into(&mut group(tree, &["Orderer"]).values.get_mut("BatchTimeout").unwrap().mod_policy);
+        "Nobody".clone_into(&mut group(tree, &["Orderer"]).values.get_mut("Capabilities").unwrap().mod_policy);
     });
     let signers = model.all_signers();
     assert_eq!(guard::flaws(&model.config, Known { signers: &signers, settings: &GroupSettings::default() }).len(), 2);
