@@ -167,7 +167,7 @@ impl Site {
     /// # Errors
     /// The heights stay different, or do not settle.
     pub async fn wait_until_quiet(&self, ids: &[NodeId]) -> anyhow::Result<u64> {
-        let since = Instant::now();
+        let (mut since, mut least_lag) = (Instant::now(), u64::MAX);
         let (mut last, mut unchanged_since, mut idle_since) = (BTreeMap::new(), since, since);
         while since.elapsed() < PATIENCE {
             // Only the time before the heights are read counts: on a busy machine the answers themselves take long.
@@ -180,6 +180,12 @@ impl Site {
                 (last, unchanged_since) = (heights, Instant::now());
             }
             let first = last.values().next().copied().flatten().context("nobody answers")?;
+            // A node that gains on the others is waited for: on a busy machine, catching up may take minutes.
+            let certified = || last.values().map(|it| it.map_or(0, |it| it.certified));
+            let lag = certified().max().unwrap_or(0) - certified().min().unwrap_or(0);
+            if lag < least_lag {
+                (since, least_lag) = (asked, lag);
+            }
             let is_equal = last.values().all(|it| it.is_some_and(|it| it.certified == first.certified));
             let is_certified = last.values().flatten().all(|it| it.certified == it.height);
             // A request that has just been ordered lies in an open cut, however long the heights have stood before.
