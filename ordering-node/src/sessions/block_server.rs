@@ -83,7 +83,7 @@ impl<W: AsyncWrite + Unpin> Visit<'_, W> {
         self.writer.flush().await?;
         loop {
             let Ok(frame) = timeout(READER_IDLE_MAX, reader.read_frame()).await else { return Ok(()) };
-            let Some(frame) = frame.map_err(|error| SessionEnd::Garbage(error.to_string()))? else { return Ok(()) };
+            let Some(frame) = frame? else { return Ok(()) };
             let ask = Ask::decode(frame).map_err(|error| SessionEnd::Garbage(error.to_string()))?;
             match ask {
                 Ask::Links { channel, last, count } => self.tell_links(&channel, last, count).await?,

@@ -1,6 +1,7 @@
 //! Tests of read access over real connections.
 #![allow(clippy::unwrap_used)]
 
+use std::io::Cursor;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,7 +21,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::client::TlsStream;
 
-use super::{Caller, SessionHost, serve};
+use super::{Caller, SessionEnd, SessionHost, serve};
 use crate::channels::catch_up::tests::world::{World, channel, entry};
 
 /// A node that listens, with one group.
@@ -351,6 +352,23 @@ async fn heartbeats_come_on_request_and_go_on_while_a_frame_is_incomplete() {
     for _ in 0..3 {
         assert_eq!(session.receive().await, ToFrontend::Pong(HEARTBEAT));
     }
+}
+
+/// A node that is killed leaves its connections so, and an operator must not take it for a faulty one.
+#[tokio::test]
+async fn a_reader_whose_connection_breaks_has_sent_no_garbage() {
+    let world = World::new();
+    let hosts = [world.host(1, &world.ledger())];
+    let read = ToNode::Read(Read { version: VERSION, group: hosts[0].view.group() }).encode();
+    let ask = Ask::Blocks { channel: channel(), from: 0, count: 1 }.encode();
+    let end_after = async |rest: &[u8]| {
+        let connection = tokio::io::join(Cursor::new([&read[..], rest].concat()), tokio::io::sink());
+        serve(&hosts, connection, Caller::Embedded).await
+    };
+    let end = end_after(&ask[..ask.len() - 1]).await;
+    assert!(matches!(end, Err(SessionEnd::Connection(_))), "{end:?}");
+    let end = end_after(&[0; 4]).await;
+    assert!(matches!(end, Err(SessionEnd::Garbage(_))), "{end:?}");
 }
 
 const TIMEOUT: Duration = Duration::from_secs(20);
