@@ -35,10 +35,11 @@ pub async fn broadcast(endpoint: &Endpoint, envelopes: impl IntoIterator<Item = 
     let client = BroadcastClient::open(&endpoint.connect().await?);
     let mut pending = Vec::new();
     for envelope in envelopes {
-        pending.push(client.submit(envelope).await?);
+        pending.push(client.submit(envelope).await);
     }
+    // A refusal ends the stream, and says more than the submissions that fail after it.
     for pending in pending {
-        let answer = pending.answer().await?;
+        let answer = pending?.answer().await?;
         ensure!(answer.status == Status::Success, "{}: {answer:?}", endpoint.name());
     }
     Ok(())

@@ -126,8 +126,9 @@ async fn nothing_acknowledged_is_lost_and_nothing_forks_when_blocks_leave_before
 }
 
 /// A collector whose blocks were fetched for it must give credit for the following ones, also while more arrive.
+/// The node can gain on the others only while the machine has time to spare.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long tier: slow"]
+#[ignore = "long tier: idle-machine"]
 async fn a_node_that_missed_a_thousand_blocks_catches_up_in_bounded_memory_while_the_others_go_on() {
     let plan = AbsentPlan {
         blocks: 1000,

@@ -1,14 +1,15 @@
 //! One slow process does not harm the others.
 //! Their memory stays bounded, and they continue.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use anyhow::ensure;
 use integration::campaign::{QuietPlan, quiet};
 use integration::client::serving::is_probe;
 use integration::client::{Load, LoadPlan, broadcast, one_chain};
 use integration::material::Cutting;
 use integration::network::Network;
-use integration::site::{NodeId, section};
+use integration::site::{NodeId, PATIENCE, section};
 use orderer_node::client::{DeliverClient, Seek};
 
 use super::chains::chain_with;
@@ -88,8 +89,14 @@ async fn send_a_lot(network: &Network, ids: &[NodeId]) {
         let count = ENVELOPES / ids.len() + usize::from(at < ENVELOPES % ids.len());
         async move {
             for sent in (0..count).step_by(AT_A_TIME) {
-                let some = (sent..count.min(sent + AT_A_TIME)).map(|_| user.transaction_of_size(ENVELOPE_BYTES));
-                broadcast(&endpoint, some).await?;
+                let some: Vec<_> =
+                    (sent..count.min(sent + AT_A_TIME)).map(|_| user.transaction_of_size(ENVELOPE_BYTES)).collect();
+                // A node that falls behind sends its clients away until it has caught up.
+                let deadline = Instant::now() + PATIENCE;
+                while let Err(error) = broadcast(&endpoint, some.clone()).await {
+                    ensure!(error.to_string().contains("behind the others") && Instant::now() < deadline, error);
+                    tokio::time::sleep(Duration::from_secs(1)).await;
+                }
             }
             anyhow::Ok(())
         }

@@ -29,7 +29,7 @@ async fn a_real_peer_goes_on_committing_from_pruned_orderers_and_fetches_what_th
     let for_fabric = FabricNetwork { crypto, orderers, folder: folder.path().to_owned() };
     let mut peer = Peer::start(&programs, for_fabric, free_ports(3).unwrap()).unwrap();
     peer.join(CHANNEL).await.unwrap();
-    peer.commits(height - 1..=height - 1).await.unwrap();
+    peer.commits(1..=height - 1).await.unwrap();
 
     for id in network.ids() {
         network.prune(id, 7, None).unwrap();

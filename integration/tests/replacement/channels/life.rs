@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use integration::client::broadcast;
 use integration::site::PATIENCE;
+use nix::sys::signal::Signal;
 
 use crate::admin::{delete, join};
 use crate::faults::lies::Lie;
@@ -66,8 +67,13 @@ async fn a_node_restored_from_before_a_move_finds_its_channel_though_the_old_gro
     sent.extend(orderers.order(2, 20).await);
     // The old group may have acknowledged these, and must not be deleted before it has passed them on.
     orderers.check_chain_at(&[1, 2, 4], &sent).await;
-    for id in [1, 2, 3] {
-        orderers.delete_group(id, &first).await;
+    // All at once, or each would get the group back from the others.
+    for id in [1, 2, 3, 4] {
+        orderers.stop(id, Signal::SIGTERM).await;
+        orderers.delete_folders_of(id, &first);
+    }
+    for id in [1, 2, 3, 4] {
+        orderers.start_again(id).await;
     }
     sent.extend(orderers.order(1, 5).await);
     // Three consenters tolerate no fault: what is acknowledged may be on the lost disk alone.

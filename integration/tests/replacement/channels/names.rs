@@ -39,6 +39,7 @@ async fn make_again(orderers: &mut Orderers, genesis: Bytes) {
 #[ignore = "long tier: slow"]
 async fn a_name_is_used_again_with_the_same_and_with_another_genesis_block_and_restarts_replay_no_old_block() {
     let mut orderers = first_chain().await;
+    orderers.keep_quiet_between_steps();
     for genesis in [orderers.genesis.clone(), orderers.another_genesis()] {
         make_again(&mut orderers, genesis).await;
         let mut sent = orderers.order(2, 1).await;

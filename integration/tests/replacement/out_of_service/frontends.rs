@@ -30,10 +30,10 @@ async fn a_frontend_catches_up_after_new_tls_keys_and_behind_pruned_nodes() {
         let (old, new) = (tls(id), tls(id + 4));
         let certificate = new.join("server.crt").display().to_string();
         let keys = ["--client-tls", &certificate, "--server-tls", &certificate];
-        orderers.change(id, &[&["consenter", "replace", "--id", &id.to_string()], &keys[..]].concat()).await;
+        let config =
+            orderers.change(id, &[&["consenter", "replace", "--id", &id.to_string()], &keys[..]].concat()).await;
         for other in 1..=4 {
-            let has_it = async || Ok(orderers.info(other).await["height"] == id + 1);
-            wait_until("each node has the config block", has_it).await.unwrap();
+            orderers.wait_for_config(other, &config).await;
         }
         orderers.stop(id, Signal::SIGTERM).await;
         for name in ["server.crt", "server.key"] {

@@ -93,6 +93,7 @@ async fn a_folder_is_passed_round_and_nothing_is_signed_unasked_or_with_a_foreig
 #[tokio::test(flavor = "multi_thread")]
 async fn an_ordinary_move_of_the_channel_does_not_pass_for_a_recovery() {
     let mut orderers = Orderers::prepare_with_spare_keys(5).await;
+    orderers.keep_quiet_between_steps();
     orderers.start_and_join(&[1, 2, 3, 4]).await;
     orderers.reach_level(5).await;
     let moved = orderers.change(1, &["incarnation"]).await;

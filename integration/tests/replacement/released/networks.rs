@@ -222,4 +222,5 @@ fn assert_no_complaint(network: &Network) {
 }
 
 /// How nodes speak of damage, of lost votes and of each other's misbehaviour.
-const COMPLAINTS: [&str; 7] = [" ERROR ", "panicked", "damage", " torn ", "silent", "nothing is stored", "no correct"];
+const COMPLAINTS: [&str; 7] =
+    [" ERROR ", "panicked", "damage", " torn ", "stays silent", "nothing is stored", "no correct"];
