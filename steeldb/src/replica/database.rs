@@ -269,10 +269,9 @@ impl Database {
         }
         self.checkpoints.push_back(version);
         let needed = if self.checkpoints.len() < CHECKPOINTS_KEPT { None } else { self.checkpoints.pop_front() };
-        let mut kept = LOG_BYTES_MIN;
-        if self.logged_bytes > kept {
-            kept = kept.max(self.connection.text("SELECT pg_database_size(current_database()) / 4").await?.parse()?);
-        }
+        // An estimate, because the functions that measure files are refused to this role or wait for clients' locks.
+        let size = "SELECT sum(relpages) * current_setting('block_size')::int8 FROM pg_class";
+        let kept = LOG_BYTES_MIN.max(self.connection.text(size).await?.parse::<u64>()? / 4);
         let (needed, oldest) = (needed.unwrap_or(0), self.logged_bytes.saturating_sub(kept));
         self.prune(
             &format!("(SELECT min(position) FROM steeldb.log WHERE position >= {needed} OR bytes > {oldest})"),

@@ -4,6 +4,7 @@
 mod applications;
 mod driver;
 mod former;
+mod growth;
 mod history;
 mod released;
 mod support;

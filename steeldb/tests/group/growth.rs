@@ -1,0 +1,28 @@
+//! A group that has committed more than its log keeps.
+
+use crate::support::Group;
+
+#[test]
+#[ignore = "long tier: slow"]
+fn a_group_goes_on_when_its_log_is_full_and_a_replica_that_was_away_gets_a_copy() {
+    let Some(mut group) = Group::start() else {
+        return skips::missing("steeldb: PostgreSQL 15 or later is not installed");
+    };
+    let mut psql = group.connect();
+    psql.ok("CREATE TABLE notes (k int PRIMARY KEY, note text)");
+    psql.ok("INSERT INTO notes VALUES (0, '')");
+    group.kill(4);
+    // With the old row, each adds 8 MiB to the log, which keeps 256.
+    for round in 0..36 {
+        psql.ok(&format!("UPDATE notes SET note = repeat('{}', 4 << 20)", round % 10));
+    }
+    group.await_that("the log is pruned", || {
+        group.connect().ok("INSERT INTO notes SELECT max(k) + 1, '' FROM notes");
+        let is_pruned = |member| group.behind_the_protocol(member, "SELECT min(bytes) > 16 << 20 FROM steeldb.log");
+        (1..=3).all(|member| is_pruned(member).is_some_and(|answer| answer.trim() == "t"))
+    });
+    group.start_replica(4);
+    group.await_health();
+    group.await_equal("SELECT md5(string_agg(k || note, '' ORDER BY k)) FROM notes");
+    assert!(group.log(4).contains("replaced by a copy"), "{}", group.log(4));
+}
