@@ -170,7 +170,7 @@ impl Run {
             self.connection.queue_query("DEALLOCATE ALL");
             unread.queries += 1;
         }
-        if sql::kind(&step.prepare).is_ok_and(|kind| kind == Kind::Prepare) {
+        if !step.prepare.is_empty() && sql::kind(&step.prepare) == Ok(Kind::Prepare) {
             let prepare = messages::Step::run(&step.prepare);
             self.connection.queue_single(&local_statement(step, &prepare, &Kind::Prepare, &unread.catalog));
             unread.queries += 1;
