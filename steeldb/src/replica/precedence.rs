@@ -46,7 +46,11 @@ impl Precedence {
                 blocked = (blockers, Instant::now());
             }
             for blocker in &blocked.0 {
-                self.runs.evict(*blocker, rank).await;
+                // It may be waiting for a lock itself. Once it is out of the way, its process may serve another run.
+                if self.runs.evict(*blocker, rank).await {
+                    let cancel = format!("SELECT pg_cancel_backend({blocker}) WHERE {blocker} IN ({blocking})");
+                    self.run(&cancel).await?;
+                }
             }
             // Autovacuum is ended too, but no operator's session.
             if rank == Rank::Ordered && blocked.1.elapsed() > GRACE {

@@ -164,11 +164,13 @@ impl Runs {
         self.state().slots.values().any(|slot| slot.process.is_some() && slot.rank < rank)
     }
 
-    /// Ends the run of this process, if it has a lower rank.
-    pub async fn evict(&self, process: u32, by: Rank) {
+    /// Ends the run of this process, if it has a lower rank. True if it is in a statement, which must end first.
+    pub async fn evict(&self, process: u32, by: Rank) -> bool {
         let is_meant = |slot: &&mut Slot| slot.process == Some(process) && slot.rank < by;
-        let run = self.state().slots.values_mut().find(is_meant).and_then(Slot::evict);
+        let Some(run) = self.state().slots.values_mut().find(is_meant).map(Slot::evict) else { return false };
+        let is_busy = run.is_none();
         self.roll_back(run).await;
+        is_busy
     }
 
     /// Forgets a process that was terminated.

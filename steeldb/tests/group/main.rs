@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod applications;
+mod contention;
 mod driver;
 mod former;
 mod growth;
