@@ -5,6 +5,7 @@
 //! database.
 
 mod rewriting;
+mod shapes;
 mod target;
 mod ties;
 mod tokens;

@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use std::collections::{HashMap, HashSet};
 use std::ops::Range;
 
+use super::shapes::Shapes;
 use super::{Class, Kind, Scope, Token, Tokens, kind, literal};
 
 /// What the names in a statement stand for, without their schemas.
@@ -14,6 +15,9 @@ pub struct Names {
     pub tables: HashMap<String, Vec<String>>,
     pub sequences: HashSet<String>,
     pub aggregates: HashSet<String>,
+    /// How ties are broken, which depends on the others.
+    #[serde(skip)]
+    pub(super) ties: Shapes,
 }
 
 /// The keywords of the clock, with their types.

@@ -8,7 +8,8 @@ use std::borrow::Cow;
 use postgresql_cst_parser::ResolvedNode as Node;
 use postgresql_cst_parser::syntax_kind::SyntaxKind as Syntax;
 
-use super::rewriting::{Edits, Names, edited};
+use super::rewriting::{Names, edited};
+use super::shapes::Additions;
 use super::{Token, Tokens, parse};
 
 /// Aggregates and window functions that depend on the order of their input, and not on which rows are peers.
@@ -29,15 +30,16 @@ pub fn break_ties<'a>(sql: &'a str, names: &Names) -> Cow<'a, str> {
     if !may_have_ties(sql) {
         return Cow::Borrowed(sql);
     }
-    let Some(root) = parse(sql).and_then(Result::ok).filter(|root| root.text() == sql) else {
-        return Cow::Borrowed(sql);
-    };
+    edited(sql, names.ties.edits(sql, |sql| additions(sql, names)))
+}
+
+fn additions(sql: &str, names: &Names) -> Additions {
+    let root = parse(sql)?.ok().filter(|root| root.text() == sql)?;
     let ctes = root.descendants().filter(|node| node.kind() == Syntax::common_table_expr);
     let ties = Ties { names, ctes: ctes.filter_map(|cte| last_name(cte.first_child()?)).collect() };
-    let mut edits: Edits =
-        root.descendants().filter_map(|node| ties.addition(node)).map(|(at, text)| (at..at, text)).collect();
-    edits.sort_by_key(|(range, _)| range.start);
-    edited(sql, edits)
+    let mut additions: Vec<_> = root.descendants().filter_map(|node| ties.addition(node)).collect();
+    additions.sort_by_key(|(at, _)| *at);
+    Some(additions.into())
 }
 
 struct Ties<'a> {
@@ -231,6 +233,7 @@ mod tests {
             "select distinct on (a) b from t< ORDER BY a, t.k >",
             "select distinct a, b from t order by b<, 1, 2 >",
             "select a, count(*) from t group by a order by 2<, a >",
+            "select a / 10, count(*) from t where b = 'xyz' group by a / 10 order by 2<, a / 10 >",
             "select string_agg(a, ','< ORDER BY t.k>), count(*) from t limit 1",
             "select row_number() over (partition by a< ORDER BY t.k>), rank() over () from t",
             "insert into u select * from t< ORDER BY t.k >",
