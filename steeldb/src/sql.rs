@@ -145,10 +145,11 @@ fn is_relative_time(token: Token) -> bool {
 
 /// The syntax tree by PostgreSQL's grammar, or an error. `None` if the parser cannot tell.
 fn parse(sql: &str) -> Option<Result<ResolvedNode, ParserError>> {
-    Tokens::new(sql)
-        .nth(TOKENS_MAX)
-        .is_none()
-        .then(|| std::panic::catch_unwind(|| postgresql_cst_parser::parse(sql)).ok())?
+    fits_parser(sql).then(|| std::panic::catch_unwind(|| postgresql_cst_parser::parse(sql)).ok())?
+}
+
+fn fits_parser(sql: &str) -> bool {
+    Tokens::new(sql).nth(TOKENS_MAX).is_none()
 }
 
 fn object<'a>(words: &[&'a str]) -> Option<&'a str> {

@@ -10,7 +10,7 @@ use postgresql_cst_parser::syntax_kind::SyntaxKind as Syntax;
 
 use super::rewriting::{Names, edited};
 use super::shapes::Additions;
-use super::{Token, Tokens, parse};
+use super::{Token, Tokens, fits_parser, parse};
 
 /// Aggregates and window functions that depend on the order of their input, and not on which rows are peers.
 const AGGREGATES: [&str; 7] =
@@ -27,7 +27,7 @@ pub fn may_have_ties(sql: &str) -> bool {
 }
 
 pub fn break_ties<'a>(sql: &'a str, names: &Names) -> Cow<'a, str> {
-    if !may_have_ties(sql) {
+    if !may_have_ties(sql) || !fits_parser(sql) {
         return Cow::Borrowed(sql);
     }
     edited(sql, names.ties.edits(sql, |sql| additions(sql, names)))
