@@ -4,6 +4,7 @@
 //! say what it is, and no COMMIT can hide behind them. What words cannot show, `postgres/setup` refuses in the
 //! database.
 
+mod edits;
 mod rewriting;
 mod shapes;
 mod target;

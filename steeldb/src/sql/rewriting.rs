@@ -3,8 +3,8 @@
 
 use std::borrow::Cow;
 use std::collections::{HashMap, HashSet};
-use std::ops::Range;
 
+use super::edits::{Edits, edited};
 use super::shapes::Shapes;
 use super::{Class, Kind, Scope, Token, Tokens, kind, literal};
 
@@ -28,18 +28,6 @@ const CLOCKS: [(&str, &str); 5] = [
     ("localtimestamp", "timestamp"),
     ("localtime", "time"),
 ];
-
-/// Ranges of a text in rising order, and what takes their place.
-pub(super) type Edits = Vec<(Range<usize>, String)>;
-
-pub(super) fn edited(sql: &str, edits: Edits) -> Cow<'_, str> {
-    let (mut text, mut copied) = (String::new(), 0);
-    for (range, replacement) in edits {
-        text.extend([&sql[copied..range.start], &replacement]);
-        copied = range.end;
-    }
-    if text.is_empty() { Cow::Borrowed(sql) } else { Cow::Owned(text + &sql[copied..]) }
-}
 
 pub fn in_query<'a>(sql: &'a str, names: &Names) -> Cow<'a, str> {
     if Tokens::new(sql).next().is_some_and(|first| first.is("do")) {

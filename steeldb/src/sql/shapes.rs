@@ -7,7 +7,7 @@ use std::sync::{Arc, OnceLock};
 use quick_cache::Weighter;
 use quick_cache::sync::Cache;
 
-use super::rewriting::{Edits, edited};
+use super::edits::{Edits, edited};
 use super::{Token, Tokens};
 
 const BYTES_MAX: u64 = 16 << 20;

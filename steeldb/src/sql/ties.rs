@@ -8,7 +8,8 @@ use std::borrow::Cow;
 use postgresql_cst_parser::ResolvedNode as Node;
 use postgresql_cst_parser::syntax_kind::SyntaxKind as Syntax;
 
-use super::rewriting::{Names, edited};
+use super::edits::edited;
+use super::rewriting::Names;
 use super::shapes::Additions;
 use super::{Token, Tokens, fits_parser, parse};
 
