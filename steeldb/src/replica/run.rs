@@ -91,7 +91,6 @@ impl Run {
                 literal(&settings(dialect, open, session))
             );
         }
-        // On its own, so that nothing can keep it from running and let the steps commit.
         connection.queue_query(if session.is_read_only { "BEGIN READ ONLY" } else { "BEGIN" });
         connection.queue_query(&sql);
         let (time_us, capture, unread) = (open.time_us, Capture::new(charge), VecDeque::new());
@@ -142,6 +141,8 @@ impl Run {
     }
 
     pub async fn queue(&mut self, step: &Step) -> Result<()> {
+        // Even a BEGIN can be cancelled, and a step behind it would commit.
+        self.read_beginning().await?;
         self.steps += 1;
         let is_described = step.statement.mode() != Mode::Run;
         let mut unread = Unread { queries: 1, is_described, reads_catalogs: step.reads_catalogs, ..Unread::default() };
@@ -159,7 +160,6 @@ impl Run {
 
     async fn queue_current(&mut self, step: &Step, kind: &Kind, unread: &mut Unread) -> Result<()> {
         if self.catalog.is_none() && !self.has_failed && !matches!(kind, Kind::Replicated(_)) {
-            self.read_beginning().await?;
             self.catalog = Some(Arc::new(Catalog::parse(&self.connection.text("SELECT steeldb.catalog()").await?)?));
         }
         unread.catalog = self.catalog.clone().unwrap_or_default();
@@ -397,4 +397,43 @@ fn surroundings(step: &Step, kind: &Kind) -> (String, String) {
         _ => {}
     }
     (before, after)
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::UnixListener;
+
+    use super::*;
+    use crate::postgres::Role;
+    use crate::replica::budget::Budget;
+
+    #[tokio::test]
+    async fn no_step_is_sent_after_a_begin_that_was_cancelled() {
+        let folder = tempfile::tempdir().unwrap();
+        let socket = folder.path().join("socket");
+        let listener = UnixListener::bind(&socket).unwrap();
+        let server = async {
+            let (mut stream, mut received) = (listener.accept().await.unwrap().0, Vec::new());
+            stream.write_all(b"Z\0\0\0\x05I").await.unwrap();
+            while !received.windows(5).any(|word| word == b"BEGIN") {
+                assert!(stream.read_buf(&mut received).await.unwrap() > 0);
+            }
+            stream.write_all(b"E\0\0\0\x0cC57014\0\0Z\0\0\0\x05I").await.unwrap();
+            stream.read_to_end(&mut received).await.unwrap();
+            String::from_utf8_lossy(&received).into_owned()
+        };
+        let replica = async {
+            let connection = Connection::open(&socket, Role::Speculative, "any").await.unwrap();
+            let (open, session, charge) = (&Open::default(), &Session::default(), Budget::default().charge());
+            let catalog = Some(Arc::default());
+            let beginning = Beginning { dialect: Dialect::Current, snapshot: None, open, session, catalog, charge };
+            let step = Step { statement: messages::Step::run("DELETE FROM t"), ..Step::default() };
+            Run::begin(connection, beginning).replay(&[step], |_, _| {}).await
+        };
+        let both = async { tokio::join!(server, replica) };
+        let (received, result) = tokio::time::timeout(std::time::Duration::from_secs(60), both).await.unwrap();
+        assert!(result.is_err() && !received.contains("DELETE"), "{received:?}");
+    }
 }
