@@ -86,7 +86,8 @@ pub trait Application: Send + 'static {
         None
     }
 
-    /// The body of a request without effect. A replica that lost its disk orders these to advance an idle group.
+    /// The body of a request without effect. In an idle group these test a silent leader, and readmit a replica that lost
+    /// its disk.
     fn no_op(&self) -> Bytes {
         Bytes::new()
     }

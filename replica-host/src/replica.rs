@@ -274,6 +274,7 @@ async fn launch<A: Application, E: From<A::Fault>>(
     let deferred = Deferred::new(setup.clients.need_acknowledgements());
     let ((to_executor, jobs), (requested, requests)) = (Jobs::new(), mpsc::channel(CONTROLS_MAX));
     let (progress, own_events) = (Progress::new(handle.status.clone()), own_sender.clone());
+    let no_ops = (requested.clone(), application.no_op());
     let executor = Executor {
         application,
         jobs,
@@ -310,7 +311,7 @@ async fn launch<A: Application, E: From<A::Fault>>(
     let vote_guard = VoteGuard { votes, retreat: Retreat::new(me, view.clone()), lost_votes, faults: faults.clone() };
     let links = mesh.clone();
     let send_early = move |message: Message| links.send_others(&message.encode());
-    let outbox = Outbox { send_early, batches, deferred, orphans: orphan_sender, vote_guard };
+    let outbox = Outbox { send_early, batches, deferred, orphans: orphan_sender, no_ops, vote_guard };
     let metrics = Arc::clone(&handle.protocol);
     let distances = Distances::of(&mesh, &view, may_enlarge);
     let ordering = task::run(replica, (clock, distances), Inbox { outside, own }, outbox, status_sender, metrics);

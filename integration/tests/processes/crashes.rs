@@ -17,6 +17,7 @@ use integration::site::{NodeId, PATIENCE, wait_until};
 use integration::skip::say_skipped;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use orderer_node::operations::status::OrderingReport;
 use replica_host::settings::WrittenSettings;
 
 use super::chains::chain_after;
@@ -35,25 +36,28 @@ async fn a_stopped_leader_is_replaced_in_time_and_corrected_without_another_rege
     print!("{}", with_decision_time(400, leader(&three_leaders(LeaderFault::Stop))).await.unwrap());
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn the_dead_leader_of_an_idle_group_is_replaced_before_a_client_comes() {
+    let port = free_ports(4).unwrap().to_string();
+    let network = DevNetwork::start(&["--base-port", &port]).await.unwrap();
+    let leader = idle_regency(&network).await.leader;
+    let (dead, living) = (NodeId::from(leader) + 1, NodeId::from((leader + 1) % 4) + 1);
+    kill(Pid::from_raw(network.file().nodes[dead as usize - 1].pid.cast_signed()), Signal::SIGKILL).unwrap();
+    wait_until("a living node leads", async || {
+        let ordering = network.ordering(living).await?;
+        Ok(ordering.leader != leader && ordering.is_synced)
+    })
+    .await
+    .unwrap();
+}
+
 /// A node counts each regency that begins by its reason, which is `stalled` if the leader before it timed out.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long tier: slow"]
 async fn seven_nodes_pass_over_the_dead_successor_of_a_dead_leader_without_a_second_timeout() {
     let port = free_ports(7).unwrap().to_string();
     let network = DevNetwork::start(&["--base-port", &port, "--nodes", "7"]).await.unwrap();
-    let mut before = network.ordering(7).await.unwrap();
-    wait_until("all nodes vote in one regency and are idle", async || {
-        before = network.ordering(7).await?;
-        let mut are_alike = true;
-        for id in network.ids() {
-            let ordering = network.ordering(id).await?;
-            are_alike &= ordering.regency == before.regency && ordering.is_synced && !ordering.is_silent;
-            are_alike &= ordering.pending_requests == 0;
-        }
-        Ok(are_alike)
-    })
-    .await
-    .unwrap();
+    let before = idle_regency(&network).await;
     let dead = [(before.leader + 1) % 7, before.leader].map(|replica| NodeId::from(replica) + 1);
     let living: Vec<NodeId> = network.ids().into_iter().filter(|id| !dead.contains(id)).collect();
     let count = async |reason: &str| {
@@ -151,6 +155,24 @@ async fn a_node_that_is_told_to_stop_ends_in_good_order() {
 }
 
 /// The machine may be slow. The part `campaigns` of the long tier holds the nodes to the promise itself.
+/// Waits until all nodes vote in one regency and are idle.
+async fn idle_regency(network: &DevNetwork) -> OrderingReport {
+    let mut before = network.ordering(1).await.unwrap();
+    wait_until("all nodes vote in one regency and are idle", async || {
+        before = network.ordering(1).await?;
+        let mut are_alike = true;
+        for id in network.ids() {
+            let ordering = network.ordering(id).await?;
+            are_alike &= ordering.regency == before.regency && ordering.is_synced && !ordering.is_silent;
+            are_alike &= ordering.pending_requests == 0;
+        }
+        Ok(are_alike)
+    })
+    .await
+    .unwrap();
+    before
+}
+
 fn three_leaders(fault: LeaderFault) -> LeaderPlan {
     LeaderPlan {
         fault,

@@ -54,6 +54,32 @@ fn a_request_whose_offer_was_lost_is_ordered_in_an_idle_group() {
 }
 
 #[test]
+fn an_idle_replica_tests_a_silent_leader_once_and_only_if_a_quorum_could_replace_it() {
+    let testers = |world: &mut World| -> Vec<usize> {
+        let now = world.now;
+        let replicas = world.nodes.iter_mut().enumerate().filter_map(|(at, node)| Some((at, node.replica.as_mut()?)));
+        replicas.filter_map(|(at, replica)| replica.take_leader_test(now).then_some(at)).collect()
+    };
+    let mut world = busy(View::flat(GROUP, 4).unwrap(), 1);
+    world.run(10 * SECOND);
+    assert_eq!(testers(&mut world), [0; 0]);
+    deafen(&mut world, 3..4, 0);
+    for expected in [&[][..], &[3], &[]] {
+        world.run(4 * SECOND);
+        assert_eq!(testers(&mut world), expected);
+    }
+    world.cut.clear();
+    world.run(SECOND);
+    world.crash(0);
+    world.crash(1);
+    world.run(10 * SECOND);
+    assert_eq!(testers(&mut world), [0; 0], "no quorum runs");
+    world.restart(1);
+    world.run(SECOND);
+    assert_eq!(testers(&mut world), [2, 3], "the restarted one has not listened for long enough");
+}
+
+#[test]
 fn a_successor_that_dies_a_little_later_is_passed_over_when_it_has_been_silent_for_long_enough() {
     let mut world = busy(View::flat(GROUP, 7).unwrap(), 1);
     world.crash(0);

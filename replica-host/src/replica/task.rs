@@ -8,6 +8,7 @@ pub(super) mod distances;
 use std::sync::Arc;
 use std::time::{Instant, SystemTime};
 
+use bytes::Bytes;
 use mod_smart::replica::StopReason;
 use mod_smart::{Action, Dropped, Event, InstanceId, Message, Regency, Replica, ReplicaId, Request, Sealed, Time};
 use tokio::sync::{mpsc, watch};
@@ -119,6 +120,8 @@ pub(crate) struct Outbox<F, S> {
     pub deferred: Deferred,
     /// Acknowledged requests of evicted clients, which the effects task submits in their place.
     pub orphans: mpsc::Sender<Sealed<Request>>,
+    /// Takes bodies to submit in this replica's name, and the application's body without effect.
+    pub no_ops: (mpsc::Sender<Vec<Bytes>>, Bytes),
     /// Inspects the actions before they are passed on.
     pub vote_guard: VoteGuard<F>,
 }
@@ -194,6 +197,11 @@ pub(crate) async fn run<F: From<HostFault>>(
             missed.into_iter().for_each(|event| replica.handle(clock.now(), event, &mut actions));
         }
         replica.take_early_proposals().for_each(&mut outbox.send_early);
+        if replica.take_leader_test(now) {
+            tracing::info!(leader = %replica.leader(), "the leader has fallen silent: testing it with an empty request");
+            // A full queue holds requests that test the leader as well.
+            drop(outbox.no_ops.0.try_send(vec![outbox.no_ops.1.clone()]));
+        }
         name_open_sessions(|client| replica.next_session(client), &mut actions);
         for batch in batches(outbox.deferred.defer(std::mem::take(&mut actions))) {
             if outbox.batches.send(batch).await.is_err() {
@@ -356,7 +364,7 @@ mod tests {
         let replica = Replica::new(me, view.clone(), limits);
         let request = |sequence| {
             let id = RequestId { client: Client::Frontend(key.id()), session: SessionId(1), sequence };
-            Event::Request(Request { id, body: bytes::Bytes::new() }.seal(group, &key))
+            Event::Request(Request { id, body: Bytes::new() }.seal(group, &key))
         };
         let ((events, outside), (_own, own)) = (mpsc::channel(8), mpsc::channel(1));
         let ((batches, mut disk), (early, mut sent)) = (mpsc::channel(8), mpsc::channel(8));
@@ -366,6 +374,7 @@ mod tests {
             batches: batches.into(),
             deferred: Deferred::new(true),
             orphans: mpsc::channel(1).0,
+            no_ops: (mpsc::channel(1).0, Bytes::new()),
             vote_guard: vote_guard(me, view),
         };
         let status = watch::channel(ReplicaStatus::default()).0;
@@ -410,6 +419,7 @@ mod tests {
             batches: batches.into(),
             deferred: Deferred::new(true),
             orphans: mpsc::channel(1).0,
+            no_ops: (mpsc::channel(1).0, Bytes::new()),
             vote_guard,
         };
         run(replica, (stuck_clock(), Distances::default()), Inbox { outside, own }, outbox, status, Arc::default())

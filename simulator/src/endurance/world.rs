@@ -246,9 +246,11 @@ impl World {
     }
 
     fn ask_for_progress(&mut self, at: ReplicaId) -> Option<()> {
-        let process = self.process(at).filter(|process| process.replica.is_silent())?;
+        let now = Time(0).after(self.now);
+        let process = self.process(at)?;
         let delivered = process.replica.delivered();
-        (std::mem::replace(&mut process.no_op_at, delivered) < delivered).then_some(())?;
+        let waits = process.replica.is_silent() && std::mem::replace(&mut process.no_op_at, delivered) < delivered;
+        (waits || process.replica.take_leader_test(now)).then_some(())?;
         let (requests, mut events) = (process.own_requests.ask(GROUP, &Key::vote(at), Bytes::new()), VecDeque::new());
         self.submit_own(at, requests, &mut events);
         self.work(at, events);

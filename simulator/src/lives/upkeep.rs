@@ -65,9 +65,11 @@ impl World {
         }
         votes.into_iter().for_each(|vote| self.ask(seat, command::encode(&[vote]), Duration::from_secs(20)));
         members.into_iter().for_each(|other| self.knock((other, group)));
+        let now = self.now;
         let run = self.run_mut(seat)?;
         let delivered = run.replica.delivered();
-        if run.replica.is_silent() && std::mem::replace(&mut run.no_op_at, delivered) < delivered {
+        let waits = run.replica.is_silent() && std::mem::replace(&mut run.no_op_at, delivered) < delivered;
+        if waits || run.replica.take_leader_test(now) {
             self.ask(seat, Bytes::new(), Duration::ZERO);
         }
         self.ask_again(seat);

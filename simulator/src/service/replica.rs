@@ -332,7 +332,9 @@ impl World {
             let (micros, nonce) = (node.claimed_micros(self.now), [self.random.u8(..); 32]);
             bodies.push(Reading::sign(group, (*me, process.folder), micros, nonce, &signer(key_of(*place).0)).encode());
         }
-        if replica.is_silent() && std::mem::replace(&mut work.no_op_after, replica.delivered()) < replica.delivered() {
+        let delivered = replica.delivered();
+        let waits = replica.is_silent() && std::mem::replace(&mut work.no_op_after, delivered) < delivered;
+        if waits || replica.take_leader_test(self.now) {
             bodies.push(Bytes::new());
         }
         if self.now >= work.retry_due {

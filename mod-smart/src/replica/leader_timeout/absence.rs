@@ -7,6 +7,9 @@
 //!
 //! A report travels in STATUS, as a wish below the sender's regency.
 //! `docs/internals/leader-change.md#absent-leaders` has the argument.
+//!
+//! Once a regency has begun, only a request that waits can end it. So an idle replica that misses its leader has the
+//! host submit an empty one.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -28,6 +31,8 @@ pub(super) struct Absence {
     pub(super) is_reporting: bool,
     /// The leaders that it has reported since its last delivery: at most `f`, each once.
     pub(super) reported: Voters,
+    /// The regency whose silent leader it has tested last, and since when that leader had been silent.
+    tested: Option<(Regency, Time)>,
 }
 
 /// The last word of another replica.
@@ -68,6 +73,23 @@ impl Replica {
     /// The longest that a running replica is not heard.
     fn silence_max(&self) -> Duration {
         self.limits.status_interval + self.timeout() / 2
+    }
+
+    /// Whether the host shall submit an empty request now, which replaces a dead leader before a client has to wait for
+    /// that. True once for each silence, so a bad link to a working leader costs one instance.
+    #[doc(hidden)]
+    pub fn take_leader_test(&mut self, now: Time) -> bool {
+        let (absence, leader) = (&self.leader_timeout.absence, self.leader());
+        let since = absence.heard.get(&leader).map_or(absence.listens_since, |heard| heard.at);
+        let silence = Some((self.regencies.current, since));
+        let is_missed = leader != self.me && now >= since.after(self.limits.status_interval * STATUSES_MISSED_MAX);
+        let is_idle = self.regencies.is_synced() && !self.is_silent() && self.pending.oldest().is_none();
+        // Without a quorum the request would wait, and depose the leader when all are back.
+        let is_due = is_missed && is_idle && absence.tested != silence && self.view.is_quorum(self.present(now));
+        if is_due {
+            self.leader_timeout.absence.tested = silence;
+        }
+        is_due
     }
 
     /// When this replica reports the leader of its regency, unless it hears from it before.
@@ -123,3 +145,6 @@ impl Replica {
         }
     }
 }
+
+/// Five seconds by default, which is also the election timeout of Fabric's sample for Raft.
+const STATUSES_MISSED_MAX: u32 = 10;
