@@ -2,13 +2,15 @@
 
 use std::sync::Arc;
 
+use block_store::ledger::Ledger;
 use bytes::Bytes;
+use fabric_channel::ConsensusType;
 use fabric_proto::ChannelId;
 use fabric_proto::common::{Block, Status};
 use fabric_proto::metadata::last_config_index;
 use futures::future::BoxFuture;
 use ordering_frontend::api::service::Service;
-use ordering_frontend::channels::{Channel, Channels};
+use ordering_frontend::channels::Channels;
 use prost::Message as _;
 
 use crate::channels::participation::{
@@ -36,6 +38,20 @@ impl Administration {
             return None;
         }
         self.registrar.failure(id).map(|why| format!("channel {id} is out of service at this node: {why}"))
+    }
+
+    /// Fabric's followers give no blocks, but a consenter that was removed from a BFT channel does. So on that type
+    /// every follower does, once it is onboarded.
+    fn readable_ledger(&self, id: &ChannelId, info: &ChannelInfo) -> Result<Arc<Ledger>, FetchError> {
+        if let Some(channel) = self.channels.find(id.as_str()) {
+            return Ok(Arc::clone(channel.ledger()));
+        }
+        if info.relation == ConsensusRelation::Consenter {
+            return Err(FetchError::NotFound);
+        }
+        let (config, ledger) = self.registrar.held(id).ok_or(FetchError::Follower)?;
+        let is_bft = matches!(config.consensus(), ConsensusType::Bft { .. });
+        (is_bft && info.status == ChannelStatus::Active).then_some(ledger).ok_or(FetchError::Follower)
     }
 }
 
@@ -87,33 +103,30 @@ impl crate::channels::participation::Registrar for Administration {
             if let Some(why) = self.out_of_service(&id) {
                 return Err(FetchError::Unreadable(why));
             }
-            let channel = self.channels.find(id.as_str()).ok_or(match info.relation {
-                ConsensusRelation::Consenter => FetchError::NotFound,
-                _ => FetchError::Follower,
-            })?;
-            let reading = spawn_blocking(move || read(&channel, which));
+            let ledger = self.readable_ledger(&id, &info)?;
+            let reading = spawn_blocking(move || read(&ledger, which));
             reading.await.unwrap_or_else(|_| Err(FetchError::Unreadable("this node is stopping".to_owned())))
         })
     }
 }
 
 /// A block that clients may see. Reads files.
-fn read(channel: &Arc<Channel>, which: BlockChoice) -> Result<Bytes, FetchError> {
-    let newest = channel.ledger().certified_height().saturating_sub(1);
+fn read(ledger: &Ledger, which: BlockChoice) -> Result<Bytes, FetchError> {
+    let newest = ledger.certified_height().saturating_sub(1);
     let number = match which {
         BlockChoice::Newest => newest,
         BlockChoice::Oldest => 0,
         BlockChoice::Number(number) => number,
-        BlockChoice::Config => last_config(&block(channel, newest)?)?,
+        BlockChoice::Config => last_config(&block(ledger, newest)?)?,
     };
     if number > newest {
         return Err(FetchError::NoSuchBlock(number));
     }
-    block(channel, number)
+    block(ledger, number)
 }
 
-fn block(channel: &Channel, number: u64) -> Result<Bytes, FetchError> {
-    let stored = channel.ledger().read(number).map_err(|error| FetchError::Unreadable(error.to_string()))?;
+fn block(ledger: &Ledger, number: u64) -> Result<Bytes, FetchError> {
+    let stored = ledger.read(number).map_err(|error| FetchError::Unreadable(error.to_string()))?;
     Ok(stored.ok_or(FetchError::NoSuchBlock(number))?.encoded())
 }
 

@@ -39,6 +39,7 @@ use block_store::ledger::Ledger;
 use bytes::Bytes;
 use channel_life::life::{Input, Life, Refusal, Scope};
 use channel_life::serving::Verdict;
+use fabric_channel::ChannelConfig;
 use fabric_proto::ChannelId;
 use mod_smart::GroupId;
 use ordering_frontend::channels::Channels;
@@ -203,6 +204,11 @@ impl Registrar {
     #[must_use]
     pub fn info(&self, id: &ChannelId) -> Option<ChannelInfo> {
         self.0.service(id).map(|service| service.info)
+    }
+
+    /// The newest configuration of a channel that is ordered or followed here, and its ledger.
+    pub(crate) fn held(&self, id: &ChannelId) -> Option<(Arc<ChannelConfig>, Arc<Ledger>)> {
+        self.0.held(id)
     }
 
     /// Why this node cannot do its work for a channel, and what to do about it.

@@ -140,7 +140,7 @@ impl Inner {
     }
 
     /// The newest configuration known of a channel that is ordered or followed here, and its ledger.
-    fn held(&self, id: &ChannelId) -> Option<(Arc<ChannelConfig>, Arc<Ledger>)> {
+    pub(super) fn held(&self, id: &ChannelId) -> Option<(Arc<ChannelConfig>, Arc<Ledger>)> {
         match self.entries().get(id)? {
             Entry::Consenter { channel, .. } => Some((channel.served.config(), Arc::clone(&channel.ledger))),
             Entry::Follower { following, .. } => {
