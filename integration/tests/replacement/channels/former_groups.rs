@@ -7,7 +7,7 @@ use fabric_proto::common::Status;
 use integration::client::answer;
 use integration::site::wait_until;
 
-use crate::admin::join;
+use crate::admin::{get, join};
 use crate::orderers::{CHANNEL, Orderers};
 
 /// Two channels begin in one group. Gives the group that the test channel has passed through, and the other genesis block.
@@ -79,6 +79,18 @@ async fn a_move_into_a_group_whose_journals_are_lost_is_refused_and_the_remedy_w
     orderers.change(1, &["incarnation", "--to", advised]).await;
     sent.extend(orderers.order(4, 5).await);
     orderers.check_chain(&sent).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
+async fn a_move_lets_no_node_wait_again_for_a_former_group_that_cannot_readmit_it() {
+    let (mut orderers, between, _) = after_two_moves().await;
+    orderers.lose_group(&[3, 4], &between).await;
+    orderers.wait_until_ready(3).await;
+    orderers.change(3, &["incarnation"]).await;
+    orderers.check_chain_at(&[3], &orderers.order(3, 5).await).await;
+    let page = get(orderers.operations(3), "/readyz?all").await.text();
+    assert!(!page.contains(&format!("former group {}", &between.to_str().unwrap()[..8])), "{page}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

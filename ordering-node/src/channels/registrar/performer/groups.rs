@@ -101,7 +101,8 @@ impl Performer<'_> {
             delivered: InstanceId(0),
             doubted_from: Instant::now() + DOUBTED_AFTER,
         };
-        self.inner.remembered.lock().insert(self.inner.hosting.former_group(span)?.id(), missed);
+        // Each later move names the group again, and must not undo what has been found out about it.
+        self.inner.remembered.lock().entry(self.inner.hosting.former_group(span)?.id()).or_insert(missed);
         Ok(())
     }
 
