@@ -160,7 +160,13 @@ fn not_voting(group: &Group) -> Option<Obstacle> {
         return Some(Obstacle::new(Reason::JournalsLost, what));
     }
     if !group.view.is_quorum(voting) {
-        let what = format!("no quorum of its consenters votes (away or non-voting: {})", group.names_outside(voting));
+        let present = group.those(|_| true);
+        let what = match !group.has_begun && voting.is_empty() && !group.view.is_founding_quorum(present) {
+            true => {
+                format!("its group begins when more consenters run and have joined ({})", group.names_outside(present))
+            }
+            false => format!("no quorum of its consenters votes (away or non-voting: {})", group.names_outside(voting)),
+        };
         return Some(Obstacle::new(Reason::TooFewVote, what));
     }
     (!voting.contains(group.me)).then(|| Reason::NotVoting.into())

@@ -237,7 +237,10 @@ impl Reason {
                  (docs/troubleshooting.md#the-channel-does-not-accept-the-node)"
             }
             Self::Standstill => "Compare `status` on all nodes, and look for hung nodes and full disks",
-            Self::NotCertified => "Look for late nodes and bad signatures in `status`, and for a slow disk here",
+            Self::NotCertified => {
+                "Look for late nodes and bad signatures in `status`, and for a slow disk here. Start a consenter that was \
+                 just removed, because it may have to sign that block"
+            }
             Self::NoSpace => "Free space (docs/backup-and-recovery.md#a-full-disk)",
             Self::Identity => "See docs/troubleshooting.md#the-channel-does-not-accept-the-node",
             Self::Token => "Repair the token or the connection to it (docs/keys.md#when-the-token-fails)",

@@ -166,6 +166,16 @@ fn a_cause_that_can_be_computed_ends_the_service_at_once_and_names_the_members()
 }
 
 #[test]
+fn a_group_that_has_not_begun_names_only_those_for_whom_it_waits() {
+    let mut world = World::starting();
+    world.group.view = View::crash_only(world.group_id, 4).unwrap();
+    (1..=3).for_each(|id| world.says(id, |it| it.votes = false));
+    world.leaves(4);
+    assert_eq!(world.after(1), "waiting too_few_vote");
+    assert!(world.judge.verdict().to_string().contains("have joined (node 4)"), "{}", world.judge.verdict());
+}
+
+#[test]
 fn what_no_report_shows_ends_the_service_within_fifteen_seconds() {
     let mut world = World::serving();
     world.heights = Heights { cut: 11, stored: 11, ..world.heights };
