@@ -12,7 +12,7 @@ mod messages;
 use std::num::NonZeroU32;
 use std::time::{Duration, SystemTime};
 
-use fabric_channel::{ChannelConfig, OrdererCapabilities};
+use fabric_channel::{ChannelConfig, Consenter, OrdererCapabilities};
 use mod_smart::{ReplicaId, View, Voters};
 
 pub use self::messages::{Inquiry, Outcome, Proposal, Standing};
@@ -147,6 +147,28 @@ impl Census<'_> {
             "it would leave the channel without a live quorum: too few of its consenters have the channel; it is missing \
              at {others}. Start these nodes and join them with the present config block first"
         ))
+    }
+
+    /// Whether an etcdraft channel of one consenter may go without a trial to a newcomer that has yet to join, as in
+    /// Fabric. It pauses until then. The newcomer has shown the one key by which it is known, so that join is all that
+    /// is missing, and a group of two depends on it from now on anyway.
+    #[must_use]
+    pub fn lacks_only_a_join(&self, current: &ChannelConfig, next: &ChannelConfig) -> bool {
+        let founders = founders(current, next);
+        let is_ready = |(member, (consenter, reply)): (ReplicaId, (&Consenter, &Reply))| {
+            let has_one_key = [&consenter.client_tls_cert, &consenter.server_tls_cert]
+                .iter()
+                .all(|certificate| certificate.spki_der() == consenter.pinned_key());
+            let Reply::Standing(standing) = reply else { return false };
+            !standing.has_begun
+                && if founders.contains(member) {
+                    standing.holds_channel
+                } else {
+                    has_one_key && !standing.holds_channel
+                }
+        };
+        let mut members = self.view.replicas().zip(next.consenters().iter().zip(self.replies));
+        current.consenters().len() == 1 && self.view.n() == 2 && !founders.is_empty() && members.all(is_ready)
     }
 
     fn those(&self, is_wanted: impl Fn(&Standing) -> bool) -> Voters {

@@ -56,12 +56,23 @@ impl Lookout<'_> {
         let asking = sightings.iter().map(|(consenter, seen)| self.inquire(consenter, *seen, &coming, next));
         let (replies, lines): (Vec<_>, Vec<_>) = join_all(asking).await.into_iter().unzip();
         let census = Census { view, replies: &replies };
+        if census.lacks_only_a_join(current, next) && self.answer_at_their_addresses(next).await {
+            let channel = next.channel_id();
+            tracing::warn!("channel {channel}: after this update it orders nothing until its new consenter has joined");
+            return Ok(());
+        }
         census.check_move(current, next, SystemTime::now())?;
         if census.has_older() {
             return reach::check_move(view, Voters::NONE, &sightings);
         }
         let (sequence, envelope) = (update.sequence(), update.envelope().clone());
         trial::propose(lines, (&coming, next), &Proposal { may_be_new: census.may_be_new(), sequence, envelope }).await
+    }
+
+    /// Dials this node too, which nobody may have had to reach so far.
+    async fn answer_at_their_addresses(&self, next: &ChannelConfig) -> bool {
+        let answers = async |it| self.answers(&self.directory.contact_to_come(contact_of(it)), None).await;
+        join_all(next.consenters().iter().map(answers)).await.into_iter().all(|answers| answers)
     }
 
     async fn inquire(
