@@ -117,14 +117,14 @@ impl OrderingGroup {
     /// Whether the configurations of its channels have group marks.
     #[must_use]
     pub fn has_marks(&self) -> bool {
-        self.marks.iter().any(|mark| mark != ChannelConfig::IDEMIX_MARK)
+        self.marks.iter().any(|mark| mark != ChannelConfig::RELEASE_MARK)
     }
 
-    /// Whether the configurations of its channels have Idemix MSPs and capability V3_0.
+    /// Whether releases before 0.3.0 cannot read the configurations of its channels.
     #[doc(hidden)]
     #[must_use]
-    pub fn has_idemix_under_v3(&self) -> bool {
-        self.marks.iter().any(|mark| mark == ChannelConfig::IDEMIX_MARK)
+    pub fn bars_earlier_releases(&self) -> bool {
+        self.marks.iter().any(|mark| mark == ChannelConfig::RELEASE_MARK)
     }
 
     /// Why the weights that were configured are not in force here, if they are not.

@@ -345,8 +345,8 @@ pub enum EnvelopeReject {
     /// The CONFIG envelope does not yield the next configuration.
     #[error(transparent)]
     Config(#[from] Box<ConfigTransactionReject>),
-    /// The CONFIG envelope brings the channel its first group mark, and the group's level is too low for that.
-    #[error("the first group mark of a channel needs level {}", Level::GROUP_MARKS)]
+    /// The group's level is too low for the CONFIG envelope, for example because it brings the first group mark.
+    #[error("the update needs a higher level, as the first group mark of a channel needs level {}", Level::GROUP_MARKS)]
     FirstMark,
 }
 

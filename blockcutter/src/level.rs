@@ -11,7 +11,7 @@
 //! | 2 | a group forgets channels that have moved, and no count of past channels or opening votes refuses a new one; frontends admit what [`fabric_channel::first_release`] names | 3 |
 //! | 3 | those of level 2, with a compact state and journal | 4 |
 //! | 4 | those of level 3, and an update may bring a channel its first group mark | 5 |
-//! | 5 | those of level 4, and an update that fails [`channel_life::guard::check_rule`] is skipped, as is a configuration that is too costly to read; all members together can close a chain; a busy channel remembers more envelopes; a leader far from the others proposes larger batches | 6 |
+//! | 5 | those of level 4, and an update that fails [`channel_life::guard::check_rule`] is skipped, as is a configuration that is too costly to read; all members together can close a chain; one of two consenters can leave; type BFT can come before capability V3_0; a busy channel remembers more envelopes; a leader far from the others proposes larger batches | 6 |
 //!
 //! From level 2 on, a group keeps about 100 bytes of a channel that has moved: its name, its first and last header hash
 //! in this group, and its last config sequence. So the channel cannot open there again, late envelopes are passed on,
@@ -28,7 +28,7 @@
 pub(crate) mod cost;
 
 use bytes::Bytes;
-use fabric_channel::{ChannelConfig, PublicKey, group_marks};
+use fabric_channel::{ChannelConfig, PublicKey, consenter_set, group_marks};
 use mod_smart::{GroupId, ReplicaId, View};
 
 /// A version of the rules. A group's level never decreases.
@@ -51,12 +51,26 @@ impl Level {
     /// The highest level that this release can execute.
     pub const HIGHEST: Self = Self::GUARDED;
 
-    /// Whether a group of this level orders the update that leads from `current` to `next`. Earlier releases refuse
-    /// every group mark, so none of them orders a channel that has one already.
+    /// Whether a group of this level orders the update that leads from `current` to `next`.
     #[must_use]
     pub fn allows(self, current: &ChannelConfig, next: &ChannelConfig) -> bool {
-        (self >= Self::GROUP_MARKS || !group_marks::is_first(current, next))
-            && (self >= Self::GUARDED || !group_marks::is_first_portable(current, next))
+        Self::needed_by(current, next).is_none_or(|(needed, _)| self >= needed)
+    }
+
+    /// The level that this update needs, and for what. Earlier releases refuse every group mark, so none of them orders
+    /// a channel that has one already.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn needed_by(current: &ChannelConfig, next: &ChannelConfig) -> Option<(Self, &'static str)> {
+        if group_marks::is_first_portable(current, next) {
+            Some((Self::GUARDED, "the first portable mark of a channel"))
+        } else if consenter_set::check_quorum_stays(current, next).is_err() {
+            Some((Self::GUARDED, "removing or replacing one of two consenters"))
+        } else if next.awaits_bft_capability() && !current.awaits_bft_capability() {
+            Some((Self::GUARDED, "type BFT before capability V3_0"))
+        } else {
+            group_marks::is_first(current, next).then_some((Self::GROUP_MARKS, "the first group mark of a channel"))
+        }
     }
 
     /// The highest known level that `f + 1` members report or exceed, so that one of them is correct.

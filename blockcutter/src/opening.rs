@@ -48,15 +48,15 @@ pub(crate) enum Marks {
     Any,
     /// The group's id has none, so a member may run a release that cannot read them.
     None,
-    /// Any, and the group's id says that its channels have Idemix under V3_0, which no earlier release reads.
-    AnyAndIdemix,
+    /// Any, and the group's id says that no earlier release can read its channels.
+    AnyAndNewer,
 }
 
 impl Marks {
     pub(crate) fn admit(self, config: &ChannelConfig) -> Result<(), ConfigBlockReject> {
         // Such a release accepts portable marks, as Fabric does.
         let is_marked = self == Self::None && config.orderer_capabilities().bars_fabric();
-        if is_marked || (self != Self::AnyAndIdemix && config.has_idemix_under_v3()) {
+        if is_marked || (self != Self::AnyAndNewer && config.bars_earlier_releases()) {
             Err(ConfigBlockReject::GroupMarks)
         } else {
             Ok(())

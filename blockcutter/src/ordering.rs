@@ -76,12 +76,11 @@ impl Ordering {
         Self { marks: Marks::None, ..Self::new(view) }
     }
 
-    /// The same for a group of channels that have Idemix MSPs and capability V3_0. For that reason no other group opens
-    /// them.
+    /// The same for a group of channels that earlier releases cannot read. For that reason no other group opens them.
     #[doc(hidden)]
     #[must_use]
-    pub fn with_idemix(view: View) -> Self {
-        Self { marks: Marks::AnyAndIdemix, ..Self::new(view) }
+    pub fn without_earlier_releases(view: View) -> Self {
+        Self { marks: Marks::AnyAndNewer, ..Self::new(view) }
     }
 
     /// Executes a request body of `client` that instance `at` ordered, and appends the results to `out`.

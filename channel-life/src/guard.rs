@@ -63,6 +63,7 @@ pub fn check_rule(current: &ChannelConfig, next: &ChannelConfig) -> Result<(), R
     certifying::check_update(&now, &then)?;
     changing::check_writers(&now, &then)?;
     changing::check_update(current, next)?;
+    changing::check_bft_capability(current, next)?;
     peers::check_update(current, next)
 }
 

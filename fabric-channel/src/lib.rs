@@ -44,12 +44,12 @@
 //!
 //! - [`ChannelConfig`] refuses what makes a Fabric orderer halt later or what peers of other versions stop at:
 //!   consenter ids that repeat or are zero, unreadable consenter certificates, unknown MSPs of consenters, options
-//!   that do not parse, an empty consenter set, the consenter mapping without capability V3_0, a missing
-//!   BlockValidation policy.
+//!   that do not parse, an empty consenter set, a missing BlockValidation policy, and the consenter mapping without
+//!   capability V3_0, except on type BFT in maintenance.
 //! - Idemix identities are not read, and no update brings an Idemix MSP or changes one.
 //! - Some kinds and sizes of keys, and non-canonical encodings of a signer's certificate: the table below
 //!   lists them with their reasons.
-//! - Updates: the type BFT may not come without capability V3_0 or without its derived BlockValidation policy, a
+//! - Updates: the type BFT may not come without its derived BlockValidation policy, a
 //!   consenter that stays needs a TLS certificate of a known issuer even after expiry, and
 //!   [`ConfigChange::check_orderable`] refuses updates without any effect and all that [`ChannelConfig`] refuses.
 //!   Whether enough consenters of type etcdraft are running is not checked.

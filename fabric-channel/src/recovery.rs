@@ -21,7 +21,7 @@ use thiserror::Error;
 
 use crate::config::channel_config::ChannelConfig;
 use crate::filters;
-use crate::update::config_transaction;
+use crate::update::{config_transaction, consenter_set};
 
 /// The hash of a block's header.
 pub type Hash = [u8; 32];
@@ -168,7 +168,7 @@ impl Proposal {
     /// Checks the blocks of a proposal against the chain before the first of them.
     ///
     /// # Errors
-    /// A block could not have been ordered there, or the last one does not raise the incarnation.
+    /// A block could not have been ordered there, or the last one does not raise the incarnation or keep a quorum.
     pub fn check(mut end: ChainEnd, blocks: Vec<Block>) -> Result<Self, Flaw> {
         let mut entries = Vec::new();
         for block in blocks {
@@ -178,10 +178,11 @@ impl Proposal {
             entries.push(Proposed { header: block.header.clone().unwrap_or_default(), block, config });
         }
         let incarnation = |config: &ChannelConfig| config.orderer_capabilities().incarnation();
-        if entries.last().is_none_or(|last| incarnation(&end.config) <= incarnation(&last.config)) {
-            let why = "it does not raise the incarnation, so it is no recovery block".to_owned();
-            return Err(Flaw { number: end.next.saturating_sub(1), why });
-        }
+        let flaw = |why: String| Flaw { number: end.next.saturating_sub(1), why };
+        let last = entries.last().filter(|last| incarnation(&end.config) > incarnation(&last.config));
+        let last =
+            last.ok_or_else(|| flaw("it does not raise the incarnation, so it is no recovery block".to_owned()))?;
+        consenter_set::check_quorum_stays(&last.config, &end.config).map_err(|why| flaw(why.to_string()))?;
         Ok(Self { entries, end })
     }
 

@@ -1,4 +1,4 @@
-//! Which updates may bring or change a group mark, and at which level.
+//! Which updates may bring or change a group mark, and which moves need a level.
 
 use blockcutter::{Command, EnvelopeReject, Level, Objection, Ordering, SkipReason, Verification, command};
 use bytes::Bytes;
@@ -70,6 +70,22 @@ fn the_first_mark_is_invalid_and_skipped_below_level_4() {
         }
         assert_moves(ordering.successor(ordering.snapshot()).unwrap(), envelope);
     }
+}
+
+#[test]
+fn one_of_two_consenters_leaves_from_level_5_on() {
+    let remove = |tree: &mut ConfigTree, id| remove_consenter(tree, &ConsenterSelector::Id(id)).unwrap();
+    let two = edited(&opened(&Genesis::free().block()), |tree| [3, 4].into_iter().for_each(|id| remove(tree, id)));
+    let mut ordering = opened(&block_of(0, Bytes::new(), vec![two]));
+    let envelope = edited(&ordering, |tree| remove(tree, 2));
+    for next in 2..=Level::GUARDED.0 {
+        assert!(validate(&ordering, &envelope).is_err());
+        let before = ordering.snapshot();
+        assert_eq!(skips(&order_config(&mut ordering, 1, envelope.clone())).len(), 1);
+        assert_eq!(ordering.snapshot(), before);
+        order(&mut ordering, replica(0), Command::RaiseLevel { level: Level(next), consents: Vec::new() });
+    }
+    assert_moves(ordering, envelope);
 }
 
 #[test]

@@ -24,6 +24,16 @@ pub(super) fn check_update(current: &ChannelConfig, next: &ChannelConfig) -> Res
     cramped(next).filter(|_| is_lowered || cramped(current).is_none()).map_or(Ok(()), stops)
 }
 
+/// Refuses type BFT without capability V3_0 unless that can follow, because only then can the maintenance end.
+pub(super) fn check_bft_capability(current: &ChannelConfig, next: &ChannelConfig) -> Result<(), Refusal> {
+    let why = match next.awaits_bft_capability() {
+        true if current.has_bft_capability() => "keep that capability",
+        true if next.msps().has_idemix() => "no update may add that beside an Idemix MSP, so remove that MSP first",
+        _ => return Ok(()),
+    };
+    Err(Refusal::Stops(format!("with type BFT the maintenance can end only under channel capability V3_0: {why}")))
+}
+
 /// Refuses an update after which no consenter may sign the CONFIG envelope of the next one.
 pub(super) fn check_writers(now: &Roll<'_>, then: &Roll<'_>) -> Result<(), Refusal> {
     if satisfies(then, WRITERS) || !satisfies(now, WRITERS) {

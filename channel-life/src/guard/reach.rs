@@ -79,12 +79,18 @@ fn check(
     }
     let missing: Vec<String> =
         sightings.iter().filter_map(|(consenter, it)| Some(name(consenter) + absence(*it)?)).collect();
+    let last_resort = match sightings.len() {
+        2 => "To give one of two consenters a new key, remove it, restart its node with that key, and add it again",
+        _ => {
+            "If that is not enough, first start the node at its new address and with its new keys, and send the update to \
+             another one"
+        }
+    };
     Err(format!(
         "it would leave the channel without a live quorum: of its {} consenters {} are in reach, which is too few; not in \
          reach: {}. Start the nodes that do not run, and join new ones with the present config block first. Change keys or \
          addresses of one consenter at a time, and restart its node with what the channel then names before you change \
-         the next. If that is not enough, first start the node at its new address and with its new keys, and send the \
-         update to another one",
+         the next. {last_resort}",
         sightings.len(),
         sightings.len() - missing.len(),
         missing.join(", ")

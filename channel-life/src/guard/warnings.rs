@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use fabric_channel::update::ElementKey;
-use fabric_channel::{ChannelConfig, Consenter, Identity, name_consenters};
+use fabric_channel::{ChannelConfig, ConsensusState, Consenter, Identity, name_consenters};
 
 use super::changing::{self, READERS, Scope, WRITERS};
 use super::peers::has_tls_issuer;
@@ -101,7 +101,18 @@ pub(super) fn of_update(now: &Roll<'_>, then: &Roll<'_>) -> Vec<String> {
 }
 
 pub(super) fn of_config(roll: &Roll<'_>) -> Vec<String> {
-    [of_signers(roll), typos::find(roll.config)].concat()
+    [of_signers(roll), typos::find(roll.config), Vec::from_iter(maintenance(roll.config))].concat()
+}
+
+fn maintenance(config: &ChannelConfig) -> Option<String> {
+    let remedy = match config.awaits_bft_capability() {
+        true => {
+            "with type BFT it cannot leave maintenance without channel capability V3_0, which needs peers of Fabric 3"
+        }
+        false => "set the state of ConsensusType to STATE_NORMAL when you are done",
+    };
+    let effect = "it is in maintenance, so only updates are ordered and peers get no blocks";
+    (config.state() == ConsensusState::Maintenance).then(|| format!("{effect}: {remedy}"))
 }
 
 pub(super) fn of_signers(roll: &Roll<'_>) -> Vec<String> {
@@ -127,16 +138,19 @@ pub(super) fn of_signers(roll: &Roll<'_>) -> Vec<String> {
 
 /// Says how few nodes may fail, if the group tolerates more.
 fn margin(roll: &Roll<'_>) -> Option<String> {
-    let tolerated = roll.view.as_ref().map(mod_smart::View::f).filter(|f| *f > 0 && roll.can_certify())?;
-    let ids = || roll.seats.iter().map(|seat| seat.consenter.id);
-    let needed: Vec<u32> = ids().filter(|id| !roll.only(|it| it.id != *id).can_certify()).collect();
+    let view = roll.view.as_ref().filter(|_| roll.can_certify())?;
+    // Three consenters tolerate no malicious node, but order without any one.
+    let spared =
+        roll.seats.iter().filter(|seat| view.is_quorum(view.replicas().filter(|it| *it != seat.replica).collect()));
+    let ids = spared.map(|seat| seat.consenter.id);
+    let needed: Vec<u32> = ids.filter(|id| !roll.only(|it| it.id != *id).can_certify()).collect();
     if !needed.is_empty() {
         let needed = name_consenters(&needed);
         return Some(format!(
             "every block needs the signature of {needed}: the channel stops while such a node is down"
         ));
     }
-    let invalid = roll.invalid().count();
-    (invalid > 0)
+    let (tolerated, invalid) = (view.f(), roll.invalid().count());
+    (tolerated > 0 && invalid > 0)
         .then(|| format!("of the {tolerated} faults that its group tolerates, invalid identities take {invalid}"))
 }

@@ -92,7 +92,7 @@ pub enum ConfigError {
     /// A type other than BFT and etcdraft.
     #[error("/Channel/Orderer/ConsensusType: type {0:?} is not supported, only \"BFT\" and \"etcdraft\" are")]
     UnknownConsensusType(String),
-    /// Type BFT without channel capability V3_0.
+    /// Type BFT without channel capability V3_0, outside maintenance.
     #[error("/Channel/Orderer/ConsensusType: type BFT needs channel capability V3_0")]
     BftWithoutCapability,
     /// A consenter mapping without channel capability V3_0; older peers stop at the unknown value.
@@ -172,7 +172,10 @@ impl ChannelConfig {
         check_capabilities(&bundle, &orderer)?;
         count_consenters(&bundle, &orderer)?;
         let consensus = read_consensus_type(&bundle, &orderer)?;
-        let consenters = read_consenters(&consensus, &orderer, bundle.msps())?;
+        let mut consenters = read_consenters(&consensus, &orderer, bundle.msps())?;
+        if !bundle.capabilities().has_bft() {
+            consenters.iter_mut().for_each(|consenter| consenter.identity = None);
+        }
         Self::assemble(bundle, orderer, consensus, consenters)
     }
 
@@ -261,23 +264,31 @@ impl ChannelConfig {
         self.orderer.capabilities.group_marks().next().is_some()
     }
 
-    /// Whether it has both an Idemix MSP and capability V3_0.
+    /// Whether it has type BFT and still lacks capability V3_0, which is valid only in maintenance. Peers then read no
+    /// consenter ids in signatures, so its consenters have no identities, and are known and sign as on etcdraft.
     #[doc(hidden)]
     #[must_use]
-    pub fn has_idemix_under_v3(&self) -> bool {
-        self.msps().has_idemix_under_v3()
+    pub fn awaits_bft_capability(&self) -> bool {
+        matches!(self.consensus, ConsensusType::Bft { .. }) && !self.has_bft_capability()
     }
 
-    /// What tells its group from others of the same consenters: its group marks, and whether it has Idemix under V3_0.
-    /// Earlier releases cannot read the latter, so they never compute the id of such a group.
+    /// Whether releases before 0.3.0 cannot read it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn bars_earlier_releases(&self) -> bool {
+        self.msps().has_idemix_under_v3() || self.awaits_bft_capability()
+    }
+
+    /// What tells its group from others of the same consenters: its group marks, and whether earlier releases can read
+    /// it. So those never compute the id of a group whose channels they cannot read.
     #[doc(hidden)]
     pub fn marks_of_group(&self) -> impl Iterator<Item = &str> {
-        self.orderer.capabilities.group_marks().chain(self.has_idemix_under_v3().then_some(Self::IDEMIX_MARK))
+        self.orderer.capabilities.group_marks().chain(self.bars_earlier_releases().then_some(Self::RELEASE_MARK))
     }
 
     /// No capability of this name is a mark.
     #[doc(hidden)]
-    pub const IDEMIX_MARK: &'static str = "idemix";
+    pub const RELEASE_MARK: &'static str = "since 0.3";
 
     /// The limits by which blocks are cut.
     #[must_use]
@@ -411,10 +422,16 @@ fn check_capabilities(bundle: &Bundle, orderer: &OrdererGroup) -> Result<(), Con
     if let Some(name) = orderer.capabilities.unknown() {
         return Err(ConfigError::UnknownCapability { group: "/Channel/Orderer", name: name.to_owned() });
     }
-    if orderer.consenter_mapping.is_some() && !bundle.capabilities().has_bft() {
+    if orderer.consenter_mapping.is_some() && !may_be_bft(bundle, orderer) {
         return Err(ConfigError::MappingWithoutCapability);
     }
     Ok(())
+}
+
+/// Fabric lets the type come before the capability. Here both must be in force when the maintenance ends.
+fn may_be_bft(bundle: &Bundle, orderer: &OrdererGroup) -> bool {
+    let configured = &orderer.consensus_type;
+    bundle.capabilities().has_bft() || configured.r#type == "BFT" && configured.state == i32::from(State::Maintenance)
 }
 
 /// Refuses too many consenters before they are decoded: an empty one has two bytes, and takes over a hundred.
@@ -434,7 +451,7 @@ fn count_consenters(bundle: &Bundle, orderer: &OrdererGroup) -> Result<(), Confi
 fn read_consensus_type(bundle: &Bundle, orderer: &OrdererGroup) -> Result<ConsensusType, ConfigError> {
     let configured = &orderer.consensus_type;
     match configured.r#type.as_str() {
-        "BFT" if !bundle.capabilities().has_bft() => Err(ConfigError::BftWithoutCapability),
+        "BFT" if !may_be_bft(bundle, orderer) => Err(ConfigError::BftWithoutCapability),
         "BFT" => Ok(ConsensusType::Bft { options: BftOptions::from_metadata(&configured.metadata)? }),
         "etcdraft" => Ok(ConsensusType::EtcdRaft {
             metadata: go::decode::<ConfigMetadata>(configured.metadata.clone())

@@ -31,7 +31,7 @@ pub struct Consenter {
     /// Its organization's MSP; on etcdraft the one whose TLS authorities issued its server certificate, if there is
     /// one: the first of several, and none with an ID above 4 KiB. Its node may sign as a member of another.
     pub msp_id: Option<String>,
-    /// Its signing identity, only on type BFT.
+    /// Its signing identity, only on type BFT with capability V3_0.
     pub identity: Option<ConsenterIdentity>,
     /// The TLS certificate that it presents as a client.
     pub client_tls_cert: Certificate,

@@ -156,7 +156,14 @@ impl Msps {
 
     /// Only a Fabric later than 3.1.5 makes such a configuration, and no earlier release of this service reads it.
     pub(crate) fn has_idemix_under_v3(&self) -> bool {
-        self.version >= MspVersion::V3_0 && self.members.values().any(|member| member.msp.is_none())
+        self.version >= MspVersion::V3_0 && self.has_idemix()
+    }
+
+    /// Whether one of them is an Idemix MSP.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_idemix(&self) -> bool {
+        self.members.values().any(|member| member.msp.is_none())
     }
 
     /// An Idemix MSP that is not defined in the same way among the others.

@@ -3,7 +3,8 @@
 //! An ordering group never changes: its members are the consenters with their pinned keys. Another host, port or
 //! certificate with the same key affects only how a member is reached. Another set moves the channel to another group
 //! (docs/internals/membership.md#succession), whose members continue from the last decision of the old one. They must
-//! include a quorum of the old members, so that enough of them know what the old group committed to.
+//! include a quorum of the old members, so that enough of them know what the old group committed to. Two consenters
+//! tolerate no fault, so from level 5 on one of them is enough.
 
 use thiserror::Error;
 
@@ -59,7 +60,7 @@ pub fn is_same(current: &ChannelConfig, next: &ChannelConfig) -> bool {
 }
 
 /// Checks that the channel can be ordered by the consenters of `next` after those of `current`: they are the same, or a
-/// quorum of the present ones is among them, and they are enough for its policy BlockValidation. It includes
+/// quorum of the present ones or one of two is among them, and they are enough for its policy BlockValidation. It includes
 /// [`group_marks::check`].
 ///
 /// # Errors
@@ -71,16 +72,29 @@ pub fn check(current: &ChannelConfig, next: &ChannelConfig) -> Result<(), MoveEr
             return Err(MoveError::SharedKey(first.id, second.id));
         }
     }
-    let lost: Vec<u32> = now.iter().filter(|member| !is_kept(member, current, next)).map(|member| member.id).collect();
-    let (kept, needed) = (now.len() - lost.len(), bft_quorum(now.len()));
-    if kept < needed {
-        return Err(MoveError::TooFewKept { kept, needed, lost });
-    }
+    check_kept(current, next, if now.len() == 2 { 1 } else { bft_quorum(now.len()) })?;
     let (consenters, needed) = (then.len(), next.block_policy().policy().fewest_signers());
     if needed.is_none_or(|needed| needed > consenters) {
         return Err(MoveError::TooFewSigners { consenters, needed });
     }
     Ok(group_marks::check(current, next)?)
+}
+
+/// Checks that a quorum of the present consenters stays, also if they are two. Levels below 5 demand that, and so does
+/// a recovery, in which the other one might order on.
+///
+/// # Errors
+/// [`MoveError::TooFewKept`].
+#[doc(hidden)]
+pub fn check_quorum_stays(current: &ChannelConfig, next: &ChannelConfig) -> Result<(), MoveError> {
+    check_kept(current, next, bft_quorum(current.consenters().len()))
+}
+
+fn check_kept(current: &ChannelConfig, next: &ChannelConfig, needed: usize) -> Result<(), MoveError> {
+    let now = current.consenters();
+    let lost: Vec<u32> = now.iter().filter(|member| !is_kept(member, current, next)).map(|member| member.id).collect();
+    let kept = now.len() - lost.len();
+    if kept < needed { Err(MoveError::TooFewKept { kept, needed, lost }) } else { Ok(()) }
 }
 
 /// The ids in `next` of the consenters that `current` has too.
@@ -105,16 +119,15 @@ fn is_one(now: &Consenter, then: &Consenter, current: &ChannelConfig, next: &Cha
 }
 
 fn is_bft(config: &ChannelConfig) -> bool {
-    matches!(config.consensus(), ConsensusType::Bft { .. })
+    matches!(config.consensus(), ConsensusType::Bft { .. }) && config.has_bft_capability()
 }
 
-/// One or two consenters are their own quorum, so none of them can leave, and a new key counts as leaving.
+/// The only consenter cannot leave, and a new key counts as leaving.
 fn workaround(consenters: usize) -> &'static str {
-    if bft_quorum(consenters) < consenters {
+    if consenters > 1 {
         return "do it in steps";
     }
-    "add consenters until there are three, then replace or remove one at a time; a channel cannot shrink to one \
-     consenter, and a certificate that is renewed for the same key needs none of this"
+    "add a consenter first; a certificate that is renewed for the same key needs none of this"
 }
 
 fn needed_text(needed: Option<usize>) -> String {

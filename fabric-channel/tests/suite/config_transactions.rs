@@ -311,10 +311,8 @@ fn other_addresses_of_the_same_nodes_are_fine_and_other_nodes_are_not() {
     let text = "the update keeps 2 of 4 consenters, but a channel moves only with a quorum of them, 3 (without the present \
                 2, 4): do it in steps";
     assert_eq!(error.to_string(), text);
-    for consenters in [1, 2] {
-        let text = MoveError::TooFewKept { kept: consenters - 1, needed: consenters, lost: vec![1] }.to_string();
-        assert!(text.contains("add consenters until there are three") && !text.contains("in steps"), "{text}");
-    }
+    let text = MoveError::TooFewKept { kept: 0, needed: 1, lost: vec![1] }.to_string();
+    assert!(text.contains("add a consenter first") && !text.contains("in steps"), "{text}");
     let shared = |mapping: &mut Orderers| {
         mapping.consenter_mapping[0].identity = mapping.consenter_mapping[1].identity.clone();
     };

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use fabric_channel::authoring::UpdateDraft;
-use fabric_channel::authoring::edit::{BatchEdit, set_incarnation};
+use fabric_channel::authoring::edit::{BatchEdit, ConsenterSelector, remove_consenter, set_incarnation};
 use fabric_channel::config_tree::ConfigTree;
 use fabric_channel::consenter_set::is_same;
 use fabric_channel::recovery::{ChainEnd, Memory, Proposal, Refusal, merge_tails};
@@ -88,6 +88,24 @@ fn a_proposal_that_no_group_could_have_ordered_is_refused() {
     // A channel whose policies ask for signatures.
     let mut strict = ChainEnd { config: Arc::new(config("bft/genesis")), ..certified() };
     assert!(strict.extend(&good[0]).is_err() && strict.extend(&blocks(certified(), &[])[0]).is_err());
+}
+
+#[test]
+fn one_of_two_consenters_may_leave_in_the_tail_but_not_in_the_recovery_block() {
+    let remove = |tree: &mut ConfigTree, id| remove_consenter(tree, &ConsenterSelector::Id(id)).unwrap();
+    let mut two = certified();
+    for id in [4, 3] {
+        two.extend(&config_block(&two, |tree| remove(tree, id))).unwrap();
+    }
+    let (removal, mut one) = (config_block(&two, |tree| remove(tree, 2)), two.clone());
+    one.extend(&removal).unwrap();
+    Proposal::check(two.clone(), [vec![removal], blocks(one, &[])].concat()).unwrap();
+
+    let alone = config_block(&two, |tree| {
+        remove(tree, 2);
+        set_incarnation(tree, two.next_incarnation().unwrap()).unwrap();
+    });
+    assert!(Proposal::check(two, vec![alone]).unwrap_err().to_string().contains("keeps 1 of 2 consenters"));
 }
 
 #[test]

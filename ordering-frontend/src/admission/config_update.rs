@@ -109,7 +109,7 @@ fn wrap_update_with(
     let change = change.map_err(|error| applying(error.to_string()))?;
     let next = change.check_orderable().map_err(|error| applying(error.to_string()))?;
     consenter_set::check(config, &next).map_err(|error| applying(error.to_string()))?;
-    level.admit_marks(config, &next).map_err(Refusal::unavailable)?;
+    level.admit_update(config, &next).map_err(Refusal::unavailable)?;
     level
         .admit(config, || {
             let of = |creator: &[u8]| first_release::of_identity(&config.msps().deserialise(creator).ok()?);

@@ -75,18 +75,18 @@ impl ChannelLevel {
     }
 
     /// Refuses an update that the nodes would skip at this level.
-    pub(crate) fn admit_marks(&self, current: &ChannelConfig, next: &ChannelConfig) -> Result<(), String> {
+    pub(crate) fn admit_update(&self, current: &ChannelConfig, next: &ChannelConfig) -> Result<(), String> {
         let level = self.in_force();
-        if level.allows(current, next) {
+        let Some((needed, what)) = Level::needed_by(current, next).filter(|(needed, _)| level < *needed) else {
             return Ok(());
-        }
-        let is_portable = fabric_channel::group_marks::is_first_portable(current, next);
-        let (kind, needed) = if is_portable { ("portable", Level::GUARDED) } else { ("group", Level::GROUP_MARKS) };
-        Err(format!(
-            "the first {kind} mark of a channel needs level {needed}, and channel {} is at level {level}: set \
-             BFT.Ordering.Level to {needed} on all its orderers",
-            current.channel_id()
-        ))
+        };
+        let remedy = match self.carried() >= needed {
+            true => "it has moved, so try again once all its consenters run".to_owned(),
+            false => format!(
+                "run `orderer level --consent {needed}` or set BFT.Ordering.Level to {needed} on all its orderers"
+            ),
+        };
+        Err(format!("{what} needs level {needed}, and channel {} is at level {level}: {remedy}", current.channel_id()))
     }
 
     fn is_readable(&self, config: &ChannelConfig) -> bool {

@@ -84,6 +84,10 @@ impl RenewArgs {
         let (channel, file) = (config.channel_id(), self.out.join(format!("{}.pb", config.channel_id())));
         let us =
             config.consenters().iter().find(|it| it.id == id).context("it is changing its consenters: try again")?;
+        ensure!(
+            !config.awaits_bft_capability(),
+            "without capability V3_0 only the very certificates in `Orderers` count: keep those until you have added it"
+        );
         let edit = edit_for(us, in_use)?;
         let earlier = std::fs::read(&file).ok().and_then(|bytes| SignedUpdate::read(&bytes.into()).ok());
         if edit == ConsenterEdit::default() {

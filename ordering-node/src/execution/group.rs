@@ -216,8 +216,8 @@ pub(crate) async fn start_in_node(
 /// The state of a group that has decided nothing.
 pub(crate) fn empty_state(group: &OrderingGroup) -> Ordering {
     let view = group.view().clone();
-    match (group.has_idemix_under_v3(), group.has_marks()) {
-        (true, _) => Ordering::with_idemix(view),
+    match (group.bars_earlier_releases(), group.has_marks()) {
+        (true, _) => Ordering::without_earlier_releases(view),
         (false, true) => Ordering::new(view),
         (false, false) => Ordering::without_marks(view),
     }

@@ -171,12 +171,15 @@ impl Validator for BodyValidator {
             let validator = self.clone();
             Rejection::Early(Box::pin(async move { validator.wait(|rules| rules.level() >= level).await }))
         };
-        if self.level() < Level::GUARDED && requests.iter().any(|request| ClosingVote::is_in(&request.value().body)) {
+        let level = self.level();
+        if level < Level::GUARDED && requests.iter().any(|request| ClosingVote::is_in(&request.value().body)) {
             return Err(early(Level::GUARDED));
         }
         self.validate_all(requests).map_err(|objection| match objection {
             Objection::Form(reject) => Rejection::Malformed(reject.to_string()),
-            Objection::NotPermitted { reject: EnvelopeReject::FirstMark, .. } => early(Level::GROUP_MARKS),
+            Objection::NotPermitted { reject: EnvelopeReject::FirstMark, .. } => {
+                early(if level < Level::GROUP_MARKS { Level::GROUP_MARKS } else { Level::GUARDED })
+            }
             Objection::NotPermitted { .. } => Rejection::NotPermitted(objection.to_string()),
             Objection::Ahead { channel, sequence } => {
                 let validator = self.clone();

@@ -70,6 +70,9 @@ impl World {
             self.settle()?;
             self.take_a_procedure(&mut drawer, has_frontends, procedures_per_update)?;
         }
+        if !self.is_below_guard() && self.random.u8(..4) == 0 {
+            self.shrink_to_one(&ChannelId::new("a").map_err(mishap)?)?;
+        }
         Ok(())
     }
 

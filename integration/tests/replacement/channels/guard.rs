@@ -5,4 +5,5 @@ mod edits;
 mod model;
 mod nodes;
 mod seeded;
+mod type_change;
 mod verdicts;

@@ -43,7 +43,7 @@ async fn no_group_that_an_earlier_release_can_be_in_counts_a_vote_to_open_it() {
         ordering.apply(InstanceId(1), Client::Replica(ReplicaId(0)), &vote, &mut Vec::new());
         ordering.snapshot() != empty
     };
-    assert!(counts_vote(Ordering::with_idemix(group.view().clone())));
+    assert!(counts_vote(Ordering::without_earlier_releases(group.view().clone())));
     assert!(!counts_vote(Ordering::new(usual.view().clone())));
     assert!(!counts_vote(Ordering::without_marks(usual.view().clone())));
 }
@@ -54,13 +54,17 @@ fn config_of(block: &Bytes) -> ChannelConfig {
 
 fn with_idemix(genesis: &Bytes) -> Bytes {
     let mut tree: ConfigTree = config_of(genesis).bundle().tree().clone();
+    add_idemix(&mut tree);
+    with_tree(Block::decode(genesis.clone()).unwrap(), tree)
+}
+
+pub(super) fn add_idemix(tree: &mut ConfigTree) {
     let application = tree.root.as_mut().unwrap().groups.get_mut("Application").unwrap();
     // With the policies of another organisation, so that the channel's majorities stay within reach.
     let mut organisation = application.groups.values().next().unwrap().clone();
     organisation.values.get_mut("MSP").unwrap().value = definition();
     application.mod_policy = "/Channel/Orderer/Admins".to_owned();
     application.groups.insert(ANONYMOUS.to_owned(), organisation);
-    with_tree(Block::decode(genesis.clone()).unwrap(), tree)
 }
 
 fn definition() -> Bytes {

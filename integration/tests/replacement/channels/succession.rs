@@ -9,9 +9,9 @@ use integration::process::tail;
 use integration::site::PATIENCE;
 use nix::sys::signal::Signal;
 
-use crate::admin::join;
+use crate::admin::{get, join};
 use crate::clients::Clients;
-use crate::orderers::Orderers;
+use crate::orderers::{CHANNEL, Orderers};
 
 fn words(words: &[String]) -> Vec<&str> {
     words.iter().map(String::as_str).collect()
@@ -78,6 +78,63 @@ async fn a_fifth_consenter_comes_one_goes_and_one_gets_new_keys_under_load_and_n
     orderers.check_chain_at(&[1, 2, 3], &sent).await;
     // Of the first groups only two or three members are left, which is of no concern any more.
     orderers.wait_until_ready(1).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
+async fn a_channel_shrinks_to_one_consenter_under_load_and_grows_again() {
+    let mut orderers = Orderers::start_with_spare_keys().await;
+    let genesis = orderers.genesis.clone();
+    for id in 1..=4 {
+        assert_eq!(join(orderers.admin(id), &genesis).await.status, 201);
+    }
+    let mut sent = orderers.order(1, 10).await;
+    let clients = Clients::of(&orderers, &[1]);
+    for id in [4, 3, 2] {
+        orderers.change(1, &["consenter", "remove", "--id", &id.to_string()]).await;
+        orderers.wait_for_relation(id, "follower", "active").await;
+        let fetched = get(orderers.admin(id), &format!("/participation/v1/channels/{CHANNEL}/blocks/config")).await;
+        assert_eq!(fetched.status, 200, "a removed consenter of a BFT channel gives blocks, as in Fabric");
+        orderers.wait_for_relation(1, "consenter", "active").await;
+        orderers.stop(id, Signal::SIGTERM).await;
+        sent.extend(orderers.order(1, 10).await);
+    }
+    orderers.crash(1).await;
+    orderers.start_again(2).await;
+    orderers.wait_for_relation(2, "follower", "active").await;
+    let add = [vec!["consenter".to_owned(), "add".to_owned()], orderers.described(2, 2)].concat();
+    orderers.change(1, &words(&add)).await;
+    orderers.wait_for_relation(2, "consenter", "active").await;
+    sent.extend(clients.stop().await);
+    sent.extend(orderers.order(2, 10).await);
+    orderers.check_chain_at(&[1, 2], &sent).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_second_consenter_of_an_etcdraft_channel_may_join_afterwards_if_it_runs_with_the_named_keys() {
+    let mut orderers = Orderers::prepare_with_spare_keys(5).await;
+    orderers.genesis = orderers.raft_genesis(&[1]);
+    orderers.start_and_join(&[1]).await;
+    let mut sent = orderers.order(1, 5).await;
+    let (address, keys) = (orderers.address(2), orderers.keys.clone());
+    let [own, other] = [2, 3].map(|id| keys.orderer(id).join("tls/server.crt").display().to_string());
+    let adding = |client| ["consenter", "add", "--address", &address, "--client-tls", client, "--server-tls", &own];
+    let is_refused = async |orderers: &Orderers, client| {
+        let update = orderers.update(&orderers.genesis, &adding(client));
+        let (status, why) = integration::client::answer(&orderers.endpoint(1), update).await.unwrap();
+        assert!(status == Status::BadRequest && why.contains("without a live quorum"), "{why}");
+    };
+    is_refused(&orderers, &own).await;
+    orderers.start_again(2).await;
+    is_refused(&orderers, &other).await;
+
+    broadcast(&orderers.endpoint(1), [orderers.update(&orderers.genesis, &adding(&own))]).await.unwrap();
+    orderers.wait_until_not_ready(1).await;
+    orderers.crash(1).await;
+    assert_eq!(join(orderers.admin(2), &orderers.genesis).await.status, 201);
+    orderers.wait_for_relation(2, "consenter", "active").await;
+    sent.extend(orderers.order(2, 5).await);
+    orderers.check_chain_at(&[1, 2], &sent).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

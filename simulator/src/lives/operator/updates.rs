@@ -89,6 +89,20 @@ impl World {
         self.late.take().map_or(Ok(()), |(late, _)| self.join_existing(late, id))
     }
 
+    /// He removes consenters until one is left, and adds them again.
+    pub(super) fn shrink_to_one(&mut self, id: &ChannelId) -> Done {
+        let Some(era) = self.peers.get(id).map(|peer| Rc::clone(&peer.newest.era)) else { return Ok(()) };
+        let members = self.in_some_order().into_iter().filter(|place| era.replica_at(*place).is_some());
+        let leaving: Vec<Place> = members.skip(1).collect();
+        self.announce("channels shrunk to one consenter");
+        for &place in &leaving {
+            self.reconfigure(id, Change::Consenters { leaves: Some(place), comes: None })?;
+        }
+        leaving
+            .into_iter()
+            .try_for_each(|place| self.reconfigure(id, Change::Consenters { leaves: None, comes: Some(place) }))
+    }
+
     fn reconfigure(&mut self, id: &ChannelId, wanted: Change) -> Done {
         self.begin("moves asked for");
         let (mut changes, mut is_calm) = (vec![wanted], false);

@@ -217,7 +217,7 @@ async fn a_recovery_without_one_key_is_refused_before_any_fence_and_succeeds_wit
 }
 
 /// What node 1 answers to an update, once it knows enough.
-async fn send(orderers: &Orderers, update: &Bytes) -> (Status, String) {
+pub(super) async fn send(orderers: &Orderers, update: &Bytes) -> (Status, String) {
     let answered = std::cell::RefCell::new(None);
     let is_decided = async || {
         let (status, info) = answer(&orderers.endpoint(1), update.clone()).await?;

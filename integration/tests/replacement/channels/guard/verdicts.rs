@@ -1,6 +1,7 @@
 //! What the guard says where its knowledge is partial, where a flaw is old, and to changes that no seed makes.
 
 use bytes::Bytes;
+use channel_life::Signers;
 use channel_life::guard::{self, Authors, Known, Refusal};
 use fabric_channel::authoring::edit::{BatchEdit, ConsenterEdit, ConsenterSelector, replace_consenter, set_group_mark};
 use fabric_channel::config_transaction::EnvelopeSigner as _;
@@ -30,6 +31,18 @@ fn one_stolen_key_can_be_revoked_with_a_warning_and_a_second_is_refused_with_the
         assert!(warnings.contains("every block needs the signature of consenters 1, 2 and 3"), "{warnings}");
         let why = stops(model.judge(&revoking(&model, &[2, 3]), &model.all_signers()));
         assert!(["consenter 3 at", "consenter 4 at", "revoked", remedy].iter().all(|it| why.contains(it)), "{why}");
+    }
+}
+
+#[test]
+fn a_policy_that_needs_all_of_three_consenters_gets_a_warning() {
+    let mut model = Model::new(Kind::Raft);
+    let policy = out_of(3, &[(ORDERER_MSP_ID, Member); 4]);
+    model.config = model.edited(|tree| set_policy(group(tree, &["Orderer"]), "BlockValidation", policy));
+    let three = model.edited(|tree| edit_raft(group(tree, &["Orderer"]), |raft| raft.consenters.truncate(3)));
+    for signers in [model.all_signers(), Signers::default()] {
+        let warnings = model.judge(&three, &signers).unwrap().join("\n");
+        assert!(warnings.contains("every block needs the signature of consenters 1, 2 and 3"), "{warnings}");
     }
 }
 

@@ -155,8 +155,8 @@ impl fmt::Display for Rejection {
             ),
             Cause::NoSigner => write!(
                 f,
-                "its certificate does not satisfy BlockValidation, so its block signatures do not count: put one with \
-                 the orderers' organizational unit into {MSP_DIR}, or change that policy"
+                "its certificate does not satisfy BlockValidation, so its block signatures do not count: put the one \
+                 that it names, or one with the orderers' organizational unit, into {MSP_DIR}, or change that policy"
             ),
             Cause::NoReader => write!(
                 f,

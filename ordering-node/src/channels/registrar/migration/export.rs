@@ -190,7 +190,9 @@ impl<'a> Chain<'a> {
         if config.orderer_capabilities().bars_fabric() {
             found.push("Fabric's orderers refuse its group marks: send the update of `channel update portable-marks`");
         }
-        if config.consenters().iter().all(|consenter| consenter.identity.is_none()) {
+        if config.awaits_bft_capability() {
+            found.push("peers cannot verify SmartBFT's signatures without channel capability V3_0: add it");
+        } else if config.consenters().iter().all(|consenter| consenter.identity.is_none()) {
             if config.block_policy().policy().fewest_signers() > Some(1) {
                 found
                     .push("Raft signs a block once, so peers would refuse it: set BlockValidation back to ANY Writers");

@@ -91,7 +91,10 @@ impl StoppedNode {
         let update =
             self.update(config, incarnation::unused(config, now).context("there is no higher incarnation")?)?;
         if !lost.is_empty() {
-            let checked = outcome(config, &update).and_then(|next| Ok(consenter_set::check(config, &next)?));
+            let checked = outcome(config, &update).and_then(|next| {
+                consenter_set::check_quorum_stays(config, &next)?;
+                Ok(consenter_set::check(config, &next)?)
+            });
             checked
                 .context("the channel cannot do without them (docs/disaster-recovery.md#when-something-goes-wrong)")?;
         }
