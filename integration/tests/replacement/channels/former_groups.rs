@@ -7,7 +7,7 @@ use fabric_proto::common::Status;
 use integration::client::answer;
 use integration::site::wait_until;
 
-use crate::admin::{get, join};
+use crate::admin::join;
 use crate::orderers::{CHANNEL, Orderers};
 
 /// Two channels begin in one group. Gives the group that the test channel has passed through, and the other genesis block.
@@ -87,10 +87,16 @@ async fn a_move_lets_no_node_wait_again_for_a_former_group_that_cannot_readmit_i
     let (mut orderers, between, _) = after_two_moves().await;
     orderers.lose_group(&[3, 4], &between).await;
     orderers.wait_until_ready(3).await;
-    orderers.change(3, &["incarnation"]).await;
-    orderers.check_chain_at(&[3], &orderers.order(3, 5).await).await;
-    let page = get(orderers.operations(3), "/readyz?all").await.text();
-    assert!(!page.contains(&format!("former group {}", &between.to_str().unwrap()[..8])), "{page}");
+    let moving = async {
+        orderers.change(3, &["incarnation"]).await;
+        orderers.check_chain_at(&[3], &orderers.order(3, 5).await).await;
+    };
+    // The next inquiry would end the wait, so it is not enough to look afterwards.
+    let waiting = format!("former group {}", &between.to_str().unwrap()[..8]);
+    tokio::select! {
+        () = moving => {}
+        _ = orderers.wait_for_page(3, "/readyz?all", &waiting) => panic!("it waits for the {waiting}"),
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
