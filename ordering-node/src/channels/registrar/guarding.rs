@@ -9,7 +9,7 @@ use std::time::Duration;
 use block_store::group::OrderingGroup;
 use channel_life::Signers;
 use channel_life::guard::{self, Known};
-use fabric_channel::ChannelConfig;
+use fabric_channel::{ChannelConfig, RaftMetadataError, check_raft_metadata};
 use fabric_proto::ChannelId;
 use mod_smart::settings::GroupSettings;
 use ordering_frontend::channels::Channel;
@@ -23,6 +23,13 @@ impl Inner {
     pub(super) fn check_genesis(&self, join: &JoinBlock) -> Result<(), String> {
         if join.number > 0 || !self.keys.may_vote || self.ledger_dir(join.config.channel_id()).exists() {
             return Ok(());
+        }
+        // Fabric's tests compare all of this text.
+        if let Err(RaftMetadataError::ElectionTick { election, heartbeat }) = check_raft_metadata(&join.config) {
+            return Err(format!(
+                "failed to determine cluster membership from join-block: failed to validate config metadata of ordering \
+                 config: ElectionTick ({election}) must be greater than HeartbeatTick ({heartbeat})"
+            ));
         }
         let (group, mut signers) = (group_of(&join.config)?, Signers::default());
         if let Some(us) = self.keys.membership(&group).and_then(|membership| group.consenter(membership.me)) {

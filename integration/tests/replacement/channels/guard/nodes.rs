@@ -155,7 +155,7 @@ async fn a_genesis_block_under_which_the_channel_could_not_go_on_is_refused_and_
             &|it| edit_raft(it, |raft| raft.consenters[3].server_tls_cert = stranger.clone()),
             "TLS certificate is not accepted",
         ),
-        (&|it| edit_raft(it, |raft| raft.options.as_mut().unwrap().election_tick = 1), "election_tick (1)"),
+        (&|it| edit_raft(it, |raft| raft.options.as_mut().unwrap().election_tick = 1), "(1) must be greater"),
         (&|it| set_policy(it, "BlockValidation", out_of(2, &[(ORDERER_MSP_ID, Member), ("Typo", Member)])), "no block"),
         (&|it| set_policy(it, "Admins", out_of(1, &[("Typo", Member)])), "cannot be changed"),
     ];
@@ -163,6 +163,7 @@ async fn a_genesis_block_under_which_the_channel_could_not_go_on_is_refused_and_
         let block = orderers.raft_genesis_with(&[1, 2, 3, 4], |channel| flaw(orderer_group(channel)));
         let refused = join(orderers.admin(1), &block).await;
         assert!(refused.status == 400 && refused.text().contains(why), "{why}: {}", refused.text());
+        assert_eq!(why.contains("greater"), refused.text().contains(FABRICS_TICKS), "{}", refused.text());
         let file = orderers.file("flawed.block");
         fs::write(&file, block).unwrap();
         let error = channel(&["verify", "--genesis", &file, &file]).unwrap_err().root_cause().to_string();
@@ -259,3 +260,7 @@ fn replace(tree: &mut ConfigTree, id: u32, edit: &ConsenterEdit) {
 fn orderer_group(channel: &mut Group) -> &mut Group {
     channel.groups.get_mut("Orderer").unwrap()
 }
+
+/// The whole answer of Fabric's orderer, with the quotation marks of JSON.
+const FABRICS_TICKS: &str = "\"cannot join: failed to determine cluster membership from join-block: failed to validate config \
+                             metadata of ordering config: ElectionTick (1) must be greater than HeartbeatTick (1)\"";
