@@ -90,6 +90,8 @@ async fn a_move_lets_no_node_wait_again_for_a_former_group_that_cannot_readmit_i
     let moving = async {
         orderers.change(3, &["incarnation"]).await;
         orderers.check_chain_at(&[3], &orderers.order(3, 5).await).await;
+        // The page may lag behind the node.
+        tokio::time::sleep(std::time::Duration::from_secs(2)).await;
     };
     // The next inquiry would end the wait, so it is not enough to look afterwards.
     let waiting = format!("former group {}", &between.to_str().unwrap()[..8]);
