@@ -101,8 +101,9 @@ impl Performer<'_> {
             delivered: InstanceId(0),
             doubted_from: Instant::now() + DOUBTED_AFTER,
         };
+        let group = self.inner.hosting.former_group(span)?.id();
         // Each later move names the group again, and must not undo what has been found out about it.
-        self.inner.remembered.lock().entry(self.inner.hosting.former_group(span)?.id()).or_insert(missed);
+        self.inner.remembered.lock().entry(group).and_modify(|known| known.span = span.clone()).or_insert(missed);
         Ok(())
     }
 
