@@ -150,8 +150,8 @@ impl Census<'_> {
     }
 
     /// Whether an etcdraft channel of one consenter may go without a trial to a newcomer that has yet to join, as in
-    /// Fabric. It pauses until then. The newcomer has shown the one key by which it is known, so that join is all that
-    /// is missing, and a group of two depends on it from now on anyway.
+    /// Fabric. It pauses until then. Whatever else is wrong must be curable at the newcomer alone, because no update
+    /// passes without it. So it must have shown the one key by which it is known.
     #[must_use]
     pub fn lacks_only_a_join(&self, current: &ChannelConfig, next: &ChannelConfig) -> bool {
         let founders = founders(current, next);
@@ -168,13 +168,25 @@ impl Census<'_> {
                 }
         };
         let mut members = self.view.replicas().zip(next.consenters().iter().zip(self.replies));
-        current.consenters().len() == 1 && self.view.n() == 2 && !founders.is_empty() && members.all(is_ready)
+        let is_second = current.consenters().len() == 1 && self.view.n() == 2 && !founders.is_empty();
+        is_second && members.all(is_ready) && takes_any_orderer(current, next)
     }
 
     fn those(&self, is_wanted: impl Fn(&Standing) -> bool) -> Voters {
         let counts = |reply: &Reply| matches!(reply, Reply::Standing(standing) if is_wanted(standing));
         self.view.replicas().zip(self.replies).filter(|(_, reply)| counts(reply)).map(|(member, _)| member).collect()
     }
+}
+
+/// Whether a newcomer could read and sign with an identity like that of the present consenter, if its own is not valid.
+fn takes_any_orderer(current: &ChannelConfig, next: &ChannelConfig) -> bool {
+    let validation = |config: &ChannelConfig| {
+        config.bundle().tree().group("Orderer").and_then(|orderer| orderer.policies.get("BlockValidation")).cloned()
+    };
+    let readers = next.bundle().policies().policy("/Channel/Readers");
+    validation(current) == validation(next)
+        && next.block_policy().policy().fewest_signers() == Some(1)
+        && readers.and_then(|it| it.signers_lacking(&[], &|msp| current.is_orderer_msp(msp))).is_some_and(|it| it <= 1)
 }
 
 /// The consenters of `next` that `current` has too, by their places in the next group.

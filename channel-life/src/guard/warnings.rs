@@ -89,6 +89,11 @@ pub(super) fn of_update(now: &Roll<'_>, then: &Roll<'_>) -> Vec<String> {
             name_consenters(&newcomers)
         ));
     }
+    if (now.seats.len(), then.seats.len()) == (1, 2) && !then.is_bft() {
+        warnings.push(
+            "unless the new consenter has joined the channel already, nothing is ordered until it has".to_owned(),
+        );
+    }
     let had_issuer = |it: &Consenter| !now.has(it) || has_tls_issuer(now.config, it);
     let strangers = then.config.consenters().iter().filter(|it| !has_tls_issuer(then.config, it) && had_issuer(it));
     warnings.extend(strangers.map(|consenter| {

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use channel_life::Signers;
 use channel_life::guard::{self, Authors, Known, Refusal};
+use channel_life::trial::{Census, Reply, Standing};
 use fabric_channel::authoring::edit::{BatchEdit, ConsenterEdit, ConsenterSelector, replace_consenter, set_group_mark};
 use fabric_channel::config_transaction::EnvelopeSigner as _;
 use fabric_channel::config_tree::{ConfigTree, Group};
@@ -44,6 +45,25 @@ fn a_policy_that_needs_all_of_three_consenters_gets_a_warning() {
         let warnings = model.judge(&three, &signers).unwrap().join("\n");
         assert!(warnings.contains("every block needs the signature of consenters 1, 2 and 3"), "{warnings}");
     }
+}
+
+#[test]
+fn a_second_consenter_joins_first_unless_any_orderer_could_read_and_sign_in_its_place() {
+    let model = Model::new(Kind::Raft);
+    let with = |count, edit: &dyn Fn(&mut ConfigTree)| {
+        model.edited(|tree| {
+            edit_raft(group(tree, &["Orderer"]), |raft| raft.consenters.truncate(count));
+            edit(tree);
+        })
+    };
+    let view = mod_smart::View::flat(mod_smart::GroupId([1; 32]), 2).unwrap();
+    let reply = |holds_channel| Standing { has_begun: false, votes: false, holds_channel, is_on_call: false };
+    let census = Census { view: &view, replies: &[true, false].map(|holds| Reply::Standing(reply(holds))) };
+    let may_join_later = |edit: &dyn Fn(&mut ConfigTree)| census.lacks_only_a_join(&with(1, &|_| {}), &with(2, edit));
+    assert!(may_join_later(&|_| {}));
+    let both = || out_of(2, &[(ORDERER_MSP_ID, Member); 2]);
+    assert!(!may_join_later(&|tree| set_policy(group(tree, &["Orderer"]), "BlockValidation", both())));
+    assert!(!may_join_later(&|tree| set_policy(group(tree, &[]), "Readers", out_of(1, &[("Org1MSP", Member)]))));
 }
 
 #[test]
