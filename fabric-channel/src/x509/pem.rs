@@ -8,6 +8,7 @@
 use base64::Engine as _;
 use base64::alphabet;
 use base64::engine::general_purpose::{GeneralPurpose, PAD};
+use memchr::memmem::{find, rfind};
 
 /// The bytes of the first well-formed block of `data`, whatever its label; `None` if there is none.
 #[must_use]
@@ -106,14 +107,6 @@ fn line_at(text: &[u8], offset: usize) -> (&[u8], usize) {
 
 fn starts_a_line(text: &[u8], position: usize) -> bool {
     position == 0 || text[position - 1] == b'\n'
-}
-
-fn find(text: &[u8], pattern: &[u8]) -> Option<usize> {
-    text.windows(pattern.len()).position(|window| window == pattern)
-}
-
-fn rfind(text: &[u8], pattern: &[u8]) -> Option<usize> {
-    text.windows(pattern.len()).rposition(|window| window == pattern)
 }
 
 const BEGIN: &[u8] = b"-----BEGIN ";
