@@ -42,7 +42,7 @@ impl Block {
 
 impl Era {
     pub(super) fn has_second_authority(&self) -> bool {
-        self.encoded.windows(SECOND_AUTHORITY.len()).any(|bytes| bytes == SECOND_AUTHORITY.as_bytes())
+        memchr::memmem::find(&self.encoded, SECOND_AUTHORITY.as_bytes()).is_some()
     }
 
     pub(super) fn names_renewed_certificate(&self, place: Place) -> bool {
