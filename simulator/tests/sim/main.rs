@@ -1,5 +1,5 @@
 //! No property is violated in a sample of simulated worlds.
-//! The sample has to do enough work. Seeds that once failed run twice, with equal hashes.
+//! The sample has to do enough work. A seed that runs twice has equal hashes.
 #![allow(clippy::unwrap_used, missing_docs)]
 
 mod endurance;
@@ -82,12 +82,25 @@ const ONCE_FAILED: [(u64, &str); 10] = [
 
 #[test]
 fn worlds_that_once_failed_hold() {
+    run_those_that_once_failed(true);
+}
+
+#[test]
+#[ignore = "long tier: slow"]
+fn worlds_that_once_failed_run_alike_twice() {
+    run_those_that_once_failed(false);
+}
+
+fn run_those_that_once_failed(is_once: bool) {
     for (seed, what) in ONCE_FAILED {
         println!("seed {seed}: {what}");
-        let campaign =
-            Campaign { from: seed, seeds: 1, jobs: 1, is_once: false, options: Options::default(), failures_max: 1 };
-        run(&campaign);
+        run(&Campaign { from: seed, seeds: 1, jobs: 1, is_once, options: Options::default(), failures_max: 1 });
     }
+}
+
+#[test]
+fn a_world_runs_alike_twice() {
+    run(&Campaign { from: 0, seeds: 3, jobs: 1, is_once: false, options: Options::default(), failures_max: 1 });
 }
 
 #[test]
