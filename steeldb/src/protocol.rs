@@ -134,6 +134,9 @@ pub struct Session {
     pub lastval: Option<i64>,
     #[prost(bool, tag = "4")]
     pub is_read_only: bool,
+    /// It changes nothing below SERIALIZABLE but what SHOW says.
+    #[prost(bool, tag = "5")]
+    pub is_deferrable: bool,
 }
 
 /// One statement with all that it needs.

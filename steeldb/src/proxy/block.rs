@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::group::Group;
-use super::local::Access;
+use super::local::Modes;
 use super::transaction::Transaction;
 use crate::messages::Mode;
 use crate::protocol::{Answer, Report, Session, Step};
@@ -23,16 +23,16 @@ pub struct Block {
     has_failed: bool,
     /// Whether the last statement has failed for a conflict or a timeout.
     was_disturbed: bool,
-    pub access: Option<Access>,
+    pub modes: Modes,
     /// For the application, before whatever else it gets next.
     pub notices: Vec<Report>,
 }
 
 impl Block {
     pub fn new(group: Arc<Group>, connection: u64) -> Self {
-        let (session, transaction, doom, access, notices) = Default::default();
+        let (session, transaction, doom, modes, notices) = Default::default();
         let (is_explicit, has_failed, was_disturbed) = (false, false, false);
-        Self { group, connection, session, transaction, doom, is_explicit, has_failed, was_disturbed, access, notices }
+        Self { group, connection, session, transaction, doom, is_explicit, has_failed, was_disturbed, modes, notices }
     }
 
     /// The byte of ReadyForQuery.
@@ -94,10 +94,10 @@ impl Block {
             (Some(doom), None, _) => return Err(doom.clone()),
             (None, _, Some(transaction)) => transaction.run(step).await,
             (None, _, None) => {
-                let is_default_read_only =
-                    self.session.settings.get("default_transaction_read_only").is_some_and(|it| it == "on");
-                self.session.is_read_only =
-                    self.access.map_or(is_default_read_only, |access| access == Access::ReadOnly);
+                let Session { settings, is_read_only, is_deferrable, .. } = &mut self.session;
+                let is_on = |name| settings.get(name).is_some_and(|it| it == "on");
+                *is_read_only = self.modes.is_read_only.unwrap_or_else(|| is_on("default_transaction_read_only"));
+                *is_deferrable = self.modes.is_deferrable.unwrap_or_else(|| is_on("default_transaction_deferrable"));
                 let begun = Transaction::begin(&self.group, self.connection, &self.session, step).await;
                 begun.map(|(transaction, piece)| {
                     self.transaction = Some(transaction);
@@ -178,7 +178,7 @@ impl Block {
     }
 
     fn end(&mut self) -> Result<Option<Transaction>, Report> {
-        (self.is_explicit, self.has_failed, self.was_disturbed, self.access) = (false, false, false, None);
+        (self.is_explicit, self.has_failed, self.was_disturbed, self.modes) = (false, false, false, Modes::default());
         self.doom.take().map_or(Ok(self.transaction.take()), Err)
     }
 }

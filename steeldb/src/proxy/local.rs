@@ -6,13 +6,13 @@ use crate::sql::{self, Token, Tokens};
 
 pub enum Local {
     /// With its tag.
-    Begin(&'static str, Option<Access>),
+    Begin(&'static str, Modes),
     End {
         commits: bool,
         is_chained: bool,
     },
-    SetTransaction(Option<Access>),
-    SetSession(Option<Access>),
+    SetTransaction(Modes),
+    SetSession(Modes),
     /// RESET of one setting, or of all, with its tag.
     Reset(&'static str, Option<String>),
     /// DEALLOCATE of one prepared statement, or of all.
@@ -25,10 +25,11 @@ pub enum Local {
     Nothing(&'static str),
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Access {
-    ReadWrite,
-    ReadOnly,
+/// The modes of a transaction, as far as the application has named them.
+#[derive(Clone, Copy, Default)]
+pub struct Modes {
+    pub is_read_only: Option<bool>,
+    pub is_deferrable: Option<bool>,
 }
 
 /// `None` for a statement that goes to the replicas as it is.
@@ -43,8 +44,8 @@ pub fn parse(sql: &str) -> Result<Option<Local>, Report> {
         || sql::setting(sql).map(|(name, _)| name).ok_or_else(|| Report::unsupported("this setting cannot be reset"));
     Ok(Some(match words[..] {
         [] => Local::Nothing(""),
-        ["begin", ref modes @ ..] => Local::Begin("BEGIN", access(modes)?),
-        ["start", "transaction", ref modes @ ..] => Local::Begin("START TRANSACTION", access(modes)?),
+        ["begin", ref modes @ ..] => Local::Begin("BEGIN", Modes::parse(modes)?),
+        ["start", "transaction", ref modes @ ..] => Local::Begin("START TRANSACTION", Modes::parse(modes)?),
         [verb @ ("commit" | "end" | "rollback" | "abort"), ref rest @ ..] if !rest.contains(&"to") => {
             let is_chained = match rest.strip_prefix(&["work"]).or(rest.strip_prefix(&["transaction"])).unwrap_or(rest)
             {
@@ -54,8 +55,8 @@ pub fn parse(sql: &str) -> Result<Option<Local>, Report> {
             };
             Local::End { commits: matches!(verb, "commit" | "end"), is_chained }
         }
-        ["set", "transaction", ref modes @ ..] => Local::SetTransaction(access(modes)?),
-        ["set", "session", "characteristics", "as", ref modes @ ..] => Local::SetSession(access(modes)?),
+        ["set", "transaction", ref modes @ ..] => Local::SetTransaction(Modes::parse(modes)?),
+        ["set", "session", "characteristics", "as", ref modes @ ..] => Local::SetSession(Modes::parse(modes)?),
         ["set", "session", "authorization", "default"] => Local::Nothing("SET"),
         ["set", first, .., "default"] if first != "local" => Local::Reset("SET", Some(setting()?)),
         ["reset", "all"] => Local::Reset("RESET", None),
@@ -76,21 +77,41 @@ pub fn parse(sql: &str) -> Result<Option<Local>, Report> {
     }))
 }
 
-/// The weaker levels of isolation get snapshot isolation, as the standard allows.
-fn access(mut modes: &[&str]) -> Result<Option<Access>, Report> {
-    let mut access = None;
-    loop {
-        (access, modes) = match modes {
-            [] => return Ok(access),
-            ["read", "only", rest @ ..] => (Some(Access::ReadOnly), rest),
-            ["read", "write", rest @ ..] => (Some(Access::ReadWrite), rest),
-            ["isolation", "level", "repeatable", "read", rest @ ..]
-            | ["isolation", "level", "read", "committed" | "uncommitted", rest @ ..]
-            | ["work" | "transaction" | "," | "not" | "deferrable", rest @ ..] => (access, rest),
-            _ => {
-                let modes = modes.join(" ").to_uppercase();
-                return Err(Report::unsupported(format!("{modes} is not supported; use REPEATABLE READ")));
+impl Modes {
+    /// The weaker levels of isolation get snapshot isolation, as the standard allows.
+    fn parse(mut words: &[&str]) -> Result<Self, Report> {
+        let mut modes = Self::default();
+        loop {
+            match words {
+                [] => return Ok(modes),
+                ["read", "only", rest @ ..] => (modes.is_read_only, words) = (Some(true), rest),
+                ["read", "write", rest @ ..] => (modes.is_read_only, words) = (Some(false), rest),
+                ["deferrable", rest @ ..] => (modes.is_deferrable, words) = (Some(true), rest),
+                ["not", "deferrable", rest @ ..] => (modes.is_deferrable, words) = (Some(false), rest),
+                ["isolation", "level", "repeatable", "read", rest @ ..]
+                | ["isolation", "level", "read", "committed" | "uncommitted", rest @ ..]
+                | ["work" | "transaction" | ",", rest @ ..] => words = rest,
+                _ => {
+                    let words = words.join(" ").to_uppercase();
+                    return Err(Report::unsupported(format!("{words} is not supported; use REPEATABLE READ")));
+                }
             }
+        }
+    }
+
+    /// These, and the earlier ones where these name none.
+    pub fn or(self, earlier: Self) -> Self {
+        let is_read_only = self.is_read_only.or(earlier.is_read_only);
+        Self { is_read_only, is_deferrable: self.is_deferrable.or(earlier.is_deferrable) }
+    }
+
+    /// The statement that makes them the defaults of a connection.
+    pub fn as_defaults(self) -> Option<String> {
+        let set = |(name, is_on): (&str, Option<bool>)| {
+            Some(format!("pg_catalog.set_config('default_transaction_{name}', '{}', false)", is_on?))
         };
+        let modes = [("read_only", self.is_read_only), ("deferrable", self.is_deferrable)];
+        let calls: Vec<String> = modes.into_iter().filter_map(set).collect();
+        (!calls.is_empty()).then(|| format!("SELECT {}", calls.join(", ")))
     }
 }

@@ -54,6 +54,8 @@ pub struct Session<S> {
     is_repeatable: bool,
     /// Whether the replicas may choose freely among rows, since the proxy can try again if they differ.
     leaves_ties: bool,
+    /// Whether the present statement shares its Query with others.
+    is_one_of_several: bool,
     /// Whether the application has sent data for a COPY, before which a Sync does not count.
     has_copied_in: bool,
     /// Where the output of the present transaction begins.
@@ -86,6 +88,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
             is_skipping: false,
             is_repeatable: false,
             leaves_ties: false,
+            is_one_of_several: false,
             has_copied_in: false,
             unconfirmed: 0,
         }
@@ -238,6 +241,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
     }
 
     async fn dispatch(&mut self, Frame { kind, mut body }: Frame, next: Option<&Frame>) -> Result<(), Report> {
+        self.is_one_of_several = false;
         match kind {
             b'Q' => self.query(&text(&mut body)?).await?,
             b'P' => {
@@ -279,7 +283,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
         if statements.is_empty() {
             wire::put(&mut self.output, b'I', &[]);
         }
-        self.leaves_ties &= statements.len() == 1;
+        self.is_one_of_several = statements.len() > 1;
+        self.leaves_ties &= !self.is_one_of_several;
         for sql in statements {
             let answer = self.run(Step::run(sql)).await?;
             if let Some(columns) = &answer.columns {

@@ -91,7 +91,8 @@ impl Run {
                 literal(&settings(dialect, open, session))
             );
         }
-        connection.queue_query(if session.is_read_only { "BEGIN READ ONLY" } else { "BEGIN" });
+        let modes = [("BEGIN", true), (" READ ONLY", session.is_read_only), (" DEFERRABLE", session.is_deferrable)];
+        connection.queue_query(&modes.map(|(words, applies)| if applies { words } else { "" }).concat());
         connection.queue_query(&sql);
         let (time_us, capture, unread) = (open.time_us, Capture::new(charge), VecDeque::new());
         let (has_changed_schema, has_failed) = (false, false);

@@ -11,13 +11,20 @@ use super::{Class, Kind, Scope, Token, Tokens, kind, literal};
 /// What the names in a statement stand for, without their schemas.
 #[derive(Default, serde::Deserialize)]
 pub struct Names {
-    /// The quoted columns of each table's primary key, if it has one.
-    pub tables: HashMap<String, Vec<String>>,
+    pub tables: HashMap<String, SortColumns>,
     pub sequences: HashSet<String>,
     pub aggregates: HashSet<String>,
     /// How ties are broken, which depends on the others.
     #[serde(skip)]
     pub(super) ties: Shapes,
+}
+
+/// The quoted columns that break the ties between the rows of a table.
+#[derive(serde::Deserialize)]
+pub struct SortColumns {
+    pub columns: Vec<String>,
+    /// Whether they break all.
+    pub is_key: bool,
 }
 
 /// The keywords of the clock, with their types.

@@ -162,17 +162,16 @@ impl Ties<'_> {
             }
             let relation = child(item, Syntax::relation_expr).and_then(|it| elements(it, Syntax::qualified_name).pop());
             let table = relation.and_then(last_name).filter(|name| !self.ctes.contains(name));
-            let columns = table.and_then(|name| self.names.tables.get(&name));
-            keys.has_other_than_tables |= columns.is_none();
+            let table = table.and_then(|name| self.names.tables.get(&name));
+            keys.has_other_than_tables |= table.is_none();
             let Some(name) = alias.map_or(relation, |alias| elements(alias, Syntax::ColId).first().copied()).map(text)
             else {
                 continue;
             };
-            match columns
-                .filter(|columns| !columns.is_empty() && !alias.is_some_and(|alias| has(alias, Syntax::name_list)))
-            {
-                Some(columns) => keys.list.extend(columns.iter().map(|column| format!("{name}.{column}"))),
-                None => keys.list.push(format!("ROW({name}.*)::text")),
+            let table = table.filter(|_| !alias.is_some_and(|alias| has(alias, Syntax::name_list)));
+            keys.list.extend(table.iter().flat_map(|table| &table.columns).map(|column| format!("{name}.{column}")));
+            if !table.is_some_and(|table| table.is_key) {
+                keys.list.push(format!("ROW({name}.*)::text"));
             }
         }
         Some(keys)
@@ -221,15 +220,17 @@ fn end(node: &Node) -> usize {
 mod tests {
     use super::*;
     use crate::sql::TOKENS_MAX;
+    use crate::sql::rewriting::SortColumns;
 
     /// What is to be added stands between `<` and `>`.
     #[test]
     fn keys_are_added_where_there_is_a_choice_and_where_they_are_allowed() {
-        let tables = [("t".to_owned(), vec!["k".to_owned()]), ("u".to_owned(), Vec::new())].into();
+        let table = |name: &str, is_key| (name.to_owned(), SortColumns { columns: vec!["k".to_owned()], is_key });
+        let tables = [table("t", true), table("u", false)].into();
         let names = Names { tables, aggregates: ["count", "string_agg"].map(str::to_owned).into(), ..Names::default() };
         for marked in [
             "select a from t< ORDER BY t.k > limit 1",
-            "select 'é', e'a\n' from s.T x join u on a in (select b from v) order by b desc<, x.k, ROW(u.*)::text > -- end",
+            "select 'é', e'a\n' from s.T x join u on a in (select b from v) order by b desc<, x.k, u.k, ROW(u.*)::text > -- end",
             "update t set a = 1 where k = (select k from t< ORDER BY t.k > limit 1 for update)",
             "select distinct on (a) b from t< ORDER BY a, t.k >",
             "select distinct a, b from t order by b<, 1, 2 >",

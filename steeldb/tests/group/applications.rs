@@ -12,6 +12,7 @@ fn applications_meet_what_postgres_gives_them() {
     sequences_give_each_value_once(&group);
     each_transaction_has_a_later_time_and_other_random_numbers(&group);
     settings_are_honoured_or_refused(&group);
+    the_modes_of_a_transaction_are_those_that_it_has_named(&group);
     errors_have_their_fields_and_a_savepoint_outlasts_a_conflict(&group);
     a_waiting_statement_gets_the_answer_that_postgres_gives(&group);
     a_statement_can_be_cancelled_and_a_slow_check_holds_up_nobody(&group);
@@ -68,6 +69,8 @@ fn each_transaction_has_a_later_time_and_other_random_numbers(group: &Group) {
     assert_eq!(psql.ok(rising), "t");
     let distinct = "SELECT count(DISTINCT id), count(DISTINCT r) FROM events WHERE r BETWEEN 0 AND 1 AND id::text ~ '^.{14}4.{4}[89ab]'";
     assert_eq!(psql.ok(distinct), "20|20");
+    let plan = psql.ok("EXPLAIN (VERBOSE, COSTS OFF) SELECT now(), random()");
+    assert!(plan.ends_with("Output: now(), random()"), "{plan}");
     let twice = psql.ok("BEGIN; SAVEPOINT s; SELECT random(); ROLLBACK TO s; SELECT random(); COMMIT");
     assert!(twice.split_once(' ').is_some_and(|(first, second)| first != second), "{twice}");
 }
@@ -93,6 +96,17 @@ fn settings_are_honoured_or_refused(group: &Group) {
         psql.ok(&format!("RESET ALL; {show}; SELECT at FROM events WHERE k = 1")),
         "2030-01-01 00:00:00+00| 2030-01-02 00:00:00+00"
     );
+}
+
+fn the_modes_of_a_transaction_are_those_that_it_has_named(group: &Group) {
+    let (mut psql, show) = (group.connect(), "SHOW transaction_read_only; SHOW transaction_deferrable");
+    assert_eq!(psql.ok(&format!("BEGIN READ ONLY, DEFERRABLE; {show}; COMMIT AND CHAIN; {show}; END")), "on on on on");
+    psql.ok("SET SESSION CHARACTERISTICS AS TRANSACTION READ ONLY, DEFERRABLE");
+    assert_eq!(psql.ok(&format!("BEGIN; SET TRANSACTION NOT DEFERRABLE; {show}; END; {show}")), "on off on on");
+    let mut driver = group.driver();
+    assert_eq!(driver.query("SELECT; SET TRANSACTION DEFERRABLE"), "T D C 25001");
+    // Several statements in one message are a transaction block.
+    assert_eq!([driver.query("VACUUM; SELECT"), driver.query("VACUUM")], ["25001", "C"]);
 }
 
 fn errors_have_their_fields_and_a_savepoint_outlasts_a_conflict(group: &Group) {
@@ -237,6 +251,8 @@ fn replicas_that_store_rows_in_other_orders_choose_alike(group: &mut Group) {
     let choices = "SELECT k FROM jobs WHERE k < 6 ORDER BY due; SELECT string_agg(k::text, '') FROM jobs WHERE k < 6; \
                    DELETE FROM jobs WHERE k = (SELECT k FROM jobs LIMIT 1) RETURNING k";
     assert_eq!(psql.ok(&format!("BEGIN; {choices}; COMMIT")), "1 2 3 4 5 12345 1");
+    let unkeyed = "CREATE TABLE u (j json, n int); INSERT INTO u VALUES ('1', 5), ('1', 10), ('0', 10)";
+    assert_eq!(psql.ok(&format!("BEGIN; {unkeyed}; SELECT n, j FROM u LIMIT 2; ROLLBACK")), "5|1 10|0");
     // No order can be added here.
     assert_eq!(psql.code("UPDATE jobs SET due = 1000000 * random()"), "0A000");
     psql.ok("UPDATE jobs SET place = -place; UPDATE jobs SET place = 13 + place");

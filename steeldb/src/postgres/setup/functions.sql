@@ -43,10 +43,12 @@ WHERE proname IN ('now', 'transaction_timestamp', 'statement_timestamp', 'clock_
     OR (proname, pronargs) IN (('random', 0), ('current_setting', 2))
     OR (proname = 'age' AND proargtypes[0] <> 'xid'::regtype AND pronargs = 1);
 
--- The clock.
+-- The clock. A plan would show the body of a function in SQL, so this one and `random` are in PL/pgSQL.
 
-CREATE FUNCTION pg_catalog.now() RETURNS timestamptz STABLE
-    RETURN timestamptz 'epoch' + current_setting('steeldb.now')::int8 * interval '1 microsecond';
+CREATE FUNCTION pg_catalog.now() RETURNS timestamptz LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN timestamptz 'epoch' + pg_catalog.current_setting('steeldb.now')::int8 * interval '1 microsecond';
+END $$;
 CREATE FUNCTION pg_catalog.transaction_timestamp() RETURNS timestamptz STABLE RETURN now();
 CREATE FUNCTION pg_catalog.statement_timestamp() RETURNS timestamptz STABLE RETURN now();
 CREATE FUNCTION pg_catalog.clock_timestamp() RETURNS timestamptz STABLE RETURN now();
@@ -89,8 +91,10 @@ BEGIN
     )), 'hex');
 END $$;
 
-CREATE FUNCTION pg_catalog.random() RETURNS float8
-    RETURN ('x' || left(steeldb.random_hex(), 13))::bit(52)::int8 / 2::float8 ^ 52;
+CREATE FUNCTION pg_catalog.random() RETURNS float8 LANGUAGE plpgsql AS $$
+BEGIN
+    RETURN ('x' || pg_catalog.left(steeldb.random_hex(), 13))::bit(52)::int8 / 2::float8 ^ 52;
+END $$;
 CREATE FUNCTION pg_catalog.gen_random_uuid() RETURNS uuid BEGIN ATOMIC
     SELECT concat(left(hex, 12), 4, substr(hex, 14, 3), translate(substr(hex, 17, 1), '01234567cdef', '89ab89ab89ab'),
         substr(hex, 18, 15))::uuid

@@ -27,6 +27,18 @@ BEGIN
     ) object WHERE oid > newest;
 END $$;
 
+-- The columns by which the rows of a table are sorted where a statement leaves a choice: its primary key, or else the
+-- first few that have the same order at all replicas. The text of a row alone would put 10 before 5.
+CREATE FUNCTION steeldb.sort_columns(relation oid) RETURNS text[] STABLE RETURN CASE
+    WHEN steeldb.primary_key(relation) IS NULL THEN ARRAY(
+        SELECT quote_ident(attname) FROM pg_attribute WHERE attrelid = relation AND attnum > 0 AND atttypid = ANY (
+            '{bool, int2, int4, int8, numeric, float4, float8, date, timestamp, timestamptz, uuid, text, varchar}'::regtype[]
+        ) ORDER BY attnum LIMIT 8
+    ) ELSE ARRAY(
+        SELECT quote_ident(attname) FROM unnest(steeldb.primary_key(relation)) WITH ORDINALITY k (number, place)
+        JOIN pg_attribute ON (attrelid, attnum) = (relation, number) ORDER BY place
+    ) END;
+
 -- What a replica must know of the schema before it runs a statement.
 CREATE FUNCTION steeldb.catalog() RETURNS json STABLE SET search_path = pg_catalog RETURN json_build_object(
     'ranks', ARRAY(
@@ -36,14 +48,13 @@ CREATE FUNCTION steeldb.catalog() RETURNS json STABLE SET search_path = pg_catal
     'aggregates', ARRAY(SELECT DISTINCT proname FROM pg_proc WHERE prokind = 'a'),
     -- By names without a schema. One that stands for several kinds of relation is left out.
     'tables', (
-        SELECT coalesce(json_object_agg(relname, key), '{}') FROM (
-            SELECT relname, CASE count(*) WHEN 1 THEN ARRAY(
-                SELECT quote_ident(attname) FROM unnest(steeldb.primary_key(min(oid))) WITH ORDINALITY k (number, place)
-                JOIN pg_attribute ON (attrelid, attnum) = (min(pg_class.oid), number) ORDER BY place
-            ) ELSE '{}' END
+        SELECT coalesce(json_object_agg(relname, json_build_object(
+            'columns', steeldb.sort_columns(sole), 'is_key', steeldb.primary_key(sole) IS NOT NULL
+        )), '{}') FROM (
+            SELECT relname, CASE count(*) WHEN 1 THEN min(oid) END
             FROM pg_class WHERE oid >= 16384 AND relnamespace <> 'steeldb'::regnamespace
             GROUP BY relname HAVING bool_and(relkind IN ('r', 'p'))
-        ) t (relname, key)
+        ) t (relname, sole)
     ),
     'sequences', ARRAY(SELECT relname FROM pg_class WHERE oid >= 16384 GROUP BY relname HAVING bool_and(relkind = 'S'))
 );

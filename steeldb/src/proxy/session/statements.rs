@@ -10,7 +10,7 @@ use crate::limits::SCRIPT_BYTES_MAX;
 use crate::messages::{self, Mode};
 use crate::protocol::{Answer, Report, Step};
 use crate::proxy::cursors;
-use crate::proxy::local::{self, Access, Local};
+use crate::proxy::local::{self, Local, Modes};
 use crate::sql::{self, Kind, Tokens, literal};
 use crate::wire::{self, Frame};
 
@@ -42,7 +42,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
         match first[..] {
             ["declare", _] if is_run => {
                 let Some((name, query)) = cursors::declaration(&statement.sql)? else {
-                    if self.block.is_idle() && self.leaves_ties {
+                    if !self.is_in_block() {
                         return Err(Report::new("25P01", "DECLARE CURSOR can only be used in transaction blocks"));
                     }
                     return self.send(statement).await;
@@ -69,6 +69,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
         self.send(statement).await
     }
 
+    /// PostgreSQL takes the statements of one Query for a block, also those after a COMMIT among them.
+    const fn is_in_block(&self) -> bool {
+        !self.block.is_idle() || self.is_one_of_several
+    }
+
     /// Gives the tag.
     async fn run_local(&mut self, local: Local) -> Result<&'static str, Report> {
         if !matches!(local, Local::End { .. }) {
@@ -76,16 +81,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
         }
         let (instead, tag) = match local {
             Local::End { commits, is_chained } => return self.end(commits, is_chained).await,
-            Local::Begin(tag, access) => {
+            Local::Begin(tag, modes) => {
                 self.is_repeatable = false;
                 self.block.begin();
-                (self.set_access(access), tag)
+                (self.set_modes(modes)?, tag)
             }
-            Local::SetTransaction(access) => (self.set_access(access), "SET"),
-            Local::SetSession(access) => (
-                access.map(|access| format!("SET default_transaction_read_only = {}", access == Access::ReadOnly)),
-                "SET",
-            ),
+            Local::SetTransaction(modes) => (self.set_modes(modes)?, "SET"),
+            Local::SetSession(modes) => (modes.as_defaults(), "SET"),
             Local::Reset(tag, None) if self.block.is_idle() => {
                 self.block.session.settings.clone_from(&self.startup);
                 (None, tag)
@@ -96,7 +98,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
                 (Some(format!("SELECT steeldb.reset({name}, {})", literal(&startup.to_string()))), tag)
             }
             Local::Deallocate(name) => (None, self.deallocate(name)?),
-            Local::DiscardAll | Local::Vacuum(_) if !self.block.is_idle() => {
+            Local::DiscardAll | Local::Vacuum(_) if self.is_in_block() => {
                 return Err(Report::new("25001", "this statement cannot run inside a transaction block"));
             }
             Local::DiscardAll => {
@@ -117,15 +119,19 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
         Ok(tag)
     }
 
-    /// Gives the statement that sets it, if the transaction has begun.
-    fn set_access(&mut self, access: Option<Access>) -> Option<String> {
-        self.block.access = access.or(self.block.access);
-        let mode = if access? == Access::ReadOnly { "ONLY" } else { "WRITE" };
-        self.block.has_begun().then(|| format!("SET TRANSACTION READ {mode}"))
+    /// Gives the statement that sets them, if the transaction has begun.
+    fn set_modes(&mut self, modes: Modes) -> Result<Option<String>, Report> {
+        let has_begun = self.block.has_begun();
+        if has_begun && modes.is_deferrable.is_some_and(|it| it != self.block.session.is_deferrable) {
+            return Err(Report::new("25001", "SET TRANSACTION [NOT] DEFERRABLE must come before other statements"));
+        }
+        self.block.modes = modes.or(self.block.modes);
+        let access = modes.is_read_only.filter(|_| has_begun).map(|it| if it { "ONLY" } else { "WRITE" });
+        Ok(access.map(|access| format!("SET TRANSACTION READ {access}")))
     }
 
     async fn end(&mut self, commits: bool, is_chained: bool) -> Result<&'static str, Report> {
-        let (was_explicit, access) = (self.block.is_explicit(), self.block.access);
+        let (was_explicit, modes) = (self.block.is_explicit(), self.block.modes);
         if !was_explicit && is_chained {
             return Err(Report::new("25P01", "AND CHAIN can only be used in transaction blocks"));
         }
@@ -148,7 +154,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
         let tag = if has_committed? { "COMMIT" } else { "ROLLBACK" };
         if is_chained {
             self.block.begin();
-            self.block.access = access;
+            self.block.modes = modes;
         }
         Ok(tag)
     }
