@@ -62,7 +62,7 @@ const SETUP: [&str; 5] = [
 
 /// The file that says that a cluster is whole, and has the format of its setup. One of release 23865a62 has none.
 const FORMAT_FILE: &str = "data/steeldb-format";
-const FORMAT: &str = "1\n";
+const FORMAT: &str = "2\n";
 
 /// How the name of a cluster begins that waits until the one that replaces it is filled.
 const REPLACED: &str = "data.replaced-";
@@ -182,7 +182,7 @@ impl Server {
         };
         ensure!(
             format.as_ref().is_none_or(|it| it == FORMAT),
-            "{} is of a later release; run that one",
+            "{} has another format; run the release that has made it",
             data.display()
         );
         if format.is_none() || cluster == Cluster::Replaced {

@@ -161,7 +161,8 @@ impl Ties<'_> {
                 continue;
             }
             let relation = child(item, Syntax::relation_expr).and_then(|it| elements(it, Syntax::qualified_name).pop());
-            let table = relation.and_then(last_name).filter(|name| !self.ctes.contains(name));
+            let table =
+                relation.filter(|name| !is_built_in(name)).and_then(last_name).filter(|name| !self.ctes.contains(name));
             let table = table.and_then(|name| self.names.tables.get(&name));
             keys.has_other_than_tables |= table.is_none();
             let Some(name) = alias.map_or(relation, |alias| elements(alias, Syntax::ColId).first().copied()).map(text)
@@ -212,6 +213,11 @@ fn last_name(node: &Node) -> Option<String> {
     Tokens::new(&text(node)).last().map(|token| token.name())
 }
 
+/// Whether the name has one of PostgreSQL's own schemas. A client's table may be called like a relation there.
+fn is_built_in(name: &Node) -> bool {
+    Tokens::new(&text(name)).any(|token| matches!(&token.name()[..], "information_schema" | "pg_catalog"))
+}
+
 fn end(node: &Node) -> usize {
     node.text_range().end().into()
 }
@@ -242,6 +248,7 @@ mod tests {
             "declare c cursor for select a from t as x (a)< ORDER BY ROW(x.*)::text >",
             "select a from v order by a<, ROW(v.*)::text >",
             "select a from v limit 1",
+            "insert into u select a from information_schema.t",
             "select a from t",
             "select 1 from t limit 1",
             "select count(*) from t order by 1",

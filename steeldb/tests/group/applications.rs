@@ -71,6 +71,8 @@ fn each_transaction_has_a_later_time_and_other_random_numbers(group: &Group) {
     assert_eq!(psql.ok(distinct), "20|20");
     let plan = psql.ok("EXPLAIN (VERBOSE, COSTS OFF) SELECT now(), random()");
     assert!(plan.ends_with("Output: now(), random()"), "{plan}");
+    let shadow = "CREATE SCHEMA narrow; CREATE DOMAIN narrow.int8 AS int2; SET LOCAL search_path = narrow, pg_catalog";
+    assert_eq!(psql.ok(&format!("BEGIN; {shadow}; SELECT now() > 'epoch', random() < 1; ROLLBACK")), "t|t");
     let twice = psql.ok("BEGIN; SAVEPOINT s; SELECT random(); ROLLBACK TO s; SELECT random(); COMMIT");
     assert!(twice.split_once(' ').is_some_and(|(first, second)| first != second), "{twice}");
 }
@@ -104,7 +106,7 @@ fn the_modes_of_a_transaction_are_those_that_it_has_named(group: &Group) {
     psql.ok("SET SESSION CHARACTERISTICS AS TRANSACTION READ ONLY, DEFERRABLE");
     assert_eq!(psql.ok(&format!("BEGIN; SET TRANSACTION NOT DEFERRABLE; {show}; END; {show}")), "on off on on");
     let mut driver = group.driver();
-    assert_eq!(driver.query("SELECT; SET TRANSACTION DEFERRABLE"), "T D C 25001");
+    assert_eq!(driver.query("BEGIN; SET LOCAL work_mem = 4096; SET TRANSACTION DEFERRABLE; END"), "C C N C C");
     // Several statements in one message are a transaction block.
     assert_eq!([driver.query("VACUUM; SELECT"), driver.query("VACUUM")], ["25001", "C"]);
 }
@@ -253,6 +255,8 @@ fn replicas_that_store_rows_in_other_orders_choose_alike(group: &mut Group) {
     assert_eq!(psql.ok(&format!("BEGIN; {choices}; COMMIT")), "1 2 3 4 5 12345 1");
     let unkeyed = "CREATE TABLE u (j json, n int); INSERT INTO u VALUES ('1', 5), ('1', 10), ('0', 10)";
     assert_eq!(psql.ok(&format!("BEGIN; {unkeyed}; SELECT n, j FROM u LIMIT 2; ROLLBACK")), "5|1 10|0");
+    let namesake = "CREATE TABLE schemata (title text); INSERT INTO schemata SELECT schema_name";
+    psql.ok(&format!("BEGIN; {namesake} FROM information_schema.schemata WHERE schema_name = 'public'; ROLLBACK"));
     // No order can be added here.
     assert_eq!(psql.code("UPDATE jobs SET due = 1000000 * random()"), "0A000");
     psql.ok("UPDATE jobs SET place = -place; UPDATE jobs SET place = 13 + place");

@@ -43,12 +43,12 @@ WHERE proname IN ('now', 'transaction_timestamp', 'statement_timestamp', 'clock_
     OR (proname, pronargs) IN (('random', 0), ('current_setting', 2))
     OR (proname = 'age' AND proargtypes[0] <> 'xid'::regtype AND pronargs = 1);
 
--- The clock. A plan would show the body of a function in SQL, so this one and `random` are in PL/pgSQL.
+-- The clock. `now` and `random` have two layers. A body in SQL is bound here, whatever a client's search path finds, but
+-- a plan would show it. One in PL/pgSQL hides it.
 
-CREATE FUNCTION pg_catalog.now() RETURNS timestamptz LANGUAGE plpgsql STABLE AS $$
-BEGIN
-    RETURN timestamptz 'epoch' + pg_catalog.current_setting('steeldb.now')::int8 * interval '1 microsecond';
-END $$;
+CREATE FUNCTION steeldb.now() RETURNS timestamptz STABLE
+    RETURN timestamptz 'epoch' + current_setting('steeldb.now')::int8 * interval '1 microsecond';
+CREATE FUNCTION pg_catalog.now() RETURNS timestamptz LANGUAGE plpgsql STABLE AS 'BEGIN RETURN steeldb.now(); END';
 CREATE FUNCTION pg_catalog.transaction_timestamp() RETURNS timestamptz STABLE RETURN now();
 CREATE FUNCTION pg_catalog.statement_timestamp() RETURNS timestamptz STABLE RETURN now();
 CREATE FUNCTION pg_catalog.clock_timestamp() RETURNS timestamptz STABLE RETURN now();
@@ -56,7 +56,6 @@ CREATE FUNCTION pg_catalog.age(timestamptz) RETURNS interval STABLE RETURN age(n
 CREATE FUNCTION pg_catalog.age(timestamp) RETURNS interval STABLE RETURN age(now()::date::timestamp, $1);
 
 -- Keywords cannot be replaced, so a query calls these in their place. Its columns keep their names.
-CREATE FUNCTION steeldb.now() RETURNS timestamptz STABLE RETURN now();
 CREATE FUNCTION steeldb.current_date() RETURNS date STABLE RETURN now()::date;
 CREATE FUNCTION steeldb.current_timestamp(digits int = 6) RETURNS timestamptz STABLE
     RETURN timestamptz(now(), least(digits, 6));
@@ -91,10 +90,9 @@ BEGIN
     )), 'hex');
 END $$;
 
-CREATE FUNCTION pg_catalog.random() RETURNS float8 LANGUAGE plpgsql AS $$
-BEGIN
-    RETURN ('x' || pg_catalog.left(steeldb.random_hex(), 13))::bit(52)::int8 / 2::float8 ^ 52;
-END $$;
+CREATE FUNCTION steeldb.random() RETURNS float8
+    RETURN ('x' || left(steeldb.random_hex(), 13))::bit(52)::int8 / 2::float8 ^ 52;
+CREATE FUNCTION pg_catalog.random() RETURNS float8 LANGUAGE plpgsql AS 'BEGIN RETURN steeldb.random(); END';
 CREATE FUNCTION pg_catalog.gen_random_uuid() RETURNS uuid BEGIN ATOMIC
     SELECT concat(left(hex, 12), 4, substr(hex, 14, 3), translate(substr(hex, 17, 1), '01234567cdef', '89ab89ab89ab'),
         substr(hex, 18, 15))::uuid

@@ -84,9 +84,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
             Local::Begin(tag, modes) => {
                 self.is_repeatable = false;
                 self.block.begin();
-                (self.set_modes(modes)?, tag)
+                (self.set_modes(modes), tag)
             }
-            Local::SetTransaction(modes) => (self.set_modes(modes)?, "SET"),
+            Local::SetTransaction(modes) => (self.set_modes(modes), "SET"),
             Local::SetSession(modes) => (modes.as_defaults(), "SET"),
             Local::Reset(tag, None) if self.block.is_idle() => {
                 self.block.session.settings.clone_from(&self.startup);
@@ -120,14 +120,15 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
     }
 
     /// Gives the statement that sets them, if the transaction has begun.
-    fn set_modes(&mut self, modes: Modes) -> Result<Option<String>, Report> {
+    fn set_modes(&mut self, modes: Modes) -> Option<String> {
         let has_begun = self.block.has_begun();
+        // No error, since PostgreSQL takes it after a SET or a LOCK.
         if has_begun && modes.is_deferrable.is_some_and(|it| it != self.block.session.is_deferrable) {
-            return Err(Report::new("25001", "SET TRANSACTION [NOT] DEFERRABLE must come before other statements"));
+            self.block.notices.push(Report::new("25001", "[NOT] DEFERRABLE is ignored after other statements"));
         }
         self.block.modes = modes.or(self.block.modes);
-        let access = modes.is_read_only.filter(|_| has_begun).map(|it| if it { "ONLY" } else { "WRITE" });
-        Ok(access.map(|access| format!("SET TRANSACTION READ {access}")))
+        let access = if modes.is_read_only? { "ONLY" } else { "WRITE" };
+        has_begun.then(|| format!("SET TRANSACTION READ {access}"))
     }
 
     async fn end(&mut self, commits: bool, is_chained: bool) -> Result<&'static str, Report> {
