@@ -9,7 +9,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use p256::ecdsa::VerifyingKey;
+use crrl::p256::PublicKey;
 use prost::Message as _;
 
 use super::Flaw;
@@ -43,7 +43,7 @@ enum BlockValidation {
 /// Who made a signature, by the header that comes with it.
 pub(super) struct Signer {
     pub(super) identity: SerializedIdentity,
-    pub(super) key: VerifyingKey,
+    pub(super) key: PublicKey,
     /// What the signature covers between metadata value and block header.
     pub(super) header: Vec<u8>,
 }
