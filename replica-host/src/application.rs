@@ -48,7 +48,8 @@ pub trait Application: Send + 'static {
     /// The same bytes as pieces that may share memory with the state, which checkpoints use. If they are cut
     /// [by piece](mod_smart::checkpoint::Chunking::ByPiece), a piece that stays in its memory is not hashed or written
     /// at each checkpoint. Equal states must then have equal pieces, also after [`Self::restore`]. Without pieces,
-    /// checkpoints use [`Self::snapshot`].
+    /// checkpoints use [`Self::snapshot`]. A start without a checkpoint calls it too, so that a state transfer can take
+    /// pieces from the initial state.
     fn shared_snapshot(&self) -> Option<Snapshot> {
         None
     }

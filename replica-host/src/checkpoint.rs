@@ -87,6 +87,8 @@ pub struct CheckpointStore {
     kept: Mutex<Retained>,
     /// The last state, if it was cut by piece. It holds memory of its own only where the application has changed since.
     hashed: Mutex<Option<ChunkedState>>,
+    /// See [`Self::begin_with`].
+    initial: Mutex<Option<Snapshot>>,
 }
 
 /// A state whose content was verified once.
@@ -188,7 +190,8 @@ impl CheckpointStore {
         group: GroupId,
         loading: Loading,
     ) -> Result<(Self, Opened, Vec<Bytes>), CheckpointError> {
-        let store = Self { disk, group, changing: Mutex::default(), kept: Mutex::default(), hashed: Mutex::default() };
+        let (changing, kept, hashed, initial) = Default::default();
+        let store = Self { disk, group, changing, kept, hashed, initial };
         let (mut opened, mut pieces) = (Opened::default(), Vec::new());
         for instance in store.on_disk(Kind::Certificate)?.into_iter().rev() {
             match store.classify(Kind::Certificate, instance, store.load_certificate(instance))? {
@@ -226,6 +229,12 @@ impl CheckpointStore {
             newest.older = older.map(|(instance, state)| (*instance, state.layout.manifest.clone())).collect();
         }
         Ok((store, opened, pieces))
+    }
+
+    /// Lets a state transfer take chunks from the state with which the application has begun, until another is saved.
+    /// Only a transfer hashes it, so that a start does not wait for that.
+    pub(crate) fn begin_with(&self, application: Snapshot) {
+        *lock(&self.initial) = (application.chunking == Chunking::ByPiece).then_some(application);
     }
 
     /// Makes a state of our own durable, then forgets those that are needed no more. Gives its manifest.
@@ -327,6 +336,7 @@ impl CheckpointStore {
 
     /// Lets go of the memory that it shares with the last state. The next saving hashes all of its state.
     pub fn release_memory(&self) {
+        *lock(&self.initial) = None;
         *lock(&self.hashed) = None;
     }
 
@@ -347,6 +357,7 @@ impl CheckpointStore {
         let state = ChunkedState::new(sessions, application, hashed.as_ref())
             .map_err(|_| CheckpointError::TooLarge { bytes: sessions.len() + application.bytes() })?;
         *hashed = (state.chunking() == Chunking::ByPiece).then(|| state.clone());
+        *lock(&self.initial) = None;
         Ok(state)
     }
 

@@ -24,11 +24,17 @@ pub(super) enum Loading {
 }
 
 impl CheckpointStore {
-    /// The chunks with these digests that a kept state has. Those of the last state that was cut by piece share its
-    /// memory. The others are read and verified, and left out if that fails.
+    /// The chunks with these digests that a kept state or the initial one has. Those of the last state that was cut by
+    /// piece share its memory. The others are read and verified, and left out if that fails.
     #[must_use]
     pub fn find_chunks(&self, digests: &BTreeSet<Digest>) -> BTreeMap<Digest, Bytes> {
-        let mut found = lock(&self.hashed).as_ref().map(|state| state.find(digests)).unwrap_or_default();
+        let mut found = {
+            let mut hashed = lock(&self.hashed);
+            if let Some(initial) = lock(&self.initial).take() {
+                *hashed = ChunkedState::new(&Bytes::new(), &initial, None).ok();
+            }
+            hashed.as_ref().map(|state| state.find(digests)).unwrap_or_default()
+        };
         let (states, mut failure) = (self.kept().states.clone(), None);
         for (instance, state) in states.iter().rev() {
             for (index, digest) in (0..).zip(state.layout.manifest.digests()) {

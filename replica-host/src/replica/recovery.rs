@@ -111,7 +111,7 @@ impl<A: Application, E: From<A::Fault>, M: Fn(Option<Vec<Bytes>>) -> Result<A, E
         }
         let unusable = match past::open(&disk, group, self.journal_options, newest.as_ref())? {
             Err(unusable) => unusable,
-            Ok((journal, replay)) => match self.replay(newest.as_ref(), &pieces, replay).await? {
+            Ok((journal, replay)) => match self.replay((&checkpoints, newest.as_ref()), &pieces, replay).await? {
                 Ok(Replayed { recovered, application, pending_checkpoint, mut votes }) => {
                     let mut resends = Vec::new();
                     let replica = recovered.finish(&mut resends);
@@ -163,7 +163,8 @@ impl<A: Application, E: From<A::Fault>, M: Fn(Option<Vec<Bytes>>) -> Result<A, E
         };
         let place = (disk, group, self.journal_options);
         let journal = past::replace(place, (&checkpoints, newest.as_ref()), unusable, on_set_aside)?;
-        let Replayed { recovered, application, mut votes, .. } = self.restore(newest.as_ref(), pieces)?;
+        let Replayed { recovered, application, mut votes, .. } =
+            self.restore((&checkpoints, newest.as_ref()), pieces)?;
         let mut resends = Vec::new();
         let replica = recovered.finish_silent(nonce()?, &mut resends);
         votes.note_all(&resends);
@@ -172,11 +173,11 @@ impl<A: Application, E: From<A::Fault>, M: Fn(Option<Vec<Bytes>>) -> Result<A, E
 
     async fn replay(
         &self,
-        newest: Option<&Found>,
+        stored: (&CheckpointStore, Option<&Found>),
         pieces: &[Bytes],
         replay: Replay,
     ) -> Result<Result<Replayed<A>, Unusable>, StartError<E>> {
-        let mut replayed = self.restore(newest, pieces)?;
+        let mut replayed = self.restore(stored, pieces)?;
         let mut actions = Vec::new();
         for record in replay {
             let record = match record {
@@ -207,7 +208,11 @@ impl<A: Application, E: From<A::Fault>, M: Fn(Option<Vec<Bytes>>) -> Result<A, E
     }
 
     /// The state at the checkpoint, before any replay.
-    fn restore(&self, newest: Option<&Found>, pieces: &[Bytes]) -> Result<Replayed<A>, StartError<E>> {
+    fn restore(
+        &self,
+        (checkpoints, newest): (&CheckpointStore, Option<&Found>),
+        pieces: &[Bytes],
+    ) -> Result<Replayed<A>, StartError<E>> {
         let restored = newest.map(past::restored);
         let recovered = Recovered::new(self.me, self.view.clone(), self.limits.clone(), restored)?
             .knowing(self.founding)
@@ -215,6 +220,11 @@ impl<A: Application, E: From<A::Fault>, M: Fn(Option<Vec<Bytes>>) -> Result<A, E
         let application = (self.make)(newest.map(|_| pieces.to_vec())).map_err(StartError::Application)?;
         if newest.is_some_and(|found| found.origin == StateSource::Ours) {
             application.on_own_checkpoint();
+        }
+        if newest.is_none()
+            && let Some(initial) = application.shared_snapshot()
+        {
+            checkpoints.begin_with(initial);
         }
         Ok(Replayed { recovered, application, pending_checkpoint: None, votes: OwnVotes::new(self.me) })
     }

@@ -43,7 +43,8 @@ pub(super) struct Hosted {
     pub(super) execution: Arc<Execution>,
     /// The highest instance in which the replica has sent an ACCEPT since it started.
     pub(super) accepted: Arc<AtomicU64>,
-    /// The state for the checkpoint that is due. There is none once the membership has changed.
+    /// The state that was just restored, or that for the checkpoint that is due. No checkpoint is due after a change
+    /// of the membership.
     pub(super) snapshot: Option<Snapshot>,
     pub(super) reading_due: Instant,
 }
@@ -52,11 +53,16 @@ impl Hosted {
     /// Goes on from a checkpoint, whose pieces become the pages of the service.
     pub(super) fn load(&mut self, pieces: Vec<Bytes>) -> Result<(), Fault> {
         let image = Image::decode(pieces).map_err(|cause| Error::node(format_args!("checkpoint: {cause}")))?;
-        self.snapshot = Some(image.encode());
-        self.execution.send(Job::Restore(image));
+        self.go_on_from(image);
         // The state may include the reading that this member waits for, and others need its clock to begin serving.
         self.reading_due = self.reading_due.min(Instant::now() + READING_INTERVAL);
         Ok(())
+    }
+
+    /// Replaces the state of the service.
+    pub(super) fn go_on_from(&mut self, image: Image) {
+        self.snapshot = Some(image.encode());
+        self.execution.send(Job::Restore(image));
     }
 }
 

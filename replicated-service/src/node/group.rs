@@ -26,7 +26,7 @@ use tokio::time::Instant;
 
 use super::application::{Answers, Fault, Hosted, Rules};
 use super::divergence::{Divergence, Excused, unconfirmed};
-use super::execution::{Execution, Job};
+use super::execution::Execution;
 use super::peers::Peers;
 use super::store::{Beginning, JOURNAL};
 use crate::error::Error;
@@ -152,7 +152,7 @@ impl Replica {
             let mut hosted = hosted.clone();
             match (checkpoint, &founding) {
                 (Some(pieces), _) => hosted.load(pieces)?,
-                (None, Some(founding)) => host.execution.send(Job::Restore(founding.image()?)),
+                (None, Some(founding)) => hosted.go_on_from(founding.image()?),
                 (None, None) => {}
             }
             Ok::<_, Fault>(hosted)

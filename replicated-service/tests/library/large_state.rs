@@ -199,8 +199,11 @@ async fn a_member_that_was_away_receives_a_fraction_of_the_state_also_across_a_c
     group.write(700, 5, 1500).await;
     group.client.change_members(group.client.membership().next().any_client().build().unwrap()).await.unwrap();
     until("the old group is gone", || (1..LATE).all(|id| !group.local.data_dir(id).join("group-0").exists())).await;
+    // The new group's log no longer begins at its founding state, so a checkpoint must follow that.
+    group.pass_checkpoints(5, &[1, 2, 3], 1).await;
     let (late, seen) = group.start_late().await;
     until("it serves the new membership", || late.membership().number() == 1 && late.is_serving()).await;
+    assert!(seen.restores.lock().unwrap().len() >= 3, "it has taken over no checkpoint of the new group");
     only_the_difference_is_new(&seen);
     late.stop().await;
     group.end().await;

@@ -54,6 +54,18 @@ fn the_chunks_of_a_later_state_are_found_after_a_restart_and_a_damaged_one_is_le
 }
 
 #[test]
+fn the_initial_state_gives_its_chunks_to_a_transfer_until_another_is_saved() {
+    let initial = queue(1).application;
+    let cut = ChunkedState::new(&Bytes::new(), &initial, None).unwrap();
+    let (digests, (store, _)) = (cut.manifest().digests().iter().copied().collect(), open(&MemDisk::default()));
+    store.begin_with(initial.clone());
+    let found = store.find_chunks(&digests);
+    assert!(initial.pieces.iter().all(|piece| found.values().any(|chunk| chunk.as_ptr() == piece.as_ptr())));
+    store.save(&whole(40)).unwrap();
+    assert!(store.find_chunks(&digests).is_empty());
+}
+
+#[test]
 fn a_state_that_is_opened_in_pieces_shares_them_with_the_next_transfer() {
     let (disk, _) = advanced(5);
     let (store, opened, pieces) = CheckpointStore::open_shared(Arc::new(disk), GROUP).unwrap();
