@@ -129,7 +129,7 @@ impl Node {
     /// Recovers from the data folder, and begins to serve. Must be called inside a tokio runtime.
     ///
     /// `service` must be in its initial state, which is the same at every member and every start. A node that lags or
-    /// has lost its disk catches up in the background. Only one that has a checkpoint, but has lost the
+    /// has lost its disk catches up in the background. Only one that has stored a state, but has lost the
     /// [`Storage`](crate::Storage) of its service, waits here until the others have filled that.
     ///
     /// # Errors

@@ -1,5 +1,6 @@
 //! The thread that owns the service. It takes jobs in order, so the service may block without holding up any vote.
 
+use std::collections::VecDeque;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -122,7 +123,7 @@ impl Execution {
         peers: Arc<Peers>,
         filler: Filler,
     ) -> Result<Self, Error> {
-        let (jobs, queue) = mpsc::channel();
+        let (jobs, receiver) = mpsc::channel();
         let progress = Arc::new(Progress { stop: filler.stop.clone(), ..Progress::default() });
         let shown = Arc::clone(&progress);
         let (is_quick, server) =
@@ -131,7 +132,8 @@ impl Execution {
         let work = move || {
             let run = || {
                 let _dropping = Dropping(&server);
-                run(&server, &queue, Surroundings { peers: &peers, progress: &shown, filler, exports: Vec::new() })
+                let queue = Queue { received: VecDeque::new(), receiver };
+                run(&server, Surroundings { queue, peers: &peers, progress: &shown, filler, exports: Vec::new() })
             };
             let why = match catch_unwind(AssertUnwindSafe(run)) {
                 Ok(Ok(())) => "the node has stopped".to_owned(),
@@ -219,8 +221,34 @@ impl<S> Drop for Dropping<'_, S> {
     }
 }
 
+/// The jobs that wait.
+struct Queue {
+    received: VecDeque<Job>,
+    receiver: mpsc::Receiver<Job>,
+}
+
+impl Queue {
+    fn next(&mut self) -> Option<Job> {
+        self.received.pop_front().or_else(|| self.receiver.recv().ok())
+    }
+
+    /// Takes the first state that is later than this one, and drops the decisions and states before it, which would
+    /// set the service back.
+    fn take_later(&mut self, image: &Image) -> Option<Image> {
+        self.received.extend(self.receiver.try_iter());
+        let place = |image: &Image| (image.membership().number(), image.delivered());
+        let index = self.received.iter().position(|job| matches!(job, Job::Restore(it) if place(it) > place(image)))?;
+        let mut after = self.received.split_off(index);
+        let Some(Job::Restore(later)) = after.pop_front() else { return None };
+        self.received.retain(|job| !matches!(job, Job::Deliver { .. } | Job::Restore(_)));
+        self.received.append(&mut after);
+        Some(later)
+    }
+}
+
 /// What the thread has beside the server.
 struct Surroundings<'a> {
+    queue: Queue,
     peers: &'a Peers,
     progress: &'a Progress,
     filler: Filler,
@@ -228,9 +256,9 @@ struct Surroundings<'a> {
     exports: Vec<(Export, oneshot::Sender<Opened>)>,
 }
 
-fn run<S: Service>(server: &Locked<S>, queue: &mpsc::Receiver<Job>, mut around: Surroundings) -> Result<(), BadState> {
+fn run<S: Service>(server: &Locked<S>, mut around: Surroundings) -> Result<(), BadState> {
     let (progress, me) = (around.progress, around.filler.key.public());
-    for job in queue.iter().take_while(|_| !progress.stop.is_cancelled()) {
+    while let Some(job) = around.queue.next().filter(|_| !progress.stop.is_cancelled()) {
         // A query that has panicked on another thread ends this one in the same way.
         let mut locked = server.lock().unwrap_or_else(|_| resume_unwind(Box::new(())));
         let Some(server) = locked.as_mut() else { break };
@@ -268,10 +296,10 @@ fn perform<S: Service>(server: &mut Server<S>, job: Job, around: &mut Surroundin
                 }
             }
         }
-        Job::Restore(image) => {
+        Job::Restore(mut image) => {
             if let Some(storage) = server.storage() {
                 around.progress.is_filling.store(true, Ordering::Relaxed);
-                around.filler.fill(storage, &image)?;
+                image = around.filler.fill(storage, image, |image| around.queue.take_later(image))?;
                 around.progress.is_filling.store(false, Ordering::Relaxed);
             }
             server.restore(image, messages)?;

@@ -15,7 +15,7 @@ use service_protocol::membership::{Member, Membership};
 use service_protocol::service::{BadState, Storage};
 use service_protocol::succession::Lineage;
 use tokio::runtime::Handle;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::sync::CancellationToken;
@@ -34,28 +34,48 @@ pub(super) struct Filler {
 
 /// What a download hands to the service's thread, in this order.
 enum Part {
+    /// Too few members offer what is needed. It asks again only after an answer to this, since its questions would
+    /// close the export of the download that has taken its place.
+    Declined(oneshot::Sender<()>),
     Opened(Export),
     Chunk(Bytes),
     End,
 }
 
 impl Filler {
-    /// Blocks until the storage has the version that the image needs.
-    pub(super) fn fill(&self, storage: &mut dyn Storage, image: &Image) -> Result<(), BadState> {
-        let needed = storage.version_of(image.state());
-        while storage.version() < needed {
+    /// Blocks until the storage has the version that the image needs, and returns that image.
+    ///
+    /// The others may no longer have what an old image needs, such as a founding state. While they decline, `later` is
+    /// asked for one to take its place.
+    pub(super) fn fill(
+        &self,
+        storage: &mut dyn Storage,
+        mut image: Image,
+        mut later: impl FnMut(&Image) -> Option<Image>,
+    ) -> Result<Image, BadState> {
+        'downloads: while storage.version() < storage.version_of(image.state()) {
+            let needed = storage.version_of(image.state());
             let (from, (sender, parts)) = (storage.version(), mpsc::channel(1));
             tracing::info!(from, needed, "filling the storage from the other members");
-            let (memberships, key, stop) = (self.memberships(image), self.key.clone(), self.stop.clone());
+            let (memberships, key, stop) = (self.memberships(&image), self.key.clone(), self.stop.clone());
             self.runtime.spawn(async move {
                 let downloading = async { Sources::new(memberships, &key).download(from, needed, &sender).await };
                 stop.run_until_cancelled(downloading).await
             });
             let mut download = Download { parts, chunk: Bytes::new(), has_ended: false, is_broken: false };
-            let filled = match download.parts.blocking_recv() {
-                Some(Part::Opened(Export::Changes { .. })) => storage.apply(&mut download),
-                Some(_) => storage.replace(&mut download),
-                None => return Err(BadState::new("the node has stopped while its storage was filled")),
+            let filled = loop {
+                match download.parts.blocking_recv() {
+                    Some(Part::Declined(again)) => {
+                        if let Some(later) = later(&image) {
+                            image = later;
+                            continue 'downloads;
+                        }
+                        _ = again.send(());
+                    }
+                    Some(Part::Opened(Export::Changes { .. })) => break storage.apply(&mut download),
+                    Some(_) => break storage.replace(&mut download),
+                    None => return Err(BadState::new("the node has stopped while its storage was filled")),
+                }
             };
             match filled {
                 Ok(()) if storage.version() >= needed => {
@@ -68,7 +88,7 @@ impl Filler {
                 Err(error) => return Err(BadState::new(format!("cannot fill its storage: {error}"))),
             }
         }
-        Ok(())
+        Ok(image)
     }
 
     /// Those of the membership before are believed only about the state with which they have ended.
@@ -126,7 +146,7 @@ impl Sources {
     }
 
     async fn download(&mut self, from: u64, needed: u64, parts: &mpsc::Sender<Part>) -> Option<()> {
-        let (number, export, version) = self.open(from, needed).await;
+        let (number, export, version) = self.open(from, needed, parts).await?;
         parts.send(Part::Opened(export)).await.ok()?;
         for index in 0.. {
             let is_of_version = |answer: &Bytes| version_in(answer) == Some(version);
@@ -143,8 +163,8 @@ impl Sources {
         Some(())
     }
 
-    /// Tries until enough members have opened an export of one version.
-    async fn open(&mut self, from: u64, needed: u64) -> (u64, Export, u64) {
+    /// Tries until enough members have opened an export of one version, or the download is no longer wanted.
+    async fn open(&mut self, from: u64, needed: u64, parts: &mpsc::Sender<Part>) -> Option<(u64, Export, u64)> {
         let (mut at, mut warning_due) = (0, Instant::now() + WARNING_PAUSE);
         for round in 0_u32.. {
             // A member may have missed the question for the changes only because it was busy.
@@ -153,7 +173,7 @@ impl Sources {
             let number = fastrand::u64(..);
             let is_enough = |answer: &Bytes| version_in(answer) >= Some(needed);
             match self.agreed(Question::Open(number, export), OPEN_TIMEOUT, is_enough).await {
-                Ok(answer) => return (number, export, version_in(&answer).unwrap_or(needed)),
+                Ok(answer) => return Some((number, export, version_in(&answer).unwrap_or(needed))),
                 // Ahead of the busy members, by more with each round. A Byzantine member can only make them copy the
                 // present version.
                 Err(answers) => {
@@ -176,6 +196,9 @@ impl Sources {
             if round > 1 {
                 sleep(RETRY_PAUSE).await;
             }
+            let (again, is_wanted) = oneshot::channel();
+            parts.send(Part::Declined(again)).await.ok()?;
+            is_wanted.await.ok()?;
         }
         std::future::pending().await
     }

@@ -72,8 +72,15 @@ impl Running {
             let (supervisor, steps) = Supervisor::recover(me, Found { lineage, folder, founding, has_previous_group })
                 .map_err(|stranded| Error::node(format_args!("{}: {stranded}", data_dir.display())))?;
             parts.perform_all(steps).await?;
-            parts.shared.host.execution.ask(Job::Flush).await?;
-            Ok((supervisor, Listening::start(listener, &parts.shared)?))
+            // Before the service has recovered: its storage may need a later checkpoint, which the others send.
+            let listening = Listening::start(listener, &parts.shared)?;
+            match parts.shared.host.execution.ask(Job::Flush).await {
+                Ok(()) => Ok((supervisor, listening)),
+                Err(error) => {
+                    listening.stop().await;
+                    Err(error)
+                }
+            }
         };
         match recovered.await {
             Ok((supervisor, listening)) => Ok((Self { supervisor, parts, listening }, address)),

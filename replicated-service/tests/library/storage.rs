@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::io::{self, Cursor, Read};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use replicated_service::testing::Trial;
 use replicated_service::{At, BadState, Bytes, Node, Service, State, Storage};
@@ -18,12 +19,14 @@ struct Appender {
     disk: Disk,
     count: u64,
     keeps_changes: bool,
+    /// Of how many operations it has the results, which a member needs that executes them on a copy.
+    results_kept: u64,
     lies: bool,
 }
 
 impl Appender {
     fn on(disk: &Disk) -> Self {
-        Self { disk: disk.clone(), count: 0, keeps_changes: true, lies: false }
+        Self { disk: disk.clone(), count: 0, keeps_changes: true, results_kept: u64::MAX, lies: false }
     }
 
     fn export(&self, from: u64, to: u64) -> Box<dyn Read + Send> {
@@ -81,7 +84,10 @@ impl Storage for Appender {
         number(&snapshot.to_bytes())
     }
 
-    fn copy(&mut self, _: u64) -> io::Result<Box<dyn Read + Send>> {
+    fn copy(&mut self, since: u64) -> io::Result<Box<dyn Read + Send>> {
+        if self.version() - since > self.results_kept {
+            return Err(io::Error::other("those results are gone"));
+        }
         Ok(self.export(0, self.version()))
     }
 
@@ -138,6 +144,39 @@ async fn a_disk_that_is_behind_is_filled_from_the_others_and_never_from_a_byzant
         is_like_second(&disks[5], &disks[2]) && disks[5].0.lock().unwrap().0.len() == 14
     })
     .await;
+    world.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_empty_disk_is_filled_although_the_others_can_no_longer_fill_it_for_the_founding_state() {
+    let mut world = World::unstarted(4, |it| it.checkpoint_interval(8));
+    let start = async |world: &mut World, id: u32| {
+        let disk = Disk::default();
+        let starting = Node::start(world.group.node(id).unwrap(), Appender { results_kept: 2, ..Appender::on(&disk) });
+        let node = tokio::time::timeout(Duration::from_secs(120), starting).await.expect("its start does not end");
+        world.nodes.insert(id, node.unwrap());
+        disk
+    };
+    for id in 1..=4 {
+        start(&mut world, id).await;
+    }
+    let client = world.client().await;
+    client.invoke([1].to_vec()).await.unwrap();
+    client.change_members(client.membership().next().any_client().build().unwrap()).await.unwrap();
+    for byte in 2..=5 {
+        client.invoke([byte].to_vec()).await.unwrap();
+    }
+    let decisions = world.nodes[&2].status().decisions;
+    until("the journals have moved on", || world.nodes[&2].status().decisions > decisions + 40).await;
+    // Without its whole folder it fetches the founding state, and without its group's it starts from the stored one.
+    for (id, lost) in [(3, ""), (4, "group-1")] {
+        until("all are well", || world.nodes.values().all(|node| node.status().trouble().is_none())).await;
+        world.stop(id).await;
+        std::fs::remove_dir_all(world.group.data_dir(id).join(lost)).unwrap();
+        let disk = start(&mut world, id).await;
+        until("it has the disk of the others", || disk.0.lock().unwrap().0.len() == 5).await;
+        until("it is well", || world.nodes[&id].status().trouble().is_none()).await;
+    }
     world.end().await;
 }
 
