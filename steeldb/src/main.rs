@@ -132,9 +132,10 @@ async fn replica(folder: &Path, member: u32, listen: Option<SocketAddr>, metrics
         config = config.listen(address);
     }
     let monitor = monitoring::Monitor::bind(metrics).await?;
-    // Deleting the member's folder is how an operator has its tables replaced.
+    // Deleting or emptying the member's folder is how an operator has its tables replaced.
     let (cluster, past) = (folder.join(format!("postgres-{member}")), folder.join(format!("member-{member}")));
-    let replica = Replica::new(if past.exists() {
+    let is_empty = std::fs::read_dir(&past).is_ok_and(|mut entries| entries.next().is_none());
+    let replica = Replica::new(if past.exists() && !is_empty {
         Server::start(&cluster).await?
     } else {
         Server::start_anew(&cluster).await?

@@ -4,13 +4,17 @@ use crate::support::Group;
 
 #[test]
 #[ignore = "long tier: slow"]
-fn a_group_goes_on_when_its_log_is_full_and_a_replica_that_was_away_gets_a_copy() {
+fn a_group_goes_on_when_its_log_is_full_and_a_replica_that_was_away_or_emptied_gets_a_copy() {
     let Some(mut group) = Group::start() else {
         return skips::missing("steeldb: PostgreSQL 15 or later is not installed");
     };
     let mut psql = group.connect();
     psql.ok("CREATE TABLE notes (k int PRIMARY KEY, note text)");
     psql.ok("INSERT INTO notes VALUES (0, '')");
+    // An emptied replica will begin with the state at this change of members, which the log outgrows.
+    let members = group.command("members", &[]).unwrap();
+    group.command("members", &["--remove", "1", "--add", members.lines().next().unwrap()]).unwrap();
+    group.await_health();
     group.kill(4);
     // With the old row, each adds 8 MiB to the log, which keeps 256.
     for round in 0..36 {
@@ -21,8 +25,14 @@ fn a_group_goes_on_when_its_log_is_full_and_a_replica_that_was_away_gets_a_copy(
         let is_pruned = |member| group.behind_the_protocol(member, "SELECT min(bytes) > 16 << 20 FROM steeldb.log");
         (1..=3).all(|member| is_pruned(member).is_some_and(|answer| answer.trim() == "t"))
     });
-    group.start_replica(4);
-    group.await_health();
-    group.await_equal("SELECT md5(string_agg(k || note, '' ORDER BY k)) FROM notes");
-    assert!(group.log(4).contains("replaced by a copy"), "{}", group.log(4));
+    let gets_a_copy = |group: &mut Group, member| {
+        group.start_replica(member);
+        group.await_health();
+        group.await_equal("SELECT md5(string_agg(k || note, '' ORDER BY k)) FROM notes");
+        assert!(group.log(member).contains("replaced by a copy"), "{}", group.log(member));
+    };
+    gets_a_copy(&mut group, 4);
+    group.kill(3);
+    group.empty(3);
+    gets_a_copy(&mut group, 3);
 }

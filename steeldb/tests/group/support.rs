@@ -152,6 +152,12 @@ impl Group {
         fs::remove_dir_all(self.folder().join(format!("{folder}-{member}"))).unwrap();
     }
 
+    /// Deletes what is in a member's folder, as one must where that is a mount point.
+    pub fn empty(&self, member: u32) {
+        self.wipe(member, "member");
+        fs::create_dir(self.folder().join(format!("member-{member}"))).unwrap();
+    }
+
     fn postgres(&self, member: u32) -> PathBuf {
         self.folder().join(format!("postgres-{member}"))
     }
