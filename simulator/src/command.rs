@@ -105,11 +105,12 @@ pub fn main() -> ExitCode {
 fn one(args: &Args, seed: u64) -> anyhow::Result<bool> {
     let lines = if args.trace { args.lines } else { 0 };
     let options = Options { seed, lines, ..options(args) };
-    let outcome = run(&options)?;
+    let (begun, outcome) = (Instant::now(), run(&options)?);
+    let elapsed = begun.elapsed();
     for line in outcome.story {
         println!("{line}");
     }
-    let summary = Summary { seeds: 1, counts: outcome.counts, ..Summary::default() };
+    let summary = Summary { seeds: 1, counts: outcome.counts, elapsed, ..Summary::default() };
     println!("hash {:016x}\n{}", outcome.hash, summary.report());
     if let Some(violation) = &outcome.violation {
         println!("FAILED {}: {}", violation.property, violation.what);

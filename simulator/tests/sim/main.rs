@@ -145,3 +145,11 @@ fn berger_reiser_bessani_a_leader_that_isolates_replicas_blocks_neither_reads_no
 fn an_old_group_runs_until_the_next_has_begun_although_all_have_heard_of_the_change() {
     assert_eq!(scripts::change_known_by_hearsay().unwrap().violation, None);
 }
+
+#[test]
+fn a_single_seed_reports_the_time_that_it_took() {
+    let output = std::process::Command::new(env!("CARGO_BIN_EXE_simulator")).args(["--seed", "17"]).output().unwrap();
+    let report = String::from_utf8(output.stdout).unwrap();
+    // That is the rate of a time of zero. No world ends within a millisecond.
+    assert!(report.contains(" per second)") && !report.contains("(1000.0 per second)"), "{report}");
+}
