@@ -111,12 +111,7 @@ impl Opening {
         if tip.number == 0 || tip.number < number || (is_the_tip && tip.header_hash != block.header.hash()) {
             return Err(ConfigBlockReject::OtherTip { number, tip: tip.number });
         }
-        let mut digests = OrderedDigests::default();
-        for digest in ordered {
-            if !digests.insert(digest) {
-                return Err(ConfigBlockReject::OrderedTwice);
-            }
-        }
+        let digests = OrderedDigests::of_distinct(ordered).ok_or(ConfigBlockReject::OrderedTwice)?;
         Ok(Self { block, at_tip: Some((tip, digests)) })
     }
 

@@ -30,6 +30,13 @@ pub struct OrderedDigests {
 }
 
 impl OrderedDigests {
+    /// A memory of these digests, oldest first, unless one of them comes twice.
+    pub(crate) fn of_distinct(digests: Vec<EnvelopeDigest>) -> Option<Self> {
+        let mut ordered = Self::default();
+        ordered.rebuild_index(digests.len());
+        digests.into_iter().all(|digest| ordered.insert(digest)).then_some(ordered)
+    }
+
     /// Whether this envelope was ordered recently.
     #[must_use]
     pub fn contains(&self, digest: &EnvelopeDigest) -> bool {
@@ -188,8 +195,12 @@ impl Index {
 impl Bucket {
     /// The entries with this tag. All are compared at once, so that no branch waits for the cache line.
     fn entries(&self, tag: u32) -> impl Iterator<Item = usize> + use<> {
-        let has_tag = |at: usize| u16::from(self.0[at] & !TICKETS == tag);
-        let mut found = (0..BUCKET_ENTRIES).fold(0_u16, |found, at| found | has_tag(at) << at);
+        let (mut found, mut at) = (0_u16, 0);
+        // An iterator is not inlined in the default profile, where a channel then takes seconds to move.
+        while at < BUCKET_ENTRIES {
+            found |= u16::from(self.0[at] & !TICKETS == tag) << at;
+            at += 1;
+        }
         std::iter::from_fn(move || {
             let entry = (found != 0).then(|| found.trailing_zeros() as usize)?;
             found &= found - 1;
