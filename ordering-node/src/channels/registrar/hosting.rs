@@ -42,6 +42,7 @@ use self::hosted::Trials;
 pub(super) use self::site::Site;
 use super::destinations::{ChannelDestinations, Destination};
 use super::join_block::Membership;
+use super::opening::read_ahead::ReadAhead;
 use super::relays::Relays;
 use super::store::JoinStore;
 use super::stored_settings;
@@ -445,7 +446,9 @@ impl Hosting {
         if let Some((frontend, own_node)) = frontend.as_ref().zip(self.own_node.get()) {
             frontend.reach_own_node(Arc::clone(own_node));
         }
-        let hosted = Arc::new(HostedGroup { me, mesh, group, frontend, spool, own_requests, may_be_new, trials });
+        let read_ahead = ReadAhead::default();
+        let hosted =
+            Arc::new(HostedGroup { me, mesh, group, frontend, spool, own_requests, may_be_new, trials, read_ahead });
         self.ended().remove(&id);
         self.groups().insert(id, Running { hosted: Arc::clone(&hosted), origin, resubmissions, is_noted: false });
         Ok(hosted)

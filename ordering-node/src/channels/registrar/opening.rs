@@ -1,5 +1,6 @@
 //! Builds the command by which this node votes to open a channel in a group.
 
+pub(super) mod read_ahead;
 pub(super) mod recent;
 
 use std::path::Path;
@@ -17,11 +18,17 @@ use prost::Message as _;
 
 use self::recent::{Pruned, Recent};
 
-/// The command that votes to open the channel in this span's group. None if the ledger is pruned too far. Reads files.
-pub(super) fn opening_vote(id: &ChannelId, ledger: &Ledger, span: &ConsenterSpan) -> anyhow::Result<Option<Command>> {
+/// The command that votes to open the channel in this span's group. None if the ledger is pruned too far. Reads files,
+/// and fewer if some digests are `known`.
+pub(super) fn opening_vote(
+    id: &ChannelId,
+    ledger: &Ledger,
+    span: &ConsenterSpan,
+    known: Option<Recent>,
+) -> anyhow::Result<Option<Command>> {
     let Tip { number, .. } = span.founded_at;
     if span.moves > 0 {
-        let command = take_up_after(id, ledger, span.founded_at, span.config.consenters().len(), None);
+        let command = take_up_after(id, ledger, span.founded_at, span.config.consenters().len(), known);
         // Its sources keep the envelopes that the command names until the group has made later blocks.
         if command.as_ref().is_err_and(|error| error.is::<Pruned>()) {
             tracing::info!(channel = %id, "this node casts no vote to open the channel: it began with a pruned ledger");
@@ -59,12 +66,9 @@ fn take_up_after(
     let block = read(last_config_index(&read(number)?)?)?.with_data_hash();
     let data: Vec<Bytes> = block.entries().to_vec();
     let config_block = orderable(without_signatures(block.header.unwrap_or_default(), data))?;
-    Ok(Command::TakeUpChannel {
-        channel: id.clone(),
-        config_block,
-        tip,
-        ordered: Recent::read(ledger, tip, members, known)?.ordered(),
-    })
+    let recent = Recent::read(ledger, tip, members, known)?;
+    tracing::info!(channel = %id, after = number, blocks_read = recent.blocks_read, "this node votes to open the channel");
+    Ok(Command::TakeUpChannel { channel: id.clone(), config_block, tip, ordered: recent.ordered() })
 }
 
 /// Refuses a config block that is too large for a group to open a channel with.

@@ -177,7 +177,19 @@ impl Inner {
         let freeing = timeout_at(deadline, free_name(&hosted, id));
         let base = freeing.await.ok();
         let base = base.context("the group has an earlier chain of this name, which only all its members can close")?;
-        Ok(self.store.note([Note::Base(group, id.clone(), base)])?)
+        self.store.note([Note::Base(group, id.clone(), base)])?;
+        // A slow disk makes the pause longer, which is no reason to refuse the update.
+        timeout_at(deadline, self.read_ahead(&hosted, id)).await.unwrap_or(Ok(()))
+    }
+
+    /// Reads most of what the vote to open the channel in this group needs.
+    async fn read_ahead(&self, hosted: &HostedGroup, id: &ChannelId) -> anyhow::Result<()> {
+        let ledger = {
+            let _change = self.life.lock().await;
+            (self.held(id).context("it does not have the channel")?.1, self.folders.of(id).read_owned().await)
+        };
+        let reading = hosted.read_ahead.read(id, ledger, hosted.group.sessions.view.n());
+        reading.await.context("it cannot read the channel's last blocks")
     }
 
     /// Verifies the update under the configuration that it names, once the ledger has that.

@@ -12,6 +12,7 @@ use mod_smart::{GroupId, ReplicaId};
 use replica_host::mesh::MeshHandle;
 use tokio::sync::oneshot;
 
+use crate::channels::registrar::opening::read_ahead::ReadAhead;
 use crate::execution::embedded::{self, EmbeddedFrontend};
 use crate::execution::group::GroupHandle;
 use crate::execution::hosted::Control;
@@ -37,6 +38,7 @@ pub struct HostedGroup {
     /// Did the node know of no decision of it when it started?
     pub(super) may_be_new: bool,
     pub(crate) trials: Trials,
+    pub(in crate::channels::registrar) read_ahead: ReadAhead,
 }
 
 /// The configurations that a group is being tried for. Its members are reached as these say too. Clones share them.

@@ -1,4 +1,4 @@
-//! Keeps the folder of a ledger in place while its files are changed.
+//! Keeps the folder of a ledger in place while its files are in use.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
@@ -6,9 +6,9 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 use fabric_proto::ChannelId;
 use tokio::sync::RwLock;
 
-/// A lock for each channel. Pruning holds it shared, and whatever deletes the folder holds it exclusively.
+/// A lock for each channel. Pruning and long readings hold it shared, and whatever deletes the folder holds it exclusively.
 ///
-/// Both take it under the registrar's lock for changes, so only a deletion ever waits.
+/// All take it under the registrar's lock for changes, so only a deletion ever waits.
 #[derive(Debug, Default)]
 pub(in crate::channels::registrar) struct FolderLocks(Mutex<BTreeMap<ChannelId, Weak<RwLock<()>>>>);
 

@@ -184,7 +184,7 @@ mod tests {
         }
         assert_eq!([3, 4, 5].map(|last| start_of_window(&ledger, last).unwrap()), [0, 2, 3]);
         let span = ConsenterSpan { founded_at: ledger.tip().unwrap(), moves: 1, config: world.config.clone() };
-        let vote = || opening_vote(&channel(), &ledger, &span).unwrap();
+        let vote = || opening_vote(&channel(), &ledger, &span, None).unwrap();
         let before = vote();
         ledger.prune(3, b"").unwrap();
         assert!(before.is_some() && vote() == before);

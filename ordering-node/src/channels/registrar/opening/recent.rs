@@ -1,6 +1,6 @@
 //! The digests of the envelopes that a chain has ordered last: the first duplicate filter of its new group.
 //!
-//! They may lie in tens of thousands of blocks. A rehearsal reads those ahead, so that a takeover need not.
+//! They may lie in tens of thousands of blocks. A rehearsal or a trial reads those ahead, while clients do not wait.
 
 use std::path::Path;
 
@@ -13,11 +13,13 @@ use prost::Message as _;
 use sha2::{Digest as _, Sha256};
 
 /// The digests up to a block.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug)]
 pub(in crate::channels::registrar) struct Recent {
     /// The hash of that block's header, which covers all envelopes before it.
     header_hash: [u8; 32],
     newest_first: Vec<EnvelopeDigest>,
+    /// How many blocks were hashed for it, apart from those that were known.
+    pub(super) blocks_read: u64,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -32,7 +34,7 @@ impl Recent {
         members: usize,
         known: Option<Self>,
     ) -> anyhow::Result<Self> {
-        let mut newest_first = Vec::new();
+        let (mut newest_first, mut blocks_read) = (Vec::new(), 0);
         for number in (1..=tip.number).rev() {
             anyhow::ensure!(!ledger.is_pruned(number), Pruned(number));
             // A lone member's vote need match no other, and nobody would give it a damaged block back.
@@ -45,6 +47,7 @@ impl Recent {
                 break;
             }
             let block = Block::decode(stored.encoded())?;
+            blocks_read += 1;
             newest_first
                 .extend(block.entries().iter().rev().map(|envelope| EnvelopeDigest::from(Sha256::digest(envelope))));
             if newest_first.len() >= ORDERED_DIGESTS_MAX {
@@ -52,7 +55,7 @@ impl Recent {
             }
         }
         newest_first.truncate(ORDERED_DIGESTS_MAX);
-        Ok(Self { header_hash: tip.header_hash, newest_first })
+        Ok(Self { header_hash: tip.header_hash, newest_first, blocks_read })
     }
 
     /// Oldest first, and each once: a chain of other orderers may hold an envelope twice.
@@ -69,8 +72,11 @@ impl Recent {
         let bytes = std::fs::read(file).ok()?;
         let (checksum, content) = bytes.split_first_chunk::<32>()?;
         let ([header_hash, digests @ ..], []) = content.as_chunks::<32>() else { return None };
-        (Sha256::digest(content)[..] == checksum[..])
-            .then(|| Self { header_hash: *header_hash, newest_first: digests.to_vec() })
+        (Sha256::digest(content)[..] == checksum[..]).then(|| Self {
+            header_hash: *header_hash,
+            newest_first: digests.to_vec(),
+            blocks_read: 0,
+        })
     }
 
     /// The file holds a checksum, the header hash, and the digests.
@@ -94,15 +100,15 @@ mod tests {
         let tip = |number| Tip { number, header_hash: ledger.read(number).unwrap().unwrap().header.hash() };
         let read = |number, known| Recent::read(&ledger, tip(number), 4, known).unwrap();
         read(3, None).save(&file).unwrap();
-        assert_eq!(read(5, Recent::load(&file)), read(5, None));
+        assert_eq!(read(5, Recent::load(&file)).ordered(), read(5, None).ordered());
 
-        let marked = |header_hash| Some(Recent { header_hash, newest_first: vec![[7; 32]] });
+        let marked = |header_hash| Some(Recent { header_hash, newest_first: vec![[7; 32]], blocks_read: 0 });
         assert_eq!(read(5, marked(tip(3).header_hash)).ordered()[0], [7; 32], "blocks before it are not read");
-        assert_eq!(read(5, marked([1; 32])), read(5, None));
+        assert_eq!(read(5, marked([1; 32])).ordered(), read(5, None).ordered());
 
         let mut bytes = std::fs::read(&file).unwrap();
         bytes[70] ^= 1;
         std::fs::write(&file, bytes).unwrap();
-        assert_eq!(Recent::load(&file), None);
+        assert!(Recent::load(&file).is_none());
     }
 }

@@ -8,6 +8,7 @@ use arc_swap::ArcSwapOption;
 use block_store::consenter_history::{ConsenterSpan, settings_named_in};
 use block_store::group::OrderingGroup;
 use block_store::ledger::Ledger;
+use blockcutter::Command;
 use channel_life::life::{Arrival, Event, Opening};
 use channel_life::serving::Verdict;
 use fabric_channel::ChannelConfig;
@@ -24,7 +25,7 @@ use crate::channels::registrar::opening::opening_vote;
 use crate::channels::registrar::takeover::ask_to_go_on;
 use crate::channels::registrar::{Entry, Inner, fitness, guarding, move_detection};
 use crate::execution::joined::{JoinedChannel, NewestConfig};
-use crate::tasks::spawn;
+use crate::tasks::{spawn, spawn_blocking};
 
 impl Performer<'_> {
     pub(super) async fn order(
@@ -38,7 +39,7 @@ impl Performer<'_> {
         let (material, span) = (self.material(&id)?, self.span(&id, at)?);
         let configured = Some(span.group(inner.hosting.settings())?).filter(|configured| configured.id() == group);
         let joining = inner.joining(span, configured.map_or_else(|| inner.hosting.former_group(span), Ok)?)?;
-        let vote = if opening == Opening::Vote { opening_vote(&id, &material.ledger, span)? } else { None };
+        let vote = if opening == Opening::Vote { inner.vote(&id, &material.ledger, span, group).await? } else { None };
         let served = inner.serve(&span.config, &material.ledger)?;
         let named_in = settings_named_in(material.spans.iter().take(at + 1));
         served.note_settings(&joining.group, named_in, inner.hosting.file_settings());
@@ -102,6 +103,21 @@ impl Performer<'_> {
 }
 
 impl Inner {
+    async fn vote(
+        &self,
+        id: &ChannelId,
+        ledger: &Arc<Ledger>,
+        span: &ConsenterSpan,
+        group: GroupId,
+    ) -> anyhow::Result<Option<Command>> {
+        let known = match self.hosting.find(group) {
+            Some(hosted) => hosted.read_ahead.take(id).await,
+            None => None,
+        };
+        let (id, ledger, span) = (id.clone(), Arc::clone(ledger), span.clone());
+        spawn_blocking(move || opening_vote(&id, &ledger, &span, known)).await?
+    }
+
     pub(super) fn joining(&self, span: &ConsenterSpan, group: OrderingGroup) -> anyhow::Result<Joining> {
         let membership = self.keys.membership(&group).context("this node is no member of the group")?;
         Ok(Joining::without_channels(span.config.clone(), group, membership))
