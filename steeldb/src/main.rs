@@ -4,6 +4,7 @@ mod members;
 mod monitoring;
 
 use std::fs;
+use std::fs::DirEntry;
 use std::io::IsTerminal;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::os::unix::fs::{FileTypeExt, PermissionsExt};
@@ -134,7 +135,8 @@ async fn replica(folder: &Path, member: u32, listen: Option<SocketAddr>, metrics
     let monitor = monitoring::Monitor::bind(metrics).await?;
     // Deleting or emptying the member's folder is how an operator has its tables replaced.
     let (cluster, past) = (folder.join(format!("postgres-{member}")), folder.join(format!("member-{member}")));
-    let is_empty = std::fs::read_dir(&past).is_ok_and(|mut entries| entries.next().is_none());
+    let is_of_file_system = |entry: std::io::Result<DirEntry>| entry.is_ok_and(|it| it.file_name() == "lost+found");
+    let is_empty = std::fs::read_dir(&past).is_ok_and(|mut entries| entries.all(is_of_file_system));
     let replica = Replica::new(if past.exists() && !is_empty {
         Server::start(&cluster).await?
     } else {

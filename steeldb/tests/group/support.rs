@@ -155,7 +155,7 @@ impl Group {
     /// Deletes what is in a member's folder, as one must where that is a mount point.
     pub fn empty(&self, member: u32) {
         self.wipe(member, "member");
-        fs::create_dir(self.folder().join(format!("member-{member}"))).unwrap();
+        fs::create_dir_all(self.folder().join(format!("member-{member}/lost+found"))).unwrap();
     }
 
     fn postgres(&self, member: u32) -> PathBuf {
