@@ -42,6 +42,12 @@ pub trait Application: Send + 'static {
     #[doc(hidden)]
     fn on_own_checkpoint(&self) {}
 
+    /// Whether it has the state after the last decision. If not, a checkpoint that is due is left out.
+    #[doc(hidden)]
+    fn has_snapshot(&self) -> bool {
+        true
+    }
+
     /// The whole replicated state.
     fn snapshot(&self) -> Bytes;
 

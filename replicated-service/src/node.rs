@@ -10,6 +10,7 @@ mod application;
 mod divergence;
 mod exchange;
 mod execution;
+mod exports;
 mod filling;
 mod founding;
 mod group;
@@ -130,7 +131,7 @@ impl Node {
     ///
     /// `service` must be in its initial state, which is the same at every member and every start. A node that lags or
     /// has lost its disk catches up in the background. Only one that has stored a state, but has lost the
-    /// [`Storage`](crate::Storage) of its service, waits here until the others have filled that.
+    /// [`Storage`](crate::Storage) of its service, may wait here until the others have filled that.
     ///
     /// # Errors
     /// The address or the folder is in use, the folder belongs to another service, the service refuses its state, or

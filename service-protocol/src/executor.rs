@@ -90,6 +90,16 @@ impl<S: Service> Executor<S> {
         Ok(())
     }
 
+    /// Takes the image's place in the order, and leaves the service as it is.
+    pub(crate) fn restore_head(&mut self, image: Image) {
+        self.head = image.into_parts().0;
+    }
+
+    /// Passes a decision without executing it.
+    pub(crate) const fn skip(&mut self, instance: InstanceId) {
+        self.head.delivered = instance;
+    }
+
     /// Executes the requests of the next decision, up to one that changes the membership. The state is then the one
     /// with which the next membership begins, and the callers of the other requests repeat them there.
     pub(crate) fn deliver<'a>(

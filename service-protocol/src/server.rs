@@ -21,8 +21,7 @@ use crate::service::{BadState, Service, Storage};
 #[derive(Debug)]
 pub struct Server<S> {
     executor: Executor<S>,
-    /// Whether the service was restored since the process started.
-    is_restored: bool,
+    stage: Stage,
     /// Set once the replica has recovered: it has sent no ACCEPT beyond this instance in an earlier run.
     accepted_before: Option<InstanceId>,
     /// The members whose clocks were ordered since then.
@@ -32,6 +31,17 @@ pub struct Server<S> {
     pinned: Vec<(InstanceId, Query)>,
     /// Of both.
     waiting_bytes: usize,
+}
+
+/// What the service has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Stage {
+    /// Nothing was restored since the process started.
+    New,
+    /// The state after the last decision.
+    Current,
+    /// No state of use. Decisions are skipped until one is restored.
+    Stateless,
 }
 
 /// For how many decisions a pinned read waits for its call.
@@ -62,7 +72,7 @@ impl<S: Service> Server<S> {
     pub fn new(service: S, membership: Membership) -> Self {
         Self {
             executor: Executor::new(service, membership),
-            is_restored: false,
+            stage: Stage::New,
             accepted_before: None,
             clocks: Voters::NONE,
             waiting: VecDeque::new(),
@@ -106,7 +116,11 @@ impl<S: Service> Server<S> {
     /// checkpoint.
     #[must_use]
     pub fn is_in(&self, membership: u64) -> bool {
-        self.is_restored && self.membership().number() == membership
+        self.stage == Stage::Current && self.membership().number() == membership
+    }
+
+    fn is_stateless_in(&self, membership: u64) -> bool {
+        self.stage == Stage::Stateless && self.membership().number() == membership
     }
 
     /// Whether it takes requests: it has recovered, and has the time from clocks that were read since.
@@ -122,22 +136,54 @@ impl<S: Service> Server<S> {
     /// # Errors
     /// The service cannot read it.
     pub fn restore(&mut self, image: Image, messages: &mut impl Extend<Message>) -> Result<(), BadState> {
-        let (here, there) = (self.membership().number(), image.membership().number());
-        let is_same = here == there && self.executor.delivered() == image.delivered();
-        if self.is_restored && (there < here || is_same) {
-            return Ok(());
+        if self.needs(&image) {
+            let before = self.membership().number();
+            self.executor.restore(image)?;
+            self.enter(Stage::Current, before, messages);
         }
-        self.executor.restore(image)?;
-        self.is_restored = true;
+        Ok(())
+    }
+
+    /// Whether [`Self::restore`] would go on from this image.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn needs(&self, image: &Image) -> bool {
+        let (here, there) = (self.membership().number(), image.membership().number());
+        let is_same = self.is_in(there) && self.executor.delivered() == image.delivered();
+        self.stage == Stage::New || (there >= here && !is_same)
+    }
+
+    /// In place of [`Self::restore`], if the storage cannot be filled for the image. It then skips the decisions that
+    /// follow, so that its replica goes on to a later state, and serves nobody until that is restored.
+    #[doc(hidden)]
+    pub fn forgo(&mut self, image: Image, messages: &mut impl Extend<Message>) {
+        if self.needs(&image) {
+            let before = self.membership().number();
+            self.executor.restore_head(image);
+            self.enter(Stage::Stateless, before, messages);
+        }
+    }
+
+    /// The last decision that it has skipped, if it could go on from the state after that.
+    ///
+    /// A replica saves no checkpoint while it recovers, and the storage must not be filled for an unsaved one.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn lacks_state_after(&self, membership: u64) -> Option<InstanceId> {
+        (self.is_stateless_in(membership) && self.accepted_before.is_some()).then(|| self.executor.delivered())
+    }
+
+    /// The state of the membership with the number `before` has been replaced.
+    fn enter(&mut self, stage: Stage, before: u64, messages: &mut impl Extend<Message>) {
+        self.stage = stage;
         // The state may have passed their calls.
         self.waiting_bytes -= self.pinned.drain(..).map(|(_, query)| query.bytes()).sum::<usize>();
-        self.advance(here, messages);
-        Ok(())
+        self.advance(before, messages);
     }
 
     /// The replica of this membership has delivered what its journal holds, and begins to vote.
     pub fn on_recovered(&mut self, membership: u64) {
-        if self.is_in(membership) {
+        if self.is_in(membership) || self.is_stateless_in(membership) {
             let window = self.membership().limits().instances_open_max;
             self.accepted_before = Some(InstanceId(self.executor.delivered().0 + window));
         }
@@ -151,6 +197,9 @@ impl<S: Service> Server<S> {
         requests: impl IntoIterator<Item = &'a Request>,
         messages: &mut impl Extend<Message>,
     ) -> bool {
+        if self.is_stateless_in(membership) {
+            self.executor.skip(instance);
+        }
         if !self.is_in(membership) {
             return false;
         }
@@ -218,15 +267,18 @@ impl<S: Service> Server<S> {
 
     /// Answers the queries whose wait is over, after the state has moved on from one of this membership.
     fn advance(&mut self, membership: u64, messages: &mut impl Extend<Message>) {
-        let has_changed = !self.is_in(membership);
-        if has_changed {
-            (self.accepted_before, self.clocks) = (None, Voters::NONE);
+        if self.membership().number() != membership {
+            self.accepted_before = None;
         }
-        while self.waiting.front().is_some_and(|(awaited, _)| has_changed || *awaited <= self.executor.delivered())
+        let is_out = !self.is_in(membership);
+        if is_out {
+            self.clocks = Voters::NONE;
+        }
+        while self.waiting.front().is_some_and(|(awaited, _)| is_out || *awaited <= self.executor.delivered())
             && let Some((_, query)) = self.waiting.pop_front()
         {
             self.waiting_bytes -= query.bytes();
-            messages.extend([if has_changed { query.answer(None) } else { self.answer(query) }]);
+            messages.extend([if is_out { query.answer(None) } else { self.answer(query) }]);
         }
     }
 

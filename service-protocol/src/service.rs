@@ -55,7 +55,8 @@ pub trait Service: Send + 'static {
 /// - [`Service::snapshot`] first makes the disk durable. Between snapshots the disk may lose its newest writes.
 /// - The disk may be ahead of the snapshot that is restored. The operations since then are executed again all the same.
 ///   They must not write twice, and must give the results of the first time. So store with a write what its result
-///   needs.
+///   needs. A copy lacks the results before its checkpoint. If that checkpoint is lost and one of them is needed,
+///   panic: the member then stops, and its folder must be emptied.
 ///
 /// If the disk is behind a snapshot, the node fills it from the other members before [`Service::restore`]. It passes on
 /// only bytes that `f + 1` of them give alike, so equal versions must give equal bytes.

@@ -196,7 +196,7 @@ impl<A: Application, E: From<A::Fault>, M: Fn(Option<Vec<Bytes>>) -> Result<A, E
                         let delivered = replayed.application.deliver(decision).await;
                         delivered.map_err(|fault| StartError::Application(fault.into()))?;
                     }
-                    Action::TakeCheckpoint { instance, sessions } => {
+                    Action::TakeCheckpoint { instance, sessions } if replayed.application.has_snapshot() => {
                         replayed.pending_checkpoint =
                             Some(PendingCheckpoint::now(instance, sessions, &replayed.application));
                     }

@@ -5,7 +5,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
-use futures::future::BoxFuture;
 use mod_smart::checkpoint::Snapshot;
 use mod_smart::request::NO_REQUEST;
 use mod_smart::{Answer, Client, Decision, Digest, InstanceId, ReplicaId, Request, RequestId, Sealed};
@@ -43,8 +42,8 @@ pub(super) struct Hosted {
     pub(super) execution: Arc<Execution>,
     /// The highest instance in which the replica has sent an ACCEPT since it started.
     pub(super) accepted: Arc<AtomicU64>,
-    /// The state that was just restored, or that for the checkpoint that is due. No checkpoint is due after a change
-    /// of the membership.
+    /// The state that was just restored, or that for the checkpoint that is due. There is none after a change of
+    /// the membership, or while the service waits for a later state.
     pub(super) snapshot: Option<Snapshot>,
     pub(super) reading_due: Instant,
 }
@@ -79,7 +78,7 @@ impl Application for Hosted {
         self.execution.deliver(number, decision).await?;
         // The host asks for the snapshot in a method that cannot wait for the thread.
         if instance.0.is_multiple_of(self.membership.limits().checkpoint_interval) {
-            let image = self.execution.ask(|answer| Job::Image { membership: Some(number), answer }).await?;
+            let image = self.execution.ask(|answer| Job::Checkpoint { membership: number, answer }).await?;
             self.snapshot = image.as_ref().map(Image::encode);
         }
         Ok(())
@@ -87,6 +86,10 @@ impl Application for Hosted {
 
     fn on_accepting(&mut self, instance: InstanceId) {
         self.accepted.fetch_max(instance.0, Ordering::SeqCst);
+    }
+
+    fn has_snapshot(&self) -> bool {
+        self.snapshot.is_some()
     }
 
     fn snapshot(&self) -> Bytes {
@@ -103,11 +106,6 @@ impl Application for Hosted {
 
     fn restore_pieces(&mut self, pieces: &[Bytes]) -> Option<Result<(), Fault>> {
         Some(self.load(pieces.to_vec()))
-    }
-
-    /// After a change the service belongs to the next group, so this one saves no further checkpoint.
-    fn flush(&self) -> BoxFuture<'static, Result<(), Fault>> {
-        if self.snapshot.is_some() { Box::pin(async { Ok(()) }) } else { Box::pin(std::future::pending()) }
     }
 
     fn deadline(&self) -> Option<Instant> {

@@ -6,6 +6,7 @@ use anyhow::bail;
 use bytes::Bytes;
 use mod_smart::InstanceId;
 use mod_smart::codec::{CodecError, Reader, Writer};
+use service_protocol::executor::Image;
 use service_protocol::message::{ToClient, ToMember};
 
 use crate::link::Link;
@@ -28,7 +29,7 @@ pub(super) enum Question {
     Checkpoint(InstanceId),
 }
 
-/// What is to be read of a [`Storage`](crate::Storage).
+/// What is to be read of a service with a [`Storage`](crate::Storage).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Export {
     Changes {
@@ -41,6 +42,16 @@ pub(super) enum Export {
         since: u64,
         at: u64,
     },
+    /// The state of the newest checkpoint, as soon as that is at this position or a later one. Its version is its
+    /// instance.
+    Checkpoint(Position),
+}
+
+/// A place in the order of all decisions: the number of a membership, and an instance of its group.
+pub(super) type Position = (u64, InstanceId);
+
+pub(super) fn position_of(image: &Image) -> Position {
+    (image.membership().number(), image.delivered())
 }
 
 impl Question {
@@ -52,6 +63,7 @@ impl Question {
             Self::Chunk(number, index) => (3, [number, index, 0]),
             Self::Close => (4, [0; 3]),
             Self::Checkpoint(instance) => (5, [instance.0, 0, 0]),
+            Self::Open(number, Export::Checkpoint((membership, instance))) => (6, [number, membership, instance.0]),
         };
         let mut writer = Writer::with_capacity(25);
         writer.u8(tag);
@@ -70,6 +82,9 @@ impl Question {
             (3, number, index, 0) => Self::Chunk(number, index),
             (4, 0, 0, 0) => Self::Close,
             (5, instance, 0, 0) => Self::Checkpoint(InstanceId(instance)),
+            (6, number, membership, instance) => {
+                Self::Open(number, Export::Checkpoint((membership, InstanceId(instance))))
+            }
             (tag, ..) => return Err(CodecError::Tag(tag)),
         };
         reader.finish().map(|()| question)

@@ -1,7 +1,5 @@
 //! The thread that owns the service. It takes jobs in order, so the service may block without holding up any vote.
 
-use std::collections::VecDeque;
-use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, mpsc};
@@ -12,12 +10,13 @@ use service_protocol::executor::Image;
 use service_protocol::identity::Peer;
 use service_protocol::membership::Membership;
 use service_protocol::server::{Messages, Query, Server};
-use service_protocol::service::{BadState, Service, Storage};
+use service_protocol::service::{BadState, Service};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot, watch};
 use tokio_util::sync::CancellationToken;
 
 use super::exchange::Export;
-use super::filling::Filler;
+use super::exports::{Exports, Opened};
+use super::filling::{Fill, Filler};
 use super::peers::Peers;
 use crate::error::Error;
 
@@ -33,21 +32,17 @@ pub(super) enum Job {
     Recovered {
         membership: u64,
     },
-    /// Asks for the state, if it is one of this membership or, without one, in any case.
-    Image {
-        membership: Option<u64>,
+    /// Asks for whatever state the service has.
+    Image(oneshot::Sender<Image>),
+    /// Asks for the state after the last decision of this membership.
+    Checkpoint {
+        membership: u64,
         answer: oneshot::Sender<Option<Image>>,
     },
     /// Is answered when the jobs before it are done.
     Flush(oneshot::Sender<()>),
     /// Opens an export of the service's storage. The answer is dropped if there is none.
     Export(Export, oneshot::Sender<Opened>),
-}
-
-/// An export, and the version of the storage that it leads to.
-pub(super) struct Opened {
-    pub(super) version: u64,
-    pub(super) reader: Box<dyn io::Read + Send>,
 }
 
 /// What a client wants of the present state.
@@ -132,8 +127,8 @@ impl Execution {
         let work = move || {
             let run = || {
                 let _dropping = Dropping(&server);
-                let queue = Queue { received: VecDeque::new(), receiver };
-                run(&server, Surroundings { queue, peers: &peers, progress: &shown, filler, exports: Vec::new() })
+                let around = Surroundings { peers: &peers, progress: &shown, filler, exports: Exports::default() };
+                run(&server, &receiver, around)
             };
             let why = match catch_unwind(AssertUnwindSafe(run)) {
                 Ok(Ok(())) => "the node has stopped".to_owned(),
@@ -221,49 +216,21 @@ impl<S> Drop for Dropping<'_, S> {
     }
 }
 
-/// The jobs that wait.
-struct Queue {
-    received: VecDeque<Job>,
-    receiver: mpsc::Receiver<Job>,
-}
-
-impl Queue {
-    fn next(&mut self) -> Option<Job> {
-        self.received.pop_front().or_else(|| self.receiver.recv().ok())
-    }
-
-    /// Takes the first state that is later than this one, and drops the decisions and states before it, which would
-    /// set the service back.
-    fn take_later(&mut self, image: &Image) -> Option<Image> {
-        self.received.extend(self.receiver.try_iter());
-        let place = |image: &Image| (image.membership().number(), image.delivered());
-        let index = self.received.iter().position(|job| matches!(job, Job::Restore(it) if place(it) > place(image)))?;
-        let mut after = self.received.split_off(index);
-        let Some(Job::Restore(later)) = after.pop_front() else { return None };
-        self.received.retain(|job| !matches!(job, Job::Deliver { .. } | Job::Restore(_)));
-        self.received.append(&mut after);
-        Some(later)
-    }
-}
-
 /// What the thread has beside the server.
 struct Surroundings<'a> {
-    queue: Queue,
     peers: &'a Peers,
     progress: &'a Progress,
     filler: Filler,
-    /// Those that wait for a version of the storage.
-    exports: Vec<(Export, oneshot::Sender<Opened>)>,
+    exports: Exports,
 }
 
-fn run<S: Service>(server: &Locked<S>, mut around: Surroundings) -> Result<(), BadState> {
+fn run<S: Service>(server: &Locked<S>, jobs: &mpsc::Receiver<Job>, mut around: Surroundings) -> Result<(), BadState> {
     let (progress, me) = (around.progress, around.filler.key.public());
-    while let Some(job) = around.queue.next().filter(|_| !progress.stop.is_cancelled()) {
+    for job in jobs.iter().take_while(|_| !progress.stop.is_cancelled()) {
         // A query that has panicked on another thread ends this one in the same way.
         let mut locked = server.lock().unwrap_or_else(|_| resume_unwind(Box::new(())));
         let Some(server) = locked.as_mut() else { break };
         let has_changed = perform(server, job, &mut around)?;
-        open_exports(server.storage(), &mut around.exports);
         progress.reading.store(server.reading_of(me).unwrap_or(0), Ordering::Relaxed);
         let number = server.membership().number();
         let serving = server.is_serving().then_some(number);
@@ -271,10 +238,11 @@ fn run<S: Service>(server: &Locked<S>, mut around: Surroundings) -> Result<(), B
         progress.membership.store(number, Ordering::Relaxed);
         progress.serving.send_if_modified(|before| std::mem::replace(before, serving) != serving);
         if has_changed {
-            let image = server.image();
+            let image = offered_image(server, &mut around);
             *progress.changed.lock().unwrap_or_else(PoisonError::into_inner) = Some(image);
             progress.has_changed.notify_one();
         }
+        around.exports.open_due(server.storage());
     }
     Ok(())
 }
@@ -296,43 +264,58 @@ fn perform<S: Service>(server: &mut Server<S>, job: Job, around: &mut Surroundin
                 }
             }
         }
-        Job::Restore(mut image) => {
-            if let Some(storage) = server.storage() {
-                around.progress.is_filling.store(true, Ordering::Relaxed);
-                image = around.filler.fill(storage, image, |image| around.queue.take_later(image))?;
-                around.progress.is_filling.store(false, Ordering::Relaxed);
-            }
-            server.restore(image, messages)?;
-        }
-        Job::Export(export, answer) => around.exports.push((export, answer)),
+        Job::Restore(image) => restore(server, image, around)?,
+        Job::Export(export, answer) => around.exports.ask(export, answer),
         Job::Recovered { membership } => server.on_recovered(membership),
-        Job::Image { membership, answer } => {
-            drop(answer.send(membership.is_none_or(|number| server.is_in(number)).then(|| server.image())));
-        }
+        Job::Image(answer) => drop(answer.send(server.image())),
+        Job::Checkpoint { membership, answer } => checkpoint(server, membership, answer, around)?,
         Job::Flush(answer) => _ = answer.send(()),
     }
     Ok(false)
 }
 
-fn open_exports(storage: Option<&mut dyn Storage>, exports: &mut Vec<(Export, oneshot::Sender<Opened>)>) {
-    let Some(storage) = storage else { return exports.clear() };
-    exports.retain(|(_, answer)| !answer.is_closed());
-    let version = storage.version();
-    let is_due = |(export, _): &mut (Export, _)| match *export {
-        Export::Changes { to, .. } => to <= version,
-        Export::Copy { since, at } => since.max(at) <= version,
-    };
-    for (export, answer) in exports.extract_if(.., is_due) {
-        let (version, reader) = match export {
-            Export::Changes { from, to } => (to, storage.changes(from, to)),
-            Export::Copy { since, .. } => (version, storage.copy(since).map(Some)),
-        };
-        match reader {
-            Ok(Some(reader)) => drop(answer.send(Opened { version, reader })),
-            Ok(None) => {}
-            Err(error) => tracing::warn!(%error, "cannot offer the storage to another member"),
-        }
+/// Goes on from an image, once the storage is filled for it, or else waits for a later one.
+fn restore<S: Service>(server: &mut Server<S>, image: Image, around: &mut Surroundings) -> Result<(), BadState> {
+    if !server.needs(&image) {
+        return Ok(());
     }
+    if let Some(storage) = server.storage() {
+        around.progress.is_filling.store(true, Ordering::Relaxed);
+        if around.filler.fill(storage, &image)? == Fill::Outdated {
+            server.forgo(image, &mut around.peers);
+            return Ok(());
+        }
+        around.progress.is_filling.store(false, Ordering::Relaxed);
+        around.exports.on_checkpoint(&image);
+    }
+    server.restore(image, &mut around.peers)
+}
+
+/// Answers with the state for the checkpoint that is due, if there is one.
+fn checkpoint<S: Service>(
+    server: &mut Server<S>,
+    membership: u64,
+    answer: oneshot::Sender<Option<Image>>,
+    around: &mut Surroundings,
+) -> Result<(), BadState> {
+    if server.is_in(membership) {
+        drop(answer.send(Some(offered_image(server, around))));
+        return Ok(());
+    }
+    let fetch = |instance| around.filler.fetch_checkpoint(server.membership(), instance);
+    let image = server.lacks_state_after(membership).and_then(fetch);
+    // As after a state transfer, the replica saves it while the storage is filled.
+    drop(answer.send(image.clone()));
+    image.map_or(Ok(()), |image| restore(server, image, around))
+}
+
+/// The present state, which other members may then ask for.
+fn offered_image<S: Service>(server: &mut Server<S>, around: &mut Surroundings) -> Image {
+    let image = server.image();
+    if server.storage().is_some() {
+        around.exports.on_checkpoint(&image);
+    }
+    image
 }
 
 /// Most bytes of decisions that wait for the service.

@@ -2,13 +2,14 @@
 //!
 //! It asks all of them for the changes that it lacks, or else for a copy of one version. Then it asks all for each
 //! chunk, and passes on the first that enough of them give alike. So the service never sees a byte that no correct
-//! member has.
+//! member has. If the others have dropped what the checkpoint needs, a later one takes its place.
 
 use std::collections::BTreeMap;
 use std::io::{self, Read};
 use std::time::Duration;
 
 use bytes::{Buf as _, Bytes};
+use mod_smart::InstanceId;
 use service_protocol::executor::Image;
 use service_protocol::identity::PublicKey;
 use service_protocol::membership::{Member, Membership};
@@ -20,7 +21,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::sync::CancellationToken;
 
-use super::exchange::{CHUNK_BYTES, Export, Question, version_in};
+use super::exchange::{CHUNK_BYTES, Export, Position, Question, position_of, version_in};
 use crate::key::SecretKey;
 use crate::link::Link;
 
@@ -32,50 +33,57 @@ pub(super) struct Filler {
     pub(super) stop: CancellationToken,
 }
 
-/// What a download hands to the service's thread, in this order.
+/// How a fill has ended.
+#[derive(PartialEq, Eq)]
+pub(super) enum Fill {
+    Done,
+    /// The others do not serve this state, and have a later one.
+    Outdated,
+}
+
+/// What a download is for.
+#[derive(Clone, Copy)]
+struct Wanted {
+    /// The version that the storage has.
+    from: u64,
+    needed: u64,
+    /// That of the state which needs it.
+    position: Position,
+    /// How many downloads for this state have broken off.
+    breaks: u32,
+}
+
+/// What a download hands to the service's thread: the first alone, or the others in this order.
 enum Part {
-    /// Too few members offer what is needed. It asks again only after an answer to this, since its questions would
-    /// close the export of the download that has taken its place.
-    Declined(oneshot::Sender<()>),
+    Outdated,
     Opened(Export),
     Chunk(Bytes),
     End,
 }
 
 impl Filler {
-    /// Blocks until the storage has the version that the image needs, and returns that image.
-    ///
-    /// The others may no longer have what an old image needs, such as a founding state. While they decline, `later` is
-    /// asked for one to take its place.
-    pub(super) fn fill(
-        &self,
-        storage: &mut dyn Storage,
-        mut image: Image,
-        mut later: impl FnMut(&Image) -> Option<Image>,
-    ) -> Result<Image, BadState> {
-        'downloads: while storage.version() < storage.version_of(image.state()) {
-            let needed = storage.version_of(image.state());
+    /// Blocks until the storage has the version that the image needs, or the image has turned out to be too old.
+    pub(super) fn fill(&self, storage: &mut dyn Storage, image: &Image) -> Result<Fill, BadState> {
+        let (needed, position) = (storage.version_of(image.state()), position_of(image));
+        let mut breaks = 0;
+        while storage.version() < needed {
             let (from, (sender, parts)) = (storage.version(), mpsc::channel(1));
             tracing::info!(from, needed, "filling the storage from the other members");
-            let (memberships, key, stop) = (self.memberships(&image), self.key.clone(), self.stop.clone());
-            self.runtime.spawn(async move {
-                let downloading = async { Sources::new(memberships, &key).download(from, needed, &sender).await };
-                stop.run_until_cancelled(downloading).await
-            });
+            let (memberships, key) = (self.memberships(image.membership(), image.delivered()), self.key.clone());
+            let wanted = Wanted { from, needed, position, breaks };
+            self.spawn(async move { Sources::new(memberships, &key).download(wanted, &sender).await });
             let mut download = Download { parts, chunk: Bytes::new(), has_ended: false, is_broken: false };
-            let filled = loop {
-                match download.parts.blocking_recv() {
-                    Some(Part::Declined(again)) => {
-                        if let Some(later) = later(&image) {
-                            image = later;
-                            continue 'downloads;
-                        }
-                        _ = again.send(());
-                    }
-                    Some(Part::Opened(Export::Changes { .. })) => break storage.apply(&mut download),
-                    Some(_) => break storage.replace(&mut download),
-                    None => return Err(BadState::new("the node has stopped while its storage was filled")),
+            let filled = match download.parts.blocking_recv() {
+                Some(Part::Outdated) => {
+                    tracing::info!(
+                        needed,
+                        "the others have moved on: the storage will be filled for a later checkpoint"
+                    );
+                    return Ok(Fill::Outdated);
                 }
+                Some(Part::Opened(Export::Changes { .. })) => storage.apply(&mut download),
+                Some(_) => storage.replace(&mut download),
+                None => return Err(BadState::new("the node has stopped while its storage was filled")),
             };
             match filled {
                 Ok(()) if storage.version() >= needed => {
@@ -83,20 +91,40 @@ impl Filler {
                 }
                 Ok(()) => return Err(BadState::new(format!("its storage was filled, and lacks version {needed}"))),
                 Err(_) if download.is_broken => {
+                    breaks += 1;
                     tracing::warn!("too few members go on with the same bytes; beginning again")
                 }
                 Err(error) => return Err(BadState::new(format!("cannot fill its storage: {error}"))),
             }
         }
-        Ok(image)
+        Ok(Fill::Done)
     }
 
-    /// Those of the membership before are believed only about the state with which they have ended.
-    fn memberships(&self, image: &Image) -> Vec<Membership> {
+    /// The state after this instance, if that is the others' newest checkpoint or soon becomes it. It blocks.
+    pub(super) fn fetch_checkpoint(&self, membership: &Membership, instance: InstanceId) -> Option<Image> {
+        let (memberships, key, position) =
+            (self.memberships(membership, instance), self.key.clone(), (membership.number(), instance));
+        let (sender, fetched) = oneshot::channel();
+        self.spawn(async move { sender.send(Sources::new(memberships, &key).checkpoint(position).await?).ok() });
+        let image = fetched.blocking_recv().ok().and_then(|chunks| Image::decode(chunks).ok());
+        let image = image.filter(|image| position_of(image) == position);
+        if image.is_none() {
+            tracing::info!(%instance, "too few members offer this checkpoint; waiting for the next");
+        }
+        image
+    }
+
+    fn spawn(&self, task: impl Future<Output = Option<()>> + Send + 'static) {
+        self.runtime.spawn(self.stop.clone().run_until_cancelled_owned(task));
+    }
+
+    /// Whom to ask for the state after this instance. Those of the membership before are believed only about the state
+    /// with which they have ended.
+    fn memberships(&self, membership: &Membership, instance: InstanceId) -> Vec<Membership> {
         let lineage = self.lineage.borrow();
-        let before = image.membership().number().checked_sub(1).filter(|_| image.delivered().0 == 0);
+        let before = membership.number().checked_sub(1).filter(|_| instance.0 == 0);
         let before = before.and_then(|number| lineage.get(number));
-        [lineage.newest(), image.membership()].into_iter().chain(before).cloned().collect()
+        [lineage.newest(), membership].into_iter().chain(before).cloned().collect()
     }
 }
 
@@ -145,13 +173,14 @@ impl Sources {
         Self { memberships, count, question, answers, _tasks: tasks }
     }
 
-    async fn download(&mut self, from: u64, needed: u64, parts: &mpsc::Sender<Part>) -> Option<()> {
-        let (number, export, version) = self.open(from, needed, parts).await?;
+    async fn download(&mut self, wanted: Wanted, parts: &mpsc::Sender<Part>) -> Option<()> {
+        let Some((number, export, version)) = self.open(wanted).await else {
+            self.close().await;
+            return parts.send(Part::Outdated).await.ok();
+        };
         parts.send(Part::Opened(export)).await.ok()?;
         for index in 0.. {
-            let is_of_version = |answer: &Bytes| version_in(answer) == Some(version);
-            let answer = self.agreed(Question::Chunk(number, index), CHUNK_TIMEOUT, is_of_version).await.ok()?;
-            let chunk = answer.slice(size_of::<u64>()..);
+            let chunk = self.chunk((number, version), index, CHUNK_TIMEOUT).await?;
             let is_last = chunk.len() < CHUNK_BYTES;
             parts.send(Part::Chunk(chunk)).await.ok()?;
             if is_last {
@@ -159,48 +188,91 @@ impl Sources {
             }
         }
         _ = parts.send(Part::End).await;
-        _ = self.agreed(Question::Close, OPEN_TIMEOUT, |_| false).await;
+        self.close().await;
         Some(())
     }
 
-    /// Tries until enough members have opened an export of one version, or the download is no longer wanted.
-    async fn open(&mut self, from: u64, needed: u64, parts: &mpsc::Sender<Part>) -> Option<(u64, Export, u64)> {
-        let (mut at, mut warning_due) = (0, Instant::now() + WARNING_PAUSE);
+    async fn close(&mut self) {
+        _ = self.agreed(Question::Close, OPEN_TIMEOUT, |_| false).await;
+    }
+
+    /// The chunks of the checkpoint at this position. The fill that follows replaces the export.
+    async fn checkpoint(&mut self, position: Position) -> Option<Vec<Bytes>> {
+        let (version, deadline) = (position.1.0, Instant::now() + CHECKPOINT_TIMEOUT);
+        let is_it = |answer: &Bytes| version_in(answer) == Some(version);
+        // A member that executes nothing reaches a checkpoint before the others.
+        let number = loop {
+            let number = fastrand::u64(..);
+            match self.agreed(Question::Open(number, Export::Checkpoint(position)), OPEN_TIMEOUT, is_it).await {
+                Ok(_) => break number,
+                Err(answers) if self.is_believable(&answers, |it| !is_it(it)) || Instant::now() >= deadline => {
+                    return None;
+                }
+                Err(_) => sleep(RETRY_PAUSE).await,
+            }
+        };
+        let mut chunks = Vec::<Bytes>::new();
+        while chunks.last().is_none_or(|last| last.len() == CHUNK_BYTES) {
+            chunks.push(self.chunk((number, version), chunks.len() as u64, CHECKPOINT_CHUNK_TIMEOUT).await?);
+        }
+        Some(chunks)
+    }
+
+    async fn chunk(&mut self, (number, version): (u64, u64), index: u64, time_limit: Duration) -> Option<Bytes> {
+        let is_of_version = |answer: &Bytes| version_in(answer) == Some(version);
+        let answer = self.agreed(Question::Chunk(number, index), time_limit, is_of_version).await.ok()?;
+        Some(answer.slice(size_of::<u64>()..))
+    }
+
+    /// Tries until enough members have opened an export of one version. Gives up if too few offer any copy, or after
+    /// several failures, which a Byzantine member can cause once a correct one declines. It does so only if they have a
+    /// later checkpoint: otherwise nobody might ever reach a later state.
+    async fn open(&mut self, Wanted { from, needed, position, breaks }: Wanted) -> Option<(u64, Export, u64)> {
+        if breaks >= BREAKS_MAX && self.have_checkpoint_after(position).await {
+            return None;
+        }
+        let (mut at, mut have_moved_on, mut warning_due) = (0, false, Instant::now() + WARNING_PAUSE);
         for round in 0_u32.. {
             // A member may have missed the question for the changes only because it was busy.
             let export =
                 if round % 4 == 0 { Export::Changes { from, to: needed } } else { Export::Copy { since: needed, at } };
             let number = fastrand::u64(..);
             let is_enough = |answer: &Bytes| version_in(answer) >= Some(needed);
-            match self.agreed(Question::Open(number, export), OPEN_TIMEOUT, is_enough).await {
+            let answers = match self.agreed(Question::Open(number, export), OPEN_TIMEOUT, is_enough).await {
                 Ok(answer) => return Some((number, export, version_in(&answer).unwrap_or(needed))),
-                // Ahead of the busy members, by more with each round. A Byzantine member can only make them copy the
-                // present version.
-                Err(answers) => {
-                    let versions = || answers.values().flatten().filter_map(|answer| version_in(answer));
-                    let is_reached = |version: &u64| {
-                        self.is_believable(&answers, |answer| version_in(answer).is_some_and(|other| other >= *version))
-                    };
-                    let reached = versions().filter(is_reached).max();
-                    at = reached.map_or(0, |version| version.saturating_add(16 << (round % 16)));
+                Err(answers) => answers,
+            };
+            let versions = answers.values().flatten().filter_map(|answer| version_in(answer));
+            let is_reached =
+                |version: &u64| self.is_believable(&answers, |answer| version_in(answer) >= Some(*version));
+            let reached = versions.filter(is_reached).max();
+            // Ahead of the busy members, by more with each round. A Byzantine member can only make them copy the
+            // present version.
+            at = reached.map_or(0, |version| version.saturating_add(16 << (round % 16)));
+            if matches!(export, Export::Copy { .. }) && (reached.is_none() || round >= ROUNDS_MAX) {
+                // From an earlier round, since they may have started only after the question for the copy.
+                if have_moved_on {
+                    return None;
                 }
+                have_moved_on = self.have_checkpoint_after(position).await;
             }
             if Instant::now() >= warning_due {
                 warning_due = Instant::now() + WARNING_PAUSE;
-                tracing::warn!(
-                    needed,
-                    "too few members offer their storage: start those that are down. If their logs say that they no longer \
-                     have what this member's checkpoint needs, empty this member's folder"
-                );
+                tracing::warn!(needed, "too few members offer their storage: start those that are down");
             }
             if round > 1 {
                 sleep(RETRY_PAUSE).await;
             }
-            let (again, is_wanted) = oneshot::channel();
-            parts.send(Part::Declined(again)).await.ok()?;
-            is_wanted.await.ok()?;
         }
         std::future::pending().await
+    }
+
+    async fn have_checkpoint_after(&mut self, (membership, instance): Position) -> bool {
+        let question = Question::Open(fastrand::u64(..), Export::Checkpoint((membership, instance.next())));
+        match self.agreed(question, OPEN_TIMEOUT, |_| true).await {
+            Ok(_) => true,
+            Err(answers) => self.is_believable(&answers, |_| true),
+        }
     }
 
     /// The first valid answer that enough members give. Otherwise all answers that came.
@@ -284,6 +356,16 @@ const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A member may sort a large table before its next chunk.
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(1800);
+
+/// How long the others may take to reach a checkpoint. The member's replica waits meanwhile.
+const CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// A checkpoint is in memory.
+const CHECKPOINT_CHUNK_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// The rounds without an agreed export, and the broken downloads, after which a later state is the better choice.
+const ROUNDS_MAX: u32 = 8;
+const BREAKS_MAX: u32 = 2;
 
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
 const WARNING_PAUSE: Duration = Duration::from_secs(20);

@@ -90,9 +90,9 @@ struct Download {
 impl Download {
     /// Begins with the chunks that the service has already.
     async fn new(manifest: &Manifest, execution: &Execution) -> Result<Self, Error> {
-        let image = execution.ask(|answer| Job::Image { membership: None, answer }).await?;
+        let image = execution.ask(Job::Image).await?;
         let digests = manifest.digests().iter().copied().collect();
-        let search = move || Some(ChunkedState::new(&Bytes::new(), &image?.encode(), None).ok()?.find(&digests));
+        let search = move || Some(ChunkedState::new(&Bytes::new(), &image.encode(), None).ok()?.find(&digests));
         let found = tokio::task::spawn_blocking(search).await.map_err(Error::node)?.unwrap_or_default();
         let mut download = Self::default();
         for (index, digest) in (0..).zip(manifest.digests()) {

@@ -13,7 +13,8 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::divergence::hash_of;
 use super::exchange::{CHUNK_BYTES, Export, Question};
-use super::execution::{Execution, Job, Opened};
+use super::execution::{Execution, Job};
+use super::exports::Opened;
 use super::group::Group;
 
 /// By the members that ask.

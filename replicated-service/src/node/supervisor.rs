@@ -72,7 +72,7 @@ impl Running {
             let (supervisor, steps) = Supervisor::recover(me, Found { lineage, folder, founding, has_previous_group })
                 .map_err(|stranded| Error::node(format_args!("{}: {stranded}", data_dir.display())))?;
             parts.perform_all(steps).await?;
-            // Before the service has recovered: its storage may need a later checkpoint, which the others send.
+            // Before the service has recovered, because a fill can take long.
             let listening = Listening::start(listener, &parts.shared)?;
             match parts.shared.host.execution.ask(Job::Flush).await {
                 Ok(()) => Ok((supervisor, listening)),
@@ -153,8 +153,8 @@ impl Parts {
         for membership in lineage.last_two().cloned().collect::<Vec<_>>() {
             let number = membership.number();
             if number == 0 {
-                let image = self.shared.host.execution.ask(|answer| Job::Image { membership: None, answer }).await?;
-                return Ok(image.map(|image| (0, Founding::InMemory(image))));
+                let image = self.shared.host.execution.ask(Job::Image).await?;
+                return Ok(Some((0, Founding::InMemory(image))));
             }
             if let Some(stored) = self.store.blocking(move |store| store.read_founding(&membership)).await? {
                 self.shared.founding.send_replace(Some(Arc::new(stored)));

@@ -2,19 +2,20 @@
 
 use std::collections::HashMap;
 use std::io::{self, Cursor, Read};
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use replicated_service::testing::Trial;
 use replicated_service::{At, BadState, Bytes, Node, Service, State, Storage};
 
-use crate::world::{World, number, until};
+use crate::world::{TIMEOUT, World, number, until};
 
 /// What outlives a member's process: its operations, and how it was filled.
 #[derive(Clone, Default)]
 struct Disk(Arc<Mutex<(Vec<Bytes>, Vec<&'static str>)>>);
 
-/// Appends each operation to its disk. The version is their number.
+/// Appends each operation to its disk, unless it is empty. The version is their number.
 struct Appender {
     disk: Disk,
     count: u64,
@@ -22,11 +23,20 @@ struct Appender {
     /// Of how many operations it has the results, which a member needs that executes them on a copy.
     results_kept: u64,
     lies: bool,
+    /// How long a snapshot takes.
+    slowness: Arc<Mutex<Duration>>,
 }
 
 impl Appender {
     fn on(disk: &Disk) -> Self {
-        Self { disk: disk.clone(), count: 0, keeps_changes: true, results_kept: u64::MAX, lies: false }
+        Self {
+            disk: disk.clone(),
+            count: 0,
+            keeps_changes: true,
+            results_kept: u64::MAX,
+            lies: false,
+            slowness: Arc::default(),
+        }
     }
 
     fn export(&self, from: u64, to: u64) -> Box<dyn Read + Send> {
@@ -50,7 +60,7 @@ const OPERATION_BYTES: usize = 512 << 10;
 
 impl Service for Appender {
     fn execute(&mut self, operation: Bytes, _: &At) -> Bytes {
-        self.count += 1;
+        self.count += u64::from(!operation.is_empty());
         if self.count > self.version() {
             self.disk.0.lock().unwrap().0.push(vec![operation[0]; OPERATION_BYTES].into());
         }
@@ -62,6 +72,8 @@ impl Service for Appender {
     }
 
     fn snapshot(&self) -> State {
+        let slowness = *self.slowness.lock().unwrap();
+        std::thread::sleep(slowness);
         self.query(Bytes::new()).into()
     }
 
@@ -147,18 +159,23 @@ async fn a_disk_that_is_behind_is_filled_from_the_others_and_never_from_a_byzant
     world.end().await;
 }
 
+/// Starts a member with an empty disk, which keeps the results of two operations.
+async fn start_forgetful(world: &mut World, id: u32) -> Disk {
+    start_like(world, id, Appender { results_kept: 2, ..Appender::on(&Disk::default()) }).await
+}
+
+async fn start_like(world: &mut World, id: u32, service: Appender) -> Disk {
+    let (disk, starting) = (service.disk.clone(), Node::start(world.group.node(id).unwrap(), service));
+    let node = tokio::time::timeout(TIMEOUT, starting).await.expect("its start does not end");
+    world.nodes.insert(id, node.unwrap());
+    disk
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn an_empty_disk_is_filled_although_the_others_can_no_longer_fill_it_for_the_founding_state() {
     let mut world = World::unstarted(4, |it| it.checkpoint_interval(8));
-    let start = async |world: &mut World, id: u32| {
-        let disk = Disk::default();
-        let starting = Node::start(world.group.node(id).unwrap(), Appender { results_kept: 2, ..Appender::on(&disk) });
-        let node = tokio::time::timeout(Duration::from_secs(120), starting).await.expect("its start does not end");
-        world.nodes.insert(id, node.unwrap());
-        disk
-    };
     for id in 1..=4 {
-        start(&mut world, id).await;
+        start_forgetful(&mut world, id).await;
     }
     let client = world.client().await;
     client.invoke([1].to_vec()).await.unwrap();
@@ -173,11 +190,104 @@ async fn an_empty_disk_is_filled_although_the_others_can_no_longer_fill_it_for_t
         until("all are well", || world.nodes.values().all(|node| node.status().trouble().is_none())).await;
         world.stop(id).await;
         std::fs::remove_dir_all(world.group.data_dir(id).join(lost)).unwrap();
-        let disk = start(&mut world, id).await;
+        let disk = start_forgetful(&mut world, id).await;
         until("it has the disk of the others", || disk.0.lock().unwrap().0.len() == 5).await;
         until("it is well", || world.nodes[&id].status().trouble().is_none()).await;
     }
     world.end().await;
+}
+
+/// What makes it harder.
+#[derive(Clone, Copy, PartialEq)]
+enum Twist {
+    /// It has lost its newest checkpoint too, and reaches the next one long before the others have taken that.
+    SlowSnapshots,
+    /// Their journals no longer reach back to its own.
+    LongAbsence,
+    ChangeOfMembers,
+    /// Member 1 still has the results, and member 2 pretends to.
+    FalseOffer,
+}
+
+/// Member 4 loses its disk and keeps its folder. Its journal then has more decisions than may wait for a service, and
+/// the others have dropped the results since its checkpoint.
+async fn fill_lost_disk(twist: Twist) {
+    const INTERVAL: u64 = 100;
+    let mut world = World::unstarted(4, |it| it.checkpoint_interval(INTERVAL));
+    let slowness = Arc::new(Mutex::new(Duration::ZERO));
+    for id in 1..=4 {
+        let service = Appender {
+            results_kept: if twist == Twist::FalseOffer && id <= 2 { u64::MAX } else { 2 },
+            lies: twist == Twist::FalseOffer && id == 2,
+            slowness: Arc::clone(&slowness),
+            ..Appender::on(&Disk::default())
+        };
+        start_like(&mut world, id, service).await;
+    }
+    let client = world.client().await;
+    let decide_until = async |node: &Node, decisions: u64| {
+        while node.status().decisions < decisions {
+            client.invoke(Vec::new()).await.unwrap();
+        }
+    };
+    let next_checkpoint = |node: &Node| (node.status().decisions + 1).next_multiple_of(INTERVAL);
+    client.invoke([1].to_vec()).await.unwrap();
+    until("all are well", || world.nodes.values().all(|node| node.status().trouble().is_none())).await;
+    let newest = next_checkpoint(&world.nodes[&4]) + INTERVAL;
+    decide_until(&world.nodes[&4], newest + 70).await;
+    world.stop(4).await;
+    for byte in 2..=5 {
+        client.invoke([byte].to_vec()).await.unwrap();
+    }
+    match twist {
+        Twist::SlowSnapshots => {
+            let files = std::fs::read_dir(world.group.data_dir(4).join("group-0/checkpoints")).unwrap();
+            let is_newest = |file: &PathBuf| file.to_string_lossy().ends_with(&format!("-{newest:020}"));
+            files.map(|it| it.unwrap().path()).filter(is_newest).for_each(|file| std::fs::remove_file(file).unwrap());
+            *slowness.lock().unwrap() = Duration::from_secs(6);
+        }
+        Twist::LongAbsence => decide_until(&world.nodes[&2], newest + 4 * INTERVAL).await,
+        Twist::ChangeOfMembers => {
+            client.change_members(client.membership().next().any_client().build().unwrap()).await.unwrap();
+        }
+        Twist::FalseOffer => decide_until(&world.nodes[&2], newest + INTERVAL).await,
+    }
+
+    let disk = start_forgetful(&mut world, 4).await;
+    until("it has the disk of the others", || disk.0.lock().unwrap().0.len() == 5).await;
+    *slowness.lock().unwrap() = Duration::ZERO;
+    until("it is well", || world.nodes[&4].status().trouble().is_none()).await;
+    // Now no query is answered and no checkpoint is confirmed without it.
+    world.stop(3).await;
+    assert_eq!(client.invoke([6].to_vec()).await.unwrap(), "6");
+    assert_eq!(client.query(Vec::new()).await.unwrap(), "6");
+    decide_until(&world.nodes[&4], next_checkpoint(&world.nodes[&4]) + 10).await;
+    until("its checkpoint is confirmed", || world.nodes[&4].status().unconfirmed_checkpoints == 0).await;
+    world.stop(4).await;
+    world.nodes.insert(4, Node::start(world.group.node(4).unwrap(), Appender::on(&disk)).await.unwrap());
+    assert_eq!(client.query(Vec::new()).await.unwrap(), "6");
+    assert_eq!(disk.0.lock().unwrap().1, ["copy"]);
+    world.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lost_disk_is_filled_for_a_later_checkpoint_that_the_others_are_slow_to_take() {
+    fill_lost_disk(Twist::SlowSnapshots).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lost_disk_is_filled_for_a_later_checkpoint_when_the_journals_have_moved_on() {
+    fill_lost_disk(Twist::LongAbsence).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lost_disk_is_filled_for_a_later_membership() {
+    fill_lost_disk(Twist::ChangeOfMembers).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lost_disk_is_filled_for_a_later_checkpoint_when_a_byzantine_member_spoils_each_copy() {
+    fill_lost_disk(Twist::FalseOffer).await;
 }
 
 #[test]

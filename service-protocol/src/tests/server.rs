@@ -71,7 +71,7 @@ impl Member {
     fn query(&mut self, accepted: Option<u64>) -> Vec<Option<Bytes>> {
         let (peer, mut messages) = (Peer { caller: caller(1), client: USER.public() }, Vec::new());
         self.0.query(
-            Query { peer, membership: 0, id: 1, operation: text("") },
+            Query { peer, membership: self.0.membership().number(), id: 1, operation: text("") },
             accepted.map(InstanceId),
             &mut messages,
         );
@@ -268,6 +268,48 @@ fn a_member_does_not_serve_while_one_false_clock_sets_the_time() {
     member.deliver(2, &[reading(1, 5_001)]);
     assert!(member.0.is_serving());
     assert_eq!(member.execute(call(1, 1, None, "time")), result("5000"));
+}
+
+#[test]
+fn a_member_that_forgoes_its_state_serves_nobody_until_it_has_a_later_one() {
+    let (mut member, mut other, mut messages) = (Member::new(), Member::new(), Vec::new());
+    let clocks = [reading(0, 1), reading(1, 1), reading(2, 1)];
+    member.deliver(1, &clocks);
+    assert_eq!(member.query(Some(2)), []);
+    other.deliver(2, &[call(1, 1, None, "x")]);
+    member.0.forgo(other.0.image(), &mut messages);
+    assert_eq!(answers(messages), [None]);
+
+    let decision = [&clocks[..], &[call(1, 2, None, "x")]].concat();
+    assert!(member.deliver(3, &decision).is_empty() && !member.0.is_serving() && !member.0.is_in(0));
+    assert_eq!((member.query(Some(0)), member.0.lacks_state_after(0)), (vec![None], Some(InstanceId(3))));
+
+    other.deliver(3, &decision);
+    member.0.restore(other.0.image(), &mut Vec::new()).unwrap();
+    assert_eq!((member.query(Some(3)), member.0.lacks_state_after(0)), (vec![Some(text("2"))], None));
+    member.deliver(4, &clocks);
+    assert!(member.0.is_serving());
+}
+
+#[test]
+fn a_member_that_recovers_without_its_state_forgets_neither_its_votes_nor_its_membership() {
+    let (mut member, mut other) = (Member::new(), Member::new());
+    other.deliver(1, &[call(1, 1, None, "x")]);
+    let earlier = other.0.image();
+    other.deliver(2, &[call_of(&ADMINISTRATOR, (2, 1, None), vec![change_to(membership().next().build().unwrap())])]);
+    member.0.forgo(other.0.image(), &mut Vec::new());
+    member.0.restore(earlier, &mut Vec::new()).unwrap();
+    assert!(!member.0.is_in(0), "it would execute the next group's decisions with a gap");
+
+    for member in [&mut member, &mut other] {
+        member.deliver(7, &[]);
+    }
+    assert_eq!(member.0.lacks_state_after(1), None, "its replica saves no checkpoint yet");
+    member.0.on_recovered(1);
+    assert_eq!(member.0.lacks_state_after(1), Some(InstanceId(7)));
+    member.0.restore(other.0.image(), &mut Vec::new()).unwrap();
+    assert_eq!(member.query(Some(0)), [], "it may have accepted instance 8");
+    assert_eq!(answers(member.deliver(8, &[])), [Some(text("1"))]);
 }
 
 #[test]

@@ -116,6 +116,7 @@ impl<A: Application> Executor<A> {
             }
             Action::DeliverTentatively(tentative) => application.deliver_tentatively(&tentative).await?,
             Action::Retract => application.retract(),
+            Action::TakeCheckpoint { .. } if !application.has_snapshot() => {}
             // A snapshot costs time, so it is taken only if it will be used.
             Action::TakeCheckpoint { instance, sessions } if self.checkpointing.is_free() => {
                 self.checkpointing.save(PendingCheckpoint::now(instance, sessions, application));
