@@ -5,14 +5,14 @@ mod image;
 mod replies;
 
 use bytes::Bytes;
-use mod_smart::{Client, InstanceId, ReplicaId, Request};
+use mod_smart::{Client, InstanceId, Request};
 
 use self::clock::Clock;
 pub use self::image::Image;
 use self::replies::{Replies, Verdict};
 use crate::command::{Call, Change, Command, Operation, Reading};
 use crate::folder::Folders;
-use crate::identity::{Caller, Peer};
+use crate::identity::{Caller, Peer, PublicKey};
 use crate::limits::{CALL_BYTES_FULL, OPERATION_BYTES_MAX};
 use crate::membership::Membership;
 use crate::message::ToClient;
@@ -62,10 +62,6 @@ impl<S: Service> Executor<S> {
         self.head.replies.last_call(caller)
     }
 
-    pub(crate) fn reading_of(&self, member: ReplicaId) -> Option<u64> {
-        self.head.clock.reading_of(member)
-    }
-
     pub(crate) fn storage(&mut self) -> Option<&mut dyn Storage> {
         self.service.storage()
     }
@@ -102,11 +98,13 @@ impl<S: Service> Executor<S> {
 
     /// Executes the requests of the next decision, up to one that changes the membership. The state is then the one
     /// with which the next membership begins, and the callers of the other requests repeat them there.
+    ///
+    /// `on_reading` gets the key of the reading's member, unless another has submitted it, who may repeat an old one.
     pub(crate) fn deliver<'a>(
         &mut self,
         instance: InstanceId,
         requests: impl IntoIterator<Item = &'a Request>,
-        mut on_reading: impl FnMut(ReplicaId),
+        mut on_reading: impl FnMut(&Reading, Option<PublicKey>),
         replies: &mut impl Extend<(Peer, ToClient)>,
     ) {
         let number = self.membership().number();
@@ -116,9 +114,10 @@ impl<S: Service> Executor<S> {
                 (Ok(Command::Call(call)), Client::Frontend(caller)) => {
                     replies.extend(self.call(Caller(caller.0), call))
                 }
-                (Ok(Command::Reading(reading)), _) => {
+                (Ok(Command::Reading(reading)), client) => {
                     self.note(&reading);
-                    on_reading(reading.member);
+                    let member = self.membership().members().get(reading.member.index());
+                    on_reading(&reading, member.filter(|_| client == Client::Replica(reading.member)).map(|it| it.key));
                 }
                 _ => {}
             }

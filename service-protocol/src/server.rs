@@ -4,11 +4,12 @@
 //! ACCEPTs of a quorum, and a client takes the equal answers of a quorum. The two share a correct member, so the answer
 //! reflects all that was decided before the query began. That is why an ordered call needs only `f + 1` equal replies.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use mod_smart::{InstanceId, Request, Voters};
 
+use crate::command::Reading;
 use crate::executor::{Executor, Image};
 use crate::identity::{Peer, PublicKey};
 use crate::limits::WAITING_QUERIES_BYTES_MAX;
@@ -26,6 +27,8 @@ pub struct Server<S> {
     accepted_before: Option<InstanceId>,
     /// The members whose clocks were ordered since then.
     clocks: Voters,
+    /// The state keeps the highest of each member, which hides a lag once a clock has been ahead.
+    readings: BTreeMap<PublicKey, u64>,
     waiting: VecDeque<(InstanceId, Query)>,
     /// Each with the last instance for which it waits.
     pinned: Vec<(InstanceId, Query)>,
@@ -75,6 +78,7 @@ impl<S: Service> Server<S> {
             stage: Stage::New,
             accepted_before: None,
             clocks: Voters::NONE,
+            readings: BTreeMap::new(),
             waiting: VecDeque::new(),
             pinned: Vec::new(),
             waiting_bytes: 0,
@@ -93,11 +97,11 @@ impl<S: Service> Server<S> {
         self.executor.calls()
     }
 
-    /// The latest reading of this member's clock that its state includes, in microseconds since 1970.
+    /// The last reading of this member's clock that it has executed, in microseconds since 1970.
     #[doc(hidden)]
     #[must_use]
     pub fn reading_of(&self, member: PublicKey) -> Option<u64> {
-        self.executor.reading_of(self.membership().replica_of(member)?)
+        self.readings.get(&member).copied()
     }
 
     /// See [`Service::storage`].
@@ -203,10 +207,11 @@ impl<S: Service> Server<S> {
         if !self.is_in(membership) {
             return false;
         }
-        let on_reading = |member| {
+        let on_reading = |reading: &Reading, submitter: Option<PublicKey>| {
             if self.accepted_before.is_some() {
-                self.clocks.insert(member);
+                self.clocks.insert(reading.member);
             }
+            self.readings.extend(submitter.map(|key| (key, reading.micros)));
         };
         self.executor.deliver(instance, requests, on_reading, messages);
         self.answer_pinned(instance, messages);
@@ -269,6 +274,7 @@ impl<S: Service> Server<S> {
     fn advance(&mut self, membership: u64, messages: &mut impl Extend<Message>) {
         if self.membership().number() != membership {
             self.accepted_before = None;
+            self.readings.retain(|member, _| self.executor.membership().replica_of(*member).is_some());
         }
         let is_out = !self.is_in(membership);
         if is_out {

@@ -54,7 +54,7 @@ impl Divergence {
             tokio::time::sleep(LOOK_INTERVAL).await;
         }
         Error::node(format_args!(
-            "this member's snapshot differs from the quorum's: {CAUSE}. Mend that, and empty its folder"
+            "this member's snapshot differs from the quorum's: {CAUSE}. Mend that, and empty its folder, and its storage if it has one"
         ))
     }
 

@@ -30,6 +30,7 @@ pub struct NodeStatus {
     pub is_filling: bool,
     /// The time since its last decision, unless it has had none since it started.
     pub since_decision: Option<Duration>,
+    has_replica: bool,
     has_failed: bool,
 }
 
@@ -51,6 +52,7 @@ impl NodeStatus {
             unconfirmed_checkpoints: group.map_or(0, |group| group.unconfirmed_checkpoints()),
             is_filling: progress.is_filling.load(Ordering::Relaxed),
             since_decision: replica.and_then(|replica| replica.progressed).map(|at| at.elapsed()),
+            has_replica: replica.is_some(),
             has_failed: progress.has_ended(),
         }
     }
@@ -65,6 +67,8 @@ impl NodeStatus {
             "it is no member; an administrator adds it"
         } else if self.is_filling {
             "its storage is being filled from the other members; keep those running"
+        } else if !self.has_replica {
+            "it lacks the state with which its membership begins; keep the members of the last one running, or start them"
         } else if !self.is_voting {
             "it does not vote until a quorum of the others has readmitted it; stop no other member meanwhile"
         } else if is_late(self.since_decision) && is_late(self.lag) {

@@ -27,10 +27,6 @@ impl Clock {
         &self.seed
     }
 
-    pub(super) fn reading_of(&self, member: ReplicaId) -> Option<u64> {
-        self.readings.get(&member).copied()
-    }
-
     /// Returns whether the reading is its member's latest.
     pub(super) fn note(&mut self, view: &View, reading: &Reading) -> bool {
         self.seed = Sha256::new().chain_update(self.seed).chain_update(reading.nonce).finalize().into();

@@ -271,6 +271,14 @@ fn a_member_does_not_serve_while_one_false_clock_sets_the_time() {
 }
 
 #[test]
+fn a_clock_that_was_ahead_hides_no_lag_and_no_other_member_can_feign_one() {
+    let mut member = Member::new();
+    // Member 3 submits them all.
+    member.deliver(1, &[reading(3, 9_000), reading(3, 5_000), reading(0, 1)]);
+    assert_eq!([3, 0].map(|id| member.0.reading_of(Key(id).public())), [Some(5_000), None]);
+}
+
+#[test]
 fn a_member_that_forgoes_its_state_serves_nobody_until_it_has_a_later_one() {
     let (mut member, mut other, mut messages) = (Member::new(), Member::new(), Vec::new());
     let clocks = [reading(0, 1), reading(1, 1), reading(2, 1)];
