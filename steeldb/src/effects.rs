@@ -45,6 +45,10 @@ pub struct Table {
     /// How many of the first old rows were updated to the first new ones.
     #[prost(uint64, tag = "4")]
     pub pairs: u64,
+    /// The rows that it has removed and written again, sorted. Those that exist get a new version, or a concurrent
+    /// FOR UPDATE would not fail.
+    #[prost(bytes = "bytes", repeated, tag = "5")]
+    pub touched: Vec<Bytes>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -77,8 +81,17 @@ pub struct Statement {
 
 /// One thing that PostgreSQL has reported.
 pub enum Change {
-    Row { table: String, old: Option<Bytes>, new: Option<Bytes> },
-    Sequence { state: Sequence, is_drawn: bool },
+    /// `step` rises with each statement.
+    Row {
+        table: String,
+        old: Option<Bytes>,
+        new: Option<Bytes>,
+        step: u64,
+    },
+    Sequence {
+        state: Sequence,
+        is_drawn: bool,
+    },
     Statement(Box<Statement>),
 }
 
@@ -88,9 +101,9 @@ impl Effects {
         let (mut tables, mut sequences) = (BTreeMap::<String, Rows>::new(), BTreeMap::new());
         for change in changes.into_iter().map(Some).chain([None]) {
             let statement = match change {
-                Some(Change::Row { table, old, new }) => {
+                Some(Change::Row { table, old, new, step }) => {
                     effects.keys.extend(old.as_ref().map(|old| key(&table, old)));
-                    tables.entry(table).or_default().push(old, new);
+                    tables.entry(table).or_default().push(old, new, step);
                     continue;
                 }
                 Some(Change::Sequence { state, is_drawn }) => {
@@ -120,6 +133,19 @@ impl Effects {
         self.segments.iter().filter_map(|segment| segment.statement.as_ref())
     }
 
+    /// The keys that no commit since its snapshot may have left, and those that it leaves.
+    ///
+    /// Draws from one sequence go well together. Setting it conflicts with them, and with another setting.
+    pub fn certified_keys(&self) -> (Vec<u64>, Vec<u64>) {
+        let (mut checked, mut left) = (self.keys.clone(), self.keys.clone());
+        for Sequence { name, is_set, .. } in self.segments.iter().flat_map(|segment| &segment.sequences) {
+            let (drawn, set) = (key(name, b"drawn"), key(name, b"set"));
+            checked.extend([set].into_iter().chain(is_set.then_some(drawn)));
+            left.push(if *is_set { set } else { drawn });
+        }
+        (checked, left)
+    }
+
     /// The digest and the length of all but the advice.
     pub fn digest(&self) -> (Bytes, u64) {
         let mut canonical = self.clone();
@@ -144,11 +170,15 @@ struct Rows {
     changes: Vec<(Option<Bytes>, Option<Bytes>)>,
     /// Where each new row stands among them.
     written: HashMap<Bytes, Vec<usize>>,
+    /// The first step that has removed each row, and the first that has written it.
+    steps: HashMap<Bytes, (Option<u64>, Option<u64>)>,
 }
 
 impl Rows {
     /// A row that is changed again keeps what it was at first.
-    fn push(&mut self, old: Option<Bytes>, new: Option<Bytes>) {
+    fn push(&mut self, old: Option<Bytes>, new: Option<Bytes>, step: u64) {
+        old.iter().for_each(|old| _ = self.steps.entry(old.clone()).or_default().0.get_or_insert(step));
+        new.iter().for_each(|new| _ = self.steps.entry(new.clone()).or_default().1.get_or_insert(step));
         let old = match old.as_ref().and_then(|old| self.written.get_mut(old)?.pop()) {
             Some(earlier) => std::mem::take(&mut self.changes[earlier]).0,
             None => old,
@@ -165,12 +195,16 @@ impl Rows {
         }
         let (pairs, others): (Vec<_>, Vec<_>) =
             self.changes.into_iter().partition(|(old, new)| old.is_some() && new.is_some());
-        let mut table = Table { name, pairs: pairs.len() as u64, ..Table::default() };
+        // One that an earlier step has written is the transaction's own. Within a step the order differs between replicas.
+        let touched = self.steps.into_iter().filter(|(_, (removed, written))| removed.is_some() && removed <= written);
+        let mut touched: Vec<Bytes> = touched.map(|(row, _)| row).collect();
+        touched.sort_unstable();
+        let mut table = Table { name, pairs: pairs.len() as u64, touched, ..Table::default() };
         for (old, new) in pairs.into_iter().chain(others) {
             table.old.extend(old);
             table.new.extend(new);
         }
-        (!table.old.is_empty() || !table.new.is_empty()).then_some(table)
+        [&table.old, &table.new, &table.touched].iter().any(|rows| !rows.is_empty()).then_some(table)
     }
 }
 
@@ -183,7 +217,7 @@ mod tests {
         Effects::of(
             changes
                 .iter()
-                .map(|(old, new)| Change::Row { table: "t".into(), old: text(*old), new: text(*new) })
+                .map(|(old, new)| Change::Row { table: "t".into(), old: text(*old), new: text(*new), step: 0 })
                 .collect(),
         )
     }
@@ -217,9 +251,18 @@ mod tests {
     }
 
     #[test]
+    fn only_a_row_that_comes_back_is_touched_and_no_version_in_between() {
+        let row = |text: &'static str| Some(Bytes::from(text));
+        let change = |(step, (old, new))| Change::Row { table: "t".into(), old: row(old), new: row(new), step };
+        let effects = Effects::of((0..).zip([("a", "b"), ("b", "c"), ("c", "a")]).map(change).collect());
+        assert_eq!(effects.segments[0].tables[0].touched, ["a"]);
+    }
+
+    #[test]
     fn an_update_to_the_same_values_still_has_the_key_of_its_row() {
         let (idle, real) = (of(&[(Some(1), Some(1))]), of(&[(Some(1), Some(2))]));
-        assert!(idle.segments.is_empty() && !idle.is_empty());
+        let table = &idle.segments[0].tables[0];
+        assert!(table.old.is_empty() && table.new.is_empty() && table.touched == [[1].as_slice()]);
         assert_eq!(idle.keys, real.keys);
     }
 }

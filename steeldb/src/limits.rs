@@ -15,6 +15,9 @@ pub const RENEWAL_PAUSE: Duration = Duration::from_secs(5);
 
 /// The statements of one transaction with their input, and its effects.
 pub const SCRIPT_BYTES_MAX: usize = 256 << 20;
+
+/// The savepoints of one transaction. PostgreSQL's table of locks has room for about 35 such transactions.
+pub const SAVEPOINTS_MAX: usize = 4000;
 pub const EFFECTS_BYTES_MAX: usize = 256 << 20;
 
 /// What a replica holds of all transactions before they are ordered, and the effects that are ordered in part.

@@ -137,11 +137,9 @@ async fn replica(folder: &Path, member: u32, listen: Option<SocketAddr>, metrics
     let (cluster, past) = (folder.join(format!("postgres-{member}")), folder.join(format!("member-{member}")));
     let is_of_file_system = |entry: std::io::Result<DirEntry>| entry.is_ok_and(|it| it.file_name() == "lost+found");
     let is_empty = std::fs::read_dir(&past).is_ok_and(|mut entries| entries.all(is_of_file_system));
-    let replica = Replica::new(if past.exists() && !is_empty {
-        Server::start(&cluster).await?
-    } else {
-        Server::start_anew(&cluster).await?
-    })?;
+    let server =
+        if past.exists() && !is_empty { Server::start(&cluster).await? } else { Server::start_anew(&cluster).await? };
+    let (server_stopped, replica) = (server.stopped(), Replica::new(server)?);
     let node = tokio::select! {
         node = Node::start(config.direct(replica.master()), replica) => node?,
         () = &mut stopped => return Ok(()),
@@ -152,6 +150,7 @@ async fn replica(folder: &Path, member: u32, listen: Option<SocketAddr>, metrics
             "{error}. Start it again. If it stops again although its disk has space, its tables may be damaged: delete {}, at this replica only",
             past.display()
         )),
+        error = server_stopped => Err(error),
         never = monitor.watch(&node) => match never {},
         () = stopped => Ok(()),
     };

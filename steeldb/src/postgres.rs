@@ -8,6 +8,8 @@ use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
@@ -37,6 +39,7 @@ datestyle = 'iso, mdy'
 max_parallel_workers_per_gather = 0
 synchronize_seqscans = off
 jit = off
+max_locks_per_transaction = 512
 log_min_messages = fatal
 log_min_error_statement = panic
 log_checkpoints = off
@@ -49,6 +52,7 @@ steeldb.schema = ''
 steeldb.session = '{}'
 steeldb.currvals = '{}'
 steeldb.rewritten = '{}'
+steeldb.seen = '{}'
 ";
 
 /// Run once, in `template1`.
@@ -62,7 +66,7 @@ const SETUP: [&str; 5] = [
 
 /// The file that says that a cluster is whole, and has the format of its setup. One of release 23865a62 has none.
 const FORMAT_FILE: &str = "data/steeldb-format";
-const FORMAT: &str = "2\n";
+const FORMAT: &str = "3\n";
 
 /// How the name of a cluster begins that waits until the one that replaces it is filled.
 const REPLACED: &str = "data.replaced-";
@@ -85,6 +89,7 @@ pub struct Server {
     watcher: Option<Child>,
     /// The cluster that this start has set aside.
     replaced: Option<PathBuf>,
+    is_dropped: Arc<AtomicBool>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -124,6 +129,22 @@ impl Server {
         File::open(&new)?.sync_all()?;
         fs::rename(new, path)?;
         Ok(File::open(self.folder.join("data"))?.sync_all()?)
+    }
+
+    /// Waits until it has stopped without being dropped. An idle replica would not notice that.
+    #[doc(hidden)]
+    pub fn stopped(&self) -> impl Future<Output = anyhow::Error> + use<> {
+        let (socket, log, is_dropped) = (self.socket(), self.folder.join("log"), Arc::clone(&self.is_dropped));
+        async move {
+            // An operator may have ended only this connection.
+            while let Ok(mut idle) = Connection::open(&socket, Role::Owner, "postgres").await {
+                while idle.next().await.is_ok() {}
+            }
+            if is_dropped.load(Ordering::SeqCst) {
+                std::future::pending::<()>().await;
+            }
+            anyhow::anyhow!("its PostgreSQL has stopped: see {}, and start this replica again", log.display())
+        }
     }
 
     /// Deletes the cluster that this one has replaced, if there is one.
@@ -166,7 +187,8 @@ impl Server {
             ensure!(Instant::now() < deadline, "another replica uses {}; stop it first", folder.display());
             std::thread::sleep(Duration::from_millis(50));
         }
-        let mut server = Self { folder, programs, user, lock, watcher: None, replaced: None };
+        let mut server =
+            Self { folder, programs, user, lock, watcher: None, replaced: None, is_dropped: Arc::default() };
         let (folder, data) = (&server.folder, server.folder.join("data"));
         ensure!(server.socket().as_os_str().len() < 104, "{} is too long for a socket: move it", folder.display());
         server.stop();
@@ -176,6 +198,12 @@ impl Server {
         }
         // The lock of a server that died with its machine could name a process of today.
         let _ = fs::remove_file(folder.join(".s.PGSQL.5432.lock"));
+        // A server that was killed stays a zombie until it is reaped, which a container's first process may never do.
+        let lock = data.join("postmaster.pid");
+        let process = fs::read_to_string(&lock).ok().and_then(|text| text.lines().next()?.parse().ok());
+        if process.and_then(process_state) == Some('Z') {
+            fs::remove_file(lock)?;
+        }
         let format = match fs::read_to_string(folder.join(FORMAT_FILE)) {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => None,
             format => Some(format?),
@@ -252,6 +280,7 @@ impl Server {
 
 impl Drop for Server {
     fn drop(&mut self) {
+        self.is_dropped.store(true, Ordering::SeqCst);
         self.stop();
         if let Some(mut watcher) = self.watcher.take() {
             let _ = watcher.kill().and_then(|()| watcher.wait());
@@ -268,6 +297,11 @@ pub async fn create_database(owner: &mut Connection, name: &str, options: &str) 
 
 pub async fn drop_database(owner: &mut Connection, name: &str) -> Result<()> {
     owner.run(&format!("DROP DATABASE IF EXISTS {name} WITH (FORCE)")).await.map(drop)
+}
+
+/// The letter by which Linux tells what a process does.
+pub fn process_state(process: u32) -> Option<char> {
+    fs::read_to_string(format!("/proc/{process}/stat")).ok()?.rsplit_once(") ")?.1.chars().next()
 }
 
 /// The folder of PostgreSQL's programs: that of `postgres` on the PATH, or else the newest where Debian keeps them.

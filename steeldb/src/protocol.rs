@@ -167,6 +167,9 @@ pub struct Step {
     /// The values that the master has drawn from sequences.
     #[prost(sint64, repeated, tag = "9")]
     pub draws: Vec<i64>,
+    /// The tables that it removes, and the transaction has read. It commits only if they are still as it has seen them.
+    #[prost(string, repeated, tag = "10")]
+    pub seen_tables: Vec<String>,
 }
 
 /// What is compared of the rows of an answer.

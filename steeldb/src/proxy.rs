@@ -9,6 +9,7 @@ mod group;
 mod local;
 mod masters;
 mod order;
+mod savepoints;
 mod session;
 mod startup;
 mod transaction;

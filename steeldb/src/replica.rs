@@ -227,13 +227,13 @@ async fn open<'a>(database: &'a mut Option<Database>, server: &Server) -> Result
 
 impl Inner {
     /// Its transactions end, since the database is about to change without them.
-    fn fill(&mut self, fill: impl FnOnce(&Blocking, &Transactions, &mut Database) -> Result<()>) -> io::Result<()> {
+    fn fill(&mut self, fill: impl FnOnce(&Blocking, &mut Transactions, &mut Database) -> Result<()>) -> io::Result<()> {
         let Self { core, runtime } = self;
         core.stage = Stage::Initial;
-        let transactions = Transactions::new(&core.master, DATABASE);
+        let mut transactions = Transactions::new(&core.master, DATABASE);
         let filled = runtime
             .run(open(&mut core.database, &core.server))
-            .and_then(|database| fill(runtime, &transactions, database));
+            .and_then(|database| fill(runtime, &mut transactions, database));
         filled.map_err(|error| io::Error::other(format!("{error:#}")))
     }
 

@@ -5,6 +5,7 @@
 //! database.
 
 mod edits;
+mod removals;
 mod rewriting;
 mod shapes;
 mod target;
@@ -12,6 +13,7 @@ mod ties;
 mod tokens;
 
 use postgresql_cst_parser::{ParserError, ResolvedNode};
+pub use removals::Mentions;
 pub use rewriting::{Names, in_former_schema_change, in_query, in_schema_change};
 pub use target::target;
 pub use ties::{break_ties, may_have_ties};
@@ -210,12 +212,14 @@ pub fn evaluated_calls(sql: &str) -> Vec<String> {
     let has = |word| outer_tokens(sql).any(|token| token.is(word));
     let first = first_words(sql, 2);
     if !((has("partition") && has("values"))
+        || (first.last().is_some_and(|object| object == "domain") && has("default"))
         || (first == ["alter", "table"] && (has("using") || (has("add") && has("default")))))
     {
         return Vec::new();
     }
     let pairs = Tokens::new(sql).zip(Tokens::new(sql).skip(1));
-    pairs.filter(|(name, next)| name.class != Class::Sign && next.is("(")).map(|(name, _)| name.name()).collect()
+    let calls = pairs.filter(|(name, next)| name.class != Class::Sign && next.is("(")).map(|(name, _)| name);
+    calls.chain(Tokens::new(sql).filter(|word| word.is("session_user"))).map(|name| name.name()).collect()
 }
 
 /// Whether it fails unless the value of some sequence is within bounds that it sets.

@@ -15,6 +15,7 @@ use super::claims::Claimant;
 use super::group::{Group, random};
 use super::masters::Masters;
 use super::order::{ABORT_DELAY, Begun};
+use super::savepoints::Savepoints;
 use crate::limits::{PIECE_BYTES, SCRIPT_BYTES_MAX, STATEMENT_TIME_MAX};
 use crate::messages::Mode;
 use crate::protocol::{Action, Answer, Fingerprint, Reply, Report, Request, Script, Session, Status, Step, Wish};
@@ -40,11 +41,13 @@ pub struct Transaction {
     /// The steps that a check runs, and the fingerprints of their answers.
     script: Vec<Step>,
     fingerprints: Vec<Bytes>,
+    mentions: sql::Mentions,
     /// The first of them whose answer a later commit can have made untrue, as far as the proxy can tell.
     first_unstable: Option<usize>,
     /// The step whose answer is not whole yet.
     answering: Option<(Step, Fingerprint)>,
     steps: u64,
+    savepoints: Savepoints,
     bytes: usize,
     /// The commits that the master has seen, and the time that it has taken.
     commits: u64,
@@ -111,9 +114,11 @@ impl Transaction {
             claimant: group.claims.claimant(),
             script: Vec::new(),
             fingerprints: Vec::new(),
+            mentions: sql::Mentions::default(),
             first_unstable: None,
             answering: None,
             steps: 0,
+            savepoints: Savepoints::default(),
             bytes: 0,
             commits: 0,
             busy: Duration::ZERO,
@@ -130,7 +135,11 @@ impl Transaction {
 
     async fn answer(&mut self, mut step: Step) -> Result<Answer, Stop> {
         (step.number, self.steps) = (self.steps, self.steps + 1);
+        step.seen_tables = self.mentions.removed_after_reading(&step.statement.sql, &self.script);
         self.charge(step.encoded_len() + 256)?;
+        if step.statement.mode() == Mode::Run {
+            self.savepoints.follow(&step.statement.sql).map_err(Stop::Failed)?;
+        }
         let is_claiming = self.group.masters() == Masters::All && step.statement.mode() == Mode::Run;
         // If the other transaction has committed, the master must know, or this one would take its rows.
         if let Some(target) = is_claiming.then(|| sql::target(&step.statement)).flatten()

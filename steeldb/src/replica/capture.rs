@@ -18,6 +18,8 @@ pub struct Capture {
     pub charge: Charge,
     /// Once it is set, changes are missing.
     pub overflow: Option<Report>,
+    /// How many answers were read to their end.
+    pub steps: u64,
 }
 
 /// What a notice was.
@@ -29,7 +31,7 @@ pub enum Noticed {
 
 impl Capture {
     pub const fn new(charge: Charge) -> Self {
-        Self { changes: Vec::new(), computed: Vec::new(), charge, overflow: None }
+        Self { changes: Vec::new(), computed: Vec::new(), charge, overflow: None, steps: 0 }
     }
 
     /// `statement` is the change of the schema that runs, if one does.
@@ -39,7 +41,7 @@ impl Capture {
         let row = |letter| bytes(letter).map(Bytes::copy_from_slice);
         let change = match (bytes(b'C'), text(b't'), statement) {
             (Some(b"SD001"), Some(table), _) => {
-                Some(Change::Row { table: table.to_owned(), old: row(b'D'), new: row(b'H') })
+                Some(Change::Row { table: table.to_owned(), old: row(b'D'), new: row(b'H'), step: self.steps })
             }
             (Some(b"SD002"), Some(name), _) => text(b'D')
                 .and_then(|state| sequence(name, state))

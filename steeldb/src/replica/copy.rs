@@ -13,14 +13,15 @@ use bytes::{Buf, Bytes};
 use prost::{Message, Oneof};
 
 use super::blocking::Blocking;
-use super::database::{Database, Entry, SEQUENCES, sequence};
+use super::database::{Database, Entry, Rivals, SEQUENCES, sequence};
 use crate::effects::{Segment, Statement, Table};
 use crate::postgres::{Connection, DATABASE, Role, create_database, drop_database};
 use crate::sql::Scope;
 
 const ROWS_BYTES: usize = 1 << 20;
 
-/// Where a copy is loaded, and where the database that it replaces is for a moment.
+/// Where a copy is loaded, which `steeldb.swap_database_names` knows too, and where the database that it replaces is for
+/// a moment.
 const NEW: &str = "steeldb_new";
 const OLD: &str = "steeldb_old";
 
@@ -183,28 +184,34 @@ impl Source {
 pub struct Import {
     pub database: Database,
     owner: Connection,
+    has_rows: bool,
 }
 
 impl Import {
     pub async fn begin(socket: &Path) -> Result<Self> {
         let mut owner = Connection::open(socket, Role::Owner, "postgres").await?;
         create_database(&mut owner, NEW, "OWNER client").await?;
-        Ok(Self { database: Database::open(socket, NEW).await?, owner })
+        Ok(Self { database: Database::open(socket, NEW).await?, owner, has_rows: false })
     }
 
     /// False after the last record.
     pub async fn add(&mut self, record: Record) -> Result<bool> {
         match record {
             Record::Statement(statement) => {
-                self.database.connection.run("BEGIN").await?;
+                self.database.connection.run("BEGIN; SELECT steeldb.swap_database_names()").await?;
                 self.database.load(&Segment { sequences: statement.sequences.clone(), ..Segment::default() }).await?;
                 self.database
-                    .run_statement(&statement, Scope::Schema)
+                    .run_statement(&statement, Scope::Schema, Rivals::None)
                     .await
                     .with_context(|| statement.step.sql.clone())?;
-                self.database.connection.run("COMMIT").await?;
+                self.database.connection.run("SELECT steeldb.swap_database_names(); COMMIT").await?;
             }
-            Record::Segment(segment) => self.database.load(&segment).await?,
+            Record::Segment(segment) => {
+                if !std::mem::replace(&mut self.has_rows, true) {
+                    self.database.connection.run("SELECT steeldb.enforce_checks(false)").await?;
+                }
+                self.database.load(&segment).await?;
+            }
             Record::Entry(entry) => self.database.log(&entry).await?,
             Record::End(since) => return self.database.prune("0", since).await.map(|()| false),
         }
@@ -213,8 +220,8 @@ impl Import {
 
     /// It ends all connections to the present database.
     pub async fn finish(self, socket: &Path) -> Result<Database> {
-        let Self { mut database, mut owner } = self;
-        database.connection.run("ANALYZE").await?;
+        let Self { mut database, mut owner, .. } = self;
+        database.connection.run("SELECT steeldb.enforce_checks(true); ANALYZE").await?;
         drop(database);
         drop_database(&mut owner, OLD).await?;
         owner

@@ -18,6 +18,7 @@ use crate::sql::{self, Scope};
 
 /// The rows of one statement.
 const BATCH_BYTES: usize = 16 << 20;
+const FEW_ROWS: usize = 4;
 
 /// What an entry of the log takes besides its effects.
 const ENTRY_BYTES: u64 = 128;
@@ -70,6 +71,8 @@ pub enum Rivals {
 /// See `steeldb.plan`.
 struct Plan {
     deletion: String,
+    /// It stops at the first match, and may read all rows with an equal key for each.
+    deletion_of_few: Option<String>,
     updating: Option<String>,
     insertion: String,
     orphans_added: Option<String>,
@@ -112,7 +115,9 @@ impl Database {
     /// Gives the reason if the effects do not apply, and then changes nothing.
     pub async fn commit(&mut self, entry: &Entry, effects: &Effects, rivals: Rivals) -> Result<Option<Report>> {
         let has_pairs = effects.segments.iter().flat_map(|segment| &segment.tables).any(|table| table.pairs > 0);
-        if has_pairs && self.try_commit(entry, effects, rivals, Updates::InPlace).await?.is_none() {
+        // Whether a new index covers the old version of an updated row depends on the free space in its page.
+        let is_in_place = has_pairs && effects.statements().next().is_none();
+        if is_in_place && self.try_commit(entry, effects, rivals, Updates::InPlace).await?.is_none() {
             return Ok(None);
         }
         self.try_commit(entry, effects, rivals, Updates::Split).await
@@ -195,14 +200,32 @@ impl Database {
                 bail!(Report::retry("a row is gone, or a foreign key is violated"));
             }
         }
+        self.touch(segment).await?;
         let Some(statement) = &segment.statement else { return Ok(()) };
         let scope =
             Scope::of(&statement.step.sql).ok_or_else(|| Report::unsupported("the statement is none of the schema"))?;
-        self.run_statement(statement, scope).await
+        self.run_statement(statement, scope, rivals).await
+    }
+
+    /// Updates rows to their own values. A table without a unique key is left out, since that would take a scan.
+    async fn touch(&mut self, segment: &Segment) -> Result<()> {
+        let mut has_any = false;
+        for table in &segment.tables {
+            let Some(updating) = &self.plans[&table.name].updating else { continue };
+            for rows in batches(&table.touched).map(array) {
+                self.connection.queue_execute(updating, &[&rows, &rows]);
+                has_any = true;
+            }
+        }
+        if has_any {
+            self.connection.queue_sync();
+            self.connection.tags().await?;
+        }
+        Ok(())
     }
 
     /// Runs a statement within a transaction, with the settings of its client.
-    pub async fn run_statement(&mut self, statement: &Statement, scope: Scope) -> Result<()> {
+    pub async fn run_statement(&mut self, statement: &Statement, scope: Scope, rivals: Rivals) -> Result<()> {
         let settings = serde_json::from_str(&statement.settings);
         let mut settings: Map<String, Value> =
             settings.map_err(|_| Report::new("08P01", "the settings are malformed"))?;
@@ -223,6 +246,9 @@ impl Database {
             connection.queue_call("SELECT steeldb.align_counters()", &[]);
         }
         connection.queue_call(set_all, &[Value::from(settings).to_string().as_bytes()]);
+        if rivals == Rivals::Some {
+            connection.queue_call("SELECT steeldb.check_seen()", &[]);
+        }
         connection.queue_step(&step);
         connection.queue_call("SELECT steeldb.settle()", &[]);
         connection.queue_call(set_all, &[Value::from(resets).to_string().as_bytes()]);
@@ -247,13 +273,17 @@ impl Database {
                 .for_each(|sql| self.connection.queue_prepare(&name, &String::from_utf8_lossy(sql), ARRAY_TYPES));
             names.push(text.map(|_| name));
         }
-        let Ok([Some(deletion), updating, Some(insertion), orphans_added, orphans_left]) = <[_; 5]>::try_from(names)
+        let Ok([Some(deletion), deletion_of_few, updating, Some(insertion), orphans_added, orphans_left]) =
+            <[_; 6]>::try_from(names)
         else {
             bail!("PostgreSQL has no statements for {table}");
         };
         self.connection.queue_sync();
         self.connection.tags().await?;
-        self.plans.insert(table.to_owned(), Plan { deletion, updating, insertion, orphans_added, orphans_left });
+        self.plans.insert(
+            table.to_owned(),
+            Plan { deletion, deletion_of_few, updating, insertion, orphans_added, orphans_left },
+        );
         Ok(())
     }
 
@@ -305,7 +335,8 @@ fn queue_rows(connection: &mut Connection, plan: &Plan, table: &Table, updates: 
     let pairs = updating.map_or(0, |_| (table.pairs as usize).min(table.old.len()).min(table.new.len()));
     let ((mut updated, deleted), (replacing, inserted)) = (table.old.split_at(pairs), table.new.split_at(pairs));
     for old in batches(deleted) {
-        connection.queue_execute(&plan.deletion, &[&array(old), &array(&[])]);
+        let deletion = plan.deletion_of_few.as_ref().filter(|_| old.len() <= FEW_ROWS).unwrap_or(&plan.deletion);
+        connection.queue_execute(deletion, &[&array(old), &array(&[])]);
         expected.push(format!("DELETE {}", old.len()));
     }
     for new in batches(replacing) {

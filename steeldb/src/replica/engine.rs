@@ -135,7 +135,8 @@ impl Engine {
         self.transactions.runs.preempt(Applying::Rows).await;
         self.close(part.transaction).await?;
         let Ok(effects) = Effects::decode(encoded.clone()) else { return Ok(Outcome::failed("08P01")) };
-        if !self.books.certifier.admits(open.snapshot, &effects.keys) {
+        let (checked, left) = effects.certified_keys();
+        if !self.books.certifier.admits(open.snapshot, &checked) {
             return Ok(Outcome::of(Verdict::Conflict));
         }
         let is_committed = if at.position() <= database.version {
@@ -143,16 +144,20 @@ impl Engine {
         } else {
             let rivals = if open.snapshot == self.books.register.commits { Rivals::None } else { Rivals::Some };
             let refusal =
-                apply(&self.transactions, database, &entry(at, Bytes::new(), encoded), &effects, rivals).await?;
+                apply(&mut self.transactions, database, &entry(at, Bytes::new(), encoded), &effects, rivals).await?;
             let unexpected = refusal.as_ref().filter(|_| rivals == Rivals::None);
             unexpected.inspect(|why| tracing::warn!("effects that a quorum has computed do not apply: {why}"));
             refusal.is_none()
         };
         if !is_committed {
+            // They may have lost their snapshots.
+            if shows_through_snapshots(&effects) {
+                self.transactions.close_all(&mut self.books.register).await?;
+            }
             return Ok(Outcome::of(Verdict::Conflict));
         }
         self.count_commit(at, shows_through_snapshots(&effects)).await?;
-        self.books.certifier.record(self.books.register.commits, effects.keys);
+        self.books.certifier.record(self.books.register.commits, left);
         Ok(Outcome::of(Verdict::Done))
     }
 
@@ -224,7 +229,7 @@ impl Engine {
         let refusal = match endorsed.map(|(endorsement, encoded)| (endorsement.error, encoded)) {
             Ok((None, encoded)) => {
                 let (effects, entry) = (Effects::decode(encoded.clone())?, entry(at, Bytes::new(), encoded));
-                match apply(&self.transactions, database, &entry, &effects, Rivals::None).await? {
+                match apply(&mut self.transactions, database, &entry, &effects, Rivals::None).await? {
                     None => return Ok(Bytes::new()),
                     Some(_) => Outcome::of(Verdict::Conflict),
                 }
@@ -253,7 +258,7 @@ impl Engine {
 
 /// Gives the reason if the effects do not apply.
 pub async fn apply(
-    transactions: &Transactions,
+    transactions: &mut Transactions,
     database: &mut Database,
     entry: &Entry,
     effects: &Effects,
@@ -265,6 +270,13 @@ pub async fn apply(
         // A run could still move the counter of a sequence, and a copy would see the change.
         transactions.precedence.terminate("usename = 'client' AND state <> 'idle'").await?;
     }
+    let refusal =
+        transactions.precedence.enforce(process, Rank::Ordered, database.commit(entry, effects, rivals)).await?;
+    if !shows_through_snapshots(effects) || refusal.as_ref().is_none_or(|why| why.code == "40001") {
+        return Ok(refusal);
+    }
+    // An index is also computed for the deleted rows that some snapshot sees, and those differ between replicas.
+    transactions.end_all_snapshots(process).await?;
     transactions.precedence.enforce(process, Rank::Ordered, database.commit(entry, effects, rivals)).await
 }
 

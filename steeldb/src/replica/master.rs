@@ -169,11 +169,13 @@ impl Shared {
         } else {
             Some(run)
         };
+        let relies_on_locks = is_live || !effects.is_empty();
         let is_kept = self.runs.give_back(transaction, &turn, run, effects).await;
         // The statement may have got a lock that the effects of its holder are about to take back.
-        let may_lose = is_live && turn.overlaps_commit.load(Ordering::Relaxed);
+        let may_lose = relies_on_locks && turn.overlaps_commit.load(Ordering::Relaxed);
         if may_lose {
-            self.sees(HOLD_MAX, |seen| seen.applying.is_none()).await;
+            let commits = self.runs.seen.borrow().commits;
+            self.sees(HOLD_MAX, |seen| seen.applying.is_none() || seen.commits > commits).await;
         }
         if !is_kept || (may_lose && !self.runs.is_kept(transaction)) {
             return Err(Status::Lost);

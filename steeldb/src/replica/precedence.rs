@@ -8,7 +8,7 @@ use bytes::Bytes;
 use tokio::sync::Mutex;
 
 use super::runs::{Rank, Runs};
-use crate::postgres::{Connection, Role};
+use crate::postgres::{Connection, Role, process_state};
 
 /// How soon work is suspected of waiting for a lock, if there are runs that may have it, and otherwise.
 const PAUSE_MIN: Duration = Duration::from_millis(5);
@@ -101,6 +101,5 @@ fn processes(values: Vec<Bytes>) -> Result<Vec<u32>> {
 
 /// Whether the kernel says that it waits for nothing but a processor. That is far cheaper to ask than PostgreSQL.
 fn is_running(process: u32) -> bool {
-    let status = std::fs::read_to_string(format!("/proc/{process}/stat")).unwrap_or_default();
-    status.rsplit_once(") ").is_some_and(|(_, fields)| fields.starts_with('R'))
+    process_state(process) == Some('R')
 }

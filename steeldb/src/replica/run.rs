@@ -224,6 +224,7 @@ impl Run {
             let frame = self.connection.next().await?;
             bytes += self.on_frame(frame, &mut unread, &mut piece)?;
         }
+        self.capture.steps += 1;
         if unread.is_described {
             piece.tag = "DESCRIBE".to_owned();
         }
@@ -390,6 +391,8 @@ fn surroundings(step: &Step, kind: &Kind) -> (String, String) {
             if *scope == Scope::Schema && !calls.is_empty() {
                 _ = write!(before, "; SELECT steeldb.refuse_calls(ARRAY[{}])", calls.join(", "));
             }
+            let tables: Vec<String> = step.seen_tables.iter().map(|name| literal(name)).collect();
+            _ = write!(before, "; SELECT steeldb.note_seen(ARRAY[{}]::pg_catalog.text[])", tables.join(", "));
             after.push_str("SELECT steeldb.report_statement()");
         }
         Kind::Set { name, is_local } => _ = write!(after, "SELECT steeldb.keep({}, {is_local})", literal(name)),

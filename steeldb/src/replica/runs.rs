@@ -239,10 +239,12 @@ impl Runs {
     pub fn take(&self, transaction: u64, owner: &Owner, rank: Rank) -> Result<(Arc<Turn>, Option<Box<Run>>), Status> {
         let mut state = self.state();
         let slot = state.slot(transaction, owner)?;
-        if self.seen.borrow().applying == Some(Applying::Schema) {
+        let applying = self.seen.borrow().applying;
+        if applying == Some(Applying::Schema) {
             return Err(Status::Lost);
         }
-        let (turn, run) = (Arc::new(Turn::default()), slot.evict());
+        let overlaps_commit = AtomicBool::new(rank == Rank::Check && applying.is_some());
+        let (turn, run) = (Arc::new(Turn { overlaps_commit, ..Turn::default() }), slot.evict());
         (slot.turn, slot.rank, slot.process) =
             (Some(Arc::clone(&turn)), rank, run.as_ref().map(|run| run.connection.process));
         Ok((turn, run))

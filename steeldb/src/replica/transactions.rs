@@ -60,6 +60,15 @@ impl Transactions {
         Ok(())
     }
 
+    /// Ends every snapshot in the database but that of this process, also an operator's.
+    pub async fn end_all_snapshots(&mut self, process: u32) -> Result<()> {
+        (self.snapshots, self.holders, self.released) = Default::default();
+        let has_snapshot = "coalesce(backend_xmin, backend_xid) IS NOT NULL";
+        self.precedence
+            .terminate(&format!("datname = '{}' AND pid <> {process} AND {has_snapshot}", self.database))
+            .await
+    }
+
     /// The name of a snapshot that is held.
     pub fn snapshot(&self, snapshot: u64) -> Option<&str> {
         self.snapshots.get(&snapshot).map(|(name, _)| &name[..])

@@ -61,7 +61,7 @@ pub fn in_query<'a>(sql: &'a str, names: &Names) -> Cow<'a, str> {
                 .next_if(|next| matches!(next.class, Class::Word | Class::QuotedName) && clock(*next, None).is_none())
         {
             let last = tokens.next_if(|next| next.is(".")).and_then(|_| tokens.next()).unwrap_or(first);
-            if names.sequences.contains(&last.name()) {
+            if names.sequences.contains(&last.name()) && !defines(sql, &first.name()) {
                 let range = first.start..last.end();
                 edits.push((range.clone(), format!("steeldb.sequence_row({})", literal(&sql[range]))));
             }
@@ -69,6 +69,14 @@ pub fn in_query<'a>(sql: &'a str, names: &Names) -> Cow<'a, str> {
         previous = Some(token);
     }
     edited(sql, edits)
+}
+
+/// Whether it may have a WITH query of this name, which would hide a sequence.
+fn defines(sql: &str, name: &str) -> bool {
+    let tokens: Vec<Token> = Tokens::new(sql).collect();
+    tokens
+        .windows(3)
+        .any(|it| it[0].is_any(&["with", "recursive", ","]) && it[1].name() == name && it[2].is_any(&["as", "("]))
 }
 
 /// What is stored must not name the schema `steeldb`, which a dump leaves out. The bodies of functions are included.
@@ -167,10 +175,12 @@ mod tests {
     }
 
     #[test]
-    fn a_column_with_the_name_of_a_sequence_stays() {
+    fn a_column_or_a_query_with_the_name_of_a_sequence_stays() {
         let names = Names { sequences: ["s".to_owned()].into(), ..Names::default() };
-        let sql = "select extract(year from s), a is distinct from s from t";
-        assert_eq!(in_query(sql, &names), sql);
+        for sql in ["select extract(year from s), a is distinct from s from t", "with s as (select 1) select * from s"]
+        {
+            assert_eq!(in_query(sql, &names), sql);
+        }
     }
 
     #[test]

@@ -95,7 +95,7 @@ impl Ties<'_> {
             return None;
         }
         let from = self.keys_of(select)?;
-        if from.has_other_than_tables && sort.is_none() && distinct_on.is_none() {
+        if from.has_other_than_tables && sort.is_none() {
             return None;
         }
         let keys = if distinct.is_some() && distinct_on.is_none() {
@@ -121,8 +121,12 @@ impl Ties<'_> {
         let is_in_targets = part(select, &[Syntax::target_list, Syntax::opt_target_list])?
             .text_range()
             .contains_range(call.text_range());
+        let is_distinct = call.children_with_tokens().any(|it| it.kind() == Syntax::DISTINCT);
+        if has_ordered_call_outside_targets(select) {
+            return None;
+        }
         let holder = match child(expression, Syntax::over_clause) {
-            None if AGGREGATES.contains(&&name[..]) && !has(call, Syntax::DISTINCT) => call,
+            None if AGGREGATES.contains(&&name[..]) && !is_distinct => call,
             Some(over) if WINDOWS.contains(&&name[..]) && !self.aggregates(select, None) => {
                 let is_plain =
                     |it: &&Node| part(it, &[Syntax::opt_existing_window_name, Syntax::opt_frame_clause]).is_none();
@@ -177,6 +181,16 @@ impl Ties<'_> {
         }
         Some(keys)
     }
+}
+
+/// A call in HAVING, DISTINCT ON or ORDER BY must give the same value as its twin among the targets.
+fn has_ordered_call_outside_targets(select: &Node) -> bool {
+    let whole = select.ancestors().skip(1).find(|node| node.kind() != Syntax::select_clause);
+    let sort = whole.and_then(|whole| part(whole, &[Syntax::sort_clause, Syntax::opt_sort_clause]));
+    let clauses = [sort, child(select, Syntax::having_clause), child(select, Syntax::distinct_clause)];
+    let calls = clauses.into_iter().flatten().flat_map(|clause| clause.descendants());
+    let mut names = calls.filter(|node| node.kind() == Syntax::func_name).filter_map(last_name);
+    names.any(|name| AGGREGATES.contains(&&name[..]) || WINDOWS.contains(&&name[..]))
 }
 
 fn child(node: &Node, kind: Syntax) -> Option<&Node> {

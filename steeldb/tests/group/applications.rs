@@ -18,10 +18,15 @@ fn applications_meet_what_postgres_gives_them() {
     a_statement_can_be_cancelled_and_a_slow_check_holds_up_nobody(&group);
     functions_and_triggers_commit_what_they_leave(&group);
     constraints_hold_between_transactions_that_did_not_wait_for_each_other(&group);
+    a_migration_does_not_remove_rows_that_it_has_not_seen(&group);
+    rows_that_only_one_replica_still_keeps_do_not_fail_a_change_of_the_schema(&group);
+    many_rows_with_one_value_in_an_index_are_deleted_in_one_scan(&group);
+    unreleased_savepoints_are_bounded(&group);
     cursors_and_prepared_statements_work(&group);
     the_locks_of_a_killed_proxy_end_with_it(&mut group);
     replicas_that_store_rows_in_other_orders_choose_alike(&mut group);
     what_would_be_lost_or_break_a_copy_is_kept_or_refused(&mut group);
+    a_replica_stops_with_its_postgresql_in_an_idle_group(&mut group);
     a_dump_restores_to_the_same_dump(&group);
     assert_eq!(group.master_changes(), 0);
     replicas_that_have_all_lost_their_folders_serve_no_empty_database(&mut group);
@@ -54,6 +59,13 @@ fn sequences_give_each_value_once(group: &Group) {
         one.ok(&format!("BEGIN; {insert}; TRUNCATE s RESTART IDENTITY; {insert}; COMMIT; {insert}")),
         "102|9 1|1 2|2"
     );
+    // Whichever commits first, a value would come twice.
+    let (set, draw) = ("SELECT setval('s_n_seq', (SELECT last_value FROM s_n_seq))", "SELECT nextval('s_n_seq')");
+    for (late, early) in [(set, draw), (draw, set)] {
+        one.ok(&format!("BEGIN; {late}"));
+        other.ok(early);
+        assert_eq!(one.code("COMMIT"), "40001", "{late}");
+    }
     group.pgbench(
         "INSERT INTO s DEFAULT VALUES",
         &["--client=3", "--transactions=5", &format!("--port={PROXY_TO_ALL}")],
@@ -150,8 +162,12 @@ fn a_waiting_statement_gets_the_answer_that_postgres_gives(group: &Group) {
     // An update to the same values is a write too.
     first.ok("BEGIN; SELECT 1");
     second.ok("UPDATE person SET age = age WHERE id = 2");
-    first.ok("UPDATE person SET age = age WHERE id = 2");
-    assert_eq!(first.code("COMMIT"), "40001");
+    let codes = [first.code("UPDATE person SET age = age WHERE id = 2"), first.code("COMMIT")];
+    assert!(codes.contains(&"40001".to_owned()), "{codes:?}");
+    first.ok("BEGIN; SELECT 1");
+    second.ok("BEGIN; UPDATE person SET age = -age WHERE id = 2; UPDATE person SET age = -age WHERE id = 2; COMMIT");
+    second.ok("SELECT 1");
+    assert_eq!(first.code("SELECT FROM person WHERE id = 2 FOR SHARE"), "40001");
 }
 
 fn a_statement_can_be_cancelled_and_a_slow_check_holds_up_nobody(group: &Group) {
@@ -212,6 +228,80 @@ fn constraints_hold_between_transactions_that_did_not_wait_for_each_other(group:
     assert_ne!(early.code("COMMIT"), "00000");
 }
 
+fn a_migration_does_not_remove_rows_that_it_has_not_seen(group: &Group) {
+    let (mut migration, mut other) = (group.connect(), group.connect());
+    other.ok("CREATE TABLE m (a int, at timestamptz DEFAULT '2030-01-01'); CREATE TABLE n (LIKE m)");
+    migration.ok("SET TIME ZONE 'Asia/Tokyo'");
+    for (written, statements, code) in [
+        ("m", "INSERT INTO n TABLE m; TRUNCATE m", "40001"),
+        ("m", "ALTER TABLE m ADD b int; UPDATE m SET b = a; ALTER TABLE m DROP a", "40001"),
+        ("m", "ALTER TABLE m RENAME TO old; CREATE TABLE m AS TABLE old; DROP TABLE old", "40001"),
+        ("m", "INSERT INTO n TABLE m; ALTER TABLE m ALTER a TYPE int8; TRUNCATE m", "40001"),
+        // Other tables may be busy, and so may one that it has not read.
+        ("n", "ALTER TABLE m ADD b int; UPDATE m SET b = a; ALTER TABLE m DROP a", "00000"),
+        ("n", "SELECT count(*) FROM m; ALTER TABLE n DROP at", "00000"),
+    ] {
+        migration.ok("BEGIN; SELECT 1");
+        other.ok(&format!("INSERT INTO {written} VALUES (1)"));
+        migration.ok(statements);
+        assert_eq!(migration.code("COMMIT"), code, "{statements}");
+    }
+    assert_eq!(other.ok("SELECT sum(b) FROM m"), "4");
+    other.ok("DROP TABLE m, n");
+}
+
+/// PostgreSQL also indexes the deleted rows that some snapshot still sees.
+fn rows_that_only_one_replica_still_keeps_do_not_fail_a_change_of_the_schema(group: &Group) {
+    let mut psql = group.connect();
+    psql.ok("CREATE TABLE texts (v text); INSERT INTO texts VALUES ('1'), ('x')");
+    group.await_equal("SELECT count(*) FROM texts");
+    let mut operator = group.connect_behind_the_protocol(4);
+    operator.ok("BEGIN; SELECT 1");
+    psql.ok("DELETE FROM texts WHERE v = 'x'");
+    // The other replicas keep the row as long as the proxies have spare transactions.
+    group.await_that("the index is made", || {
+        group.connect().code("CREATE INDEX numbers ON texts ((v::int))") == "00000"
+    });
+    group.await_equal("SELECT count(*) FROM pg_class WHERE relname = 'numbers'");
+    psql.ok("DROP TABLE texts");
+}
+
+/// A scan for each row would take many minutes, and stop the group for as long.
+fn many_rows_with_one_value_in_an_index_are_deleted_in_one_scan(group: &Group) {
+    let mut psql = group.connect();
+    psql.ok("CREATE TABLE lines (level text NOT NULL, n int); CREATE INDEX ON lines (level)");
+    psql.ok(
+        "INSERT INTO lines SELECT CASE WHEN n > 2 THEN 'info' ELSE 'error' END, n / 2 FROM generate_series(1, 60000) n",
+    );
+    psql.ok("DELETE FROM lines WHERE n <> 7");
+    group.await_equal("SELECT string_agg(l::text, '') FROM lines l");
+    // A key with nulls, for a few rows and for many.
+    psql.ok("DROP TABLE lines; CREATE TABLE lines (k text UNIQUE, n int)");
+    psql.ok("INSERT INTO lines SELECT CASE WHEN n % 2 = 0 THEN n END, n / 4 FROM generate_series(0, 23) n");
+    for condition in ["n = 0", "n > 1"] {
+        psql.ok(&format!("DELETE FROM lines WHERE {condition}"));
+    }
+    psql.ok("CREATE TABLE marks (k text COLLATE \"C\" REFERENCES lines (k))");
+    psql.ok("BEGIN; INSERT INTO marks VALUES ('4'); DELETE FROM lines WHERE k = '6'");
+    group.connect().ok("INSERT INTO marks VALUES ('4')");
+    assert_eq!(psql.ok("COMMIT; SELECT count(*), count(k) FROM lines"), "3|1");
+    psql.ok("DROP TABLE marks, lines");
+}
+
+fn unreleased_savepoints_are_bounded(group: &Group) {
+    let mut driver = group.driver();
+    driver.query(&format!("BEGIN; {}", "SAVEPOINT s;".repeat(4000)));
+    assert_eq!([driver.query("SAVEPOINT s"), driver.query("ROLLBACK")], ["54000", "C"]);
+}
+
+fn a_replica_stops_with_its_postgresql_in_an_idle_group(group: &mut Group) {
+    group.await_health();
+    group.kill_postgresql(4);
+    assert!(group.log(4).contains("PostgreSQL has stopped"), "{}", group.log(4));
+    group.start_replica(4);
+    group.await_health();
+}
+
 fn cursors_and_prepared_statements_work(group: &Group) {
     let mut psql = group.connect();
     let keys = "SELECT k FROM events WHERE k < 5 ORDER BY k";
@@ -257,6 +347,10 @@ fn replicas_that_store_rows_in_other_orders_choose_alike(group: &mut Group) {
     assert_eq!(psql.ok(&format!("BEGIN; {unkeyed}; SELECT n, j FROM u LIMIT 2; ROLLBACK")), "5|1 10|0");
     let namesake = "CREATE TABLE schemata (title text); INSERT INTO schemata SELECT schema_name";
     psql.ok(&format!("BEGIN; {namesake} FROM information_schema.schemata WHERE schema_name = 'public'; ROLLBACK"));
+    psql.ok("BEGIN; CREATE TABLE o (k int PRIMARY KEY, g int, v text); INSERT INTO o VALUES (2, 1, 'b'), (1, 1, 'a')");
+    assert_eq!(psql.ok("SELECT DISTINCT ON (g) v FROM (SELECT g, v FROM o ORDER BY g, v DESC) s"), "b");
+    assert_eq!(psql.ok("SELECT array_agg(k), array_agg(v IS DISTINCT FROM 'a') FROM o"), "{1,2}|{f,t}");
+    assert_ne!(psql.ok("SELECT string_agg(v, '') FROM o HAVING string_agg(v, '') = 'ba'; ROLLBACK"), "ab");
     // No order can be added here.
     assert_eq!(psql.code("UPDATE jobs SET due = 1000000 * random()"), "0A000");
     psql.ok("UPDATE jobs SET place = -place; UPDATE jobs SET place = 13 + place");
@@ -274,6 +368,12 @@ fn what_would_be_lost_or_break_a_copy_is_kept_or_refused(group: &mut Group) {
     psql.ok("CREATE FUNCTION enter() RETURNS text RETURN set_config('app.tenant', 'acme', true)");
     psql.ok("CREATE FUNCTION drain() RETURNS int LANGUAGE plpgsql AS 'BEGIN TRUNCATE t; RETURN 1; END'");
     psql.ok("CREATE FUNCTION any_note() RETURNS text STABLE RETURN (SELECT note FROM t LIMIT 1)");
+    psql.ok("CREATE DOMAIN required AS int NOT NULL; CREATE TYPE pair AS (a int); CREATE TABLE pairs (p pair)");
+    psql.ok("BEGIN; CREATE TYPE one AS (a required); CREATE TABLE ones (o one); COMMIT");
+    psql.ok("ALTER TYPE one RENAME ATTRIBUTE a TO b");
+    // The copy meets a row that this constraint no longer admits.
+    psql.ok("CREATE TYPE state AS ENUM ('a'); CREATE TABLE states (s state CHECK (s::text = 'a'))");
+    psql.ok("INSERT INTO states VALUES ('a'); ALTER TYPE state RENAME VALUE 'a' TO 'b'");
     let insert = "WITH i AS (INSERT INTO t (oid, amount, note) VALUES (0, 2140000001, current_setting('app.tenant', true))) SELECT";
     psql.ok(&format!("BEGIN; SELECT enter(); COPY t TO STDOUT; {insert}; COMMIT"));
     assert_eq!(psql.ok("SELECT note FROM t WHERE oid = 0 AND amount = 2140000001"), "acme");
@@ -282,6 +382,14 @@ fn what_would_be_lost_or_break_a_copy_is_kept_or_refused(group: &mut Group) {
         ("DO 'BEGIN DELETE FROM t; RESET ALL; END'", "0A000"),
         ("CREATE TABLE drained AS SELECT drain()", "0A000"),
         ("ALTER TABLE t ADD copied text DEFAULT any_note()", "0A000"),
+        ("ALTER TABLE t ADD tenant text DEFAULT current_setting('app.tenant', true)", "0A000"),
+        ("ALTER TABLE t ADD author text DEFAULT session_user", "0A000"),
+        ("CREATE DOMAIN tenant AS text DEFAULT current_setting('app.tenant', true)", "0A000"),
+        ("ALTER TABLE t ADD source regclass[]", "0A000"),
+        ("ALTER TABLE t ADD document xml", "0A000"),
+        ("ALTER TABLE t ALTER note SET STORAGE PLAIN", "0A000"),
+        ("ALTER TYPE pair ADD ATTRIBUTE b required", "0A000"),
+        ("CREATE STATISTICS numbers ON (note::int) FROM t", "0A000"),
         ("ALTER TABLE t ADD CHECK (date_trunc('day', at) = at)", "0A000"),
         ("ALTER TABLE t ALTER at SET DEFAULT E'now'", "0A000"),
     ] {
@@ -292,6 +400,7 @@ fn what_would_be_lost_or_break_a_copy_is_kept_or_refused(group: &mut Group) {
     );
     psql.ok("CREATE FUNCTION log() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN INSERT INTO t DEFAULT VALUES; RETURN NULL; END'");
     psql.ok("CREATE CONSTRAINT TRIGGER log AFTER UPDATE ON f INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION log()");
+    psql.ok("CREATE VIEW steeldb.odd.v AS SELECT 'steeldb.odd.t'::regclass FROM steeldb.odd.f");
     psql.ok("SELECT setval('t_oid_seq', 500); ALTER SEQUENCE t_oid_seq MINVALUE 100 START 100");
     psql.ok("BEGIN; SELECT nextval('t_oid_seq'); ROLLBACK");
     group.kill(4);
@@ -301,6 +410,7 @@ fn what_would_be_lost_or_break_a_copy_is_kept_or_refused(group: &mut Group) {
     group.await_health();
     group.await_equal("SELECT string_agg(t::text, '' ORDER BY oid), (TABLE odd.f) FROM odd.t");
     assert!(group.log(4).contains("replaced by a copy"));
+    group.await_equal("SELECT relchecks FROM pg_class WHERE relname = 'states'");
     psql.ok("DROP SCHEMA odd CASCADE");
 }
 

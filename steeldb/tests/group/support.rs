@@ -135,6 +135,15 @@ impl Group {
         self.end(member, Signal::SIGKILL);
     }
 
+    /// Its replica must follow by itself.
+    pub fn kill_postgresql(&mut self, member: u32) {
+        let lock = fs::read_to_string(self.postgres(member).join("data/postmaster.pid")).unwrap();
+        kill(Pid::from_raw(lock.lines().next().unwrap().parse().unwrap()), Signal::SIGKILL).unwrap();
+        let replica = self.processes.get_mut(&member).unwrap();
+        await_that("the replica ends", || replica.try_wait().unwrap().is_some());
+        assert!(!self.processes.remove(&member).unwrap().wait().unwrap().success());
+    }
+
     pub fn restart_all(&mut self) {
         self.members().into_iter().for_each(|member| self.end(member, Signal::SIGTERM));
         self.members().into_iter().for_each(|member| self.start_replica(member));
@@ -206,9 +215,12 @@ impl Group {
     }
 
     pub fn connect_to(&self, proxy: u32) -> Psql {
-        let mut psql = self.client("psql", self.work.path());
-        psql.env("PGPORT", proxy.to_string());
-        Psql(psql.arg("-XAtq").stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap())
+        Psql::start(self.client("psql", self.work.path()).env("PGPORT", proxy.to_string()))
+    }
+
+    /// To one member's PostgreSQL, as its operator could.
+    pub fn connect_behind_the_protocol(&self, member: u32) -> Psql {
+        Psql::start(&mut self.client("psql", &self.postgres(member)))
     }
 
     /// A client beside the proxy.
@@ -258,12 +270,16 @@ impl Group {
         }
     }
 
-    pub fn await_that(&self, what: &str, holds: impl Fn() -> bool) {
-        let deadline = Instant::now() + TIMEOUT;
-        while !holds() {
-            assert!(Instant::now() < deadline, "not in time: {what}");
-            std::thread::sleep(Duration::from_millis(250));
-        }
+    pub fn await_that(&self, what: &str, holds: impl FnMut() -> bool) {
+        await_that(what, holds);
+    }
+}
+
+fn await_that(what: &str, mut holds: impl FnMut() -> bool) {
+    let deadline = Instant::now() + TIMEOUT;
+    while !holds() {
+        assert!(Instant::now() < deadline, "not in time: {what}");
+        std::thread::sleep(Duration::from_millis(250));
     }
 }
 
@@ -283,6 +299,10 @@ impl Drop for Group {
 pub struct Psql(Child);
 
 impl Psql {
+    fn start(psql: &mut Command) -> Self {
+        Self(psql.arg("-XAtq").stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap())
+    }
+
     /// The rows, joined by spaces, of statements whose last must succeed.
     #[track_caller]
     pub fn ok(&mut self, sql: &str) -> String {

@@ -73,6 +73,10 @@ BEGIN
     RAISE feature_not_supported USING MESSAGE = message, HINT = hint;
 END $$;
 
+-- For what only the replica itself may call. It has the role of clients, so rights cannot tell them apart.
+CREATE FUNCTION steeldb.refuse_clients() RETURNS void
+    RETURN CASE WHEN session_user <> 'applier' THEN steeldb.refuse('this function is steeldb''s own', 'Leave it out.') END;
+
 -- Every replica runs a change of the schema again at its commit, and would meet the rows in an order of its own.
 CREATE FUNCTION steeldb.refuse_within_schema_change() RETURNS void
     RETURN CASE WHEN current_setting('steeldb.schema') = 'statement' THEN steeldb.refuse(

@@ -86,10 +86,39 @@ END $$;
 -- Each replica would call it again at the commit, on rows in its own order, and a copy on empty tables.
 CREATE FUNCTION steeldb.refuse_calls(names text[]) RETURNS void BEGIN ATOMIC
     SELECT steeldb.refuse(format('a change of the schema cannot call %s, which is not IMMUTABLE', proname),
-        'Add a plain column, fill it with UPDATE, and then set its default.')
+        'Add a plain column, fill it with UPDATE, and then set the default of that column.')
     FROM pg_proc WHERE proname = ANY (names) AND provolatile <> 'i'
-        AND (pronamespace NOT IN ('pg_catalog'::regnamespace, 'steeldb'::regnamespace) OR proname ~ '^pg_.*_size$');
+        AND (pronamespace NOT IN ('pg_catalog'::regnamespace, 'steeldb'::regnamespace)
+            OR proname ~ '^(pg_.*_size|current_setting|session_user)$');
 END;
+
+-- A transaction reads its snapshot, but its statement removes the present rows. This notes what it has seen of them, in
+-- a setting that travels with the statement.
+CREATE FUNCTION steeldb.note_seen(names text[]) RETURNS text RETURN local_set_config('steeldb.seen', steeldb.contents(ARRAY(
+    SELECT oid::regclass FROM unnest(names) name JOIN pg_class ON oid = to_regclass(name) AND relkind IN ('r', 'p')
+))::text, true);
+
+CREATE FUNCTION steeldb.check_seen() RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog AS $$
+DECLARE
+    seen jsonb := current_setting('steeldb.seen');
+BEGIN
+    IF steeldb.contents(ARRAY(SELECT jsonb_object_keys(seen)::regclass)) <> seen THEN
+        RAISE serialization_failure USING MESSAGE = 'a table has changed since the transaction read it';
+    END IF;
+END $$;
+
+-- A statement may name the database, which has another name while it is loaded from a copy. The replica calls this
+-- before and after the statement, in its transaction, so nobody else sees it.
+CREATE FUNCTION steeldb.swap_database_names() RETURNS void LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog AS $$
+DECLARE
+    other name := CASE current_database() WHEN 'steeldb' THEN 'steeldb_new' ELSE 'steeldb' END;
+    own name := current_database();
+BEGIN
+    PERFORM steeldb.refuse_clients();
+    UPDATE pg_database SET datname = 'steeldb_swapped' WHERE datname = other;
+    UPDATE pg_database SET datname = other WHERE datname = own;
+    UPDATE pg_database SET datname = own WHERE datname = 'steeldb_swapped';
+END $$;
 
 -- Gives each table its triggers. They are internal, so that tools do not show them and clients cannot disable them.
 CREATE FUNCTION steeldb.add_triggers() RETURNS void LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog AS $$
@@ -163,13 +192,45 @@ END;
 CREATE FUNCTION steeldb.check_schema() RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog AS $$
 DECLARE
     newest oid := steeldb.newest_object();
+    own int8 := steeldb.own_transaction();
+    -- Their text does not give the value back. That of a dropped object is a number of this replica, and XML loses its
+    -- declaration and a line break.
+    lossy oid[] := ARRAY(
+        SELECT oid FROM pg_type
+        WHERE typnamespace = 'pg_catalog'::regnamespace AND typname ~ '^_?(xml$|reg(class|type|proc|oper|namespace))'
+    );
 BEGIN
-    IF EXISTS (SELECT FROM pg_class WHERE relpersistence <> 'p') THEN
+    IF EXISTS (SELECT FROM pg_type WHERE oid > newest AND typbasetype = ANY (lossy)) OR EXISTS (
+        SELECT FROM pg_attribute a JOIN pg_class ON oid = attrelid AND relkind IN ('r', 'p', 'c')
+        WHERE attrelid >= 16384 AND a.xmin::text::int8 >= own AND atttypid = ANY (lossy)
+    ) THEN
+        PERFORM steeldb.refuse('xml, regclass and the like cannot be stored', 'Store it as text, and cast that in queries.');
+    ELSIF EXISTS (
+        SELECT FROM pg_attribute a JOIN pg_type t ON t.oid = atttypid JOIN pg_class c ON c.oid = attrelid AND relkind IN ('r', 'p')
+        WHERE attrelid >= 16384 AND a.xmin::text::int8 >= own AND attstorage = 'p' AND typstorage <> 'p'
+    ) THEN
+        PERFORM steeldb.refuse('SET STORAGE PLAIN is not supported, since stored rows may not fit a copy', 'Use MAIN.');
+    ELSIF EXISTS (
+        -- A field of a domain is added to a row type that some column has had before.
+        SELECT FROM pg_depend field JOIN pg_type d ON d.oid = field.refobjid AND d.typtype = 'd'
+        JOIN pg_class owner ON owner.oid = field.objid JOIN pg_type whole ON whole.oid = owner.reltype
+        JOIN pg_depend used ON used.refclassid = 'pg_type'::regclass AND used.refobjid IN (whole.oid, whole.typarray)
+        JOIN pg_class holder ON holder.oid = used.objid AND holder.relkind IN ('r', 'p', 'c')
+        WHERE (field.classid, field.refclassid, used.classid) = ('pg_class'::regclass, 'pg_type'::regclass, 'pg_class'::regclass)
+            AND d.oid >= 16384 AND field.xmin::text::int8 >= own
+            AND (used.xmin::text::int8 < own OR used.cmin::text::int8 < field.cmin::text::int8)
+    ) THEN
+        PERFORM steeldb.refuse('the stored values of this type would have a null that the domain has not checked',
+            'Use the base type of the domain.');
+    ELSIF EXISTS (SELECT FROM pg_class WHERE relpersistence <> 'p') THEN
         PERFORM steeldb.refuse('unlogged tables and sequences are not supported', 'Leave UNLOGGED out.');
     ELSIF EXISTS (SELECT FROM pg_class WHERE relrowsecurity) THEN
         PERFORM steeldb.refuse('row security is not supported', 'All clients have one role.');
     ELSIF EXISTS (SELECT FROM pg_constraint WHERE NOT convalidated AND contype <> 'f') THEN
         PERFORM steeldb.refuse('NOT VALID is supported only for foreign keys', 'Add the constraint without it.');
+    ELSIF EXISTS (SELECT FROM pg_statistic_ext WHERE stxexprs IS NOT NULL) THEN
+        -- ANALYZE would evaluate them on a sample, which differs between replicas, and they can fail.
+        PERFORM steeldb.refuse('statistics on expressions are not supported', 'Create an index on the expression.');
     ELSIF EXISTS (
         SELECT FROM pg_constraint c, regexp_matches(conbin::text, 'funcid (\d+)', 'g') called
         JOIN pg_proc p ON p.oid = called[1]::oid
@@ -245,7 +306,7 @@ BEGIN
         SELECT pg_catalog.jsonb_object_agg(name, pg_catalog.current_setting(name)) FROM pg_catalog.unnest(
             '{search_path, timezone, timezone_abbreviations, datestyle, intervalstyle, extra_float_digits, bytea_output,
             check_function_bodies, xmloption, xmlbinary, array_nulls, transform_null_equals, default_text_search_config,
-            lc_monetary, lc_numeric, lc_time, default_toast_compression, quote_all_identifiers}'::text[]) name
+            lc_monetary, lc_numeric, lc_time, default_toast_compression, quote_all_identifiers, steeldb.seen}'::text[]) name
     );
     PERFORM steeldb.report_rows(relation) FROM pg_catalog.unnest(filled) relation;
 END $$;
