@@ -232,6 +232,7 @@ fn what_could_differ_or_escape_is_refused(group: &Group) {
         ("ALTER TABLE notes ALTER note TYPE text USING ('no' || 'w')::timestamp", "0A000"),
         ("ALTER TABLE notes ADD later uuid DEFAULT gen_random_uuid()", "0A000"),
         ("ALTER TABLE notes ADD later int GENERATED ALWAYS AS IDENTITY", "0A000"),
+        ("ALTER TABLE notes ADD later serial", "0A000"),
         ("CREATE TABLE pg_temp.t ()", "42501"),
         ("ALTER TABLE accounts ADD CHECK (k < 0) NOT VALID", "0A000"),
         ("ALTER TABLE accounts ADD CHECK (now() IS NOT NULL)", "0A000"),

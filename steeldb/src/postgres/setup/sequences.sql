@@ -28,6 +28,8 @@ BEGIN
     END IF;
     SELECT s.value, s.is_called, false INTO value, is_called, is_set FROM steeldb.sequences s WHERE sequence = relation;
     IF NOT FOUND THEN
+        -- That of a new serial column has no row yet.
+        PERFORM steeldb.refuse_within_schema_change();
         RAISE wrong_object_type USING MESSAGE = format('"%s" is not a sequence', relation);
     END IF;
 END $$;
