@@ -135,7 +135,7 @@ impl Transaction {
 
     async fn answer(&mut self, mut step: Step) -> Result<Answer, Stop> {
         (step.number, self.steps) = (self.steps, self.steps + 1);
-        step.seen_tables = self.mentions.removed_after_reading(&step.statement.sql, &self.script);
+        step.removal = self.mentions.removal(&step.statement.sql, &self.script);
         self.charge(step.encoded_len() + 256)?;
         if step.statement.mode() == Mode::Run {
             self.savepoints.follow(&step.statement.sql).map_err(Stop::Failed)?;

@@ -18,7 +18,7 @@ use crate::effects::{Effects, Statement};
 use crate::limits::{PIECE_BYTES, ROW_BYTES_MAX};
 use crate::messages::{self, Failure, Mode};
 use crate::postgres::Connection;
-use crate::protocol::{Answer, Endorsement, Report, Session, Step};
+use crate::protocol::{Answer, Endorsement, Removal, Report, Session, Step};
 use crate::sql::{self, Kind, Scope, literal};
 use crate::wire::{self, Frame};
 
@@ -391,8 +391,15 @@ fn surroundings(step: &Step, kind: &Kind) -> (String, String) {
             if *scope == Scope::Schema && !calls.is_empty() {
                 _ = write!(before, "; SELECT steeldb.refuse_calls(ARRAY[{}])", calls.join(", "));
             }
-            let tables: Vec<String> = step.seen_tables.iter().map(|name| literal(name)).collect();
-            _ = write!(before, "; SELECT steeldb.note_seen(ARRAY[{}]::pg_catalog.text[])", tables.join(", "));
+            before.push_str("; SET LOCAL steeldb.seen = '{}'");
+            if let Some(Removal { names, words }) = &step.removal {
+                let list = |texts: &[String]| texts.iter().map(|text| literal(text)).collect::<Vec<_>>().join(", ");
+                let (names, words, is_truncation) = (list(names), list(words), *scope == Scope::Truncate);
+                _ = write!(
+                    before,
+                    "; SELECT steeldb.note_seen(ARRAY[{names}], ARRAY[{words}]::pg_catalog.text[], {is_truncation})"
+                );
+            }
             after.push_str("SELECT steeldb.report_statement()");
         }
         Kind::Set { name, is_local } => _ = write!(after, "SELECT steeldb.keep({}, {is_local})", literal(name)),

@@ -2,35 +2,40 @@
 //!
 //! It reads its snapshot, and removes the present. So a row that was committed in between would be lost.
 
-use std::collections::HashSet;
-use std::hash::{BuildHasher, RandomState};
+use std::collections::BTreeSet;
 
 use super::{Class, Kind, Scope, Token, first_words, kind, outer_tokens};
-use crate::protocol::Step;
+use crate::protocol::{Removal, Step};
+
+/// Beyond so many, every table counts as read.
+const WORDS_MAX: usize = 1000;
+
+/// PostgreSQL cuts a longer name.
+const NAME_BYTES_MAX: usize = 63;
 
 /// The words of a transaction's queries. They are collected only when a statement removes something.
 #[derive(Default)]
 pub struct Mentions {
     /// How many steps are included.
     steps: usize,
-    hashes: HashSet<u64>,
-    hasher: RandomState,
+    words: BTreeSet<String>,
 }
 
 impl Mentions {
-    /// The tables, as this statement names them, which it removes and one of the steps before it may have read.
-    pub fn removed_after_reading(&mut self, sql: &str, before: &[Step]) -> Vec<String> {
-        let tables = removed_tables(sql);
-        if tables.is_empty() {
-            return Vec::new();
-        }
+    /// What this statement removes, if a step before it may have read something.
+    pub fn removal(&mut self, sql: &str, before: &[Step]) -> Option<Removal> {
+        let name = |parts: Vec<Token>| parts.iter().map(|part| part.text).collect::<Vec<_>>().join(".");
+        let names = Some(Vec::from_iter(removed(sql).into_iter().map(name))).filter(|names| !names.is_empty())?;
         let new = before.iter().skip(std::mem::replace(&mut self.steps, before.len()));
         let texts = new.filter(|step| may_read(step)).flat_map(|step| [&step.statement.sql, &step.prepare]);
-        self.hashes.extend(texts.flat_map(|text| words(text)).map(|word| self.hasher.hash_one(word)));
-        let is_mentioned =
-            |name: &Token| words(name.text).all(|word| self.hashes.contains(&self.hasher.hash_one(word)));
-        let mentioned = tables.iter().filter(|parts| parts.last().is_some_and(is_mentioned));
-        mentioned.map(|parts| parts.iter().map(|part| part.text).collect::<Vec<_>>().join(".")).collect()
+        for word in texts.flat_map(|text| words(text)) {
+            if self.words.len() > WORDS_MAX {
+                break;
+            }
+            self.words.insert(word);
+        }
+        let words = if self.words.len() > WORDS_MAX { Vec::new() } else { self.words.iter().cloned().collect() };
+        (!self.words.is_empty()).then_some(Removal { names, words })
     }
 }
 
@@ -40,16 +45,20 @@ fn may_read(step: &Step) -> bool {
     (is_query && !step.reads_catalogs) || first_words(sql, 1) == ["declare"]
 }
 
-/// Also those in strings, since the body of a DO is one.
+/// Also those in strings, since the body of a DO is one. `steeldb.is_mentioned` cuts a name alike.
 fn words(text: &str) -> impl Iterator<Item = String> {
-    text.split(|it: char| !it.is_alphanumeric() && it != '_').filter(|word| !word.is_empty()).map(str::to_lowercase)
+    let words = text.split(|it: char| !it.is_ascii_alphanumeric() && it != '_');
+    let names = words.filter(|word| word.starts_with(|first: char| !first.is_ascii_digit()));
+    names.map(|word| word[..word.len().min(NAME_BYTES_MAX)].to_ascii_lowercase())
 }
 
-/// The tables that lose rows, a column or their name, or are rewritten, each as the parts of its name.
-fn removed_tables(sql: &str) -> Vec<Vec<Token<'_>>> {
+/// The schemas that are dropped, or the tables that lose rows, a column or their name, or are rewritten. Each is given
+/// as the parts of its name.
+fn removed(sql: &str) -> Vec<Vec<Token<'_>>> {
     let mut tokens = outer_tokens(sql).peekable();
     let Some(verb) = tokens.next_if(|verb| verb.is_any(&["truncate", "drop", "alter"])) else { return Vec::new() };
-    if tokens.next_if(|object| object.is("table")).is_none() && !verb.is("truncate") {
+    let is_meant = |object: &Token| object.is("table") || (verb.is("drop") && object.is("schema"));
+    if tokens.next_if(is_meant).is_none() && !verb.is("truncate") {
         return Vec::new();
     }
     let mut tables = Vec::new();
@@ -80,22 +89,33 @@ mod tests {
     use super::*;
     use crate::messages;
 
+    fn removal(before: &str, sql: &str) -> Option<Removal> {
+        Mentions::default().removal(sql, &[Step { statement: messages::Step::run(before), ..Step::default() }])
+    }
+
     #[test]
-    fn only_what_was_read_and_then_loses_values_or_its_name_is_found() {
-        let step = |sql: &str| Step { statement: messages::Step::run(sql), ..Step::default() };
+    fn only_what_loses_values_or_its_name_after_a_query_is_found() {
         for (before, sql, found) in [
-            ("CREATE TABLE n AS TABLE T", "DROP TABLE IF EXISTS u, app.t CASCADE", "app.t"),
-            ("SELECT * FROM u, \"My t\"", "TRUNCATE ONLY \"My t\", u * RESTART IDENTITY", "\"My t\" u"),
+            ("CREATE TABLE n AS TABLE T", "DROP TABLE IF EXISTS u, app.t CASCADE", "u app.t"),
+            ("TABLE t", "TRUNCATE ONLY \"My t\", u * RESTART IDENTITY", "\"My t\" u"),
             ("DO 'BEGIN UPDATE t SET b = a; END'", "ALTER TABLE t ALTER b DROP DEFAULT, DROP a", "t"),
             ("DECLARE c CURSOR FOR TABLE t", "alter table t rename to old", "t"),
+            ("TABLE t", "DROP SCHEMA app CASCADE", "app"),
             ("UPDATE t SET b = a", "ALTER TABLE t ALTER b DROP NOT NULL, DROP CONSTRAINT c", ""),
             ("UPDATE t SET b = a", "ALTER TABLE t RENAME a TO c", ""),
             ("TABLE t", "DROP VIEW t", ""),
-            ("TABLE t_2", "DROP TABLE t", ""),
             ("LOCK t", "DROP TABLE t", ""),
             ("ALTER TABLE t ADD b int", "ALTER TABLE t DROP COLUMN a", ""),
         ] {
-            assert_eq!(Mentions::default().removed_after_reading(sql, &[step(before)]).join(" "), found, "{sql}");
+            assert_eq!(removal(before, sql).unwrap_or_default().names.join(" "), found, "{sql}");
         }
+    }
+
+    #[test]
+    fn the_words_of_queries_are_bounded() {
+        let words = |before: &str| removal(before, "DROP TABLE t").map(|removal| removal.words.join(" "));
+        assert_eq!(words("SELECT 1, 'T_2' FROM \"Größe\"").as_deref(), Some("e from gr select t_2"));
+        let columns: String = (0..WORDS_MAX).map(|number| format!(" c{number},")).collect();
+        assert_eq!(words(&format!("SELECT{columns} 1")).as_deref(), Some(""));
     }
 }

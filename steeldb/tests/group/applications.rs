@@ -231,12 +231,19 @@ fn constraints_hold_between_transactions_that_did_not_wait_for_each_other(group:
 fn a_migration_does_not_remove_rows_that_it_has_not_seen(group: &Group) {
     let (mut migration, mut other) = (group.connect(), group.connect());
     other.ok("CREATE TABLE m (a int, at timestamptz DEFAULT '2030-01-01'); CREATE TABLE n (LIKE m)");
+    other.ok("CREATE SCHEMA app; CREATE TABLE app.parent (a int); CREATE TABLE app.child () INHERITS (app.parent)");
+    other.ok("CREATE TABLE app.owner (k int PRIMARY KEY); CREATE TABLE app.pet (a int, k int REFERENCES app.owner)");
     migration.ok("SET TIME ZONE 'Asia/Tokyo'");
     for (written, statements, code) in [
         ("m", "INSERT INTO n TABLE m; TRUNCATE m", "40001"),
         ("m", "ALTER TABLE m ADD b int; UPDATE m SET b = a; ALTER TABLE m DROP a", "40001"),
         ("m", "ALTER TABLE m RENAME TO old; CREATE TABLE m AS TABLE old; DROP TABLE old", "40001"),
         ("m", "INSERT INTO n TABLE m; ALTER TABLE m ALTER a TYPE int8; TRUNCATE m", "40001"),
+        ("m", "CREATE VIEW v AS TABLE m; INSERT INTO n TABLE v; TRUNCATE m", "40001"),
+        ("app.child", "SELECT FROM app.parent; DROP TABLE app.child", "40001"),
+        ("app.pet", "SELECT FROM app.pet; TRUNCATE app.owner CASCADE", "40001"),
+        ("app.pet", "SELECT FROM app.pet; DROP SCHEMA app CASCADE", "40001"),
+        ("app.pet", "SELECT FROM app.parent; DROP SCHEMA app CASCADE", "00000"),
         // Other tables may be busy, and so may one that it has not read.
         ("n", "ALTER TABLE m ADD b int; UPDATE m SET b = a; ALTER TABLE m DROP a", "00000"),
         ("n", "SELECT count(*) FROM m; ALTER TABLE n DROP at", "00000"),
@@ -246,7 +253,7 @@ fn a_migration_does_not_remove_rows_that_it_has_not_seen(group: &Group) {
         migration.ok(statements);
         assert_eq!(migration.code("COMMIT"), code, "{statements}");
     }
-    assert_eq!(other.ok("SELECT sum(b) FROM m"), "4");
+    assert_eq!(other.ok("SELECT sum(b) FROM m"), "5");
     other.ok("DROP TABLE m, n");
 }
 

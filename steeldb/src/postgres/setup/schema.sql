@@ -92,11 +92,35 @@ CREATE FUNCTION steeldb.refuse_calls(names text[]) RETURNS void BEGIN ATOMIC
             OR proname ~ '^(pg_.*_size|current_setting|session_user)$');
 END;
 
+-- Whether the queries with these words may name this. Without words they may name anything.
+CREATE FUNCTION steeldb.is_mentioned(name name, words text[]) RETURNS bool IMMUTABLE RETURN words = '{}' OR words @> ARRAY(
+    SELECT word FROM regexp_split_to_table(lower(name), '[^a-z0-9_]') word WHERE word ~ '^[a-z_]'
+);
+
 -- A transaction reads its snapshot, but its statement removes the present rows. This notes what it has seen of them, in
 -- a setting that travels with the statement.
-CREATE FUNCTION steeldb.note_seen(names text[]) RETURNS text RETURN local_set_config('steeldb.seen', steeldb.contents(ARRAY(
-    SELECT oid::regclass FROM unnest(names) name JOIN pg_class ON oid = to_regclass(name) AND relkind IN ('r', 'p')
-))::text, true);
+CREATE FUNCTION steeldb.note_seen(names text[], words text[], is_truncation bool) RETURNS text BEGIN ATOMIC
+    WITH RECURSIVE removed (oid) AS (
+        SELECT to_regclass(name)::oid FROM unnest(names) name
+        UNION SELECT c.oid FROM unnest(names) name
+            JOIN pg_namespace n ON nspname = lower(name) OR '"' || nspname || '"' = name JOIN pg_class c ON relnamespace = n.oid
+        UNION SELECT conrelid FROM removed JOIN pg_constraint ON confrelid = removed.oid AND is_truncation
+    ), indirect (name, is_of_hierarchy) AS (
+        SELECT relname, relkind <> 'v' FROM pg_class
+        WHERE oid >= 16384 AND (relkind = 'v' OR oid IN (SELECT inhparent FROM pg_inherits UNION SELECT inhrelid FROM pg_inherits))
+        UNION ALL SELECT proname, false FROM pg_proc
+        WHERE oid >= 16384 AND provolatile <> 'i' AND pronamespace NOT IN ('pg_catalog'::regnamespace, 'steeldb'::regnamespace)
+    )
+    SELECT local_set_config('steeldb.seen', steeldb.contents(ARRAY(
+        SELECT oid::regclass FROM removed JOIN pg_class t USING (oid)
+        WHERE oid >= 16384 AND relkind IN ('r', 'p') AND relnamespace <> 'steeldb'::regnamespace AND (
+            steeldb.is_mentioned(relname, words) OR EXISTS (
+                SELECT FROM indirect WHERE steeldb.is_mentioned(indirect.name, words)
+                    AND (NOT is_of_hierarchy OR EXISTS (SELECT FROM pg_inherits WHERE t.oid IN (inhparent, inhrelid)))
+            )
+        )
+    ))::text, true);
+END;
 
 CREATE FUNCTION steeldb.check_seen() RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog AS $$
 DECLARE
