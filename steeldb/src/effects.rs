@@ -19,6 +19,9 @@ pub struct Effects {
     /// concurrent transactions with a common key only the first commits.
     #[prost(fixed64, repeated, tag = "2")]
     pub keys: Vec<u64>,
+    /// The tables that no commit since its snapshot may have written, sorted. `postgres/setup/reads.sql` says which.
+    #[prost(string, repeated, tag = "3")]
+    pub unchanged: Vec<String>,
 }
 
 /// What happens up to a change of the schema, and that change.
@@ -93,6 +96,8 @@ pub enum Change {
         is_drawn: bool,
     },
     Statement(Box<Statement>),
+    /// See [`Effects::unchanged`].
+    Unchanged(String),
 }
 
 impl Effects {
@@ -111,6 +116,10 @@ impl Effects {
                     sequences.insert(state.name.clone(), state);
                     continue;
                 }
+                Some(Change::Unchanged(table)) => {
+                    effects.unchanged.push(table);
+                    continue;
+                }
                 Some(Change::Statement(statement)) => Some(*statement),
                 None => None,
             };
@@ -122,6 +131,8 @@ impl Effects {
         }
         effects.keys.sort_unstable();
         effects.keys.dedup();
+        effects.unchanged.sort_unstable();
+        effects.unchanged.dedup();
         effects
     }
 
@@ -143,6 +154,8 @@ impl Effects {
             checked.extend([set].into_iter().chain(is_set.then_some(drawn)));
             left.push(if *is_set { set } else { drawn });
         }
+        checked.extend(self.unchanged.iter().map(|name| key(name, b"written")));
+        left.extend(self.segments.iter().flat_map(|segment| &segment.tables).map(|table| key(&table.name, b"written")));
         (checked, left)
     }
 

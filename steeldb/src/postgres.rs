@@ -52,21 +52,25 @@ steeldb.schema = ''
 steeldb.session = '{}'
 steeldb.currvals = '{}'
 steeldb.rewritten = '{}'
-steeldb.seen = '{}'
+steeldb.names = ''
+steeldb.read = '{}'
+steeldb.locked = '{}'
+steeldb.has_rolled_back = off
 ";
 
 /// Run once, in `template1`.
-const SETUP: [&str; 5] = [
+const SETUP: [&str; 6] = [
     include_str!("postgres/setup/functions.sql"),
     include_str!("postgres/setup/changes.sql"),
     include_str!("postgres/setup/sequences.sql"),
     include_str!("postgres/setup/rows.sql"),
+    include_str!("postgres/setup/reads.sql"),
     include_str!("postgres/setup/schema.sql"),
 ];
 
 /// The file that says that a cluster is whole, and has the format of its setup. One of release 23865a62 has none.
 const FORMAT_FILE: &str = "data/steeldb-format";
-const FORMAT: &str = "3\n";
+const FORMAT: &str = "4\n";
 
 /// How the name of a cluster begins that waits until the one that replaces it is filled.
 const REPLACED: &str = "data.replaced-";

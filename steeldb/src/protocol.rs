@@ -167,19 +167,6 @@ pub struct Step {
     /// The values that the master has drawn from sequences.
     #[prost(sint64, repeated, tag = "9")]
     pub draws: Vec<i64>,
-    #[prost(message, optional, tag = "10")]
-    pub removal: Option<Removal>,
-}
-
-/// What a statement removes after queries. The tables that those may have read must be unchanged at the commit.
-#[derive(Clone, PartialEq, Message)]
-pub struct Removal {
-    /// Of tables or schemas, as the statement writes them.
-    #[prost(string, repeated, tag = "1")]
-    pub names: Vec<String>,
-    /// Those of the queries, or none if they are too many.
-    #[prost(string, repeated, tag = "2")]
-    pub words: Vec<String>,
 }
 
 /// What is compared of the rows of an answer.

@@ -5,7 +5,6 @@
 //! database.
 
 mod edits;
-mod removals;
 mod rewriting;
 mod shapes;
 mod target;
@@ -13,7 +12,6 @@ mod ties;
 mod tokens;
 
 use postgresql_cst_parser::{ParserError, ResolvedNode};
-pub use removals::Mentions;
 pub use rewriting::{Names, in_former_schema_change, in_query, in_schema_change};
 pub use target::target;
 pub use ties::{break_ties, may_have_ties};
@@ -26,9 +24,10 @@ pub enum Kind {
     /// It can read and write rows.
     Query,
     CopyFrom,
-    /// A statement that later ones depend on, although it writes no row: SAVEPOINT, LOCK, those of cursors, and the
-    /// like.
+    /// A statement that later ones depend on, although it writes no row: SAVEPOINT, those of cursors, and the like.
     Control,
+    /// A LOCK that may keep writers out.
+    Lock,
     RollbackTo,
     Prepare,
     /// SET of this setting.
@@ -103,6 +102,8 @@ pub fn kind(sql: &str) -> Result<Kind, Report> {
         ["copy", ..] => Kind::Query,
         ["prepare", _, "as" | "(", ..] => Kind::Prepare,
         ["rollback", "to", ..] | ["rollback", "work" | "transaction", "to", ..] => Kind::RollbackTo,
+        // Only ACCESS SHARE has both words. `pg_dump` takes it for every table.
+        ["lock", ..] if !(has("access") && has("share")) => Kind::Lock,
         ["savepoint" | "release" | "lock" | "declare" | "fetch" | "move" | "close", ..]
         | ["set", "constraints", ..]
         | ["set", "transaction", "read", "only" | "write"] => Kind::Control,

@@ -41,7 +41,6 @@ pub struct Transaction {
     /// The steps that a check runs, and the fingerprints of their answers.
     script: Vec<Step>,
     fingerprints: Vec<Bytes>,
-    mentions: sql::Mentions,
     /// The first of them whose answer a later commit can have made untrue, as far as the proxy can tell.
     first_unstable: Option<usize>,
     /// The step whose answer is not whole yet.
@@ -114,7 +113,6 @@ impl Transaction {
             claimant: group.claims.claimant(),
             script: Vec::new(),
             fingerprints: Vec::new(),
-            mentions: sql::Mentions::default(),
             first_unstable: None,
             answering: None,
             steps: 0,
@@ -135,7 +133,6 @@ impl Transaction {
 
     async fn answer(&mut self, mut step: Step) -> Result<Answer, Stop> {
         (step.number, self.steps) = (self.steps, self.steps + 1);
-        step.removal = self.mentions.removal(&step.statement.sql, &self.script);
         self.charge(step.encoded_len() + 256)?;
         if step.statement.mode() == Mode::Run {
             self.savepoints.follow(&step.statement.sql).map_err(Stop::Failed)?;

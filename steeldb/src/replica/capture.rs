@@ -49,6 +49,7 @@ impl Capture {
             (Some(b"SD003"), _, Some(statement)) => text(b'D').map(|settings| {
                 Change::Statement(Box::new(Statement { settings: settings.to_owned(), ..statement.clone() }))
             }),
+            (Some(b"SD004"), Some(table), _) => Some(Change::Unchanged(table.to_owned())),
             _ => None,
         };
         let (Some(change), Some(number)) = (change, text(b'M').and_then(|number| number.parse::<usize>().ok())) else {
@@ -59,6 +60,7 @@ impl Capture {
             Change::Row { old, new, .. } => (Noticed::Change, old.iter().chain(new).map(Bytes::len).sum()),
             Change::Sequence { state, is_drawn: true } => (Noticed::Draw(state.value), 0),
             Change::Sequence { .. } => (Noticed::Change, 0),
+            Change::Unchanged(table) => (Noticed::Change, table.len()),
             Change::Statement(statement) => {
                 self.computed.push((self.changes.len(), text(b'H').unwrap_or_default().to_owned()));
                 (Noticed::Change, prost::Message::encoded_len(statement))

@@ -13,7 +13,7 @@ use bytes::{Buf, Bytes};
 use prost::{Message, Oneof};
 
 use super::blocking::Blocking;
-use super::database::{Database, Entry, Rivals, SEQUENCES, sequence};
+use super::database::{Database, Entry, SEQUENCES, sequence};
 use crate::effects::{Segment, Statement, Table};
 use crate::postgres::{Connection, DATABASE, Role, create_database, drop_database};
 use crate::sql::Scope;
@@ -201,7 +201,7 @@ impl Import {
                 self.database.connection.run("BEGIN; SELECT steeldb.swap_database_names()").await?;
                 self.database.load(&Segment { sequences: statement.sequences.clone(), ..Segment::default() }).await?;
                 self.database
-                    .run_statement(&statement, Scope::Schema, Rivals::None)
+                    .run_statement(&statement, Scope::Schema)
                     .await
                     .with_context(|| statement.step.sql.clone())?;
                 self.database.connection.run("SELECT steeldb.swap_database_names(); COMMIT").await?;

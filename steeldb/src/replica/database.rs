@@ -18,6 +18,8 @@ use crate::sql::{self, Scope};
 
 /// The rows of one statement.
 const BATCH_BYTES: usize = 16 << 20;
+
+/// Up to so many old rows are sought one by one. For more, one scan of the candidates is never much slower.
 const FEW_ROWS: usize = 4;
 
 /// What an entry of the log takes besides its effects.
@@ -76,6 +78,7 @@ struct Plan {
     updating: Option<String>,
     insertion: String,
     orphans_added: Option<String>,
+    orphans_added_to_old: Option<String>,
     orphans_left: Option<String>,
 }
 
@@ -204,7 +207,7 @@ impl Database {
         let Some(statement) = &segment.statement else { return Ok(()) };
         let scope =
             Scope::of(&statement.step.sql).ok_or_else(|| Report::unsupported("the statement is none of the schema"))?;
-        self.run_statement(statement, scope, rivals).await
+        self.run_statement(statement, scope).await
     }
 
     /// Updates rows to their own values. A table without a unique key is left out, since that would take a scan.
@@ -225,7 +228,7 @@ impl Database {
     }
 
     /// Runs a statement within a transaction, with the settings of its client.
-    pub async fn run_statement(&mut self, statement: &Statement, scope: Scope, rivals: Rivals) -> Result<()> {
+    pub async fn run_statement(&mut self, statement: &Statement, scope: Scope) -> Result<()> {
         let settings = serde_json::from_str(&statement.settings);
         let mut settings: Map<String, Value> =
             settings.map_err(|_| Report::new("08P01", "the settings are malformed"))?;
@@ -246,9 +249,6 @@ impl Database {
             connection.queue_call("SELECT steeldb.align_counters()", &[]);
         }
         connection.queue_call(set_all, &[Value::from(settings).to_string().as_bytes()]);
-        if rivals == Rivals::Some {
-            connection.queue_call("SELECT steeldb.check_seen()", &[]);
-        }
         connection.queue_step(&step);
         connection.queue_call("SELECT steeldb.settle()", &[]);
         connection.queue_call(set_all, &[Value::from(resets).to_string().as_bytes()]);
@@ -273,8 +273,17 @@ impl Database {
                 .for_each(|sql| self.connection.queue_prepare(&name, &String::from_utf8_lossy(sql), ARRAY_TYPES));
             names.push(text.map(|_| name));
         }
-        let Ok([Some(deletion), deletion_of_few, updating, Some(insertion), orphans_added, orphans_left]) =
-            <[_; 6]>::try_from(names)
+        let Ok(
+            [
+                Some(deletion),
+                deletion_of_few,
+                updating,
+                Some(insertion),
+                orphans_added,
+                orphans_added_to_old,
+                orphans_left,
+            ],
+        ) = <[_; 7]>::try_from(names)
         else {
             bail!("PostgreSQL has no statements for {table}");
         };
@@ -282,7 +291,7 @@ impl Database {
         self.connection.tags().await?;
         self.plans.insert(
             table.to_owned(),
-            Plan { deletion, deletion_of_few, updating, insertion, orphans_added, orphans_left },
+            Plan { deletion, deletion_of_few, updating, insertion, orphans_added, orphans_added_to_old, orphans_left },
         );
         Ok(())
     }
@@ -353,7 +362,8 @@ fn queue_rows(connection: &mut Connection, plan: &Plan, table: &Table, updates: 
 fn queue_checks(connection: &mut Connection, plan: &Plan, table: &Table, expected: &mut Vec<String>) {
     let added = plan.orphans_added.iter().flat_map(|name| batches(&table.new).map(move |new| (name, &[][..], new)));
     let left = plan.orphans_left.iter().flat_map(|name| batches(&table.old).map(move |old| (name, old, &[][..])));
-    for (name, old, new) in added.chain(left) {
+    let changed = plan.orphans_added_to_old.iter().map(|name| (name, &table.old[..], &table.new[..]));
+    for (name, old, new) in added.chain(changed).chain(left) {
         connection.queue_execute(name, &[&array(old), &array(new)]);
         expected.push("SELECT 0".to_owned());
     }

@@ -18,7 +18,7 @@ use crate::effects::{Effects, Statement};
 use crate::limits::{PIECE_BYTES, ROW_BYTES_MAX};
 use crate::messages::{self, Failure, Mode};
 use crate::postgres::Connection;
-use crate::protocol::{Answer, Endorsement, Removal, Report, Session, Step};
+use crate::protocol::{Answer, Endorsement, Report, Session, Step};
 use crate::sql::{self, Kind, Scope, literal};
 use crate::wire::{self, Frame};
 
@@ -52,6 +52,7 @@ pub struct Run {
     /// `None` while it must be read again.
     catalog: Option<Arc<Catalog>>,
     has_changed_schema: bool,
+    has_locked: bool,
     capture: Capture,
     /// The queries of the beginning, and the steps, whose answers are still to be read.
     unread_queries: usize,
@@ -95,13 +96,14 @@ impl Run {
         connection.queue_query(&modes.map(|(words, applies)| if applies { words } else { "" }).concat());
         connection.queue_query(&sql);
         let (time_us, capture, unread) = (open.time_us, Capture::new(charge), VecDeque::new());
-        let (has_changed_schema, has_failed) = (false, false);
+        let (has_changed_schema, has_locked, has_failed) = (false, false, false);
         Self {
             connection,
             dialect,
             time_us,
             catalog,
             has_changed_schema,
+            has_locked,
             capture,
             unread_queries: 2,
             unread,
@@ -196,6 +198,7 @@ impl Run {
                 Some(Statement { step: statement.into_owned(), time_us: self.time_us, ..Statement::default() });
             self.has_changed_schema = true;
         }
+        self.has_locked |= *kind == Kind::Lock;
         if self.has_changed_schema && matches!(kind, Kind::Replicated(_) | Kind::RollbackTo) {
             self.catalog = None;
         }
@@ -281,8 +284,9 @@ impl Run {
     /// Checks the deferred constraints, and gives the encoded effects.
     pub async fn endorse(&mut self) -> Result<(Endorsement, Bytes)> {
         // All replicas do this at once, so the draws of deferred triggers can have no hints.
-        let sql = "SET LOCAL steeldb.hints = 'none'; SET CONSTRAINTS ALL IMMEDIATE; SELECT * FROM steeldb.finish()";
-        self.connection.queue_query(sql);
+        let deferred = "SET LOCAL steeldb.hints = 'none'; SET CONSTRAINTS ALL IMMEDIATE;";
+        let locked = if self.has_locked { "SELECT steeldb.report_locked();" } else { "" };
+        self.connection.queue_query(&format!("{deferred} {locked} SELECT * FROM steeldb.finish()"));
         self.unread.push_back(Unread { queries: 1, ..Unread::default() });
         let mut answer = self.read().await?;
         while answer.has_more {
@@ -391,20 +395,16 @@ fn surroundings(step: &Step, kind: &Kind) -> (String, String) {
             if *scope == Scope::Schema && !calls.is_empty() {
                 _ = write!(before, "; SELECT steeldb.refuse_calls(ARRAY[{}])", calls.join(", "));
             }
-            before.push_str("; SET LOCAL steeldb.seen = '{}'");
-            if let Some(Removal { names, words }) = &step.removal {
-                let list = |texts: &[String]| texts.iter().map(|text| literal(text)).collect::<Vec<_>>().join(", ");
-                let (names, words, is_truncation) = (list(names), list(words), *scope == Scope::Truncate);
-                _ = write!(
-                    before,
-                    "; SELECT steeldb.note_seen(ARRAY[{names}], ARRAY[{words}]::pg_catalog.text[], {is_truncation})"
-                );
-            }
+            before.push_str("; SELECT steeldb.note_read()");
             after.push_str("SELECT steeldb.report_statement()");
         }
+        Kind::Lock => after.push_str("SELECT steeldb.note_locked()"),
         Kind::Set { name, is_local } => _ = write!(after, "SELECT steeldb.keep({}, {is_local})", literal(name)),
         // What it has undone must not come again: random numbers, or a value of an identity column.
-        Kind::RollbackTo => _ = write!(after, "SET LOCAL steeldb.randoms = '{}'; DISCARD SEQUENCES", number << 32),
+        Kind::RollbackTo => {
+            _ = write!(after, "SET LOCAL steeldb.randoms = '{}'; DISCARD SEQUENCES;", number << 32);
+            after.push_str("SET LOCAL steeldb.has_rolled_back = on");
+        }
         _ => {}
     }
     (before, after)

@@ -27,26 +27,12 @@ BEGIN
     END LOOP;
 END $$;
 
--- A hash of the rows of each of these tables, by its name.
-CREATE FUNCTION steeldb.contents(relations regclass[]) RETURNS jsonb LANGUAGE plpgsql AS $$
-DECLARE
-    relation regclass;
-    hash numeric;
-    hashes jsonb := '{}';
-BEGIN
-    FOREACH relation IN ARRAY relations LOOP
-        EXECUTE format('SELECT coalesce(sum(hashtextextended(ROW(t.*)::text, 0)), 0) FROM %s t', relation) INTO hash;
-        hashes := hashes || jsonb_build_object(relation::text, hash);
-    END LOOP;
-    RETURN hashes;
-END $$;
-
 -- A row has one text, whatever the client has set. These are the values of the cluster's own settings.
 DO $$
 DECLARE
     name text;
 BEGIN
-    FOREACH name IN ARRAY '{steeldb.report_row, steeldb.report_rows, steeldb.contents}'::text[] LOOP
+    FOREACH name IN ARRAY '{steeldb.report_row, steeldb.report_rows}'::text[] LOOP
         EXECUTE format(
             'ALTER FUNCTION %s SET search_path = pg_catalog SET timezone = UTC SET datestyle = iso, mdy '
             'SET intervalstyle = postgres SET extra_float_digits = 1 SET bytea_output = hex SET lc_monetary = "C" '

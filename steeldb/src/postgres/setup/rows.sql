@@ -25,9 +25,9 @@ CREATE FUNCTION steeldb.refers(key pg_constraint, side text, other text) RETURNS
     JOIN pg_operator ON pg_operator.oid = k.operator
 );
 
--- Each of the last two gives a row if a foreign key is violated. A null says that there is no such statement.
+-- Each of the last three gives a row if a foreign key is violated. A null says that there is no such statement.
 CREATE FUNCTION steeldb.plan(name text, OUT deletion text, OUT deletion_of_few text, OUT updating text, OUT insertion text,
-    OUT orphans_added text, OUT orphans_left text)
+    OUT orphans_added text, OUT orphans_added_to_old text, OUT orphans_left text)
 LANGUAGE plpgsql STABLE AS $$
 DECLARE
     relation regclass := name;
@@ -95,10 +95,14 @@ BEGIN
     insertion := format('INSERT INTO %1$s %2$s OVERRIDING SYSTEM VALUE SELECT %3$s FROM unnest($2::%1$s[]) n', relation,
         '(' || steeldb.columns_of(relation, stored, '%I', ', ') || ')', steeldb.columns_of(relation, stored, 'n.%I', ', '));
 
-    SELECT string_agg(format('SELECT FROM unnest($2::%s[]) c WHERE %s AND NOT EXISTS (SELECT FROM %s p WHERE %s OFFSET 0)',
-        relation, steeldb.columns_of(conrelid, conkey, 'c.%I IS NOT NULL', ' AND '), steeldb.scope(confrelid),
-        steeldb.refers(k, 'p', 'c')), ' UNION ALL ')
-    INTO orphans_added FROM pg_constraint k WHERE contype = 'f' AND conparentid = 0 AND conrelid = ANY (family);
+    -- Under a key that is NOT VALID, an old row may stay the orphan that it was.
+    SELECT string_agg(format('SELECT FROM unnest($2::%s[]) c WHERE %s', relation, is_orphan), ' UNION ALL ') FILTER (WHERE convalidated),
+        string_agg(format('SELECT FROM (SELECT %2$s FROM unnest($2::%1$s[]) EXCEPT SELECT %2$s FROM unnest($1::%1$s[])) c WHERE %3$s',
+            relation, steeldb.columns_of(conrelid, conkey, '%I', ', '), is_orphan), ' UNION ALL ') FILTER (WHERE NOT convalidated)
+    INTO orphans_added, orphans_added_to_old
+    FROM pg_constraint k, format('%s AND NOT EXISTS (SELECT FROM %s p WHERE %s OFFSET 0)',
+        steeldb.columns_of(conrelid, conkey, 'c.%I IS NOT NULL', ' AND '), steeldb.scope(confrelid), steeldb.refers(k, 'p', 'c')) is_orphan
+    WHERE contype = 'f' AND conparentid = 0 AND conrelid = ANY (family);
     SELECT string_agg(format('SELECT FROM (SELECT * FROM unnest($1::%s[]) o WHERE NOT EXISTS (SELECT FROM %s p WHERE %s '
         'OFFSET 0) OFFSET 0) o WHERE EXISTS (SELECT FROM %s c WHERE %s OFFSET 0)', relation, steeldb.scope(confrelid),
         steeldb.columns_of(confrelid, confkey, 'p.%1$I = o.%1$I', ' AND '), steeldb.scope(conrelid),
@@ -121,4 +125,5 @@ BEGIN
     UPDATE pg_class SET relchecks = checks * are_enforced::int
     FROM (SELECT conrelid, count(*) FROM pg_constraint WHERE contype = 'c' GROUP BY conrelid) c (relation, checks)
     WHERE oid = relation;
+    UPDATE pg_constraint SET contype = CASE WHEN are_enforced THEN 'c' ELSE 'C' END WHERE contypid >= 16384 AND contype IN ('c', 'C');
 END $$;

@@ -77,9 +77,11 @@ BEGIN
     END IF;
 END $$;
 
-CREATE FUNCTION steeldb.guard_truncation() RETURNS trigger LANGUAGE plpgsql AS $$
+CREATE FUNCTION steeldb.guard_truncation() RETURNS trigger LANGUAGE plpgsql SET search_path = pg_catalog AS $$
 BEGIN
     PERFORM steeldb.refuse_unannounced('TRUNCATE', 1);
+    -- A table that this transaction has rewritten before keeps its file, and so its shape.
+    PERFORM steeldb.report_unchanged(ARRAY[tg_relid]) WHERE current_setting('steeldb.read')::jsonb ? tg_relid::text;
     RETURN NULL;
 END $$;
 
@@ -91,45 +93,6 @@ CREATE FUNCTION steeldb.refuse_calls(names text[]) RETURNS void BEGIN ATOMIC
         AND (pronamespace NOT IN ('pg_catalog'::regnamespace, 'steeldb'::regnamespace)
             OR proname ~ '^(pg_.*_size|current_setting|session_user)$');
 END;
-
--- Whether the queries with these words may name this. Without words they may name anything.
-CREATE FUNCTION steeldb.is_mentioned(name name, words text[]) RETURNS bool IMMUTABLE RETURN words = '{}' OR words @> ARRAY(
-    SELECT word FROM regexp_split_to_table(lower(name), '[^a-z0-9_]') word WHERE word ~ '^[a-z_]'
-);
-
--- A transaction reads its snapshot, but its statement removes the present rows. This notes what it has seen of them, in
--- a setting that travels with the statement.
-CREATE FUNCTION steeldb.note_seen(names text[], words text[], is_truncation bool) RETURNS text BEGIN ATOMIC
-    WITH RECURSIVE removed (oid) AS (
-        SELECT to_regclass(name)::oid FROM unnest(names) name
-        UNION SELECT c.oid FROM unnest(names) name
-            JOIN pg_namespace n ON nspname = lower(name) OR '"' || nspname || '"' = name JOIN pg_class c ON relnamespace = n.oid
-        UNION SELECT conrelid FROM removed JOIN pg_constraint ON confrelid = removed.oid AND is_truncation
-    ), indirect (name, is_of_hierarchy) AS (
-        SELECT relname, relkind <> 'v' FROM pg_class
-        WHERE oid >= 16384 AND (relkind = 'v' OR oid IN (SELECT inhparent FROM pg_inherits UNION SELECT inhrelid FROM pg_inherits))
-        UNION ALL SELECT proname, false FROM pg_proc
-        WHERE oid >= 16384 AND provolatile <> 'i' AND pronamespace NOT IN ('pg_catalog'::regnamespace, 'steeldb'::regnamespace)
-    )
-    SELECT local_set_config('steeldb.seen', steeldb.contents(ARRAY(
-        SELECT oid::regclass FROM removed JOIN pg_class t USING (oid)
-        WHERE oid >= 16384 AND relkind IN ('r', 'p') AND relnamespace <> 'steeldb'::regnamespace AND (
-            steeldb.is_mentioned(relname, words) OR EXISTS (
-                SELECT FROM indirect WHERE steeldb.is_mentioned(indirect.name, words)
-                    AND (NOT is_of_hierarchy OR EXISTS (SELECT FROM pg_inherits WHERE t.oid IN (inhparent, inhrelid)))
-            )
-        )
-    ))::text, true);
-END;
-
-CREATE FUNCTION steeldb.check_seen() RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog AS $$
-DECLARE
-    seen jsonb := current_setting('steeldb.seen');
-BEGIN
-    IF steeldb.contents(ARRAY(SELECT jsonb_object_keys(seen)::regclass)) <> seen THEN
-        RAISE serialization_failure USING MESSAGE = 'a table has changed since the transaction read it';
-    END IF;
-END $$;
 
 -- A statement may name the database, which has another name while it is loaded from a copy. The replica calls this
 -- before and after the statement, in its transaction, so nobody else sees it.
@@ -235,6 +198,14 @@ BEGIN
     ) THEN
         PERFORM steeldb.refuse('SET STORAGE PLAIN is not supported, since stored rows may not fit a copy', 'Use MAIN.');
     ELSIF EXISTS (
+        -- Stored values keep the compression that they have, and a copy would give them the new one.
+        SELECT FROM pg_attribute a JOIN pg_class c ON c.oid = attrelid JOIN pg_am ON pg_am.oid = relam AND amname = 'btree'
+        WHERE attrelid >= 16384 AND a.xmin::text::int8 >= own AND (attstorage = 'e' OR attcompression <> '')
+            AND (SELECT typstorage <> 'e' FROM pg_type WHERE oid = atttypid)
+    ) THEN
+        PERFORM steeldb.refuse('an indexed column cannot have STORAGE EXTERNAL or a COMPRESSION of its own, since stored '
+            'values may not fit the index of a copy', 'Leave that setting out.');
+    ELSIF EXISTS (
         -- A field of a domain is added to a row type that some column has had before.
         SELECT FROM pg_depend field JOIN pg_type d ON d.oid = field.refobjid AND d.typtype = 'd'
         JOIN pg_class owner ON owner.oid = field.objid JOIN pg_type whole ON whole.oid = owner.reltype
@@ -307,8 +278,13 @@ BEGIN
         UNION ALL SELECT pg_get_ruledef(oid) FROM pg_rewrite WHERE ev_class >= 16384 AND xmin::text::int8 >= own
     ) computed (text);
     FOR relation IN SELECT oid FROM pg_class WHERE oid = ANY (current_setting('steeldb.rewritten')::oid[]) LOOP
-        EXECUTE format('SELECT coalesce(sum(hashtextextended(ROW(t.*)::text, 0)), 0) FROM ONLY %s t', relation) INTO part;
-        total := total + part;
+        BEGIN
+            EXECUTE format('SELECT coalesce(sum(hashtextextended(ROW(t.*)::text, 0)), 0) FROM ONLY %s t', relation) INTO part;
+            -- This gives up the lock, which would count as a read of the client's.
+            RAISE no_data_found;
+        EXCEPTION WHEN no_data_found THEN
+            total := total + part;
+        END;
     END LOOP;
     PERFORM local_set_config('steeldb.rewritten', '{}', true);
     RETURN total;
@@ -325,12 +301,13 @@ DECLARE
 BEGIN
     SET LOCAL steeldb.schema = 'statement';
     PERFORM steeldb.check_schema();
+    PERFORM steeldb.report_removed();
     PERFORM steeldb.settle();
     RAISE INFO USING ERRCODE = 'SD003', MESSAGE = steeldb.count_change(), HINT = steeldb.computed(newest), DETAIL = (
         SELECT pg_catalog.jsonb_object_agg(name, pg_catalog.current_setting(name)) FROM pg_catalog.unnest(
             '{search_path, timezone, timezone_abbreviations, datestyle, intervalstyle, extra_float_digits, bytea_output,
             check_function_bodies, xmloption, xmlbinary, array_nulls, transform_null_equals, default_text_search_config,
-            lc_monetary, lc_numeric, lc_time, default_toast_compression, quote_all_identifiers, steeldb.seen}'::text[]) name
+            lc_monetary, lc_numeric, lc_time, default_toast_compression, quote_all_identifiers}'::text[]) name
     );
     PERFORM steeldb.report_rows(relation) FROM pg_catalog.unnest(filled) relation;
 END $$;

@@ -16,7 +16,7 @@ use crate::limits::former::{BASE_BYTES_MAX, HISTORY_BYTES_MAX, LOG_BYTES_MIN};
 use crate::messages::{Action, Finish, Mode, Operation, Outcome, Verdict};
 use crate::postgres::{Connection, FORMER_DATABASE, Role, create_database};
 use crate::protocol::{Report, Session};
-use crate::replica::database::{Database, Rivals};
+use crate::replica::database::Database;
 use crate::replica::master::Master;
 use crate::replica::register::{Open, Register, micros, owner};
 use crate::replica::run::{Beginning, Dialect, Run};
@@ -275,7 +275,6 @@ impl Engine {
                         .run_statement(
                             &Statement { step, settings, time_us: time_ms * 1000, sequences: Vec::new() },
                             Scope::Schema,
-                            Rivals::None,
                         )
                         .await
                 } else {
