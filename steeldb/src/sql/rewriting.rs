@@ -36,6 +36,29 @@ const CLOCKS: [(&str, &str); 5] = [
     ("localtime", "time"),
 ];
 
+/// The words that can end a select list or a FROM clause, also in PL/pgSQL, and those that begin a join.
+const CLAUSES: [&str; 18] = [
+    "from",
+    "into",
+    "where",
+    "group",
+    "having",
+    "window",
+    "order",
+    "limit",
+    "offset",
+    "fetch",
+    "for",
+    "union",
+    "intersect",
+    "except",
+    "on",
+    "with",
+    "returning",
+    "loop",
+];
+const JOINS: [&str; 7] = ["join", "inner", "left", "right", "full", "cross", "natural"];
+
 pub fn in_query<'a>(sql: &'a str, names: &Names) -> Cow<'a, str> {
     if Tokens::new(sql).next().is_some_and(|first| first.is("do")) {
         return in_schema_change(sql);
@@ -63,7 +86,10 @@ pub fn in_query<'a>(sql: &'a str, names: &Names) -> Cow<'a, str> {
             let last = tokens.next_if(|next| next.is(".")).and_then(|_| tokens.next()).unwrap_or(first);
             if names.sequences.contains(&last.name()) && !defines(sql, &first.name()) {
                 let range = first.start..last.end();
-                edits.push((range.clone(), format!("steeldb.sequence_row({})", literal(&sql[range]))));
+                let is_alias =
+                    |next: &Token| next.class != Class::Sign && !next.is_any(&CLAUSES) && !next.is_any(&JOINS);
+                let alias = if tokens.peek().is_some_and(is_alias) { "" } else { last.text };
+                edits.push((range.clone(), format!("steeldb.sequence_row({}) {alias}", literal(&sql[range]))));
             }
         }
         previous = Some(token);
@@ -102,14 +128,28 @@ pub fn in_former_schema_change(sql: &str) -> Cow<'_, str> {
 
 fn clocks_as_casts(sql: &str, offset: usize, has_body: bool) -> Edits {
     let (mut edits, mut tokens, mut previous) = (Edits::new(), Tokens::new(sql).peekable(), None);
+    // For each open bracket, whether a comma there separates the columns of a result.
+    let mut lists = vec![false];
+    let ends_list = |token: &Token| token.is(";") || token.is_any(&CLAUSES);
     while let Some(token) = tokens.next() {
+        match (token.text, lists.last_mut()) {
+            ("(" | "[", _) => lists.push(false),
+            (")" | "]", _) => drop(lists.pop()),
+            (_, Some(is_list)) if token.is_any(&["select", "returning"]) => *is_list = true,
+            (_, Some(is_list)) if ends_list(&token) => *is_list = false,
+            _ => {}
+        }
         if let Some(kind) = clock(token, previous) {
             let end =
                 tokens.next_if(|next| next.is("(")).and_then(|_| tokens.nth(1)).map_or(token.end(), |it| it.end());
             let digits = &sql[token.end()..end];
             let is_plain = kind == "timestamptz" && digits.is_empty();
             let cast = if is_plain { " now()".to_owned() } else { format!(" CAST(now() AS {kind}{digits})") };
-            edits.push((offset + token.start..offset + end, cast));
+            let is_column = lists.last() == Some(&true)
+                && previous.is_some_and(|it| it.is_any(&["select", "returning", "distinct", ","]))
+                && tokens.peek().is_none_or(|next| next.is_any(&[",", ")"]) || ends_list(next));
+            let alias = if is_column { format!(" AS \"{}\"", token.name()) } else { String::new() };
+            edits.push((offset + token.start..offset + end, cast + &alias));
         } else if has_body && let Some((start, body)) = body(token) {
             edits.extend(clocks_as_casts(body, offset + start, false));
         }
@@ -164,14 +204,26 @@ mod tests {
                 &names
             ),
             "select  steeldb.current_date(),  steeldb.localtime(0), 'localtime', t.localtime, 1 as localtime \
-             from steeldb.sequence_row(E'a.\"S\"'), s"
+             from steeldb.sequence_row(E'a.\"S\"') \"S\", s"
         );
         assert_eq!(
             in_schema_change(
                 "create function f(a date = current_date) as $b$ select current_timestamp, localtime (2), $$localtime$$ $b$"
             ),
-            "create function f(a date =  CAST(now() AS date)) as $b$ select  now(),  CAST(now() AS time (2)), $$localtime$$ $b$"
+            "create function f(a date =  CAST(now() AS date)) as $b$ select  now() AS \"current_timestamp\",  \
+             CAST(now() AS time (2)) AS \"localtime\", $$localtime$$ $b$"
         );
+    }
+
+    #[test]
+    fn only_a_whole_column_without_a_name_is_given_that_of_its_keyword() {
+        for (query, aliases) in [
+            ("select current_date, (select distinct localtime) from t order by a, current_date", 2),
+            ("select array[1, current_date], f(1, current_date), current_date + 1, current_date d", 0),
+            ("select 1; raise notice '%', current_date; delete from t returning current_date into d", 1),
+        ] {
+            assert_eq!(in_schema_change(query).matches(" AS \"").count(), aliases, "{query}");
+        }
     }
 
     #[test]

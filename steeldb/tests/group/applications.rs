@@ -52,7 +52,7 @@ fn sequences_give_each_value_once(group: &Group) {
     assert_eq!(one.ok(&format!("{insert}; COMMIT; SELECT currval('s_k_seq'), currval('s_n_seq')")), "4|4 4|4");
     assert_eq!(one.ok("INSERT INTO s (k) VALUES (DEFAULT), (50), (DEFAULT) RETURNING k"), "5 50 6");
     assert_eq!(
-        one.ok(&format!("SELECT setval('s_k_seq', 100); {insert}; SELECT last_value FROM s_k_seq")),
+        one.ok(&format!("SELECT setval('s_k_seq', 100); {insert}; SELECT s_k_seq.last_value FROM s_k_seq")),
         "100 101|8 101"
     );
     assert_eq!(
@@ -81,6 +81,8 @@ fn each_transaction_has_a_later_time_and_other_random_numbers(group: &Group) {
     assert_eq!(psql.ok(rising), "t");
     let distinct = "SELECT count(DISTINCT id), count(DISTINCT r) FROM events WHERE r BETWEEN 0 AND 1 AND id::text ~ '^.{14}4.{4}[89ab]'";
     assert_eq!(psql.ok(distinct), "20|20");
+    let view = "CREATE VIEW clock AS SELECT CURRENT_DATE, localtime(0)";
+    assert_eq!(psql.ok(&format!("BEGIN; {view}; SELECT c.current_date = now()::date FROM clock c; ROLLBACK")), "t");
     let plan = psql.ok("EXPLAIN (VERBOSE, COSTS OFF) SELECT now(), random()");
     assert!(plan.ends_with("Output: now(), random()"), "{plan}");
     let shadow = "CREATE SCHEMA narrow; CREATE DOMAIN narrow.int8 AS int2; SET LOCAL search_path = narrow, pg_catalog";
@@ -226,6 +228,17 @@ fn constraints_hold_between_transactions_that_did_not_wait_for_each_other(group:
     early.ok("BEGIN; INSERT INTO pet VALUES (3)");
     late.ok("DELETE FROM person WHERE id = 3");
     assert_ne!(early.code("COMMIT"), "00000");
+    late.ok("CREATE TABLE stray (owner int, n int); INSERT INTO stray VALUES (99, 0); INSERT INTO person VALUES (6)");
+    late.ok("ALTER TABLE stray ADD FOREIGN KEY (owner) REFERENCES person DEFERRABLE INITIALLY DEFERRED NOT VALID");
+    for (change, rival, code) in [
+        ("UPDATE stray SET n = 1", "INSERT INTO person VALUES (7)", "00000"),
+        ("UPDATE stray SET owner = 6", "DELETE FROM person WHERE id = 6", "40001"),
+    ] {
+        early.ok(&format!("BEGIN; {change}"));
+        late.ok(rival);
+        assert_eq!(early.code("COMMIT"), code, "{change}");
+    }
+    late.ok("DROP TABLE stray");
 }
 
 fn a_migration_does_not_remove_rows_that_it_has_not_seen(group: &Group) {
@@ -233,13 +246,24 @@ fn a_migration_does_not_remove_rows_that_it_has_not_seen(group: &Group) {
     other.ok("CREATE TABLE m (a int, at timestamptz DEFAULT '2030-01-01'); CREATE TABLE n (LIKE m)");
     other.ok("CREATE SCHEMA app; CREATE TABLE app.parent (a int); CREATE TABLE app.child () INHERITS (app.parent)");
     other.ok("CREATE TABLE app.owner (k int PRIMARY KEY); CREATE TABLE app.pet (a int, k int REFERENCES app.owner)");
-    migration.ok("SET TIME ZONE 'Asia/Tokyo'");
+    other.ok("CREATE DOMAIN app.small AS int; CREATE TYPE app.pair AS (a int, b int)");
+    other.ok("CREATE TABLE app.typed (a app.small, p app.pair); CREATE TABLE app.signal (a int)");
+    other.ok("CREATE FUNCTION app.save() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN INSERT INTO n TABLE m; RETURN NULL; END'");
+    other.ok("CREATE TRIGGER save AFTER INSERT ON app.signal EXECUTE FUNCTION app.save()");
+    migration.ok("SET quote_all_identifiers = on");
     for (written, statements, code) in [
         ("m", "INSERT INTO n TABLE m; TRUNCATE m", "40001"),
         ("m", "ALTER TABLE m ADD b int; UPDATE m SET b = a; ALTER TABLE m DROP a", "40001"),
         ("m", "ALTER TABLE m RENAME TO old; CREATE TABLE m AS TABLE old; DROP TABLE old", "40001"),
         ("m", "INSERT INTO n TABLE m; ALTER TABLE m ALTER a TYPE int8; TRUNCATE m", "40001"),
         ("m", "CREATE VIEW v AS TABLE m; INSERT INTO n TABLE v; TRUNCATE m", "40001"),
+        ("m", "ALTER TABLE m ALTER a TYPE int8; INSERT INTO n TABLE m; TRUNCATE m", "40001"),
+        ("m", "INSERT INTO app.signal VALUES (1); TRUNCATE m", "40001"),
+        ("m", "DO 'BEGIN EXECUTE ''INSERT INTO n TABLE '' || chr(109); END'; DROP TABLE m", "40001"),
+        ("m", "SAVEPOINT s; TABLE m; ROLLBACK TO s; TRUNCATE m", "40001"),
+        ("m", "LOCK m IN SHARE MODE; INSERT INTO n SELECT count(*) FROM m", "40001"),
+        ("app.typed", "TABLE app.typed; DROP DOMAIN app.small CASCADE", "40001"),
+        ("app.typed", "TABLE app.typed; ALTER TYPE app.pair DROP ATTRIBUTE a", "40001"),
         ("app.child", "SELECT FROM app.parent; DROP TABLE app.child", "40001"),
         ("app.pet", "SELECT FROM app.pet; TRUNCATE app.owner CASCADE", "40001"),
         ("app.pet", "SELECT FROM app.pet; DROP SCHEMA app CASCADE", "40001"),
@@ -247,13 +271,15 @@ fn a_migration_does_not_remove_rows_that_it_has_not_seen(group: &Group) {
         // Other tables may be busy, and so may one that it has not read.
         ("n", "ALTER TABLE m ADD b int; UPDATE m SET b = a; ALTER TABLE m DROP a", "00000"),
         ("n", "SELECT count(*) FROM m; ALTER TABLE n DROP at", "00000"),
+        ("n", "LOCK n; ALTER TABLE n ALTER a TYPE int8; ALTER TABLE n ALTER a TYPE numeric", "00000"),
+        ("n", "LOCK n; TABLE n", "00000"),
     ] {
         migration.ok("BEGIN; SELECT 1");
         other.ok(&format!("INSERT INTO {written} VALUES (1)"));
         migration.ok(statements);
         assert_eq!(migration.code("COMMIT"), code, "{statements}");
     }
-    assert_eq!(other.ok("SELECT sum(b) FROM m"), "5");
+    assert_eq!(other.ok("SELECT sum(b) FROM m"), "10");
     other.ok("DROP TABLE m, n");
 }
 
@@ -262,9 +288,15 @@ fn rows_that_only_one_replica_still_keeps_do_not_fail_a_change_of_the_schema(gro
     let mut psql = group.connect();
     psql.ok("CREATE TABLE texts (v text); INSERT INTO texts VALUES ('1'), ('x')");
     group.await_equal("SELECT count(*) FROM texts");
-    let mut operator = group.connect_behind_the_protocol(4);
-    operator.ok("BEGIN; SELECT 1");
+    let mut operators = [3, 4].map(|member| group.connect_behind_the_protocol(member));
+    operators.iter_mut().for_each(|operator| drop(operator.ok("BEGIN; SELECT 1")));
     psql.ok("DELETE FROM texts WHERE v = 'x'");
+    // Two replicas contradict the master, which is right all the same.
+    group.await_that("the master makes the index", || {
+        group.connect().code("BEGIN; CREATE INDEX ON texts ((v::int)); COMMIT") == "40001"
+    });
+    assert_eq!(group.master_changes(), 0);
+    operators[0].ok("ROLLBACK");
     // The other replicas keep the row as long as the proxies have spare transactions.
     group.await_that("the index is made", || {
         group.connect().code("CREATE INDEX numbers ON texts ((v::int))") == "00000"
@@ -378,9 +410,10 @@ fn what_would_be_lost_or_break_a_copy_is_kept_or_refused(group: &mut Group) {
     psql.ok("CREATE DOMAIN required AS int NOT NULL; CREATE TYPE pair AS (a int); CREATE TABLE pairs (p pair)");
     psql.ok("BEGIN; CREATE TYPE one AS (a required); CREATE TABLE ones (o one); COMMIT");
     psql.ok("ALTER TYPE one RENAME ATTRIBUTE a TO b");
-    // The copy meets a row that this constraint no longer admits.
-    psql.ok("CREATE TYPE state AS ENUM ('a'); CREATE TABLE states (s state CHECK (s::text = 'a'))");
-    psql.ok("INSERT INTO states VALUES ('a'); ALTER TYPE state RENAME VALUE 'a' TO 'b'");
+    // The copy meets a row that these constraints no longer admit.
+    psql.ok("CREATE TYPE state AS ENUM ('a'); CREATE DOMAIN first AS state CHECK (VALUE::text = 'a')");
+    psql.ok("CREATE TABLE states (s state CHECK (s::text = 'a'), f first, name text UNIQUE)");
+    psql.ok("INSERT INTO states VALUES ('a', 'a'); ALTER TYPE state RENAME VALUE 'a' TO 'b'");
     let insert = "WITH i AS (INSERT INTO t (oid, amount, note) VALUES (0, 2140000001, current_setting('app.tenant', true))) SELECT";
     psql.ok(&format!("BEGIN; SELECT enter(); COPY t TO STDOUT; {insert}; COMMIT"));
     assert_eq!(psql.ok("SELECT note FROM t WHERE oid = 0 AND amount = 2140000001"), "acme");
@@ -395,6 +428,9 @@ fn what_would_be_lost_or_break_a_copy_is_kept_or_refused(group: &mut Group) {
         ("ALTER TABLE t ADD source regclass[]", "0A000"),
         ("ALTER TABLE t ADD document xml", "0A000"),
         ("ALTER TABLE t ALTER note SET STORAGE PLAIN", "0A000"),
+        ("ALTER TABLE states ALTER name SET STORAGE EXTERNAL", "0A000"),
+        ("ALTER TABLE states ALTER name SET COMPRESSION pglz", "0A000"),
+        ("ALTER TABLE t ALTER note SET STORAGE EXTERNAL", "00000"),
         ("ALTER TYPE pair ADD ATTRIBUTE b required", "0A000"),
         ("CREATE STATISTICS numbers ON (note::int) FROM t", "0A000"),
         ("ALTER TABLE t ADD CHECK (date_trunc('day', at) = at)", "0A000"),
@@ -418,6 +454,7 @@ fn what_would_be_lost_or_break_a_copy_is_kept_or_refused(group: &mut Group) {
     group.await_equal("SELECT string_agg(t::text, '' ORDER BY oid), (TABLE odd.f) FROM odd.t");
     assert!(group.log(4).contains("replaced by a copy"));
     group.await_equal("SELECT relchecks FROM pg_class WHERE relname = 'states'");
+    group.await_equal("SELECT contype FROM pg_constraint WHERE conname = 'first_check'");
     psql.ok("DROP SCHEMA odd CASCADE");
 }
 

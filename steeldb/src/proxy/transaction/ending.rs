@@ -12,10 +12,10 @@ use super::Transaction;
 use crate::effects::Effects;
 use crate::limits::PART_BYTES;
 use crate::messages::Verdict;
-use crate::protocol::{Action, Endorsement, Part, Reply, Report, Request, Session, Status, Wish};
+use crate::protocol::{Action, Endorsement, Part, Reply, Report, Request, Session, Status, Step, Wish};
 use crate::proxy::ballot::{Ballot, Finding};
 use crate::proxy::order::LINGER;
-use crate::sql;
+use crate::sql::{self, Scope};
 
 /// A check goes to as few replicas as it needs, and to the others when those take this much longer than the master has.
 const LATE_AFTER: Duration = Duration::from_millis(250);
@@ -160,7 +160,10 @@ impl Transaction {
             }
         }
         Err(ballot.finding(|step, commits| {
-            commits > self.begun.commits && self.first_unstable.is_some_and(|first| first <= step)
+            // A new index is also computed for deleted rows, which each replica keeps for a time of its own.
+            let changes_schema = |step: &Step| Scope::of(&step.statement.sql) == Some(Scope::Schema);
+            self.script.get(step).is_some_and(changes_schema)
+                || (commits > self.begun.commits && self.first_unstable.is_some_and(|first| first <= step))
         }))
     }
 
