@@ -4,13 +4,16 @@
 //! say what it is, and no COMMIT can hide behind them. What words cannot show, `postgres/setup` refuses in the
 //! database.
 
+mod catalogs;
 mod edits;
 mod rewriting;
 mod shapes;
 mod target;
 mod ties;
 mod tokens;
+mod tree;
 
+pub use catalogs::reads_catalogs;
 use postgresql_cst_parser::{ParserError, ResolvedNode};
 pub use rewriting::{Names, in_former_schema_change, in_query, in_schema_change};
 pub use target::target;
@@ -73,19 +76,6 @@ const TOKENS_MAX: usize = 2000;
 /// They tell how one replica stores a table.
 const SIZES: [&str; 4] = ["pg_table_size", "pg_indexes_size", "pg_relation_size", "pg_total_relation_size"];
 
-/// How the functions begin that take or give object identifiers.
-const CATALOG_FUNCTIONS: [&str; 9] = [
-    "pg_get_",
-    "pg_table_is",
-    "pg_type_is",
-    "pg_function_is",
-    "pg_partition_",
-    "pg_relation_is",
-    "format_type",
-    "obj_desc",
-    "col_desc",
-];
-
 pub fn kind(sql: &str) -> Result<Kind, Report> {
     if sql.contains('\0') {
         return Err(Report::new("22021", "a statement cannot contain a zero byte"));
@@ -123,14 +113,14 @@ pub fn kind(sql: &str) -> Result<Kind, Report> {
         _ if parse(sql).is_some_and(|tree| tree.is_err()) => return Err(Report::new("42601", "syntax error")),
         _ => return Err(refusal(&words)),
     };
-    let defines_function = || matches!(object(&words[1..]), Some("function" | "procedure"));
+    let stores_text = || words[0] == "comment" || matches!(object(&words[1..]), Some("function" | "procedure"));
     let mut previous = None;
     for token in Tokens::new(sql) {
         // They would see the locks of unordered transactions, which only the master has.
         if token.is("nowait") || (token.is("locked") && previous.is_some_and(|it: Token| it.is("skip"))) {
             return Err(Report::unsupported("NOWAIT and SKIP LOCKED differ between replicas; wait for the lock"));
         }
-        if kind == Kind::Replicated(Scope::Schema) && is_relative_time(token) && !has("enum") && !defines_function() {
+        if kind == Kind::Replicated(Scope::Schema) && is_relative_time(token) && !has("enum") && !stores_text() {
             let message =
                 format!("{} in a change of the schema can be the time of each replica's own clock", token.text);
             return Err(Report::unsupported(message).with_hint("Write now() for a time, and E'..' for a text."));
@@ -183,29 +173,6 @@ pub fn setting(sql: &str) -> Option<(String, bool)> {
         name => name,
     };
     Some((name.to_owned(), is_local))
-}
-
-/// Whether it only reads, and names the catalogs or their functions. Its numbers may then be object identifiers.
-pub fn reads_catalogs(sql: &str) -> bool {
-    let (mut tokens, mut names_catalog, mut casts) = (Tokens::new(sql).peekable(), false, [false; 2]);
-    if !tokens.peek().is_some_and(|first| first.is_any(&["select", "with", "table", "values", "(", "prepare", "copy"]))
-    {
-        return false;
-    }
-    while let Some(token) = tokens.next() {
-        if token.is_any(&["insert", "update", "delete", "merge"]) {
-            return false;
-        }
-        let name = if matches!(token.class, Class::Word | Class::QuotedName) { token.unquoted() } else { "" };
-        let starts = |start: &str| name.get(..start.len()).is_some_and(|found| found.eq_ignore_ascii_case(start));
-        names_catalog |= match tokens.peek().map(|next| next.text) {
-            Some("(") => CATALOG_FUNCTIONS.iter().any(|start| starts(start)),
-            Some(".") => starts("information_schema"),
-            _ => starts("pg_"),
-        };
-        casts = [casts[0] || token.is("oid"), casts[1] || token.is_any(&["regclass", "regtype"])];
-    }
-    names_catalog || casts == [true; 2]
 }
 
 /// The functions that a change of the schema would call for rows that exist, or for a constant.
@@ -359,25 +326,6 @@ mod tests {
             "select 1\0",
         ] {
             assert!(kind(sql).is_err(), "{sql}");
-        }
-    }
-
-    #[test]
-    fn only_a_reader_of_the_catalogs_has_object_identifiers() {
-        for sql in [
-            "table pg_class",
-            "select pg_catalog.pg_get_viewdef(1)",
-            "select 't'::regclass::oid",
-            "table information_schema.t",
-        ] {
-            assert!(reads_catalogs(sql), "{sql}");
-        }
-        for sql in [
-            "select pg_catalog.count(*), pg_sleep(0), nextval('s'::regclass) from t",
-            "select 'pg_class' from t where oid = 1",
-            "with i as (insert into t select oid from pg_class) select 1",
-        ] {
-            assert!(!reads_catalogs(sql), "{sql}");
         }
     }
 

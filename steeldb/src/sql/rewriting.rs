@@ -8,7 +8,7 @@ use super::edits::{Edits, edited};
 use super::shapes::Shapes;
 use super::{Class, Kind, Scope, Token, Tokens, kind, literal};
 
-/// What the names in a statement stand for, without their schemas.
+/// What the names in a statement stand for. Only a table whose namesakes have other keys is also listed with its schema.
 #[derive(Default, serde::Deserialize)]
 pub struct Names {
     pub tables: HashMap<String, SortColumns>,
@@ -152,6 +152,13 @@ fn clocks_as_casts(sql: &str, offset: usize, has_body: bool) -> Edits {
             edits.push((offset + token.start..offset + end, cast + &alias));
         } else if has_body && let Some((start, body)) = body(token) {
             edits.extend(clocks_as_casts(body, offset + start, false));
+        } else if has_body
+            && previous.is_some_and(|it| it.is_any(&["as", "do"]))
+            && let Some(quoted) = token.text.strip_prefix('\'').and_then(|rest| rest.strip_suffix('\''))
+        {
+            let body = quoted.replace("''", "'");
+            let body = edited(&body, clocks_as_casts(&body, 0, false)).replace('\'', "''");
+            edits.push((offset + token.start..offset + token.end(), format!("'{body}'")));
         }
         previous = Some(token);
     }
@@ -212,6 +219,14 @@ mod tests {
             ),
             "create function f(a date =  CAST(now() AS date)) as $b$ select  now() AS \"current_timestamp\",  \
              CAST(now() AS time (2)) AS \"localtime\", $$localtime$$ $b$"
+        );
+    }
+
+    #[test]
+    fn a_body_in_single_quotes_is_rewritten_apart_from_its_own_strings() {
+        assert_eq!(
+            in_schema_change("do 'begin a := ''current_date'' || current_timestamp; end'"),
+            "do 'begin a := ''current_date'' ||  now(); end'"
         );
     }
 

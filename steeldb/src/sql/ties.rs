@@ -9,14 +9,17 @@ use postgresql_cst_parser::ResolvedNode as Node;
 use postgresql_cst_parser::syntax_kind::SyntaxKind as Syntax;
 
 use super::edits::edited;
-use super::rewriting::Names;
+use super::rewriting::{Names, SortColumns};
 use super::shapes::Additions;
+use super::tree::{
+    child, elements, end, has, has_source, is_own_aggregate, last_name, part, qualifier, select_of, text,
+};
 use super::{Token, Tokens, fits_parser, parse};
 
 /// Aggregates and window functions that depend on the order of their input, and not on which rows are peers.
 const AGGREGATES: [&str; 7] =
     ["string_agg", "array_agg", "json_agg", "jsonb_agg", "json_object_agg", "jsonb_object_agg", "xmlagg"];
-const WINDOWS: [&str; 4] = ["row_number", "lag", "lead", "ntile"];
+const WINDOWS: [&str; 5] = ["row_number", "lag", "lead", "ntile", "first_value"];
 
 /// Whether [`break_ties`] could change it, by its words alone.
 pub fn may_have_ties(sql: &str) -> bool {
@@ -85,13 +88,16 @@ impl Ties<'_> {
         let limit = part(whole, &[Syntax::select_limit, Syntax::opt_select_limit]);
         let distinct = child(select, Syntax::distinct_clause);
         let distinct_on = distinct.and_then(|clause| child(clause, Syntax::expr_list));
-        let is_consumed_in_order =
-            matches!(user.kind(), Syntax::insert_rest | Syntax::DeclareCursorStmt) || first == Syntax::ARRAY;
+        let is_consumed_in_order = matches!(user.kind(), Syntax::insert_rest | Syntax::DeclareCursorStmt)
+            || first == Syntax::ARRAY
+            || (user.kind() == Syntax::table_ref && select_of(user).is_some_and(collects_rows));
         let targets = part(select, &[Syntax::target_list, Syntax::opt_target_list])?;
         let has_columns = has(targets, Syntax::columnref) || has(targets, Syntax::Star);
         let has_choice =
             sort.is_some() || distinct_on.is_some() || (has_columns && (limit.is_some() || is_consumed_in_order));
-        if !has_choice || limit.is_some_and(|limit| has(limit, Syntax::TIES)) {
+        // An index gives the nearest neighbours only if the distance is the only key.
+        let seeks_nearest = sort.is_some_and(|sort| text(sort).contains("<->"));
+        if !has_choice || seeks_nearest || limit.is_some_and(|limit| has(limit, Syntax::TIES)) {
             return None;
         }
         let from = self.keys_of(select)?;
@@ -99,8 +105,17 @@ impl Ties<'_> {
             return None;
         }
         let keys = if distinct.is_some() && distinct_on.is_none() {
-            let count = if has(targets, Syntax::Star) { 0 } else { elements(targets, Syntax::target_el).len() };
-            (1..=count).map(|place| place.to_string()).collect()
+            let columns = elements(targets, Syntax::target_el);
+            if has(targets, Syntax::Star) {
+                let is_selected = |key: &String| {
+                    columns
+                        .iter()
+                        .any(|it| text(it).strip_suffix(".*").is_some_and(|name| key.starts_with(&format!("{name}."))))
+                };
+                from.list.into_iter().filter(is_selected).collect()
+            } else {
+                (1..=columns.len()).map(|place| place.to_string()).collect()
+            }
         } else if let Some(group) = child(select, Syntax::group_clause) {
             let items = elements(group, Syntax::group_by_item).into_iter();
             let plain = |item: &Node| child(item, Syntax::a_expr).filter(|it| !has(it, Syntax::implicit_row)).map(text);
@@ -117,7 +132,7 @@ impl Ties<'_> {
 
     fn for_call(&self, call: &Node) -> Option<(usize, String)> {
         let (name, expression) = (last_name(child(call, Syntax::func_name)?)?, call.parent()?);
-        let select = call.ancestors().find(|node| node.kind() == Syntax::simple_select)?;
+        let select = select_of(call)?;
         let is_in_targets = part(select, &[Syntax::target_list, Syntax::opt_target_list])?
             .text_range()
             .contains_range(call.text_range());
@@ -126,18 +141,29 @@ impl Ties<'_> {
             return None;
         }
         let holder = match child(expression, Syntax::over_clause) {
-            None if AGGREGATES.contains(&&name[..]) && !is_distinct => call,
-            Some(over) if WINDOWS.contains(&&name[..]) && !self.aggregates(select, None) => {
-                let is_plain =
-                    |it: &&Node| part(it, &[Syntax::opt_existing_window_name, Syntax::opt_frame_clause]).is_none();
-                child(over, Syntax::window_specification).filter(is_plain)?
+            None if AGGREGATES.contains(&&name[..]) && !is_distinct && is_own_aggregate(call, select) => call,
+            Some(over) if !self.aggregates(select, None) => {
+                let window = child(over, Syntax::window_specification)?;
+                // Other frames, and functions like `rank`, depend on which rows are peers.
+                let is_positional = match child(window, Syntax::opt_frame_clause) {
+                    None => WINDOWS.contains(&&name[..]),
+                    Some(frame) => {
+                        let is_ranking = name.ends_with("rank") || name == "cume_dist";
+                        frame.first_token()?.kind() == Syntax::ROWS && !has(frame, Syntax::EXCLUDE) && !is_ranking
+                    }
+                };
+                Some(window).filter(|_| is_positional && child(window, Syntax::opt_existing_window_name).is_none())?
             }
             _ => return None,
         };
         let (keys, sort) = (self.keys_of(select)?, part(holder, &[Syntax::sort_clause, Syntax::opt_sort_clause]));
         let lead = if sort.is_some() { "," } else { " ORDER BY" };
         let is_wanted = is_in_targets && !keys.list.is_empty() && (sort.is_some() || !keys.has_other_than_tables);
-        is_wanted.then(|| (end(holder) - 1, format!("{lead} {}", keys.list.join(", "))))
+        let (at, blank) = match child(holder, Syntax::opt_frame_clause) {
+            Some(frame) => (frame.text_range().start().into(), " "),
+            None => (end(holder) - 1, ""),
+        };
+        is_wanted.then(|| (at, format!("{lead} {}{blank}", keys.list.join(", "))))
     }
 
     /// Whether the select may have groups, so that it cannot name the columns of a row.
@@ -146,7 +172,11 @@ impl Ties<'_> {
             let name =
                 child(node, Syntax::func_application).and_then(|call| last_name(child(call, Syntax::func_name)?));
             let is_known = name.is_some_and(|name| self.names.aggregates.contains(&name));
-            (is_known || node.kind() == Syntax::json_aggregate_func) && child(node, Syntax::over_clause).is_none()
+            let is_of_subquery =
+                || select_of(node).is_some_and(|inner| inner != select && is_own_aggregate(node, inner));
+            (is_known || node.kind() == Syntax::json_aggregate_func)
+                && child(node, Syntax::over_clause).is_none()
+                && !is_of_subquery()
         };
         let clauses =
             select.children().filter(|node| !matches!(node.kind(), Syntax::from_clause | Syntax::where_clause));
@@ -155,7 +185,7 @@ impl Ties<'_> {
     }
 
     fn keys_of(&self, select: &Node) -> Option<Keys> {
-        let mut keys = Keys::default();
+        let (mut keys, mut others) = (Keys::default(), Vec::new());
         let mut items = elements(child(select, Syntax::from_clause)?, Syntax::table_ref);
         items.reverse();
         while let Some(item) = items.pop() {
@@ -165,22 +195,62 @@ impl Ties<'_> {
                 continue;
             }
             let relation = child(item, Syntax::relation_expr).and_then(|it| elements(it, Syntax::qualified_name).pop());
-            let table =
-                relation.filter(|name| !is_built_in(name)).and_then(last_name).filter(|name| !self.ctes.contains(name));
-            let table = table.and_then(|name| self.names.tables.get(&name));
+            let table = relation.filter(|name| !is_built_in(name)).and_then(|name| self.table(name));
             keys.has_other_than_tables |= table.is_none();
             let Some(name) = alias.map_or(relation, |alias| elements(alias, Syntax::ColId).first().copied()).map(text)
             else {
                 continue;
             };
+            if table.is_none() {
+                others.push(name);
+                continue;
+            }
             let table = table.filter(|_| !alias.is_some_and(|alias| has(alias, Syntax::name_list)));
             keys.list.extend(table.iter().flat_map(|table| &table.columns).map(|column| format!("{name}.{column}")));
             if !table.is_some_and(|table| table.is_key) {
                 keys.list.push(format!("ROW({name}.*)::text"));
             }
         }
+        if !others.is_empty() {
+            let columns = used_columns(select, &others);
+            keys.list.extend((!columns.is_empty()).then(|| format!("ROW({})::text", columns.join(", "))));
+        }
         Some(keys)
     }
+
+    fn table(&self, name: &Node) -> Option<&SortColumns> {
+        let parts: Vec<String> = Tokens::new(&text(name)).filter(|it| !it.is(".")).map(|it| it.name()).collect();
+        let last = parts.last().filter(|last| parts.len() > 1 || !self.ctes.contains(last))?;
+        self.names.tables.get(&parts.join(".")).or_else(|| self.names.tables.get(last))
+    }
+}
+
+/// The columns of these views, subqueries or functions that the targets may use. To name another would compute it.
+fn used_columns(select: &Node, sources: &[String]) -> Vec<String> {
+    let Some(targets) = part(select, &[Syntax::target_list, Syntax::opt_target_list]) else { return Vec::new() };
+    if elements(targets, Syntax::target_el).iter().any(|target| text(target) == "*") {
+        return sources.iter().map(|name| format!("{name}.*")).collect();
+    }
+    let names: Vec<String> = sources.iter().flat_map(|name| Tokens::new(name).map(|token| token.name())).collect();
+    let is_meant = |column: &&Node| {
+        let inner = select_of(column).filter(|inner| *inner != select);
+        match qualifier(column) {
+            Some(name) => names.contains(&name) && !inner.is_some_and(|inner| has_source(inner, &name)),
+            None => inner.is_none(),
+        }
+    };
+    let mut columns: Vec<String> =
+        elements(targets, Syntax::columnref).into_iter().filter(is_meant).map(text).collect();
+    columns.sort_unstable();
+    columns.dedup();
+    columns
+}
+
+/// Whether one of its targets depends on the order of its rows.
+fn collects_rows(select: &Node) -> bool {
+    let calls =
+        part(select, &[Syntax::target_list, Syntax::opt_target_list]).into_iter().flat_map(|it| it.descendants());
+    calls.filter(|it| it.kind() == Syntax::func_name).filter_map(last_name).any(|name| AGGREGATES.contains(&&name[..]))
 }
 
 /// A call in HAVING, DISTINCT ON or ORDER BY must give the same value as its twin among the targets.
@@ -193,60 +263,21 @@ fn has_ordered_call_outside_targets(select: &Node) -> bool {
     names.any(|name| AGGREGATES.contains(&&name[..]) || WINDOWS.contains(&&name[..]))
 }
 
-fn child(node: &Node, kind: Syntax) -> Option<&Node> {
-    part(node, &[kind])
-}
-
-fn part<'a>(node: &'a Node, kinds: &[Syntax]) -> Option<&'a Node> {
-    node.children().find(|child| kinds.contains(&child.kind()))
-}
-
-fn has(node: &Node, kind: Syntax) -> bool {
-    node.descendants_with_tokens().any(|it| it.kind() == kind)
-}
-
-/// The outermost nodes of this kind below a node, except within the condition of a join.
-fn elements(node: &Node, kind: Syntax) -> Vec<&Node> {
-    let (mut found, mut open) = (Vec::new(), node.children().collect::<Vec<_>>());
-    while let Some(node) = open.pop() {
-        if node.kind() == kind {
-            found.push(node);
-        } else if node.kind() != Syntax::join_qual {
-            open.extend(node.children());
-        }
-    }
-    found.reverse();
-    found
-}
-
-fn text(node: &Node) -> String {
-    node.text().to_string()
-}
-
-fn last_name(node: &Node) -> Option<String> {
-    Tokens::new(&text(node)).last().map(|token| token.name())
-}
-
 /// Whether the name has one of PostgreSQL's own schemas. A client's table may be called like a relation there.
 fn is_built_in(name: &Node) -> bool {
     Tokens::new(&text(name)).any(|token| matches!(&token.name()[..], "information_schema" | "pg_catalog"))
-}
-
-fn end(node: &Node) -> usize {
-    node.text_range().end().into()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::sql::TOKENS_MAX;
-    use crate::sql::rewriting::SortColumns;
 
     /// What is to be added stands between `<` and `>`.
     #[test]
     fn keys_are_added_where_there_is_a_choice_and_where_they_are_allowed() {
         let table = |name: &str, is_key| (name.to_owned(), SortColumns { columns: vec!["k".to_owned()], is_key });
-        let tables = [table("t", true), table("u", false)].into();
+        let tables = [table("t", true), table("u", false), table("keyed.u", true)].into();
         let names = Names { tables, aggregates: ["count", "string_agg"].map(str::to_owned).into(), ..Names::default() };
         for marked in [
             "select a from t< ORDER BY t.k > limit 1",
@@ -260,7 +291,18 @@ mod tests {
             "select row_number() over (partition by a< ORDER BY t.k>), rank() over () from t",
             "insert into u select * from t< ORDER BY t.k >",
             "declare c cursor for select a from t as x (a)< ORDER BY ROW(x.*)::text >",
-            "select a from v order by a<, ROW(v.*)::text >",
+            "select a, (select v.b + c from u), t.d from v, t order by a<, t.k, ROW(a, v.b)::text >",
+            "select * from v order by a<, ROW(v.*)::text >",
+            "select a from keyed.u< ORDER BY keyed.u.k > limit 1",
+            "select a, (select count(*) from u), (select count(x.a) from u x) from t order by a<, t.k >",
+            "select (select count(t.a) from u) from t order by 1",
+            "select (select string_agg(t.a, '') from u) from t",
+            "select a, (select b from u group by b order by string_agg(b, '')<, b >) from t group by a",
+            "select string_agg(x.a, '') from (select a from t< ORDER BY t.k >) x",
+            "select count(a) over (order by a <, t.k >rows 1 preceding), rank() over (rows 1 preceding) from t",
+            "select count(a) over (order by a), count(a) over (order by a range current row) from t",
+            "select distinct t.* from t, u order by a<, t.k >",
+            "create table n as select a from t< ORDER BY t.k > limit 1",
             "select a from v limit 1",
             "insert into u select a from information_schema.t",
             "select a from t",
@@ -276,6 +318,12 @@ mod tests {
             let plain: String = marked.split(['<', '>']).step_by(2).collect();
             assert_eq!(break_ties(&plain, &names), marked.replace(['<', '>'], ""));
         }
+    }
+
+    #[test]
+    fn a_search_for_nearest_neighbours_keeps_its_index() {
+        let sql = "select a from v order by p <-> point(1, 1) limit 1";
+        assert_eq!(break_ties(sql, &Names::default()), sql);
     }
 
     #[test]
