@@ -45,7 +45,6 @@ log_min_error_statement = panic
 log_checkpoints = off
 steeldb.now = 0
 steeldb.seed = ''
-steeldb.randoms = 0
 steeldb.changes = 0
 steeldb.hints = ''
 steeldb.schema = ''

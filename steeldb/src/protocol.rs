@@ -254,6 +254,9 @@ pub struct Answer {
     /// Whether the transaction seems to have effects.
     #[prost(bool, tag = "11")]
     pub has_written: bool,
+    /// In the last piece: the settings that PostgreSQL reports to drivers, as far as the transaction has changed them.
+    #[prost(btree_map = "string, string", tag = "12")]
+    pub settings: std::collections::BTreeMap<String, String>,
 }
 
 impl Answer {

@@ -82,3 +82,30 @@ pub fn map_values(body: &Bytes, mut replace: impl FnMut(usize, &[u8]) -> Option<
     output.put_slice(&rest);
     Some(output)
 }
+
+/// A column of a RowDescription.
+pub struct Column<'a> {
+    /// Its name, type and modifier.
+    pub shape: [&'a [u8]; 2],
+    pub is_binary: bool,
+}
+
+/// After its name, each has table (4 bytes), number (2), type (4), size (2), modifier (4) and format (2).
+pub fn columns(body: &[u8]) -> impl Iterator<Item = Column<'_>> {
+    let mut rest = body.get(2..).unwrap_or_default();
+    std::iter::from_fn(move || {
+        let name = rest.split_off(..=rest.iter().position(|byte| *byte == 0)?)?;
+        let fields = rest.split_off(..18)?;
+        Some(Column { shape: [name, &fields[6..16]], is_binary: fields[17] == 1 })
+    })
+}
+
+/// Whether the formats and values of a Bind ask for each column of the result in the binary format.
+pub fn result_formats(binding: &[u8]) -> Option<impl Fn(usize) -> bool> {
+    let mut rest = Bytes::copy_from_slice(if binding.is_empty() { &[0; 6] } else { binding });
+    let formats = 2 * usize::from(rest.try_get_u16().ok()?);
+    (formats <= rest.len()).then(|| rest.advance(formats))?;
+    take_values(&mut rest)?;
+    let count = rest.try_get_u16().ok()?;
+    Some(move |column| rest.get(if count == 1 { 1 } else { 2 * column + 1 }) == Some(&1))
+}

@@ -55,6 +55,11 @@ impl Fingerprint {
         piece.rows.iter().for_each(|row| self.add_row(row));
         if !piece.has_more {
             self.in_order(4, piece.tag.as_bytes());
+            piece
+                .settings
+                .iter()
+                .flat_map(|(name, value)| [name, value])
+                .for_each(|it| self.in_order(8, it.as_bytes()));
             self.error = piece.error.as_ref().map(|error| error.code.clone());
         }
     }

@@ -44,6 +44,11 @@ impl Report {
         self
     }
 
+    pub fn with_routine(mut self, routine: &str) -> Self {
+        self.fields.insert(b'R'.into(), routine.to_owned());
+        self
+    }
+
     pub fn without_position(mut self) -> Self {
         self.fields.remove(&b'P'.into());
         self

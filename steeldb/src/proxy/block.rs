@@ -1,9 +1,11 @@
 //! A connection's transaction block, by PostgreSQL's rules: explicit or implicit, sound or failed.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use super::group::Group;
 use super::local::Modes;
+use super::startup::Settings;
 use super::transaction::Transaction;
 use crate::messages::Mode;
 use crate::protocol::{Answer, Report, Session, Step};
@@ -15,6 +17,8 @@ pub struct Block {
     connection: u64,
     /// What the last commit has left.
     pub session: Session,
+    /// See [`Answer::settings`].
+    uncommitted: Settings,
     /// Begun at the first statement that needs the replicas.
     transaction: Option<Transaction>,
     /// Why the replicas no longer have it. Only its end helps, but drivers first go back to a savepoint.
@@ -30,9 +34,21 @@ pub struct Block {
 
 impl Block {
     pub fn new(group: Arc<Group>, connection: u64) -> Self {
-        let (session, transaction, doom, modes, notices) = Default::default();
+        let (session, uncommitted, transaction, doom, modes, notices) = Default::default();
         let (is_explicit, has_failed, was_disturbed) = (false, false, false);
-        Self { group, connection, session, transaction, doom, is_explicit, has_failed, was_disturbed, modes, notices }
+        Self {
+            group,
+            connection,
+            session,
+            uncommitted,
+            transaction,
+            doom,
+            is_explicit,
+            has_failed,
+            was_disturbed,
+            modes,
+            notices,
+        }
     }
 
     /// The byte of ReadyForQuery.
@@ -55,6 +71,17 @@ impl Block {
 
     pub const fn is_idle(&self) -> bool {
         !self.is_explicit && self.transaction.is_none()
+    }
+
+    pub fn savepoints(&self) -> usize {
+        self.transaction.as_ref().map_or(0, Transaction::savepoints)
+    }
+
+    /// The settings that its statements meet now, as far as drivers are told of them.
+    pub fn settings(&self) -> Cow<'_, Settings> {
+        let mut settings = Cow::Borrowed(&self.session.settings);
+        self.uncommitted.iter().for_each(|(name, value)| _ = settings.to_mut().insert(name.clone(), value.clone()));
+        settings
     }
 
     pub const fn fail(&mut self) {
@@ -126,7 +153,11 @@ impl Block {
                 Err(error.with_hint("Its value could differ between replicas. Let the application supply it."))
             }
             Some(error) => Err(error),
-            None => Ok(piece),
+            None if piece.has_more => Ok(piece),
+            None => {
+                self.uncommitted = std::mem::take(&mut piece.settings);
+                Ok(piece)
+            }
         }
     }
 
@@ -179,6 +210,7 @@ impl Block {
 
     fn end(&mut self) -> Result<Option<Transaction>, Report> {
         (self.is_explicit, self.has_failed, self.was_disturbed, self.modes) = (false, false, false, Modes::default());
+        self.uncommitted.clear();
         self.doom.take().map_or(Ok(self.transaction.take()), Err)
     }
 }

@@ -5,8 +5,10 @@ use std::collections::{HashMap, VecDeque};
 
 use bytes::Bytes;
 
+use crate::messages::{Mode, Step};
 use crate::protocol::{Answer, Report};
 use crate::sql::{self, Token, Tokens};
+use crate::wire;
 
 #[derive(Default)]
 pub struct Cursors(HashMap<String, Cursor>);
@@ -16,6 +18,8 @@ struct Cursor {
     rows: VecDeque<Bytes>,
     /// Whether the transaction that has declared it has committed.
     is_confirmed: bool,
+    /// Until then, how many of its savepoints are older.
+    savepoints: usize,
 }
 
 /// The name and the query of a DECLARE WITH HOLD.
@@ -38,11 +42,16 @@ pub fn declaration(sql: &str) -> Result<Option<(String, &str)>, Report> {
 }
 
 impl Cursors {
-    pub fn declare(&mut self, name: String, Answer { columns, rows, .. }: Answer) -> Result<(), Report> {
+    pub fn declare(
+        &mut self,
+        name: String,
+        Answer { columns, rows, .. }: Answer,
+        savepoints: usize,
+    ) -> Result<(), Report> {
         if self.0.contains_key(&name) {
             return Err(Report::new("42P03", format!("cursor \"{name}\" already exists")));
         }
-        self.0.insert(name, Cursor { columns, rows: rows.into(), is_confirmed: false });
+        self.0.insert(name, Cursor { columns, rows: rows.into(), is_confirmed: false, savepoints });
         Ok(())
     }
 
@@ -61,12 +70,19 @@ impl Cursors {
         });
     }
 
+    /// Follows a RELEASE or a ROLLBACK TO that has left so many savepoints.
+    pub fn on_savepoints(&mut self, left: usize, is_rollback: bool) {
+        self.0.retain(|_, cursor| cursor.is_confirmed || !is_rollback || cursor.savepoints < left);
+        self.0.values_mut().for_each(|cursor| cursor.savepoints = cursor.savepoints.min(left));
+    }
+
     pub fn clear(&mut self) {
         self.0.clear();
     }
 
-    /// Answers a FETCH, MOVE or CLOSE of one of them. Without `is_run` it only describes.
-    pub fn answer(&mut self, sql: &str, is_run: bool) -> Option<Result<Answer, Report>> {
+    /// Answers a FETCH, MOVE or CLOSE of one of them.
+    pub fn answer(&mut self, statement: &Step) -> Option<Result<Answer, Report>> {
+        let (sql, is_run) = (&statement.sql, statement.mode() == Mode::Run);
         let verb = Tokens::new(sql).next().filter(|first| first.is_any(&["fetch", "move", "close"]))?;
         let tokens: Vec<Token> =
             sql::outer_tokens(sql).skip(1).filter(|token| !token.is_any(&[";", "from", "in", "forward"])).collect();
@@ -75,6 +91,14 @@ impl Cursors {
         let columns = cursor.columns.clone().filter(|_| verb.is("fetch"));
         if !is_run {
             return Some(Ok(Answer { columns, ..Answer::default() }));
+        }
+        let is_binary = wire::result_formats(&statement.binding)?;
+        let stored = columns.as_deref().unwrap_or_default();
+        if wire::columns(stored).enumerate().any(|(place, column)| column.is_binary != is_binary(place)) {
+            let message = "a cursor WITH HOLD gives its rows only in the format, text or binary, of its DECLARE";
+            return Some(Err(
+                Report::unsupported(message).with_hint("Fetch it as it was declared, or leave WITH HOLD out.")
+            ));
         }
         if verb.is("close") {
             self.0.remove(&name.name());

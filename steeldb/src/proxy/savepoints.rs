@@ -9,6 +9,10 @@ use crate::sql::{self, Tokens};
 pub struct Savepoints(Vec<String>);
 
 impl Savepoints {
+    pub const fn count(&self) -> usize {
+        self.0.len()
+    }
+
     /// Follows a statement that is about to run.
     pub fn follow(&mut self, sql: &str) -> Result<(), Report> {
         let verb = Tokens::new(sql).next().filter(|verb| verb.is_any(&["savepoint", "release", "rollback"]));

@@ -1,5 +1,6 @@
-//! The messages of one connection, in the simple and the extended protocol. Prepared statements and portals live here.
+//! The messages of one connection, in the simple and the extended protocol.
 
+mod prepared;
 mod statements;
 
 use std::collections::HashMap;
@@ -7,15 +8,15 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes, BytesMut};
-use prost::Message;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
+use self::prepared::{Portal, Prepared};
 use super::block::Block;
 use super::cursors::Cursors;
 use super::group::{Group, random};
 use super::startup::{self, Settings, Startup};
-use crate::messages::{Mode, Step};
-use crate::protocol::{Answer, Report};
+use crate::messages::Step;
+use crate::protocol::Report;
 use crate::sql::{self, literal};
 use crate::wire::{self, Frame};
 
@@ -43,7 +44,7 @@ pub struct Session<S> {
     startup: Settings,
     reported: Settings,
     /// Shared with the copy from which a second attempt starts.
-    prepared: Arc<HashMap<String, Step>>,
+    prepared: Arc<HashMap<String, Prepared>>,
     /// The text of each PREPARE, by its name.
     preparations: HashMap<String, String>,
     portals: HashMap<String, Portal>,
@@ -60,12 +61,6 @@ pub struct Session<S> {
     has_copied_in: bool,
     /// Where the output of the present transaction begins.
     unconfirmed: usize,
-}
-
-struct Portal {
-    step: Step,
-    /// Once it has run: the rows that the application has not fetched.
-    answer: Option<Answer>,
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
@@ -125,7 +120,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
             bytes += frame.body.len() + size_of_val(&frame);
             // What is left of a COPY that has failed.
             frames.extend((!matches!(kind, b'd' | b'c' | b'f')).then_some(frame));
-            let is_copy = kind == b'E' && self.input.first() == Some(&b'd');
+            // Some drivers send the data of a COPY without waiting to be asked.
+            if kind == b'E' && self.input.is_empty() {
+                self.read_more().await?;
+            }
+            let is_copy = kind == b'E' && matches!(self.input.first(), Some(b'd' | b'c'));
             if matches!(kind, b'Q' | b'S' | b'H' | b'F')
                 || is_copy
                 || (kind == b'E' && bytes > BATCH_BYTES_MAX)
@@ -170,11 +169,15 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
             if let Some(frame) = wire::take(&mut self.input, MESSAGE_BYTES_MAX)? {
                 return Ok(Some(frame));
             }
-            wire::reserve(&mut self.input);
-            if self.stream.read_buf(&mut self.input).await? == 0 {
+            if self.read_more().await? == 0 {
                 return Ok(None);
             }
         }
+    }
+
+    async fn read_more(&mut self) -> io::Result<usize> {
+        wire::reserve(&mut self.input);
+        self.stream.read_buf(&mut self.input).await
     }
 
     /// What is sent cannot be taken back.
@@ -221,9 +224,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
                 }
             }
         }
-        if self.reported != self.block.session.settings {
-            startup::report(&self.block.session.settings, Some(&self.reported), &mut self.output);
-            self.reported.clone_from(&self.block.session.settings);
+        let settings = self.block.settings();
+        if self.reported != *settings {
+            startup::report(&settings, Some(&self.reported), &mut self.output);
+            self.reported = settings.into_owned();
         }
         if is_whole {
             wire::put(&mut self.output, b'Z', &[&[self.block.status()]]);
@@ -245,18 +249,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
         match kind {
             b'Q' => self.query(&text(&mut body)?).await?,
             b'P' => {
-                let (name, sql) = (text(&mut body)?, text(&mut body)?);
-                self.check_new_statement(&name)?;
-                Arc::make_mut(&mut self.prepared).insert(name, Step { sql, types: body.into(), ..Step::default() });
-                wire::put(&mut self.output, b'1', &[]);
+                self.parse(text(&mut body)?, Step { sql: text(&mut body)?, types: body.into(), ..Step::default() })?
             }
-            b'B' => {
-                let (portal, statement) = (text(&mut body)?, text(&mut body)?);
-                let step = Step { binding: body.into(), ..self.statement(&statement)? };
-                self.check_portals()?;
-                self.portals.insert(portal, Portal { step, answer: None });
-                wire::put(&mut self.output, b'2', &[]);
-            }
+            b'B' => self.bind(text(&mut body)?, text(&mut body)?, body.into())?,
             b'D' => match (body.try_get_u8().map_err(|_| malformed())?, text(&mut body)?) {
                 (b'S', name) => self.describe_statement(&name).await?,
                 (_, name) => self.describe_portal(&name, next).await?,
@@ -296,85 +291,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
         Ok(())
     }
 
-    async fn describe_statement(&mut self, name: &str) -> Result<(), Report> {
-        let answer = self.run(Step { mode: Mode::DescribeStatement.into(), ..self.statement(name)? }).await?;
-        wire::put(&mut self.output, b't', &[answer.parameters.as_deref().unwrap_or(&[0; 2])]);
-        put_columns(&mut self.output, answer.columns);
-        Ok(())
-    }
-
-    /// Drivers describe a portal and execute it at once. Then one step serves both.
-    async fn describe_portal(&mut self, name: &str, next: Option<&Frame>) -> Result<(), Report> {
-        self.check_output()?;
-        let is_executed =
-            next.is_some_and(|next| next.kind == b'E' && text(&mut next.body.clone()).is_ok_and(|it| it == name));
-        let is_copy = |step: &Step| sql::first_words(&step.sql, 1) == ["copy"];
-        let described = |step| Step { mode: Mode::DescribePortal.into(), ..step };
-        let columns = match self.portals.get(name) {
-            Some(portal) if is_copy(&portal.step) => None,
-            Some(portal) if is_executed || portal.answer.is_some() => self.answer_of(name).await?.columns.clone(),
-            Some(portal) => self.run(described(portal.step.clone())).await?.columns,
-            // A cursor is a portal too.
-            None => {
-                let fetch = Step::run(&format!("FETCH \"{}\"", name.replace('"', "\"\"")));
-                Some(self.run(described(fetch)).await?.columns.ok_or_else(|| no_portal(name))?)
-            }
-        };
-        put_columns(&mut self.output, columns);
-        Ok(())
-    }
-
-    async fn execute(&mut self, name: &str, rows_max: i32) -> Result<(), Report> {
-        let answer = self.answer_of(name).await?;
-        let wanted = usize::try_from(rows_max).ok().filter(|count| *count > 0).unwrap_or(usize::MAX);
-        let rows: Vec<Bytes> = answer.rows.drain(..wanted.min(answer.rows.len())).collect();
-        let tag = answer.rows.is_empty().then(|| answer.tag.clone());
-        rows.iter().for_each(|row| wire::put(&mut self.output, b'D', &[row]));
-        match tag {
-            Some(tag) => put_tag(&mut self.output, &tag),
-            None => wire::put(&mut self.output, b's', &[]),
-        }
-        Ok(())
-    }
-
-    /// Runs the portal, unless it has run.
-    async fn answer_of(&mut self, name: &str) -> Result<&mut Answer, Report> {
-        self.check_portals()?;
-        let mut portal = self.portals.remove(name).ok_or_else(|| no_portal(name))?;
-        let answer = match portal.answer.take() {
-            Some(answer) => self.block.check_sound().map(|()| answer)?,
-            None => self.run(std::mem::take(&mut portal.step)).await?,
-        };
-        Ok(self.portals.entry(name.to_owned()).or_insert(portal).answer.insert(answer))
-    }
-
-    fn statement(&self, name: &str) -> Result<Step, Report> {
-        self.prepared.get(name).cloned().ok_or_else(|| no_statement(name))
-    }
-
-    fn check_new_statement(&self, name: &str) -> Result<(), Report> {
-        if !name.is_empty() && (self.prepared.contains_key(name) || self.preparations.contains_key(name)) {
-            return Err(Report::new("42P05", format!("prepared statement \"{name}\" already exists")));
-        }
-        let prepared = self.prepared.iter().map(|(name, step)| name.len() + step.encoded_len());
-        let preparations = self.preparations.iter().map(|(name, sql)| name.len() + sql.len());
-        check_held(prepared.chain(preparations).map(|bytes| bytes + 128).sum(), "prepared statements")
-    }
-
     fn check_output(&self) -> Result<(), Report> {
         check_held(self.output.len(), "answers before a Sync")
-    }
-
-    fn check_portals(&self) -> Result<(), Report> {
-        let bytes = |portal: &Portal| portal.step.encoded_len() + portal.answer.as_ref().map_or(0, Answer::encoded_len);
-        check_held(self.portals.iter().map(|(name, portal)| name.len() + bytes(portal) + 256).sum(), "portals")
-    }
-}
-
-fn put_columns(output: &mut BytesMut, columns: Option<Bytes>) {
-    match columns {
-        Some(columns) => wire::put(output, b'T', &[&columns]),
-        None => wire::put(output, b'n', &[]),
     }
 }
 
@@ -398,10 +316,6 @@ fn text(body: &mut Bytes) -> Result<String, Report> {
 
 fn malformed() -> Report {
     Report::new("08P01", "a message is malformed, or its text is not UTF-8")
-}
-
-fn no_portal(name: &str) -> Report {
-    Report::new("34000", format!("portal \"{name}\" does not exist"))
 }
 
 fn no_statement(name: &str) -> Report {

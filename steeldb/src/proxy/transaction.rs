@@ -164,6 +164,10 @@ impl Transaction {
         Err(Stop::Failed(self.count(Report::retry("the transaction was in the way of others again and again")).await))
     }
 
+    pub const fn savepoints(&self) -> usize {
+        self.savepoints.count()
+    }
+
     /// The next piece of the last answer.
     pub async fn more(&mut self) -> Result<Answer, Report> {
         let reply = self.ask_master(Wish::More, self.script_of(self.done, &[])).await;

@@ -1,6 +1,6 @@
 //! What a replica knows of the schema, and how it shows clients object identifiers that are equal at all replicas.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use anyhow::Result;
 use bytes::{Buf, Bytes};
@@ -20,6 +20,9 @@ const NAMED_OIDS: [u32; 7] = [24, 2202, 2203, 2204, 2205, 2206, 4089];
 
 const XID: u32 = 28;
 
+/// The number of the column `tableoid`.
+const TABLE_OID: u16 = -6_i16 as u16;
+
 /// `pg_class`, with its columns from `relfilenode` to `relallvisible` that tell how a table is stored.
 const STORAGE_COLUMNS: (u32, [u16; 4]) = (1259, [8, 10, 11, 12]);
 
@@ -28,6 +31,9 @@ pub struct Catalog {
     pub names: Names,
     shown: Numbers,
     local: Numbers,
+    /// The types whose values name other types in the binary format, as far as those can be a client's.
+    records: HashSet<u32>,
+    arrays: HashSet<u32>,
 }
 
 /// How the values of an answer's columns are translated.
@@ -38,7 +44,13 @@ pub struct Columns {
     pub local: Vec<u32>,
 }
 
-type Translation = fn(&Numbers, &[u8]) -> Option<Vec<u8>>;
+#[derive(Clone, Copy)]
+enum Translation {
+    Text,
+    Words,
+    /// A record or an array of this type.
+    Nested(u32),
+}
 
 impl Catalog {
     /// From the result of `steeldb.catalog()`.
@@ -46,13 +58,17 @@ impl Catalog {
         #[derive(serde::Deserialize)]
         struct Written {
             ranks: Vec<(u32, u32)>,
+            records: HashSet<u32>,
+            arrays: HashSet<u32>,
             #[serde(flatten)]
             names: Names,
         }
-        let Written { ranks, names } = serde_json::from_str(json)?;
+        let Written { ranks, records, arrays, names } = serde_json::from_str(json)?;
         let pairs = || ranks.iter().map(|(local, rank)| (*local, FIRST_SHOWN.wrapping_add(*rank)));
         Ok(Self {
             names,
+            records,
+            arrays,
             shown: Numbers(pairs().collect()),
             local: Numbers(pairs().map(|(local, shown)| (shown, local)).collect()),
         })
@@ -69,17 +85,13 @@ impl Catalog {
         Some([count, &self.local.in_words(oids)?].concat())
     }
 
-    /// The formats and values of a message Bind.
-    pub fn local_binding(&self, binding: &[u8], reads_catalogs: bool) -> Option<Vec<u8>> {
+    /// The formats and values of a message Bind for such a statement. PostgreSQL ignores a client's type within a value.
+    pub fn local_binding(&self, binding: &[u8]) -> Option<Vec<u8>> {
         let count = usize::from((&binding[..]).try_get_u16().ok()?);
         let (formats, values) = binding.split_at_checked(2 + 2 * count)?;
         let is_binary = |index: usize| formats.get(3 + 2 * if count == 1 { 0 } else { index }) == Some(&1);
-        let local = |index, value: &[u8]| match (is_binary(index), reads_catalogs) {
-            (true, true) => self.local.in_words(value),
-            (true, false) => self.local.in_array_head(value),
-            (false, true) => self.local.in_text(value),
-            (false, false) => None,
-        };
+        let local =
+            |index, value: &[u8]| if is_binary(index) { self.local.in_words(value) } else { self.local.in_text(value) };
         Some([formats, &wire::map_values(&Bytes::copy_from_slice(values), local)?].concat())
     }
 
@@ -103,12 +115,11 @@ impl Catalog {
             if reads_catalogs && (kind == XID || (table == STORAGE_COLUMNS.0 && STORAGE_COLUMNS.1.contains(&number))) {
                 columns.local.push(columns.translations.len() as u32);
             }
+            let has_oids = reads_catalogs || number == TABLE_OID;
             columns.translations.push(match is_binary {
-                false if reads_catalogs && OIDS.contains(&kind) => Some(Numbers::in_text),
-                true if reads_catalogs && (OIDS.contains(&kind) || NAMED_OIDS.contains(&kind)) => {
-                    Some(Numbers::in_words)
-                }
-                true if kind >= FIRST_LOCAL => Some(Numbers::in_array_head),
+                false if has_oids && OIDS.contains(&kind) => Some(Translation::Text),
+                true if has_oids && (OIDS.contains(&kind) || NAMED_OIDS.contains(&kind)) => Some(Translation::Words),
+                true if self.is_nested(kind) => Some(Translation::Nested(kind)),
                 _ => None,
             });
             // Release 23865a62, which has no catalog, names no table.
@@ -127,8 +138,44 @@ impl Catalog {
         if columns.translations.iter().all(Option::is_none) {
             return body;
         }
-        let shown = |index: usize, value: &[u8]| columns.translations.get(index).copied()??(&self.shown, value);
+        let shown = |index: usize, value: &[u8]| match columns.translations.get(index).copied()?? {
+            Translation::Text => self.shown.in_text(value),
+            Translation::Words => self.shown.in_words(value),
+            Translation::Nested(kind) => self.shown_nested(kind, value.to_vec()),
+        };
         wire::map_values(&body, shown).map_or(body, Bytes::from)
+    }
+
+    fn is_nested(&self, kind: u32) -> bool {
+        self.records.contains(&kind) || self.arrays.contains(&kind)
+    }
+
+    /// A record has a count, and the type, length and value of each field. An array has its dimensions, a flag, the type
+    /// of its elements, 8 bytes for each dimension, and the length and value of each element.
+    fn shown_nested(&self, kind: u32, mut value: Vec<u8>) -> Option<Vec<u8>> {
+        let mut open = vec![(kind, &mut value[..])];
+        while let Some((kind, mut rest)) = open.pop() {
+            let count = (&*rest.split_off_mut(..4)?).get_u32() as usize;
+            let take_type = |rest: &mut &mut [u8]| {
+                let oid = rest.split_off_mut(..4)?;
+                let local = (&*oid).get_u32();
+                self.show(oid);
+                Some(local)
+            };
+            let mut element = None;
+            if self.arrays.contains(&kind) {
+                rest.split_off_mut(..4)?;
+                element = Some(take_type(&mut rest)?);
+                rest.split_off_mut(..8 * count)?;
+            }
+            while !rest.is_empty() {
+                let kind = element.or_else(|| take_type(&mut rest))?;
+                let length = (&*rest.split_off_mut(..4)?).get_i32();
+                let inner = rest.split_off_mut(..length.max(0) as usize)?;
+                open.extend((length > 0 && self.is_nested(kind)).then_some((kind, inner)));
+            }
+        }
+        Some(value)
     }
 
     fn show(&self, oid: &mut [u8]) {
@@ -160,13 +207,5 @@ impl Numbers {
         let replace =
             |word: &[u8; 4]| self.0.get(&u32::from_be_bytes(*word)).map_or(*word, |number| number.to_be_bytes());
         Some(words.iter().flat_map(replace).collect()).filter(|output: &Vec<u8>| output != bytes)
-    }
-
-    /// An array in the binary format begins with its dimensions, a flag, and the type of its elements.
-    fn in_array_head(&self, bytes: &[u8]) -> Option<Vec<u8>> {
-        let ([0, 0, 0, 0..=6, 0, 0, 0, 0 | 1, element @ ..], rest) = bytes.split_first_chunk::<12>()? else {
-            return None;
-        };
-        Some([&bytes[..8], &self.in_words(element)?, rest].concat())
     }
 }

@@ -134,7 +134,7 @@ impl Database {
         updates: Updates,
     ) -> Result<Option<Report>> {
         let applying = async {
-            self.connection.run("BEGIN; SET CONSTRAINTS ALL IMMEDIATE").await?;
+            self.connection.run("BEGIN; SET CONSTRAINTS ALL DEFERRED").await?;
             for segment in &effects.segments {
                 self.apply(segment, rivals, updates).await?;
             }

@@ -2,7 +2,7 @@
 //! back.
 
 use std::borrow::Cow;
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::fmt::Write as _;
 use std::sync::Arc;
 
@@ -58,6 +58,8 @@ pub struct Run {
     unread_queries: usize,
     unread: VecDeque<Unread>,
     has_failed: bool,
+    /// See [`Answer::settings`].
+    settings: BTreeMap<String, String>,
     /// How many steps it has run.
     pub steps: u64,
 }
@@ -108,6 +110,7 @@ impl Run {
             unread_queries: 2,
             unread,
             has_failed,
+            settings: BTreeMap::new(),
             steps: 0,
         }
     }
@@ -162,7 +165,8 @@ impl Run {
     }
 
     async fn queue_current(&mut self, step: &Step, kind: &Kind, unread: &mut Unread) -> Result<()> {
-        if self.catalog.is_none() && !self.has_failed && !matches!(kind, Kind::Replicated(_)) {
+        let needs_catalog = !matches!(kind, Kind::Replicated(scope) if *scope != Scope::TableAs);
+        if self.catalog.is_none() && !self.has_failed && needs_catalog {
             self.catalog = Some(Arc::new(Catalog::parse(&self.connection.text("SELECT steeldb.catalog()").await?)?));
         }
         unread.catalog = self.catalog.clone().unwrap_or_default();
@@ -231,6 +235,7 @@ impl Run {
         if unread.is_described {
             piece.tag = "DESCRIBE".to_owned();
         }
+        piece.settings.clone_from(&self.settings);
         piece.has_written = !self.capture.changes.is_empty();
         let error = unread.error.or_else(|| self.capture.overflow.clone());
         Ok(match error.map(|error| if unread.is_rewritten { error.without_position() } else { error }) {
@@ -245,6 +250,10 @@ impl Run {
         match kind {
             b'Z' => (unread.queries, self.has_failed) = (unread.queries - 1, body[..] == *b"E"),
             b'E' => _ = unread.error.get_or_insert_with(|| Report::parse(&body)),
+            b'S' => {
+                let name = wire::text(&mut body).map(|name| name.to_ascii_lowercase());
+                self.settings.extend(name.zip(wire::text(&mut body)));
+            }
             b'N' => match self.capture.on_notice(&body, unread.statement.as_ref()) {
                 Noticed::Draw(value) => {
                     piece.draws.push(value);
@@ -334,6 +343,7 @@ fn settings(dialect: Dialect, open: &Open, session: &Session) -> String {
     ];
     let mut settings = session.settings.clone();
     settings.extend(own.map(|(name, value)| (format!("steeldb.{name}"), value)));
+    settings.insert("seed".to_owned(), "0".to_owned());
     serde_json::json!(settings).to_string()
 }
 
@@ -350,7 +360,10 @@ fn local_statement<'a>(
             local.to_mut().sql = sql;
         }
     };
-    if matches!(kind, Kind::Replicated(_)) {
+    if let Kind::Replicated(scope) = kind {
+        if *scope == Scope::TableAs {
+            rewrite(&|sql| sql::break_ties(sql, &catalog.names));
+        }
         rewrite(&sql::in_schema_change);
         return local;
     }
@@ -363,9 +376,7 @@ fn local_statement<'a>(
     if let Some(types) = catalog.local_types(&statement.types) {
         local.to_mut().types = types;
     }
-    if let Some(binding) =
-        catalog.local_binding(&statement.binding, step.reads_catalogs).filter(|it| *it != statement.binding)
-    {
+    if let Some(binding) = step.reads_catalogs.then(|| catalog.local_binding(&statement.binding)).flatten() {
         local.to_mut().binding = binding;
     }
     local
@@ -400,9 +411,9 @@ fn surroundings(step: &Step, kind: &Kind) -> (String, String) {
         }
         Kind::Lock => after.push_str("SELECT steeldb.note_locked()"),
         Kind::Set { name, is_local } => _ = write!(after, "SELECT steeldb.keep({}, {is_local})", literal(name)),
-        // What it has undone must not come again: random numbers, or a value of an identity column.
+        // Only the master may have run the step that failed, and drawn random numbers or values of an identity column.
         Kind::RollbackTo => {
-            _ = write!(after, "SET LOCAL steeldb.randoms = '{}'; DISCARD SEQUENCES;", number << 32);
+            _ = write!(after, "SET LOCAL seed = {}e-12; DISCARD SEQUENCES;", number + 1);
             after.push_str("SET LOCAL steeldb.has_rolled_back = on");
         }
         _ => {}

@@ -18,8 +18,8 @@ fn applications_meet_what_postgres_gives_them() {
     a_statement_can_be_cancelled_and_a_slow_check_holds_up_nobody(&group);
     functions_and_triggers_commit_what_they_leave(&group);
     constraints_hold_between_transactions_that_did_not_wait_for_each_other(&group);
-    a_migration_does_not_remove_rows_that_it_has_not_seen(&group);
-    rows_that_only_one_replica_still_keeps_do_not_fail_a_change_of_the_schema(&group);
+    crate::migrations::migrations_commit_what_postgres_would(&group);
+    crate::drivers::drivers_are_told_the_truth(&group);
     many_rows_with_one_value_in_an_index_are_deleted_in_one_scan(&group);
     unreleased_savepoints_are_bounded(&group);
     cursors_and_prepared_statements_work(&group);
@@ -87,6 +87,8 @@ fn each_transaction_has_a_later_time_and_other_random_numbers(group: &Group) {
     assert!(plan.ends_with("Output: now(), random()"), "{plan}");
     let shadow = "CREATE SCHEMA narrow; CREATE DOMAIN narrow.int8 AS int2; SET LOCAL search_path = narrow, pg_catalog";
     assert_eq!(psql.ok(&format!("BEGIN; {shadow}; SELECT now() > 'epoch', random() < 1; ROLLBACK")), "t|t");
+    let caught = "FOR i IN 1..2 LOOP BEGIN a := b; b := random(); RAISE data_exception; EXCEPTION WHEN OTHERS THEN END; END LOOP";
+    psql.ok(&format!("DO 'DECLARE a float8; b float8; BEGIN {caught}; ASSERT a <> b; END'"));
     let twice = psql.ok("BEGIN; SAVEPOINT s; SELECT random(); ROLLBACK TO s; SELECT random(); COMMIT");
     assert!(twice.split_once(' ').is_some_and(|(first, second)| first != second), "{twice}");
 }
@@ -241,70 +243,6 @@ fn constraints_hold_between_transactions_that_did_not_wait_for_each_other(group:
     late.ok("DROP TABLE stray");
 }
 
-fn a_migration_does_not_remove_rows_that_it_has_not_seen(group: &Group) {
-    let (mut migration, mut other) = (group.connect(), group.connect());
-    other.ok("CREATE TABLE m (a int, at timestamptz DEFAULT '2030-01-01'); CREATE TABLE n (LIKE m)");
-    other.ok("CREATE SCHEMA app; CREATE TABLE app.parent (a int); CREATE TABLE app.child () INHERITS (app.parent)");
-    other.ok("CREATE TABLE app.owner (k int PRIMARY KEY); CREATE TABLE app.pet (a int, k int REFERENCES app.owner)");
-    other.ok("CREATE DOMAIN app.small AS int; CREATE TYPE app.pair AS (a int, b int)");
-    other.ok("CREATE TABLE app.typed (a app.small, p app.pair); CREATE TABLE app.signal (a int)");
-    other.ok("CREATE FUNCTION app.save() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN INSERT INTO n TABLE m; RETURN NULL; END'");
-    other.ok("CREATE TRIGGER save AFTER INSERT ON app.signal EXECUTE FUNCTION app.save()");
-    migration.ok("SET quote_all_identifiers = on");
-    for (written, statements, code) in [
-        ("m", "INSERT INTO n TABLE m; TRUNCATE m", "40001"),
-        ("m", "ALTER TABLE m ADD b int; UPDATE m SET b = a; ALTER TABLE m DROP a", "40001"),
-        ("m", "ALTER TABLE m RENAME TO old; CREATE TABLE m AS TABLE old; DROP TABLE old", "40001"),
-        ("m", "INSERT INTO n TABLE m; ALTER TABLE m ALTER a TYPE int8; TRUNCATE m", "40001"),
-        ("m", "CREATE VIEW v AS TABLE m; INSERT INTO n TABLE v; TRUNCATE m", "40001"),
-        ("m", "ALTER TABLE m ALTER a TYPE int8; INSERT INTO n TABLE m; TRUNCATE m", "40001"),
-        ("m", "INSERT INTO app.signal VALUES (1); TRUNCATE m", "40001"),
-        ("m", "DO 'BEGIN EXECUTE ''INSERT INTO n TABLE '' || chr(109); END'; DROP TABLE m", "40001"),
-        ("m", "SAVEPOINT s; TABLE m; ROLLBACK TO s; TRUNCATE m", "40001"),
-        ("m", "LOCK m IN SHARE MODE; INSERT INTO n SELECT count(*) FROM m", "40001"),
-        ("app.typed", "TABLE app.typed; DROP DOMAIN app.small CASCADE", "40001"),
-        ("app.typed", "TABLE app.typed; ALTER TYPE app.pair DROP ATTRIBUTE a", "40001"),
-        ("app.child", "SELECT FROM app.parent; DROP TABLE app.child", "40001"),
-        ("app.pet", "SELECT FROM app.pet; TRUNCATE app.owner CASCADE", "40001"),
-        ("app.pet", "SELECT FROM app.pet; DROP SCHEMA app CASCADE", "40001"),
-        ("app.pet", "SELECT FROM app.parent; DROP SCHEMA app CASCADE", "00000"),
-        // Other tables may be busy, and so may one that it has not read.
-        ("n", "ALTER TABLE m ADD b int; UPDATE m SET b = a; ALTER TABLE m DROP a", "00000"),
-        ("n", "SELECT count(*) FROM m; ALTER TABLE n DROP at", "00000"),
-        ("n", "LOCK n; ALTER TABLE n ALTER a TYPE int8; ALTER TABLE n ALTER a TYPE numeric", "00000"),
-        ("n", "LOCK n; TABLE n", "00000"),
-    ] {
-        migration.ok("BEGIN; SELECT 1");
-        other.ok(&format!("INSERT INTO {written} VALUES (1)"));
-        migration.ok(statements);
-        assert_eq!(migration.code("COMMIT"), code, "{statements}");
-    }
-    assert_eq!(other.ok("SELECT sum(b) FROM m"), "10");
-    other.ok("DROP TABLE m, n");
-}
-
-/// PostgreSQL also indexes the deleted rows that some snapshot still sees.
-fn rows_that_only_one_replica_still_keeps_do_not_fail_a_change_of_the_schema(group: &Group) {
-    let mut psql = group.connect();
-    psql.ok("CREATE TABLE texts (v text); INSERT INTO texts VALUES ('1'), ('x')");
-    group.await_equal("SELECT count(*) FROM texts");
-    let mut operators = [3, 4].map(|member| group.connect_behind_the_protocol(member));
-    operators.iter_mut().for_each(|operator| drop(operator.ok("BEGIN; SELECT 1")));
-    psql.ok("DELETE FROM texts WHERE v = 'x'");
-    // Two replicas contradict the master, which is right all the same.
-    group.await_that("the master makes the index", || {
-        group.connect().code("BEGIN; CREATE INDEX ON texts ((v::int)); COMMIT") == "40001"
-    });
-    assert_eq!(group.master_changes(), 0);
-    operators[0].ok("ROLLBACK");
-    // The other replicas keep the row as long as the proxies have spare transactions.
-    group.await_that("the index is made", || {
-        group.connect().code("CREATE INDEX numbers ON texts ((v::int))") == "00000"
-    });
-    group.await_equal("SELECT count(*) FROM pg_class WHERE relname = 'numbers'");
-    psql.ok("DROP TABLE texts");
-}
-
 /// A scan for each row would take many minutes, and stop the group for as long.
 fn many_rows_with_one_value_in_an_index_are_deleted_in_one_scan(group: &Group) {
     let mut psql = group.connect();
@@ -390,6 +328,21 @@ fn replicas_that_store_rows_in_other_orders_choose_alike(group: &mut Group) {
     assert_eq!(psql.ok("SELECT DISTINCT ON (g) v FROM (SELECT g, v FROM o ORDER BY g, v DESC) s"), "b");
     assert_eq!(psql.ok("SELECT array_agg(k), array_agg(v IS DISTINCT FROM 'a') FROM o"), "{1,2}|{f,t}");
     assert_ne!(psql.ok("SELECT string_agg(v, '') FROM o HAVING string_agg(v, '') = 'ba'; ROLLBACK"), "ab");
+    let namesakes =
+        "CREATE SCHEMA a; CREATE TABLE a.jobs (LIKE jobs INCLUDING ALL); CREATE TABLE a.o (v text PRIMARY KEY)";
+    psql.ok(&format!("BEGIN; {namesakes}; CREATE TABLE o (k int PRIMARY KEY)"));
+    for table in ["jobs", "a.o", "public.o"] {
+        let plan = psql.ok(&format!("EXPLAIN SELECT * FROM {table} LIMIT 1"));
+        assert!(plan.contains("_pkey"), "{plan}");
+    }
+    psql.ok("ROLLBACK; BEGIN; CREATE VIEW risky AS SELECT k, 1 / due AS ratio FROM jobs");
+    assert_eq!(psql.ok("SELECT k FROM risky ORDER BY k LIMIT 1"), "2");
+    assert_eq!(
+        psql.ok(
+            "CREATE TABLE first AS SELECT k FROM jobs LIMIT 1; TABLE first; DROP TABLE first; DROP VIEW risky; COMMIT"
+        ),
+        "2"
+    );
     // No order can be added here.
     assert_eq!(psql.code("UPDATE jobs SET due = 1000000 * random()"), "0A000");
     psql.ok("UPDATE jobs SET place = -place; UPDATE jobs SET place = 13 + place");

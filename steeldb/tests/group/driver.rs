@@ -1,5 +1,6 @@
 //! A connection that sends single messages of the extended protocol, in ways that `psql` does not.
 
+use std::collections::HashMap;
 use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
 use std::path::Path;
@@ -11,13 +12,16 @@ pub struct Driver {
     key: Vec<u8>,
     /// The body of the last error.
     pub error: String,
+    /// That of the last message of each other type.
+    pub last: HashMap<u8, Vec<u8>>,
 }
 
 impl Driver {
     /// Each name and value of the settings ends in a zero byte.
     pub fn connect(socket: &Path, settings: &str) -> Self {
         let stream = UnixStream::connect(socket).unwrap();
-        let mut driver = Self { stream, greeting: String::new(), key: Vec::new(), error: String::new() };
+        let mut driver =
+            Self { stream, greeting: String::new(), key: Vec::new(), error: String::new(), last: HashMap::new() };
         let length = (settings.len() as u32 + 9).to_be_bytes();
         driver.stream.write_all(&[&length[..], b"\0\x03\0\0", settings.as_bytes(), b"\0"].concat()).unwrap();
         driver.greeting = driver.answers();
@@ -81,7 +85,10 @@ impl Driver {
                     answers.extend(body.split(|it| *it == 0).find_map(|it| it.strip_prefix(b"C")).map(Vec::from));
                     self.error = String::from_utf8(body).unwrap();
                 }
-                _ => answers.push(vec![kind]),
+                _ => {
+                    answers.push(vec![kind]);
+                    self.last.insert(kind, body);
+                }
             }
         }
     }

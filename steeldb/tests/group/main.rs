@@ -4,9 +4,11 @@
 mod applications;
 mod contention;
 mod driver;
+mod drivers;
 mod former;
 mod growth;
 mod history;
+mod migrations;
 mod released;
 mod support;
 

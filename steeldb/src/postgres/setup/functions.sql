@@ -84,14 +84,13 @@ CREATE FUNCTION steeldb.refuse_within_schema_change() RETURNS void
         'Add the column without its default, fill it with UPDATE, and then set the default.'
     ) END;
 
-CREATE FUNCTION steeldb.random_hex() RETURNS text LANGUAGE plpgsql SET search_path = pg_catalog AS $$
+-- The replica starts PostgreSQL's own generator alike in each run. It serves as a counter that no caught exception undoes.
+CREATE FUNCTION steeldb.random_hex() RETURNS text LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog AS $$
 BEGIN
     PERFORM steeldb.refuse_within_schema_change();
-    RETURN encode(sha256(convert_to(
-        current_setting('steeldb.seed')
-            || local_set_config('steeldb.randoms', (current_setting('steeldb.randoms')::int8 + 1)::text, true),
-        'UTF8'
-    )), 'hex');
+    RETURN encode(sha256(
+        convert_to(current_setting('steeldb.seed'), 'UTF8') || float8send(local_random()) || float8send(local_random())
+    ), 'hex');
 END $$;
 
 CREATE FUNCTION steeldb.random() RETURNS float8

@@ -46,15 +46,24 @@ CREATE FUNCTION steeldb.catalog() RETURNS json STABLE SET search_path = pg_catal
         UNION ALL SELECT ARRAY[oid::int8, 0] FROM pg_database WHERE datname = current_database()
     ),
     'aggregates', ARRAY(SELECT DISTINCT proname FROM pg_proc WHERE prokind = 'a'),
-    -- By names without a schema. One that stands for several kinds of relation is left out.
+    'records', ARRAY(SELECT oid::int8 FROM pg_type WHERE typsend = 'record_send'::regproc AND (oid >= 16384 OR typtype = 'p')),
+    'arrays', ARRAY(SELECT oid::int8 FROM pg_type WHERE typsend = 'array_send'::regproc AND (oid >= 16384 OR typtype = 'p')),
+    -- By names without a schema. Where the tables of one name differ, that has no columns, and they follow with schemas.
     'tables', (
-        SELECT coalesce(json_object_agg(relname, json_build_object(
-            'columns', steeldb.sort_columns(sole), 'is_key', steeldb.primary_key(sole) IS NOT NULL
-        )), '{}') FROM (
-            SELECT relname, CASE count(*) WHEN 1 THEN min(oid) END
-            FROM pg_class WHERE oid >= 16384 AND relnamespace <> 'steeldb'::regnamespace
-            GROUP BY relname HAVING bool_and(relkind IN ('r', 'p'))
-        ) t (relname, sole)
+        WITH relations AS (
+            SELECT relname, nspname, relkind IN ('r', 'p') AS is_table, CASE WHEN relkind IN ('r', 'p') THEN
+                jsonb_build_object('columns', steeldb.sort_columns(c.oid), 'is_key', steeldb.primary_key(c.oid) IS NOT NULL)
+            END AS keys
+            FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace WHERE c.oid >= 16384 AND nspname <> 'steeldb'
+        ), shared AS (
+            SELECT relname, CASE count(DISTINCT keys) WHEN 1 THEN jsonb_agg(keys) -> 0 END AS keys
+            FROM relations GROUP BY relname HAVING bool_and(is_table)
+        )
+        SELECT coalesce(json_object_agg(name, keys), '{}') FROM (
+            SELECT relname::text, coalesce(keys, '{"columns": [], "is_key": false}') FROM shared
+            UNION ALL SELECT nspname || '.' || relname, keys FROM relations
+            WHERE is_table AND relname NOT IN (SELECT relname FROM shared WHERE keys IS NOT NULL)
+        ) t (name, keys)
     ),
     'sequences', ARRAY(SELECT relname FROM pg_class WHERE oid >= 16384 GROUP BY relname HAVING bool_and(relkind = 'S'))
 );
@@ -247,6 +256,13 @@ BEGIN
         WHERE partstrat = 'h' AND opcname = 'enum_ops'
     ) THEN
         PERFORM steeldb.refuse('the hash of an enum differs between replicas', 'Partition by a list.');
+    ELSIF EXISTS (
+        -- The row would be routed by the counter of each replica, before it gets the agreed value.
+        SELECT FROM pg_partitioned_table JOIN pg_attribute key ON attrelid = partrelid AND attnum = ANY (partattrs::int2[])
+        JOIN pg_attribute a ON a.attname = key.attname AND a.attidentity <> ''
+        WHERE partstrat = 'h' AND a.attrelid IN (SELECT pg_partition_ancestors(partrelid))
+    ) THEN
+        PERFORM steeldb.refuse('a table cannot be partitioned by the hash of an identity column', 'Use bigserial.');
     ELSIF EXISTS (
         SELECT FROM pg_depend
         WHERE refclassid IN ('pg_proc'::regclass, 'pg_operator'::regclass) AND refobjid >= 16384 AND (

@@ -89,6 +89,11 @@ BEGIN
         RAISE numeric_value_out_of_range
             USING MESSAGE = format('setval: value %s is out of bounds for sequence "%s"', value, relation);
     END IF;
+    -- ALTER SEQUENCE goes by the counter, and so does the choice of a partition for an identity column.
+    PERFORM local_setval(relation, value, is_called);
+    IF is_called THEN
+        PERFORM local_set_config('steeldb.counted' || relation::oid, value::text, true);
+    END IF;
     RETURN steeldb.report_sequence(relation, value, is_called, true, '');
 END $$;
 CREATE FUNCTION pg_catalog.setval(regclass, int8) RETURNS int8 STRICT RETURN setval($1, $2, true);
@@ -127,6 +132,7 @@ DECLARE
     name name;
     relation regclass;
     counted int8;
+    is_drawn bool;
     value int8;
 BEGIN
     FOR name, relation IN
@@ -142,9 +148,13 @@ BEGIN
             CONTINUE;
         END;
         CONTINUE WHEN counted::text = current_setting('steeldb.counted' || relation::oid, true);
-        EXECUTE format('SELECT ($1).%I', name) INTO value USING new;
-        IF value = counted THEN
-            new := jsonb_populate_record(new, jsonb_build_object(name, steeldb.draw(relation, counted)));
+        -- A caught exception undoes that setting, but not the counter. An update may then meet a row with its value.
+        EXECUTE format('SELECT ($1).%1$I = $3 AND ($2).%1$I IS DISTINCT FROM $3', name) INTO is_drawn USING new, old, counted;
+        CONTINUE WHEN is_drawn IS NOT TRUE;
+        value := steeldb.draw(relation, counted);
+        IF value <> counted THEN
+            -- A plan that is kept would read the row by the columns that its table had at first, and can crash.
+            EXECUTE 'SELECT * FROM jsonb_populate_record($1, $2)' INTO new USING new, jsonb_build_object(name, value);
         END IF;
     END LOOP;
     RETURN new;

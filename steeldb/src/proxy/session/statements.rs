@@ -14,6 +14,9 @@ use crate::proxy::local::{self, Local, Modes};
 use crate::sql::{self, Kind, Tokens, literal};
 use crate::wire::{self, Frame};
 
+/// PostgreSQL's bound for a table.
+const COLUMNS_MAX: usize = 1600;
+
 impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
     pub(super) async fn run(&mut self, statement: messages::Step) -> Result<Answer, Report> {
         self.check_output()?;
@@ -35,7 +38,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
         if matches!(first[..], ["fetch" | "move" | "close" | "declare" | "copy" | "prepare", ..]) {
             self.block.check_sound()?;
         }
-        if let Some(answer) = self.cursors.answer(&statement.sql, is_run) {
+        if let Some(answer) = self.cursors.answer(&statement) {
             self.is_repeatable &= !is_run;
             return answer;
         }
@@ -50,7 +53,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
                 check_held(self.cursors.bytes(), "cursors")?;
                 statement.sql = query.to_owned();
                 let answer = self.send(statement).await?;
-                return self.cursors.declare(name, answer).map(|()| Answer::tagged("DECLARE CURSOR"));
+                return self
+                    .cursors
+                    .declare(name, answer, self.block.savepoints())
+                    .map(|()| Answer::tagged("DECLARE CURSOR"));
             }
             ["prepare", _] if is_run => {
                 let (name, sql) = (
@@ -61,6 +67,20 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
                 let answer = self.send(statement).await?;
                 (self.is_repeatable, _) = (false, self.preparations.insert(name, sql));
                 return Ok(answer);
+            }
+            [verb @ ("release" | "rollback"), _] if is_run => {
+                let answer = self.send(statement).await?;
+                self.cursors.on_savepoints(self.block.savepoints(), verb == "rollback");
+                return Ok(answer);
+            }
+            // In a block PostgreSQL refuses it.
+            ["create" | "drop", "index" | "unique"] if !self.block.is_explicit() && !self.is_one_of_several => {
+                if let Some(word) = Tokens::new(&statement.sql).take(4).find(|word| word.is("concurrently")) {
+                    let (range, message) =
+                        (word.start..word.end(), "CONCURRENTLY is ignored, so writers wait meanwhile");
+                    self.block.notices.extend(is_run.then(|| Report::new("01000", message)));
+                    statement.sql.replace_range(range, "");
+                }
             }
             ["close", "all"] if is_run => self.cursors.clear(),
             ["copy", _] if is_run => return self.copy(statement).await,
@@ -221,7 +241,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
         let sql = &step.statement.sql;
         if sql::kind(sql)? == Kind::CopyFrom && sql::outer_tokens(sql).any(|token| token.is_any(&["stdin", "stdout"])) {
             let is_binary = Tokens::new(sql).any(|token| token.unquoted().eq_ignore_ascii_case("binary"));
-            wire::put(&mut self.output, b'G', &[&[u8::from(is_binary), 0, 0]]);
+            // Only the columns that it lists are known here.
+            let head = Tokens::new(sql).take_while(|token| !token.is("from"));
+            let count = head.filter(|token| token.is_any(&["(", ","])).take(COLUMNS_MAX).count();
+            let formats = u16::from(is_binary).to_be_bytes().repeat(count);
+            wire::put(&mut self.output, b'G', &[&[u8::from(is_binary)], &(count as u16).to_be_bytes(), &formats]);
             self.flush().await.map_err(broken)?;
             self.has_copied_in = true;
             step.input = self.read_input().await?.freeze();

@@ -1,0 +1,162 @@
+//! The prepared statements and portals of a connection.
+//!
+//! Replicas parse a statement anew for each run, while a driver goes by what it was told once. So its parameters keep
+//! the types that were described, and a result with other columns is refused.
+
+use std::sync::Arc;
+
+use bytes::{Bytes, BytesMut};
+use prost::Message;
+use tokio::io::{AsyncRead, AsyncWrite};
+
+use super::{Session, check_held, no_statement, put_tag, text};
+use crate::messages::{Mode, Step};
+use crate::protocol::{Answer, Report};
+use crate::sql;
+use crate::wire::{self, Frame};
+
+#[derive(Clone)]
+pub(super) struct Prepared {
+    step: Step,
+    /// The columns that the application was last told of.
+    told: Option<Bytes>,
+}
+
+pub(super) struct Portal {
+    /// The name of its statement.
+    statement: String,
+    step: Step,
+    /// Those of its statement, unless it is described itself.
+    told: Option<Bytes>,
+    /// Once it has run: the rows that the application has not fetched.
+    answer: Option<Answer>,
+}
+
+impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
+    /// Its errors come later. A driver that takes one for a failed Parse sends that again, so the same text may come twice.
+    pub(super) fn parse(&mut self, name: String, step: Step) -> Result<(), Report> {
+        if self.prepared.get(&name).is_none_or(|earlier| name.is_empty() || earlier.step.sql != step.sql) {
+            self.check_new_statement(&name)?;
+        }
+        Arc::make_mut(&mut self.prepared).insert(name, Prepared { step, told: None });
+        wire::put(&mut self.output, b'1', &[]);
+        Ok(())
+    }
+
+    pub(super) fn bind(&mut self, name: String, statement: String, binding: Vec<u8>) -> Result<(), Report> {
+        let Prepared { step, told } = self.statement(&statement)?;
+        self.check_portals()?;
+        self.portals.insert(name, Portal { statement, step: Step { binding, ..step }, told, answer: None });
+        wire::put(&mut self.output, b'2', &[]);
+        Ok(())
+    }
+
+    pub(super) async fn describe_statement(&mut self, name: &str) -> Result<(), Report> {
+        let Prepared { mut step, .. } = self.statement(name)?;
+        let answer = self.run(Step { mode: Mode::DescribeStatement.into(), ..step.clone() }).await?;
+        wire::put(&mut self.output, b't', &[answer.parameters.as_deref().unwrap_or(&[0; 2])]);
+        put_columns(&mut self.output, answer.columns.clone());
+        // Both messages have a count and the types. A statement without any stays plain.
+        step.types = answer.parameters.filter(|types| types.len() > 2).map_or(step.types, Into::into);
+        Arc::make_mut(&mut self.prepared).insert(name.to_owned(), Prepared { step, told: answer.columns });
+        Ok(())
+    }
+
+    /// Drivers describe a portal and execute it at once. Then one step serves both.
+    pub(super) async fn describe_portal(&mut self, name: &str, next: Option<&Frame>) -> Result<(), Report> {
+        self.check_output()?;
+        let is_executed =
+            next.is_some_and(|next| next.kind == b'E' && text(&mut next.body.clone()).is_ok_and(|it| it == name));
+        let is_copy = |step: &Step| sql::first_words(&step.sql, 1) == ["copy"];
+        let described = |step| Step { mode: Mode::DescribePortal.into(), ..step };
+        let statement = self.portals.get_mut(name).and_then(|portal| {
+            portal.told = None;
+            self.prepared
+                .get(&portal.statement)
+                .filter(|it| it.step.sql == portal.step.sql)
+                .map(|_| portal.statement.clone())
+        });
+        let columns = match self.portals.get(name) {
+            Some(portal) if is_copy(&portal.step) => None,
+            Some(portal) if is_executed || portal.answer.is_some() => self.answer_of(name).await?.columns.clone(),
+            Some(portal) => self.run(described(portal.step.clone())).await?.columns,
+            // A cursor is a portal too.
+            None => {
+                let fetch = Step::run(&format!("FETCH \"{}\"", name.replace('"', "\"\"")));
+                Some(self.run(described(fetch)).await?.columns.ok_or_else(|| no_portal(name))?)
+            }
+        };
+        if let Some(name) = statement.filter(|name| self.prepared.get(name).is_some_and(|it| it.told != columns)) {
+            Arc::make_mut(&mut self.prepared).entry(name).and_modify(|it| it.told.clone_from(&columns));
+        }
+        put_columns(&mut self.output, columns);
+        Ok(())
+    }
+
+    pub(super) async fn execute(&mut self, name: &str, rows_max: i32) -> Result<(), Report> {
+        let answer = self.answer_of(name).await?;
+        let wanted = usize::try_from(rows_max).ok().filter(|count| *count > 0).unwrap_or(usize::MAX);
+        let rows: Vec<Bytes> = answer.rows.drain(..wanted.min(answer.rows.len())).collect();
+        let tag = answer.rows.is_empty().then(|| answer.tag.clone());
+        rows.iter().for_each(|row| wire::put(&mut self.output, b'D', &[row]));
+        match tag {
+            Some(tag) => put_tag(&mut self.output, &tag),
+            None => wire::put(&mut self.output, b's', &[]),
+        }
+        Ok(())
+    }
+
+    /// Runs the portal, unless it has run.
+    async fn answer_of(&mut self, name: &str) -> Result<&mut Answer, Report> {
+        self.check_portals()?;
+        let mut portal = self.portals.remove(name).ok_or_else(|| no_portal(name))?;
+        let answer = match portal.answer.take() {
+            Some(answer) => self.block.check_sound().map(|()| answer)?,
+            None => self.run(std::mem::take(&mut portal.step)).await?,
+        };
+        if portal.told.take().zip(answer.columns.as_ref()).is_some_and(|(told, now)| !have_one_shape(&told, now)) {
+            // Drivers know these words, and prepare it again.
+            let report = Report::unsupported("cached plan must not change result type");
+            return Err(report.with_routine("RevalidateCachedQuery"));
+        }
+        Ok(self.portals.entry(name.to_owned()).or_insert(portal).answer.insert(answer))
+    }
+
+    fn statement(&self, name: &str) -> Result<Prepared, Report> {
+        self.prepared.get(name).cloned().ok_or_else(|| no_statement(name))
+    }
+
+    pub(super) fn check_new_statement(&self, name: &str) -> Result<(), Report> {
+        if !name.is_empty() && (self.prepared.contains_key(name) || self.preparations.contains_key(name)) {
+            return Err(Report::new("42P05", format!("prepared statement \"{name}\" already exists")));
+        }
+        let prepared = self
+            .prepared
+            .iter()
+            .map(|(name, it)| name.len() + it.step.encoded_len() + it.told.as_ref().map_or(0, Bytes::len));
+        let preparations = self.preparations.iter().map(|(name, sql)| name.len() + sql.len());
+        check_held(prepared.chain(preparations).map(|bytes| bytes + 128).sum(), "prepared statements")
+    }
+
+    fn check_portals(&self) -> Result<(), Report> {
+        let bytes = |portal: &Portal| {
+            portal.statement.len() + portal.step.encoded_len() + portal.answer.as_ref().map_or(0, Answer::encoded_len)
+        };
+        check_held(self.portals.iter().map(|(name, portal)| name.len() + bytes(portal) + 256).sum(), "portals")
+    }
+}
+
+fn put_columns(output: &mut BytesMut, columns: Option<Bytes>) {
+    match columns {
+        Some(columns) => wire::put(output, b'T', &[&columns]),
+        None => wire::put(output, b'n', &[]),
+    }
+}
+
+fn no_portal(name: &str) -> Report {
+    Report::new("34000", format!("portal \"{name}\" does not exist"))
+}
+
+fn have_one_shape(one: &[u8], other: &[u8]) -> bool {
+    wire::columns(one).map(|column| column.shape).eq(wire::columns(other).map(|column| column.shape))
+}

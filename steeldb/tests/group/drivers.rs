@@ -1,0 +1,88 @@
+//! What drivers rely on: descriptions that stay true, the binary format, and reported settings.
+
+use std::thread::sleep;
+use std::time::Duration;
+
+use crate::support::Group;
+
+/// The end of a Bind with no parameters, which asks for the binary format.
+const BINARY: &str = "\0\0\0\0\0\x01\0\x01";
+
+pub fn drivers_are_told_the_truth(group: &Group) {
+    a_prepared_statement_keeps_its_description_or_fails(group);
+    a_statement_whose_description_has_failed_can_be_prepared_again(group);
+    binary_values_name_the_types_that_the_catalogs_show(group);
+    a_held_cursor_keeps_its_format_and_goes_with_its_savepoint(group);
+    a_setting_is_reported_before_its_commit(group);
+    the_data_of_a_copy_need_not_wait_to_be_asked_for(group);
+    group.connect().ok("DROP TABLE d, later; DROP TYPE tagged, tag");
+}
+
+fn a_prepared_statement_keeps_its_description_or_fails(group: &Group) {
+    let (mut driver, mut other) = (group.driver(), group.connect());
+    other.ok("CREATE TABLE d (v int4)");
+    for statement in ["put\0INSERT INTO d VALUES ($1)", "get\0TABLE d"] {
+        driver.send(b'P', &format!("{statement}\0\0\0")).send(b'D', &format!("S{}", &statement[..4])).sync();
+    }
+    other.ok("ALTER TABLE d ALTER v TYPE float4");
+    let hundred = "p\0put\0\0\x01\0\x01\0\x01\0\0\0\x04\0\0\0\x64\0\0";
+    assert_eq!(driver.send(b'B', hundred).fetch_one().sync(), "2 C");
+    assert_eq!(other.ok("TABLE d"), "100");
+    let get = format!("p\0get\0{BINARY}");
+    assert_eq!(driver.send(b'B', &get).fetch_one().sync(), "2 0A000");
+    assert!(driver.error.contains("RevalidateCachedQuery"), "{}", driver.error);
+    assert_eq!(driver.send(b'B', &get).send(b'D', "Pp\0").fetch_one().sync(), "2 T D C");
+    assert_eq!(driver.send(b'B', &get).fetch_one().sync(), "2 D C");
+}
+
+fn a_statement_whose_description_has_failed_can_be_prepared_again(group: &Group) {
+    let mut driver = group.driver();
+    let mut prepare = |sql: &str| driver.send(b'P', &format!("s\0{sql}\0\0\0")).send(b'D', "Ss\0").sync();
+    assert_eq!(prepare("TABLE later"), "1 42P01");
+    group.connect().ok("CREATE TABLE later (a int, b int)");
+    assert_eq!([prepare("TABLE later"), prepare("TABLE d")], ["1 t T", "42P05"]);
+}
+
+fn binary_values_name_the_types_that_the_catalogs_show(group: &Group) {
+    let (mut driver, mut psql) = (group.driver(), group.connect());
+    psql.ok("CREATE TYPE tag AS ENUM ('a'); CREATE TYPE tagged AS (n int, t tag)");
+    assert_eq!(psql.ok("SELECT tableoid FROM d"), psql.ok("SELECT 'd'::regclass::oid"));
+    let tag = psql.ok("SELECT to_regtype('tag')::oid").parse::<u32>().unwrap().to_be_bytes();
+    assert_eq!(psql.ok("SELECT 'tag'::regtype::oid"), u32::from_be_bytes(tag).to_string());
+    for (value, count) in [("(NULL, 'a')::tagged", 1), ("ROW('{a}'::tag[], ARRAY[NULL, (1, 'a')::tagged])", 2)] {
+        driver.parse(&format!("SELECT {value}")).send(b'B', &format!("p\0\0{BINARY}")).fetch_one().sync();
+        assert_eq!(driver.last[&b'D'].windows(4).filter(|word| *word == tag).count(), count, "{value}");
+    }
+}
+
+fn a_held_cursor_keeps_its_format_and_goes_with_its_savepoint(group: &Group) {
+    let mut driver = group.driver();
+    let declare = |name| format!("DECLARE {name} CURSOR WITH HOLD FOR SELECT 1234");
+    let (kept, undone) = (declare("kept"), declare("undone"));
+    driver.query(&format!("BEGIN; SAVEPOINT a; {kept}; RELEASE a; SAVEPOINT b; {undone}; ROLLBACK TO b; COMMIT"));
+    assert_eq!(driver.query("FETCH undone"), "34000");
+    assert_eq!(driver.parse("FETCH kept").send(b'B', &format!("p\0\0{BINARY}")).fetch_one().sync(), "1 2 0A000");
+    assert_eq!(driver.bind().fetch_one().sync(), "2 D C");
+}
+
+fn a_setting_is_reported_before_its_commit(group: &Group) {
+    let mut driver = group.driver();
+    for (sql, style) in [
+        ("BEGIN; SET datestyle = sql, dmy; SAVEPOINT s", "SQL, DMY"),
+        ("SET LOCAL datestyle = german", "German, DMY"),
+        ("ROLLBACK TO s", "SQL, DMY"),
+        ("ROLLBACK", "ISO, MDY"),
+    ] {
+        driver.query(sql);
+        assert_eq!(String::from_utf8_lossy(&driver.last[&b'S']), format!("DateStyle\0{style}\0"), "{sql}");
+    }
+}
+
+fn the_data_of_a_copy_need_not_wait_to_be_asked_for(group: &Group) {
+    let mut driver = group.driver();
+    driver.parse("COPY later (b, a) FROM STDIN").bind().fetch_one();
+    // So that the proxy is likely to read the data apart from the Execute.
+    sleep(Duration::from_millis(300));
+    assert_eq!(driver.send(b'd', "1\t2\n").send(b'c', "").sync(), "1 2 G C");
+    assert_eq!(driver.last[&b'G'], [0, 0, 2, 0, 0, 0, 0]);
+}
