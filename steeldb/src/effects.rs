@@ -19,7 +19,7 @@ pub struct Effects {
     /// concurrent transactions with a common key only the first commits.
     #[prost(fixed64, repeated, tag = "2")]
     pub keys: Vec<u64>,
-    /// The tables that no commit since its snapshot may have written, sorted. `postgres/setup/reads.sql` says which.
+    /// The tables that no commit since its snapshot may have written. The proxy adds them from the endorsements.
     #[prost(string, repeated, tag = "3")]
     pub unchanged: Vec<String>,
 }
@@ -116,10 +116,7 @@ impl Effects {
                     sequences.insert(state.name.clone(), state);
                     continue;
                 }
-                Some(Change::Unchanged(table)) => {
-                    effects.unchanged.push(table);
-                    continue;
-                }
+                Some(Change::Unchanged(_)) => continue,
                 Some(Change::Statement(statement)) => Some(*statement),
                 None => None,
             };
@@ -131,8 +128,6 @@ impl Effects {
         }
         effects.keys.sort_unstable();
         effects.keys.dedup();
-        effects.unchanged.sort_unstable();
-        effects.unchanged.dedup();
         effects
     }
 

@@ -301,6 +301,9 @@ pub struct Endorsement {
     /// The length of the effects without their advice. The proxy takes little more from any replica.
     #[prost(uint64, tag = "5")]
     pub bytes: u64,
+    /// The tables that `postgres/setup/reads.sql` has reported. They are not compared.
+    #[prost(string, repeated, tag = "6")]
+    pub unchanged: Vec<String>,
 }
 
 impl Endorsement {

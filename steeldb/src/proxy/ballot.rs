@@ -3,6 +3,8 @@
 //! Answers need `f + 1`, of which one is correct. Effects need a quorum. Each replica keeps the locks of what it has
 //! endorsed, and two quorums share a correct one. So locks exclude each other whoever the masters were.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use replicated_service::{ReplicaId, View, Voters};
 
@@ -54,6 +56,19 @@ impl<'a> Ballot<'a> {
             let has_effects = reply.endorsement.as_ref().is_some_and(|it| !it.effects.is_empty());
             (if has_effects { self.view.is_quorum(voters) } else { self.view.is_believable(voters) }).then_some(alike)
         })
+    }
+
+    /// The endorsement of these votes, with the tables that `f + 1` of them rely on. All correct replicas name a table
+    /// that the transaction has read, and a faulty one can neither add one nor leave it out.
+    pub fn endorsement(&self, votes: &[&(ReplicaId, Reply)]) -> Option<Endorsement> {
+        let mut voters = BTreeMap::<&String, Voters>::new();
+        for (replica, reply) in votes {
+            for table in reply.endorsement.iter().flat_map(|it| &it.unchanged) {
+                voters.entry(table).or_insert(Voters::NONE).insert(*replica);
+            }
+        }
+        voters.retain(|_, voters| self.view.is_believable(*voters));
+        Some(Endorsement { unchanged: voters.into_keys().cloned().collect(), ..votes.first()?.1.endorsement.clone()? })
     }
 
     /// `may_be_outdated` tells whether a replica that has seen this many commits may rightly differ at a step.
@@ -124,6 +139,19 @@ mod tests {
         assert_eq!(count(&["ab:1", "ab:1"]), Err(Finding::Unconfirmed));
         assert_eq!(count(&["ab:1", "ab:2", "ab:1", "ab:1"]), Ok(3));
         assert_eq!(count(&["ab:lie", "ab:1", "ab:1", "ab:1"]), Ok(3), "its answers were true");
+    }
+
+    #[test]
+    fn one_replica_neither_adds_nor_hides_a_table_that_must_be_unchanged() {
+        let view = Circumstances::new(0).at().membership().view().clone();
+        let mut ballot = Ballot::new(&view, &[], None);
+        for (replica, tables) in view.replicas().zip(["busy busy", "read cached", "read"]) {
+            let unchanged = tables.split(' ').map(str::to_owned).collect();
+            let endorsement = Some(Endorsement { effects: "1".into(), unchanged, ..Endorsement::default() });
+            ballot.add(replica, Reply { endorsement, ..Status::Done.into() });
+        }
+        let endorsement = ballot.agreed().and_then(|votes| ballot.endorsement(&votes));
+        assert_eq!(endorsement.unwrap_or_default().unchanged, ["read"]);
     }
 
     #[test]

@@ -1,5 +1,7 @@
 //! Collects the changes that PostgreSQL reports of a transaction, as `postgres/setup/changes.sql` describes.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 
 use super::budget::Charge;
@@ -93,6 +95,11 @@ impl Capture {
 
     pub fn computed(&self) -> String {
         self.computed.iter().map(|(_, hash)| &hash[..]).collect::<Vec<_>>().join(" ")
+    }
+
+    pub fn unchanged(&self) -> Vec<String> {
+        let table = |change: &Change| if let Change::Unchanged(table) = change { Some(table.clone()) } else { None };
+        self.changes.iter().filter_map(table).collect::<BTreeSet<_>>().into_iter().collect()
     }
 
     /// Notes the last values of sequences.

@@ -294,7 +294,8 @@ impl Run {
     pub async fn endorse(&mut self) -> Result<(Endorsement, Bytes)> {
         // All replicas do this at once, so the draws of deferred triggers can have no hints.
         let deferred = "SET LOCAL steeldb.hints = 'none'; SET CONSTRAINTS ALL IMMEDIATE;";
-        let locked = if self.has_locked { "SELECT steeldb.report_locked();" } else { "" };
+        let locked =
+            if self.has_locked || self.has_changed_schema { "SELECT steeldb.report_locked_and_renamed();" } else { "" };
         self.connection.queue_query(&format!("{deferred} {locked} SELECT * FROM steeldb.finish()"));
         self.unread.push_back(Unread { queries: 1, ..Unread::default() });
         let mut answer = self.read().await?;
@@ -309,6 +310,7 @@ impl Run {
         self.capture.keep(std::str::from_utf8(count)?.parse()?);
         let mut session = Session { settings: serde_json::from_slice(settings)?, ..Session::default() };
         self.capture.note_currvals(&mut session);
+        let unchanged = self.capture.unchanged();
         let (computed, changes) = (self.capture.computed(), std::mem::take(&mut self.capture.changes));
         let seal = || {
             let effects = Effects::of(changes);
@@ -317,7 +319,7 @@ impl Run {
         // This thread also carries the replica's votes.
         let ((effects, bytes), encoded) =
             if self.capture.charge.bytes() < PIECE_BYTES { seal() } else { tokio::task::spawn_blocking(seal).await? };
-        Ok((Endorsement { error: None, effects, computed, session, bytes }, encoded))
+        Ok((Endorsement { error: None, effects, computed, session, bytes, unchanged }, encoded))
     }
 
     /// Gives the connection back, unless it is in the middle of something.
@@ -405,6 +407,9 @@ fn surroundings(step: &Step, kind: &Kind) -> (String, String) {
                 sql::evaluated_calls(&step.statement.sql).iter().map(|name| literal(name)).collect();
             if *scope == Scope::Schema && !calls.is_empty() {
                 _ = write!(before, "; SELECT steeldb.refuse_calls(ARRAY[{}])", calls.join(", "));
+            }
+            if sql::first_words(&step.statement.sql, 1) == ["alter"] {
+                before.push_str("; SELECT steeldb.align_set_counters()");
             }
             before.push_str("; SELECT steeldb.note_read()");
             after.push_str("SELECT steeldb.report_statement()");

@@ -119,7 +119,7 @@ impl Ties<'_> {
         } else if let Some(group) = child(select, Syntax::group_clause) {
             let items = elements(group, Syntax::group_by_item).into_iter();
             let plain = |item: &Node| child(item, Syntax::a_expr).filter(|it| !has(it, Syntax::implicit_row)).map(text);
-            items.map(plain).collect::<Option<_>>()?
+            items.map(|item| plain(item).filter(|key| !is_hidden(key, targets))).collect::<Option<_>>()?
         } else if self.aggregates(select, sort) {
             return None;
         } else {
@@ -239,18 +239,39 @@ fn used_columns(select: &Node, sources: &[String]) -> Vec<String> {
             None => inner.is_none(),
         }
     };
+    let without_subscripts =
+        |column: &Node| Tokens::new(&text(column)).take_while(|it| !it.is("[")).map(|it| it.text).collect();
     let mut columns: Vec<String> =
-        elements(targets, Syntax::columnref).into_iter().filter(is_meant).map(text).collect();
+        elements(targets, Syntax::columnref).into_iter().filter(is_meant).map(without_subscripts).collect();
     columns.sort_unstable();
     columns.dedup();
     columns
 }
 
-/// Whether one of its targets depends on the order of its rows.
+/// Whether it has one source, and a target that takes the rows in the order of that. A sorted source of a join could not
+/// be searched by an index.
 fn collects_rows(select: &Node) -> bool {
-    let calls =
+    let mut calls =
         part(select, &[Syntax::target_list, Syntax::opt_target_list]).into_iter().flat_map(|it| it.descendants());
-    calls.filter(|it| it.kind() == Syntax::func_name).filter_map(last_name).any(|name| AGGREGATES.contains(&&name[..]))
+    let collects = |call: &Node| {
+        let name = child(call, Syntax::func_name).and_then(last_name);
+        name.is_some_and(|name| AGGREGATES.contains(&&name[..])) && !has(call, Syntax::sort_clause)
+    };
+    let sources = child(select, Syntax::from_clause).map(|from| elements(from, Syntax::table_ref)).unwrap_or_default();
+    matches!(sources[..], [only] if child(only, Syntax::joined_table).is_none()) && calls.any(collects)
+}
+
+/// Whether an ORDER BY would take this expression for a target that is computed from a column of the same name.
+fn is_hidden(expression: &str, targets: &Node) -> bool {
+    let Some(name) = Tokens::new(expression).next().filter(|only| only.text == expression).map(|only| only.name())
+    else {
+        return false;
+    };
+    elements(targets, Syntax::target_el).into_iter().any(|target| {
+        let computed = child(target, Syntax::a_expr).filter(|it| end(it) < end(target) && text(it) != expression);
+        let uses_name = |it: &Node| Tokens::new(&text(it)).any(|token| token.name() == name);
+        last_name(target).is_some_and(|alias| alias == name) && computed.is_some_and(uses_name)
+    })
 }
 
 /// A call in HAVING, DISTINCT ON or ORDER BY must give the same value as its twin among the targets.
@@ -258,9 +279,12 @@ fn has_ordered_call_outside_targets(select: &Node) -> bool {
     let whole = select.ancestors().skip(1).find(|node| node.kind() != Syntax::select_clause);
     let sort = whole.and_then(|whole| part(whole, &[Syntax::sort_clause, Syntax::opt_sort_clause]));
     let clauses = [sort, child(select, Syntax::having_clause), child(select, Syntax::distinct_clause)];
-    let calls = clauses.into_iter().flatten().flat_map(|clause| clause.descendants());
-    let mut names = calls.filter(|node| node.kind() == Syntax::func_name).filter_map(last_name);
-    names.any(|name| AGGREGATES.contains(&&name[..]) || WINDOWS.contains(&&name[..]))
+    let mut calls = clauses.into_iter().flatten().flat_map(|clause| clause.descendants());
+    let is_ordered = |node: &Node| match node.kind() {
+        Syntax::func_name => last_name(node).is_some_and(|name| AGGREGATES.contains(&&name[..])),
+        kind => kind == Syntax::over_clause,
+    };
+    calls.any(is_ordered)
 }
 
 /// Whether the name has one of PostgreSQL's own schemas. A client's table may be called like a relation there.
@@ -302,6 +326,12 @@ mod tests {
             "select count(a) over (order by a <, t.k >rows 1 preceding), rank() over (rows 1 preceding) from t",
             "select count(a) over (order by a), count(a) over (order by a range current row) from t",
             "select distinct t.* from t, u order by a<, t.k >",
+            "select string_agg(x.a, '') from u, (select a from t) x",
+            "select string_agg(x.a, '' order by x.a<, ROW(x.a)::text>) from (select a from t) x",
+            "select to_json(a) as a from t group by a order by count(*)",
+            "select (select count(x) from unnest(string_agg(distinct a, '')) x) from t limit 1",
+            "select distinct count(a) over (rows 1 preceding) from t order by count(a) over (rows 1 preceding)<, 1 >",
+            "select v.a[rank() over ()] from v order by b<, ROW(v.a)::text >",
             "create table n as select a from t< ORDER BY t.k > limit 1",
             "select a from v limit 1",
             "insert into u select a from information_schema.t",

@@ -50,11 +50,13 @@ pub fn select_of(node: &Node) -> Option<&Node> {
     Some(operand.and_then(|it| child(it, Syntax::simple_select)).unwrap_or(found))
 }
 
-/// An aggregate whose arguments name only outer tables belongs to the outer query.
+/// An aggregate whose arguments name only outer tables belongs to the outer query, and so does one in FROM or WHERE.
 pub fn is_own_aggregate(call: &Node, select: &Node) -> bool {
     let columns = elements(call, Syntax::columnref);
     let is_own = |column: &&Node| qualifier(column).is_none_or(|name| has_source(select, &name));
-    columns.is_empty() || (child(select, Syntax::from_clause).is_some() && columns.iter().any(is_own))
+    let holds_call = |kind| child(select, kind).is_some_and(|it| it.text_range().contains_range(call.text_range()));
+    !(holds_call(Syntax::from_clause) || holds_call(Syntax::where_clause))
+        && (columns.is_empty() || (child(select, Syntax::from_clause).is_some() && columns.iter().any(is_own)))
 }
 
 /// Whether its FROM clause may give a source this name.

@@ -131,12 +131,14 @@ BEGIN
             'EXECUTE FUNCTION steeldb.guard_truncation()', relation);
     END LOOP;
     FOR relation IN
-        SELECT DISTINCT leaf.oid FROM pg_attribute, LATERAL (SELECT attrelid UNION SELECT relid FROM pg_partition_tree(attrelid)) t (oid)
-        JOIN pg_class leaf ON leaf.oid = t.oid AND relkind = 'r'
+        SELECT DISTINCT oid FROM pg_attribute, LATERAL (SELECT attrelid UNION SELECT relid FROM pg_partition_tree(attrelid)) t (oid)
         WHERE attrelid >= 16384 AND attidentity <> ''
-            AND NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = leaf.oid AND tgname = ' steeldb identity')
+            AND NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = t.oid AND tgname = ' steeldb counter')
         ORDER BY 1
     LOOP
+        EXECUTE format('CREATE TRIGGER " steeldb counter" BEFORE INSERT OR UPDATE ON %s '
+            'EXECUTE FUNCTION steeldb.draw_identity()', relation);
+        CONTINUE WHEN (SELECT relkind <> 'r' FROM pg_class WHERE oid = relation);
         EXECUTE format('CREATE TRIGGER " steeldb identity" BEFORE INSERT OR UPDATE ON %s FOR EACH ROW '
             'EXECUTE FUNCTION steeldb.draw_identity()', relation);
     END LOOP;

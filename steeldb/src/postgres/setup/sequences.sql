@@ -89,11 +89,6 @@ BEGIN
         RAISE numeric_value_out_of_range
             USING MESSAGE = format('setval: value %s is out of bounds for sequence "%s"', value, relation);
     END IF;
-    -- ALTER SEQUENCE goes by the counter, and so does the choice of a partition for an identity column.
-    PERFORM local_setval(relation, value, is_called);
-    IF is_called THEN
-        PERFORM local_set_config('steeldb.counted' || relation::oid, value::text, true);
-    END IF;
     RETURN steeldb.report_sequence(relation, value, is_called, true, '');
 END $$;
 CREATE FUNCTION pg_catalog.setval(regclass, int8) RETURNS int8 STRICT RETURN setval($1, $2, true);
@@ -127,12 +122,12 @@ BEGIN
 END $$;
 
 -- An identity column takes its value from the counter without calling a function. This finds such a value, and draws.
+-- A caught exception undoes that but not the counter, so a statement first disregards what was counted before it.
 CREATE FUNCTION steeldb.draw_identity() RETURNS trigger LANGUAGE plpgsql SET search_path = pg_catalog AS $$
 DECLARE
     name name;
     relation regclass;
     counted int8;
-    is_drawn bool;
     value int8;
 BEGIN
     FOR name, relation IN
@@ -148,9 +143,12 @@ BEGIN
             CONTINUE;
         END;
         CONTINUE WHEN counted::text = current_setting('steeldb.counted' || relation::oid, true);
-        -- A caught exception undoes that setting, but not the counter. An update may then meet a row with its value.
-        EXECUTE format('SELECT ($1).%1$I = $3 AND ($2).%1$I IS DISTINCT FROM $3', name) INTO is_drawn USING new, old, counted;
-        CONTINUE WHEN is_drawn IS NOT TRUE;
+        IF tg_level = 'STATEMENT' THEN
+            PERFORM local_set_config('steeldb.counted' || relation::oid, counted::text, true);
+            CONTINUE;
+        END IF;
+        EXECUTE format('SELECT ($1).%I', name) INTO value USING new;
+        CONTINUE WHEN value IS DISTINCT FROM counted;
         value := steeldb.draw(relation, counted);
         IF value <> counted THEN
             -- A plan that is kept would read the row by the columns that its table had at first, and can crash.
@@ -183,3 +181,18 @@ CREATE FUNCTION steeldb.align_counters() RETURNS void BEGIN ATOMIC
     SELECT count(local_setval(sequence, value, is_called)) FROM steeldb.sequences
     WHERE NOT is_called OR local_pg_sequence_last_value(sequence) IS DISTINCT FROM value;
 END;
+
+-- The same before a client's ALTER, for the sequences that its transaction has set. A counter outlasts a rollback unless
+-- it has a new file, which any ALTER SEQUENCE gives it.
+CREATE FUNCTION steeldb.align_set_counters() RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog AS $$
+DECLARE
+    own record;
+BEGIN
+    FOR own IN
+        SELECT seqrelid::regclass AS relation, seqcache, state.* FROM pg_sequence, steeldb.sequence_state(seqrelid) state
+        WHERE current_setting('steeldb.state' || seqrelid, true) IS NOT NULL AND is_set ORDER BY seqrelid
+    LOOP
+        EXECUTE format('ALTER SEQUENCE %s CACHE %s', own.relation, own.seqcache);
+        PERFORM local_setval(own.relation, own.value, own.is_called);
+    END LOOP;
+END $$;

@@ -27,12 +27,13 @@ impl Transaction {
     /// Gives what outlasts it.
     pub async fn commit(mut self) -> Result<Session, Report> {
         let (endorsement, sources) = self.check(Wish::Endorse).await?;
-        let Endorsement { error, effects, session, bytes, .. } = endorsement.unwrap_or_default();
+        let Endorsement { error, effects, session, bytes, unchanged, .. } = endorsement.unwrap_or_default();
         if error.is_some() || effects.is_empty() {
             self.abort_within = Some(LINGER);
             return error.map_or(Ok(session), Err);
         }
-        let mut effects = self.download((effects, bytes), sources).await?;
+        let effects = Effects { unchanged, ..self.download((effects, bytes), sources).await? };
+        let mut effects = Bytes::from(effects.encode_to_vec());
         let (transaction, order) = (self.begun.transaction, self.group.order.clone());
         let outcome = loop {
             let part = Part { transaction, bytes: effects.split_to(effects.len().min(PART_BYTES)) };
@@ -152,7 +153,7 @@ impl Transaction {
             }
             if let Some(votes) = ballot.agreed() {
                 let sources = votes.iter().map(|(replica, reply)| (id(*replica), reply.effects.clone())).collect();
-                return Ok((votes.first().and_then(|(_, reply)| reply.endorsement.clone()), sources));
+                return Ok((ballot.endorsement(&votes), sources));
             }
             // The others may never answer.
             if view.is_all_correct(ballot.heard()) {
@@ -186,7 +187,7 @@ impl Transaction {
     }
 
     /// The effects with this digest, from the first of these members that has them.
-    async fn download(&mut self, digest: (Bytes, u64), mut sources: Vec<(u32, Bytes)>) -> Result<Bytes, Report> {
+    async fn download(&mut self, digest: (Bytes, u64), mut sources: Vec<(u32, Bytes)>) -> Result<Effects, Report> {
         let bytes_max = 2 * digest.1 as usize;
         sources.sort_by_key(|(_, first)| first.is_empty());
         for (member, first) in sources {
@@ -202,7 +203,7 @@ impl Transaction {
                 && let Ok(effects) = Effects::decode(bytes.freeze())
                 && effects.digest() == digest
             {
-                return Ok(effects.encode_to_vec().into());
+                return Ok(effects);
             }
         }
         Err(self.count(Report::retry("no replica sends the effects that it has endorsed")).await)
