@@ -246,7 +246,7 @@ impl Database {
                 connection.call(SEQUENCES, &[]).await?.iter().map(|row| sequence(row)).collect::<Result<_>>()?;
         }
         if scope != Scope::Analyze {
-            connection.queue_call("SELECT steeldb.align_counters()", &[]);
+            connection.queue_call("SELECT steeldb.align_counters(), steeldb.check_deferred()", &[]);
         }
         connection.queue_call(set_all, &[Value::from(settings).to_string().as_bytes()]);
         connection.queue_step(&step);

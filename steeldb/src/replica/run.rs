@@ -411,7 +411,7 @@ fn surroundings(step: &Step, kind: &Kind) -> (String, String) {
             if sql::first_words(&step.statement.sql, 1) == ["alter"] {
                 before.push_str("; SELECT steeldb.align_set_counters()");
             }
-            before.push_str("; SELECT steeldb.note_read()");
+            before.push_str("; SELECT steeldb.note_schema()");
             after.push_str("SELECT steeldb.report_statement()");
         }
         Kind::Lock => after.push_str("SELECT steeldb.note_locked()"),

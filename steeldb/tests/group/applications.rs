@@ -142,6 +142,8 @@ fn errors_have_their_fields_and_a_savepoint_outlasts_a_conflict(group: &Group) {
     }
     driver.query("BEGIN; UPDATE person SET age = 20 WHERE id = 2; SAVEPOINT s");
     other.ok("UPDATE person SET age = 10 WHERE id = 1");
+    // The master may be the last to apply it, and the conflict would then come at the COMMIT.
+    group.await_equal("SELECT age FROM person WHERE id = 1");
     assert_eq!(driver.query("UPDATE person SET age = 3 WHERE id = 1"), "40001");
     assert_eq!(driver.query("ROLLBACK TO s; COMMIT"), "C C");
     assert_eq!(other.ok("SELECT age FROM person ORDER BY id"), "10 20");
@@ -385,6 +387,9 @@ fn what_would_be_lost_or_break_a_copy_is_kept_or_refused(group: &mut Group) {
         ("ALTER TABLE states ALTER name SET COMPRESSION pglz", "0A000"),
         ("ALTER TABLE t ALTER note SET STORAGE EXTERNAL", "00000"),
         ("ALTER TYPE pair ADD ATTRIBUTE b required", "0A000"),
+        ("ALTER TYPE pair DROP ATTRIBUTE a", "0A000"),
+        ("CREATE TYPE free AS (a int); ALTER TYPE free ADD ATTRIBUTE b int", "00000"),
+        ("CREATE TABLE heir (amount int8 GENERATED ALWAYS AS (1) STORED) INHERITS (t)", "0A000"),
         ("CREATE STATISTICS numbers ON (note::int) FROM t", "0A000"),
         ("ALTER TABLE t ADD CHECK (date_trunc('day', at) = at)", "0A000"),
         ("ALTER TABLE t ALTER at SET DEFAULT E'now'", "0A000"),

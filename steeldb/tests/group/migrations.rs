@@ -28,6 +28,7 @@ fn an_identity_column_leaves_the_rest_of_its_row_alone(group: &Group) {
     assert_eq!(psql.ok("SELECT k FROM i ORDER BY k"), "1 3 4 5");
     psql.ok("DELETE FROM i WHERE k > 1; ALTER TABLE i ALTER k RESTART; UPDATE i SET k = DEFAULT");
     assert_eq!(psql.ok("SELECT last_value, is_called FROM i_k_seq"), "1|t");
+    assert_eq!(psql.code("INSERT INTO i (n) VALUES (currval('i_k_seq'))"), "0A000");
     assert_eq!(psql.code("CREATE TABLE h (k int GENERATED ALWAYS AS IDENTITY) PARTITION BY HASH (k)"), "0A000");
     psql.ok("DROP TABLE i");
 }
@@ -46,6 +47,10 @@ fn a_deferred_key_may_be_broken_across_a_change_of_the_schema(group: &Group) {
     psql.ok("CREATE TABLE places (k int PRIMARY KEY, n int UNIQUE INITIALLY DEFERRED); INSERT INTO places VALUES (1, 1), (2, 2)");
     psql.ok("BEGIN; UPDATE places SET n = 2 WHERE k = 1; CREATE TABLE other (); UPDATE places SET n = 1 WHERE k = 2; COMMIT");
     assert_eq!(psql.ok("SELECT n FROM places ORDER BY k; DROP TABLE other"), "2 1");
+    psql.ok(
+        "BEGIN; UPDATE places SET n = 1; CREATE TABLE other (); UPDATE places SET n = k; SET CONSTRAINTS ALL IMMEDIATE",
+    );
+    psql.ok("ALTER TABLE places ADD note text; DROP TABLE other; COMMIT");
 }
 
 fn an_index_may_be_asked_for_concurrently(group: &Group) {
@@ -59,8 +64,8 @@ fn a_migration_does_not_remove_rows_that_it_has_not_seen(group: &Group) {
     other.ok("CREATE TABLE m (a int, at timestamptz DEFAULT '2030-01-01'); CREATE TABLE n (LIKE m)");
     other.ok("CREATE SCHEMA app; CREATE TABLE app.parent (a int); CREATE TABLE app.child () INHERITS (app.parent)");
     other.ok("CREATE TABLE app.owner (k int PRIMARY KEY); CREATE TABLE app.pet (a int, k int REFERENCES app.owner)");
-    other.ok("CREATE DOMAIN app.small AS int; CREATE TYPE app.pair AS (a int, b int)");
-    other.ok("CREATE TABLE app.typed (a app.small, p app.pair); CREATE TABLE app.signal (a int)");
+    other.ok("CREATE DOMAIN app.small AS int");
+    other.ok("CREATE TABLE app.typed (a app.small); CREATE TABLE app.signal (a int)");
     other.ok("CREATE FUNCTION app.save() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN INSERT INTO n TABLE m; RETURN NULL; END'");
     other.ok("CREATE TRIGGER save AFTER INSERT ON app.signal EXECUTE FUNCTION app.save()");
     migration.ok("SET quote_all_identifiers = on");
@@ -79,7 +84,6 @@ fn a_migration_does_not_remove_rows_that_it_has_not_seen(group: &Group) {
         ("m", "SAVEPOINT s; TABLE m; ROLLBACK TO s; TRUNCATE m", "40001"),
         ("m", "LOCK m IN SHARE MODE; INSERT INTO n SELECT count(*) FROM m", "40001"),
         ("app.typed", "TABLE app.typed; DROP DOMAIN app.small CASCADE", "40001"),
-        ("app.typed", "TABLE app.typed; ALTER TYPE app.pair DROP ATTRIBUTE a", "40001"),
         ("app.child", "SELECT FROM app.parent; DROP TABLE app.child", "40001"),
         ("app.pet", "SELECT FROM app.pet; TRUNCATE app.owner CASCADE", "40001"),
         ("app.pet", "SELECT FROM app.pet; DROP SCHEMA app CASCADE", "40001"),

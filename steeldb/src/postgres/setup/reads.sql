@@ -38,12 +38,11 @@ BEGIN
     END LOOP;
 END $$;
 
--- What changes when a table is rewritten, or loses a column or a field of one.
+-- What changes when a table is rewritten, or loses a column.
 CREATE FUNCTION steeldb.shapes(relations oid[]) RETURNS jsonb RETURN (
-    SELECT coalesce(jsonb_object_agg(oid, concat_ws(' ', relfilenode,
-        (SELECT count(*) FROM pg_attribute WHERE attrelid = t.oid AND attisdropped),
-        (SELECT count(*) FROM pg_attribute JOIN pg_class c ON c.oid = attrelid WHERE relkind = 'c' AND attisdropped)
-    )), '{}') FROM pg_class t WHERE oid = ANY (relations) AND relkind = 'r'
+    SELECT coalesce(jsonb_object_agg(oid, ARRAY[
+        relfilenode::int8, (SELECT count(*) FROM pg_attribute WHERE attrelid = t.oid AND attisdropped)
+    ]), '{}') FROM pg_class t WHERE oid = ANY (relations) AND relkind = 'r'
 );
 
 -- These two surround a change of the schema.

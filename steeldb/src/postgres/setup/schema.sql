@@ -186,6 +186,33 @@ CREATE FUNCTION steeldb.settle() RETURNS void BEGIN ATOMIC
     SELECT local_set_config('steeldb.schema', '', true);
 END;
 
+-- The fields of each row type that a column or another type holds. Indexes, generated columns and domains would not follow
+-- a change of them, and a copy would.
+CREATE FUNCTION steeldb.held_fields() RETURNS jsonb RETURN (
+    SELECT coalesce(jsonb_object_agg(whole.oid, ARRAY(
+        SELECT attnum FROM pg_attribute WHERE attrelid = typrelid AND attnum > 0 AND NOT attisdropped ORDER BY 1
+    )), '{}') FROM pg_type whole WHERE oid >= 16384 AND typtype = 'c' AND EXISTS (
+        SELECT FROM pg_depend WHERE refclassid = 'pg_type'::regclass AND refobjid IN (whole.oid, typarray) AND deptype = 'n' AND (
+            classid = 'pg_type'::regclass OR classid = 'pg_class'::regclass AND objsubid > 0
+                AND (SELECT relkind IN ('r', 'p', 'c') FROM pg_class WHERE oid = objid)
+        )
+    )
+);
+
+-- Precedes a client's change of the schema.
+CREATE FUNCTION steeldb.note_schema() RETURNS void BEGIN ATOMIC
+    SELECT steeldb.note_read();
+    SELECT local_set_config('steeldb.fields', steeldb.held_fields()::text, true);
+END;
+
+-- Precedes it at the commit. A table with deferred checks cannot be altered, and those that still fail can wait.
+CREATE FUNCTION steeldb.check_deferred() RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+    SET CONSTRAINTS ALL IMMEDIATE;
+    SET CONSTRAINTS ALL DEFERRED;
+EXCEPTION WHEN unique_violation OR exclusion_violation THEN
+END $$;
+
 -- Refuses what would make rows apply differently at a commit, or not come back from a copy.
 CREATE FUNCTION steeldb.check_schema() RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog AS $$
 DECLARE
@@ -217,17 +244,17 @@ BEGIN
         PERFORM steeldb.refuse('an indexed column cannot have STORAGE EXTERNAL or a COMPRESSION of its own, since stored '
             'values may not fit the index of a copy', 'Leave that setting out.');
     ELSIF EXISTS (
-        -- A field of a domain is added to a row type that some column has had before.
-        SELECT FROM pg_depend field JOIN pg_type d ON d.oid = field.refobjid AND d.typtype = 'd'
-        JOIN pg_class owner ON owner.oid = field.objid JOIN pg_type whole ON whole.oid = owner.reltype
-        JOIN pg_depend used ON used.refclassid = 'pg_type'::regclass AND used.refobjid IN (whole.oid, whole.typarray)
-        JOIN pg_class holder ON holder.oid = used.objid AND holder.relkind IN ('r', 'p', 'c')
-        WHERE (field.classid, field.refclassid, used.classid) = ('pg_class'::regclass, 'pg_type'::regclass, 'pg_class'::regclass)
-            AND d.oid >= 16384 AND field.xmin::text::int8 >= own
-            AND (used.xmin::text::int8 < own OR used.cmin::text::int8 < field.cmin::text::int8)
+        SELECT FROM jsonb_each(current_setting('steeldb.fields')::jsonb) before JOIN jsonb_each(steeldb.held_fields()) after USING (key)
+        WHERE before.value <> after.value
     ) THEN
-        PERFORM steeldb.refuse('the stored values of this type would have a null that the domain has not checked',
-            'Use the base type of the domain.');
+        PERFORM steeldb.refuse('a row type cannot gain or lose a field while a column or another type holds it',
+            'Create a new type, and change the column to it with USING.');
+    ELSIF EXISTS (
+        SELECT FROM pg_inherits i JOIN pg_attribute parent ON parent.attrelid = inhparent AND parent.attnum > 0
+        JOIN pg_attribute child ON (child.attrelid, child.attname) = (inhrelid, parent.attname)
+        WHERE i.xmin::text::int8 >= own AND child.attgenerated <> parent.attgenerated AND NOT parent.attisdropped
+    ) THEN
+        PERFORM steeldb.refuse('a column must be generated in both a table and its parent, or in neither', 'Declare them alike.');
     ELSIF EXISTS (SELECT FROM pg_class WHERE relpersistence <> 'p') THEN
         PERFORM steeldb.refuse('unlogged tables and sequences are not supported', 'Leave UNLOGGED out.');
     ELSIF EXISTS (SELECT FROM pg_class WHERE relrowsecurity) THEN

@@ -101,13 +101,26 @@ BEGIN
     RETURN value;
 END $$;
 
-CREATE FUNCTION pg_catalog.currval(regclass) RETURNS int8 STRICT SET search_path = pg_catalog RETURN steeldb.defined(
-    coalesce(
-        (SELECT own[1] FROM CAST(current_setting('steeldb.state' || $1::oid, true) AS text[]) own WHERE own[2]::bool),
-        current_setting('steeldb.currvals')::jsonb ->> $1::text
-    ),
-    format('currval of sequence "%s"', $1)
-);
+-- What the counter has given to an identity column, and `steeldb.draw` has not seen yet.
+CREATE FUNCTION steeldb.pending(relation regclass) RETURNS int8 LANGUAGE plpgsql SET search_path = pg_catalog AS $$
+BEGIN
+    RETURN nullif(local_currval(relation), current_setting('steeldb.counted' || relation::oid, true)::int8);
+EXCEPTION WHEN object_not_in_prerequisite_state THEN
+    RETURN NULL;
+END $$;
+
+CREATE FUNCTION pg_catalog.currval(regclass) RETURNS int8 STRICT SET search_path = pg_catalog BEGIN ATOMIC
+    SELECT steeldb.refuse('currval cannot give the value of an identity column before its row is written',
+        'Use RETURNING, a trigger, or a serial column.')
+    WHERE steeldb.pending($1) IS NOT NULL;
+    SELECT steeldb.defined(
+        coalesce(
+            (SELECT own[1] FROM CAST(current_setting('steeldb.state' || $1::oid, true) AS text[]) own WHERE own[2]::bool),
+            current_setting('steeldb.currvals')::jsonb ->> $1::text
+        ),
+        format('currval of sequence "%s"', $1)
+    );
+END;
 CREATE FUNCTION pg_catalog.lastval() RETURNS int8 RETURN steeldb.defined(current_setting('steeldb.lastval', true), 'lastval');
 
 -- A query reads this in place of a sequence.
@@ -137,12 +150,8 @@ BEGIN
         JOIN pg_depend ON (refclassid, refobjid, refobjsubid) = ('pg_class'::regclass, attrelid, attnum)
         WHERE classid = 'pg_class'::regclass AND deptype = 'i' ORDER BY attname
     LOOP
-        BEGIN
-            counted := local_currval(relation);
-        EXCEPTION WHEN object_not_in_prerequisite_state THEN
-            CONTINUE;
-        END;
-        CONTINUE WHEN counted::text = current_setting('steeldb.counted' || relation::oid, true);
+        counted := steeldb.pending(relation);
+        CONTINUE WHEN counted IS NULL;
         IF tg_level = 'STATEMENT' THEN
             PERFORM local_set_config('steeldb.counted' || relation::oid, counted::text, true);
             CONTINUE;
@@ -194,5 +203,6 @@ BEGIN
     LOOP
         EXECUTE format('ALTER SEQUENCE %s CACHE %s', own.relation, own.seqcache);
         PERFORM local_setval(own.relation, own.value, own.is_called);
+        PERFORM local_set_config('steeldb.counted' || own.relation::oid, own.value::text, true) WHERE own.is_called;
     END LOOP;
 END $$;
