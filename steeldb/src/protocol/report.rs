@@ -68,6 +68,10 @@ impl Report {
         self.fields.get(&letter.into()).map(String::as_str)
     }
 
+    pub fn routine(&self) -> Option<&str> {
+        self.field(b'R')
+    }
+
     /// Whether PostgreSQL ends the connection with it.
     pub fn is_fatal(&self) -> bool {
         matches!(self.field(b'V'), Some("FATAL" | "PANIC"))

@@ -33,6 +33,8 @@ fn a_prepared_statement_keeps_its_description_or_fails(group: &Group) {
     assert!(driver.error.contains("RevalidateCachedQuery"), "{}", driver.error);
     assert_eq!(driver.send(b'B', &get).send(b'D', "Pp\0").fetch_one().sync(), "2 T D C");
     assert_eq!(driver.send(b'B', &get).fetch_one().sync(), "2 D C");
+    let two_formats = "p\0get\0\0\0\0\0\0\x02\0\x01\0\x01";
+    assert_eq!(driver.send(b'B', two_formats).fetch_one().sync(), "2 0A000", "as after a column is dropped");
 }
 
 fn a_statement_whose_description_has_failed_can_be_prepared_again(group: &Group) {

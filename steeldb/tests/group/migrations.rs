@@ -39,7 +39,13 @@ fn a_sequence_that_was_set_stays_so_when_it_is_altered(group: &Group) {
     assert_eq!(psql.ok("ALTER TABLE i ALTER k TYPE int8; INSERT INTO i DEFAULT VALUES RETURNING k; COMMIT"), "3");
     psql.ok("BEGIN; SELECT setval('i_k_seq', 500); ALTER SEQUENCE i_k_seq MINVALUE 100 START 100 INCREMENT 10; COMMIT");
     psql.ok("BEGIN; SELECT setval('i_k_seq', 9223372036854775807); ALTER TABLE i ADD a int; ROLLBACK");
-    assert_eq!(psql.ok("SELECT nextval('i_k_seq'); DROP TABLE i"), "510");
+    assert_eq!(psql.ok("SELECT nextval('i_k_seq')"), "510");
+    for (change, drawn) in [("ALTER TABLE i ALTER k TYPE int4", "520"), ("DROP TABLE i", "530")] {
+        psql.ok("BEGIN; SELECT 1");
+        assert_eq!(group.connect().ok("INSERT INTO i DEFAULT VALUES RETURNING k"), drawn);
+        group.await_equal("SELECT count(*) FROM i");
+        psql.ok(&format!("{change}; COMMIT"));
+    }
 }
 
 fn a_deferred_key_may_be_broken_across_a_change_of_the_schema(group: &Group) {

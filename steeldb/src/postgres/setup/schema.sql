@@ -157,8 +157,10 @@ DECLARE
     relation regclass;
     is_new bool;
     counter record;
+    -- A client's run leaves the rows alone where it can, since it would conflict with every draw since its snapshot.
+    is_commit bool := session_user = 'applier';
 BEGIN
-    DELETE FROM steeldb.sequences WHERE sequence NOT IN (SELECT seqrelid FROM pg_sequence);
+    DELETE FROM steeldb.sequences WHERE is_commit AND sequence NOT IN (SELECT seqrelid FROM pg_sequence);
     FOR relation, is_new IN
         SELECT seqrelid, file IS NULL FROM pg_sequence LEFT JOIN steeldb.sequences ON sequence = seqrelid
         WHERE file IS DISTINCT FROM pg_relation_filenode(seqrelid)
@@ -174,7 +176,8 @@ BEGIN
             PERFORM steeldb.refuse('an identity column cannot be added to a table with rows',
                 'Add a plain column, fill it with UPDATE, and then ALTER it to ADD GENERATED AS IDENTITY.');
         END IF;
-        UPDATE steeldb.sequences SET file = pg_relation_filenode(relation) WHERE sequence = relation;
+        UPDATE steeldb.sequences SET file = pg_relation_filenode(relation)
+        WHERE sequence = relation AND (is_commit OR NOT counter.is_called);
     END LOOP;
 END $$;
 

@@ -79,7 +79,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
         let columns = match self.portals.get(name) {
             Some(portal) if is_copy(&portal.step) => None,
             Some(portal) if is_executed || portal.answer.is_some() => self.answer_of(name).await?.columns.clone(),
-            Some(portal) => self.run(described(portal.step.clone())).await?.columns,
+            Some(portal) => self.run_bound(described(portal.step.clone())).await?.columns,
             // A cursor is a portal too.
             None => {
                 let fetch = Step::run(&format!("FETCH \"{}\"", name.replace('"', "\"\"")));
@@ -112,14 +112,18 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
         let mut portal = self.portals.remove(name).ok_or_else(|| no_portal(name))?;
         let answer = match portal.answer.take() {
             Some(answer) => self.block.check_sound().map(|()| answer)?,
-            None => self.run(std::mem::take(&mut portal.step)).await?,
+            None => self.run_bound(std::mem::take(&mut portal.step)).await?,
         };
         if portal.told.take().zip(answer.columns.as_ref()).is_some_and(|(told, now)| !have_one_shape(&told, now)) {
-            // Drivers know these words, and prepare it again.
-            let report = Report::unsupported("cached plan must not change result type");
-            return Err(report.with_routine("RevalidateCachedQuery"));
+            return Err(changed_result());
         }
         Ok(self.portals.entry(name.to_owned()).or_insert(portal).answer.insert(answer))
+    }
+
+    /// A Bind with a format for each column fails before anything runs if their number has changed.
+    async fn run_bound(&mut self, step: Step) -> Result<Answer, Report> {
+        let is_miscounted = |error: &Report| error.routine() == Some("PortalSetResultFormat");
+        self.run(step).await.map_err(|error| if is_miscounted(&error) { changed_result() } else { error })
     }
 
     fn statement(&self, name: &str) -> Result<Prepared, Report> {
@@ -155,6 +159,11 @@ fn put_columns(output: &mut BytesMut, columns: Option<Bytes>) {
 
 fn no_portal(name: &str) -> Report {
     Report::new("34000", format!("portal \"{name}\" does not exist"))
+}
+
+/// Drivers know these words, and prepare the statement again.
+fn changed_result() -> Report {
+    Report::unsupported("cached plan must not change result type").with_routine("RevalidateCachedQuery")
 }
 
 fn have_one_shape(one: &[u8], other: &[u8]) -> bool {
