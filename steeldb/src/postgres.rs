@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-pub use connection::{Connection, EXPORT, Role};
+pub use connection::{Connection, EXPORT, Ended, Role};
 use nix::unistd::{User, geteuid};
 
 use crate::limits::OPEN_MAX;
@@ -52,6 +52,7 @@ steeldb.session = '{}'
 steeldb.currvals = '{}'
 steeldb.rewritten = '{}'
 steeldb.fields = '{}'
+steeldb.generated = '{}'
 steeldb.names = '{}'
 steeldb.read = '{}'
 steeldb.locked = '{}'

@@ -116,7 +116,7 @@ impl Service for Replica {
         match (&core.stage, &mut core.database) {
             (Stage::Former(engine), _) => engine.state(),
             (Stage::Current(engine), Some(database)) => {
-                or_stop(runtime.run(database.sync(engine.books.stored)));
+                or_stop(runtime.run(engine.sync(database)));
                 core.server.forget_replaced();
                 engine.books.state()
             }

@@ -130,11 +130,16 @@ pub fn kind(sql: &str) -> Result<Kind, Report> {
     Ok(kind)
 }
 
-/// Whether PostgreSQL would read it as a time of its own clock, as it does `'now'` and `'today 10:00'`.
+/// Whether PostgreSQL would read it as a time of its own clock, as it does `'now'` and `'[today 10:00,infinity)'`.
 fn is_relative_time(token: Token) -> bool {
-    let mut words = token.text.split(|it: char| !it.is_alphabetic()).filter(|word| !word.is_empty());
-    let is_time = |word: &str| ["now", "today", "tomorrow", "yesterday"].iter().any(|it| it.eq_ignore_ascii_case(word));
-    token.text.starts_with('\'') && words.next().is_some_and(is_time) && words.next().is_none()
+    let words = || token.text.split(|it: char| !it.is_alphabetic()).filter(|word| !word.is_empty());
+    let is_among = |word: &str, known: &[&str]| known.iter().any(|it| it.eq_ignore_ascii_case(word));
+    let is_time = |word| is_among(word, &["now", "today", "tomorrow", "yesterday"]);
+    token.text.starts_with('\'')
+        && words().any(is_time)
+        && words().all(|word| {
+            is_time(word) || is_among(word, &["infinity", "epoch", "allballs", "am", "pm", "z", "utc", "gmt"])
+        })
 }
 
 /// The syntax tree by PostgreSQL's grammar, or an error. `None` if the parser cannot tell.
@@ -322,6 +327,7 @@ mod tests {
             "explain analyze create table t as select 1",
             "explain (analyze) select 1 into t",
             "create table t (a timestamp default 'Today 10:00')",
+            "create table t (a daterange default '[today,infinity)')",
             "table t for share skip /**/ locked",
             "select 1\0",
         ] {

@@ -29,6 +29,16 @@ pub enum Role {
     Export,
 }
 
+/// The error with which PostgreSQL has ended a connection.
+#[derive(Debug)]
+pub struct Ended(pub Report);
+
+impl std::fmt::Display for Ended {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "PostgreSQL ends the connection: {}", self.0.message)
+    }
+}
+
 pub struct Connection {
     stream: UnixStream,
     input: BytesMut,
@@ -207,7 +217,7 @@ impl Connection {
             if let Some(frame) = wire::take(&mut self.input, usize::MAX)? {
                 let error = (frame.kind == b'E').then(|| Report::parse(&frame.body));
                 if let Some(error) = error.filter(Report::is_fatal) {
-                    bail!("PostgreSQL ends the connection: {}", error.message);
+                    bail!(Ended(error));
                 }
                 return Ok(frame);
             }

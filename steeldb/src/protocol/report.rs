@@ -97,6 +97,10 @@ impl Report {
         ["53", "57", "58", "XX001", "XX002"].iter().any(|class| self.code.starts_with(class))
     }
 
+    pub fn is_lack_of_room(&self) -> bool {
+        self.code.starts_with("53")
+    }
+
     /// Appends it as an ErrorResponse.
     pub fn put_error(&self, severity: &str, output: &mut BytesMut) {
         self.put(b'E', severity, output);

@@ -1,4 +1,4 @@
-//! Bounds the savepoints of a transaction. Each can hold a lock, and a replica stops if PostgreSQL has no room for its own.
+//! Bounds the savepoints of a transaction. Each can hold a lock, and PostgreSQL has one table of them for all clients.
 
 use crate::limits::SAVEPOINTS_MAX;
 use crate::protocol::Report;

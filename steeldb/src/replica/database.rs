@@ -149,11 +149,15 @@ impl Database {
             Ok(()) => Ok(None),
             // A full disk or memory is this replica's own. It must stop, because its verdict would differ.
             Err(Ok(report)) if report.is_own_trouble() || report.code == "40P01" => Err(report.into()),
-            Err(Ok(report)) => {
-                self.connection.run("ROLLBACK").await.and(self.forget_plans().await).map(|()| Some(report))
-            }
+            Err(Ok(report)) => self.roll_back().await.map(|()| Some(report)),
             Err(Err(error)) => Err(error),
         }
+    }
+
+    /// Follows a failure.
+    pub async fn roll_back(&mut self) -> Result<()> {
+        self.connection.run("ROLLBACK").await?;
+        self.forget_plans().await
     }
 
     /// Adds an entry of a copy.
@@ -306,17 +310,19 @@ impl Database {
         if self.checkpoints.back() == Some(&version) {
             return Ok(());
         }
-        self.checkpoints.push_back(version);
-        let needed = if self.checkpoints.len() < CHECKPOINTS_KEPT { None } else { self.checkpoints.pop_front() };
+        let needed = self.checkpoints.front().copied().filter(|_| self.checkpoints.len() + 1 >= CHECKPOINTS_KEPT);
         // An estimate, because the functions that measure files are refused to this role or wait for clients' locks.
         let size = "SELECT sum(relpages) * current_setting('block_size')::int8 FROM pg_class";
         let kept = LOG_BYTES_MIN.max(self.connection.text(size).await?.parse::<u64>()? / 4);
-        let (needed, oldest) = (needed.unwrap_or(0), self.logged_bytes.saturating_sub(kept));
+        let (first, oldest) = (needed.unwrap_or(0), self.logged_bytes.saturating_sub(kept));
         self.prune(
-            &format!("(SELECT min(position) FROM steeldb.log WHERE position >= {needed} OR bytes > {oldest})"),
+            &format!("(SELECT min(position) FROM steeldb.log WHERE position >= {first} OR bytes > {oldest})"),
             0,
         )
-        .await
+        .await?;
+        self.checkpoints.drain(..usize::from(needed.is_some()));
+        self.checkpoints.push_back(version);
+        Ok(())
     }
 
     /// Deletes the entries before a position, and notes that those up to `pruned` are missing. It waits for the disk.

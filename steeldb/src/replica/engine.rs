@@ -113,6 +113,11 @@ impl Engine {
         Ok(self.books.register.complete(outcome, at))
     }
 
+    /// Makes the database durable for a checkpoint.
+    pub async fn sync(&self, database: &mut Database) -> Result<()> {
+        self.transactions.precedence.insist(database, async |database| database.sync(self.books.stored).await).await
+    }
+
     async fn begin(
         &mut self,
         database: &Database,
@@ -270,14 +275,14 @@ pub async fn apply(
         // A run could still move the counter of a sequence, and a copy would see the change.
         transactions.precedence.terminate("usename = 'client' AND state <> 'idle'").await?;
     }
-    let refusal =
-        transactions.precedence.enforce(process, Rank::Ordered, database.commit(entry, effects, rivals)).await?;
+    let commit = async |database: &mut Database| database.commit(entry, effects, rivals).await;
+    let refusal = transactions.precedence.insist(database, commit).await?;
     if !shows_through_snapshots(effects) || refusal.as_ref().is_none_or(|why| why.code == "40001") {
         return Ok(refusal);
     }
     // An index is also computed for the deleted rows that some snapshot sees, and those differ between replicas.
     transactions.end_all_snapshots(process).await?;
-    transactions.precedence.enforce(process, Rank::Ordered, database.commit(entry, effects, rivals)).await
+    transactions.precedence.insist(database, commit).await
 }
 
 /// The catalogs and the files of tables have no snapshots.

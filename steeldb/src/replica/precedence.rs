@@ -7,6 +7,7 @@ use anyhow::{Result, ensure};
 use bytes::Bytes;
 use tokio::sync::Mutex;
 
+use super::database::Database;
 use super::runs::{Rank, Runs};
 use crate::postgres::{Connection, Role, process_state};
 
@@ -64,6 +65,23 @@ impl Precedence {
         }
     }
 
+    /// Does ordered work on the database before all runs, whether they hold its locks or the room for them.
+    pub async fn insist<T>(
+        &self,
+        database: &mut Database,
+        work: impl AsyncFn(&mut Database) -> Result<T>,
+    ) -> Result<T> {
+        let (process, mut since) = (database.connection.process, None);
+        loop {
+            // An error of `enforce` itself leaves the work half done.
+            match self.enforce(process, Rank::Ordered, async { Ok(work(database).await) }).await? {
+                Err(error) => self.runs.make_room(error, &mut since).await?,
+                done => return done,
+            }
+            database.roll_back().await?;
+        }
+    }
+
     /// Ends the sessions that meet a condition on `pg_stat_activity`, and waits until they are gone.
     pub async fn terminate(&self, condition: &str) -> Result<()> {
         let sql =
@@ -82,8 +100,18 @@ impl Precedence {
         self.run(&format!("SELECT pg_cancel_backend({process})")).await.map(drop)
     }
 
-    /// A caller that gives up takes the connection with it.
     async fn run(&self, sql: &str) -> Result<Vec<Bytes>> {
+        let mut since = None;
+        loop {
+            match self.try_run(sql).await {
+                Err(error) => self.runs.make_room(error, &mut since).await?,
+                values => return values,
+            }
+        }
+    }
+
+    /// A caller that gives up takes the connection with it.
+    async fn try_run(&self, sql: &str) -> Result<Vec<Bytes>> {
         let mut kept = self.owner.lock().await;
         let mut owner = match kept.take() {
             Some(owner) => owner,

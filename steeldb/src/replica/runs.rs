@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use tokio::sync::watch;
@@ -15,8 +16,12 @@ use super::catalog::Catalog;
 use super::register::{Open, Owner, Register};
 use super::run::{Beginning, Dialect, Run};
 use crate::limits::SCRIPT_BYTES_MAX;
-use crate::postgres::{Connection, DATABASE, FORMER_DATABASE, Role};
-use crate::protocol::{Session, Status};
+use crate::postgres::{Connection, DATABASE, Ended, FORMER_DATABASE, Role};
+use crate::protocol::{Report, Session, Status};
+
+/// How long ended runs may take to give up what they hold, and how often that is tried.
+const ROOM_WAIT_MAX: Duration = Duration::from_secs(30);
+const ROOM_PAUSE: Duration = Duration::from_millis(20);
 
 pub struct Runs {
     socket: PathBuf,
@@ -157,6 +162,23 @@ impl Runs {
         for run in evicted {
             self.roll_back(Some(run)).await;
         }
+    }
+
+    /// Ends all runs if the replica's own work has failed for want of locks, memory or disk, which they may have taken.
+    /// That work must then be tried again. Any other error is given back, and so is one that lasts.
+    pub async fn make_room(&self, error: anyhow::Error, since: &mut Option<Instant>) -> anyhow::Result<()> {
+        let report = error.downcast_ref::<Report>().or(error.downcast_ref::<Ended>().map(|ended| &ended.0));
+        if !report.is_some_and(Report::is_lack_of_room)
+            || since.get_or_insert_with(Instant::now).elapsed() > ROOM_WAIT_MAX
+        {
+            return Err(error);
+        }
+        let evicted: Vec<_> = self.state().slots.values_mut().filter_map(Slot::evict).collect();
+        for run in evicted {
+            self.roll_back(Some(run)).await;
+        }
+        tokio::time::sleep(ROOM_PAUSE).await;
+        Ok(())
     }
 
     /// Whether work of this rank could meet a run that must give way to it.

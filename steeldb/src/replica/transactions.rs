@@ -76,9 +76,16 @@ impl Transactions {
 
     /// Keeps the present state as the snapshot of this number, unless there is one.
     pub async fn hold(&mut self, snapshot: u64) -> Result<()> {
-        if self.snapshots.contains_key(&snapshot) {
-            return Ok(());
+        let mut since = None;
+        while !self.snapshots.contains_key(&snapshot) {
+            if let Err(error) = self.export(snapshot).await {
+                self.runs.make_room(error, &mut since).await?;
+            }
         }
+        Ok(())
+    }
+
+    async fn export(&mut self, snapshot: u64) -> Result<()> {
         let (mut holder, end) = match self.released.take() {
             Some(holder) => (holder, "ROLLBACK;"),
             None => match self.holders.pop() {

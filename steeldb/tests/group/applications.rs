@@ -9,6 +9,7 @@ fn applications_meet_what_postgres_gives_them() {
     let Some(mut group) = Group::start() else {
         return skips::missing("steeldb's applications: PostgreSQL 15 or later is not installed");
     };
+    a_client_that_takes_all_locks_stops_no_replica(&group);
     sequences_give_each_value_once(&group);
     each_transaction_has_a_later_time_and_other_random_numbers(&group);
     settings_are_honoured_or_refused(&group);
@@ -41,6 +42,20 @@ fn replicas_that_have_all_lost_their_folders_serve_no_empty_database(group: &mut
     psql.send("SELECT 1");
     group
         .await_that("all refuse", || (1..=4).all(|member| group.log(member).contains("has tables of the earlier one")));
+}
+
+/// It comes first, while the second proxy still spreads its transactions.
+fn a_client_that_takes_all_locks_stops_no_replica(group: &Group) {
+    let (mut greedy, mut other) = (group.connect(), group.connect_to(PROXY_TO_ALL));
+    other.ok("CREATE TABLE crowded (k int)");
+    let take = "BEGIN PERFORM pg_advisory_xact_lock(i); EXCEPTION WHEN out_of_memory THEN EXIT; END";
+    greedy.ok(&format!("BEGIN; DO 'BEGIN FOR i IN 1..10000000 LOOP {take}; END LOOP; END'"));
+    group.await_that("another master commits", || {
+        group.connect_to(PROXY_TO_ALL).code("INSERT INTO crowded VALUES (1)") == "00000"
+    });
+    group.await_equal("SELECT count(*) FROM crowded");
+    // Its check would take them at other replicas too.
+    other.ok("DROP TABLE crowded");
 }
 
 fn sequences_give_each_value_once(group: &Group) {
@@ -361,7 +376,7 @@ fn what_would_be_lost_or_break_a_copy_is_kept_or_refused(group: &mut Group) {
     );
     psql.ok("CREATE FUNCTION enter() RETURNS text RETURN set_config('app.tenant', 'acme', true)");
     psql.ok("CREATE FUNCTION drain() RETURNS int LANGUAGE plpgsql AS 'BEGIN TRUNCATE t; RETURN 1; END'");
-    psql.ok("CREATE FUNCTION any_note() RETURNS text STABLE RETURN (SELECT note FROM t LIMIT 1)");
+    psql.ok("CREATE FUNCTION any_note() RETURNS text IMMUTABLE RETURN (SELECT note FROM t LIMIT 1)");
     psql.ok("CREATE DOMAIN required AS int NOT NULL; CREATE TYPE pair AS (a int); CREATE TABLE pairs (p pair)");
     psql.ok("BEGIN; CREATE TYPE one AS (a required); CREATE TABLE ones (o one); COMMIT");
     psql.ok("ALTER TYPE one RENAME ATTRIBUTE a TO b");
@@ -390,6 +405,12 @@ fn what_would_be_lost_or_break_a_copy_is_kept_or_refused(group: &mut Group) {
         ("ALTER TYPE pair DROP ATTRIBUTE a", "0A000"),
         ("CREATE TYPE free AS (a int); ALTER TYPE free ADD ATTRIBUTE b int", "00000"),
         ("CREATE TABLE heir (amount int8 GENERATED ALWAYS AS (1) STORED) INHERITS (t)", "0A000"),
+        (
+            "ALTER TABLE t ADD twice numeric GENERATED ALWAYS AS (2 * amount) STORED; ALTER TABLE t ALTER twice TYPE int8",
+            "0A000",
+        ),
+        ("CREATE FUNCTION gap(time, time) RETURNS float8 IMMUTABLE RETURN 1", "00000"),
+        ("CREATE TYPE span AS RANGE (subtype = time, subtype_diff = gap)", "0A000"),
         ("CREATE STATISTICS numbers ON (note::int) FROM t", "0A000"),
         ("ALTER TABLE t ADD CHECK (date_trunc('day', at) = at)", "0A000"),
         ("ALTER TABLE t ALTER at SET DEFAULT E'now'", "0A000"),

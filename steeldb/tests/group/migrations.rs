@@ -87,6 +87,7 @@ fn a_migration_does_not_remove_rows_that_it_has_not_seen(group: &Group) {
         ("m", "ALTER TABLE m RENAME TO old; CREATE TABLE m AS TABLE old", "40001"),
         ("m", "ALTER TABLE m ADD b int; UPDATE m SET b = a; ALTER TABLE m RENAME a TO c", "40001"),
         ("app.child", "ALTER TABLE app.child NO INHERIT app.parent; TABLE app.child", "40001"),
+        ("m", "CREATE TRIGGER save AFTER INSERT ON m EXECUTE FUNCTION app.save(); INSERT INTO n TABLE m", "40001"),
         ("m", "SAVEPOINT s; TABLE m; ROLLBACK TO s; TRUNCATE m", "40001"),
         ("m", "LOCK m IN SHARE MODE; INSERT INTO n SELECT count(*) FROM m", "40001"),
         ("app.typed", "TABLE app.typed; DROP DOMAIN app.small CASCADE", "40001"),
@@ -105,7 +106,7 @@ fn a_migration_does_not_remove_rows_that_it_has_not_seen(group: &Group) {
         migration.ok(statements);
         assert_eq!(migration.code("COMMIT"), code, "{statements}");
     }
-    assert_eq!(other.ok("SELECT sum(b) FROM m"), "12");
+    assert_eq!(other.ok("SELECT sum(b) FROM m"), "13");
     // Only a replica that has not planned it before locks the table.
     other.ok("CREATE FUNCTION total() RETURNS int8 LANGUAGE sql STABLE AS 'SELECT count(*) FROM m'");
     other.ok(

@@ -14,14 +14,21 @@ CREATE FUNCTION steeldb.tables_read() RETURNS oid[] RETURN ARRAY(
     UNION SELECT oid FROM pg_class WHERE oid >= 16384 AND current_setting('steeldb.has_rolled_back')::bool
 );
 
--- How rows are reached: by the name of their table as `steeldb.report_row` writes it, by its parents, and by columns.
+-- How rows are reached: by the name of their table as `steeldb.report_row` writes it, by its parents, by columns, and
+-- by triggers that pass them on.
 CREATE FUNCTION steeldb.names() RETURNS jsonb SET search_path = pg_catalog SET quote_all_identifiers = off RETURN (
     SELECT coalesce(jsonb_object_agg(oid || part, name), '{}') FROM pg_class t, LATERAL (
         SELECT '', oid::regclass::text
         UNION ALL SELECT ' parents', ARRAY(SELECT inhparent FROM pg_inherits WHERE inhrelid = t.oid ORDER BY 1)::text
+        UNION ALL SELECT ' triggers', ARRAY(SELECT oid FROM pg_trigger WHERE tgrelid = t.oid AND NOT tgisinternal ORDER BY 1)::text
         UNION ALL SELECT ' ' || attnum, attname FROM pg_attribute WHERE attrelid = t.oid AND attnum > 0 AND NOT attisdropped
     ) names (part, name) WHERE oid >= 16384 AND relkind = 'r' AND relnamespace <> 'steeldb'::regnamespace
 );
+
+-- The keys that both have, with other values.
+CREATE FUNCTION steeldb.changed_keys(before jsonb, after jsonb) RETURNS SETOF text BEGIN ATOMIC
+    SELECT key FROM jsonb_each(before) WHERE value <> after -> key;
+END;
 
 -- Other commits know a table by its name in the snapshot.
 CREATE FUNCTION steeldb.note_names() RETURNS void BEGIN ATOMIC
@@ -69,8 +76,6 @@ END;
 CREATE FUNCTION steeldb.report_locked_and_renamed() RETURNS void RETURN steeldb.report_unchanged(ARRAY(
     SELECT unnest(steeldb.tables_read()) INTERSECT (
         SELECT unnest(current_setting('steeldb.locked')::oid[])
-        UNION SELECT split_part(key, ' ', 1)::oid
-        FROM jsonb_each_text(current_setting('steeldb.names')::jsonb) before JOIN jsonb_each_text(steeldb.names()) after USING (key)
-        WHERE before.value <> after.value
+        UNION SELECT split_part(key, ' ', 1)::oid FROM steeldb.changed_keys(current_setting('steeldb.names')::jsonb, steeldb.names()) key
     )
 ));

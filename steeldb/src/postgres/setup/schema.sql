@@ -94,13 +94,14 @@ BEGIN
     RETURN NULL;
 END $$;
 
--- Each replica would call it again at the commit, on rows in its own order, and a copy on empty tables.
+-- Each replica would call it again at the commit, on rows in its own order, and a copy on empty tables. Nothing checks
+-- the label IMMUTABLE, and one failure there would prevent every later copy.
 CREATE FUNCTION steeldb.refuse_calls(names text[]) RETURNS void BEGIN ATOMIC
-    SELECT steeldb.refuse(format('a change of the schema cannot call %s, which is not IMMUTABLE', proname),
+    SELECT steeldb.refuse(format('a change of the schema cannot call %s', proname),
         'Add a plain column, fill it with UPDATE, and then set the default of that column.')
-    FROM pg_proc WHERE proname = ANY (names) AND provolatile <> 'i'
+    FROM pg_proc WHERE proname = ANY (names)
         AND (pronamespace NOT IN ('pg_catalog'::regnamespace, 'steeldb'::regnamespace)
-            OR proname ~ '^(pg_.*_size|current_setting|session_user)$');
+            OR proname ~ '^(pg_.*_size|current_setting|session_user|currval|lastval|pg_sequence_last_value)$');
 END;
 
 -- A statement may name the database, which has another name while it is loaded from a copy. The replica calls this
@@ -202,10 +203,17 @@ CREATE FUNCTION steeldb.held_fields() RETURNS jsonb RETURN (
     )
 );
 
+-- The type of each generated column. A change converts the stored values, while a copy computes them anew.
+CREATE FUNCTION steeldb.generated_types() RETURNS jsonb RETURN (
+    SELECT coalesce(jsonb_object_agg(d.adrelid || ' ' || d.adnum, ARRAY[atttypid::int8, atttypmod]), '{}')
+    FROM pg_attrdef d JOIN pg_attribute ON (attrelid, attnum) = (adrelid, adnum) WHERE attgenerated <> ''
+);
+
 -- Precedes a client's change of the schema.
 CREATE FUNCTION steeldb.note_schema() RETURNS void BEGIN ATOMIC
     SELECT steeldb.note_read();
-    SELECT local_set_config('steeldb.fields', steeldb.held_fields()::text, true);
+    SELECT local_set_config('steeldb.fields', steeldb.held_fields()::text, true),
+        local_set_config('steeldb.generated', steeldb.generated_types()::text, true);
 END;
 
 -- Precedes it at the commit. A table with deferred checks cannot be altered, and those that still fail can wait.
@@ -246,10 +254,12 @@ BEGIN
     ) THEN
         PERFORM steeldb.refuse('an indexed column cannot have STORAGE EXTERNAL or a COMPRESSION of its own, since stored '
             'values may not fit the index of a copy', 'Leave that setting out.');
-    ELSIF EXISTS (
-        SELECT FROM jsonb_each(current_setting('steeldb.fields')::jsonb) before JOIN jsonb_each(steeldb.held_fields()) after USING (key)
-        WHERE before.value <> after.value
-    ) THEN
+    ELSIF EXISTS (SELECT FROM steeldb.changed_keys(current_setting('steeldb.generated')::jsonb, steeldb.generated_types())) THEN
+        PERFORM steeldb.refuse('the type of a generated column cannot be changed', 'Drop the column, and add it again.');
+    ELSIF EXISTS (SELECT FROM pg_range WHERE rngsubdiff::oid >= 16384 AND xmin::text::int8 >= own) THEN
+        -- An index calls it whenever it splits a page, which each replica does at other rows.
+        PERFORM steeldb.refuse('the subtype_diff of a range cannot be a function of your own', 'Leave it out.');
+    ELSIF EXISTS (SELECT FROM steeldb.changed_keys(current_setting('steeldb.fields')::jsonb, steeldb.held_fields())) THEN
         PERFORM steeldb.refuse('a row type cannot gain or lose a field while a column or another type holds it',
             'Create a new type, and change the column to it with USING.');
     ELSIF EXISTS (
