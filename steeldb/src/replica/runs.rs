@@ -22,6 +22,7 @@ use crate::protocol::{Report, Session, Status};
 /// How long ended runs may take to give up what they hold, and how often that is tried.
 const ROOM_WAIT_MAX: Duration = Duration::from_secs(30);
 const ROOM_PAUSE: Duration = Duration::from_millis(20);
+const CHECKS_SPARED_FOR: Duration = Duration::from_secs(2);
 
 pub struct Runs {
     socket: PathBuf,
@@ -164,16 +165,17 @@ impl Runs {
         }
     }
 
-    /// Ends all runs if the replica's own work has failed for want of locks, memory or disk, which they may have taken.
+    /// Ends runs if the replica's own work has failed for want of locks, memory or disk, which they may have taken.
     /// That work must then be tried again. Any other error is given back, and so is one that lasts.
     pub async fn make_room(&self, error: anyhow::Error, since: &mut Option<Instant>) -> anyhow::Result<()> {
         let report = error.downcast_ref::<Report>().or(error.downcast_ref::<Ended>().map(|ended| &ended.0));
-        if !report.is_some_and(Report::is_lack_of_room)
-            || since.get_or_insert_with(Instant::now).elapsed() > ROOM_WAIT_MAX
-        {
+        let waited = since.get_or_insert_with(Instant::now).elapsed();
+        if !report.is_some_and(Report::is_lack_of_room) || waited > ROOM_WAIT_MAX {
             return Err(error);
         }
-        let evicted: Vec<_> = self.state().slots.values_mut().filter_map(Slot::evict).collect();
+        // An endorsement relies on its locks, so checks go last.
+        let must_go = |slot: &&mut Slot| slot.rank == Rank::Speculation || waited > CHECKS_SPARED_FOR;
+        let evicted: Vec<_> = self.state().slots.values_mut().filter(must_go).filter_map(Slot::evict).collect();
         for run in evicted {
             self.roll_back(Some(run)).await;
         }

@@ -28,6 +28,8 @@ fn an_identity_column_leaves_the_rest_of_its_row_alone(group: &Group) {
     assert_eq!(psql.ok("SELECT k FROM i ORDER BY k"), "1 3 4 5");
     psql.ok("DELETE FROM i WHERE k > 1; ALTER TABLE i ALTER k RESTART; UPDATE i SET k = DEFAULT");
     assert_eq!(psql.ok("SELECT last_value, is_called FROM i_k_seq"), "1|t");
+    psql.ok("WITH u AS (UPDATE i SET b = 2 RETURNING b) INSERT INTO i (n) VALUES ((SELECT max(b) FROM u))");
+    assert_eq!(psql.ok("SELECT last_value, (SELECT max(k) FROM i) FROM i_k_seq"), "2|2");
     assert_eq!(psql.code("INSERT INTO i (n) VALUES (currval('i_k_seq'))"), "0A000");
     assert_eq!(psql.code("CREATE TABLE h (k int GENERATED ALWAYS AS IDENTITY) PARTITION BY HASH (k)"), "0A000");
     psql.ok("DROP TABLE i");
@@ -40,11 +42,16 @@ fn a_sequence_that_was_set_stays_so_when_it_is_altered(group: &Group) {
     psql.ok("BEGIN; SELECT setval('i_k_seq', 500); ALTER SEQUENCE i_k_seq MINVALUE 100 START 100 INCREMENT 10; COMMIT");
     psql.ok("BEGIN; SELECT setval('i_k_seq', 9223372036854775807); ALTER TABLE i ADD a int; ROLLBACK");
     assert_eq!(psql.ok("SELECT nextval('i_k_seq')"), "510");
-    for (change, drawn) in [("ALTER TABLE i ALTER k TYPE int4", "520"), ("DROP TABLE i", "530")] {
+    for (change, code) in [
+        ("ALTER TABLE i ALTER k TYPE int4", "00000"),
+        ("ALTER SEQUENCE i_k_seq RENAME TO other; SELECT nextval('other')", "40001"),
+        ("DROP TABLE i", "00000"),
+    ] {
         psql.ok("BEGIN; SELECT 1");
-        assert_eq!(group.connect().ok("INSERT INTO i DEFAULT VALUES RETURNING k"), drawn);
+        group.connect().ok("INSERT INTO i DEFAULT VALUES");
         group.await_equal("SELECT count(*) FROM i");
-        psql.ok(&format!("{change}; COMMIT"));
+        assert_eq!(psql.code(change), code, "{change}");
+        psql.ok("COMMIT");
     }
 }
 

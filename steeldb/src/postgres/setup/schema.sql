@@ -99,8 +99,8 @@ END $$;
 CREATE FUNCTION steeldb.refuse_calls(names text[]) RETURNS void BEGIN ATOMIC
     SELECT steeldb.refuse(format('a change of the schema cannot call %s', proname),
         'Add a plain column, fill it with UPDATE, and then set the default of that column.')
-    FROM pg_proc WHERE proname = ANY (names)
-        AND (pronamespace NOT IN ('pg_catalog'::regnamespace, 'steeldb'::regnamespace)
+    FROM pg_proc JOIN pg_language l ON l.oid = prolang WHERE proname = ANY (names)
+        AND (pronamespace NOT IN ('pg_catalog'::regnamespace, 'steeldb'::regnamespace) AND lanname <> 'internal'
             OR proname ~ '^(pg_.*_size|current_setting|session_user|currval|lastval|pg_sequence_last_value)$');
 END;
 
@@ -122,6 +122,7 @@ CREATE FUNCTION steeldb.add_triggers() RETURNS void LANGUAGE plpgsql SECURITY DE
 DECLARE
     relation regclass;
     name name;
+    level text;
 BEGIN
     FOR relation IN
         SELECT oid FROM pg_class WHERE oid > steeldb.newest_object() AND relkind = 'r'
@@ -131,17 +132,16 @@ BEGIN
             'EXECUTE FUNCTION steeldb.report_row(); CREATE TRIGGER " steeldb truncation" BEFORE TRUNCATE ON %1$s '
             'EXECUTE FUNCTION steeldb.guard_truncation()', relation);
     END LOOP;
-    FOR relation IN
-        SELECT DISTINCT oid FROM pg_attribute, LATERAL (SELECT attrelid UNION SELECT relid FROM pg_partition_tree(attrelid)) t (oid)
-        WHERE attrelid >= 16384 AND attidentity <> ''
-            AND NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = t.oid AND tgname = ' steeldb counter')
-        ORDER BY 1
+    FOR relation, name, level IN
+        SELECT DISTINCT t.oid, wanted.name, wanted.level
+        FROM pg_attribute, LATERAL (SELECT attrelid UNION SELECT relid FROM pg_partition_tree(attrelid)) t (oid)
+        JOIN pg_class c ON c.oid = t.oid, (VALUES (' steeldb counter', 'STATEMENT'), (' steeldb identity', 'ROW')) wanted (name, level)
+        WHERE attrelid >= 16384 AND attidentity <> '' AND (relkind = 'r' OR wanted.level = 'STATEMENT')
+            AND NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = t.oid AND tgname = wanted.name)
+        ORDER BY 1, 2
     LOOP
-        EXECUTE format('CREATE TRIGGER " steeldb counter" BEFORE INSERT OR UPDATE ON %s '
-            'EXECUTE FUNCTION steeldb.draw_identity()', relation);
-        CONTINUE WHEN (SELECT relkind <> 'r' FROM pg_class WHERE oid = relation);
-        EXECUTE format('CREATE TRIGGER " steeldb identity" BEFORE INSERT OR UPDATE ON %s FOR EACH ROW '
-            'EXECUTE FUNCTION steeldb.draw_identity()', relation);
+        EXECUTE format('CREATE TRIGGER %I BEFORE INSERT OR UPDATE ON %s FOR EACH %s EXECUTE FUNCTION steeldb.draw_identity()',
+            name, relation, level);
     END LOOP;
     UPDATE pg_trigger SET tgisinternal = true WHERE oid > steeldb.newest_object() AND tgname LIKE ' steeldb %';
     -- A deferrable unique or exclusion constraint is checked by a trigger, also when rows are applied.

@@ -55,6 +55,11 @@ DECLARE
     value numeric;
 BEGIN
     SELECT * INTO rules FROM pg_sequence WHERE seqrelid = relation;
+    -- Draws are certified by the name of their sequence. So one that this transaction has altered must be as it was.
+    IF current_setting('steeldb.names') <> '{}' THEN
+        PERFORM FROM steeldb.sequences s JOIN pg_class c ON c.oid = sequence
+        WHERE sequence = relation AND c.xmin::text::int8 >= steeldb.own_transaction() FOR SHARE OF s;
+    END IF;
     IF hints::text = 'none' THEN
         hint := NULL;
     ELSIF hints::text <> '' THEN
@@ -112,7 +117,8 @@ END $$;
 CREATE FUNCTION pg_catalog.currval(regclass) RETURNS int8 STRICT SET search_path = pg_catalog BEGIN ATOMIC
     SELECT steeldb.refuse('currval cannot give the value of an identity column before its row is written',
         'Use RETURNING, a trigger, or a serial column.')
-    WHERE steeldb.pending($1) IS NOT NULL;
+    FROM pg_depend WHERE (classid, objid, deptype) = ('pg_class'::regclass, $1, 'i')
+        AND steeldb.pending($1)::text <> coalesce(current_setting('steeldb.doubtful' || $1::oid, true), '');
     SELECT steeldb.defined(
         coalesce(
             (SELECT own[1] FROM CAST(current_setting('steeldb.state' || $1::oid, true) AS text[]) own WHERE own[2]::bool),
@@ -135,13 +141,15 @@ BEGIN
 END $$;
 
 -- An identity column takes its value from the counter without calling a function. This finds such a value, and draws.
--- A caught exception undoes that but not the counter, so a statement first disregards what was counted before it.
+-- A value that was counted before a statement is doubtful: it belongs to a row of an outer statement, or a caught
+-- exception has undone its draw.
 CREATE FUNCTION steeldb.draw_identity() RETURNS trigger LANGUAGE plpgsql SET search_path = pg_catalog AS $$
 DECLARE
     name name;
     relation regclass;
     counted int8;
     value int8;
+    was int8;
 BEGIN
     FOR name, relation IN
         SELECT attname, objid
@@ -153,11 +161,16 @@ BEGIN
         counted := steeldb.pending(relation);
         CONTINUE WHEN counted IS NULL;
         IF tg_level = 'STATEMENT' THEN
-            PERFORM local_set_config('steeldb.counted' || relation::oid, counted::text, true);
+            PERFORM local_set_config('steeldb.doubtful' || relation::oid, counted::text, true);
             CONTINUE;
         END IF;
-        EXECUTE format('SELECT ($1).%I', name) INTO value USING new;
+        EXECUTE format('SELECT ($1).%1$I, ($2).%1$I', name) INTO value, was USING new, old;
         CONTINUE WHEN value IS DISTINCT FROM counted;
+        IF counted::text = current_setting('steeldb.doubtful' || relation::oid, true) THEN
+            CONTINUE WHEN was = counted;
+            PERFORM steeldb.refuse('it is unclear whether this row has drawn its identity value', 'Commit the setval first.')
+            FROM steeldb.sequence_state(relation) WHERE is_set;
+        END IF;
         value := steeldb.draw(relation, counted);
         IF value <> counted THEN
             -- A plan that is kept would read the row by the columns that its table had at first, and can crash.
