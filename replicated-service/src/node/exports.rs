@@ -61,18 +61,18 @@ impl Exports {
 
 impl Opened {
     fn of(checkpoint: &Image) -> Self {
-        let reader = Pieces { piece: Bytes::new(), later: checkpoint.encode().pieces.into_iter() };
+        let reader = PieceReader { piece: Bytes::new(), later: checkpoint.encode().pieces.into_iter() };
         Self { version: checkpoint.delivered().0, reader: Box::new(reader) }
     }
 }
 
 /// Reads a state without joining its pieces.
-struct Pieces {
+struct PieceReader {
     piece: Bytes,
     later: std::vec::IntoIter<Bytes>,
 }
 
-impl Read for Pieces {
+impl Read for PieceReader {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         if self.piece.is_empty() {
             self.piece = self.later.find(|piece| !piece.is_empty()).unwrap_or_default();
