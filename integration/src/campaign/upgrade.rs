@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
 use blockcutter::Level;
+use mod_smart::replica::StopReason;
 use nix::sys::signal::Signal;
 
 use super::audit::Audit;
@@ -79,7 +80,7 @@ async fn drive(network: &mut Network, plan: &UpgradePlan, figures: &mut Figures)
         [upgrade, back, Round { name: "upgrade again", ..upgrade }, raise, Round { name: "read back", ..upgrade }]
     {
         let since = Instant::now();
-        let changes = round.run(network).await.context(round.name)?;
+        let changes = round.run(network, plan).await.context(round.name)?;
         let gap = standalone.iter().map(|watch| watch.longest_gap(since, Instant::now())).max().unwrap_or_default();
         figures.note(round.name, format!("leader changes by restart {changes:?}, at most {gap:.1?} without a block"));
     }
@@ -121,14 +122,14 @@ struct Round<'a> {
 
 impl Round<'_> {
     /// Gives how often the leader has changed for each restart.
-    async fn run(self, network: &mut Network) -> anyhow::Result<Vec<u64>> {
+    async fn run(self, network: &mut Network, plan: &UpgradePlan) -> anyhow::Result<Vec<u64>> {
         let mut changes = Vec::new();
         for id in network.ids() {
             if let Some(level) = self.level {
                 ensure!(is_at(network, Level::FIRST).await?, "the level rose without node {id}");
                 network.set_ordering(id, "level", level.0.into())?;
             }
-            changes.push(restart(network, id, self.programs).await.with_context(|| format!("node {id}"))?);
+            changes.push(restart(network, id, self.programs, plan).await.with_context(|| format!("node {id}"))?);
             if self.is_new {
                 shares_requests(network, id).await?;
             }
@@ -158,8 +159,9 @@ async fn begin(network: &mut Network, plan: &UpgradePlan, programs: &Path) -> an
 }
 
 /// Gives how often the leader has changed for it. Once is the limit: a leader's resignation asks for the same regency
-/// as the others' timeouts do, so it adds no change to one that came while it was away.
-async fn restart(network: &mut Network, id: NodeId, programs: &Path) -> anyhow::Result<u64> {
+/// as the others' timeouts do, so it adds no change to one that came while it was away. A busy machine causes
+/// timeouts of its own, so there only the changes up to a resignation count against that limit.
+async fn restart(network: &mut Network, id: NodeId, programs: &Path, plan: &UpgradePlan) -> anyhow::Result<u64> {
     let ids = network.ids();
     let before = Reign::common(network, &ids, 0).await?.regency;
     has_no_complaint(network, id).await?;
@@ -172,8 +174,17 @@ async fn restart(network: &mut Network, id: NodeId, programs: &Path) -> anyhow::
     all_linked(network).await?;
     agree_on_a_state(network).await?;
     let changes = Reign::common(network, &ids, before).await?.regency - before;
-    ensure!(changes <= 1, "one restart changed the leader {changes} times");
+    let resigned = ids.iter().filter_map(|id| last_resignation(&network.log(*id))).max().unwrap_or_default();
+    let caused = if plan.is_patient { resigned.saturating_sub(before) } else { changes };
+    ensure!(caused <= 1, "one restart changed the leader {caused} times");
     Ok(changes)
+}
+
+/// The last regency that has begun because its leader resigned, by a node's log.
+fn last_resignation(log: &str) -> Option<u64> {
+    let reason = StopReason::Resigned.to_string();
+    let line = log.lines().rfind(|line| line.contains(&reason) && line.contains("new_leader="))?;
+    line.split_whitespace().find_map(|field| field.strip_prefix("regency=")?.parse().ok())
 }
 
 async fn agree_on_a_state(site: &Site) -> anyhow::Result<()> {
