@@ -151,8 +151,10 @@ impl World {
     }
 
     /// A node has made up for its disk once it knows the newest membership, that has begun, and it votes if a member.
+    /// One that is about to join counts as a member, since the change names the folder that it has lost.
     pub(super) fn review_lost_disks(&mut self) {
-        let (newest, members) = (self.newest().clone(), places(self.newest()));
+        let newest = self.newest().clone();
+        let members: Vec<Place> = [&newest].into_iter().chain(&self.proposed).flat_map(places).collect();
         for place in 0..self.nodes.len() {
             let knows = self.nodes[place].process.as_ref().is_some_and(|it| *it.lineage.newest() == newest);
             if knows && self.checks.has_begun(newest.number()) && (!members.contains(&place) || self.is_voting(place)) {

@@ -126,6 +126,13 @@ fn histories_of_a_map_are_linearizable_with_adversaries_lost_disks_and_changes_o
     run(&Campaign { seeds: 1, is_once: false, ..campaign });
 }
 
+/// For as long as this seed draws it: two of three new members would lose their disks before their group has begun.
+#[test]
+fn a_disk_that_a_joining_member_has_lost_counts_among_the_faults_of_its_group() {
+    let options = Options { is_service: true, ..Options::default() };
+    run(&Campaign { from: 1826, seeds: 1, jobs: 1, is_once: true, options, failures_max: 1 });
+}
+
 /// Berger, Reiser and Bessani, "Making Reads in BFT State Machine Replication Fast, Linearizable, and Live", SRDS 2021:
 /// a client that needs `2f + 1` replies never finishes if the leader isolates `f` correct replicas and does not reply.
 #[test]
