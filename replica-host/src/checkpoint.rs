@@ -37,7 +37,7 @@ use bytes::Bytes;
 use mod_smart::checkpoint::{ChunkedState, Chunking, Manifest, Snapshot, StableCheckpoint};
 use mod_smart::codec::Writer;
 use mod_smart::limits::{CHECKPOINTS_KEPT_MAX, STATE_CHUNK_BYTES, STATE_CHUNKS_MAX};
-use mod_smart::{GroupId, InstanceId};
+use mod_smart::{Digest, GroupId, InstanceId};
 
 use crate::disk::{Disk, DiskError, DiskFile};
 pub use file::StateSource;
@@ -350,6 +350,15 @@ impl CheckpointStore {
     #[must_use]
     pub fn stable_instance(&self) -> Option<InstanceId> {
         self.kept().certificates.last_key_value().map(|(instance, _)| *instance)
+    }
+
+    /// The digests of the kept states after [that instance](Self::stable_instance), oldest first.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn unconfirmed(&self) -> Vec<(InstanceId, Digest)> {
+        let (stable, kept) = (self.stable_instance(), self.kept());
+        let later = kept.states.iter().filter(|(instance, _)| Some(**instance) > stable);
+        later.map(|(instance, state)| (*instance, state.layout.manifest.digest())).collect()
     }
 
     fn cut(&self, checkpoint: &SharedCheckpoint) -> Result<ChunkedState, CheckpointError> {

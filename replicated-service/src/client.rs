@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::join_all;
+use futures::future::{join, join_all};
 use replica_host::keys::frontend::FrontendKey;
 use replica_host::session_number::session_of_now;
 use service_protocol::client::Credentials;
@@ -22,6 +22,7 @@ use self::driver::{Driver, Work};
 use crate::error::Error;
 use crate::key::SecretKey;
 use crate::link::status_at;
+use crate::node::split_of;
 
 /// What a client needs to connect.
 #[derive(Clone, Debug)]
@@ -122,13 +123,19 @@ impl Client {
     ///
     /// # Errors
     /// Nothing is changed if the key is no administrator's, `next` does not follow the present membership, a member
-    /// that joins does not run, or too few others do. After an [`Error::Timeout`] the change may be in progress: a
-    /// large state takes long to fetch.
+    /// that joins does not run, too few others do, or no quorum had equal snapshots at the last checkpoint. After an
+    /// [`Error::Timeout`] the change may be in progress: a large state takes long to fetch.
     pub async fn change_members(&self, next: Membership) -> Result<(), Error> {
         let asked = next.members().iter().map(|member| status_at(member, &self.driver.key, next.number()));
-        let answers: Vec<_> = next.members().iter().zip(join_all(asked).await).collect();
+        let present = self.membership();
+        let (answers, split) = join(join_all(asked), split_of(&present, &self.driver.key)).await;
+        // Each member would found the next group with its own state, and the journal that leads back would go.
+        if let Some(split) = split {
+            return Err(Error::Node(format!("nothing was changed, because {split}")));
+        }
+        let answers: Vec<_> = next.members().iter().zip(answers).collect();
         let folders = answers.iter().filter_map(|(it, answer)| Some((it.key, answer.as_ref().ok()?.folder))).collect();
-        if !can_begin(&self.membership(), &next, &folders) {
+        if !can_begin(&present, &next, &folders) {
             let absent = answers.iter().filter_map(|(member, answer)| {
                 Some(format!("member {} at {}: {:#}", member.id, member.address, answer.as_ref().err()?))
             });

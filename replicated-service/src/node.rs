@@ -39,6 +39,7 @@ use service_protocol::service::Service;
 use tokio::sync::watch;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
+pub(crate) use self::divergence::split_of;
 use self::shared::Shared;
 pub use self::status::NodeStatus;
 use self::supervisor::Running;

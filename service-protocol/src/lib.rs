@@ -7,6 +7,8 @@
 //! [`supervisor`], [`folder`].
 #![forbid(unsafe_code)]
 
+#[doc(hidden)]
+pub mod camps;
 pub mod client;
 pub mod command;
 pub mod executor;

@@ -1,6 +1,7 @@
 //! Single rules of servers and clients. The simulator runs them together with the consensus.
 #![allow(clippy::unwrap_used)]
 
+mod camps;
 mod client;
 mod formats;
 mod responders;

@@ -1,15 +1,13 @@
 //! Notices a service that is not deterministic, by the checkpoints that the members compare.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use aws_lc_rs::digest;
-use bytes::Bytes;
 use futures::future::join_all;
 use mod_smart::{InstanceId, MisbehaviourKind, ReplicaId};
 use replica_host::checkpoint::CheckpointStore;
 use replica_host::replica::misbehaviour::MisbehaviourCounts;
+use service_protocol::camps::Camps;
 use service_protocol::membership::{Member, Membership};
 
 use super::exchange::Question;
@@ -44,7 +42,7 @@ impl Divergence {
             let checkpoints = unconfirmed(&self.checkpoints, &self.membership);
             if checkpoints >= UNCONFIRMED_MAX.max(2 * told) {
                 told = checkpoints;
-                let members = self.members_by_snapshot().await;
+                let members = camps(&self.membership, &self.key).await.to_string();
                 tracing::error!(
                     checkpoints,
                     members,
@@ -69,34 +67,20 @@ impl Divergence {
         }
         matches!(self.excused, Excused::Reports(excused) if reports > excused)
     }
-
-    /// Which members say that they have equal checkpoints, as in `[1, 2] [3] unknown: [4]`.
-    async fn members_by_snapshot(&self) -> String {
-        // The others may not have saved the newest yet.
-        let instance = self.checkpoints.instances().into_iter().nth_back(1).unwrap_or_default();
-        let hash = async |member: &Member| {
-            let mut link = Link::visit(member, &self.key).await.ok()?;
-            Question::Checkpoint(instance).ask(&mut link).await.ok()?
-        };
-        let (members, mut camps) = (self.membership.members(), BTreeMap::<_, Vec<u32>>::new());
-        for (member, hash) in members.iter().zip(join_all(members.iter().map(&hash)).await) {
-            camps.entry(hash).or_default().push(member.id);
-        }
-        let unknown = camps.remove(&None).map(|ids| format!("unknown: {ids:?}"));
-        let mut camps: Vec<_> = camps.into_values().collect();
-        camps.sort_unstable();
-        camps.iter().map(|ids| format!("{ids:?}")).chain(unknown).collect::<Vec<_>>().join(" ")
-    }
 }
 
-/// A hash of the checkpoint after this instance, if that is kept. It blocks.
-pub(super) fn hash_of(checkpoints: &CheckpointStore, instance: InstanceId) -> Option<Bytes> {
-    let (mut hash, mut index) = (digest::Context::new(&digest::SHA256), 0);
-    while let Some(chunk) = checkpoints.read_chunk(instance, index).ok()? {
-        hash.update(&chunk);
-        index += 1;
-    }
-    checkpoints.instances().contains(&instance).then(|| Bytes::copy_from_slice(hash.finish().as_ref()))
+/// The cause and the remedy, if the members' checkpoints show that no quorum has equal snapshots.
+pub(crate) async fn split_of(membership: &Membership, key: &SecretKey) -> Option<String> {
+    let camps = camps(membership, key).await;
+    camps.is_split().then(|| format!("no quorum has equal snapshots ({camps}): {CAUSE}. {REMEDY}"))
+}
+
+async fn camps<'a>(membership: &'a Membership, key: &SecretKey) -> Camps<'a> {
+    let ask = async |member: &Member| {
+        let mut link = Link::visit(member, key).await.ok()?;
+        Question::Unconfirmed.ask(&mut link).await.ok()?
+    };
+    Camps::of(membership, &join_all(membership.members().iter().map(&ask)).await)
 }
 
 /// How many checkpoints the member has taken since the last one that a quorum has signed.

@@ -1,4 +1,4 @@
-//! What members ask each other about their state, outside the consensus.
+//! What members and administrators ask a member about its state, outside the consensus.
 //!
 //! A question travels as a [`ToMember::Ask`] with an id that no client uses. A member of release 23865a62 declines it.
 
@@ -25,8 +25,8 @@ pub(super) enum Question {
     Chunk(u64, u64),
     /// Ends the asker's export.
     Close,
-    /// Asks for a hash of the checkpoint after this instance.
-    Checkpoint(InstanceId),
+    /// Asks for the instance and the digest of each checkpoint that no quorum is known to have signed.
+    Unconfirmed,
 }
 
 /// What is to be read of a service with a [`Storage`](crate::Storage).
@@ -62,7 +62,7 @@ impl Question {
             Self::Open(number, Export::Copy { since, at }) => (2, [number, since, at]),
             Self::Chunk(number, index) => (3, [number, index, 0]),
             Self::Close => (4, [0; 3]),
-            Self::Checkpoint(instance) => (5, [instance.0, 0, 0]),
+            Self::Unconfirmed => (5, [0; 3]),
             Self::Open(number, Export::Checkpoint((membership, instance))) => (6, [number, membership, instance.0]),
         };
         let mut writer = Writer::with_capacity(25);
@@ -81,7 +81,7 @@ impl Question {
             (2, number, since, at) => Self::Open(number, Export::Copy { since, at }),
             (3, number, index, 0) => Self::Chunk(number, index),
             (4, 0, 0, 0) => Self::Close,
-            (5, instance, 0, 0) => Self::Checkpoint(InstanceId(instance)),
+            (5, ..) => Self::Unconfirmed,
             (6, number, membership, instance) => {
                 Self::Open(number, Export::Checkpoint((membership, InstanceId(instance))))
             }

@@ -6,12 +6,12 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use service_protocol::camps;
 use service_protocol::identity::PublicKey;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::divergence::hash_of;
 use super::exchange::{CHUNK_BYTES, Export, Question};
 use super::execution::{Execution, Job};
 use super::exports::Opened;
@@ -63,15 +63,7 @@ impl Offers {
                     timeout(ANSWER_TIMEOUT, offer.chunk(index, &asker.thread)).await.unwrap_or(Some(Bytes::new()))
                 }
                 Question::Close => offer.take().map(|_| Bytes::new()),
-                Question::Checkpoint(instance) => {
-                    let (turn, checkpoints) =
-                        (Arc::clone(&asker.thread).try_acquire_owned().ok()?, group?.checkpoints()?);
-                    let hashing = move || {
-                        let _turn = turn;
-                        hash_of(&checkpoints, instance)
-                    };
-                    return tokio::task::spawn_blocking(hashing).await.ok()?;
-                }
+                Question::Unconfirmed => return Some(camps::encode(&group?.checkpoints()?.unconfirmed())),
             };
             if let Some(offer) = &mut *offer {
                 offer._lease = Some(AbortOnDropHandle::new(tokio::spawn(expire(Arc::downgrade(&asker)))));

@@ -1,7 +1,7 @@
 //! Serves the connections of clients, and of nodes that ask as clients do.
 //!
 //! Anybody may ask for the status, which holds no secret. Requests, queries and questions are for the clients that the
-//! newest membership admits, and states are for its members.
+//! newest membership admits, and states are for its members and administrators.
 
 use std::convert::Infallible;
 use std::future::poll_fn;
@@ -173,7 +173,7 @@ impl Session<'_> {
                 self.ask_for_reply(awaited, permit);
             }
             ToMember::Request { membership, request } => self.on_request(membership, request, permit).await?,
-            ToMember::Ask { id: EXCHANGE_ID, question } if self.is_member() => self.on_exchange(question, permit)?,
+            ToMember::Ask { id: EXCHANGE_ID, question } if self.is_operator() => self.on_exchange(question, permit)?,
             ToMember::Ask { id, question } if self.is_admitted() => self.on_question(id, question, permit),
             ToMember::Query { id, .. } | ToMember::Ask { id, .. } => self.send(&ToClient::Answer { id, result: None }),
             ToMember::FetchManifest { membership } => {
@@ -239,8 +239,10 @@ impl Session<'_> {
         Ok(())
     }
 
-    fn is_member(&self) -> bool {
-        self.shared.lineage.borrow().newest().replica_of(self.peer.client).is_some()
+    /// An administrator could make itself a member.
+    fn is_operator(&self) -> bool {
+        let (lineage, key) = (self.shared.lineage.borrow(), self.peer.client);
+        lineage.newest().replica_of(key).is_some() || lineage.newest().is_administrator(key)
     }
 
     fn ask_for_reply(&self, number: u64, permit: ClientRoom) {

@@ -55,6 +55,11 @@ async fn an_answer_that_differs_fails_alone_and_split_checkpoints_have_a_way_bac
 
     client.invoke("odd state").await.unwrap();
     until("all tell of the split", || all(&world, Some("no quorum has equal snapshots"))).await;
+    let refusal = client.change_members(client.membership().next().any_client().build().unwrap()).await.unwrap_err();
+    assert!(
+        refusal.to_string().starts_with("nothing was changed, because no quorum has equal snapshots ([1] "),
+        "{refusal}"
+    );
     for id in 1..=4 {
         world.stop(id).await;
     }

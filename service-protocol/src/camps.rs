@@ -1,0 +1,76 @@
+//! Groups the members by their snapshots, as far as no quorum has signed those.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use bytes::Bytes;
+use mod_smart::{Digest, InstanceId, ReplicaId, Voters};
+
+use crate::membership::Membership;
+
+/// The members that name equal snapshots for one checkpoint.
+#[derive(Debug)]
+pub struct Camps<'a> {
+    membership: &'a Membership,
+    camps: Vec<Voters>,
+}
+
+impl<'a> Camps<'a> {
+    /// `answers` are what the members have [encoded](encode), in their order. They are at different checkpoints, so this
+    /// takes one that shows a split, or else the one that most have.
+    #[must_use]
+    pub fn of(membership: &'a Membership, answers: &[Option<Bytes>]) -> Self {
+        let mut checkpoints = BTreeMap::<InstanceId, BTreeMap<&[u8], Voters>>::new();
+        for ((replica, _), answer) in membership.places().zip(answers) {
+            for (instance, digest) in answer.as_deref().map(decode).unwrap_or_default() {
+                checkpoints.entry(instance).or_default().entry(digest).or_insert(Voters::NONE).insert(replica);
+            }
+        }
+        let all = checkpoints.into_values().map(|camps| Self { membership, camps: camps.into_values().collect() });
+        let telling = all.max_by_key(|it| (it.is_split(), std::cmp::Reverse(it.unknown().count())));
+        telling.unwrap_or(Self { membership, camps: Vec::new() })
+    }
+
+    /// Whether no camp is a quorum even with all that have not answered. So `f` members cannot pretend a split.
+    #[must_use]
+    pub fn is_split(&self) -> bool {
+        let may_be_quorum =
+            |camp: &Voters| self.membership.view().is_quorum(camp.iter().chain(self.unknown()).collect());
+        !self.camps.is_empty() && !self.camps.iter().any(may_be_quorum)
+    }
+
+    fn unknown(&self) -> impl Iterator<Item = ReplicaId> {
+        let replicas = self.membership.places().map(|(replica, _)| replica);
+        replicas.filter(|replica| !self.camps.iter().any(|camp| camp.contains(*replica)))
+    }
+
+    fn ids(&self, replicas: Voters) -> Vec<u32> {
+        self.membership.places().filter(|(replica, _)| replicas.contains(*replica)).map(|(_, it)| it.id).collect()
+    }
+}
+
+/// As in `[1, 2] [3] unknown: [4]`.
+impl fmt::Display for Camps<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut camps: Vec<_> = self.camps.iter().map(|camp| self.ids(*camp)).collect();
+        camps.sort_unstable();
+        let unknown = Some(self.ids(self.unknown().collect())).filter(|ids| !ids.is_empty());
+        let parts = camps.iter().map(|ids| format!("{ids:?}")).chain(unknown.map(|ids| format!("unknown: {ids:?}")));
+        f.write_str(&parts.collect::<Vec<_>>().join(" "))
+    }
+}
+
+/// What a member tells of its unconfirmed checkpoints.
+#[must_use]
+pub fn encode(checkpoints: &[(InstanceId, Digest)]) -> Bytes {
+    checkpoints.iter().flat_map(|(instance, digest)| instance.0.to_be_bytes().into_iter().chain(digest.0)).collect()
+}
+
+fn decode(answer: &[u8]) -> BTreeMap<InstanceId, &[u8]> {
+    let entries =
+        answer.chunks_exact(8 + size_of::<Digest>()).take(CHECKPOINTS_MAX).filter_map(<[u8]>::split_first_chunk);
+    entries.map(|(instance, digest)| (InstanceId(u64::from_be_bytes(*instance)), digest)).collect()
+}
+
+/// More than a correct member keeps.
+const CHECKPOINTS_MAX: usize = 16;
