@@ -12,6 +12,7 @@ mod order;
 mod savepoints;
 mod session;
 mod startup;
+mod tolerant;
 mod transaction;
 
 use std::io;

@@ -7,15 +7,17 @@
 mod catalogs;
 mod edits;
 mod rewriting;
+mod set_commands;
 mod shapes;
 mod target;
 mod ties;
 mod tokens;
 mod tree;
 
-pub use catalogs::reads_catalogs;
+pub use catalogs::{cast_columns, reads_catalogs};
 use postgresql_cst_parser::{ParserError, ResolvedNode};
 pub use rewriting::{Names, in_former_schema_change, in_query, in_schema_change};
+pub use set_commands::SetCommands;
 pub use target::target;
 pub use ties::{break_ties, may_have_ties};
 pub use tokens::{Class, Token, Tokens};
@@ -120,7 +122,12 @@ pub fn kind(sql: &str) -> Result<Kind, Report> {
         if token.is("nowait") || (token.is("locked") && previous.is_some_and(|it: Token| it.is("skip"))) {
             return Err(Report::unsupported("NOWAIT and SKIP LOCKED differ between replicas; wait for the lock"));
         }
-        if kind == Kind::Replicated(Scope::Schema) && is_relative_time(token) && !has("enum") && !stores_text() {
+        if kind == Kind::Replicated(Scope::Schema)
+            && is_relative_time(token)
+            && rewriting::end_of_old_clock(sql, token).is_none()
+            && !has("enum")
+            && !stores_text()
+        {
             let message =
                 format!("{} in a change of the schema can be the time of each replica's own clock", token.text);
             return Err(Report::unsupported(message).with_hint("Write now() for a time, and E'..' for a text."));
@@ -180,7 +187,8 @@ pub fn setting(sql: &str) -> Option<(String, bool)> {
     Some((name.to_owned(), is_local))
 }
 
-/// The functions that a change of the schema would call for rows that exist, or for a constant.
+/// The functions that a change of the schema would call for rows that exist, or for a constant, and the signs of its
+/// operators.
 pub fn evaluated_calls(sql: &str) -> Vec<String> {
     let has = |word| outer_tokens(sql).any(|token| token.is(word));
     let first = first_words(sql, 2);
@@ -192,7 +200,12 @@ pub fn evaluated_calls(sql: &str) -> Vec<String> {
     }
     let pairs = Tokens::new(sql).zip(Tokens::new(sql).skip(1));
     let calls = pairs.filter(|(name, next)| name.class != Class::Sign && next.is("(")).map(|(name, _)| name);
-    calls.chain(Tokens::new(sql).filter(|word| word.is("session_user"))).map(|name| name.name()).collect()
+    let signs = Tokens::new(sql).map(|token| if token.class == Class::Sign { token.text } else { " " }).collect();
+    calls
+        .chain(Tokens::new(sql).filter(|word| word.is("session_user")))
+        .map(|name| name.name())
+        .chain([signs])
+        .collect()
 }
 
 /// Whether it fails unless the value of some sequence is within bounds that it sets.

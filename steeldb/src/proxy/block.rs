@@ -113,9 +113,6 @@ impl Block {
         if !is_recovery {
             self.check_sound()?;
         }
-        if verb.is_some() && is_run && !self.is_explicit {
-            return Err(Report::new("25P01", "savepoints can only be used in transaction blocks"));
-        }
         let piece = match (&self.doom, verb, &mut self.transaction) {
             (Some(_), Some(verb), _) => Ok(Answer::tagged(&verb.text.to_ascii_uppercase())),
             (Some(doom), None, _) => return Err(doom.clone()),
@@ -149,6 +146,12 @@ impl Block {
         self.notices.append(&mut piece.notices);
         self.was_disturbed = piece.error.as_ref().is_some_and(Report::is_circumstantial);
         match piece.error.take() {
+            Some(error)
+                if error.message.starts_with("permission denied for function")
+                    && error.message.contains("advisory") =>
+            {
+                Err(error.with_hint("Use pg_advisory_xact_lock. In a tool for migrations, turn its lock off."))
+            }
             Some(error) if error.message.starts_with("permission denied for function") => {
                 Err(error.with_hint("Its value could differ between replicas. Let the application supply it."))
             }
@@ -172,6 +175,13 @@ impl Block {
         let Some(transaction) = self.transaction.as_mut().filter(|_| self.is_explicit) else { return Ok(()) };
         let confirmed = transaction.confirm().await;
         confirmed.map_err(|report| self.give_up(report))
+    }
+
+    /// See [`Transaction::rehearse`].
+    pub async fn rehearse_implicit_end(&mut self) -> Result<(), Report> {
+        let Some(transaction) = self.transaction.as_mut().filter(|_| !self.is_explicit) else { return Ok(()) };
+        let rehearsed = transaction.rehearse().await;
+        rehearsed.map_err(|report| self.give_up(report))
     }
 
     /// COMMIT. Gives false if the block had failed, and was rolled back.

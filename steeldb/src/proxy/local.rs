@@ -68,6 +68,10 @@ pub fn parse(sql: &str) -> Result<Option<Local>, Report> {
         ["discard", "sequences"] => Local::DiscardSequences,
         ["discard", "plans"] => Local::Nothing("DISCARD PLANS"),
         ["discard", "temp" | "temporary"] => Local::Nothing("DISCARD TEMP"),
+        // It exists. Rails writes this into every dump of a schema.
+        ["create", "extension", "if", "not", "exists", "plpgsql" | "\"plpgsql\"", ..] => {
+            Local::Nothing("CREATE EXTENSION")
+        }
         // LISTEN is refused, so there is nothing to end.
         ["unlisten", _] => Local::Nothing("UNLISTEN"),
         // Each replica vacuums on its own.

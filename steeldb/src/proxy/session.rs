@@ -192,7 +192,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
         let is_fresh =
             matches!(last, b'Q' | b'S' | b'F') && self.block.is_idle() && !self.is_skipping && self.portals.is_empty();
         let prepared = is_fresh.then(|| self.prepared.clone());
-        let mut is_whole = false;
+        let (mut is_whole, has_told_error) = (false, self.is_skipping);
         for attempt in 1.. {
             (self.is_repeatable, self.leaves_ties, self.has_copied_in, self.unconfirmed) =
                 (true, is_fresh && attempt == 1, false, 0);
@@ -203,9 +203,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
             }
             is_whole = matches!(last, b'Q' | b'F') || (last == b'S' && !self.has_copied_in);
             if is_whole && !self.block.is_explicit() {
-                if let Err(refusal) = self.block.end_implicit().await {
-                    self.output.truncate(self.unconfirmed);
-                    failure = Some(refusal);
+                match self.block.end_implicit().await {
+                    Ok(()) => {}
+                    // Drivers take a second error for one of the connection.
+                    Err(refusal) if has_told_error => refusal.put_notice(&mut self.output),
+                    Err(refusal) => {
+                        self.output.truncate(self.unconfirmed);
+                        failure = Some(refusal);
+                    }
                 }
                 self.portals.clear();
                 self.cursors.on_end(failure.is_none());
@@ -240,6 +245,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
         }
         for (at, frame) in frames.iter().enumerate() {
             self.dispatch(frame.clone(), frames.get(at + 1)).await?;
+        }
+        // A driver that fetches rows in parts expects no error after the last.
+        let has_row_limit = |frame: &Frame| frame.kind == b'E' && !frame.body.ends_with(&[0; 4]);
+        if frames.last().is_some_and(|frame| frame.kind == b'H') && frames.iter().any(has_row_limit) {
+            self.block.rehearse_implicit_end().await.inspect_err(|_| self.output.truncate(self.unconfirmed))?;
         }
         Ok(())
     }

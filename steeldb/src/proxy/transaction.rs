@@ -52,6 +52,8 @@ pub struct Transaction {
     commits: u64,
     busy: Duration,
     has_written: bool,
+    /// After how many steps it was found to only read, and what would outlast it then.
+    rehearsed: Option<(u64, Session)>,
     /// How soon the replicas must hear of it if it is dropped, unless it has ended.
     abort_within: Option<Duration>,
 }
@@ -121,6 +123,7 @@ impl Transaction {
             commits: 0,
             busy: Duration::ZERO,
             has_written: false,
+            rehearsed: None,
             abort_within: Some(ABORT_DELAY),
             group,
         }

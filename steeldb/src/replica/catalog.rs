@@ -5,7 +5,7 @@ use std::collections::{HashMap, HashSet};
 use anyhow::Result;
 use bytes::{Buf, Bytes};
 
-use crate::sql::Names;
+use crate::sql::{self, Names, SetCommands};
 use crate::wire;
 
 /// Object identifiers from here on are given out by each cluster in its own way.
@@ -18,6 +18,10 @@ const FIRST_SHOWN: u32 = 2_140_000_000;
 const OIDS: [u32; 3] = [26, 30, 1028];
 const NAMED_OIDS: [u32; 7] = [24, 2202, 2203, 2204, 2205, 2206, 4089];
 
+/// The types `int8` and `int4`, and `text` and `varchar`.
+const INTEGERS: [u32; 2] = [20, 23];
+const TEXTS: [u32; 2] = [25, 1043];
+
 const XID: u32 = 28;
 
 /// The number of the column `tableoid`.
@@ -29,11 +33,15 @@ const STORAGE_COLUMNS: (u32, [u16; 4]) = (1259, [8, 10, 11, 12]);
 #[derive(Default)]
 pub struct Catalog {
     pub names: Names,
+    /// Those in the functions of clients.
+    pub set_commands: SetCommands,
     shown: Numbers,
     local: Numbers,
     /// The types whose values name other types in the binary format, as far as those can be a client's.
     records: HashSet<u32>,
     arrays: HashSet<u32>,
+    /// The names of the catalogs' columns of type `oid`.
+    oid_columns: HashSet<String>,
 }
 
 /// How the values of an answer's columns are translated.
@@ -60,15 +68,21 @@ impl Catalog {
             ranks: Vec<(u32, u32)>,
             records: HashSet<u32>,
             arrays: HashSet<u32>,
+            oid_columns: HashSet<String>,
+            sources: Vec<String>,
             #[serde(flatten)]
             names: Names,
         }
-        let Written { ranks, records, arrays, names } = serde_json::from_str(json)?;
+        let Written { ranks, records, arrays, oid_columns, sources, names } = serde_json::from_str(json)?;
+        let mut set_commands = SetCommands::default();
+        sources.iter().for_each(|source| set_commands.add(source));
         let pairs = || ranks.iter().map(|(local, rank)| (*local, FIRST_SHOWN.wrapping_add(*rank)));
         Ok(Self {
             names,
+            set_commands,
             records,
             arrays,
+            oid_columns,
             shown: Numbers(pairs().collect()),
             local: Numbers(pairs().map(|(local, shown)| (shown, local)).collect()),
         })
@@ -103,8 +117,10 @@ impl Catalog {
     }
 
     /// The body of RowDescription. Each column has a name, then table (4 bytes), number (2), type (4), size (2),
-    /// modifier (4) and format (2).
-    pub fn shown_columns(&self, body: &[u8], reads_catalogs: bool) -> Option<(Bytes, Columns)> {
+    /// modifier (4) and format (2). `catalog_query` is the statement if it reads the catalogs.
+    pub fn shown_columns(&self, body: &[u8], catalog_query: Option<&str>) -> Option<(Bytes, Columns)> {
+        let (reads_catalogs, casts) = (catalog_query.is_some(), catalog_query.map(sql::cast_columns));
+        let mut casts = casts.into_iter().flatten();
         let (mut body, mut at, mut columns) = (body.to_vec(), 2, Columns::default());
         while at < body.len() {
             at += body[at..].iter().position(|byte| *byte == 0)? + 1;
@@ -116,7 +132,10 @@ impl Catalog {
                 columns.local.push(columns.translations.len() as u32);
             }
             let has_oids = reads_catalogs || number == TABLE_OID;
+            let is_cast_oid = casts.next().flatten().is_some_and(|name| self.oid_columns.contains(&name));
             columns.translations.push(match is_binary {
+                true if is_cast_oid && INTEGERS.contains(&kind) => Some(Translation::Words),
+                _ if is_cast_oid && (INTEGERS.contains(&kind) || TEXTS.contains(&kind)) => Some(Translation::Text),
                 false if has_oids && OIDS.contains(&kind) => Some(Translation::Text),
                 true if has_oids && (OIDS.contains(&kind) || NAMED_OIDS.contains(&kind)) => Some(Translation::Words),
                 true if self.is_nested(kind) => Some(Translation::Nested(kind)),

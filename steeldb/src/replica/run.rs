@@ -72,7 +72,8 @@ struct Unread {
     after: usize,
     is_described: bool,
     is_rewritten: bool,
-    reads_catalogs: bool,
+    /// The statement, if it reads the catalogs.
+    catalog_query: Option<String>,
     catalog: Arc<Catalog>,
     columns: Columns,
     statement: Option<Statement>,
@@ -151,7 +152,9 @@ impl Run {
         self.read_beginning().await?;
         self.steps += 1;
         let is_described = step.statement.mode() != Mode::Run;
-        let mut unread = Unread { queries: 1, is_described, reads_catalogs: step.reads_catalogs, ..Unread::default() };
+        let query = if step.prepare.is_empty() { &step.statement.sql } else { &step.prepare };
+        let catalog_query = step.reads_catalogs.then(|| query.clone());
+        let mut unread = Unread { queries: 1, is_described, catalog_query, ..Unread::default() };
         match sql::kind(&step.statement.sql) {
             _ if self.dialect == Dialect::Former => self.connection.queue_single(&step.statement),
             Ok(kind) => self.queue_current(step, &kind, &mut unread).await?,
@@ -172,7 +175,8 @@ impl Run {
         unread.catalog = self.catalog.clone().unwrap_or_default();
         let statement = local_statement(step, &step.statement, kind, &unread.catalog);
         unread.is_rewritten = statement.sql != step.statement.sql;
-        let (before, after) = if unread.is_described { Default::default() } else { surroundings(step, kind) };
+        let (before, after) =
+            if unread.is_described { Default::default() } else { surroundings(step, kind, &unread.catalog) };
         if !step.prepare.is_empty() || *kind == Kind::Prepare {
             self.connection.queue_query("DEALLOCATE ALL");
             unread.queries += 1;
@@ -269,7 +273,7 @@ impl Run {
             _ if unread.queries != unread.after + 1 || unread.error.is_some() => {}
             b't' => piece.parameters = Some(unread.catalog.shown_parameters(&body)),
             b'T' => {
-                let shown = unread.catalog.shown_columns(&body, unread.reads_catalogs);
+                let shown = unread.catalog.shown_columns(&body, unread.catalog_query.as_deref());
                 let (body, mut columns) = shown.context("PostgreSQL describes no row")?;
                 (piece.columns, piece.local_columns) = (Some(body), std::mem::take(&mut columns.local));
                 unread.columns = columns;
@@ -385,7 +389,7 @@ fn local_statement<'a>(
 }
 
 /// The replica's own queries before and after a step.
-fn surroundings(step: &Step, kind: &Kind) -> (String, String) {
+fn surroundings(step: &Step, kind: &Kind, catalog: &Catalog) -> (String, String) {
     let (mut before, mut after, number) = (String::new(), String::new(), step.number);
     if !step.draws.is_empty() {
         let draws = step.draws.iter().map(i64::to_string).collect::<Vec<_>>().join(",");
@@ -403,16 +407,25 @@ fn surroundings(step: &Step, kind: &Kind) -> (String, String) {
                 "SET LOCAL steeldb.schema = '{}'",
                 if *scope == Scope::TableAs { "query" } else { "statement" }
             );
-            let calls: Vec<String> =
-                sql::evaluated_calls(&step.statement.sql).iter().map(|name| literal(name)).collect();
+            let calls = sql::evaluated_calls(&step.statement.sql);
             if *scope == Scope::Schema && !calls.is_empty() {
-                _ = write!(before, "; SELECT steeldb.refuse_calls(ARRAY[{}])", calls.join(", "));
+                _ = write!(before, "; SELECT steeldb.refuse_calls({})", array(&calls));
             }
             if sql::first_words(&step.statement.sql, 1) == ["alter"] {
                 before.push_str("; SELECT steeldb.align_set_counters()");
             }
             before.push_str("; SELECT steeldb.note_schema()");
             after.push_str("SELECT steeldb.report_statement()");
+        }
+        Kind::Query | Kind::CopyFrom => {
+            let mut commands = Cow::Borrowed(&catalog.set_commands);
+            if sql::Tokens::new(&step.statement.sql).next().is_some_and(|first| first.is("do")) {
+                commands.to_mut().add(&step.statement.sql);
+            }
+            if !commands.lasting.is_empty() {
+                _ = write!(before, "SELECT steeldb.watch_settings({})", array(&commands.lasting));
+                _ = write!(after, "SELECT steeldb.keep_watched({})", array(&commands.local));
+            }
         }
         Kind::Lock => after.push_str("SELECT steeldb.note_locked()"),
         Kind::Set { name, is_local } => _ = write!(after, "SELECT steeldb.keep({}, {is_local})", literal(name)),
@@ -424,6 +437,10 @@ fn surroundings(step: &Step, kind: &Kind) -> (String, String) {
         _ => {}
     }
     (before, after)
+}
+
+fn array<'a>(texts: impl IntoIterator<Item = &'a String>) -> String {
+    format!("ARRAY[{}]::pg_catalog.text[]", texts.into_iter().map(|text| literal(text)).collect::<Vec<_>>().join(", "))
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! Tells the queries of the catalogs from those of an application, whose own names may begin with `pg_` too.
 
-use super::{Class, Tokens};
+use super::{Class, Token, Tokens, outer_tokens};
 
 /// The tables and views of `pg_catalog` in PostgreSQL 15, without their `pg_`. Those of statistics are left out.
 const RELATIONS: &str = "\
@@ -55,6 +55,24 @@ pub fn reads_catalogs(sql: &str) -> bool {
     names_catalog || casts == [true; 2]
 }
 
+/// For the first columns of its result: the name of another column, if it is only a cast of that, as `t.oid::int AS a` is.
+pub fn cast_columns(sql: &str) -> Vec<Option<String>> {
+    let list = outer_tokens(sql).skip_while(|token| !token.is("select")).skip(1).take_while(|token| !token.is("from"));
+    let mut brackets = 0_i64;
+    let list: Vec<Token> = list
+        .filter(|token| {
+            brackets += i64::from(token.is("[")) - i64::from(token.is("]"));
+            brackets == 0
+        })
+        .collect();
+    let cast = |item: &[Token]| {
+        let (operand, cast) = item.split_at(item.iter().position(|token| token.is(":"))?);
+        let is_plain = |tokens: &[Token]| tokens.iter().all(|it| it.is(".") || it.class != Class::Sign);
+        operand.last().filter(|_| is_plain(operand) && cast.get(2..).is_some_and(is_plain)).map(Token::name)
+    };
+    list.split(|token| token.is(",")).take_while(|item| !item.last().is_some_and(|it| it.is("*"))).map(cast).collect()
+}
+
 fn is_relation(name: &str) -> bool {
     name.get(..3).is_some_and(|start| start.eq_ignore_ascii_case("pg_")) && {
         let rest = name[3..].to_ascii_lowercase();
@@ -65,6 +83,14 @@ fn is_relation(name: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_cast_counts_where_it_is_a_whole_column_whose_place_is_known() {
+        let sql = "with w as (select a::int) select distinct t.OID::int as b, array[c, d::int], f(e, g)::int, 1 + h::int, \
+                   i::regclass::text, j::text, t.*, k::int from t";
+        let found = cast_columns(sql).into_iter().map(Option::unwrap_or_default);
+        assert_eq!(found.collect::<Vec<_>>(), ["oid", "", "", "", "", "j"]);
+    }
 
     #[test]
     fn only_a_reader_of_the_catalogs_has_object_identifiers() {

@@ -150,7 +150,9 @@ fn clocks_as_casts(sql: &str, offset: usize, has_body: bool) -> Edits {
                 && tokens.peek().is_none_or(|next| next.is_any(&[",", ")"]) || ends_list(next));
             let alias = if is_column { format!(" AS \"{}\"", token.name()) } else { String::new() };
             edits.push((offset + token.start..offset + end, cast + &alias));
-        } else if has_body && let Some((start, body)) = body(token) {
+        } else if let Some(end) = end_of_old_clock(sql, token) {
+            edits.push((offset + token.start..offset + end, "now()".to_owned()));
+        } else if has_body && let Some((start, body)) = token.dollar_quoted() {
             edits.extend(clocks_as_casts(body, offset + start, false));
         } else if has_body
             && previous.is_some_and(|it| it.is_any(&["as", "do"]))
@@ -165,10 +167,14 @@ fn clocks_as_casts(sql: &str, offset: usize, has_body: bool) -> Edits {
     edits
 }
 
-/// The text between two `$tag$`, and where it starts.
-fn body(token: Token<'_>) -> Option<(usize, &str)> {
-    let tag = &token.text[..token.text.strip_prefix('$')?.find('$')? + 2];
-    Some((token.start + tag.len(), token.text[tag.len()..].strip_suffix(tag)?))
+/// PostgreSQL once wrote the keywords of the clock as `('now'::text)::date` and the like, and some tools still do. Gives
+/// the end of `text` if the token is such a `'now'`.
+pub(super) fn end_of_old_clock(sql: &str, token: Token) -> Option<usize> {
+    let next: Vec<Token> = token.is("'now'").then(|| Tokens::new(&sql[token.end()..]).take(7).collect())?;
+    let (kind, casts) = next.split_last()?;
+    let is_cast = casts.iter().map(|it| it.text.to_ascii_lowercase()).eq([":", ":", "text", ")", ":", ":"]);
+    let is_whole = sql[..token.start].trim_end().ends_with('(');
+    (is_whole && is_cast && CLOCKS.iter().any(|(_, clock)| kind.is(clock))).then(|| token.end() + casts[2].end())
 }
 
 /// The type, if the token reads the clock.
@@ -220,6 +226,16 @@ mod tests {
             "create function f(a date =  CAST(now() AS date)) as $b$ select  now() AS \"current_timestamp\",  \
              CAST(now() AS time (2)) AS \"localtime\", $$localtime$$ $b$"
         );
+    }
+
+    #[test]
+    fn the_old_spelling_of_the_clock_is_replaced_only_where_it_is_a_time() {
+        let default = |value| format!("alter table t alter a set default {value}");
+        assert_eq!(in_schema_change(&default("('now'::text)::time(2)")), default("(now())::time(2)"));
+        assert!(kind(&default("('now'::text)::date")).is_ok());
+        for other in ["('now'::text)::varchar", "('1' || 'now'::text)::date", "'now'::date"] {
+            assert!(in_schema_change(&default(other)) == default(other) && kind(&default(other)).is_err(), "{other}");
+        }
     }
 
     #[test]

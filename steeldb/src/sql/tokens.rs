@@ -16,7 +16,7 @@ pub enum Class {
     Sign,
 }
 
-impl Token<'_> {
+impl<'a> Token<'a> {
     /// Whether it is this keyword or sign.
     pub fn is(&self, text: &str) -> bool {
         self.text.eq_ignore_ascii_case(text)
@@ -36,6 +36,19 @@ impl Token<'_> {
             Some(quoted) => quoted.replace("\"\"", "\""),
             None => self.text.to_ascii_lowercase(),
         }
+    }
+
+    /// The text between two `$tag$`, and where it starts.
+    pub fn dollar_quoted(&self) -> Option<(usize, &'a str)> {
+        let tag = &self.text[..self.text.strip_prefix('$')?.find('$')? + 2];
+        Some((self.start + tag.len(), self.text[tag.len()..].strip_suffix(tag)?))
+    }
+
+    /// The text of a string. The backslashes of an `E'..'` stay.
+    pub fn string(&self) -> Option<String> {
+        let quoted =
+            self.text.trim_start_matches(['e', 'E']).strip_prefix('\'').and_then(|rest| rest.strip_suffix('\''));
+        quoted.map(|text| text.replace("''", "'")).or_else(|| self.dollar_quoted().map(|(_, text)| text.to_owned()))
     }
 
     pub const fn end(&self) -> usize {

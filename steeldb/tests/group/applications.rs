@@ -13,6 +13,7 @@ fn applications_meet_what_postgres_gives_them() {
     sequences_give_each_value_once(&group);
     each_transaction_has_a_later_time_and_other_random_numbers(&group);
     settings_are_honoured_or_refused(&group);
+    a_set_in_a_function_lasts_as_long_as_in_postgres(&group);
     the_modes_of_a_transaction_are_those_that_it_has_named(&group);
     errors_have_their_fields_and_a_savepoint_outlasts_a_conflict(&group);
     a_waiting_statement_gets_the_answer_that_postgres_gives(&group);
@@ -119,9 +120,9 @@ fn settings_are_honoured_or_refused(group: &Group) {
     assert_eq!(driver.query("RESET search_path; TABLE s"), "C 42P01");
 
     let (mut psql, show) =
-        (group.connect(), "SELECT timestamptz '2030-01-01 00:00Z', current_setting('app.user', true)");
-    psql.ok("SELECT set_config('app.user', 'one', false); SET TIME ZONE 'Asia/Tokyo'");
-    psql.ok("BEGIN; SET LOCAL app.user = 'two'; SAVEPOINT s; SET datestyle = german; ROLLBACK TO s; COMMIT");
+        (group.connect(), "SELECT timestamptz '2030-01-01 00:00Z', current_setting('app.name', true)");
+    psql.ok("SELECT set_config('app.name', 'one', false); SET TIME ZONE 'Asia/Tokyo'");
+    psql.ok("BEGIN; SET LOCAL app.name = 'two'; SAVEPOINT s; SET datestyle = german; ROLLBACK TO s; COMMIT");
     psql.ok("BEGIN; SET TIME ZONE 'CET'; ROLLBACK");
     assert_eq!(psql.ok(show), "2030-01-01 09:00:00+09|one");
     psql.ok("SET datestyle = 'sql, dmy'; SET extra_float_digits = -10; UPDATE events SET at = '02/01/2030 09:00' WHERE k = 1");
@@ -129,6 +130,22 @@ fn settings_are_honoured_or_refused(group: &Group) {
         psql.ok(&format!("RESET ALL; {show}; SELECT at FROM events WHERE k = 1")),
         "2030-01-01 00:00:00+00| 2030-01-02 00:00:00+00"
     );
+}
+
+fn a_set_in_a_function_lasts_as_long_as_in_postgres(group: &Group) {
+    let (mut psql, show) =
+        (group.connect(), "SELECT current_setting('search_path'), current_setting('app.name', true)");
+    let enter = "CREATE FUNCTION enter(s text) RETURNS void LANGUAGE plpgsql \
+        AS $$ BEGIN EXECUTE format('SET search_path = %I', s); SET LOCAL app.name = 'local'; END $$";
+    psql.ok(&format!("BEGIN; {enter}; SELECT enter('one'); SET LOCAL search_path = two; SELECT; COMMIT"));
+    assert_eq!(psql.ok(show), "one|");
+    psql.ok("BEGIN; SAVEPOINT s; SELECT public.enter('three'); ROLLBACK TO s; SELECT set_config('search_path', 'four', true); END");
+    assert_eq!(psql.ok(show), "one|");
+    psql.ok("DO 'BEGIN SET search_path = public; SET app.other = 1; END'");
+    assert_eq!(psql.ok(&format!("{show}; SHOW app.other")), "public| 1");
+    assert_eq!(psql.code("DO 'BEGIN SET app.name = 2; END'"), "0A000");
+    assert_eq!(psql.code("DO 'BEGIN SET standard_conforming_strings = off; END'"), "0A000");
+    psql.ok("DROP FUNCTION enter");
 }
 
 fn the_modes_of_a_transaction_are_those_that_it_has_named(group: &Group) {
@@ -392,6 +409,9 @@ fn what_would_be_lost_or_break_a_copy_is_kept_or_refused(group: &mut Group) {
         ("DO 'BEGIN DELETE FROM t; RESET ALL; END'", "0A000"),
         ("CREATE TABLE drained AS SELECT drain()", "0A000"),
         ("ALTER TABLE t ADD copied text DEFAULT any_note()", "0A000"),
+        ("CREATE FUNCTION note_of(int) RETURNS text IMMUTABLE RETURN any_note()", "00000"),
+        ("CREATE OPERATOR @# (RIGHTARG = int, FUNCTION = note_of)", "00000"),
+        ("ALTER TABLE t ADD copied text DEFAULT @# 1", "0A000"),
         ("ALTER TABLE t ADD tenant text DEFAULT current_setting('app.tenant', true)", "0A000"),
         ("ALTER TABLE t ADD author text DEFAULT session_user", "0A000"),
         ("CREATE DOMAIN tenant AS text DEFAULT current_setting('app.tenant', true)", "0A000"),

@@ -60,6 +60,11 @@ impl Driver {
         self.send(b'S', "").answers()
     }
 
+    /// The answers up to one of this type.
+    pub fn flush(&mut self, last: u8) -> String {
+        self.send(b'H', "").answers_until(last)
+    }
+
     pub fn send(&mut self, kind: u8, body: &str) -> &mut Self {
         self.stream
             .write_all(&[&[kind][..], &(body.len() as u32 + 4).to_be_bytes(), body.as_bytes()].concat())
@@ -69,17 +74,17 @@ impl Driver {
 
     /// The types of the messages before ReadyForQuery or the end, with its SQLSTATE for an error.
     pub fn answers(&mut self) -> String {
-        let mut answers = Vec::new();
-        loop {
-            let mut head = [0; 5];
-            if self.stream.read_exact(&mut head).is_err() {
-                return String::from_utf8(answers.join(&b' ')).unwrap();
-            }
+        self.answers_until(b'Z')
+    }
+
+    fn answers_until(&mut self, last: u8) -> String {
+        let (mut answers, mut head) = (Vec::new(), [0; 5]);
+        while ![last, b'Z'].contains(&head[0]) && self.stream.read_exact(&mut head).is_ok() {
             let [kind, length @ ..] = head;
             let mut body = vec![0; u32::from_be_bytes(length) as usize - 4];
             self.stream.read_exact(&mut body).unwrap();
             match kind {
-                b'Z' => return String::from_utf8(answers.join(&b' ')).unwrap(),
+                b'Z' => {}
                 b'K' => self.key = body,
                 b'E' => {
                     answers.extend(body.split(|it| *it == 0).find_map(|it| it.strip_prefix(b"C")).map(Vec::from));
@@ -91,5 +96,6 @@ impl Driver {
                 }
             }
         }
+        String::from_utf8(answers.join(&b' ')).unwrap()
     }
 }

@@ -15,6 +15,10 @@ pub fn drivers_are_told_the_truth(group: &Group) {
     a_held_cursor_keeps_its_format_and_goes_with_its_savepoint(group);
     a_setting_is_reported_before_its_commit(group);
     the_data_of_a_copy_need_not_wait_to_be_asked_for(group);
+    a_copy_without_a_list_tells_its_columns(group);
+    rows_that_are_fetched_in_parts_are_confirmed_before_the_first(group);
+    a_failure_gives_one_error(group);
+    a_cast_of_an_identifier_is_that_identifier(group);
     group.connect().ok("DROP TABLE d, later; DROP TYPE tagged, tag");
 }
 
@@ -29,12 +33,12 @@ fn a_prepared_statement_keeps_its_description_or_fails(group: &Group) {
     assert_eq!(driver.send(b'B', hundred).fetch_one().sync(), "2 C");
     assert_eq!(other.ok("TABLE d"), "100");
     let get = format!("p\0get\0{BINARY}");
-    assert_eq!(driver.send(b'B', &get).fetch_one().sync(), "2 0A000");
+    assert_eq!(driver.send(b'B', &get).fetch_one().sync(), "0A000");
     assert!(driver.error.contains("RevalidateCachedQuery"), "{}", driver.error);
     assert_eq!(driver.send(b'B', &get).send(b'D', "Pp\0").fetch_one().sync(), "2 T D C");
     assert_eq!(driver.send(b'B', &get).fetch_one().sync(), "2 D C");
     let two_formats = "p\0get\0\0\0\0\0\0\x02\0\x01\0\x01";
-    assert_eq!(driver.send(b'B', two_formats).fetch_one().sync(), "2 0A000", "as after a column is dropped");
+    assert_eq!(driver.send(b'B', two_formats).fetch_one().sync(), "0A000", "as after a column is dropped");
 }
 
 fn a_statement_whose_description_has_failed_can_be_prepared_again(group: &Group) {
@@ -87,4 +91,46 @@ fn the_data_of_a_copy_need_not_wait_to_be_asked_for(group: &Group) {
     sleep(Duration::from_millis(300));
     assert_eq!(driver.send(b'd', "1\t2\n").send(b'c', "").sync(), "1 2 G C");
     assert_eq!(driver.last[&b'G'], [0, 0, 2, 0, 0, 0, 0]);
+}
+
+fn a_copy_without_a_list_tells_its_columns(group: &Group) {
+    let mut driver = group.driver();
+    driver.query("ALTER TABLE later DROP a, ADD c int, ADD twice int GENERATED ALWAYS AS (2 * b) STORED");
+    driver.send(b'Q', "COPY public . \"later\" FROM STDIN\0");
+    assert_eq!(driver.send(b'd', "3\t4\n").send(b'c', "").answers(), "G C");
+    assert_eq!(driver.last[&b'G'], [0, 0, 2, 0, 0, 0, 0]);
+    assert_eq!(driver.query("COPY absent FROM STDIN"), "42P01");
+}
+
+fn rows_that_are_fetched_in_parts_are_confirmed_before_the_first(group: &Group) {
+    let mut driver = group.driver();
+    let read = "SELECT set_config('app.part', n::text, false) FROM generate_series(1, 2) n";
+    assert_eq!(driver.parse(read).bind().fetch_one().flush(b's'), "1 2 D s");
+    group.connect().ok("TRUNCATE later");
+    assert_eq!(driver.fetch_one().sync(), "D C");
+    driver.query("SHOW app.part");
+    assert!(driver.last[&b'D'].ends_with(b"2"));
+    // The transaction can still go on.
+    driver.parse("TABLE d").bind().fetch_one().flush(b'C');
+    assert_eq!(driver.parse("INSERT INTO later VALUES (1)").bind().fetch_one().sync(), "1 2 C");
+    assert_eq!(group.connect().ok("SELECT b FROM later"), "1");
+}
+
+fn a_failure_gives_one_error(group: &Group) {
+    let mut driver = group.driver();
+    driver.parse("TABLE d").describe().flush(b'T');
+    group.connect().ok("TRUNCATE later");
+    assert_eq!(driver.bind().fetch_one().flush(b'E'), "2 40001");
+    assert_eq!(driver.sync(), "N");
+}
+
+fn a_cast_of_an_identifier_is_that_identifier(group: &Group) {
+    let (mut driver, mut psql) = (group.driver(), group.connect());
+    let (tag, of_tags) = (psql.ok("SELECT 'tag'::regtype::oid"), "FROM pg_type t WHERE typname = '_tag'");
+    assert_eq!(
+        psql.ok(&format!("SELECT typlen::int, typelem::int, t.typelem::text AS e {of_tags}")),
+        format!("-1|{tag}|{tag}")
+    );
+    driver.parse(&format!("SELECT typelem::int8 {of_tags}")).send(b'B', &format!("p\0\0{BINARY}")).fetch_one().sync();
+    assert!(driver.last[&b'D'].ends_with(&tag.parse::<u64>().unwrap().to_be_bytes()));
 }

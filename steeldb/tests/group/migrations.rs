@@ -9,6 +9,21 @@ pub fn migrations_commit_what_postgres_would(group: &Group) {
     a_sequence_that_was_set_stays_so_when_it_is_altered(group);
     a_deferred_key_may_be_broken_across_a_change_of_the_schema(group);
     an_index_may_be_asked_for_concurrently(group);
+    the_statements_of_generated_migrations_run(group);
+}
+
+fn the_statements_of_generated_migrations_run(group: &Group) {
+    let mut psql = group.connect();
+    let unless_done = |sql| format!("DO $$ BEGIN {sql}; EXCEPTION WHEN duplicate_object THEN null; END $$");
+    let create = unless_done("CREATE TYPE colour AS ENUM ('red')");
+    psql.ok(&format!("CREATE EXTENSION IF NOT EXISTS \"plpgsql\"; {create}; {create}"));
+    psql.ok(&unless_done("CREATE TABLE g (undone int); CREATE TYPE colour AS ENUM ()"));
+    let table = unless_done("CREATE TABLE g (c colour, day date DEFAULT ('now'::text)::date)");
+    assert_eq!([psql.code(&table), psql.code(&table)], ["00000", "42P07"]);
+    assert_eq!(psql.ok("INSERT INTO g VALUES ('red') RETURNING day = current_date"), "t");
+    group.await_equal("TABLE g");
+    assert_eq!([psql.code("SAVEPOINT s"), psql.code("CREATE EXTENSION IF NOT EXISTS pgcrypto")], ["25P01", "0A000"]);
+    psql.ok("DROP TABLE g; DROP TYPE colour");
 }
 
 fn an_identity_column_leaves_the_rest_of_its_row_alone(group: &Group) {

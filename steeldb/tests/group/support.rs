@@ -303,11 +303,11 @@ impl Psql {
         Self(psql.arg("-XAtq").stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap())
     }
 
-    /// The rows, joined by spaces, of statements whose last must succeed.
+    /// The rows, joined by spaces, of statements that must all succeed.
     #[track_caller]
     pub fn ok(&mut self, sql: &str) -> String {
         let (rows, code, message) = self.run(sql);
-        assert_eq!(code, "00000", "{sql:.200}: {message}");
+        assert_eq!((&code[..], message.trim()), ("00000", ""), "{sql:.200}");
         rows
     }
 
@@ -323,7 +323,11 @@ impl Psql {
     }
 
     pub fn send(&mut self, sql: &str) {
-        writeln!(self.0.stdin.as_mut().unwrap(), "{sql};\n\\echo @:SQLSTATE :LAST_ERROR_MESSAGE").unwrap();
+        writeln!(
+            self.0.stdin.as_mut().unwrap(),
+            "\\set LAST_ERROR_MESSAGE ''\n{sql};\n\\echo @:SQLSTATE :LAST_ERROR_MESSAGE"
+        )
+        .unwrap();
     }
 
     pub fn receive(&mut self) -> (String, String, String) {

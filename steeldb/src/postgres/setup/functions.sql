@@ -122,6 +122,8 @@ BEGIN
         PERFORM pg_catalog.local_set_config('steeldb.session',
             (pg_catalog.current_setting('steeldb.session')::jsonb || pg_catalog.jsonb_build_object(key, value))::text, true);
     END IF;
+    PERFORM pg_catalog.local_set_config('steeldb.watched', pg_catalog.jsonb_set(pg_catalog.current_setting('steeldb.watched')::jsonb,
+        ARRAY[key], pg_catalog.to_jsonb(value), false)::text, true);
 END $$;
 
 CREATE FUNCTION pg_catalog.set_config(name text, value text, is_local bool) RETURNS text LANGUAGE plpgsql AS $$
@@ -135,6 +137,20 @@ END $$;
 CREATE FUNCTION pg_catalog.current_setting(name text, missing_ok bool) RETURNS text STABLE RETURN CASE
     WHEN missing_ok AND strpos(name, '.') > 0 THEN nullif(local_current_setting(name, true), '')
     ELSE local_current_setting(name, missing_ok)
+END;
+
+-- These two surround a statement that may run a SET in a function. `steeldb.keep` has noted all other changes.
+CREATE FUNCTION steeldb.watch_settings(names text[]) RETURNS void BEGIN ATOMIC
+    SELECT local_set_config('steeldb.watched', jsonb_object_agg(name, coalesce(local_current_setting(name, true), ''))::text, true)
+    FROM unnest(names) name;
+END;
+
+CREATE FUNCTION steeldb.keep_watched(also_local text[]) RETURNS void BEGIN ATOMIC
+    SELECT count(CASE WHEN key = ANY (also_local) THEN steeldb.refuse(
+        format('functions set %s both with and without LOCAL, so it is unclear how long its value lasts', key),
+        'Call set_config in them instead.'
+    ) ELSE steeldb.keep(key, false) END)
+    FROM jsonb_each_text(current_setting('steeldb.watched')::jsonb) WHERE value <> coalesce(local_current_setting(key, true), '');
 END;
 
 -- RESET of one setting, or of all. `startup` has those of the connection's first message.

@@ -15,6 +15,8 @@ use crate::protocol::{Answer, Report};
 use crate::sql;
 use crate::wire::{self, Frame};
 
+const BIND_COMPLETE: &[u8] = b"2\0\0\0\x04";
+
 #[derive(Clone)]
 pub(super) struct Prepared {
     step: Step,
@@ -47,7 +49,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
         let Prepared { step, told } = self.statement(&statement)?;
         self.check_portals()?;
         self.portals.insert(name, Portal { statement, step: Step { binding, ..step }, told, answer: None });
-        wire::put(&mut self.output, b'2', &[]);
+        self.output.extend_from_slice(BIND_COMPLETE);
         Ok(())
     }
 
@@ -115,7 +117,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
             None => self.run_bound(std::mem::take(&mut portal.step)).await?,
         };
         if portal.told.take().zip(answer.columns.as_ref()).is_some_and(|(told, now)| !have_one_shape(&told, now)) {
-            return Err(changed_result());
+            return Err(self.changed_result());
         }
         Ok(self.portals.entry(name.to_owned()).or_insert(portal).answer.insert(answer))
     }
@@ -123,7 +125,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
     /// A Bind with a format for each column fails before anything runs if their number has changed.
     async fn run_bound(&mut self, step: Step) -> Result<Answer, Report> {
         let is_miscounted = |error: &Report| error.routine() == Some("PortalSetResultFormat");
-        self.run(step).await.map_err(|error| if is_miscounted(&error) { changed_result() } else { error })
+        self.run(step).await.map_err(|error| if is_miscounted(&error) { self.changed_result() } else { error })
+    }
+
+    /// Drivers know these words as the answer to a Bind, and prepare the statement again.
+    fn changed_result(&mut self) -> Report {
+        let kept = self.output.strip_suffix(BIND_COMPLETE).map_or(self.output.len(), <[u8]>::len);
+        self.output.truncate(kept);
+        Report::unsupported("cached plan must not change result type").with_routine("RevalidateCachedQuery")
     }
 
     fn statement(&self, name: &str) -> Result<Prepared, Report> {
@@ -159,11 +168,6 @@ fn put_columns(output: &mut BytesMut, columns: Option<Bytes>) {
 
 fn no_portal(name: &str) -> Report {
     Report::new("34000", format!("portal \"{name}\" does not exist"))
-}
-
-/// Drivers know these words, and prepare the statement again.
-fn changed_result() -> Report {
-    Report::unsupported("cached plan must not change result type").with_routine("RevalidateCachedQuery")
 }
 
 fn have_one_shape(one: &[u8], other: &[u8]) -> bool {

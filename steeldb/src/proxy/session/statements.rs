@@ -11,6 +11,7 @@ use crate::messages::{self, Mode};
 use crate::protocol::{Answer, Report, Step};
 use crate::proxy::cursors;
 use crate::proxy::local::{self, Local, Modes};
+use crate::proxy::tolerant::{self, Tolerant};
 use crate::sql::{self, Kind, Tokens, literal};
 use crate::wire::{self, Frame};
 
@@ -68,6 +69,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
                 (self.is_repeatable, _) = (false, self.preparations.insert(name, sql));
                 return Ok(answer);
             }
+            ["savepoint" | "release" | "rollback", ..] if is_run && !self.block.is_explicit() => {
+                return Err(Report::new("25P01", "savepoints can only be used in transaction blocks"));
+            }
+            ["do", _] if is_run => {
+                if let Some(block) = tolerant::parse(&statement.sql) {
+                    return self.run_tolerant(block).await.map(|()| Answer::tagged("DO"));
+                }
+            }
             [verb @ ("release" | "rollback"), _] if is_run => {
                 let answer = self.send(statement).await?;
                 self.cursors.on_savepoints(self.block.savepoints(), verb == "rollback");
@@ -87,6 +96,21 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
             _ => {}
         }
         self.send(statement).await
+    }
+
+    async fn run_tolerant(&mut self, Tolerant { statements, tolerated }: Tolerant) -> Result<(), Report> {
+        self.send(messages::Step::run("SAVEPOINT steeldb_block")).await?;
+        for sql in statements {
+            match self.send(messages::Step::run(&sql)).await {
+                Ok(_) => {}
+                Err(error) if tolerated.contains(&&error.code[..]) => {
+                    self.send(messages::Step::run("ROLLBACK TO steeldb_block")).await?;
+                    break;
+                }
+                Err(error) => return Err(error.without_position()),
+            }
+        }
+        self.send(messages::Step::run("RELEASE steeldb_block")).await.map(drop)
     }
 
     /// PostgreSQL takes the statements of one Query for a block, also those after a COMMIT among them.
@@ -203,7 +227,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
         while answer.has_more {
             if bytes > HELD_BYTES_MAX {
                 let message =
-                    format!("an answer has at most {} MiB; fetch it from a cursor, or use COPY", HELD_BYTES_MAX >> 20);
+                    format!("an answer has at most {} MiB; use DECLARE and FETCH, or COPY", HELD_BYTES_MAX >> 20);
                 return Err(self.block.give_up(Report::new("54000", message)));
             }
             let piece = self.block.more().await?;
@@ -241,9 +265,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
         let sql = &step.statement.sql;
         if sql::kind(sql)? == Kind::CopyFrom && sql::outer_tokens(sql).any(|token| token.is_any(&["stdin", "stdout"])) {
             let is_binary = Tokens::new(sql).any(|token| token.unquoted().eq_ignore_ascii_case("binary"));
-            // Only the columns that it lists are known here.
-            let head = Tokens::new(sql).take_while(|token| !token.is("from"));
-            let count = head.filter(|token| token.is_any(&["(", ","])).take(COLUMNS_MAX).count();
+            let count = self.count_copied_columns(sql).await?.min(COLUMNS_MAX);
             let formats = u16::from(is_binary).to_be_bytes().repeat(count);
             wire::put(&mut self.output, b'G', &[&[u8::from(is_binary)], &(count as u16).to_be_bytes(), &formats]);
             self.flush().await.map_err(broken)?;
@@ -267,6 +289,22 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
         self.block.confirm().await?;
         wire::put(&mut self.output, b'c', &[]);
         Ok(piece)
+    }
+
+    /// A driver that writes the binary format goes by this number.
+    async fn count_copied_columns(&mut self, sql: &str) -> Result<usize, Report> {
+        let head = || Tokens::new(sql).skip(1).take_while(|token| !token.is("from"));
+        let listed = head().filter(|token| token.is_any(&["(", ","])).count();
+        if listed > 0 {
+            return Ok(listed);
+        }
+        let table: String = head().skip_while(|token| token.is("binary")).map(|token| token.text).collect();
+        let columns = format!(
+            "SELECT FROM pg_catalog.pg_attribute WHERE attrelid = {}::pg_catalog.regclass \
+             AND attnum > 0 AND NOT attisdropped AND attgenerated = ''",
+            literal(&table)
+        );
+        Ok(self.send(messages::Step::run(&columns)).await.map_err(Report::without_position)?.rows.len())
     }
 
     async fn read_input(&mut self) -> Result<BytesMut, Report> {

@@ -26,6 +26,10 @@ type Agreed = (Option<Endorsement>, Vec<(u32, Bytes)>);
 impl Transaction {
     /// Gives what outlasts it.
     pub async fn commit(mut self) -> Result<Session, Report> {
+        if let Some((_, session)) = self.rehearsed.take().filter(|(steps, _)| *steps == self.steps) {
+            self.abort_within = Some(LINGER);
+            return Ok(session);
+        }
         let (endorsement, sources) = self.check(Wish::Endorse).await?;
         let Endorsement { error, effects, session, bytes, unchanged, .. } = endorsement.unwrap_or_default();
         if error.is_some() || effects.is_empty() {
@@ -59,6 +63,17 @@ impl Transaction {
             }
         }
         Ok(session)
+    }
+
+    /// Does the check of a commit now if it only reads, so that the commit cannot fail unless more statements come. That
+    /// frees its locks, and a further statement runs all again, so it is done once.
+    pub async fn rehearse(&mut self) -> Result<(), Report> {
+        if self.has_written || self.rehearsed.is_some() {
+            return Ok(());
+        }
+        let Endorsement { error, effects, session, .. } = self.check(Wish::Endorse).await?.0.unwrap_or_default();
+        (self.done, self.rehearsed) = (0, effects.is_empty().then_some((self.steps, session)));
+        error.map_or(Ok(()), Err)
     }
 
     /// Rolls back, and gives an error if the answers are not confirmed.
