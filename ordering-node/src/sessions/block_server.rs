@@ -1,7 +1,7 @@
 //! Serves blocks to a node that is catching up.
 //!
-//! Only a consenter of the channel's newest configuration may read ([`super::rights`]); this is checked after
-//! each read of the ledger. Requests are answered one at a time, straight from the ledger to the socket, so a reader
+//! Only a consenter of the channel's newest configuration may read ([`super::rights`]), or a removed one whose removal is
+//! not certified yet; this is checked after each read of the ledger. Requests are answered one at a time, straight from the ledger to the socket, so a reader
 //! costs a few hundred kilobytes of memory, or one block. Its pipelined requests wait in its socket. A reader that
 //! stalls is disconnected.
 
@@ -173,11 +173,19 @@ fn given(ledger: &Ledger, number: u64) -> Result<Option<GivenBlock>, LedgerError
 fn check(caller: &Reader, channel: &JoinedChannel) -> Result<(), String> {
     match caller.right(channel) {
         Ok(Right::Consenter) => Ok(()),
+        Ok(_) if caller.is_member() && awaits_last_certificate(channel) => Ok(()),
         Ok(Right::Frontend | Right::FormerMember) => {
             Err(format!("config sequence {} does not name you as a consenter", channel.newest_config().sequence()))
         }
         Err(no_right) => Err(no_right.to_string()),
     }
+}
+
+/// Does the ledger end with the block of a move that lacks signatures? The members that it removes may have to give theirs,
+/// and one that lags or has joined again needs the blocks for that.
+fn awaits_last_certificate(channel: &JoinedChannel) -> bool {
+    let (ledger, last) = (&channel.ledger, channel.moved.borrow().map(|tip| tip.number));
+    last.is_some_and(|last| ledger.height() == last + 1 && ledger.certified_height() <= last)
 }
 
 /// Reads files on a blocking thread.

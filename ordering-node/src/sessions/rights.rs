@@ -12,7 +12,7 @@
 //!
 //! The third row is for a removed consenter. It ordered these blocks with us, including the one that removed it, and
 //! knows their content. It needs our signatures to certify that block and leave the group cleanly, however late it
-//! comes.
+//! comes. Until that block is certified it may also [read the blocks](super::block_server).
 //!
 //! A member is identified by its TLS key or its delegate when it connects, and by its pinned key from then on, so a new TLS key ends no
 //! open connection. An idle group remembers TLS keys that have since been replaced; a caller with such a key does not

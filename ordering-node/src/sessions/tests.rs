@@ -322,6 +322,25 @@ async fn a_consenter_reads_blocks_until_it_is_removed_and_a_new_key_of_another_e
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_removed_consenter_reads_up_to_its_removal_while_that_may_need_its_signature() {
+    let world = World::of_two_organizations(&[4]);
+    let ledger = world.ledger();
+    world.grow(&ledger, 4, 0);
+    let node = Node::start(&world, &ledger).await;
+    let (config, removal) = world.changed(1, |profile| {
+        profile.consenters.pop();
+        profile.orderer_organizations.pop();
+    });
+    node.configure(config);
+    world.append(&ledger, 4, vec![removal]);
+    node.move_away(&ledger);
+    let mut reading = node.reading(&world.tls[3]).await;
+    assert_eq!(reading.read(1).await, (vec![1, 2, 3, 4], None));
+    world.append(&ledger, 4, vec![entry(5, 5)]);
+    assert!(matches!(reading.read(1).await, (numbers, Some(_)) if numbers.is_empty()));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_tls_key_that_was_replaced_reads_nothing_through_a_group_that_remembers_it() {
     let world = World::of_two_organizations(&[]);
     let ledger = world.ledger();

@@ -9,7 +9,7 @@ use integration::process::tail;
 use integration::site::PATIENCE;
 use nix::sys::signal::Signal;
 
-use crate::admin::{get, join};
+use crate::admin::{delete, get, join};
 use crate::clients::Clients;
 use crate::orderers::{CHANNEL, Orderers};
 
@@ -108,6 +108,23 @@ async fn a_channel_shrinks_to_one_consenter_under_load_and_grows_again() {
     sent.extend(clients.stop().await);
     sent.extend(orderers.order(2, 10).await);
     orderers.check_chain_at(&[1, 2], &sent).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
+async fn a_removed_consenter_that_deleted_the_channel_too_early_joins_again_and_signs_its_removal() {
+    let mut orderers = Orderers::prepare_with_spare_keys(5).await;
+    orderers.genesis = orderers.bft_genesis(&[1, 2, 3, 4, 5]);
+    orderers.start_and_join(&[1, 2, 3, 4, 5]).await;
+    orderers.kill(3);
+    let mut sent = orderers.order(1, 10).await;
+    let removal = orderers.update(&orderers.genesis, &["consenter", "remove", "--id", "5"]);
+    broadcast(&orderers.endpoint(1), [removal]).await.unwrap();
+    assert_eq!(delete(orderers.admin(5), CHANNEL).await.status, 204);
+    assert_eq!(join(orderers.admin(5), &orderers.genesis).await.status, 201);
+    orderers.wait_for_relation(5, "follower", "active").await;
+    sent.extend(orderers.order(1, 10).await);
+    orderers.check_chain_at(&[1, 2, 4], &sent).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
