@@ -112,8 +112,16 @@ async fn a_node_at_a_consenters_address_with_another_key_is_not_ready_and_a_plai
     orderers.set(1..=1, "ORDERER_GENERAL_LOCALMSPDIR", &file("msp"));
     orderers.set(2..=2, "ORDERER_GENERAL_TLS_CERTIFICATE", &file("tls/server.crt"));
     orderers.set(2..=2, "ORDERER_GENERAL_TLS_PRIVATEKEY", &file("tls/server.key"));
-    orderers.start_and_join(&[1, 2]).await;
-    orderers.wait_for_warning(1, "has the TLS key of consenter 1").await;
+    // A plain follower that shares the TLS key of consenter 3.
+    let shared = |name: &str| orderers.keys.orderer(3).join(name).display().to_string();
+    let (certificate, key) = (shared("tls/server.crt"), shared("tls/server.key"));
+    orderers.stop(5, nix::sys::signal::Signal::SIGTERM).await;
+    orderers.wipe(5);
+    orderers.set(5..=5, "ORDERER_GENERAL_TLS_CERTIFICATE", &certificate);
+    orderers.set(5..=5, "ORDERER_GENERAL_TLS_PRIVATEKEY", &key);
+    orderers.start_and_join(&[3, 5, 1, 2]).await;
+    orderers.wait_for_reason(1, "answers for consenter 1").await;
+    orderers.wait_for_warning(5, "has the TLS key of consenter 3").await;
     orderers.wait_for_reason(2, "the TLS server key of this node is not the one that the channel names").await;
 }
 

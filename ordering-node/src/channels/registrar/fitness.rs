@@ -6,6 +6,7 @@ mod seat;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
+use channel_life::trial::Inquiry;
 use fabric_channel::{ChannelConfig, Consenter};
 use fabric_proto::ChannelId;
 use ordering_frontend::channels::Outage;
@@ -114,6 +115,13 @@ impl Inner {
         self.tls_keys.load().mismatch(us)
     }
 
+    /// Notes whether this node has sent the inquiry itself, to the address of a consenter.
+    pub(super) fn on_inquiry(&self, inquiry: &Inquiry) {
+        if let Some(Entry::Follower { following, .. }) = self.entries().get(&inquiry.channel) {
+            following.seat.load().iter().for_each(|seat| seat.on_inquiry(inquiry));
+        }
+    }
+
     /// What is wrong with the identity or keys of a follower, if that spoils its work.
     pub(super) fn follower_fault(&self, following: &Following) -> Option<String> {
         let is_suspect = following.progress.is_forbidden.load(Ordering::Relaxed) || following.seat.load().is_some();
@@ -187,9 +195,12 @@ pub(super) async fn watch_follower(registrar: Weak<Inner>, following: Following)
         drop(inner);
         let looking = async {
             following.seat.store(None);
-            if let Some(seat) = keys.find_seat(others).await {
+            if let Some(seat) = keys.find_seat(others).await.map(Arc::new) {
                 tracing::warn!(channel = %config.channel_id(), "{seat}");
-                following.seat.store(Some(Arc::new(seat)));
+                following.seat.store(Some(Arc::clone(&seat)));
+                if let Some(address) = registrar.upgrade().map(|inner| inner.hosting.dialled(seat.address())) {
+                    keys.confirm(&seat, &address, config.channel_id()).await;
+                }
             }
             std::future::pending().await
         };

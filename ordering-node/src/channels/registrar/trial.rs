@@ -64,6 +64,7 @@ impl Registrar {
         let Greeting { first, mut reader, mut writer } = greeting;
         let garbage = || SessionEnd::Garbage("a malformed trial".to_owned());
         let inquiry = Inquiry::decode(first.payload).ok_or_else(garbage)?;
+        self.0.on_inquiry(&inquiry);
         let right = self.0.held(&inquiry.channel).and_then(|(config, _)| rights::right_of(caller, &config));
         let standing = Standing { holds_channel: right.is_some(), ..self.0.standing(inquiry.group, inquiry.members) };
         writer.write_frame(encode_frame(Inquiry::KIND, &[&standing.encode()])).await?;

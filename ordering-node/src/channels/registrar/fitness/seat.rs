@@ -1,22 +1,34 @@
 //! Finds the consenter that this node is meant to be, although its keys are not that consenter's.
 //!
 //! A node does not know the address at which others reach it, and the names in its certificate may be those of a whole
-//! domain. So it dials the consenters' addresses: where its own TLS key answers, it has reached itself.
+//! domain. So it dials the consenters' addresses: where its own TLS key answers, it has reached itself. On type BFT a plain
+//! follower may share that key with a consenter, so there it also sends a random number, and sees whether that arrives.
 
 use std::fmt;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use channel_life::trial::Inquiry;
 use fabric_channel::{Certificate, Consenter};
+use fabric_proto::ChannelId;
 use futures::future::join_all;
+use mod_smart::GroupId;
 use ordering_frontend::identity::signing::SigningKey;
 use replica_host::net::directory::Contact;
+use replica_host::net::framing::encode_frame;
 use replica_host::tls::identity::TlsIdentity;
 use replica_host::tls::{ALPN_FRONTEND, Spki, TlsError};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
 /// The place of a consenter that a follower is taken for.
 #[derive(Debug)]
-pub(in crate::channels::registrar) struct Seat(Consenter);
+pub(in crate::channels::registrar) struct Seat {
+    consenter: Consenter,
+    /// A group that does not exist, which this node inquires about at the consenter's address.
+    probe: GroupId,
+    has_probe_arrived: AtomicBool,
+}
 
 /// What this node shows to other nodes.
 #[derive(Clone, Debug)]
@@ -27,9 +39,22 @@ pub(in crate::channels::registrar) struct TlsKeys {
 }
 
 impl Seat {
-    /// On type BFT it is a guess: a plain follower may share its organisation's TLS key with a consenter.
-    pub(in crate::channels::registrar) const fn is_certain(&self) -> bool {
-        self.0.identity.is_none()
+    fn of(consenter: &Consenter) -> Option<Self> {
+        let mut probe = GroupId([0; 32]);
+        aws_lc_rs::rand::fill(&mut probe.0).ok()?;
+        Some(Self { consenter: consenter.clone(), probe, has_probe_arrived: AtomicBool::new(false) })
+    }
+
+    pub(in crate::channels::registrar) fn is_certain(&self) -> bool {
+        self.consenter.identity.is_none() || self.has_probe_arrived.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn address(&self) -> String {
+        self.consenter.address()
+    }
+
+    pub(in crate::channels::registrar) fn on_inquiry(&self, inquiry: &Inquiry) {
+        self.has_probe_arrived.fetch_or(inquiry.group == self.probe, Ordering::Relaxed);
     }
 }
 
@@ -77,7 +102,7 @@ impl TlsKeys {
         let has_our_key = |consenter: &&Consenter| is_key_of(&self.server_key, &consenter.server_tls_cert);
         match consenters.iter().map(|(consenter, _)| *consenter).filter(has_our_key).collect::<Vec<_>>()[..] {
             [] => {}
-            [only] => return Some(Seat(only.clone())),
+            [only] => return Seat::of(only),
             // A key that nodes share does not tell them apart.
             _ => return None,
         }
@@ -87,7 +112,7 @@ impl TlsKeys {
             let mut silent = Vec::new();
             for ((consenter, address), answer) in consenters.into_iter().zip(answers) {
                 match answer {
-                    Ok(()) => return Some(Seat(consenter.clone())),
+                    Ok(_) => return Seat::of(consenter),
                     Err(TlsError::Io(_) | TlsError::TimedOut) => silent.push((consenter, address)),
                     Err(_) => {}
                 }
@@ -100,9 +125,26 @@ impl TlsKeys {
         }
     }
 
-    async fn dial(&self, address: &str, key: &Spki) -> Result<(), TlsError> {
+    /// Sends the probe to the address until it arrives here. A route may lead to this node only later.
+    pub(super) async fn confirm(&self, seat: &Seat, address: &str, channel: &ChannelId) {
+        let inquiry = Inquiry { group: seat.probe, members: seat.probe, channel: channel.clone() };
+        let (frame, mut pause) = (encode_frame(Inquiry::KIND, &[&inquiry.encode()]), PAUSE_MIN);
+        while let Some(key) = self.server_key.as_ref().filter(|_| !seat.is_certain()) {
+            let asking = async {
+                let mut stream = self.dial(address, key).await.ok()?;
+                stream.write_all(&frame).await.ok()?;
+                stream.flush().await.ok()?;
+                stream.read_u8().await.ok()
+            };
+            drop(tokio::time::timeout(PROBE_TIME_MAX, asking).await);
+            tokio::time::sleep(pause).await;
+            pause = (pause * 2).min(PAUSE_MAX);
+        }
+    }
+
+    async fn dial(&self, address: &str, key: &Spki) -> Result<impl AsyncRead + AsyncWrite + Unpin + use<>, TlsError> {
         let contact = Contact { address: address.to_owned(), server_key: key.clone(), client_key: key.clone() };
-        contact.dial(&self.client, ALPN_FRONTEND).await.map(drop)
+        contact.dial(&self.client, ALPN_FRONTEND).await
     }
 }
 
@@ -112,18 +154,18 @@ fn is_key_of(key: &Option<Spki>, certificate: &Certificate) -> bool {
 
 impl fmt::Display for Seat {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self(consenter) = self;
-        let (id, address) = (consenter.id, consenter.address());
-        if self.is_certain() {
+        let (id, address) = (self.consenter.id, self.address());
+        if self.consenter.identity.is_none() {
             return write!(
                 f,
                 "the channel names this node as consenter {id} at {address}, but with another TLS server key, so it \
                  only follows: correct {SERVER_CERTIFICATE}, or name the new certificate in a config update"
             );
         }
+        let what = if self.is_certain() { "answers for" } else { "has the TLS key of" };
         write!(
             f,
-            "this node has the TLS key of consenter {id} at {address}, but another signing key, so it only follows: if \
+            "this node {what} consenter {id} at {address}, but has another signing key, so it only follows: if \
              it is meant to be that consenter, correct General.LocalMSPDir (node.toml: msp.dir), or name the new \
              certificate in a config update"
         )
@@ -137,3 +179,4 @@ const CLIENT_CERTIFICATE: &str = "General.Cluster.ClientCertificate";
 /// The listener of a node that starts, or the route to it, may not be up yet.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(600);
+const PROBE_TIME_MAX: Duration = Duration::from_secs(10);
