@@ -147,12 +147,13 @@ fn margin(roll: &Roll<'_>) -> Option<String> {
     // Three consenters tolerate no malicious node, but order without any one.
     let spared =
         roll.seats.iter().filter(|seat| view.is_quorum(view.replicas().filter(|it| *it != seat.replica).collect()));
-    let ids = spared.map(|seat| seat.consenter.id);
-    let needed: Vec<u32> = ids.filter(|id| !roll.only(|it| it.id != *id).can_certify()).collect();
-    if !needed.is_empty() {
-        let needed = name_consenters(&needed);
+    let needed = spared.filter(|seat| !roll.only(|it| it.id != seat.consenter.id).can_certify());
+    let (ids, addresses): (Vec<u32>, Vec<String>) = needed.map(|it| (it.consenter.id, it.consenter.address())).unzip();
+    if !ids.is_empty() {
+        // On type etcdraft an id is only a place in a list, which operators do not know their nodes by.
+        let (needed, addresses) = (name_consenters(&ids), addresses.join(", "));
         return Some(format!(
-            "every block needs the signature of {needed}: the channel stops while such a node is down"
+            "every block needs the signature of {needed} ({addresses}): the channel stops while such a node is down"
         ));
     }
     let (tolerated, invalid) = (view.f(), roll.invalid().count());

@@ -30,9 +30,11 @@ impl Inner {
         check_dates(change, now)?;
         let (has_new_key, new) = (change.0.spki_der() != change.1.spki_der(), change.1);
         if has_new_key && credential.audience().is_none() {
-            return Err("it has another key, which makes this node another consenter and needs a restart \
+            return Err(
+                "it has another key, which makes this node another consenter and needs a config update and a restart \
                         (docs/consenters.md#replace-the-enrolment-key)"
-                .to_owned());
+                    .to_owned(),
+            );
         }
         // A node admits a frontend by the certificate with which that began.
         let is_frontend = !self.keys.may_vote || !self.hosting.relays.list().is_empty();
@@ -136,7 +138,7 @@ fn is_valid_for(certificate: &Certificate, address: &str) -> bool {
 /// Groups that run keep the key with which they began, and fall back on the delegate of the enrolment key.
 fn check_new_key(config: &ChannelConfig, level: Option<Level>, is_delegated: bool) -> Result<(), String> {
     let why = if config.consenters().iter().any(|consenter| consenter.identity.is_none()) {
-        "type etcdraft knows a consenter by that key".to_owned()
+        "type etcdraft knows a consenter by that key, so name it in a config update first".to_owned()
     } else if level.is_some_and(|level| level < Level::GUARDED || !is_delegated) {
         format!("below level {} other nodes may not accept it", Level::GUARDED)
     } else {
