@@ -187,8 +187,7 @@ pub fn setting(sql: &str) -> Option<(String, bool)> {
     Some((name.to_owned(), is_local))
 }
 
-/// The functions that a change of the schema would call for rows that exist, or for a constant, and the signs of its
-/// operators.
+/// The functions that a change of the schema would call for rows that exist, or for a constant.
 pub fn evaluated_calls(sql: &str) -> Vec<String> {
     let has = |word| outer_tokens(sql).any(|token| token.is(word));
     let first = first_words(sql, 2);
@@ -200,12 +199,7 @@ pub fn evaluated_calls(sql: &str) -> Vec<String> {
     }
     let pairs = Tokens::new(sql).zip(Tokens::new(sql).skip(1));
     let calls = pairs.filter(|(name, next)| name.class != Class::Sign && next.is("(")).map(|(name, _)| name);
-    let signs = Tokens::new(sql).map(|token| if token.class == Class::Sign { token.text } else { " " }).collect();
-    calls
-        .chain(Tokens::new(sql).filter(|word| word.is("session_user")))
-        .map(|name| name.name())
-        .chain([signs])
-        .collect()
+    calls.chain(Tokens::new(sql).filter(|word| word.is("session_user"))).map(|name| name.name()).collect()
 }
 
 /// Whether it fails unless the value of some sequence is within bounds that it sets.

@@ -213,7 +213,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
                     }
                 }
                 self.portals.clear();
-                self.cursors.on_end(failure.is_none());
+                self.cursors.on_end(failure.is_none() && !has_told_error);
             }
             self.is_skipping &= !is_whole;
             match (failure, &prepared) {

@@ -29,7 +29,7 @@ const CONDITIONS: [(&str, &str); 9] = [
 
 /// `None` for any other DO.
 pub fn parse(sql: &str) -> Option<Tolerant> {
-    let is_plain = |token: &Token| token.is_any(&["do", "language", "plpgsql", ";"]);
+    let is_plain = |token: &Token| token.is_any(&["do", "language", "plpgsql", "'plpgsql'", ";"]);
     let [body] = Tokens::new(sql).filter(|token| !is_plain(token)).take(2).collect::<Vec<_>>()[..] else { return None };
     let body = body.string().filter(|_| !body.text.starts_with(['e', 'E']))?;
     let begin = Tokens::new(&body).next().filter(|first| first.is("begin"))?;

@@ -1,11 +1,12 @@
 //! What a replica knows of the schema, and how it shows clients object identifiers that are equal at all replicas.
 
+use std::borrow::Cow;
 use std::collections::{HashMap, HashSet};
 
 use anyhow::Result;
 use bytes::{Buf, Bytes};
 
-use crate::sql::{self, Names, SetCommands};
+use crate::sql::{self, Names, SetCommands, Tokens};
 use crate::wire;
 
 /// Object identifiers from here on are given out by each cluster in its own way.
@@ -34,13 +35,15 @@ const STORAGE_COLUMNS: (u32, [u16; 4]) = (1259, [8, 10, 11, 12]);
 pub struct Catalog {
     pub names: Names,
     /// Those in the functions of clients.
-    pub set_commands: SetCommands,
+    set_commands: SetCommands,
+    /// PostgreSQL's own settings that clients may change.
+    settings: HashSet<String>,
     shown: Numbers,
     local: Numbers,
     /// The types whose values name other types in the binary format, as far as those can be a client's.
     records: HashSet<u32>,
     arrays: HashSet<u32>,
-    /// The names of the catalogs' columns of type `oid`.
+    /// The names of the catalogs' columns of type `oid`, without those that a client's table has too.
     oid_columns: HashSet<String>,
 }
 
@@ -69,23 +72,36 @@ impl Catalog {
             records: HashSet<u32>,
             arrays: HashSet<u32>,
             oid_columns: HashSet<String>,
+            settings: HashSet<String>,
             sources: Vec<String>,
             #[serde(flatten)]
             names: Names,
         }
-        let Written { ranks, records, arrays, oid_columns, sources, names } = serde_json::from_str(json)?;
+        let Written { ranks, records, arrays, oid_columns, settings, sources, names } = serde_json::from_str(json)?;
         let mut set_commands = SetCommands::default();
         sources.iter().for_each(|source| set_commands.add(source));
         let pairs = || ranks.iter().map(|(local, rank)| (*local, FIRST_SHOWN.wrapping_add(*rank)));
         Ok(Self {
             names,
             set_commands,
+            settings,
             records,
             arrays,
             oid_columns,
             shown: Numbers(pairs().collect()),
             local: Numbers(pairs().map(|(local, shown)| (shown, local)).collect()),
         })
+    }
+
+    /// The settings that a statement may change for the session by a SET in a function or DO, each with whether that is
+    /// [doubtful](SetCommands::is_doubtful).
+    pub fn settings_to_watch(&self, sql: &str) -> Vec<(String, bool)> {
+        let mut commands = Cow::Borrowed(&self.set_commands);
+        if Tokens::new(sql).next().is_some_and(|first| first.is("do")) {
+            commands.to_mut().add(sql);
+        }
+        let names = commands.lasting().filter(|name| name.contains('.') || self.settings.contains(*name));
+        names.map(|name| (name.clone(), commands.is_doubtful(name))).collect()
     }
 
     /// The text of a statement that reads the catalogs.

@@ -418,13 +418,11 @@ fn surroundings(step: &Step, kind: &Kind, catalog: &Catalog) -> (String, String)
             after.push_str("SELECT steeldb.report_statement()");
         }
         Kind::Query | Kind::CopyFrom => {
-            let mut commands = Cow::Borrowed(&catalog.set_commands);
-            if sql::Tokens::new(&step.statement.sql).next().is_some_and(|first| first.is("do")) {
-                commands.to_mut().add(&step.statement.sql);
-            }
-            if !commands.lasting.is_empty() {
-                _ = write!(before, "SELECT steeldb.watch_settings({})", array(&commands.lasting));
-                _ = write!(after, "SELECT steeldb.keep_watched({})", array(&commands.local));
+            let watched = catalog.settings_to_watch(&step.statement.sql);
+            if !watched.is_empty() {
+                let doubtful = watched.iter().filter_map(|(name, is_doubtful)| is_doubtful.then_some(name));
+                _ = write!(before, "SELECT steeldb.watch_settings({})", array(watched.iter().map(|(name, _)| name)));
+                _ = write!(after, "SELECT steeldb.keep_watched({})", array(doubtful));
             }
         }
         Kind::Lock => after.push_str("SELECT steeldb.note_locked()"),

@@ -173,7 +173,10 @@ pub(super) fn end_of_old_clock(sql: &str, token: Token) -> Option<usize> {
     let next: Vec<Token> = token.is("'now'").then(|| Tokens::new(&sql[token.end()..]).take(7).collect())?;
     let (kind, casts) = next.split_last()?;
     let is_cast = casts.iter().map(|it| it.text.to_ascii_lowercase()).eq([":", ":", "text", ")", ":", ":"]);
-    let is_whole = sql[..token.start].trim_end().ends_with('(');
+    // Not an operand, or the argument of a function.
+    let before = sql[..token.start].trim_end().strip_suffix('(')?.trim_end();
+    let word = before.rsplit(|it: char| !(it.is_alphanumeric() || "_$\"".contains(it))).next()?;
+    let is_whole = word.is_empty() || word.eq_ignore_ascii_case("default");
     (is_whole && is_cast && CLOCKS.iter().any(|(_, clock)| kind.is(clock))).then(|| token.end() + casts[2].end())
 }
 
@@ -233,7 +236,7 @@ mod tests {
         let default = |value| format!("alter table t alter a set default {value}");
         assert_eq!(in_schema_change(&default("('now'::text)::time(2)")), default("(now())::time(2)"));
         assert!(kind(&default("('now'::text)::date")).is_ok());
-        for other in ["('now'::text)::varchar", "('1' || 'now'::text)::date", "'now'::date"] {
+        for other in ["('now'::text)::varchar", "('1' || 'now'::text)::date", "f('now'::text)::date", "'now'::date"] {
             assert!(in_schema_change(&default(other)) == default(other) && kind(&default(other)).is_err(), "{other}");
         }
     }

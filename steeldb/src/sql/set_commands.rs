@@ -1,16 +1,20 @@
 //! Finds the SET and RESET commands in functions and DO blocks.
 //!
-//! PostgreSQL tells a SET from a SET LOCAL only at a commit, which no run has. So the text must tell it.
+//! PostgreSQL tells a SET from a SET LOCAL only at a commit, which no run has. So the text must tell it. In doubt a value
+//! ends with its transaction, since the next one on that connection may be another tenant's.
 
 use std::collections::BTreeSet;
 
-use super::{Token, Tokens, setting};
+use super::{Class, Token, Tokens, setting};
 
-/// The names of the settings that some command changes for the session, and of those that one changes with LOCAL.
 #[derive(Clone, Default)]
 pub struct SetCommands {
-    pub lasting: BTreeSet<String>,
-    pub local: BTreeSet<String>,
+    /// The settings that some command changes for the session.
+    lasting: BTreeSet<String>,
+    /// Those that one changes with LOCAL, or resets: a replica does not know the connection's first value.
+    doubtful: BTreeSet<String>,
+    /// Whether a command is put together at run time, and may be of any setting.
+    has_computed: bool,
 }
 
 /// A DO has a body, which may have a string for EXECUTE, which may be another DO.
@@ -21,21 +25,46 @@ impl SetCommands {
         self.add_within(source, 0);
     }
 
+    pub fn lasting(&self) -> impl Iterator<Item = &String> {
+        self.lasting.iter()
+    }
+
+    pub fn is_doubtful(&self, name: &str) -> bool {
+        self.has_computed || self.doubtful.contains(name)
+    }
+
     fn add_within(&mut self, source: &str, depth: usize) {
         let mut previous = None;
         for token in Tokens::new(source) {
             let begins_command = previous.is_none_or(|it: Token| it.is_any(&[";", "begin", "then", "else", "loop"]));
             if begins_command && token.is_any(&["set", "reset"]) {
-                if let Some((name, is_local)) = setting(&source[token.start..]) {
-                    if is_local { &mut self.local } else { &mut self.lasting }.insert(name);
-                }
+                self.add_command(&source[token.start..], token.is("reset"));
             } else if depth < DEPTH_MAX
                 && let Some(text) = token.string()
             {
-                self.add_within(&text, depth + 1);
+                self.add_within(&text.replace("\\n", "\n").replace("\\t", "\t"), depth + 1);
             }
             previous = Some(token);
         }
+    }
+
+    fn add_command(&mut self, command: &str, is_reset: bool) {
+        let mut tokens = Tokens::new(command).skip(1).take_while(|token| !token.is(";")).peekable();
+        tokens.next_if(|token| token.is_any(&["local", "session"]));
+        let is_name = |token: &Token| matches!(token.class, Class::Word | Class::QuotedName);
+        let mut last = tokens.next().filter(is_name);
+        while last.is_some() && tokens.next_if(|token| token.is(".")).is_some() {
+            last = tokens.next().filter(is_name);
+        }
+        self.has_computed |= last.is_none();
+        // Other words make it a message, or a command that sets nothing.
+        let is_setting = last.is_some_and(|last| last.is_any(&["time", "schema", "names", "xml"]))
+            || (last.is_some() && tokens.next().is_none_or(|next| next.is_any(&["=", "to"])));
+        let Some((name, is_local)) = setting(command).filter(|_| is_setting) else { return };
+        if is_local || is_reset || tokens.take(2).any(|token| token.is("default")) {
+            self.doubtful.insert(name.clone());
+        }
+        self.lasting.extend((!is_local).then_some(name));
     }
 }
 
@@ -44,14 +73,25 @@ mod tests {
     use super::*;
 
     #[test]
-    fn commands_are_found_in_bodies_and_their_strings_but_not_in_an_update() {
+    fn commands_are_found_in_bodies_and_their_strings_but_not_in_an_update_or_a_message() {
         let mut found = SetCommands::default();
         found.add(
             "DO $$ BEGIN SET TIME ZONE 'CET'; UPDATE t SET work_mem = 1; -- ; SET jit = on
-            IF a THEN SET LOCAL App.user = 1; ELSE RESET datestyle; END IF;
+            IF a THEN EXECUTE E'SELECT;\\nSET LOCAL App.name = 1'; ELSE RESET datestyle; END IF;
+            RAISE 'Set lc_time first'; SET CONSTRAINTS ALL DEFERRED; SET work_mem TO DEFAULT;
             EXECUTE format('SET search_path = %I; DO ''BEGIN SET a.b = 1; END'' ', s); END $$",
         );
-        assert_eq!(Vec::from_iter(found.lasting), ["a.b", "datestyle", "search_path", "timezone"]);
-        assert_eq!(Vec::from_iter(found.local), ["app.user"]);
+        assert_eq!(Vec::from_iter(found.lasting()), ["a.b", "datestyle", "search_path", "timezone", "work_mem"]);
+        assert_eq!(Vec::from_iter(&found.doubtful), ["app.name", "datestyle", "work_mem"]);
+        assert!(!found.is_doubtful("timezone"));
+    }
+
+    #[test]
+    fn a_computed_name_may_be_any() {
+        for command in ["format('SET LOCAL %s = 1', a)", "'SET ' || a", "'SET LOCAL app.' || a"] {
+            let mut found = SetCommands::default();
+            found.add(&format!("BEGIN EXECUTE {command}; END"));
+            assert!(found.is_doubtful("timezone"), "{command}");
+        }
     }
 }

@@ -143,7 +143,14 @@ fn a_set_in_a_function_lasts_as_long_as_in_postgres(group: &Group) {
     assert_eq!(psql.ok(show), "one|");
     psql.ok("DO 'BEGIN SET search_path = public; SET app.other = 1; END'");
     assert_eq!(psql.ok(&format!("{show}; SHOW app.other")), "public| 1");
-    assert_eq!(psql.code("DO 'BEGIN SET app.name = 2; END'"), "0A000");
+    // Neither the value that a function's own SET clause brings back lasts, nor one that may be LOCAL.
+    let clause = "CREATE FUNCTION visit() RETURNS text SET search_path = a RETURN set_config('search_path', 'b', true)";
+    psql.ok(&format!(
+        "BEGIN; {clause}; SET LOCAL search_path = tenant, public; SELECT visit(); DROP FUNCTION visit; END"
+    ));
+    assert_eq!(group.driver().query("DO 'BEGIN SET app.name = 2; END'"), "N C");
+    psql.ok("DO 'BEGIN SET app.name = 2; IF false THEN SET session_preload_libraries = a; END IF; END'");
+    assert_eq!(psql.ok(show), "public|");
     assert_eq!(psql.code("DO 'BEGIN SET standard_conforming_strings = off; END'"), "0A000");
     psql.ok("DROP FUNCTION enter");
 }

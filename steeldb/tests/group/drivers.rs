@@ -15,7 +15,7 @@ pub fn drivers_are_told_the_truth(group: &Group) {
     a_held_cursor_keeps_its_format_and_goes_with_its_savepoint(group);
     a_setting_is_reported_before_its_commit(group);
     the_data_of_a_copy_need_not_wait_to_be_asked_for(group);
-    a_copy_without_a_list_tells_its_columns(group);
+    a_binary_copy_without_a_list_tells_its_columns(group);
     rows_that_are_fetched_in_parts_are_confirmed_before_the_first(group);
     a_failure_gives_one_error(group);
     a_cast_of_an_identifier_is_that_identifier(group);
@@ -93,13 +93,13 @@ fn the_data_of_a_copy_need_not_wait_to_be_asked_for(group: &Group) {
     assert_eq!(driver.last[&b'G'], [0, 0, 2, 0, 0, 0, 0]);
 }
 
-fn a_copy_without_a_list_tells_its_columns(group: &Group) {
+fn a_binary_copy_without_a_list_tells_its_columns(group: &Group) {
     let mut driver = group.driver();
     driver.query("ALTER TABLE later DROP a, ADD c int, ADD twice int GENERATED ALWAYS AS (2 * b) STORED");
-    driver.send(b'Q', "COPY public . \"later\" FROM STDIN\0");
-    assert_eq!(driver.send(b'd', "3\t4\n").send(b'c', "").answers(), "G C");
-    assert_eq!(driver.last[&b'G'], [0, 0, 2, 0, 0, 0, 0]);
-    assert_eq!(driver.query("COPY absent FROM STDIN"), "42P01");
+    driver.send(b'Q', "COPY public . \"later\" FROM STDIN (FORMAT binary)\0");
+    assert_eq!(driver.send(b'f', "enough\0").answers(), "G 57014");
+    assert_eq!(driver.last[&b'G'], [1, 0, 2, 0, 1, 0, 1]);
+    assert_eq!(driver.query("COPY BINARY absent FROM STDIN"), "42P01");
 }
 
 fn rows_that_are_fetched_in_parts_are_confirmed_before_the_first(group: &Group) {
@@ -122,6 +122,9 @@ fn a_failure_gives_one_error(group: &Group) {
     group.connect().ok("TRUNCATE later");
     assert_eq!(driver.bind().fetch_one().flush(b'E'), "2 40001");
     assert_eq!(driver.sync(), "N");
+    driver.parse("DECLARE c CURSOR WITH HOLD FOR SELECT 'now'::timestamptz").bind().fetch_one().flush(b'E');
+    driver.sync();
+    assert_eq!(driver.query("FETCH c"), "34000", "its rows were not confirmed");
 }
 
 fn a_cast_of_an_identifier_is_that_identifier(group: &Group) {

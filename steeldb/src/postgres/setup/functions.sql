@@ -123,7 +123,7 @@ BEGIN
             (pg_catalog.current_setting('steeldb.session')::jsonb || pg_catalog.jsonb_build_object(key, value))::text, true);
     END IF;
     PERFORM pg_catalog.local_set_config('steeldb.watched', pg_catalog.jsonb_set(pg_catalog.current_setting('steeldb.watched')::jsonb,
-        ARRAY[key], pg_catalog.to_jsonb(value), false)::text, true);
+        ARRAY[key, '1'], pg_catalog.to_jsonb(value))::text, true);
 END $$;
 
 CREATE FUNCTION pg_catalog.set_config(name text, value text, is_local bool) RETURNS text LANGUAGE plpgsql AS $$
@@ -139,19 +139,30 @@ CREATE FUNCTION pg_catalog.current_setting(name text, missing_ok bool) RETURNS t
     ELSE local_current_setting(name, missing_ok)
 END;
 
--- These two surround a statement that may run a SET in a function. `steeldb.keep` has noted all other changes.
+-- These two surround a statement that may run a SET in a function. `steeldb.watched` has the values that are none of its:
+-- the one before, and the last that `steeldb.keep` has seen.
 CREATE FUNCTION steeldb.watch_settings(names text[]) RETURNS void BEGIN ATOMIC
-    SELECT local_set_config('steeldb.watched', jsonb_object_agg(name, coalesce(local_current_setting(name, true), ''))::text, true)
+    SELECT local_set_config('steeldb.watched', jsonb_object_agg(name, ARRAY[coalesce(local_current_setting(name, true), '')])::text, true)
     FROM unnest(names) name;
 END;
 
-CREATE FUNCTION steeldb.keep_watched(also_local text[]) RETURNS void BEGIN ATOMIC
-    SELECT count(CASE WHEN key = ANY (also_local) THEN steeldb.refuse(
-        format('functions set %s both with and without LOCAL, so it is unclear how long its value lasts', key),
-        'Call set_config in them instead.'
-    ) ELSE steeldb.keep(key, false) END)
-    FROM jsonb_each_text(current_setting('steeldb.watched')::jsonb) WHERE value <> coalesce(local_current_setting(key, true), '');
+CREATE FUNCTION steeldb.set_by_functions() RETURNS SETOF text BEGIN ATOMIC
+    SELECT key FROM jsonb_each(current_setting('steeldb.watched')::jsonb)
+    WHERE NOT value ? coalesce(local_current_setting(key, true), '');
 END;
+
+CREATE FUNCTION steeldb.keep_watched(doubtful text[]) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    name text;
+BEGIN
+    FOR name IN SELECT steeldb.set_by_functions() LOOP
+        PERFORM steeldb.keep(name, name = ANY (doubtful));
+        IF name = ANY (doubtful) THEN
+            RAISE WARNING 'the value that a function has given to % ends with this transaction', name
+                USING HINT = 'If it shall last, call set_config instead of SET.';
+        END IF;
+    END LOOP;
+END $$;
 
 -- RESET of one setting, or of all. `startup` has those of the connection's first message.
 CREATE FUNCTION steeldb.reset(name text, startup jsonb) RETURNS void LANGUAGE plpgsql AS $$

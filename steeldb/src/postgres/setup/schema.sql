@@ -48,7 +48,11 @@ CREATE FUNCTION steeldb.catalog() RETURNS json STABLE SET search_path = pg_catal
     'aggregates', ARRAY(SELECT DISTINCT proname FROM pg_proc WHERE prokind = 'a'),
     'records', ARRAY(SELECT oid::int8 FROM pg_type WHERE typsend = 'record_send'::regproc AND (oid >= 16384 OR typtype = 'p')),
     'arrays', ARRAY(SELECT oid::int8 FROM pg_type WHERE typsend = 'array_send'::regproc AND (oid >= 16384 OR typtype = 'p')),
-    'oid_columns', ARRAY(SELECT DISTINCT attname FROM pg_attribute WHERE attrelid < 16384 AND atttypid = 'oid'::regtype),
+    'oid_columns', ARRAY(
+        SELECT attname FROM pg_attribute WHERE attrelid < 16384 AND atttypid = 'oid'::regtype
+        EXCEPT SELECT attname FROM pg_attribute WHERE attrelid >= 16384 AND attname <> 'oid'
+    ),
+    'settings', ARRAY(SELECT lower(name) FROM pg_settings WHERE context = 'user'),
     'sources', ARRAY(SELECT prosrc FROM pg_proc WHERE oid >= 16384 AND prosrc ~* 'set'
         AND pronamespace NOT IN ('pg_catalog'::regnamespace, 'steeldb'::regnamespace)),
     -- By names without a schema. Where the tables of one name differ, that has no columns, and they follow with schemas.
@@ -102,10 +106,8 @@ END $$;
 CREATE FUNCTION steeldb.refuse_calls(names text[]) RETURNS void BEGIN ATOMIC
     SELECT steeldb.refuse(format('a change of the schema cannot call %s', proname),
         'Add a plain column, fill it with UPDATE, and then set the default of that column.')
-    FROM pg_proc p JOIN pg_language l ON l.oid = prolang
-    WHERE (proname = ANY (names) OR p.oid IN (
-            SELECT oprcode FROM pg_operator, unnest(names) name WHERE oid >= 16384 AND strpos(name, oprname) > 0
-        )) AND (pronamespace NOT IN ('pg_catalog'::regnamespace, 'steeldb'::regnamespace) AND lanname <> 'internal'
+    FROM pg_proc JOIN pg_language l ON l.oid = prolang WHERE proname = ANY (names)
+        AND (pronamespace NOT IN ('pg_catalog'::regnamespace, 'steeldb'::regnamespace) AND lanname <> 'internal'
             OR proname ~ '^(pg_.*_size|current_setting|session_user|currval|lastval|pg_sequence_last_value)$');
 END;
 
@@ -322,6 +324,12 @@ BEGIN
         PERFORM steeldb.refuse(
             'a constraint, index or generated column cannot read the clock, or call a function of your own',
             'Write the expression out, or keep its value in a column.');
+    ELSIF EXISTS (
+        -- `steeldb.refuse_calls` would not see its function.
+        SELECT FROM pg_depend
+        WHERE refclassid = 'pg_operator'::regclass AND refobjid >= 16384 AND classid IN ('pg_attrdef'::regclass, 'pg_type'::regclass)
+    ) THEN
+        PERFORM steeldb.refuse('a default cannot use an operator of your own', 'Call its function.');
     END IF;
 END $$;
 

@@ -265,7 +265,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
         let sql = &step.statement.sql;
         if sql::kind(sql)? == Kind::CopyFrom && sql::outer_tokens(sql).any(|token| token.is_any(&["stdin", "stdout"])) {
             let is_binary = Tokens::new(sql).any(|token| token.unquoted().eq_ignore_ascii_case("binary"));
-            let count = self.count_copied_columns(sql).await?.min(COLUMNS_MAX);
+            let count = self.count_copied_columns(sql, is_binary).await?.min(COLUMNS_MAX);
             let formats = u16::from(is_binary).to_be_bytes().repeat(count);
             wire::put(&mut self.output, b'G', &[&[u8::from(is_binary)], &(count as u16).to_be_bytes(), &formats]);
             self.flush().await.map_err(broken)?;
@@ -291,11 +291,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
         Ok(piece)
     }
 
-    /// A driver that writes the binary format goes by this number.
-    async fn count_copied_columns(&mut self, sql: &str) -> Result<usize, Report> {
+    /// Only a driver that writes the binary format goes by this number. Asking for it begins the transaction before the
+    /// upload, so for a text it is left at 0.
+    async fn count_copied_columns(&mut self, sql: &str, is_binary: bool) -> Result<usize, Report> {
         let head = || Tokens::new(sql).skip(1).take_while(|token| !token.is("from"));
         let listed = head().filter(|token| token.is_any(&["(", ","])).count();
-        if listed > 0 {
+        if listed > 0 || !is_binary {
             return Ok(listed);
         }
         let table: String = head().skip_while(|token| token.is("binary")).map(|token| token.text).collect();
