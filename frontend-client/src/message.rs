@@ -53,6 +53,14 @@ pub struct Push {
     pub body: Option<Bytes>,
 }
 
+impl Push {
+    /// Whether a signature of one would do for the other.
+    pub(crate) fn has_header_of(&self, other: &Self) -> bool {
+        (self.previous_hash, self.data_hash) == (other.previous_hash, other.data_hash)
+            && self.metadata_value == other.metadata_value
+    }
+}
+
 /// The node that sends a block's body to a frontend; both sides compute it. Nodes take turns, starting at different
 /// ones for different frontends. Where weights differ, only the heaviest take turns: they are in every fast quorum, so
 /// a body seldom comes from farther away than the signatures.

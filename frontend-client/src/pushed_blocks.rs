@@ -74,14 +74,15 @@ impl PushedBlocks {
         }
         let body = self.wanted_body(replica, &mut push);
         let place = (replica, push.finality == Finality::Decided);
-        let known = self.pushes.get(&number).and_then(|of_number| of_number.get(&place));
-        match known.map(|known| (push.finality.cmp(&known.finality), is_same_header(known, &push))) {
-            Some((Ordering::Less, _)) => return Ok(()),
-            Some((Ordering::Equal, false)) => {
+        let known = self.pushes.get_mut(&number).and_then(|of_number| of_number.get_mut(&place));
+        match known.map(|known| (push.finality.cmp(&known.finality), known.has_header_of(&push), known)) {
+            Some((Ordering::Less, ..)) => return Ok(()),
+            Some((Ordering::Equal, false, _)) => {
                 return Err((Misbehaviour::WrongHeader, "two headers under one number".to_owned()));
             }
-            Some((Ordering::Equal, true)) => {}
-            None | Some((Ordering::Greater, _)) => {
+            // The node may have got another certificate.
+            Some((Ordering::Equal, true, known)) => known.signature = Bytes::copy_from_slice(&push.signature),
+            None | Some((Ordering::Greater, ..)) => {
                 self.take_body(number, place);
                 self.pushes.entry(number).or_default().insert(place, push);
             }
@@ -151,10 +152,6 @@ impl PushedBlocks {
             self.body_bytes[place.0.index()] -= body.len();
         }
     }
-}
-
-fn is_same_header(a: &Push, b: &Push) -> bool {
-    a.previous_hash == b.previous_hash && a.data_hash == b.data_hash && a.metadata_value == b.metadata_value
 }
 
 #[cfg(test)]

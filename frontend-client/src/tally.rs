@@ -3,7 +3,7 @@
 //! A push counts for its header and metadata value together, once per node, and only after its signature has been
 //! verified: peers will verify it too. The [`SignatureVerifier`] decides which signatures certify a header. Tentative
 //! pushes count only within their regency ([`crate::finality`]). Nothing is verified twice, and nothing after the
-//! certificate is complete.
+//! certificate is complete. A node may sign a decided header anew, since its first certificate may not have counted.
 //!
 //! The simulator's frontends use it too, with cheaper signatures.
 
@@ -39,8 +39,8 @@ pub trait SignatureVerifier {
 pub struct Tally<S> {
     number: u64,
     previous_hash: [u8; 32],
-    /// The finalities that were examined for each node. Bounded, for a node whose regency keeps changing.
-    examined: BTreeMap<ReplicaId, Vec<Finality>>,
+    /// The pushes of each node that were examined, without bodies. Bounded, for a node whose regency keeps changing.
+    examined: BTreeMap<ReplicaId, Vec<Push>>,
     candidates: Vec<Candidate<S>>,
 }
 
@@ -105,7 +105,7 @@ impl<S: Clone> Tally<S> {
         None
     }
 
-    /// Examines a node's push, once for each finality.
+    /// Examines a node's push, once for each finality. A decided header is examined again with a few other signatures.
     ///
     /// # Errors
     /// The node has misbehaved.
@@ -116,11 +116,19 @@ impl<S: Clone> Tally<S> {
         verifier: &impl SignatureVerifier<Signed = S>,
     ) -> Result<(), (Misbehaviour, String)> {
         let examined = self.examined.entry(replica).or_default();
-        let is_too_many = examined.len() >= REGENCIES_MAX && push.finality != Finality::Decided;
-        if is_too_many || examined.contains(&push.finality) {
+        let earlier = || examined.iter().filter(|it| it.finality == push.finality);
+        let is_signed_anew = earlier().next().is_some();
+        let is_due = match push.finality {
+            Finality::Decided => {
+                earlier().count() < SIGNATURES_MAX
+                    && earlier().all(|it| it.has_header_of(push) && it.signature != push.signature)
+            }
+            Finality::Tentative(_) => examined.len() < REGENCIES_MAX && !is_signed_anew,
+        };
+        if !is_due {
             return Ok(());
         }
-        examined.push(push.finality);
+        examined.push(Push { body: None, ..push.clone() });
         if push.previous_hash != self.previous_hash {
             return match push.finality {
                 Finality::Decided => {
@@ -132,7 +140,9 @@ impl<S: Clone> Tally<S> {
         }
         // If the node has signed this header already, only its new finality matters.
         let signed = self.candidates.iter_mut().find(|candidate| candidate.says(&push.data_hash, &push.metadata_value));
-        if let Some(candidate) = signed.filter(|candidate| candidate.signatures.contains_key(&replica)) {
+        if let Some(candidate) =
+            signed.filter(|candidate| !is_signed_anew && candidate.signatures.contains_key(&replica))
+        {
             candidate.support.add(replica, push.finality);
             return Ok(());
         }
@@ -204,3 +214,6 @@ impl<S> Candidate<S> {
 /// The most regencies in which one node's pushes of one block are examined. A block is decided long before, unless the
 /// node is faulty.
 const REGENCIES_MAX: usize = 8;
+
+/// The most signatures of one node that are examined for a decided block.
+const SIGNATURES_MAX: usize = 8;

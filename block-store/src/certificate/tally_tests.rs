@@ -154,3 +154,19 @@ fn a_first_wrong_push_is_the_only_one_of_its_node() {
     }
     assert_eq!(tally.certified(&verifier), None);
 }
+
+#[test]
+fn a_node_may_sign_its_decided_header_anew_a_few_times() {
+    let (verifier, (pushes, _, previous_hash)) = (verifier(), real(2));
+    let (signer, push) = &pushes[0];
+    for (failures, counts) in [(1, true), (7, true), (8, false)] {
+        let mut tally = Tally::new(2, previous_hash);
+        for byte in 0..failures {
+            let void = Push { signature: vec![byte].into(), ..push.clone() };
+            assert!(tally.examine(*signer, &void, &verifier).is_err());
+            assert_eq!(tally.examine(*signer, &void, &verifier), Ok(()), "not looked at again");
+        }
+        let certified = tally.count(pushes.iter().map(|(replica, push)| (*replica, push)), &verifier, |_, _, _| {});
+        assert_eq!(certified.is_some(), counts, "{failures}");
+    }
+}

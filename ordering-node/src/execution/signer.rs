@@ -27,7 +27,7 @@ use ordering_frontend::identity::token::TokenKey;
 use prost::Message as _;
 use replica_host::stages::Stage;
 use replica_host::work_pool::{PoolError, WorkPool};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 
 use crate::execution::cut_times::{CutTimes, READINGS_MAX};
 use crate::execution::joined::JoinedChannel;
@@ -76,6 +76,11 @@ impl BlockSigner {
     pub fn start_pool(&self, processors: usize) -> Result<WorkPool, PoolError> {
         let threads = self.identity.key().token().map_or(processors, TokenKey::sessions);
         WorkPool::start("sign", threads, BLOCKS_SIGNING_MAX)
+    }
+
+    /// Changes with each new certificate.
+    pub(crate) fn watch_renewals(&self) -> watch::Receiver<impl Send + Sync + use<>> {
+        self.identity.watch_renewals()
     }
 
     pub(crate) fn is_in_token(&self) -> bool {

@@ -10,6 +10,7 @@ use fabric_proto::ChannelId;
 use fabric_proto::common::{BlockMetadata, Metadata, MetadataSignature};
 use fabric_proto::metadata::parse_signatures_slot;
 use frontend_client::finality::Finality;
+use frontend_client::limits::WINDOW_BLOCKS_MAX;
 use frontend_client::message::{Bodies, Push, body_source};
 use mod_smart::{FrontendId, Regency};
 use ordering_frontend::links::frame::ToFrontend;
@@ -43,7 +44,8 @@ impl Pusher {
         self.reader.gains(&self.joined).await;
         tokio::select! {
             () = self.run(from, until.clone()) => self.reader.right(&self.joined).err(),
-            () = self.run_tentative(from, until) => None,
+            () = self.run_tentative(from, until.clone()) => None,
+            () = self.run_renewals(from, until) => None,
             no_right = self.reader.loses(&self.joined) => Some(no_right),
         }
     }
@@ -63,6 +65,19 @@ impl Pusher {
                 return;
             }
             number += 1;
+        }
+    }
+
+    /// Pushes the blocks that wait for signatures again after each renewal of our certificate: the old one may be why they wait.
+    async fn run_renewals(&self, from: u64, until: watch::Receiver<u64>) {
+        let (mut renewals, ledger) = (self.host.signer.watch_renewals(), &self.joined.ledger);
+        while renewals.changed().await.is_ok() {
+            // A node that collects no certificates knows only what the frontend's credit shows.
+            let until = *until.borrow();
+            let first = ledger.certified_height().max(from).max(until.saturating_sub(WINDOW_BLOCKS_MAX)).max(1);
+            for number in (first..until.min(ledger.height())).take_while(|number| !self.is_of_next_group(*number)) {
+                self.push(number, false).await;
+            }
         }
     }
 

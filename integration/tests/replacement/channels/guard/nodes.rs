@@ -53,6 +53,27 @@ async fn the_advised_policy_works_without_node_ous_and_one_that_asks_for_orderer
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn blocks_that_wait_for_a_node_with_a_revoked_certificate_are_certified_once_it_is_renewed() {
+    let mut orderers = Orderers::prepare_with_spare_keys(5).await;
+    orderers.genesis = orderers.raft_genesis_with(&[1, 2, 3, 4], |channel| {
+        set_policy(orderer_group(channel), "BlockValidation", out_of(3, &[(ORDERER_MSP_ID, Member); 4]));
+    });
+    let mut model = Model::of(&orderers.keys, &orderers.genesis);
+    orderers.start_and_join(&[1, 2, 3, 4]).await;
+    let mut sent = orderers.order(1, 5).await;
+    let list = model.authorities[0].revoke([&model.nodes[2].signs_as.pem]);
+    put_in_force(&orderers, &mut model, |tree| publish(tree, list)).await;
+
+    // The others take a frozen node for a signer for some seconds.
+    orderers.process(4).pause().unwrap();
+    sent.extend(orderers.order(1, 5).await);
+    let waits = async || Ok(orderers.command(3, &["status"]).unwrap_or_else(|it| it).contains("not certified yet"));
+    wait_until("node 3 has signed a block in vain", waits).await.unwrap();
+    renew(&orderers, &mut model, 3);
+    orderers.check_chain_at(&[1, 2, 3], &sent).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn on_etcdraft_a_second_tls_key_is_changed_only_when_the_first_node_runs_with_its_own() {
     let mut orderers = Orderers::prepare_with_spare_keys(5).await;
     orderers.genesis = orderers.raft_genesis(&[1, 2, 3, 4]);
@@ -241,7 +262,7 @@ async fn put_in_force(orderers: &Orderers, model: &mut Model, edit: impl FnOnce(
     model.config = update.next;
 }
 
-/// Gives a node that does not run another certificate for its key.
+/// Gives a node another certificate for its key.
 fn renew(orderers: &Orderers, model: &mut Model, id: u16) {
     let node: &mut Holder = &mut model.nodes[usize::from(id) - 1].signs_as;
     *node = model.authorities[0].renew(node, "orderer");
