@@ -94,6 +94,7 @@ pub(super) fn of_update(now: &Roll<'_>, then: &Roll<'_>) -> Vec<String> {
             "unless the new consenter has joined the channel already, nothing is ordered until it has".to_owned(),
         );
     }
+    warnings.extend(stale_policy(now, then));
     let had_issuer = |it: &Consenter| !now.has(it) || has_tls_issuer(now.config, it);
     let strangers = then.config.consenters().iter().filter(|it| !has_tls_issuer(then.config, it) && had_issuer(it));
     warnings.extend(strangers.map(|consenter| {
@@ -103,6 +104,18 @@ pub(super) fn of_update(now: &Roll<'_>, then: &Roll<'_>) -> Vec<String> {
     let frozen = changing::frozen(then.config, Some(now.config), Scope::Organization);
     warnings.extend(frozen.map(|why| format!("{why}; else it changes only if its organisation is removed")));
     warnings
+}
+
+/// On type etcdraft the configuration does not show who signs, so without the nodes the margin cannot be told.
+fn stale_policy(now: &Roll<'_>, then: &Roll<'_>) -> Option<String> {
+    let policy = then.config.block_policy().policy();
+    let is_kept = now.seats.len() != then.seats.len() && policy == now.config.block_policy().policy();
+    let needs_several = || then.only(|_| false).signers_lacking().is_some_and(|count| count > 1);
+    (is_kept && then.unknown().next().is_some() && needs_several()).then(|| {
+        "BlockValidation stays as it was for the former consenters, so the channel may tolerate fewer faults than its \
+         group: adapt it (docs/channels.md#blockvalidation-on-etcdraft-channels)"
+            .to_owned()
+    })
 }
 
 pub(super) fn of_config(roll: &Roll<'_>) -> Vec<String> {

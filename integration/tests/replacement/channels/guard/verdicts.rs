@@ -43,7 +43,25 @@ fn a_policy_that_needs_all_of_three_consenters_gets_a_warning() {
     let three = model.edited(|tree| edit_raft(group(tree, &["Orderer"]), |raft| raft.consenters.truncate(3)));
     for signers in [model.all_signers(), Signers::default()] {
         let warnings = model.judge(&three, &signers).unwrap().join("\n");
-        assert!(warnings.contains("every block needs the signature of consenters 1, 2 and 3"), "{warnings}");
+        assert!(warnings.contains("the signature of consenters 1, 2 and 3 (127.0.0.1:7001, "), "{warnings}");
+    }
+}
+
+#[test]
+fn a_policy_that_is_not_adapted_to_the_consenters_gets_a_warning_where_their_signers_are_unknown() {
+    let mut model = Model::new(Kind::Raft);
+    let needing = |tree: &mut ConfigTree, count, of| {
+        let policy = out_of(count, &vec![(ORDERER_MSP_ID, Member); of]);
+        set_policy(group(tree, &["Orderer"]), "BlockValidation", policy);
+    };
+    for (before, after, warns) in [((3, 4), (3, 4), true), ((3, 4), (2, 3), false), ((1, 1), (1, 1), false)] {
+        model.config = model.edited(|tree| needing(tree, before.0, before.1));
+        let three = model.edited(|tree| {
+            edit_raft(group(tree, &["Orderer"]), |raft| raft.consenters.truncate(3));
+            needing(tree, after.0, after.1);
+        });
+        let warnings = model.judge(&three, &Signers::default()).unwrap().join("\n");
+        assert_eq!(warnings.contains("BlockValidation stays as it was"), warns, "{warnings}");
     }
 }
 
