@@ -13,6 +13,7 @@ use block_store::consenter_history::{ConsenterSpan, consenter_spans, span_of};
 use block_store::group::OrderingGroup;
 use block_store::ledger::{Ledger, Tip};
 use blockcutter::{Ahead, Command, CutBlock, Level, Ordering, Output, command};
+use channel_life::recovery::is_by_recovery;
 use fabric_channel::recovery::Hash;
 use fabric_proto::ChannelId;
 use fabric_proto::common::{Block, BlockData};
@@ -85,14 +86,15 @@ impl Journals<'_> {
         let (former, present) = spans.split_at(spans.partition_point(|span| span.moves < moves));
         present.iter().try_for_each(|span| self.read(span, &mut tail))?;
         let fenced = self.store.fenced().unwrap_or_default();
-        for span in former.iter().rev() {
+        for (span, next) in former.iter().zip(&spans[1..]).rev() {
             // Its blocks do not count, and its damage stops nothing.
             let mut other = Tail { bytes_max, ..Tail::default() };
             drop(self.read(span, &mut other));
-            // A recovery has abandoned what its old group held.
+            // A recovery has abandoned what its old group held. A node that took no part in it has no fence.
+            let last = self.ledger.read(next.founded_at.number)?.map(|it| Block::decode(it.encoded())).transpose()?;
             let is_fenced =
                 span.group(&self.config.group_settings).is_ok_and(|group| fenced.contains(&group.plain_id()));
-            tail.has_waiting |= other.has_waiting && !is_fenced;
+            tail.has_waiting |= other.has_waiting && !is_fenced && !last.as_ref().is_some_and(is_by_recovery);
             // A new group stays at the first level until all its members are linked.
             if tail.level <= Some(Level::FIRST.0) {
                 tail.level = tail.level.max(other.level);
