@@ -239,7 +239,7 @@ impl Reason {
             Self::Standstill => "Compare `status` on all nodes, and look for hung nodes and full disks",
             Self::NotCertified => {
                 "Look for late nodes and bad signatures in `status`, and for a slow disk here. Start a consenter that was \
-                 just removed, and join the channel there again if it was deleted, because it may have to sign that block"
+                 just removed, and join or restore the channel there if it was deleted, because it may have to sign that block"
             }
             Self::NoSpace => "Free space (docs/backup-and-recovery.md#a-full-disk)",
             Self::Identity => "See docs/troubleshooting.md#the-channel-does-not-accept-the-node",

@@ -39,6 +39,13 @@ pub fn misname_tls(keys: &CryptoFolder, id: u16) {
     certify(named("elsewhere"), &tls.join("server.key"), &authority, &tls.join("server.crt"));
 }
 
+/// Gives a node a TLS certificate from an authority that the channel does not have for TLS.
+pub fn misissue_tls(keys: &CryptoFolder, id: u16) {
+    let (tls, authority) =
+        (keys.orderer(id.into()).join("tls"), authority(keys.orderers_msp().parent().unwrap(), "ca"));
+    certify(named("stranger"), &tls.join("server.key"), &authority, &tls.join("server.crt"));
+}
+
 /// Lets a node's TLS certificate have ended.
 pub fn expire_tls(keys: &CryptoFolder, id: u16) {
     let (tls, authority) =

@@ -119,9 +119,21 @@ async fn a_node_at_a_consenters_address_with_another_key_is_not_ready_and_a_plai
     orderers.wipe(5);
     orderers.set(5..=5, "ORDERER_GENERAL_TLS_CERTIFICATE", &certificate);
     orderers.set(5..=5, "ORDERER_GENERAL_TLS_PRIVATEKEY", &key);
-    orderers.start_and_join(&[3, 5, 1, 2]).await;
-    orderers.wait_for_reason(1, "answers for consenter 1").await;
+    orderers.start_and_join(&[5, 1, 2]).await;
+    let omissions = async |orderers: &Orderers, id| orderers.section(id, "omissions").await.to_string();
+    let is_named = async |orderers: &Orderers, id, words| {
+        wait_until(words, async || Ok(omissions(orderers, id).await.contains(words))).await.unwrap();
+    };
+    is_named(&orderers, 5, "has the TLS key of consenter 3").await;
+    orderers.start_and_join(&[3]).await;
+    assert_eq!(orderers.wait_for_page(1, "/readyz?all", "answers for consenter 1").await, 503);
+    orderers.wait_for_warning(1, "answers for consenter 1").await;
+    let is_ready = async || Ok(get(orderers.operations(5), "/readyz?all").await.status == 200);
+    wait_until("node 5 knows that another is consenter 3", is_ready).await.unwrap();
     orderers.wait_for_warning(5, "has the TLS key of consenter 3").await;
+    orderers.set(1..=1, "ORDERER_BFT_ORDERING_SERVEFOLLOWED", "true");
+    orderers.crash(1).await;
+    is_named(&orderers, 1, "answers for consenter 1").await;
     orderers.wait_for_reason(2, "the TLS server key of this node is not the one that the channel names").await;
 }
 

@@ -12,7 +12,7 @@ use replica_host::tls::{self, ALPN_GRPC, ServerTrust};
 
 use super::{Running, wait_for_warning, warnings};
 use crate::admin::get;
-use crate::channels::renewal::{YEAR, enrol, expire_tls, misname_tls, renew, renew_tls, renew_tls_key};
+use crate::channels::renewal::{YEAR, enrol, expire_tls, misissue_tls, misname_tls, renew, renew_tls, renew_tls_key};
 use crate::orderers::{CHANNEL, Orderers};
 
 pub(super) const RENEW: (&str, &str) = ("consenters.md", "renew");
@@ -97,6 +97,14 @@ async fn on_etcdraft_blocks_are_signed_with_the_new_certificates_and_what_would_
     Running::start(&orderers, RENEW, 1, "").fails(&mut orderers, "an older one comes before").await;
     fs::remove_file(signcerts.join("0-old.pem")).unwrap();
     wait_until("the warnings end", async || Ok(!warnings(&orderers, 1).await.contains("not in use"))).await.unwrap();
+
+    // A start holds nothing back.
+    misissue_tls(&orderers.keys, 4);
+    orderers.start_again(4).await;
+    assert_eq!(orderers.wait_for_page(4, "/readyz?all", "so peers refuse it").await, 503);
+    renew_tls(&orderers.keys, 4);
+    let is_ready = async || Ok(get(orderers.operations(4), "/readyz?all").await.status == 200);
+    wait_until("it has taken a certificate that peers accept", is_ready).await.unwrap();
 }
 
 /// The update in the folder, ready to be sent.

@@ -115,6 +115,16 @@ impl Inner {
         self.tls_keys.load().mismatch(us)
     }
 
+    /// The channels that this node follows while their consenters may count on it, with the remedy.
+    pub(super) fn vacant_seats(&self) -> Vec<(ChannelId, String)> {
+        let vacant = |(id, entry): (&ChannelId, &Entry)| {
+            let Entry::Follower { following, .. } = entry else { return None };
+            let seat = following.seat.load_full().filter(|seat| is_omission(seat, following))?;
+            Some((id.clone(), seat.to_string()))
+        };
+        self.entries().iter().filter_map(vacant).collect()
+    }
+
     /// Notes whether this node has sent the inquiry itself, to the address of a consenter.
     pub(super) fn on_inquiry(&self, inquiry: &Inquiry) {
         if let Some(Entry::Follower { following, .. }) = self.entries().get(&inquiry.channel) {
@@ -145,7 +155,7 @@ impl Inner {
             ),
             _ => {}
         }
-        if let Some(seat) = following.seat.load().as_ref() {
+        if let Some(seat) = following.seat.load().as_ref().filter(|seat| !is_omission(seat, following)) {
             findings.add(seat.is_certain(), seat);
         }
         findings
@@ -154,6 +164,11 @@ impl Inner {
     fn is_member(&self, config: &ChannelConfig) -> bool {
         group_of(config).is_ok_and(|group| self.keys.membership(&group).is_some())
     }
+}
+
+/// Does the seat fail only `/readyz?all`? The verdict shows no guess, and that of a relay is about its clients.
+fn is_omission(seat: &Seat, following: &Following) -> bool {
+    seat.may_be_vacant() && (!seat.is_certain() || following.relayed.is_some())
 }
 
 /// Sends the clients of a channel elsewhere while the block signatures of this node do not count in it.
@@ -199,7 +214,7 @@ pub(super) async fn watch_follower(registrar: Weak<Inner>, following: Following)
                 tracing::warn!(channel = %config.channel_id(), "{seat}");
                 following.seat.store(Some(Arc::clone(&seat)));
                 if let Some(address) = registrar.upgrade().map(|inner| inner.hosting.dialled(seat.address())) {
-                    keys.confirm(&seat, &address, config.channel_id()).await;
+                    keys.find_holder(&seat, &address, config.channel_id()).await;
                 }
             }
             std::future::pending().await

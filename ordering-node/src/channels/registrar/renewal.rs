@@ -7,11 +7,11 @@ mod vetting;
 
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Context as _, ensure};
-use fabric_channel::Certificate;
+use fabric_channel::{Certificate, ChannelConfig, Consenter};
 use ordering_frontend::identity::local_msp::LocalMsp;
 use ordering_frontend::identity::signing::SigningKey;
 use replica_host::tls::identity::{TlsIdentity, load_certificates};
@@ -52,6 +52,8 @@ pub(super) struct Renewals {
     /// Locked while files are read.
     watched: Mutex<Vec<Watched>>,
     found: Mutex<Found>,
+    /// That of a listener for both peers and nodes.
+    shown_to_everybody: OnceLock<TlsIdentity>,
 }
 
 /// What the last look has found.
@@ -96,6 +98,9 @@ pub(crate) struct InUse {
 impl Registrar {
     /// Renews this from its files from now on.
     pub(crate) fn keep_current(&self, credential: Credential) {
+        if let Credential::Tls(Audience::Everybody, identity) = &credential {
+            self.0.renewals.shown_to_everybody.get_or_init(|| identity.clone());
+        }
         lock(&self.0.renewals.watched).push(Watched { credential, stamps: Vec::new(), waiting: None });
     }
 
@@ -137,6 +142,22 @@ impl Inner {
     /// Why certificates in the files are not in use.
     pub(super) fn held_back(&self) -> Vec<String> {
         lock(&self.renewals.found).held_back.clone()
+    }
+
+    /// Says so if peers that dial this consenter would refuse its TLS certificate. A renewal holds such a one back, but a
+    /// start takes it. The one that the channel names is the guard's concern.
+    pub(super) fn distrust_of_peers(&self, config: &ChannelConfig, us: &Consenter) -> Option<String> {
+        let shown = self.renewals.shown_to_everybody.get()?.current();
+        if shown.certificate()[..] == us.server_tls_cert.der()[..] || config.endpoints().all(|it| it != us.address()) {
+            return None;
+        }
+        let mut chain = shown.chain().iter().filter_map(|der| Certificate::from_der(der).ok());
+        let organisations = || config.msps().iter().filter(|msp| config.is_orderer_msp(msp.id()));
+        (!chain.any(|certificate| organisations().any(|msp| msp.has_issued_tls(&certificate)))).then(|| {
+            "no orderer organisation has the authority of this node's TLS certificate, so peers refuse it: correct \
+             General.TLS.Certificate (node.toml: tls.certificate), or add that authority to the channel"
+                .to_owned()
+        })
     }
 
     /// Reads files.

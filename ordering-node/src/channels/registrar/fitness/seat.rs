@@ -5,7 +5,7 @@
 //! follower may share that key with a consenter, so there it also sends a random number, and sees whether that arrives.
 
 use std::fmt;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -27,7 +27,14 @@ pub(in crate::channels::registrar) struct Seat {
     consenter: Consenter,
     /// A group that does not exist, which this node inquires about at the consenter's address.
     probe: GroupId,
-    has_probe_arrived: AtomicBool,
+    /// Who has got the probe.
+    holder: OnceLock<Holder>,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+enum Holder {
+    ThisNode,
+    Another,
 }
 
 /// What this node shows to other nodes.
@@ -42,19 +49,27 @@ impl Seat {
     fn of(consenter: &Consenter) -> Option<Self> {
         let mut probe = GroupId([0; 32]);
         aws_lc_rs::rand::fill(&mut probe.0).ok()?;
-        Some(Self { consenter: consenter.clone(), probe, has_probe_arrived: AtomicBool::new(false) })
+        Some(Self { consenter: consenter.clone(), probe, holder: OnceLock::new() })
     }
 
-    pub(in crate::channels::registrar) fn is_certain(&self) -> bool {
-        self.consenter.identity.is_none() || self.has_probe_arrived.load(Ordering::Relaxed)
+    /// On type etcdraft no plain follower has the key that answers at a consenter's address.
+    pub(in crate::channels::registrar) const fn is_certain(&self) -> bool {
+        self.consenter.identity.is_none()
+    }
+
+    /// Has no other node turned out to be that consenter?
+    pub(super) fn may_be_vacant(&self) -> bool {
+        self.holder.get() != Some(&Holder::Another)
     }
 
     pub(super) fn address(&self) -> String {
         self.consenter.address()
     }
 
-    pub(in crate::channels::registrar) fn on_inquiry(&self, inquiry: &Inquiry) {
-        self.has_probe_arrived.fetch_or(inquiry.group == self.probe, Ordering::Relaxed);
+    pub(super) fn on_inquiry(&self, inquiry: &Inquiry) {
+        if inquiry.group == self.probe {
+            self.holder.get_or_init(|| Holder::ThisNode);
+        }
     }
 }
 
@@ -125,20 +140,22 @@ impl TlsKeys {
         }
     }
 
-    /// Sends the probe to the address until it arrives here. A route may lead to this node only later.
-    pub(super) async fn confirm(&self, seat: &Seat, address: &str, channel: &ChannelId) {
+    /// Sends the probe to the address until some node with our key gets it.
+    pub(super) async fn find_holder(&self, seat: &Seat, address: &str, channel: &ChannelId) {
         let inquiry = Inquiry { group: seat.probe, members: seat.probe, channel: channel.clone() };
-        let (frame, mut pause) = (encode_frame(Inquiry::KIND, &[&inquiry.encode()]), PAUSE_MIN);
-        while let Some(key) = self.server_key.as_ref().filter(|_| !seat.is_certain()) {
+        let frame = encode_frame(Inquiry::KIND, &[&inquiry.encode()]);
+        while let Some(key) = self.server_key.as_ref().filter(|_| !seat.is_certain() && seat.holder.get().is_none()) {
             let asking = async {
                 let mut stream = self.dial(address, key).await.ok()?;
                 stream.write_all(&frame).await.ok()?;
                 stream.flush().await.ok()?;
-                stream.read_u8().await.ok()
+                // This node notes the probe before it answers. An earlier release closes the connection.
+                Some(stream.read_u8().await)
             };
-            drop(tokio::time::timeout(PROBE_TIME_MAX, asking).await);
-            tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(PAUSE_MAX);
+            match tokio::time::timeout(PROBE_TIME_MAX, asking).await {
+                Ok(Some(_)) => _ = seat.holder.set(Holder::Another),
+                _ => tokio::time::sleep(PROBE_PAUSE).await,
+            }
         }
     }
 
@@ -155,14 +172,14 @@ fn is_key_of(key: &Option<Spki>, certificate: &Certificate) -> bool {
 impl fmt::Display for Seat {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (id, address) = (self.consenter.id, self.address());
-        if self.consenter.identity.is_none() {
+        if self.is_certain() {
             return write!(
                 f,
                 "the channel names this node as consenter {id} at {address}, but with another TLS server key, so it \
                  only follows: correct {SERVER_CERTIFICATE}, or name the new certificate in a config update"
             );
         }
-        let what = if self.is_certain() { "answers for" } else { "has the TLS key of" };
+        let what = if self.holder.get() == Some(&Holder::ThisNode) { "answers for" } else { "has the TLS key of" };
         write!(
             f,
             "this node {what} consenter {id} at {address}, but has another signing key, so it only follows: if \
@@ -180,3 +197,4 @@ const CLIENT_CERTIFICATE: &str = "General.Cluster.ClientCertificate";
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(600);
 const PROBE_TIME_MAX: Duration = Duration::from_secs(10);
+const PROBE_PAUSE: Duration = Duration::from_secs(3);

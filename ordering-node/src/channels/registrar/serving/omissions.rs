@@ -18,7 +18,8 @@ impl Registrar {
             inner.remembered.expected().into_iter().filter(|(group, _)| !inner.hosting.standing(*group).votes);
         let rejoining =
             rejoining.map(|(group, id)| (id, format!("this node does not vote yet in the former group {group}: wait")));
-        rejoining.chain(inner.hosting.list().iter().flat_map(|hosted| inner.omissions_in(hosted))).collect()
+        let hosted = inner.hosting.list().into_iter().flat_map(|hosted| inner.omissions_in(&hosted));
+        rejoining.chain(hosted).chain(inner.vacant_seats()).collect()
     }
 }
 
@@ -57,7 +58,8 @@ impl Inner {
             if host.channels.get(id).is_some() {
                 let us = config.consenters().get(hosted.me.index())?;
                 let is_vouched_for = self.tls_keys.load().is_vouched_for(us) && all_take_delegates;
-                return Some((id.clone(), self.link_fault(us).filter(|_| !is_vouched_for)?));
+                let link_fault = self.link_fault(us).filter(|_| !is_vouched_for);
+                return Some((id.clone(), link_fault.or_else(|| self.distrust_of_peers(config, us))?));
             }
             // A channel that was removed everywhere stays open in the group's state.
             let keepers = reports.iter().filter(|(_, report)| report.channels.contains(id));
