@@ -50,17 +50,17 @@ impl SetCommands {
 
     fn add_command(&mut self, command: &str, is_reset: bool) {
         let mut tokens = Tokens::new(command).skip(1).take_while(|token| !token.is(";")).peekable();
-        tokens.next_if(|token| token.is_any(&["local", "session"]));
+        let is_local = tokens.next_if(|token| token.is_any(&["local", "session"])).is_some_and(|it| it.is("local"));
         let is_name = |token: &Token| matches!(token.class, Class::Word | Class::QuotedName);
         let mut last = tokens.next().filter(is_name);
         while last.is_some() && tokens.next_if(|token| token.is(".")).is_some() {
             last = tokens.next().filter(is_name);
         }
-        self.has_computed |= last.is_none();
+        self.has_computed |= last.is_none() || tokens.peek().map_or(is_local, |next| next.is("%"));
         // Other words make it a message, or a command that sets nothing.
         let is_setting = last.is_some_and(|last| last.is_any(&["time", "schema", "names", "xml"]))
             || (last.is_some() && tokens.next().is_none_or(|next| next.is_any(&["=", "to"])));
-        let Some((name, is_local)) = setting(command).filter(|_| is_setting) else { return };
+        let Some((name, _)) = setting(command).filter(|_| is_setting) else { return };
         if is_local || is_reset || tokens.take(2).any(|token| token.is("default")) {
             self.doubtful.insert(name.clone());
         }
@@ -88,7 +88,13 @@ mod tests {
 
     #[test]
     fn a_computed_name_may_be_any() {
-        for command in ["format('SET LOCAL %s = 1', a)", "'SET ' || a", "'SET LOCAL app.' || a"] {
+        for command in [
+            "format('SET LOCAL %s = 1', a)",
+            "'SET ' || a",
+            "'SET LOCAL app.' || a",
+            "'SET LOCAL a.b_' || c",
+            "format('SET a.b_%s', c)",
+        ] {
             let mut found = SetCommands::default();
             found.add(&format!("BEGIN EXECUTE {command}; END"));
             assert!(found.is_doubtful("timezone"), "{command}");

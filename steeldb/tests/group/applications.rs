@@ -148,6 +148,7 @@ fn a_set_in_a_function_lasts_as_long_as_in_postgres(group: &Group) {
     psql.ok(&format!(
         "BEGIN; {clause}; SET LOCAL search_path = tenant, public; SELECT visit(); DROP FUNCTION visit; END"
     ));
+    psql.ok(&format!("{clause}; SELECT set_config('search_path', 'c', true), visit(); DROP FUNCTION visit"));
     assert_eq!(group.driver().query("DO 'BEGIN SET app.name = 2; END'"), "N C");
     psql.ok("DO 'BEGIN SET app.name = 2; IF false THEN SET session_preload_libraries = a; END IF; END'");
     assert_eq!(psql.ok(show), "public|");

@@ -146,18 +146,20 @@ CREATE FUNCTION steeldb.watch_settings(names text[]) RETURNS void BEGIN ATOMIC
     FROM unnest(names) name;
 END;
 
-CREATE FUNCTION steeldb.set_by_functions() RETURNS SETOF text BEGIN ATOMIC
-    SELECT key FROM jsonb_each(current_setting('steeldb.watched')::jsonb)
+-- After a call of set_config, the value may be that of an earlier call which a function's SET clause has brought back.
+CREATE FUNCTION steeldb.set_by_functions(doubtful text[]) RETURNS TABLE (name text, is_doubtful bool) BEGIN ATOMIC
+    SELECT key, key = ANY (doubtful) OR jsonb_array_length(value) > 1 FROM jsonb_each(current_setting('steeldb.watched')::jsonb)
     WHERE NOT value ? coalesce(local_current_setting(key, true), '');
 END;
 
 CREATE FUNCTION steeldb.keep_watched(doubtful text[]) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
     name text;
+    is_doubtful bool;
 BEGIN
-    FOR name IN SELECT steeldb.set_by_functions() LOOP
-        PERFORM steeldb.keep(name, name = ANY (doubtful));
-        IF name = ANY (doubtful) THEN
+    FOR name, is_doubtful IN SELECT * FROM steeldb.set_by_functions(doubtful) LOOP
+        PERFORM steeldb.keep(name, is_doubtful);
+        IF is_doubtful THEN
             RAISE WARNING 'the value that a function has given to % ends with this transaction', name
                 USING HINT = 'If it shall last, call set_config instead of SET.';
         END IF;
