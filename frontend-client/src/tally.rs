@@ -117,17 +117,18 @@ impl<S: Clone> Tally<S> {
     ) -> Result<(), (Misbehaviour, String)> {
         let examined = self.examined.entry(replica).or_default();
         let earlier = || examined.iter().filter(|it| it.finality == push.finality);
-        let is_signed_anew = earlier().next().is_some();
         let is_due = match push.finality {
             Finality::Decided => {
                 earlier().count() < SIGNATURES_MAX
                     && earlier().all(|it| it.has_header_of(push) && it.signature != push.signature)
             }
-            Finality::Tentative(_) => examined.len() < REGENCIES_MAX && !is_signed_anew,
+            Finality::Tentative(_) => examined.len() < REGENCIES_MAX && earlier().next().is_none(),
         };
         if !is_due {
             return Ok(());
         }
+        let is_signed_anew =
+            push.finality == Finality::Decided && examined.iter().all(|it| it.signature != push.signature);
         examined.push(Push { body: None, ..push.clone() });
         if push.previous_hash != self.previous_hash {
             return match push.finality {
@@ -138,16 +139,17 @@ impl<S: Clone> Tally<S> {
                 Finality::Tentative(_) => Ok(()),
             };
         }
-        // If the node has signed this header already, only its new finality matters.
+        let verify = || verifier.verify(replica, &header_der(self.number, &push.previous_hash, &push.data_hash), push);
+        // If the node has signed this header already, its new finality counts with either signature.
         let signed = self.candidates.iter_mut().find(|candidate| candidate.says(&push.data_hash, &push.metadata_value));
-        if let Some(candidate) =
-            signed.filter(|candidate| !is_signed_anew && candidate.signatures.contains_key(&replica))
-        {
+        if let Some(candidate) = signed.filter(|candidate| candidate.signatures.contains_key(&replica)) {
             candidate.support.add(replica, push.finality);
+            candidate
+                .signatures
+                .extend(is_signed_anew.then(verify).and_then(Result::ok).map(|signed| (replica, signed)));
             return Ok(());
         }
-        let der = header_der(self.number, &push.previous_hash, &push.data_hash);
-        let signed = verifier.verify(replica, &der, push).map_err(|what| (Misbehaviour::WrongSignature, what))?;
+        let signed = verify().map_err(|what| (Misbehaviour::WrongSignature, what))?;
         let candidate = self.candidate(push);
         candidate.support.add(replica, push.finality);
         candidate.signatures.insert(replica, signed);

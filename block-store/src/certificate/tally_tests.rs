@@ -14,8 +14,8 @@ use bytes::Bytes;
 use frontend_client::finality::Finality;
 use frontend_client::message::Push;
 use frontend_client::misbehaviour::Misbehaviour;
-use frontend_client::tally::Tally;
-use mod_smart::ReplicaId;
+use frontend_client::tally::{SignatureVerifier, Tally};
+use mod_smart::{ReplicaId, Voters};
 
 /// Block `number` of a chain that Fabric's own orderers signed, as each of its signers would have pushed it.
 fn real(number: u64) -> (Vec<(ReplicaId, Push)>, Metadata, [u8; 32]) {
@@ -168,5 +168,33 @@ fn a_node_may_sign_its_decided_header_anew_a_few_times() {
         }
         let certified = tally.count(pushes.iter().map(|(replica, push)| (*replica, push)), &verifier, |_, _, _| {});
         assert_eq!(certified.is_some(), counts, "{failures}");
+    }
+}
+
+/// Every signature verifies, and only one satisfies the policy, as with a revoked certificate and its renewal.
+struct OnlyRenewed;
+
+impl SignatureVerifier for OnlyRenewed {
+    type Signed = Bytes;
+
+    fn verify(&self, _: ReplicaId, _: &[u8], push: &Push) -> Result<Bytes, String> {
+        Ok(push.signature.clone())
+    }
+
+    fn certifies<'a>(&self, _: Voters, mut signed: impl Iterator<Item = &'a Bytes>) -> bool {
+        signed.any(|signature| signature == "renewed")
+    }
+}
+
+#[test]
+fn a_new_signature_replaces_a_tentative_or_a_decided_one() {
+    let (pushes, _, previous_hash) = real(2);
+    let (signer, push) = &pushes[0];
+    for finality in [Finality::Tentative(mod_smart::Regency(0)), Finality::Decided] {
+        let mut tally = Tally::new(2, previous_hash);
+        tally.examine(*signer, &Push { finality, ..push.clone() }, &OnlyRenewed).unwrap();
+        assert_eq!(tally.certified(&OnlyRenewed), None);
+        tally.examine(*signer, &Push { signature: "renewed".into(), ..push.clone() }, &OnlyRenewed).unwrap();
+        assert_eq!(tally.certified(&OnlyRenewed).unwrap().signatures, ["renewed"]);
     }
 }
