@@ -14,6 +14,7 @@ use prost::Message as _;
 
 use super::takeover::{prepare, stock_chain};
 use crate::admin::{delete, get};
+use crate::faults::operators::Recovery;
 use crate::orderers::{CHANNEL, Orderers};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -143,6 +144,29 @@ async fn an_export_is_whole_or_says_what_it_lacks_and_its_node_stays_down() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_export_leaves_no_acknowledged_envelope_behind_unasked() {
+    let orderers = killed_with_envelopes_that_wait().await;
+    let refusal = |id| orderers.command(id, &["export", "--to", &orderers.file(&format!("export{id}"))]).err();
+    assert!((1..=4).filter_map(refusal).filter(|said| said.contains("in no certified block yet")).count() >= 2);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
+async fn an_export_does_not_wait_for_what_a_recovery_without_its_node_has_abandoned() {
+    let mut orderers = killed_with_envelopes_that_wait().await;
+    let recovery = Recovery::new(&orderers, "recovery");
+    for (step, last) in [("gather", 4), ("authorise", 1), ("propose", 1), ("sign", 3), ("apply", 3)] {
+        (1..=last).for_each(|id| drop(recovery.take(&orderers, step, id, "")));
+    }
+    for id in 1..=4 {
+        orderers.start_again(id).await;
+    }
+    orderers.wait_until_ready(4).await;
+    orderers.kill(4);
+    let said = orderers.command(4, &["export", "--to", &orderers.file("export")]).unwrap_or_else(|refusal| refusal);
+    assert!(said.contains("portable-marks") && !said.contains("in no certified block yet"), "{said}");
+}
+
+async fn killed_with_envelopes_that_wait() -> Orderers {
     let mut orderers = Orderers::prepare_with_spare_keys(100).await;
     let (port, timeout) = (orderers.port_of(1), Duration::from_secs(3600));
     let cutting = Cutting { timeout, ..Cutting::default() };
@@ -152,10 +176,10 @@ async fn an_export_leaves_no_acknowledged_envelope_behind_unasked() {
     (options.request_complain_timeout, options.request_auto_remove_timeout) = (timeout, timeout);
     orderers.genesis = material::genesis_block(&profile).unwrap();
     orderers.start_and_join(&[1, 2, 3, 4]).await;
+    orderers.order(4, 1).await;
     orderers.order(1, 1).await;
     (1..=4).for_each(|id| orderers.kill(id));
-    let refusal = |id| orderers.command(id, &["export", "--to", &orderers.file(&format!("export{id}"))]).err();
-    assert!((1..=4).filter_map(refusal).filter(|said| said.contains("in no certified block yet")).count() >= 2);
+    orderers
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -5,6 +5,7 @@
 //! follower may share that key with a consenter, so there it also sends a random number, and sees whether that arrives.
 
 use std::fmt;
+use std::io::ErrorKind;
 use std::sync::OnceLock;
 use std::time::Duration;
 
@@ -128,7 +129,7 @@ impl TlsKeys {
             for ((consenter, address), answer) in consenters.into_iter().zip(answers) {
                 match answer {
                     Ok(_) => return Seat::of(consenter),
-                    Err(TlsError::Io(_) | TlsError::TimedOut) => silent.push((consenter, address)),
+                    Err(error) if is_silence(&error) => silent.push((consenter, address)),
                     Err(_) => {}
                 }
             }
@@ -140,29 +141,38 @@ impl TlsKeys {
         }
     }
 
-    /// Sends the probe to the address until some node with our key gets it.
+    /// Sends the probe to the address until some node answers.
     pub(super) async fn find_holder(&self, seat: &Seat, address: &str, channel: &ChannelId) {
         let inquiry = Inquiry { group: seat.probe, members: seat.probe, channel: channel.clone() };
         let frame = encode_frame(Inquiry::KIND, &[&inquiry.encode()]);
         while let Some(key) = self.server_key.as_ref().filter(|_| !seat.is_certain() && seat.holder.get().is_none()) {
-            let asking = async {
-                let mut stream = self.dial(address, key).await.ok()?;
-                stream.write_all(&frame).await.ok()?;
-                stream.flush().await.ok()?;
-                // This node notes the probe before it answers. An earlier release closes the connection.
-                Some(stream.read_u8().await)
-            };
-            match tokio::time::timeout(PROBE_TIME_MAX, asking).await {
-                Ok(Some(_)) => _ = seat.holder.set(Holder::Another),
+            match tokio::time::timeout(PROBE_TIME_MAX, self.is_answered(address, key, &frame)).await {
+                // This node notes the probe before it answers.
+                Ok(true) => _ = seat.holder.set(Holder::Another),
                 _ => tokio::time::sleep(PROBE_PAUSE).await,
             }
         }
+    }
+
+    async fn is_answered(&self, address: &str, key: &Spki, frame: &[u8]) -> bool {
+        let mut stream = match self.dial(address, key).await {
+            Ok(stream) => stream,
+            // A node with another key is there.
+            Err(error) => return !is_silence(&error),
+        };
+        let is_sent = stream.write_all(frame).await.is_ok() && stream.flush().await.is_ok();
+        // An earlier release closes the connection.
+        is_sent && stream.read_u8().await.err().is_none_or(|error| error.kind() == ErrorKind::UnexpectedEof)
     }
 
     async fn dial(&self, address: &str, key: &Spki) -> Result<impl AsyncRead + AsyncWrite + Unpin + use<>, TlsError> {
         let contact = Contact { address: address.to_owned(), server_key: key.clone(), client_key: key.clone() };
         contact.dial(&self.client, ALPN_FRONTEND).await
     }
+}
+
+const fn is_silence(error: &TlsError) -> bool {
+    matches!(error, TlsError::Io(_) | TlsError::TimedOut)
 }
 
 fn is_key_of(key: &Option<Spki>, certificate: &Certificate) -> bool {
@@ -184,7 +194,7 @@ impl fmt::Display for Seat {
             f,
             "this node {what} consenter {id} at {address}, but has another signing key, so it only follows: if \
              it is meant to be that consenter, correct General.LocalMSPDir (node.toml: msp.dir), or name the new \
-             certificate in a config update"
+             certificate in a config update; if not, restart it with a TLS key of its own"
         )
     }
 }
