@@ -111,9 +111,9 @@ async fn change_consenters(network: &Network, config: &Block, number: u64) {
     network.wait_for_height(2, number + 1).await.unwrap();
     broadcast(&endpoint, [network.user().transaction_of_size(100)]).await.unwrap();
     network.wait_for_height(2, number + 2).await.unwrap();
-    // Clients wait while these blocks are read, so the trial has read all before them.
-    let vote = format!("votes to open the channel channel={CHANNEL} after={number} blocks_read=1\n");
-    assert!(network.log(2).contains(&vote), "{vote}");
+    // Clients wait while these blocks are read, so the trial has read all before the move. A late one reads that too.
+    let vote = |read| format!("votes to open the channel channel={CHANNEL} after={number} blocks_read={read}\n");
+    assert!((0..=1).any(|read| network.log(2).contains(&vote(read))), "{}", vote(1));
     let refusal = network.prune(2, number + 1, None).unwrap_err().to_string();
     assert!(refusal.contains("the last 65536 envelopes"), "{refusal}");
 }
