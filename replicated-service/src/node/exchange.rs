@@ -1,6 +1,7 @@
 //! What members and administrators ask a member about its state, outside the consensus.
 //!
-//! A question travels as a [`ToMember::Ask`] with an id that no client uses. A member of release 23865a62 declines it.
+//! A question travels as a [`ToMember::Ask`] with an id that no client uses. A member of release 23865a62 declines it,
+//! or gives it to its [`Direct`](super::Direct) handler if the asker is a client there.
 
 use anyhow::bail;
 use bytes::Bytes;
