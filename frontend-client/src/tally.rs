@@ -127,8 +127,7 @@ impl<S: Clone> Tally<S> {
         if !is_due {
             return Ok(());
         }
-        let is_signed_anew =
-            push.finality == Finality::Decided && examined.iter().all(|it| it.signature != push.signature);
+        let is_signed_anew = examined.iter().all(|it| it.signature != push.signature);
         examined.push(Push { body: None, ..push.clone() });
         if push.previous_hash != self.previous_hash {
             return match push.finality {
@@ -139,17 +138,20 @@ impl<S: Clone> Tally<S> {
                 Finality::Tentative(_) => Ok(()),
             };
         }
-        let verify = || verifier.verify(replica, &header_der(self.number, &push.previous_hash, &push.data_hash), push);
+        let verify = || {
+            let header = header_der(self.number, &push.previous_hash, &push.data_hash);
+            verifier.verify(replica, &header, push).map_err(|what| (Misbehaviour::WrongSignature, what))
+        };
         // If the node has signed this header already, its new finality counts with either signature.
         let signed = self.candidates.iter_mut().find(|candidate| candidate.says(&push.data_hash, &push.metadata_value));
         if let Some(candidate) = signed.filter(|candidate| candidate.signatures.contains_key(&replica)) {
             candidate.support.add(replica, push.finality);
-            candidate
-                .signatures
-                .extend(is_signed_anew.then(verify).and_then(Result::ok).map(|signed| (replica, signed)));
+            if is_signed_anew {
+                candidate.signatures.insert(replica, verify()?);
+            }
             return Ok(());
         }
-        let signed = verify().map_err(|what| (Misbehaviour::WrongSignature, what))?;
+        let signed = verify()?;
         let candidate = self.candidate(push);
         candidate.support.add(replica, push.finality);
         candidate.signatures.insert(replica, signed);

@@ -124,7 +124,7 @@ fn a_node_that_becomes_sure_is_believed_without_another_signature() {
     for (replica, push) in &pushes[..2] {
         assert_eq!(tally.certified(&verifier), None);
         let again = Push { signature: Bytes::from_static(b"another"), ..push.clone() };
-        tally.examine(*replica, &again, &verifier).unwrap();
+        assert_eq!(tally.examine(*replica, &again, &verifier).unwrap_err().0, Misbehaviour::WrongSignature);
     }
     assert!(tally.certified(&verifier).is_some());
 }
@@ -190,11 +190,16 @@ impl SignatureVerifier for OnlyRenewed {
 fn a_new_signature_replaces_a_tentative_or_a_decided_one() {
     let (pushes, _, previous_hash) = real(2);
     let (signer, push) = &pushes[0];
-    for finality in [Finality::Tentative(mod_smart::Regency(0)), Finality::Decided] {
+    let [first, second] = [0, 1].map(|regency| Finality::Tentative(mod_smart::Regency(regency)));
+    for (finality, renewed_at) in [(first, Finality::Decided), (Finality::Decided, Finality::Decided), (first, second)]
+    {
         let mut tally = Tally::new(2, previous_hash);
         tally.examine(*signer, &Push { finality, ..push.clone() }, &OnlyRenewed).unwrap();
         assert_eq!(tally.certified(&OnlyRenewed), None);
-        tally.examine(*signer, &Push { signature: "renewed".into(), ..push.clone() }, &OnlyRenewed).unwrap();
+        for finality in [renewed_at, Finality::Decided] {
+            let renewed = Push { finality, signature: "renewed".into(), ..push.clone() };
+            tally.examine(*signer, &renewed, &OnlyRenewed).unwrap();
+        }
         assert_eq!(tally.certified(&OnlyRenewed).unwrap().signatures, ["renewed"]);
     }
 }
