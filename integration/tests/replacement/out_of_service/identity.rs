@@ -7,6 +7,7 @@ use fabric_proto::common::Status;
 use integration::client::answer;
 use integration::material::ORDERER_MSP_ID;
 use integration::site::wait_until;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::{UNAVAILABLE, end_of};
 use crate::admin::{delete, get, join};
@@ -119,7 +120,17 @@ async fn a_node_at_a_consenters_address_with_another_key_is_not_ready_and_a_plai
     orderers.wipe(5);
     orderers.set(5..=5, "ORDERER_GENERAL_TLS_CERTIFICATE", &certificate);
     orderers.set(5..=5, "ORDERER_GENERAL_TLS_PRIVATEKEY", &key);
-    orderers.start_and_join(&[5, 1, 2]).await;
+    // An ingress without a route is no node, so it is asked again.
+    let ingress = tokio::net::TcpListener::bind(orderers.address(3)).await.unwrap();
+    orderers.start_and_join(&[5]).await;
+    for _ in 0..2 {
+        let asked = tokio::time::timeout(Duration::from_secs(60), ingress.accept()).await;
+        let (mut stream, _) = asked.expect("the address is asked").unwrap();
+        stream.write_all(b"HTTP/1.1 400 Bad Request\r\n\r\n").await.unwrap();
+        _ = stream.read_to_end(&mut Vec::new()).await;
+    }
+    drop(ingress);
+    orderers.start_and_join(&[1, 2]).await;
     let omissions = async |orderers: &Orderers, id| orderers.section(id, "omissions").await.to_string();
     let is_named = async |orderers: &Orderers, id, words| {
         wait_until(words, async || Ok(omissions(orderers, id).await.contains(words))).await.unwrap();

@@ -98,8 +98,11 @@ async fn on_etcdraft_blocks_are_signed_with_the_new_certificates_and_what_would_
     fs::remove_file(signcerts.join("0-old.pem")).unwrap();
     wait_until("the warnings end", async || Ok(!warnings(&orderers, 1).await.contains("not in use"))).await.unwrap();
 
-    // A start holds nothing back.
+    // A start holds nothing back. The old certificate is left in the file, and proves nothing.
+    let file = orderers.keys.orderer(4).join("tls/server.crt");
+    let old = fs::read(&file).unwrap();
     misissue_tls(&orderers.keys, 4);
+    fs::write(&file, [fs::read(&file).unwrap(), old].concat()).unwrap();
     orderers.start_again(4).await;
     assert_eq!(orderers.wait_for_page(4, "/readyz?all", "so peers refuse it").await, 503);
     renew_tls(&orderers.keys, 4);

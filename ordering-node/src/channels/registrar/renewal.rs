@@ -151,11 +151,13 @@ impl Inner {
         if shown.certificate()[..] == us.server_tls_cert.der()[..] || config.endpoints().all(|it| it != us.address()) {
             return None;
         }
-        // The file may have an intermediate that the channel lacks. A root in it proves nothing.
-        let chain = shown.chain().iter().filter_map(|der| Certificate::from_der(der).ok());
-        let mut issued = chain.enumerate().filter(|(at, it)| *at == 0 || it.issuer_text() != it.subject_text());
+        // The file may have an intermediate that the channel lacks. A root in it proves nothing, nor does a leftover.
+        let file: Vec<_> = shown.chain().iter().filter_map(|der| Certificate::from_der(der).ok()).collect();
+        let intermediates = || file.iter().skip(1).filter(|it| it.issuer_text() != it.subject_text());
+        let issuer = |child: &&Certificate| intermediates().find(|it| it.subject_text() == child.issuer_text());
+        let mut chain = std::iter::successors(file.first(), issuer).take(file.len());
         let organisations = || config.msps().iter().filter(|msp| config.is_orderer_msp(msp.id()));
-        (!issued.any(|(_, certificate)| organisations().any(|msp| msp.has_issued_tls(&certificate)))).then(|| {
+        (!chain.any(|certificate| organisations().any(|msp| msp.has_issued_tls(certificate)))).then(|| {
             "no orderer organisation has the authority of this node's TLS certificate, so peers refuse it: correct \
              General.TLS.Certificate (node.toml: tls.certificate), or add that authority to the channel"
                 .to_owned()

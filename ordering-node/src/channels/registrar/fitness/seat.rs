@@ -9,6 +9,7 @@ use std::io::ErrorKind;
 use std::sync::OnceLock;
 use std::time::Duration;
 
+use block_store::group::enrolment_key_of;
 use bytes::Bytes;
 use channel_life::trial::Inquiry;
 use fabric_channel::{Certificate, Consenter};
@@ -124,7 +125,7 @@ impl TlsKeys {
         }
         let (key, mut pause) = (self.server_key.as_ref()?, PAUSE_MIN);
         loop {
-            let answers = join_all(consenters.iter().map(|(_, address)| self.dial(address, key))).await;
+            let answers = join_all(consenters.iter().map(|(_, address)| self.dial(address, key, None))).await;
             let mut silent = Vec::new();
             for ((consenter, address), answer) in consenters.into_iter().zip(answers) {
                 match answer {
@@ -146,7 +147,7 @@ impl TlsKeys {
         let inquiry = Inquiry { group: seat.probe, members: seat.probe, channel: channel.clone() };
         let frame = encode_frame(Inquiry::KIND, &[&inquiry.encode()]);
         while let Some(key) = self.server_key.as_ref().filter(|_| !seat.is_certain() && seat.holder.get().is_none()) {
-            match tokio::time::timeout(PROBE_TIME_MAX, self.is_answered(address, key, &frame)).await {
+            match tokio::time::timeout(PROBE_TIME_MAX, self.is_answered(seat, address, key, &frame)).await {
                 // This node notes the probe before it answers.
                 Ok(true) => _ = seat.holder.set(Holder::Another),
                 _ => tokio::time::sleep(PROBE_PAUSE).await,
@@ -154,20 +155,23 @@ impl TlsKeys {
         }
     }
 
-    async fn is_answered(&self, address: &str, key: &Spki, frame: &[u8]) -> bool {
-        let mut stream = match self.dial(address, key).await {
-            Ok(stream) => stream,
-            // A node with another key is there.
-            Err(error) => return !is_silence(&error),
-        };
+    /// Another TLS key counts only if the consenter vouches for it: it may be that of an ingress without a route.
+    async fn is_answered(&self, seat: &Seat, address: &str, key: &Spki, frame: &[u8]) -> bool {
+        let vouching = enrolment_key_of(&seat.consenter);
+        let Ok(mut stream) = self.dial(address, key, vouching.as_ref()).await else { return false };
         let is_sent = stream.write_all(frame).await.is_ok() && stream.flush().await.is_ok();
         // An earlier release closes the connection.
         is_sent && stream.read_u8().await.err().is_none_or(|error| error.kind() == ErrorKind::UnexpectedEof)
     }
 
-    async fn dial(&self, address: &str, key: &Spki) -> Result<impl AsyncRead + AsyncWrite + Unpin + use<>, TlsError> {
+    async fn dial(
+        &self,
+        address: &str,
+        key: &Spki,
+        vouching: Option<&Spki>,
+    ) -> Result<impl AsyncRead + AsyncWrite + Unpin + use<>, TlsError> {
         let contact = Contact { address: address.to_owned(), server_key: key.clone(), client_key: key.clone() };
-        contact.dial(&self.client, ALPN_FRONTEND).await
+        contact.dial_member(vouching, &self.client, ALPN_FRONTEND).await
     }
 }
 
