@@ -56,7 +56,12 @@ impl SetCommands {
         while last.is_some() && tokens.next_if(|token| token.is(".")).is_some() {
             last = tokens.next().filter(is_name);
         }
-        self.has_computed |= last.is_none() || tokens.peek().map_or(is_local, |next| next.is("%"));
+        // A name that ends the string, or has a placeholder in it, may go on.
+        let goes_on = |name: Token| {
+            let rest = &command[name.end()..];
+            name.text.contains('%') || rest.starts_with('%') || (is_local && rest.is_empty())
+        };
+        self.has_computed |= last.is_none_or(goes_on);
         // Other words make it a message, or a command that sets nothing.
         let is_setting = last.is_some_and(|last| last.is_any(&["time", "schema", "names", "xml"]))
             || (last.is_some() && tokens.next().is_none_or(|next| next.is_any(&["=", "to"])));
@@ -79,10 +84,11 @@ mod tests {
             "DO $$ BEGIN SET TIME ZONE 'CET'; UPDATE t SET work_mem = 1; -- ; SET jit = on
             IF a THEN EXECUTE E'SELECT;\\nSET LOCAL App.name = 1'; ELSE RESET datestyle; END IF;
             RAISE 'Set lc_time first'; SET CONSTRAINTS ALL DEFERRED; SET work_mem TO DEFAULT;
+            RAISE 'Reset password % done', a; EXECUTE 'SET LOCAL ROLE ' || a;
             EXECUTE format('SET search_path = %I; DO ''BEGIN SET a.b = 1; END'' ', s); END $$",
         );
         assert_eq!(Vec::from_iter(found.lasting()), ["a.b", "datestyle", "search_path", "timezone", "work_mem"]);
-        assert_eq!(Vec::from_iter(&found.doubtful), ["app.name", "datestyle", "work_mem"]);
+        assert_eq!(Vec::from_iter(&found.doubtful), ["app.name", "datestyle", "role", "work_mem"]);
         assert!(!found.is_doubtful("timezone"));
     }
 
@@ -94,6 +100,7 @@ mod tests {
             "'SET LOCAL app.' || a",
             "'SET LOCAL a.b_' || c",
             "format('SET a.b_%s', c)",
+            "format('SET LOCAL \"a.%s\" = 1', c)",
         ] {
             let mut found = SetCommands::default();
             found.add(&format!("BEGIN EXECUTE {command}; END"));
