@@ -13,6 +13,13 @@ pub const SPARES: usize = 4;
 pub const LEASE_MS: u64 = 30_000;
 pub const RENEWAL_PAUSE: Duration = Duration::from_secs(5);
 
+/// How long advisory locks outlast their lease, from the operation that finds it over.
+pub const GRACE_MS: u64 = 10_000;
+
+/// The advisory locks of all connections, and of one.
+pub const ADVISORY_LOCKS_MAX: usize = 10_000;
+pub const ADVISORY_LOCKS_PER_CONNECTION_MAX: usize = 100;
+
 /// The statements of one transaction with their input, and its effects.
 pub const SCRIPT_BYTES_MAX: usize = 256 << 20;
 

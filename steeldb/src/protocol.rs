@@ -3,9 +3,11 @@
 //! An [`Operation`] is ordered, and a [`Request`] goes to one replica. Both begin with a zero byte, which none of the
 //! released [`messages`] does.
 
+mod advisory;
 mod fingerprint;
 mod report;
 
+pub use advisory::{AdvisoryLock, Holding, LockRefusal};
 use bytes::{BufMut, Bytes};
 pub use fingerprint::Fingerprint;
 use prost::{Enumeration, Message, Oneof};
@@ -28,12 +30,12 @@ pub fn unmarked(bytes: &Bytes) -> Option<Bytes> {
 /// Its result is a [`messages::Outcome`].
 #[derive(Clone, PartialEq, Message)]
 pub struct Operation {
-    #[prost(oneof = "Action", tags = "1, 2, 3, 4")]
+    #[prost(oneof = "Action", tags = "1, 2, 3, 4, 8")]
     pub action: Option<Action>,
-    /// Transactions to end first, without effect.
+    /// Transactions to end first, without effect, and holders of advisory locks.
     #[prost(uint64, repeated, tag = "5")]
     pub aborted: Vec<u64>,
-    /// Transactions that are still in use.
+    /// Those that are still in use.
     #[prost(uint64, repeated, tag = "6")]
     pub renewed: Vec<u64>,
     /// Whether to open a few transactions afterwards, for BEGINs that are yet to come.
@@ -55,6 +57,10 @@ pub enum Action {
     /// Replaces the master of this term, unless that has happened.
     #[prost(uint64, tag = "4")]
     Depose(u64),
+    /// Changes the advisory locks of a connection. The outcome has their holder in the place of a transaction, or the code
+    /// of a [`LockRefusal`].
+    #[prost(message, tag = "8")]
+    Hold(Holding),
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -63,6 +69,9 @@ pub struct Part {
     pub transaction: u64,
     #[prost(bytes = "bytes", tag = "2")]
     pub bytes: Bytes,
+    /// Of the connection's advisory locks. It commits only while they last.
+    #[prost(uint64, optional, tag = "3")]
+    pub holder: Option<u64>,
 }
 
 /// Its answer is a [`Reply`].

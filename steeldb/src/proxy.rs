@@ -1,6 +1,7 @@
 //! The proxy: to an application it is a PostgreSQL server, and to the replicas a client. Only the application trusts
 //! it.
 
+mod advisory;
 mod ballot;
 mod block;
 mod claims;

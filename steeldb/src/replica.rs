@@ -1,5 +1,6 @@
 //! The replicated service: the books in memory, and the tables in PostgreSQL as its storage.
 
+mod advisory;
 mod blocking;
 mod books;
 mod budget;

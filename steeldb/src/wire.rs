@@ -100,6 +100,12 @@ pub fn columns(body: &[u8]) -> impl Iterator<Item = Column<'_>> {
     })
 }
 
+/// The RowDescription of one column, with this type and size in the place of its own.
+pub fn retype(body: &[u8], (type_id, size): (u32, i16)) -> Option<Bytes> {
+    let (head, fields) = body.split_last_chunk::<12>()?;
+    Some([head, &type_id.to_be_bytes(), &size.to_be_bytes(), &fields[6..]].concat().into())
+}
+
 /// Whether the formats and values of a Bind ask for each column of the result in the binary format.
 pub fn result_formats(binding: &[u8]) -> Option<impl Fn(usize) -> bool> {
     let mut rest = Bytes::copy_from_slice(if binding.is_empty() { &[0; 6] } else { binding });

@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
+use super::advisory::AdvisoryLocks;
 use super::group::Group;
 use super::local::Modes;
 use super::startup::Settings;
@@ -17,6 +18,7 @@ pub struct Block {
     connection: u64,
     /// What the last commit has left.
     pub session: Session,
+    pub advisory_locks: AdvisoryLocks,
     /// See [`Answer::settings`].
     uncommitted: Settings,
     /// Begun at the first statement that needs the replicas.
@@ -37,6 +39,7 @@ impl Block {
         let (session, uncommitted, transaction, doom, modes, notices) = Default::default();
         let (is_explicit, has_failed, was_disturbed) = (false, false, false);
         Self {
+            advisory_locks: AdvisoryLocks::new(group.order.clone()),
             group,
             connection,
             session,
@@ -150,7 +153,7 @@ impl Block {
                 if error.message.starts_with("permission denied for function")
                     && error.message.contains("advisory") =>
             {
-                Err(error.with_hint("Use pg_advisory_xact_lock. In a tool for migrations, turn its lock off."))
+                Err(error.with_hint("Use pg_advisory_xact_lock, or call a function for the locks of sessions alone: SELECT pg_advisory_lock(1)."))
             }
             Some(error) if error.message.starts_with("permission denied for function") => {
                 Err(error.with_hint("Its value could differ between replicas. Let the application supply it."))
@@ -191,7 +194,7 @@ impl Block {
             return Ok(false);
         }
         let Some(transaction) = self.end()? else { return Ok(true) };
-        let Session { settings, currvals, lastval, .. } = transaction.commit().await?;
+        let Session { settings, currvals, lastval, .. } = transaction.commit(self.advisory_locks.holder()).await?;
         (self.session.settings, self.session.lastval) = (settings, lastval.or(self.session.lastval));
         self.session.currvals.extend(currvals);
         Ok(true)

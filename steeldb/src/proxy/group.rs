@@ -1,6 +1,6 @@
 //! The replicas, as all connections of a proxy share them.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -28,12 +28,14 @@ pub struct Group {
     pub claims: Claims,
     /// By the secret keys of connections: the master and the number of the transaction.
     running: Mutex<HashMap<u64, (u32, u64)>>,
+    /// The keys of those that wait for an advisory lock, and are not cancelled.
+    waiting: Mutex<HashSet<u64>>,
 }
 
 impl Group {
     pub fn new(client: Client, time_limit: Duration, masters: Masters) -> Self {
-        let (records, drawn_at, claims, running) = Default::default();
-        Self { order: Order::new(client, time_limit), masters, records, drawn_at, claims, running }
+        let (records, drawn_at, claims, running, waiting) = Default::default();
+        Self { order: Order::new(client, time_limit), masters, records, drawn_at, claims, running, waiting }
     }
 
     pub fn records(&self) -> MutexGuard<'_, Records> {
@@ -60,7 +62,16 @@ impl Group {
         };
     }
 
+    pub fn set_waiting(&self, connection: u64, waits: bool) {
+        _ = if waits { lock(&self.waiting).insert(connection) } else { lock(&self.waiting).remove(&connection) };
+    }
+
+    pub fn is_waiting(&self, connection: u64) -> bool {
+        lock(&self.waiting).contains(&connection)
+    }
+
     pub async fn cancel(&self, connection: u64) {
+        self.set_waiting(connection, false);
         let Some((master, transaction)) = lock(&self.running).get(&connection).copied() else { return };
         self.ask(master, Request { wish: Wish::Cancel.into(), transaction, ..Request::default() }, self.order.timeout)
             .await;

@@ -114,9 +114,9 @@ impl Order {
         Self { client, timeout, state }
     }
 
-    /// Keeps a transaction open until `leave`.
+    /// Keeps a transaction open, or the advisory locks of a holder, until `leave`.
     pub fn enter(&self, transaction: u64) {
-        self.update(|state| state.live.insert(transaction, Instant::now()));
+        self.update(|state| _ = state.live.entry(transaction).or_insert_with(Instant::now));
     }
 
     /// The replicas hear of it within the delay, unless it has ended there.

@@ -1,5 +1,6 @@
 //! The messages of one connection, in the simple and the extended protocol.
 
+mod locking;
 mod prepared;
 mod statements;
 
@@ -16,7 +17,7 @@ use super::cursors::Cursors;
 use super::group::{Group, random};
 use super::startup::{self, Settings, Startup};
 use crate::messages::Step;
-use crate::protocol::Report;
+use crate::protocol::{Answer, Report};
 use crate::sql::{self, literal};
 use crate::wire::{self, Frame};
 
@@ -147,13 +148,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
             .iter()
             .map(|(name, value)| format!("pg_catalog.set_config({}, {}, false)", literal(name), literal(value)));
         let step = Step::run(&format!("SELECT {}", calls.collect::<Vec<_>>().join(", ")));
-        for attempt in (1..=ATTEMPTS_MAX).take_while(|_| !doubtful.is_empty()) {
-            let set = self.send(step.clone()).await.inspect_err(|_| self.block.fail());
-            match self.block.end_implicit().await.and(set) {
-                Err(error) if error.is_conflict() && attempt < ATTEMPTS_MAX => {}
-                Err(error) => return Err(error),
-                Ok(_) => break,
-            }
+        if !doubtful.is_empty() {
+            self.send_alone(step).await?;
         }
         (self.startup, self.reported) = (self.block.session.settings.clone(), self.block.session.settings.clone());
         wire::put(&mut self.output, b'R', &[&[0; 4]]);
@@ -161,6 +157,18 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
         wire::put(&mut self.output, b'K', &[&self.key.to_be_bytes()]);
         wire::put(&mut self.output, b'Z', &[b"I"]);
         Ok(())
+    }
+
+    /// Runs a statement as a transaction of its own, while none is open.
+    async fn send_alone(&mut self, step: Step) -> Result<Answer, Report> {
+        let mut attempt = 1;
+        loop {
+            let answer = self.send(step.clone()).await.inspect_err(|_| self.block.fail());
+            match self.block.end_implicit().await.and(answer) {
+                Err(error) if error.is_conflict() && attempt < ATTEMPTS_MAX => attempt += 1,
+                answer => return answer,
+            }
+        }
     }
 
     /// `None` when the application has closed the connection.

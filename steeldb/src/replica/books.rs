@@ -7,10 +7,12 @@ use bytes::Bytes;
 use prost::Message;
 use replicated_service::{At, State};
 
+use super::advisory::Holders;
 use super::database::Entry;
 use super::register::{Open, Register, micros, owner};
 use crate::limits::{EFFECTS_BYTES_MAX, KEYS_MAX, STAGED_BYTES_MAX};
-use crate::protocol::{marked, unmarked};
+use crate::messages::{Outcome, Verdict};
+use crate::protocol::{Holding, LockRefusal, marked, unmarked};
 
 #[derive(Default)]
 pub struct Books {
@@ -23,6 +25,7 @@ pub struct Books {
     pub history: Bytes,
     last_time_us: u64,
     pub certifier: Certifier,
+    pub holders: Holders,
     /// The parts of effects, by their transactions.
     staged: BTreeMap<u64, Vec<Bytes>>,
 }
@@ -47,6 +50,8 @@ struct Header {
     staged: Vec<u64>,
     #[prost(bytes = "bytes", tag = "8")]
     history: Bytes,
+    #[prost(message, required, tag = "9")]
+    holders: Holders,
 }
 
 impl Books {
@@ -58,10 +63,11 @@ impl Books {
     /// `None` for a state of release 23865a62.
     pub fn read(state: &State) -> Result<Option<Self>> {
         let Some(first) = state.pages().first().and_then(unmarked) else { return Ok(None) };
-        let Header { register, stored, stamp, last_time_us, forgotten, recent, staged, history } =
+        let Header { register, stored, stamp, last_time_us, forgotten, recent, staged, history, holders } =
             Header::decode(first)?;
         let certifier = Certifier { forgotten, ..Certifier::default() };
-        let mut books = Self { register, stored, stamp, history, last_time_us, certifier, staged: BTreeMap::new() };
+        let mut books =
+            Self { register, stored, stamp, history, last_time_us, certifier, holders, staged: BTreeMap::new() };
         recent.into_iter().for_each(|recent| books.certifier.record(recent.commits, recent.keys));
         for (place, transaction) in (1..).zip(staged) {
             books
@@ -79,6 +85,7 @@ impl Books {
             stored: self.stored,
             stamp: self.stamp.clone(),
             history: self.history.clone(),
+            holders: self.holders.clone(),
             last_time_us: self.last_time_us,
             forgotten: self.certifier.forgotten,
             recent: self.certifier.recent.iter().cloned().collect(),
@@ -98,6 +105,25 @@ impl Books {
             time_us: self.last_time_us,
             seed: [&at.random()[..], &self.last_time_us.to_be_bytes()].concat(),
             until_ms: now_us / 1000 + lease_ms,
+        }
+    }
+
+    /// See [`Action::Hold`](crate::protocol::Action::Hold).
+    pub fn hold(&mut self, Holding { holder, locks }: Holding, at: &At<'_>) -> Outcome {
+        let (owner, now_ms) = (owner(at.client(), at.caller()), micros(at) / 1000);
+        let number = match holder {
+            Some(number) if !self.holders.renew(number, &owner, now_ms) => {
+                return Outcome::failed(LockRefusal::Lost.code());
+            }
+            Some(number) => number,
+            None => {
+                self.register.begun += 1;
+                self.register.begun
+            }
+        };
+        match self.holders.set(number, owner, locks, now_ms) {
+            Ok(()) => Outcome { transaction: number, ..Outcome::of(Verdict::Done) },
+            Err(refusal) => Outcome::failed(refusal.code()),
         }
     }
 

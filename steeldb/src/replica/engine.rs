@@ -1,4 +1,4 @@
-//! What the ordered operations do: open transactions, commit their effects, and replace the master.
+//! What the ordered operations do: open transactions, commit their effects, grant advisory locks, and replace the master.
 //!
 //! After a start the database may be ahead of the operations. It then tells what became of each, and nothing is judged
 //! twice.
@@ -21,7 +21,7 @@ use crate::limits::former::AGE_MAX_MS;
 use crate::limits::{LEASE_MS, SPARES};
 use crate::messages::{self, Finish, Outcome, Verdict};
 use crate::postgres::{Connection, DATABASE, Role};
-use crate::protocol::{Action, Operation, Part, Report, Session};
+use crate::protocol::{Action, LockRefusal, Operation, Part, Report, Session};
 use crate::sql::Scope;
 
 /// How an operator has a replica filled from the others.
@@ -60,8 +60,10 @@ impl Engine {
             Ordered::Current(it) => (&it.aborted, &it.renewed[..], it.wants_spares, LEASE_MS),
             Ordered::Former(it) => (&it.aborted, &[][..], it.wants_spares, AGE_MAX_MS),
         };
-        let register = &mut self.books.register;
+        let Books { register, holders, .. } = &mut self.books;
+        aborted.iter().for_each(|holder| holders.release(*holder, &owner));
         for transaction in renewed {
+            holders.renew(*transaction, &owner, now_ms);
             register
                 .open
                 .get_mut(transaction)
@@ -69,6 +71,7 @@ impl Engine {
                 .filter(|open| open.owner == owner)
                 .for_each(|open| open.until_ms = now_ms + LEASE_MS);
         }
+        holders.expire(now_ms);
         let own = aborted.iter().copied().filter(|transaction| register.owned(*transaction, &owner).is_some());
         for transaction in own.chain(register.expired(now_ms)).collect::<Vec<_>>() {
             self.transactions.close(register, transaction).await?;
@@ -86,7 +89,7 @@ impl Engine {
             | Ordered::Former(messages::Operation { action: Some(messages::Action::Depose(term)), .. }) => {
                 Outcome::of(self.books.register.judge_deposal(term, at))
             }
-            Ordered::Current(Operation { action: Some(Action::Stage(Part { transaction, bytes })), .. }) => {
+            Ordered::Current(Operation { action: Some(Action::Stage(Part { transaction, bytes, .. })), .. }) => {
                 match owned(transaction) {
                     Some(_) if self.books.stage(transaction, bytes) => Outcome::of(Verdict::Done),
                     Some(_) => self.close(transaction).await.map(|()| Outcome::failed("53200"))?,
@@ -94,9 +97,13 @@ impl Engine {
                 }
             }
             Ordered::Current(Operation { action: Some(Action::Commit(part)), .. }) => match owned(part.transaction) {
+                _ if part.holder.is_some_and(|holder| !self.books.holders.renew(holder, &owner, now_ms)) => {
+                    Outcome::failed(LockRefusal::Lost.code())
+                }
                 Some(open) => self.commit(database, &open, part, at).await?,
                 None => Outcome::of(Verdict::Conflict),
             },
+            Ordered::Current(Operation { action: Some(Action::Hold(holding)), .. }) => self.books.hold(holding, at),
             Ordered::Former(messages::Operation { action: Some(messages::Action::Finish(finish)), .. }) => {
                 match owned(finish.transaction) {
                     Some(open) => self.finish(database, &open, &finish, at).await?,

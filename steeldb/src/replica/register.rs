@@ -14,7 +14,7 @@ pub struct Register {
     /// How many transactions have written. It names the current snapshot.
     #[prost(uint64, tag = "1")]
     pub commits: u64,
-    /// The number of the newest transaction.
+    /// The number of the newest transaction or holder of advisory locks.
     #[prost(uint64, tag = "2")]
     pub begun: u64,
     /// How often the master has been replaced.

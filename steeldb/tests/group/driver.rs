@@ -35,6 +35,17 @@ impl Driver {
             .unwrap();
     }
 
+    /// For a statement of which nothing shows that it has begun.
+    pub fn cancel_until_answered(&mut self, socket: &Path) -> String {
+        self.stream.set_read_timeout(Some(std::time::Duration::from_secs(2))).unwrap();
+        let answers = (0..60).find_map(|_| {
+            self.cancel(socket);
+            Some(self.answers()).filter(|answers| !answers.is_empty())
+        });
+        self.stream.set_read_timeout(None).unwrap();
+        answers.unwrap_or_default()
+    }
+
     pub fn query(&mut self, sql: &str) -> String {
         self.send(b'Q', &format!("{sql}\0")).answers()
     }

@@ -1,6 +1,7 @@
 //! Four replicas with a real PostgreSQL each, used through the proxy with PostgreSQL's own programs.
 #![allow(clippy::unwrap_used)]
 
+mod advisory;
 mod applications;
 mod contention;
 mod driver;

@@ -149,6 +149,10 @@ impl Group {
         self.members().into_iter().for_each(|member| self.start_replica(member));
     }
 
+    pub fn signal(&self, process: u32, signal: Signal) {
+        kill(Pid::from_raw(self.processes[&process].id() as i32), signal).unwrap();
+    }
+
     fn end(&mut self, member: u32, signal: Signal) {
         let mut child = self.processes.remove(&member).unwrap();
         kill(Pid::from_raw(child.id() as i32), signal).unwrap();

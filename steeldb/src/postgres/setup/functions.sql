@@ -102,6 +102,14 @@ CREATE FUNCTION pg_catalog.gen_random_uuid() RETURNS uuid BEGIN ATOMIC
     FROM steeldb.random_hex() hex;
 END;
 
+-- Advisory locks of sessions. In the place of the call a proxy asks for the key and the time limits. The lock is
+-- taken by an ordered operation.
+
+CREATE FUNCTION steeldb.advisory_key(key int8) RETURNS text STABLE
+    RETURN key::text || ' ' || current_setting('lock_timeout') || ' ' || current_setting('statement_timeout');
+CREATE FUNCTION steeldb.advisory_key(high int4, low int4) RETURNS text STABLE
+    RETURN steeldb.advisory_key((high::int8 << 32) | (low::int8 & 4294967295)) || ' pair';
+
 -- Settings. No transaction commits on a client's connection, so `steeldb.session` notes those that outlast it, and the
 -- proxy sends them with the next one.
 

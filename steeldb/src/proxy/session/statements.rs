@@ -9,6 +9,7 @@ use super::{HELD_BYTES_MAX, Session, check_held, no_statement};
 use crate::limits::SCRIPT_BYTES_MAX;
 use crate::messages::{self, Mode};
 use crate::protocol::{Answer, Report, Step};
+use crate::proxy::advisory::{self, Call};
 use crate::proxy::cursors;
 use crate::proxy::local::{self, Local, Modes};
 use crate::proxy::tolerant::{self, Tolerant};
@@ -33,6 +34,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
         let is_run = statement.mode() == Mode::Run;
         if let Some(local) = local::parse(&statement.sql)? {
             return if is_run { self.run_local(local).await.map(Answer::tagged) } else { Ok(Answer::default()) };
+        }
+        if let Some(call) = Call::parse(&statement.sql) {
+            return self.run_locking(call, statement).await;
         }
         let first = sql::first_words(&statement.sql, 2);
         let first: Vec<&str> = first.iter().map(String::as_str).collect();
@@ -91,6 +95,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
                     statement.sql.replace_range(range, "");
                 }
             }
+            ["select", _] if is_run && advisory::unlocks_all(&statement.sql) => {
+                let answer = self.send(statement).await?;
+                if !answer.rows.is_empty() {
+                    self.block.advisory_locks.release_all().await;
+                }
+                return Ok(answer);
+            }
             ["close", "all"] if is_run => self.cursors.clear(),
             ["copy", _] if is_run => return self.copy(statement).await,
             _ => {}
@@ -148,6 +159,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
             Local::DiscardAll => {
                 self.block.session = crate::protocol::Session { settings: self.startup.clone(), ..Default::default() };
                 self.cursors.clear();
+                self.block.advisory_locks.release_all().await;
                 (None, self.deallocate(None).map(|_| "DISCARD ALL")?)
             }
             Local::DiscardSequences => {

@@ -12,7 +12,7 @@ use super::Transaction;
 use crate::effects::Effects;
 use crate::limits::PART_BYTES;
 use crate::messages::Verdict;
-use crate::protocol::{Action, Endorsement, Part, Reply, Report, Request, Session, Status, Step, Wish};
+use crate::protocol::{Action, Endorsement, LockRefusal, Part, Reply, Report, Request, Session, Status, Step, Wish};
 use crate::proxy::ballot::{Ballot, Finding};
 use crate::proxy::order::LINGER;
 use crate::sql::{self, Scope};
@@ -24,8 +24,8 @@ const LATE_AFTER: Duration = Duration::from_millis(250);
 type Agreed = (Option<Endorsement>, Vec<(u32, Bytes)>);
 
 impl Transaction {
-    /// Gives what outlasts it.
-    pub async fn commit(mut self) -> Result<Session, Report> {
+    /// Gives what outlasts it. It writes only while the advisory locks of this holder last.
+    pub async fn commit(mut self, holder: Option<u64>) -> Result<Session, Report> {
         if let Some((_, session)) = self.rehearsed.take().filter(|(steps, _)| *steps == self.steps) {
             self.abort_within = Some(LINGER);
             return Ok(session);
@@ -40,7 +40,7 @@ impl Transaction {
         let mut effects = Bytes::from(effects.encode_to_vec());
         let (transaction, order) = (self.begun.transaction, self.group.order.clone());
         let outcome = loop {
-            let part = Part { transaction, bytes: effects.split_to(effects.len().min(PART_BYTES)) };
+            let part = Part { transaction, bytes: effects.split_to(effects.len().min(PART_BYTES)), holder };
             if effects.is_empty() {
                 let unknown = |why| Report::new("08007", format!("{why}; the transaction may or may not commit"));
                 break order.invoke(Action::Commit(part)).await.map_err(unknown)?;
@@ -50,6 +50,9 @@ impl Transaction {
                 break outcome;
             }
         };
+        if outcome.code == LockRefusal::Lost.code() {
+            return Err(LockRefusal::Lost.report());
+        }
         self.abort_within = None;
         match outcome.verdict() {
             Verdict::Done => self.group.records().on_write(self.master),

@@ -1,0 +1,63 @@
+//! The advisory locks of connections, as proxies ask for them.
+
+use prost::Message;
+
+use super::Report;
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Message)]
+pub struct AdvisoryLock {
+    #[prost(sint64, tag = "1")]
+    pub key: i64,
+    /// Whether the key was given as two halves, which makes it another lock.
+    #[prost(bool, tag = "2")]
+    pub is_pair: bool,
+    #[prost(bool, tag = "3")]
+    pub is_shared: bool,
+}
+
+/// All locks that a connection is to have from now on.
+#[derive(Clone, PartialEq, Message)]
+pub struct Holding {
+    /// None if it has had none. No transaction has the number of a holder.
+    #[prost(uint64, optional, tag = "1")]
+    pub holder: Option<u64>,
+    #[prost(message, repeated, tag = "2")]
+    pub locks: Vec<AdvisoryLock>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LockRefusal {
+    Held,
+    /// Only by connections whose proxies are silent. A few seconds will tell whether they are gone.
+    Expiring,
+    TooMany,
+    /// The locks that the connection had have expired.
+    Lost,
+}
+
+impl LockRefusal {
+    pub const fn code(self) -> &'static str {
+        match self {
+            Self::Held => "55P03",
+            Self::Expiring => "55006",
+            Self::TooMany => "53400",
+            Self::Lost => "55000",
+        }
+    }
+
+    pub fn of(code: &str) -> Self {
+        [Self::Held, Self::Expiring, Self::TooMany].into_iter().find(|it| it.code() == code).unwrap_or(Self::Lost)
+    }
+
+    pub fn report(self) -> Report {
+        let (message, hint) = match self {
+            Self::Held | Self::Expiring => ("another connection has this advisory lock", "Try again."),
+            Self::TooMany => ("too many advisory locks are held", "Release some."),
+            Self::Lost => (
+                "this connection has lost its advisory locks, because its proxy did not reach the replicas",
+                "Connect again or call pg_advisory_unlock_all(), and take them anew.",
+            ),
+        };
+        Report::new(self.code(), message).with_hint(hint)
+    }
+}

@@ -1,0 +1,196 @@
+//! The advisory locks of one connection, and the statements that take and release them.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::order::Order;
+use crate::messages::Verdict;
+use crate::protocol::{Action, AdvisoryLock, Holding, LockRefusal, Report};
+use crate::sql::{self, Class, Token, Tokens};
+
+/// A statement that only calls a function for the advisory locks of sessions.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Call {
+    pub function: Function,
+    pub is_shared: bool,
+    /// The statement that gives the key in its place, as a column of the same name.
+    pub key_query: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Function {
+    Lock,
+    TryLock,
+    Unlock,
+}
+
+/// The lock that a call means, and the settings that end a wait for it.
+pub struct LockRequest {
+    pub lock: AdvisoryLock,
+    pub lock_timeout: Option<Duration>,
+    pub statement_timeout: Option<Duration>,
+}
+
+/// Dropping it releases them.
+pub struct AdvisoryLocks {
+    order: Order,
+    /// The number by which the replicas know them, while there are any.
+    holder: Option<u64>,
+    /// How often each was taken.
+    counts: BTreeMap<AdvisoryLock, u64>,
+}
+
+/// Stands for a holder of which it is not known what the replicas have. They have none with this number.
+const GIVEN_UP: u64 = u64::MAX;
+
+impl Call {
+    pub fn parse(sql: &str) -> Option<Self> {
+        let (name, rest) = lone_call(sql)?;
+        let called = name.name();
+        let plain = called.strip_suffix("_shared");
+        let function = match plain.unwrap_or(&called) {
+            "pg_advisory_lock" => Function::Lock,
+            "pg_try_advisory_lock" => Function::TryLock,
+            "pg_advisory_unlock" => Function::Unlock,
+            _ => return None,
+        };
+        let outer: Vec<Token> = sql::outer_tokens(rest).filter(|token| !token.is(";")).take(4).collect();
+        let is_name = |token: &Token| matches!(token.class, Class::Word | Class::QuotedName);
+        let (end, column) = match outer[..] {
+            [end] => (end, name),
+            [end, alias] if is_name(&alias) && !alias.is_any(&["isnull", "notnull"]) => (end, alias),
+            [end, word, alias] if word.is("as") && is_name(&alias) => (end, alias),
+            _ => return None,
+        };
+        let key_query = format!("SELECT steeldb.advisory_key{} AS {}", &rest[..end.end()], column.text);
+        Some(Self { function, is_shared: plain.is_some(), key_query })
+    }
+
+    /// From the value of `key_query`.
+    pub fn request(&self, value: &[u8]) -> Option<LockRequest> {
+        let mut words = str::from_utf8(value).ok()?.split(' ');
+        let (key, lock_timeout, statement_timeout) =
+            (words.next()?.parse().ok()?, time_limit(words.next()?), time_limit(words.next()?));
+        let lock = AdvisoryLock { key, is_pair: words.next().is_some(), is_shared: self.is_shared };
+        Some(LockRequest { lock, lock_timeout, statement_timeout })
+    }
+}
+
+/// From a time as PostgreSQL shows it. Zero has no unit, and is no limit.
+fn time_limit(shown: &str) -> Option<Duration> {
+    let (number, unit) = shown.split_at(shown.find(|it: char| !it.is_ascii_digit())?);
+    let units = [("ms", 1), ("s", 1000), ("min", 60_000), ("h", 3_600_000), ("d", 86_400_000)];
+    let (_, millis) = units.into_iter().find(|(name, _)| *name == unit)?;
+    Some(Duration::from_millis(millis) * number.parse().ok()?)
+}
+
+pub fn unlocks_all(sql: &str) -> bool {
+    lone_call(sql).is_some_and(|(name, _)| name.name() == "pg_advisory_unlock_all")
+}
+
+/// The function that a SELECT begins with, and the text from its parenthesis on.
+fn lone_call(sql: &str) -> Option<(Token<'_>, &str)> {
+    let mut tokens = Tokens::new(sql).peekable();
+    tokens.next_if(|token| token.is("select"))?;
+    if tokens.next_if(|token| token.is_any(&["pg_catalog", "\"pg_catalog\""])).is_some() {
+        tokens.next_if(|token| token.is("."))?;
+    }
+    let name = tokens.next()?;
+    Some((name, &sql[tokens.next_if(|token| token.is("("))?.start..]))
+}
+
+impl AdvisoryLocks {
+    pub const fn new(order: Order) -> Self {
+        Self { order, holder: None, counts: BTreeMap::new() }
+    }
+
+    /// A commit names it, and fails if the locks have expired.
+    pub const fn holder(&self) -> Option<u64> {
+        self.holder
+    }
+
+    /// Asks once.
+    pub async fn take(&mut self, lock: AdvisoryLock) -> Result<Result<(), LockRefusal>, Report> {
+        let mut counts = self.counts.clone();
+        *counts.entry(lock).or_default() += 1;
+        self.hold(counts).await
+    }
+
+    /// False if the connection does not have it.
+    pub async fn release(&mut self, lock: AdvisoryLock) -> Result<bool, Report> {
+        let mut counts = self.counts.clone();
+        let Some(count) = counts.remove(&lock) else { return Ok(false) };
+        counts.extend((count > 1).then_some((lock, count - 1)));
+        let released = self.hold(counts.clone()).await;
+        if !matches!(released, Ok(Ok(()))) {
+            // The application is told of the loss, and is rid of it with its last lock.
+            self.counts = counts;
+            self.give_up();
+        }
+        released?.map(|()| true).map_err(LockRefusal::report)
+    }
+
+    pub async fn release_all(&mut self) {
+        if self.holder.is_some() {
+            // If this fails, they end with the next operation or with their lease.
+            _ = self.hold(BTreeMap::new()).await;
+            self.counts.clear();
+            self.give_up();
+        }
+    }
+
+    async fn hold(&mut self, counts: BTreeMap<AdvisoryLock, u64>) -> Result<Result<(), LockRefusal>, Report> {
+        let holding = Holding { holder: self.holder, locks: counts.keys().copied().collect() };
+        let outcome = self.order.invoke(Action::Hold(holding)).await.map_err(|why| {
+            // It may still be executed, also after a later one.
+            self.give_up();
+            Report::new("08006", why)
+        })?;
+        if outcome.verdict() != Verdict::Done {
+            return Ok(Err(LockRefusal::of(&outcome.code)));
+        }
+        self.holder = (!counts.is_empty()).then_some(outcome.transaction);
+        match self.holder {
+            Some(holder) => self.order.enter(holder),
+            None => self.order.leave(outcome.transaction, None),
+        }
+        self.counts = counts;
+        Ok(Ok(()))
+    }
+
+    /// Ends the locks at the replicas. While the application believes that it has some, it cannot commit.
+    fn give_up(&mut self) {
+        if let Some(holder) = std::mem::replace(&mut self.holder, (!self.counts.is_empty()).then_some(GIVEN_UP)) {
+            self.order.leave(holder, Some(Duration::ZERO));
+        }
+    }
+}
+
+impl Drop for AdvisoryLocks {
+    fn drop(&mut self) {
+        self.give_up();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_statement_that_does_nothing_else_is_a_call() {
+        let parsed = |sql| Call::parse(sql).map(|call| (call.function, call.is_shared, call.key_query));
+        let query = |rest: &str| format!("SELECT steeldb.advisory_key{rest}");
+        assert_eq!(
+            parsed("/* a */ Select PG_CATALOG.pg_try_advisory_lock (hashtext(')'), $1) as \"Got\"; -- b"),
+            Some((Function::TryLock, false, query("(hashtext(')'), $1) AS \"Got\"")))
+        );
+        assert_eq!(
+            parsed("SELECT pg_advisory_unlock_shared(1)"),
+            Some((Function::Unlock, true, query("(1) AS pg_advisory_unlock_shared")))
+        );
+        for rest in ["(k) FROM t", "(1), 2", "(1) WHERE false", "(1)::text", "(1) ISNULL", "(1", ""] {
+            assert_eq!(Call::parse(&format!("SELECT pg_advisory_lock{rest}")), None, "{rest}");
+        }
+        assert_eq!(parsed("SELECT pg_advisory_xact_lock(1)"), None);
+    }
+}

@@ -1,0 +1,96 @@
+//! The advisory locks of sessions, with which tools for migrations exclude each other.
+
+use nix::sys::signal::Signal;
+
+use crate::support::{Group, PROXY, PROXY_TO_ALL};
+
+#[test]
+#[ignore = "long tier: slow"]
+fn an_advisory_lock_has_one_holder_among_all_proxies() {
+    let Some(mut group) = Group::start() else {
+        return skips::missing("steeldb's advisory locks: PostgreSQL 15 or later is not installed");
+    };
+    they_are_counted_and_have_modes(&group);
+    a_driver_gets_the_types_and_formats_of_postgres(&group);
+    a_waiter_sees_what_the_last_holder_has_done(&group);
+    a_wait_ends_with_a_timeout_or_a_cancellation(&group);
+    they_outlast_a_migration_and_a_restart(&mut group);
+    a_connection_that_has_lost_its_lock_cannot_write(&group);
+}
+
+const TRY: &str = "SELECT pg_try_advisory_lock(1)";
+const UNLOCK: &str = "SELECT pg_advisory_unlock(1)";
+
+fn they_are_counted_and_have_modes(group: &Group) {
+    let (mut one, mut other) = (group.connect(), group.connect_to(PROXY_TO_ALL));
+    assert_eq!(one.ok(&format!("BEGIN; {TRY}; {TRY}; ROLLBACK; {UNLOCK}")), "t t t");
+    assert_eq!(other.ok(&format!("{TRY}; {UNLOCK}; SELECT pg_try_advisory_lock(0, 1)")), "f f t");
+    assert_eq!([one.ok(UNLOCK), other.ok(TRY)], ["t", "t"]);
+    let shared = "SELECT pg_try_advisory_lock_shared(hashtext('a'))";
+    assert_eq!([one.ok(shared), other.ok(shared)], ["t", "t"]);
+    assert_eq!(one.ok("SELECT pg_try_advisory_lock(hashtext('a')); SELECT pg_try_advisory_lock(NULL)").trim(), "f");
+    other.ok("SELECT pg_advisory_unlock_all()");
+    assert_eq!(one.ok(&format!("{TRY}; SELECT pg_try_advisory_lock(hashtext('a'))")), "t t");
+    one.ok("DISCARD ALL");
+    assert_eq!(other.ok(TRY), "t");
+    assert_eq!(one.code("SELECT 1, pg_try_advisory_lock(2)"), "42501");
+    drop(other);
+    group.await_that("the lock ends with its connection", || one.ok(TRY) == "t");
+    one.ok(UNLOCK);
+}
+
+fn a_driver_gets_the_types_and_formats_of_postgres(group: &Group) {
+    let mut driver = group.driver();
+    assert_eq!(driver.parse("SELECT pg_try_advisory_lock($1) AS got").describe().sync(), "1 t T");
+    assert_eq!(driver.last[&b't'], b"\0\x01\0\0\0\x14");
+    assert_eq!(driver.last[&b'T'], b"\0\x01got\0\0\0\0\0\0\0\0\0\0\x10\0\x01\xff\xff\xff\xff\0\0");
+    // The key 5 as text, and a binary result.
+    driver.send(b'B', "p\0\0\0\0\0\x01\0\0\0\x015\0\x01\0\x01");
+    assert_eq!(driver.fetch_one().sync(), "2 D C");
+    assert_eq!(driver.last[&b'D'], b"\0\x01\0\0\0\x01\x01");
+    assert_eq!(group.connect().ok("SELECT pg_try_advisory_lock(5)"), "f");
+}
+
+fn a_waiter_sees_what_the_last_holder_has_done(group: &Group) {
+    let (mut one, mut other) = (group.connect(), group.connect_to(PROXY_TO_ALL));
+    one.ok("SELECT pg_advisory_lock(1)");
+    other.ok("SET lock_timeout = 0");
+    other.send("BEGIN; SELECT pg_advisory_lock(1); SELECT count(*) FROM versions; COMMIT");
+    one.ok("CREATE TABLE versions (k int)");
+    one.ok(&format!("INSERT INTO versions VALUES (1); COMMIT; {UNLOCK}"));
+    assert_eq!(other.receive().0.trim(), "1");
+    assert_eq!(other.ok(UNLOCK), "t");
+}
+
+fn a_wait_ends_with_a_timeout_or_a_cancellation(group: &Group) {
+    let (mut holder, mut waiter) = (group.connect(), group.driver());
+    holder.ok(TRY);
+    for (setting, code) in [("lock_timeout", "55P03"), ("statement_timeout", "57014")] {
+        let wait = format!("SET lock_timeout = 0; SET LOCAL {setting} = '2s'; SELECT pg_advisory_lock(1)");
+        assert_eq!(waiter.query(&wait), format!("C C {code}"));
+    }
+    waiter.query("SET lock_timeout = 0");
+    waiter.send(b'Q', "SELECT pg_advisory_lock(1)\0");
+    assert_eq!(waiter.cancel_until_answered(&group.socket()), "57014");
+    holder.ok(UNLOCK);
+}
+
+fn they_outlast_a_migration_and_a_restart(group: &mut Group) {
+    let mut holder = group.connect();
+    assert_eq!(holder.ok(&format!("{TRY}; ALTER TABLE versions ADD note text")), "t");
+    group.restart_all();
+    group.await_health();
+    assert_eq!(group.connect_to(PROXY_TO_ALL).ok(TRY), "f");
+    assert_eq!(holder.ok(&format!("INSERT INTO versions VALUES (2); {UNLOCK}")), "t");
+}
+
+fn a_connection_that_has_lost_its_lock_cannot_write(group: &Group) {
+    let (mut former, mut next) = (group.connect_to(PROXY_TO_ALL), group.connect_to(PROXY));
+    assert_eq!(former.ok(TRY), "t");
+    group.signal(PROXY_TO_ALL, Signal::SIGSTOP);
+    next.ok("SET lock_timeout = 0; SELECT pg_advisory_lock(1)");
+    group.signal(PROXY_TO_ALL, Signal::SIGCONT);
+    let write = "INSERT INTO versions VALUES (3)";
+    assert_eq!([former.code(write), former.code(TRY), former.code(write), former.code(UNLOCK)], ["55000"; 4]);
+    assert_eq!([next.ok("SELECT count(*) FROM versions"), former.ok(write)], ["2", ""]);
+}
