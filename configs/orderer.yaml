@@ -107,7 +107,7 @@ FileLedger:
   Location: /var/hyperledger/production/orderer
 
 # Health, metrics, log levels and version, over HTTP. With TLS, /metrics and /logspec need a client certificate.
-# /healthz, /readyz and /version need one only with ClientAuthRequired.
+# /healthz, /readyz, /ok-to-stop and /version need one only with ClientAuthRequired.
 Operations:
   # Where probes and Prometheus connect. Default: not served.
   ListenAddress: 127.0.0.1:8443

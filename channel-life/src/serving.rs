@@ -17,8 +17,10 @@
 mod consenter;
 mod evidence;
 mod lag;
+mod need;
 mod reason;
 mod relay;
+mod signatures;
 #[cfg(test)]
 mod tests;
 mod verdict;
@@ -31,6 +33,8 @@ use self::consenter::Progress;
 pub use self::evidence::{
     Claim, Consenter, Evidence, Follower, Group, Heights, Member, Presence, Relay, Role, Sources,
 };
+pub use self::need::Need;
+use self::need::Others;
 pub use self::reason::Reason;
 use self::relay::Pace;
 pub use self::verdict::{Obstacle, Verdict};
@@ -49,6 +53,8 @@ pub struct Judge {
     is_returning: bool,
     has_served: bool,
     progress: Option<Progress>,
+    others: Others,
+    need: Option<Need>,
     pace: Pace,
     group: Option<GroupId>,
     /// When the move began that clients are waiting for.
@@ -71,6 +77,8 @@ impl Judge {
             is_returning: false,
             has_served: false,
             progress: None,
+            others: Others::default(),
+            need: Some(Need::Unknown),
             pace: Pace::default(),
             group: None,
             moving_since: None,
@@ -122,7 +130,14 @@ impl Judge {
         self.warns_frontends = self.unserved_since.is_some() && (self.warns_frontends || is_lasting);
         self.has_served |= self.verdict == Verdict::Serving;
         self.is_returning &= !self.verdict.is_well();
+        self.note_need(now, &evidence.role);
         &self.verdict
+    }
+
+    /// Why the channel may stop if the node does, as of the last verdict.
+    #[must_use]
+    pub const fn need(&self) -> Option<&Need> {
+        self.need.as_ref()
     }
 
     /// Is the node still on its way back into the channel after its start? Operators who restart one node after another
@@ -162,6 +177,19 @@ impl Judge {
         self.pace.wants_blocks(now)
     }
 
+    fn note_need(&mut self, now: Duration, role: &Role<'_>) {
+        self.need = match role {
+            Role::Consenter(consenter) if self.verdict == Verdict::Serving => {
+                consenter.group.and_then(|group| self.others.need(now, group, consenter))
+            }
+            Role::Relay(_) | Role::Follower(Follower { is_member: false, .. }) => None,
+            _ => {
+                self.others = Others::default();
+                Some(Need::Unknown)
+            }
+        };
+    }
+
     fn note_move(&mut self, now: Duration, role: &Role<'_>) {
         let (has_left, has_arrived) = match role {
             Role::Consenter(consenter) => {
@@ -176,6 +204,7 @@ impl Judge {
             }
         };
         if has_arrived {
+            self.others = Others::default();
             self.pace.on_new_group();
             self.progress.iter_mut().for_each(Progress::on_new_group);
         }

@@ -2,8 +2,8 @@
 //! It has health, readiness, log levels, version, metrics and a status page.
 //!
 //! Every answer comes from one [`Snapshot`], taken on request, so an unused endpoint costs nothing. `/healthz`,
-//! `/readyz` and `/version` need no client certificate, because probes have none; with TLS all other paths do. See
-//! fabric-channel/CONTRACT.md#operations-endpoint.
+//! `/readyz`, `/ok-to-stop` and `/version` need no client certificate, because probes have none; with TLS all other paths
+//! do. See fabric-channel/CONTRACT.md#operations-endpoint.
 
 pub(crate) mod certificate_expiry;
 pub mod disk_space;

@@ -1,9 +1,7 @@
 //! Finds what keeps a consenter from serving a channel.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use fabric_channel::ChannelConfig;
 use fabric_proto::ChannelId;
 use mod_smart::{InstanceId, ReplicaId, Voters};
 
@@ -11,9 +9,9 @@ use super::OVERDUE;
 use super::evidence::{Consenter, Group, Heights, Presence};
 use super::lag::Lag;
 use super::reason::Reason;
+use super::signatures::{Memo, Signatures};
 use super::verdict::Obstacle;
 use crate::report::MemberReport;
-use crate::{Signers, guard};
 
 /// Whether each stage of a block's path keeps up with the one before it.
 #[derive(Debug, Default)]
@@ -29,22 +27,13 @@ pub(super) struct Progress {
     /// Since when requests have waited behind this delivered instance. The replica's own clock cannot tell: it pauses
     /// while the disk hangs.
     waiting: Option<(Duration, InstanceId)>,
-    /// Evaluating a policy is too slow for every judgement of every channel.
-    signing: Option<Signing>,
-}
-
-#[derive(Debug)]
-struct Signing {
-    config: Arc<ChannelConfig>,
-    signers: Arc<Signers>,
-    willing: Voters,
-    obstacle: Option<Obstacle>,
+    signing: Memo<Option<Obstacle>>,
 }
 
 impl Progress {
     /// The instances and members of another group have nothing to do with those before.
     pub(super) fn on_new_group(&mut self) {
-        (self.execution, self.waiting, self.signing) = (Lag::default(), None, None);
+        (self.execution, self.waiting, self.signing) = (Lag::default(), None, Memo::default());
     }
 
     /// The first obstacle, where a cause comes before its effects. A block was last certified `quiet_for` ago.
@@ -110,19 +99,8 @@ impl Progress {
         if consenter.has_moved {
             return None;
         }
-        let Consenter { config, signers, .. } = consenter;
-        let id = config.channel_id();
-        let willing = group.those(|report| report.channels.contains(id) && !group.is_contradicted_by(report, id));
-        let is_same = |known: &Signing| {
-            Arc::ptr_eq(&known.config, config) && Arc::ptr_eq(&known.signers, signers) && known.willing == willing
-        };
-        let signing = self.signing.take().filter(is_same).unwrap_or_else(|| Signing {
-            config: Arc::clone(config),
-            signers: Arc::clone(signers),
-            willing,
-            obstacle: uncertifiable(group, config, signers, willing),
-        });
-        self.signing.insert(signing).obstacle.clone()
+        let willing = group.those(|report| group.signs(report, consenter.config.channel_id()));
+        self.signing.get(consenter, willing, || uncertifiable(group, &Signatures::of(group, consenter), willing))
     }
 }
 
@@ -173,23 +151,12 @@ fn not_voting(group: &Group) -> Option<Obstacle> {
 }
 
 /// Why the signatures of the `willing` members would not certify a block.
-fn uncertifiable(group: &Group, config: &ChannelConfig, signers: &Signers, willing: Voters) -> Option<Obstacle> {
-    let consenters = || group.view.replicas().zip(config.consenters());
-    let judged: Vec<_> = consenters()
-        .map(|(replica, member)| (replica, member.id, guard::signature_counts(config, signers, member)))
-        .collect();
-    let suffice = |is_among: &dyn Fn(ReplicaId) -> bool| {
-        let valid = || judged.iter().filter(|(replica, _, counts)| counts.is_ok() && is_among(*replica));
-        let ids: Vec<u32> = valid().map(|(_, id, _)| *id).collect();
-        group.view.is_delivery_quorum(valid().map(|(replica, ..)| *replica).collect())
-            && guard::can_certify(config, signers, &ids)
-    };
-    if suffice(&|replica| willing.contains(replica)) {
+fn uncertifiable(group: &Group, signatures: &Signatures<'_>, willing: Voters) -> Option<Obstacle> {
+    if signatures.suffice(willing) {
         return None;
     }
-    let invalid = judged.iter().filter_map(|(_, id, counts)| Some(format!("; node {id}: {}", counts.as_ref().err()?)));
-    let invalid: String = invalid.collect();
-    if !suffice(&|_| true) {
+    let invalid = &signatures.flaws;
+    if !signatures.suffice(group.view.replicas().collect()) {
         let what = format!("the signatures of all its consenters together do not certify a block{invalid}");
         return Some(Obstacle::new(Reason::Policy, what));
     }
@@ -214,6 +181,11 @@ impl Group {
         members.filter(|(_, member)| counts(&member.presence)).map(|(replica, _)| replica).collect()
     }
 
+    /// Does the sender of the report sign the blocks of our chain of this channel?
+    pub(super) fn signs(&self, report: &MemberReport, channel: &ChannelId) -> bool {
+        report.channels.contains(channel) && !self.is_contradicted_by(report, channel)
+    }
+
     fn is_contradicted_by(&self, report: &MemberReport, channel: &ChannelId) -> bool {
         self.report(self.me).is_some_and(|own| own.contradicts(report, channel))
     }
@@ -225,7 +197,7 @@ impl Group {
         }
     }
 
-    fn names_outside(&self, voters: Voters) -> String {
+    pub(super) fn names_outside(&self, voters: Voters) -> String {
         let others = self.view.replicas().zip(&self.members).filter(|(replica, _)| !voters.contains(*replica));
         others.map(|(_, member)| format!("node {}", member.id)).collect::<Vec<_>>().join(", ")
     }

@@ -132,6 +132,47 @@ fn members_on_another_branch_do_not_count_and_one_of_them_stops_nothing() {
 }
 
 #[test]
+fn a_node_may_stop_only_while_the_others_do_enough_work() {
+    let faults: [fn(&mut World); 5] = [
+        |world| world.leaves(3),
+        |world| world.says(3, |it| it.votes = false),
+        |world| world.says(3, |it| it.channels.clear()),
+        |world| world.says(3, |it| it.delivered = InstanceId(19)),
+        |world| [(1, 1), (3, 2)].into_iter().for_each(|(id, hash)| world.has_block_9(id, hash)),
+    ];
+    for fault in faults {
+        let mut world = World::serving();
+        assert_eq!(world.judge.need(), None);
+        fault(&mut world);
+        assert_eq!(world.after(15), "serving");
+        assert_eq!(world.judge.need(), Some(&Need::Without("node 3".to_owned())));
+    }
+}
+
+#[test]
+fn a_member_that_returns_counts_for_a_stop_only_when_it_has_caught_up() {
+    let mut world = World::serving();
+    let before = world.group.members[2].presence.clone();
+    world.leaves(3);
+    world.after(1);
+    world.group.members[2].presence = before;
+    world.says(3, |it| it.delivered = InstanceId(5));
+    world.after(0);
+    assert!(world.judge.need().is_some());
+    world.says(3, |it| it.delivered = InstanceId(20));
+    world.after(0);
+    assert_eq!(world.judge.need(), None);
+}
+
+#[test]
+fn a_node_that_does_not_serve_promises_nothing_about_its_stop() {
+    let mut world = World::serving();
+    world.group.has_pending = true;
+    assert_eq!(world.after(15), "waiting standstill");
+    assert_eq!(world.judge.need(), Some(&Need::Unknown));
+}
+
+#[test]
 fn members_of_an_earlier_release_count_as_voting_and_signing() {
     let mut world = World::starting();
     world.group.members[1..].iter_mut().for_each(|member| member.presence = Presence::Linked);

@@ -1,8 +1,8 @@
-//! The answers of `/readyz` (docs/monitoring.md#readiness).
+//! The answers of `/readyz` and `/ok-to-stop` (docs/monitoring.md#readiness).
 //!
 //! They are views of the verdicts on the node's channels. A load balancer asks whether the node is of any use to
-//! clients, so one stuck channel does not fail that question. An operator who is about to stop the next node asks for
-//! all channels.
+//! clients, so one stuck channel does not fail that question. An operator who has started a node asks for all
+//! channels.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -100,6 +100,14 @@ pub fn readiness(snapshot: &Snapshot) -> Vec<Component> {
         Component::new(format!("channel {name}"), Vec::from_iter(reason))
     });
     machine(snapshot).into_iter().chain(groups).chain(channels).collect()
+}
+
+/// For each channel, whether it would go on without this node.
+pub(super) fn needs(snapshot: &Snapshot) -> Vec<Component> {
+    let Some(services) = ServiceReport::all_in(&snapshot.node.client_side) else {
+        return vec![Component::new("channels".to_owned(), vec!["this program does not judge them".to_owned()])];
+    };
+    services.into_iter().map(|it| Component::new(format!("channel {}", it.channel), Vec::from_iter(it.need))).collect()
 }
 
 /// They keep no client away, but an operator from the next node.

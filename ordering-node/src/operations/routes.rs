@@ -9,7 +9,7 @@ use axum::routing::{any, get};
 use axum::{Json, Router, middleware};
 use serde::{Deserialize, Serialize};
 
-use super::readiness::Question;
+use super::readiness::{Question, needs};
 use super::report::rfc3339;
 use super::{Component, FailedCheck, Operations, health, metrics, page};
 use crate::operations::http_server::{read_body, require_certificate};
@@ -27,6 +27,7 @@ pub fn router(operations: Operations) -> Router {
     Router::new()
         .route("/healthz", get(on_healthz))
         .route("/readyz", get(on_readyz))
+        .route("/ok-to-stop", get(on_ok_to_stop))
         .route("/version", any(on_version))
         .merge(protected.route_layer(middleware::from_fn(require_certificate)))
         .with_state(operations)
@@ -64,6 +65,14 @@ async fn on_readyz(State(operations): State<Operations>, uri: Uri) -> Response {
     let snapshot = operations.observed.snapshot();
     let (is_ready, components) = Question::of(uri.query().unwrap_or_default()).answer(&snapshot);
     let (code, status) = verdict(is_ready);
+    uncached((code, Json(Readiness { status, time: rfc3339(snapshot.time), components })))
+}
+
+/// It has a path of its own, because earlier releases would ignore a parameter of `/readyz` and say yes.
+async fn on_ok_to_stop(State(operations): State<Operations>) -> Response {
+    let snapshot = operations.observed.snapshot();
+    let components = needs(&snapshot);
+    let (code, status) = verdict(components.iter().all(|part| part.ready));
     uncached((code, Json(Readiness { status, time: rfc3339(snapshot.time), components })))
 }
 

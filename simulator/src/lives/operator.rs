@@ -6,6 +6,7 @@ mod levels;
 mod migration;
 mod outages;
 mod renewal;
+mod stopping;
 mod updates;
 
 use std::num::NonZeroU32;
@@ -70,6 +71,7 @@ impl World {
             self.settle()?;
             self.take_a_procedure(&mut drawer, has_frontends, procedures_per_update)?;
         }
+        self.stop_the_next_node(&mut drawer)?;
         if !self.is_below_guard() && self.random.u8(..4) == 0 {
             self.shrink_to_one(&ChannelId::new("a").map_err(mishap)?)?;
         }

@@ -33,6 +33,7 @@ fn channels_go_on_whatever_their_operator_does_by_the_manual() {
         "remedies taken",
         "sites restored without their journals",
         "state transfers",
+        "stops held back by a node that does no work",
         "takeovers that failed at a node",
     ];
     assert!(rare.iter().all(|what| summary.counts.contains_key(what)), "{}", summary.report());

@@ -282,6 +282,30 @@ async fn a_node_that_lacks_one_of_its_channels_holds_up_a_runbook_until_that_is_
     orderers.wait_until_ready(1).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_is_ready_and_has_forgotten_a_group_holds_up_the_stop_of_the_next() {
+    let mut orderers = Orderers::prepare_with_spare_keys(5).await;
+    orderers.turn_to(OTHER, orderers.genesis_of(OTHER));
+    orderers.start_and_join(&[1, 2, 3, 4]).await;
+    let mut sent = orderers.order(1, 5).await;
+    let may_stop = async |orderers: &Orderers| Ok(get(orderers.operations(2), "/ok-to-stop").await.status == 200);
+    wait_until("node 2 may stop", async || may_stop(&orderers).await).await.unwrap();
+
+    orderers.kill(1);
+    orderers.wipe(1);
+    orderers.start_again(1).await;
+    assert_eq!(join(orderers.admin(1), &orderers.bft_genesis(&[1])).await.status, 201);
+    orderers.wait_until_ready(1).await;
+    assert_eq!(orderers.wait_for_page(1, "/ok-to-stop", "pauses whenever this node is away").await, 503);
+    assert_eq!(orderers.wait_for_page(2, "/ok-to-stop", "do no work for it (node 1)").await, 503);
+
+    assert_eq!(join(orderers.admin(1), &orderers.genesis).await.status, 201);
+    wait_until("node 2 may stop again", async || may_stop(&orderers).await).await.unwrap();
+    orderers.kill(2);
+    sent.extend(orderers.order(3, 5).await);
+    orderers.check_chain_at(&[1, 3, 4], &sent).await;
+}
+
 impl Orderers {
     /// Joins a second channel of the same nodes, and gives its user.
     async fn join_other(&self) -> EnvelopeFactory {

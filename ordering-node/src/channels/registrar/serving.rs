@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
-use channel_life::serving::{Group, Judge, Verdict};
+use channel_life::serving::{Group, Judge, Need, Verdict};
 use fabric_proto::ChannelId;
 use mod_smart::GroupId;
 use ordering_frontend::channels::{Channel, Outage};
@@ -40,6 +40,8 @@ pub(crate) struct Service {
     pub(crate) verdict: Verdict,
     /// See [`Judge::is_returning`].
     pub(crate) is_returning: bool,
+    /// See [`Judge::need`].
+    pub(crate) need: Option<Need>,
 }
 
 /// One look at some channels, which asks each of their groups once.
@@ -141,7 +143,7 @@ impl<'a> Round<'a> {
             Standing::Follower(_) | Standing::Other(_) => {}
         }
         info.status = info::status(judge, &evidence, &standing);
-        Some(Service { info, verdict, is_returning: judge.is_returning(now) })
+        Some(Service { info, verdict, is_returning: judge.is_returning(now), need: judge.need().cloned() })
     }
 }
 

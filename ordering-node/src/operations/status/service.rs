@@ -1,6 +1,6 @@
 //! The section of the status report that says what the node does for each channel.
 
-use channel_life::serving::{Reason, Verdict};
+use channel_life::serving::{Need, Reason, Verdict};
 use ordering_frontend::process::status::StatusReport;
 use serde::{Deserialize, Serialize};
 
@@ -21,12 +21,17 @@ pub(crate) struct ServiceReport {
     remedy: Option<String>,
     /// Is the node still on its way back into the channel after its start?
     pub(crate) is_returning: bool,
+    /// Why the node should not be stopped.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) need: Option<String>,
+    /// Would the channel go on without the node, if only the other consenters were well?
+    pub(crate) lacks_others: bool,
 }
 
 impl ServiceReport {
     pub(crate) const SECTION: &str = "service";
 
-    pub(super) fn of(Service { info, verdict, is_returning }: &Service) -> Self {
+    pub(super) fn of(Service { info, verdict, is_returning, need }: &Service) -> Self {
         Self {
             channel: info.id.to_string(),
             state: verdict.state().to_owned(),
@@ -34,6 +39,8 @@ impl ServiceReport {
             cause: verdict.cause().map(str::to_owned),
             remedy: verdict.remedy().map(str::to_owned),
             is_returning: *is_returning,
+            need: need.as_ref().map(ToString::to_string),
+            lacks_others: matches!(need, Some(Need::Without(_))),
         }
     }
 

@@ -153,6 +153,9 @@ fn show_channels(out: &mut String, report: &StatusReport) {
         );
         if let Some(service) = services.iter().find(|service| service.channel == channel.id) {
             line(out, format_args!("  {}", verdict(service)));
+            if let Some(need) = service.need.as_ref().filter(|_| service.lacks_others) {
+                line(out, format_args!("  DO NOT STOP THIS NODE: {need}"));
+            }
         }
     }
 }

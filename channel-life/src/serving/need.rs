@@ -1,0 +1,87 @@
+//! Tells whether a channel would go on without this node (docs/monitoring.md#before-you-stop-a-node).
+//!
+//! A node that its group lacks may not know it: it has other keys, or has forgotten the channel. The others see what it
+//! does, whatever the cause. So the operator asks the node that he is about to stop.
+
+use std::fmt;
+use std::time::Duration;
+
+use mod_smart::{ReplicaId, Voters};
+
+use super::evidence::{Consenter, Group, Presence};
+use super::lag::Lag;
+use super::signatures::{Memo, Signatures};
+
+/// Why a node should not be stopped, as far as one channel is concerned.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Need {
+    /// The other consenters would be too few even if all were well.
+    Always,
+    /// They are too few without the named ones.
+    Without(String),
+    /// The node does not serve the channel, so what it hears of the others shows too little.
+    Unknown,
+}
+
+/// Follows the other members of a channel's group.
+#[derive(Debug, Default)]
+pub(super) struct Others {
+    /// Of each member's decisions, in the order of the view.
+    lags: Vec<Lag>,
+    need: Memo<Option<Need>>,
+}
+
+impl Others {
+    pub(super) fn need(&mut self, now: Duration, group: &Group, consenter: &Consenter<'_>) -> Option<Need> {
+        let id = consenter.config.channel_id();
+        let goal = group.delivered.max(group.believed);
+        self.lags.resize_with(group.members.len(), Lag::default);
+        let mut working = Voters::NONE;
+        for ((replica, member), lag) in group.view.replicas().zip(&group.members).zip(&mut self.lags) {
+            let works = match &member.presence {
+                Presence::Reporting(report) if report.votes && group.signs(report, id) => {
+                    !lag.is_behind(now, goal.0, report.delivered.0)
+                }
+                // One that returns has to show that it keeps up.
+                presence => {
+                    *lag = Lag::default();
+                    matches!(presence, Presence::Linked)
+                }
+            };
+            if works {
+                working.insert(replica);
+            }
+        }
+        working.insert(group.me);
+        self.need.get(consenter, working, || need(group, &Signatures::of(group, consenter), working))
+    }
+}
+
+fn need(group: &Group, signatures: &Signatures<'_>, working: Voters) -> Option<Need> {
+    let suffice = |is_among: &dyn Fn(ReplicaId) -> bool| {
+        let rest = group.view.replicas().filter(|replica| *replica != group.me && is_among(*replica)).collect();
+        // With weights a quorum can be fewer than it takes to replace this node as the leader.
+        group.view.is_quorum(rest) && group.view.is_all_correct(rest) && signatures.suffice(rest)
+    };
+    if suffice(&|replica| working.contains(replica)) {
+        return None;
+    }
+    Some(if suffice(&|_| true) { Need::Without(group.names_outside(working)) } else { Need::Always })
+}
+
+impl fmt::Display for Need {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Always => f.write_str(
+                "it pauses whenever this node is away, since the other consenters are too few to order or certify \
+                 its blocks: plan for that pause, or add consenters",
+            ),
+            Self::Without(names) => write!(
+                f,
+                "it may stop without this node, since others do no work for it ({names}): start them, or see their \
+                 status"
+            ),
+            Self::Unknown => f.write_str("this node does not serve it, and cannot tell whether the others would"),
+        }
+    }
+}

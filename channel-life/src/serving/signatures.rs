@@ -1,0 +1,53 @@
+//! Tells whether the signatures of some members certify a block.
+
+use std::sync::Arc;
+
+use fabric_channel::ChannelConfig;
+use mod_smart::{ReplicaId, View, Voters};
+
+use super::evidence::{Consenter, Group};
+use crate::{Signers, guard};
+
+/// What the signature of each member of a group is worth in one channel.
+pub(super) struct Signatures<'a> {
+    view: &'a View,
+    config: &'a ChannelConfig,
+    signers: &'a Signers,
+    /// The members whose signatures count, with their consenter ids.
+    valid: Vec<(ReplicaId, u32)>,
+    /// Why those of the others do not, to follow another clause.
+    pub(super) flaws: String,
+}
+
+impl<'a> Signatures<'a> {
+    pub(super) fn of(group: &'a Group, Consenter { config, signers, .. }: &'a Consenter<'_>) -> Self {
+        let (mut valid, mut flaws) = (Vec::new(), Vec::new());
+        for (replica, member) in group.view.replicas().zip(config.consenters()) {
+            match guard::signature_counts(config, signers, member) {
+                Ok(_) => valid.push((replica, member.id)),
+                Err(why) => flaws.push(format!("; node {}: {why}", member.id)),
+            }
+        }
+        Self { view: &group.view, config, signers, valid, flaws: flaws.concat() }
+    }
+
+    pub(super) fn suffice(&self, members: Voters) -> bool {
+        let valid = || self.valid.iter().filter(|(replica, _)| members.contains(*replica));
+        let ids: Vec<u32> = valid().map(|(_, id)| *id).collect();
+        self.view.is_delivery_quorum(valid().map(|(replica, _)| *replica).collect())
+            && guard::can_certify(self.config, self.signers, &ids)
+    }
+}
+
+/// The last conclusion about the signatures of some members. Evaluating a policy is too slow for every judgement of every
+/// channel.
+#[derive(Debug, Default)]
+pub(super) struct Memo<T>(Option<(Arc<ChannelConfig>, Arc<Signers>, Voters, T)>);
+
+impl<T: Clone> Memo<T> {
+    pub(super) fn get(&mut self, consenter: &Consenter<'_>, members: Voters, conclude: impl FnOnce() -> T) -> T {
+        let Consenter { config, signers, .. } = consenter;
+        self.0.take_if(|known| !Arc::ptr_eq(&known.0, config) || !Arc::ptr_eq(&known.1, signers) || known.2 != members);
+        self.0.get_or_insert_with(|| (Arc::clone(config), Arc::clone(signers), members, conclude())).3.clone()
+    }
+}
