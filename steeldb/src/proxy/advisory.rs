@@ -8,7 +8,7 @@ use crate::messages::Verdict;
 use crate::protocol::{Action, AdvisoryLock, Holding, LockRefusal, Report};
 use crate::sql::{self, Class, Token, Tokens};
 
-/// A statement that only calls a function for the advisory locks of sessions.
+/// A query whose only column calls a function for the advisory locks of sessions.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Call {
     pub function: Function,
@@ -45,7 +45,7 @@ const GIVEN_UP: u64 = u64::MAX;
 
 impl Call {
     pub fn parse(sql: &str) -> Option<Self> {
-        let (name, rest) = lone_call(sql)?;
+        let (head, name, rest) = first_call(sql)?;
         let called = name.name();
         let plain = called.strip_suffix("_shared");
         let function = match plain.unwrap_or(&called) {
@@ -54,7 +54,9 @@ impl Call {
             "pg_advisory_unlock" => Function::Unlock,
             _ => return None,
         };
-        let outer: Vec<Token> = sql::outer_tokens(rest).filter(|token| !token.is(";")).take(4).collect();
+        let outer = || sql::outer_tokens(rest).filter(|token| !token.is(";"));
+        let from = outer().find(|token| token.is("from")).map_or("", |from| &rest[from.start..]);
+        let outer: Vec<Token> = outer().take_while(|token| !token.is("from")).take(4).collect();
         let is_name = |token: &Token| matches!(token.class, Class::Word | Class::QuotedName);
         let (end, column) = match outer[..] {
             [end] => (end, name),
@@ -62,7 +64,7 @@ impl Call {
             [end, word, alias] if word.is("as") && is_name(&alias) => (end, alias),
             _ => return None,
         };
-        let key_query = format!("SELECT steeldb.advisory_key{} AS {}", &rest[..end.end()], column.text);
+        let key_query = format!("{head} steeldb.advisory_key{} AS {} {from}", &rest[..end.end()], column.text);
         Some(Self { function, is_shared: plain.is_some(), key_query })
     }
 
@@ -85,18 +87,20 @@ fn time_limit(shown: &str) -> Option<Duration> {
 }
 
 pub fn unlocks_all(sql: &str) -> bool {
-    lone_call(sql).is_some_and(|(name, _)| name.name() == "pg_advisory_unlock_all")
+    first_call(sql).is_some_and(|(_, name, _)| name.name() == "pg_advisory_unlock_all")
 }
 
-/// The function that a SELECT begins with, and the text from its parenthesis on.
-fn lone_call(sql: &str) -> Option<(Token<'_>, &str)> {
+/// The text up to the end of a query's word SELECT, the function that follows, and the text from its parenthesis on.
+fn first_call(sql: &str) -> Option<(&str, Token<'_>, &str)> {
+    Tokens::new(sql).next().filter(|first| first.is_any(&["select", "with"]))?;
+    let verb = sql::outer_tokens(sql).find(|token| token.is_any(&["select", "insert", "update", "delete", "merge"]));
+    let (head, sql) = sql.split_at(verb.filter(|verb| verb.is("select"))?.end());
     let mut tokens = Tokens::new(sql).peekable();
-    tokens.next_if(|token| token.is("select"))?;
     if tokens.next_if(|token| token.is_any(&["pg_catalog", "\"pg_catalog\""])).is_some() {
         tokens.next_if(|token| token.is("."))?;
     }
     let name = tokens.next()?;
-    Some((name, &sql[tokens.next_if(|token| token.is("("))?.start..]))
+    Some((head, name, &sql[tokens.next_if(|token| token.is("("))?.start..]))
 }
 
 impl AdvisoryLocks {
@@ -130,13 +134,15 @@ impl AdvisoryLocks {
         released?.map(|()| true).map_err(LockRefusal::report)
     }
 
-    pub async fn release_all(&mut self) {
-        if self.holder.is_some() {
-            // If this fails, they end with the next operation or with their lease.
-            _ = self.hold(BTreeMap::new()).await;
-            self.counts.clear();
-            self.give_up();
+    /// The error says that they have not lasted until now.
+    pub async fn release_all(&mut self) -> Result<(), Report> {
+        if self.holder.is_none() {
+            return Ok(());
         }
+        let released = self.hold(BTreeMap::new()).await;
+        self.counts.clear();
+        self.give_up();
+        released?.map_err(LockRefusal::report)
     }
 
     async fn hold(&mut self, counts: BTreeMap<AdvisoryLock, u64>) -> Result<Result<(), LockRefusal>, Report> {
@@ -177,20 +183,25 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_statement_that_does_nothing_else_is_a_call() {
+    fn only_the_single_column_of_a_query_is_a_call() {
         let parsed = |sql| Call::parse(sql).map(|call| (call.function, call.is_shared, call.key_query));
-        let query = |rest: &str| format!("SELECT steeldb.advisory_key{rest}");
+        let query = |head: &str, rest: &str| format!("{head} steeldb.advisory_key{rest}");
         assert_eq!(
             parsed("/* a */ Select PG_CATALOG.pg_try_advisory_lock (hashtext(')'), $1) as \"Got\"; -- b"),
-            Some((Function::TryLock, false, query("(hashtext(')'), $1) AS \"Got\"")))
+            Some((Function::TryLock, false, query("/* a */ Select", "(hashtext(')'), $1) AS \"Got\" ")))
         );
         assert_eq!(
-            parsed("SELECT pg_advisory_unlock_shared(1)"),
-            Some((Function::Unlock, true, query("(1) AS pg_advisory_unlock_shared")))
+            parsed("WITH t AS (SELECT 1 k) SELECT pg_advisory_unlock_shared(k) FROM t"),
+            Some((
+                Function::Unlock,
+                true,
+                query("WITH t AS (SELECT 1 k) SELECT", "(k) AS pg_advisory_unlock_shared FROM t")
+            ))
         );
-        for rest in ["(k) FROM t", "(1), 2", "(1) WHERE false", "(1)::text", "(1) ISNULL", "(1", ""] {
+        for rest in ["(1), 2", "(1) WHERE false", "(1)::text", "(1) ISNULL", "(1", ""] {
             assert_eq!(Call::parse(&format!("SELECT pg_advisory_lock{rest}")), None, "{rest}");
         }
         assert_eq!(parsed("SELECT pg_advisory_xact_lock(1)"), None);
+        assert_eq!(parsed("WITH t AS (TABLE u) INSERT INTO v SELECT pg_try_advisory_lock(1)"), None);
     }
 }

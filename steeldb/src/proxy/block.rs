@@ -153,7 +153,7 @@ impl Block {
                 if error.message.starts_with("permission denied for function")
                     && error.message.contains("advisory") =>
             {
-                Err(error.with_hint("Use pg_advisory_xact_lock, or call a function for the locks of sessions alone: SELECT pg_advisory_lock(1)."))
+                Err(error.with_hint("Use pg_advisory_xact_lock, or make the call the only column of a query: SELECT pg_advisory_lock(1)."))
             }
             Some(error) if error.message.starts_with("permission denied for function") => {
                 Err(error.with_hint("Its value could differ between replicas. Let the application supply it."))

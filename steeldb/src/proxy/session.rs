@@ -17,7 +17,7 @@ use super::cursors::Cursors;
 use super::group::{Group, random};
 use super::startup::{self, Settings, Startup};
 use crate::messages::Step;
-use crate::protocol::{Answer, Report};
+use crate::protocol::{AdvisoryLock, Answer, Report};
 use crate::sql::{self, literal};
 use crate::wire::{self, Frame};
 
@@ -62,6 +62,8 @@ pub struct Session<S> {
     has_copied_in: bool,
     /// Where the output of the present transaction begins.
     unconfirmed: usize,
+    /// The advisory locks that the application has not been told of yet, each with its place in the output.
+    fresh_locks: Vec<(usize, AdvisoryLock)>,
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
@@ -87,6 +89,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
             is_one_of_several: false,
             has_copied_in: false,
             unconfirmed: 0,
+            fresh_locks: Vec::new(),
         }
     }
 
@@ -191,6 +194,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
     /// What is sent cannot be taken back.
     async fn flush(&mut self) -> io::Result<()> {
         (self.is_repeatable, self.unconfirmed) = (false, 0);
+        self.fresh_locks.clear();
         self.stream.write_all_buf(&mut self.output).await
     }
 
@@ -216,7 +220,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
                     // Drivers take a second error for one of the connection.
                     Err(refusal) if has_told_error => refusal.put_notice(&mut self.output),
                     Err(refusal) => {
-                        self.output.truncate(self.unconfirmed);
+                        self.withdraw(self.unconfirmed).await;
                         failure = Some(refusal);
                     }
                 }
@@ -229,7 +233,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
                     if failure.is_conflict() && self.is_repeatable && attempt < ATTEMPTS_MAX =>
                 {
                     self.prepared = prepared.clone();
-                    self.output.clear();
+                    self.withdraw(0).await;
                 }
                 (failure, _) => {
                     failure.iter().for_each(|failure| failure.put_error("ERROR", &mut self.output));
@@ -257,7 +261,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
         // A driver that fetches rows in parts expects no error after the last.
         let has_row_limit = |frame: &Frame| frame.kind == b'E' && !frame.body.ends_with(&[0; 4]);
         if frames.last().is_some_and(|frame| frame.kind == b'H') && frames.iter().any(has_row_limit) {
-            self.block.rehearse_implicit_end().await.inspect_err(|_| self.output.truncate(self.unconfirmed))?;
+            let rehearsed = self.block.rehearse_implicit_end().await;
+            if rehearsed.is_err() {
+                self.withdraw(self.unconfirmed).await;
+            }
+            return rehearsed;
         }
         Ok(())
     }

@@ -54,22 +54,34 @@ fn a_driver_gets_the_types_and_formats_of_postgres(group: &Group) {
 fn a_waiter_sees_what_the_last_holder_has_done(group: &Group) {
     let (mut one, mut other) = (group.connect(), group.connect_to(PROXY_TO_ALL));
     one.ok("SELECT pg_advisory_lock(1)");
-    other.ok("SET lock_timeout = 0");
     other.send("BEGIN; SELECT pg_advisory_lock(1); SELECT count(*) FROM versions; COMMIT");
     one.ok("CREATE TABLE versions (k int)");
     one.ok(&format!("INSERT INTO versions VALUES (1); COMMIT; {UNLOCK}"));
     assert_eq!(other.receive().0.trim(), "1");
-    assert_eq!(other.ok(UNLOCK), "t");
+
+    // The holder's change of the schema aborts the transaction that the SET has begun.
+    let mut waiter = group.driver();
+    waiter.send(b'Q', "SET work_mem = '5MB'; SELECT pg_advisory_lock(1)\0");
+    let has_asked = "SELECT count(*) FROM pg_stat_activity WHERE state = 'idle in transaction' AND usename = 'client'";
+    group.await_that("it waits", || group.behind_the_protocol(group.master(), has_asked).unwrap().trim() != "0");
+    assert_eq!(other.ok(&format!("COMMENT ON TABLE versions IS 'a'; {UNLOCK}")), "t");
+    assert_eq!([waiter.answers(), waiter.query(UNLOCK)], ["C T D C", "T D C"]);
+    assert_eq!(one.ok(&format!("{TRY}; {UNLOCK}")), "t t");
 }
 
 fn a_wait_ends_with_a_timeout_or_a_cancellation(group: &Group) {
     let (mut holder, mut waiter) = (group.connect(), group.driver());
     holder.ok(TRY);
     for (setting, code) in [("lock_timeout", "55P03"), ("statement_timeout", "57014")] {
-        let wait = format!("SET lock_timeout = 0; SET LOCAL {setting} = '2s'; SELECT pg_advisory_lock(1)");
-        assert_eq!(waiter.query(&wait), format!("C C {code}"));
+        let wait = format!("SET LOCAL {setting} = '2s'; SELECT pg_advisory_lock(1)");
+        assert_eq!(waiter.query(&wait), format!("C {code}"));
     }
-    waiter.query("SET lock_timeout = 0");
+    let as_kysely_does = "WITH t AS (SELECT set_config('lock_timeout', '100', true)) SELECT pg_advisory_lock(1) FROM t";
+    assert_eq!(waiter.query(as_kysely_does), "55P03");
+    // This could be a deadlock.
+    waiter.query("SELECT pg_advisory_lock(2)");
+    assert_eq!(waiter.query("SELECT pg_advisory_lock(1)"), "55P03");
+    waiter.query("SELECT pg_advisory_unlock(2)");
     waiter.send(b'Q', "SELECT pg_advisory_lock(1)\0");
     assert_eq!(waiter.cancel_until_answered(&group.socket()), "57014");
     holder.ok(UNLOCK);
@@ -88,9 +100,11 @@ fn a_connection_that_has_lost_its_lock_cannot_write(group: &Group) {
     let (mut former, mut next) = (group.connect_to(PROXY_TO_ALL), group.connect_to(PROXY));
     assert_eq!(former.ok(TRY), "t");
     group.signal(PROXY_TO_ALL, Signal::SIGSTOP);
-    next.ok("SET lock_timeout = 0; SELECT pg_advisory_lock(1)");
+    next.ok("SELECT pg_advisory_lock(1)");
     group.signal(PROXY_TO_ALL, Signal::SIGCONT);
     let write = "INSERT INTO versions VALUES (3)";
-    assert_eq!([former.code(write), former.code(TRY), former.code(write), former.code(UNLOCK)], ["55000"; 4]);
+    assert_eq!([former.code(write), former.code(TRY), former.code(write)], ["55000"; 3]);
+    assert_eq!(former.code(&format!("BEGIN; {write}; SELECT pg_advisory_unlock_all()")), "55000");
+    former.ok("COMMIT");
     assert_eq!([next.ok("SELECT count(*) FROM versions"), former.ok(write)], ["2", ""]);
 }

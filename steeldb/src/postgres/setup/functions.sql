@@ -102,11 +102,13 @@ CREATE FUNCTION pg_catalog.gen_random_uuid() RETURNS uuid BEGIN ATOMIC
     FROM steeldb.random_hex() hex;
 END;
 
--- Advisory locks of sessions. In the place of the call a proxy asks for the key and the time limits. The lock is
+-- Advisory locks of sessions. In the place of the call a proxy asks for the key and the client's own time limits. The lock is
 -- taken by an ordered operation.
 
 CREATE FUNCTION steeldb.advisory_key(key int8) RETURNS text STABLE
-    RETURN key::text || ' ' || current_setting('lock_timeout') || ' ' || current_setting('statement_timeout');
+    RETURN key::text || ' ' || coalesce(
+        (SELECT current_setting(name) FROM pg_settings WHERE name = 'lock_timeout' AND source = 'session'), '0'
+    ) || ' ' || current_setting('statement_timeout');
 CREATE FUNCTION steeldb.advisory_key(high int4, low int4) RETURNS text STABLE
     RETURN steeldb.advisory_key((high::int8 << 32) | (low::int8 & 4294967295)) || ' pair';
 

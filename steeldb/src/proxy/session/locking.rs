@@ -8,6 +8,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::{Instant, sleep};
 
 use super::{Session, malformed};
+use crate::limits::LOCK_WAIT_MAX;
 use crate::messages::{Mode, Step};
 use crate::protocol::{Answer, LockRefusal, Report};
 use crate::proxy::advisory::{Call, Function, LockRequest};
@@ -34,7 +35,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
         let columns = answer.columns.take().ok_or_else(malformed)?;
         let is_binary = wire::columns(&columns).any(|column| column.is_binary);
         answer.columns = wire::retype(&columns, if call.function == Function::Lock { VOID } else { BOOL });
-        if !is_run {
+        if !is_run || answer.rows.is_empty() {
             return Ok(answer);
         }
         let [row] = &mut answer.rows[..] else {
@@ -60,16 +61,19 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
             return self.send(query).await;
         }
         let mut aside = Block::new(Arc::clone(&self.group), self.key);
-        aside.session = self.block.session.clone();
+        (aside.session, aside.modes.is_read_only) = (self.block.session.clone(), Some(true));
         let own = std::mem::replace(&mut self.block, aside);
         let answer = self.send_alone(query).await;
-        self.block = own;
+        self.block.session.settings = std::mem::replace(&mut self.block, own).session.settings;
         answer
     }
 
     async fn perform(&mut self, function: Function, request: LockRequest) -> Result<bool, Report> {
-        self.is_repeatable = false;
         if function == Function::Unlock {
+            self.is_repeatable = false;
+            if let Some(at) = self.fresh_locks.iter().rposition(|(_, lock)| *lock == request.lock) {
+                self.fresh_locks.remove(at);
+            }
             let had_it = self.block.advisory_locks.release(request.lock).await?;
             let mode = if request.lock.is_shared { "ShareLock" } else { "ExclusiveLock" };
             self.block
@@ -80,7 +84,24 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
         self.group.set_waiting(self.key, true);
         let taken = self.take(&request, function == Function::Lock).await;
         self.group.set_waiting(self.key, false);
+        self.fresh_locks.extend((taken == Ok(true)).then_some((self.output.len(), request.lock)));
         taken
+    }
+
+    /// The error says that the locks had expired.
+    pub(super) async fn unlock_all(&mut self) -> Result<(), Report> {
+        self.is_repeatable &= self.block.advisory_locks.holder().is_none();
+        self.fresh_locks.clear();
+        self.block.advisory_locks.release_all().await
+    }
+
+    /// Takes back the output from this place on, and the locks of which it tells.
+    pub(super) async fn withdraw(&mut self, from: usize) {
+        self.output.truncate(from);
+        while let Some((_, lock)) = self.fresh_locks.pop_if(|(at, _)| *at >= from) {
+            // The next commit tells of a loss.
+            _ = self.block.advisory_locks.release(lock).await;
+        }
     }
 
     async fn take(&mut self, request: &LockRequest, waits: bool) -> Result<bool, Report> {
@@ -109,9 +130,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
 
     fn check_wait(&self, request: &LockRequest, waited: Duration) -> Result<(), Report> {
         let is_over = |limit: Option<Duration>| limit.is_some_and(|most| waited >= most);
+        // Nothing looks for deadlocks, and only a connection that has a lock can be in one.
+        let default = self.block.advisory_locks.holder().map(|_| LOCK_WAIT_MAX);
         let (code, cause) = if !self.group.is_waiting(self.key) {
             ("57014", "user request")
-        } else if is_over(request.lock_timeout) {
+        } else if is_over(request.lock_timeout.or(default)) {
             ("55P03", "lock timeout")
         } else if is_over(request.statement_timeout) {
             ("57014", "statement timeout")

@@ -95,12 +95,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
                     statement.sql.replace_range(range, "");
                 }
             }
-            ["select", _] if is_run && advisory::unlocks_all(&statement.sql) => {
+            ["select" | "with", _] if is_run && advisory::unlocks_all(&statement.sql) => {
+                let has_relied_on_them = self.block.has_begun();
                 let answer = self.send(statement).await?;
-                if !answer.rows.is_empty() {
-                    self.block.advisory_locks.release_all().await;
-                }
-                return Ok(answer);
+                let unlocked = if answer.rows.is_empty() { Ok(()) } else { self.unlock_all().await };
+                return if has_relied_on_them { unlocked.map(|()| answer) } else { Ok(answer) };
             }
             ["close", "all"] if is_run => self.cursors.clear(),
             ["copy", _] if is_run => return self.copy(statement).await,
@@ -159,7 +158,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
             Local::DiscardAll => {
                 self.block.session = crate::protocol::Session { settings: self.startup.clone(), ..Default::default() };
                 self.cursors.clear();
-                self.block.advisory_locks.release_all().await;
+                _ = self.unlock_all().await;
                 (None, self.deallocate(None).map(|_| "DISCARD ALL")?)
             }
             Local::DiscardSequences => {
@@ -206,7 +205,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
         };
         self.cursors.on_end(has_committed == Ok(true));
         if has_committed.is_err() && !was_explicit {
-            self.output.truncate(self.unconfirmed);
+            self.withdraw(self.unconfirmed).await;
         }
         let tag = if has_committed? { "COMMIT" } else { "ROLLBACK" };
         if is_chained {
