@@ -32,7 +32,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use fabric_channel::{BlockVerifier, ChannelConfig, Identity, VerifiedSigner};
+use fabric_channel::{BlockVerifier, ChannelConfig, Identity, IdentityError, Reject, VerifiedSigner};
 use fabric_proto::common::{BlockHeader, Metadata, MetadataSignature};
 use fabric_proto::metadata::signatures_slot;
 use frontend_client::message::Push;
@@ -159,6 +159,15 @@ impl SignatureVerifier for PushVerifier {
             return Err("it is another node's signature".to_owned());
         }
         Ok(Signed { signer, signature })
+    }
+
+    fn is_of_unknown_signer(&self, replica: ReplicaId, push: &Push) -> bool {
+        let Ok(signature) = MetadataSignature::decode(push.signature.clone()) else { return false };
+        match self.blocks.verify_signature(&[], &[], &signature) {
+            Err(Reject::Identity(IdentityError::Chain(_) | IdentityError::UnknownMsp(_))) => !self.names_signers,
+            Err(Reject::UnknownConsenter(id)) => self.group.consenter(replica).is_some_and(|it| it.id == id),
+            _ => false,
+        }
     }
 
     fn certifies<'a>(&self, replicas: Voters, signed: impl Iterator<Item = &'a Signed>) -> bool {

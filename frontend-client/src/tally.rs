@@ -28,6 +28,13 @@ pub trait SignatureVerifier {
     /// The signature is invalid, or another node's.
     fn verify(&self, replica: ReplicaId, header_der: &[u8], push: &Push) -> Result<Self::Signed, String>;
 
+    /// Has the signature failed only because the block's configuration does not know its signer? A correct node signs old
+    /// blocks with a renewed certificate, of an authority that may have come later.
+    #[doc(hidden)]
+    fn is_of_unknown_signer(&self, _replica: ReplicaId, _push: &Push) -> bool {
+        false
+    }
+
     /// Do these nodes' signatures certify the block?
     fn certifies<'a>(&self, replicas: Voters, signed: impl Iterator<Item = &'a Self::Signed>) -> bool
     where
@@ -140,18 +147,21 @@ impl<S: Clone> Tally<S> {
         }
         let verify = || {
             let header = header_der(self.number, &push.previous_hash, &push.data_hash);
-            verifier.verify(replica, &header, push).map_err(|what| (Misbehaviour::WrongSignature, what))
+            match verifier.verify(replica, &header, push) {
+                Err(_) if verifier.is_of_unknown_signer(replica, push) => Ok(None),
+                verified => verified.map(Some).map_err(|what| (Misbehaviour::WrongSignature, what)),
+            }
         };
         // If the node has signed this header already, its new finality counts with either signature.
         let signed = self.candidates.iter_mut().find(|candidate| candidate.says(&push.data_hash, &push.metadata_value));
         if let Some(candidate) = signed.filter(|candidate| candidate.signatures.contains_key(&replica)) {
             candidate.support.add(replica, push.finality);
             if is_signed_anew {
-                candidate.signatures.insert(replica, verify()?);
+                candidate.signatures.extend(verify()?.map(|signed| (replica, signed)));
             }
             return Ok(());
         }
-        let signed = verify()?;
+        let Some(signed) = verify()? else { return Ok(()) };
         let candidate = self.candidate(push);
         candidate.support.add(replica, push.finality);
         candidate.signatures.insert(replica, signed);

@@ -171,6 +171,26 @@ fn a_node_may_sign_its_decided_header_anew_a_few_times() {
     }
 }
 
+#[test]
+fn a_signer_that_an_old_configuration_does_not_know_neither_counts_nor_is_blamed() {
+    let config = |genesis: &[u8]| ChannelConfig::from_block(&Block::decode(genesis).unwrap()).unwrap();
+    let old = config(include_bytes!("../../../fabric-channel/tests/data/raft/genesis.block"));
+    let other = config(include_bytes!("../../../frontend-shim/tests/data/chain/0.block"));
+    let msp_id = &old.orderer_organizations().values().next().unwrap().msp_id;
+    let verifier = PushVerifier::new(&old, Arc::new(ordering_group(&old).unwrap()));
+    let (pushes, _, previous_hash) = real(2);
+    let examine = |pem: &[u8]| {
+        let creator = fabric_channel::serialise(msp_id, pem);
+        let header = fabric_proto::common::SignatureHeader { creator, ..Default::default() }.encode_to_vec().into();
+        let signature = MetadataSignature { signature_header: header, ..Default::default() }.encode_to_vec().into();
+        let mut tally = Tally::new(2, previous_hash);
+        let examined = tally.examine(ReplicaId(0), &Push { signature, ..pushes[0].1.clone() }, &verifier);
+        (examined.is_ok(), tally.headers())
+    };
+    assert_eq!(examine(other.consenters()[0].server_tls_cert.to_pem().as_bytes()), (true, 0));
+    assert_eq!(examine(b"no certificate"), (false, 0));
+}
+
 /// Every signature verifies, and only one satisfies the policy, as with a revoked certificate and its renewal.
 struct OnlyRenewed;
 
