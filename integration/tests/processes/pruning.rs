@@ -81,6 +81,22 @@ async fn nodes_are_pruned_while_clients_send_and_one_that_was_away_or_lost_its_d
     let end = network.check_ordered_since(height, &network.ids(), &outcome).await.unwrap();
     let config = restore_into_a_dead_group(&mut network, &config, end).await;
     change_consenters(&network, &config, end + 1).await;
+    a_follower_at_an_endpoint_does_not_wait_for_itself(&mut network, end + 1).await;
+}
+
+/// Block `number` has removed node 4.
+async fn a_follower_at_an_endpoint_does_not_wait_for_itself(network: &mut Network, number: u64) {
+    let config = deliver(network, 2, Seek::range(number, number)).await.0.remove(0);
+    fs::write(network.file(4, "config.block"), config.encode_to_vec()).unwrap();
+    network.kill(4).unwrap();
+    network.wipe(4).unwrap();
+    configure(network, 4, |file| file["channels"] = vec!["config.block"].into());
+    let count = |network: &Network, words| network.log(4).matches(words).count();
+    let (begins, waits) = ("this node goes on at their first one", "it waits for");
+    let before = (count(network, begins), count(network, waits));
+    network.start_node(4).unwrap();
+    wait_until("node 4 fast-forwards", async || Ok(count(network, begins) > before.0)).await.unwrap();
+    assert_eq!(count(network, waits), before.1);
 }
 
 /// Moves the channel with block `number`, which it returns. Node 4 then begins in the first group, which nobody has any

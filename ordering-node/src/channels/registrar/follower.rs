@@ -168,6 +168,11 @@ pub(super) enum PullEnd {
 }
 
 impl PullEnd {
+    /// Has the source said that it does not have what was asked for?
+    pub(super) fn is_lack(&self) -> bool {
+        matches!(self.kind(), End::Lacks)
+    }
+
     fn kind(&self) -> End {
         match self {
             Self::Client(ClientError::Status { status, .. }) if status == "FORBIDDEN" => End::Forbidden,

@@ -12,7 +12,6 @@ use anyhow::{Context as _, ensure};
 use block_store::consenter_history::last_config;
 use block_store::group::OrderingGroup;
 use block_store::ledger::{Ledger, Tip};
-use channel_life::life::Scope;
 use channel_life::pruning::Lack;
 use fabric_channel::ChannelConfig;
 use fabric_proto::ChannelId;
@@ -103,14 +102,14 @@ impl Inner {
         rules: &mut LateStart,
         keeps_own: bool,
     ) -> anyhow::Result<()> {
-        let mut sources = self.other_orderers(&want.config);
-        if self.scope != Scope::Ordered {
-            // This process may be among them, and must not wait for itself.
-            let mut answers = join_all(sources.iter().map(newest_of)).await.into_iter();
-            sources.retain(|_| !matches!(answers.next(), Some(Ok(newest)) if newest < want.next));
-        }
+        let asking = self.other_orderers(&want.config).into_iter().map(|source| async {
+            let (newest, first) = tokio::join!(newest_of(&source), first_of(&source));
+            // This process may be behind any endpoint, and must not wait for itself.
+            let lacks_it = newest.map_or_else(|end| end.is_lack(), |newest| newest < want.next);
+            (!lacks_it).then_some((source, first))
+        });
+        let (sources, firsts): (Vec<_>, Vec<_>) = join_all(asking).await.into_iter().flatten().unzip();
         let witnesses = witnesses(&want.config)?;
-        let firsts = join_all(sources.iter().map(first_of)).await;
         let claims: Vec<_> = sources.iter().map(Source::name).zip(firsts.into_iter().map(Result::ok)).collect();
         let mut attempt = rules.on_claims(Instant::now().into_std(), &witnesses, &claims);
         while let Some((first, name)) = attempt.next_start() {
