@@ -64,7 +64,7 @@ pub enum KeyError {
         source: MspError,
     },
     /// The certificate is not one of this MSP.
-    #[error("{}: {source}", path.display())]
+    #[error("{}: {source}{}", path.display(), remedy_for(source))]
     Identity {
         /// The file of the certificate.
         path: PathBuf,
@@ -184,6 +184,14 @@ impl LocalMsp {
     #[must_use]
     pub const fn identity(&self) -> &SigningIdentity {
         &self.identity
+    }
+}
+
+/// A channel's MSP refuses a certificate with the same words, so they must say that the folder is meant.
+const fn remedy_for(error: &IdentityError) -> &'static str {
+    match error {
+        IdentityError::Chain(_) => "; cacerts/ and intermediatecerts/ of this folder must have its authorities",
+        _ => "",
     }
 }
 

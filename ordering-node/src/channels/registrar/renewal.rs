@@ -258,7 +258,8 @@ impl Credential {
     fn read(&self) -> anyhow::Result<Option<Renewed>> {
         match self {
             Self::Enrolment(msp) => {
-                let certificate = msp.read_certificate()?;
+                // Its text has the cause already.
+                let certificate = msp.read_certificate().map_err(|error| anyhow::anyhow!("{error}"))?;
                 check_newest(&certificate, &self.files())?;
                 Ok((certificate.der() != self.certificate()?.der()).then_some(Renewed { certificate, tls: None }))
             }
