@@ -53,6 +53,16 @@ groups:
             Too few consenters are linked, or too few of them vote. If one node has this alert, check its network. If
             all nodes have it, nothing is ordered until a quorum votes.
           manual: docs/troubleshooting.md#a-network-partition
+      - alert: OrderingChannelDegraded
+        expr: ordering_channel_degraded == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "channel {{ $labels.channel }} may stop without {{ $labels.instance }}; /ok-to-stop names who does no work"
+          description: >-
+            The channel is served, but one more fault can stop it. `/ok-to-stop` names the consenters that do no work for
+            it, even if they run and are ready. Stop no other node until they do.
+          manual: docs/monitoring.md#before-you-stop-a-node
       - alert: OrderingStandstill
         expr: min by (instance, channel) (ordering_channel_serving{reason="standstill"}) == 0
         for: 30s

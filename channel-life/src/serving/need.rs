@@ -66,7 +66,11 @@ fn need(group: &Group, signatures: &Signatures<'_>, working: Voters) -> Option<N
     if suffice(&|replica| working.contains(replica)) {
         return None;
     }
-    Some(if suffice(&|_| true) { Need::Without(group.names_outside(working)) } else { Need::Always })
+    let counts = |replica: ReplicaId| replica == group.me || signatures.counts(replica);
+    if !suffice(&|_| true) && group.view.replicas().all(counts) {
+        return Some(Need::Always);
+    }
+    Some(Need::Without(group.names_outside(working.iter().filter(|replica| counts(*replica)).collect())))
 }
 
 impl fmt::Display for Need {

@@ -31,6 +31,10 @@ impl<'a> Signatures<'a> {
         Self { view: &group.view, config, signers, valid, flaws: flaws.concat() }
     }
 
+    pub(super) fn counts(&self, member: ReplicaId) -> bool {
+        self.valid.iter().any(|(replica, _)| *replica == member)
+    }
+
     pub(super) fn suffice(&self, members: Voters) -> bool {
         let valid = || self.valid.iter().filter(|(replica, _)| members.contains(*replica));
         let ids: Vec<u32> = valid().map(|(_, id)| *id).collect();

@@ -50,6 +50,15 @@ tests:
       - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
         eval_time: 15m
         exp_samples: [{labels: '{alertname="OrderingNoQuorum",instance="ill"}', value: 1}]
+  - name: OrderingChannelDegraded
+    interval: 1m
+    input_series:
+      - {series: 'ordering_channel_degraded{instance="well",channel="a"}', values: 0x10 1x5 0x14}
+      - {series: 'ordering_channel_degraded{instance="ill",channel="a"}', values: 1x30}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples: [{labels: '{alertname="OrderingChannelDegraded",instance="ill"}', value: 1}]
   - name: OrderingStandstill
     interval: 1m
     input_series:

@@ -43,6 +43,11 @@ pub(super) fn render(families: &mut Families, snapshot: &Snapshot) {
             sample.label("state", &service.state).label("reason", service.reason.as_deref().unwrap_or("none"))
         }),
     );
+    families.gauge(
+        "ordering_channel_degraded",
+        "1 if the channel may stop without this node, only because other consenters do no work for it.",
+        services.iter().map(|service| Sample::holds(service.lacks_others).label("channel", &service.channel)),
+    );
     let refusing: BTreeSet<_> = services.iter().filter(|it| !it.takes_envelopes()).map(|it| &it.channel).collect();
     families.gauge(
         "ordering_channel_open",

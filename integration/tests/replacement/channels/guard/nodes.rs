@@ -163,6 +163,8 @@ async fn superseded_certificates_are_revoked_only_after_the_channel_names_their_
     let warning = format!("the signatures of consenter 4 at {} do not count", orderers.address(4));
     orderers.wait_for_page(1, "/status.json", &warning).await;
     wait_until(&warning, async || Ok(orderers.said(1).contains(&warning))).await.unwrap();
+    assert_eq!(orderers.wait_for_page(4, "/readyz?all", "signatures of this node do not count").await, 503);
+    assert_eq!(orderers.wait_for_page(1, "/ok-to-stop", "do no work for it (node 4)").await, 503);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -6,6 +6,8 @@ use std::collections::BTreeMap;
 
 use blockcutter::Level;
 use channel_life::serving::Presence;
+use channel_life::{Signers, guard};
+use fabric_channel::{ChannelConfig, Consenter};
 use fabric_proto::ChannelId;
 
 use crate::channels::registrar::{HostedGroup, Inner, Registrar};
@@ -55,11 +57,12 @@ impl Inner {
         let all_take_delegates = reports.len() == host.view.n() || host.validator.level() >= Level::GUARDED;
         let ours = open.iter().filter(|(_, config)| host.group.is_of(config));
         let omissions = ours.filter_map(|(id, config)| {
-            if host.channels.get(id).is_some() {
+            if let Some(channel) = host.channels.get(id) {
                 let us = config.consenters().get(hosted.me.index())?;
                 let is_vouched_for = self.tls_keys.load().is_vouched_for(us) && all_take_delegates;
                 let link_fault = self.link_fault(us).filter(|_| !is_vouched_for);
-                return Some((id.clone(), link_fault.or_else(|| self.distrust_of_peers(config, us))?));
+                let fault = link_fault.or_else(|| self.distrust_of_peers(config, us));
+                return Some((id.clone(), fault.or_else(|| void_signatures(config, &channel.served.signers(), us))?));
             }
             // A channel that was removed everywhere stays open in the group's state.
             let keepers = reports.iter().filter(|(_, report)| report.channels.contains(id));
@@ -68,6 +71,16 @@ impl Inner {
         });
         omissions.collect()
     }
+}
+
+/// On type BFT peers go by the certificate that the channel names, however valid the one in the node's files is.
+fn void_signatures(config: &ChannelConfig, signers: &Signers, us: &Consenter) -> Option<String> {
+    us.identity.as_ref()?;
+    let why = guard::signature_counts(config, signers, us).err()?;
+    Some(format!(
+        "the block signatures of this node do not count, since the channel names it with a certificate that it does not \
+         accept ({why}): name a valid one with `orderer renew` (docs/consenters.md#renew-a-certificate)"
+    ))
 }
 
 const NOT_JOINED: &str = "this node is one of its consenters, but has not joined it: join it with the newest config block \
