@@ -30,6 +30,8 @@ pub struct MemberReport {
     pub channels: BTreeSet<ChannelId>,
     /// The [samples](forks::samples) of its chains.
     pub samples: BTreeMap<ChannelId, Vec<Tip>>,
+    /// Those of `channels` that it does not serve. No verdict rests on this, or members would wait for each other.
+    pub unserved: BTreeSet<ChannelId>,
 }
 
 /// From a node to a frontend in another process.
@@ -68,6 +70,7 @@ impl MemberReport {
                 writer.raw(&sample.header_hash);
             }
         }
+        write_names(&mut writer, &self.unserved);
         writer.finish()
     }
 
@@ -84,7 +87,8 @@ impl MemberReport {
         // A malformed report would close the link to a build that sends none.
         let samples = if reader.left() == 0 { Vec::new() } else { reader.list(CHANNELS_MAX, 4 + 4, of_channel)? };
         let samples = samples.into_iter().filter_map(|(name, it)| Some((channel_named(&name)?, it))).collect();
-        Ok(Self { votes, delivered, signer, client_key, channels, samples })
+        let unserved = if reader.left() == 0 { BTreeSet::new() } else { read_names(&mut reader)? };
+        Ok(Self { votes, delivered, signer, client_key, channels, samples, unserved })
     }
 
     /// Its samples of this channel.
@@ -151,6 +155,10 @@ fn write(writer: &mut Writer, credentials: [&[u8]; 2], channels: &BTreeSet<Chann
     for credential in credentials {
         writer.bytes(if credential.len() > CREDENTIAL_BYTES_MAX { &[] } else { credential });
     }
+    write_names(writer, channels);
+}
+
+fn write_names(writer: &mut Writer, channels: &BTreeSet<ChannelId>) {
     writer.count(channels.len().min(CHANNELS_MAX));
     channels.iter().take(CHANNELS_MAX).for_each(|channel| writer.bytes(channel.as_str().as_bytes()));
 }
@@ -161,8 +169,11 @@ fn read(reader: &mut Reader) -> Result<([Bytes; 2], BTreeSet<ChannelId>), CodecE
         credential => Ok(Bytes::copy_from_slice(&credential)),
     };
     let credentials = [credential()?, credential()?];
-    let names = reader.list(CHANNELS_MAX, 4, Reader::bytes)?;
-    Ok((credentials, names.iter().filter_map(|name| channel_named(name)).collect()))
+    Ok((credentials, read_names(reader)?))
+}
+
+fn read_names(reader: &mut Reader) -> Result<BTreeSet<ChannelId>, CodecError> {
+    Ok(reader.list(CHANNELS_MAX, 4, Reader::bytes)?.iter().filter_map(|name| channel_named(name)).collect())
 }
 
 /// A name that is none of a channel here is left out: a later release may allow more.
@@ -193,13 +204,15 @@ mod tests {
             client_key: Bytes::from_static(b"k"),
             channels: names(1),
             samples: names(1).into_iter().zip([vec![Tip { number: 9, header_hash: [5; 32] }]]).collect(),
+            unserved: names(1),
         };
         let work = b"\x01\0\0\0\0\0\0\0\x07\0\0\0\x02me\0\0\0\x01k\0\0\0\x01\0\0\0\x02c0";
-        let bytes = [&work[..], b"\0\0\0\x01\0\0\0\x02c0\0\0\0\x01\0\0\0\0\0\0\0\x09", &[5; 32]].concat();
+        let sampled = [&work[..], b"\0\0\0\x01\0\0\0\x02c0\0\0\0\x01\0\0\0\0\0\0\0\x09", &[5; 32]].concat();
+        let bytes = [&sampled[..], b"\0\0\0\x01\0\0\0\x02c0"].concat();
         assert_eq!(report.encode(), bytes[..]);
         assert_eq!(MemberReport::decode([&bytes[..], b"more"].concat().into()), Ok(report));
         let whole = (0..bytes.len()).filter(|length| MemberReport::decode(bytes[..*length].to_vec().into()).is_ok());
-        assert_eq!(whole.collect::<Vec<_>>(), [work.len()], "only the samples may be missing");
+        assert_eq!(whole.collect::<Vec<_>>(), [work.len(), sampled.len()], "only the last fields may be missing");
     }
 
     #[test]

@@ -39,7 +39,9 @@ impl Others {
         let mut working = Voters::NONE;
         for ((replica, member), lag) in group.view.replicas().zip(&group.members).zip(&mut self.lags) {
             let works = match &member.presence {
-                Presence::Reporting(report) if report.votes && group.signs(report, id) => {
+                Presence::Reporting(report)
+                    if report.votes && group.signs(report, id) && !report.unserved.contains(id) =>
+                {
                     !lag.is_behind(now, goal.0, report.delivered.0)
                 }
                 // One that returns has to show that it keeps up.

@@ -52,7 +52,9 @@ impl Reports {
     pub(crate) fn set_own(&self, report: MemberReport) {
         let report = Arc::new(report);
         let before = self.own.send_replace(Arc::clone(&report));
-        if (before.votes, &before.signer, &before.channels) != (report.votes, &report.signer, &report.channels) {
+        if (before.votes, &before.signer, &before.channels, &before.unserved)
+            != (report.votes, &report.signer, &report.channels, &report.unserved)
+        {
             self.urgent.send_modify(|count| *count += 1);
         }
     }

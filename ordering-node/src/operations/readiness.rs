@@ -107,15 +107,20 @@ pub(super) fn needs(snapshot: &Snapshot) -> Vec<Component> {
     let Some(services) = ServiceReport::all_in(&snapshot.node.client_side) else {
         return vec![Component::new("channels".to_owned(), vec!["this program does not judge them".to_owned()])];
     };
-    services.into_iter().map(|it| Component::new(format!("channel {}", it.channel), Vec::from_iter(it.need))).collect()
+    // The node votes in the group of a channel that it lacks, and cannot tell whether that counts on it.
+    let mut needs: BTreeMap<_, _> = omissions(snapshot).into_iter().map(|(id, why)| (id, Some(why))).collect();
+    needs.extend(services.into_iter().map(|it| (it.channel, it.need)));
+    needs.into_iter().map(|(id, need)| Component::new(format!("channel {id}"), Vec::from_iter(need))).collect()
+}
+
+fn omissions(snapshot: &Snapshot) -> BTreeMap<String, String> {
+    let section = snapshot.node.client_side.sections.get(OMISSIONS);
+    section.and_then(|it| BTreeMap::deserialize(it).ok()).unwrap_or_default()
 }
 
 /// They keep no client away, but an operator from the next node.
 fn add_omissions(parts: &mut Vec<Component>, snapshot: &Snapshot) {
-    let section = snapshot.node.client_side.sections.get(OMISSIONS);
-    for (channel, omission) in
-        section.and_then(|it| BTreeMap::<String, String>::deserialize(it).ok()).unwrap_or_default()
-    {
+    for (channel, omission) in omissions(snapshot) {
         let part = Component::new(format!("channel {channel}"), vec![omission]);
         match parts.iter_mut().find(|known| known.component == part.component) {
             Some(known) if known.ready => *known = part,

@@ -56,6 +56,7 @@ impl World {
     pub(super) fn report_to_members(&mut self, seat: Seat) -> Option<()> {
         let (hosted, run) = (self.hosted(seat)?, self.run_of(seat)?);
         let has_blocks = |id: &&ChannelId| self.heights(seat, id).is_some_and(|it| it.stored >= it.taken_up);
+        let is_unserved = |id: &&ChannelId| has_blocks(id) && self.verdict(seat.0, id) != Some(&Verdict::Serving);
         let others = hosted.members.iter().filter(|other| **other != seat.0);
         let heard: Vec<_> = others.filter_map(|other| self.run_of((*other, seat.1))?.report.as_ref()).collect();
         let samples = |id| {
@@ -67,11 +68,13 @@ impl World {
             delivered: run.replica.delivered(),
             channels: hosted.channels.keys().filter(has_blocks).cloned().collect(),
             samples: hosted.channels.keys().map(|id| (id.clone(), samples(id))).collect(),
+            unserved: hosted.channels.keys().filter(is_unserved).cloned().collect(),
             ..MemberReport::default()
         };
         if self.does(seat, Deed::Boast) {
             (report.votes, report.delivered.0) = (true, u64::MAX);
             report.channels.extend(self.peers.keys().cloned());
+            report.unserved.clear();
         } else if self.does(seat, Deed::Deny) {
             report = MemberReport { samples: report.samples, ..MemberReport::default() };
             report.samples.values_mut().flatten().for_each(|sample| sample.header_hash[0] ^= 1);

@@ -62,7 +62,10 @@ async fn a_node_whose_disk_is_full_warns_before_waits_and_goes_on_by_itself_when
     sent.extend(orderers.order(4, 20).await);
     orderers.check_chain(&sent).await;
 
+    assert_eq!(orderers.wait_for_page(1, "/ok-to-stop", r#""status":"OK""#).await, 200);
     disk.fill();
+    // It is still linked and votes, and would stop at the next block.
+    assert_eq!(orderers.wait_for_page(1, "/ok-to-stop", "do no work for it (node 4)").await, 503);
     sent.extend(orderers.order_from(&orderers.user, 1, (20, 32 * 1024)).await);
     wait_until("node 4 waits for space", async || Ok(orderers.said(4).contains("begins by itself once there is")))
         .await

@@ -276,6 +276,9 @@ async fn a_node_that_lacks_one_of_its_channels_holds_up_a_runbook_until_that_is_
     let is_told = async || Ok(get(orderers.operations(1), "/readyz?all").await.text().contains("has not joined it"));
     wait_until("the channel is missed", is_told).await.unwrap();
     assert_eq!(orderers.readyz(1, ["", "?all"]).await, [200, 503]);
+    assert_eq!(delete(orderers.admin(1), CHANNEL).await.status, 204);
+    assert_eq!(orderers.wait_for_page(1, "/ok-to-stop", "has not joined it").await, 503);
+    assert_eq!(join(orderers.admin(1), &orderers.genesis).await.status, 201);
     for id in 2..=4 {
         assert_eq!(delete(orderers.admin(id), OTHER).await.status, 204);
     }

@@ -1,7 +1,7 @@
 //! Tells the other members and the standalone frontends which work this node can do.
 
 use channel_life::report::{FrontendReport, MemberReport};
-use channel_life::serving::Judge;
+use channel_life::serving::{Judge, Verdict};
 use ordering_frontend::channels::{ChannelState, Outage};
 
 use super::Round;
@@ -9,12 +9,11 @@ use crate::channels::registrar::{HostedGroup, Inner};
 use crate::execution::joined::JoinedChannel;
 
 impl Inner {
-    /// It depends on no verdict, or members would wait for each other. A channel that has moved stays in it, for the
-    /// members that have not seen the move yet.
+    /// A channel that has moved stays in it, for the members that have not seen the move yet.
     pub(in crate::channels::registrar) fn report_to_members(&self, hosted: &HostedGroup) {
         let (host, status) = (&hosted.group.sessions, *hosted.group.replica.status.borrow());
         let (joined, can_sign) = (host.channels.list(), self.token_fault().is_none());
-        let channels = joined.iter().filter(|(_, channel)| can_sign && would_sign(channel));
+        let channels = || joined.iter().filter(|(_, it)| can_sign && would_sign(it)).map(|(id, _)| id.clone());
         let samples = joined
             .iter()
             .filter_map(|(id, channel)| Some((id.clone(), self.judges.samples.of(hosted.id(), id, &channel.ledger)?)));
@@ -23,8 +22,9 @@ impl Inner {
             delivered: status.delivered,
             signer: self.keys.serialised(),
             client_key: self.tls_keys.load().client_key(),
-            channels: channels.map(|(id, _)| id.clone()).collect(),
+            channels: channels().collect(),
             samples: samples.collect(),
+            unserved: channels().filter(|id| self.judges.last_verdict(id) != Verdict::Serving).collect(),
         });
         let Some(frontend) = &hosted.frontend else { return };
         for (member, report) in host.keyring.reports().all(hosted.me) {
