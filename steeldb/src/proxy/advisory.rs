@@ -55,8 +55,9 @@ impl Call {
             _ => return None,
         };
         let outer = || sql::outer_tokens(rest).filter(|token| !token.is(";"));
-        let from = outer().find(|token| token.is("from")).map_or("", |from| &rest[from.start..]);
-        let outer: Vec<Token> = outer().take_while(|token| !token.is("from")).take(4).collect();
+        let ends_column = |token: &Token| token.is_any(&["from", "where", "limit"]);
+        let tail = outer().find(ends_column).map_or("", |word| &rest[word.start..]);
+        let outer: Vec<Token> = outer().take_while(|token| !ends_column(token)).take(4).collect();
         let is_name = |token: &Token| matches!(token.class, Class::Word | Class::QuotedName);
         let (end, column) = match outer[..] {
             [end] => (end, name),
@@ -64,7 +65,7 @@ impl Call {
             [end, word, alias] if word.is("as") && is_name(&alias) => (end, alias),
             _ => return None,
         };
-        let key_query = format!("{head} steeldb.advisory_key{} AS {} {from}", &rest[..end.end()], column.text);
+        let key_query = format!("{head} steeldb.advisory_key{} AS {} {tail}", &rest[..end.end()], column.text);
         Some(Self { function, is_shared: plain.is_some(), key_query })
     }
 
@@ -198,7 +199,7 @@ mod tests {
                 query("WITH t AS (SELECT 1 k) SELECT", "(k) AS pg_advisory_unlock_shared FROM t")
             ))
         );
-        for rest in ["(1), 2", "(1) WHERE false", "(1)::text", "(1) ISNULL", "(1", ""] {
+        for rest in ["(1), 2", "(1) UNION SELECT", "(1)::text", "(1) ISNULL", "(1", ""] {
             assert_eq!(Call::parse(&format!("SELECT pg_advisory_lock{rest}")), None, "{rest}");
         }
         assert_eq!(parsed("SELECT pg_advisory_xact_lock(1)"), None);

@@ -104,7 +104,7 @@ fn a_connection_that_has_lost_its_lock_cannot_write(group: &Group) {
     group.signal(PROXY_TO_ALL, Signal::SIGCONT);
     let write = "INSERT INTO versions VALUES (3)";
     assert_eq!([former.code(write), former.code(TRY), former.code(write)], ["55000"; 3]);
-    assert_eq!(former.code(&format!("BEGIN; {write}; SELECT pg_advisory_unlock_all()")), "55000");
-    former.ok("COMMIT");
+    assert_eq!(former.code(&format!("BEGIN; {write}; SAVEPOINT s; SELECT pg_advisory_unlock_all()")), "55000");
+    assert_eq!(former.code("ROLLBACK TO s; COMMIT"), "55000");
     assert_eq!([next.ok("SELECT count(*) FROM versions"), former.ok(write)], ["2", ""]);
 }

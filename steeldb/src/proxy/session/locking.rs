@@ -74,7 +74,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
             if let Some(at) = self.fresh_locks.iter().rposition(|(_, lock)| *lock == request.lock) {
                 self.fresh_locks.remove(at);
             }
-            let had_it = self.block.advisory_locks.release(request.lock).await?;
+            let had_it = self.block.advisory_locks.release(request.lock).await.map_err(|loss| self.doom(loss))?;
             let mode = if request.lock.is_shared { "ShareLock" } else { "ExclusiveLock" };
             self.block
                 .notices
@@ -86,6 +86,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
         self.group.set_waiting(self.key, false);
         self.fresh_locks.extend((taken == Ok(true)).then_some((self.output.len(), request.lock)));
         taken
+    }
+
+    /// The connection may have no lock left that its commit could fail for, and a savepoint would get past a mere error.
+    pub(super) fn doom(&mut self, loss: Report) -> Report {
+        if self.block.has_begun() { self.block.give_up(loss) } else { loss }
     }
 
     /// The error says that the locks had expired.
@@ -130,7 +135,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
 
     fn check_wait(&self, request: &LockRequest, waited: Duration) -> Result<(), Report> {
         let is_over = |limit: Option<Duration>| limit.is_some_and(|most| waited >= most);
-        // Nothing looks for deadlocks, and only a connection that has a lock can be in one.
+        // Nothing looks for deadlocks. In one, some connection waits for a row, which has this default too, or has a lock.
         let default = self.block.advisory_locks.holder().map(|_| LOCK_WAIT_MAX);
         let (code, cause) = if !self.group.is_waiting(self.key) {
             ("57014", "user request")

@@ -99,7 +99,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
                 let has_relied_on_them = self.block.has_begun();
                 let answer = self.send(statement).await?;
                 let unlocked = if answer.rows.is_empty() { Ok(()) } else { self.unlock_all().await };
-                return if has_relied_on_them { unlocked.map(|()| answer) } else { Ok(answer) };
+                return if has_relied_on_them {
+                    unlocked.map(|()| answer).map_err(|loss| self.doom(loss))
+                } else {
+                    Ok(answer)
+                };
             }
             ["close", "all"] if is_run => self.cursors.clear(),
             ["copy", _] if is_run => return self.copy(statement).await,
