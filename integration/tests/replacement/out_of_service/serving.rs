@@ -286,6 +286,20 @@ async fn a_node_that_lacks_one_of_its_channels_holds_up_a_runbook_until_that_is_
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_channel_that_only_dead_members_had_is_not_missed() {
+    let mut orderers = Orderers::prepare_cutting(5, false).await;
+    orderers.start_and_join(&[1, 2, 3, 4]).await;
+    orderers.join_other().await;
+    assert_eq!(delete(orderers.admin(1), OTHER).await.status, 204);
+    orderers.wait_for_page(1, "/ok-to-stop", "has not joined it").await;
+    orderers.kill(3);
+    orderers.kill(4);
+    assert_eq!(delete(orderers.admin(2), OTHER).await.status, 204);
+    let is_quiet = async || Ok(!get(orderers.operations(1), "/ok-to-stop").await.text().contains("has not joined it"));
+    wait_until("the channel is not missed", is_quiet).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_is_ready_and_has_forgotten_a_group_holds_up_the_stop_of_the_next() {
     let mut orderers = Orderers::prepare_with_spare_keys(5).await;
     orderers.turn_to(OTHER, orderers.genesis_of(OTHER));

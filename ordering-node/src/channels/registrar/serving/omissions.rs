@@ -52,7 +52,8 @@ impl Inner {
 
     fn omissions_in(&self, hosted: &HostedGroup) -> Vec<(ChannelId, String)> {
         let host = &hosted.group.sessions;
-        let (open, reports) = (host.validator.open_channels(), host.keyring.reports().all(hosted.me));
+        let (open, presences) = (host.validator.open_channels(), hosted.presences());
+        let reports = host.keyring.reports().all(hosted.me);
         // Earlier releases send no reports, and do not know this level.
         let all_take_delegates = reports.len() == host.view.n() || host.validator.level() >= Level::GUARDED;
         let ours = open.iter().filter(|(_, config)| host.group.is_of(config));
@@ -65,7 +66,8 @@ impl Inner {
                 return Some((id.clone(), fault.or_else(|| void_signatures(config, &channel.served.signers(), us))?));
             }
             // A channel that was removed everywhere stays open in the group's state.
-            let keepers = reports.iter().filter(|(_, report)| report.channels.contains(id));
+            let keepers =
+                presences.iter().filter(|(_, it)| matches!(it, Presence::Reporting(it) if it.channels.contains(id)));
             let lives = host.view.is_believable(keepers.map(|(member, _)| *member).collect());
             (lives && !self.entries().contains_key(id)).then(|| (id.clone(), NOT_JOINED.to_owned()))
         });
