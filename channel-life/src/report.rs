@@ -32,6 +32,8 @@ pub struct MemberReport {
     pub samples: BTreeMap<ChannelId, Vec<Tip>>,
     /// Those of `channels` that it does not serve. No verdict rests on this, or members would wait for each other.
     pub unserved: BTreeSet<ChannelId>,
+    /// The members that it has no link with.
+    pub unlinked: BTreeSet<ReplicaId>,
 }
 
 /// From a node to a frontend in another process.
@@ -71,6 +73,8 @@ impl MemberReport {
             }
         }
         write_names(&mut writer, &self.unserved);
+        writer.count(self.unlinked.len());
+        self.unlinked.iter().for_each(|member| writer.u16(member.0));
         writer.finish()
     }
 
@@ -87,8 +91,12 @@ impl MemberReport {
         // A malformed report would close the link to a build that sends none.
         let samples = if reader.left() == 0 { Vec::new() } else { reader.list(CHANNELS_MAX, 4 + 4, of_channel)? };
         let samples = samples.into_iter().filter_map(|(name, it)| Some((channel_named(&name)?, it))).collect();
-        let unserved = if reader.left() == 0 { BTreeSet::new() } else { read_names(&mut reader)? };
-        Ok(Self { votes, delivered, signer, client_key, channels, samples, unserved })
+        let (mut unserved, mut unlinked) = Default::default();
+        if reader.left() > 0 {
+            unserved = read_names(&mut reader)?;
+            unlinked = reader.list(u16::MAX.into(), 2, Reader::u16)?.into_iter().map(ReplicaId).collect();
+        }
+        Ok(Self { votes, delivered, signer, client_key, channels, samples, unserved, unlinked })
     }
 
     /// Its samples of this channel.
@@ -205,10 +213,11 @@ mod tests {
             channels: names(1),
             samples: names(1).into_iter().zip([vec![Tip { number: 9, header_hash: [5; 32] }]]).collect(),
             unserved: names(1),
+            unlinked: [ReplicaId(3)].into(),
         };
         let work = b"\x01\0\0\0\0\0\0\0\x07\0\0\0\x02me\0\0\0\x01k\0\0\0\x01\0\0\0\x02c0";
         let sampled = [&work[..], b"\0\0\0\x01\0\0\0\x02c0\0\0\0\x01\0\0\0\0\0\0\0\x09", &[5; 32]].concat();
-        let bytes = [&sampled[..], b"\0\0\0\x01\0\0\0\x02c0"].concat();
+        let bytes = [&sampled[..], b"\0\0\0\x01\0\0\0\x02c0\0\0\0\x01\0\x03"].concat();
         assert_eq!(report.encode(), bytes[..]);
         assert_eq!(MemberReport::decode([&bytes[..], b"more"].concat().into()), Ok(report));
         let whole = (0..bytes.len()).filter(|length| MemberReport::decode(bytes[..*length].to_vec().into()).is_ok());

@@ -190,7 +190,7 @@ impl Group {
         self.report(self.me).is_some_and(|own| own.contradicts(report, channel))
     }
 
-    fn report(&self, replica: ReplicaId) -> Option<&MemberReport> {
+    pub(super) fn report(&self, replica: ReplicaId) -> Option<&MemberReport> {
         match &self.members.get(replica.index())?.presence {
             Presence::Reporting(report) => Some(report),
             Presence::Away(_) | Presence::Linked => None,

@@ -50,13 +50,30 @@ impl Others {
                     matches!(presence, Presence::Linked)
                 }
             };
-            if works {
+            if works && replica != group.me {
                 working.insert(replica);
             }
         }
+        let mut working = linked_among(group, working);
         working.insert(group.me);
         self.need.get(consenter, working, || need(group, &Signatures::of(group, consenter), working))
     }
+}
+
+/// Some of these members that all have links with each other. This node may be what holds the others together. Those with
+/// the fewest gaps come first, so that one member cannot displace several.
+fn linked_among(group: &Group, members: Voters) -> Voters {
+    let lacks = |one, other| group.report(one).is_some_and(|report| report.unlinked.contains(&other));
+    let gaps = |one, others: Voters| others.iter().filter(|other| lacks(one, *other) || lacks(*other, one)).count();
+    let mut candidates: Vec<ReplicaId> = members.iter().collect();
+    candidates.sort_by_cached_key(|member| gaps(*member, members));
+    let mut linked = Voters::NONE;
+    for member in candidates {
+        if gaps(member, linked) == 0 {
+            linked.insert(member);
+        }
+    }
+    linked
 }
 
 fn need(group: &Group, signatures: &Signatures<'_>, working: Voters) -> Option<Need> {

@@ -133,10 +133,12 @@ fn members_on_another_branch_do_not_count_and_one_of_them_stops_nothing() {
 
 #[test]
 fn a_node_may_stop_only_while_the_others_do_enough_work() {
-    let faults: [fn(&mut World); 6] = [
+    let faults: [fn(&mut World); 8] = [
         |world| world.leaves(3),
         |world| world.says(3, |it| it.votes = false),
         |world| world.says(3, |it| it.channels.clear()),
+        |world| world.says(2, |it| it.unlinked = [ReplicaId(2)].into()),
+        |world| world.says(3, |it| it.unlinked = [1, 3].map(ReplicaId).into()),
         |world| world.says(3, |it| it.unserved.clone_from(&it.channels)),
         |world| world.says(3, |it| it.delivered = InstanceId(19)),
         |world| [(1, 1), (3, 2)].into_iter().for_each(|(id, hash)| world.has_block_9(id, hash)),

@@ -52,9 +52,10 @@ impl Reports {
     pub(crate) fn set_own(&self, report: MemberReport) {
         let report = Arc::new(report);
         let before = self.own.send_replace(Arc::clone(&report));
-        if (before.votes, &before.signer, &before.channels, &before.unserved)
-            != (report.votes, &report.signer, &report.channels, &report.unserved)
-        {
+        let is_news = (before.votes, &before.signer, &before.channels)
+            != (report.votes, &report.signer, &report.channels)
+            || (&before.unserved, &before.unlinked) != (&report.unserved, &report.unlinked);
+        if is_news {
             self.urgent.send_modify(|count| *count += 1);
         }
     }

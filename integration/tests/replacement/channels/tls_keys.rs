@@ -51,3 +51,14 @@ async fn a_node_whose_unnamed_tls_certificate_has_ended_still_takes_envelopes() 
     wait_until("it takes one", async || Ok(broadcast(&endpoint, [envelope.clone()]).await.is_ok())).await.unwrap();
     assert_eq!(blocks(&endpoint, &orderers.user, 2).await.unwrap().len(), 2);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn below_level_5_an_unnamed_tls_key_is_missed_while_a_member_may_have_gone_back() {
+    let mut orderers = Orderers::prepare_with_spare_keys(5).await;
+    orderers.set(1..=4, "ORDERER_BFT_ORDERING_LEVEL", "4");
+    renew_tls_key(&orderers.keys, 1);
+    orderers.start_and_join(&[1, 2, 3, 4]).await;
+    orderers.wait_until_ready(1).await;
+    orderers.kill(3);
+    assert_eq!(orderers.wait_for_page(1, "/readyz?all", "nodes of earlier releases").await, 503);
+}

@@ -53,9 +53,9 @@ impl Inner {
     fn omissions_in(&self, hosted: &HostedGroup) -> Vec<(ChannelId, String)> {
         let host = &hosted.group.sessions;
         let (open, presences) = (host.validator.open_channels(), hosted.presences());
-        let reports = host.keyring.reports().all(hosted.me);
-        // Earlier releases send no reports, and do not know this level.
-        let all_take_delegates = reports.len() == host.view.n() || host.validator.level() >= Level::GUARDED;
+        // Earlier releases send no reports, and do not know this level. A member that is away may have gone back to one.
+        let all_take_delegates = presences.iter().all(|(_, it)| matches!(it, Presence::Reporting(_)))
+            || host.validator.level() >= Level::GUARDED;
         let ours = open.iter().filter(|(_, config)| host.group.is_of(config));
         let omissions = ours.filter_map(|(id, config)| {
             if let Some(channel) = host.channels.get(id) {

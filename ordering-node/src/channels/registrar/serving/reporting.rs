@@ -1,7 +1,7 @@
 //! Tells the other members and the standalone frontends which work this node can do.
 
 use channel_life::report::{FrontendReport, MemberReport};
-use channel_life::serving::{Judge, Verdict};
+use channel_life::serving::{Judge, Presence, Verdict};
 use ordering_frontend::channels::{ChannelState, Outage};
 
 use super::Round;
@@ -17,6 +17,7 @@ impl Inner {
         let samples = joined
             .iter()
             .filter_map(|(id, channel)| Some((id.clone(), self.judges.samples.of(hosted.id(), id, &channel.ledger)?)));
+        let away = hosted.presences().into_iter().filter(|(_, presence)| matches!(presence, Presence::Away(_)));
         host.keyring.reports().set_own(MemberReport {
             votes: !status.is_silent,
             delivered: status.delivered,
@@ -25,6 +26,7 @@ impl Inner {
             channels: channels().collect(),
             samples: samples.collect(),
             unserved: channels().filter(|id| self.judges.last_verdict(id) != Verdict::Serving).collect(),
+            unlinked: away.map(|(member, _)| member).collect(),
         });
         let Some(frontend) = &hosted.frontend else { return };
         for (member, report) in host.keyring.reports().all(hosted.me) {
