@@ -129,6 +129,15 @@ impl PushVerifier {
         self.blocks.policy().is_satisfied(&signers)
     }
 
+    /// A correct node signs old blocks with its present certificate, which their configuration may not know.
+    fn lacks_signer(&self, reject: &Reject, may_have_signed: impl Fn(u32) -> bool) -> bool {
+        match reject {
+            Reject::Identity(IdentityError::Chain(_) | IdentityError::UnknownMsp(_)) => !self.names_signers,
+            Reject::UnknownConsenter(id) => may_have_signed(*id),
+            _ => false,
+        }
+    }
+
     fn member(&self, signer: &VerifiedSigner) -> Option<ReplicaId> {
         self.group.replica_of(self.blocks.signer_of(signer)?)
     }
@@ -163,11 +172,8 @@ impl SignatureVerifier for PushVerifier {
 
     fn is_of_unknown_signer(&self, replica: ReplicaId, push: &Push) -> bool {
         let Ok(signature) = MetadataSignature::decode(push.signature.clone()) else { return false };
-        match self.blocks.verify_signature(&[], &[], &signature) {
-            Err(Reject::Identity(IdentityError::Chain(_) | IdentityError::UnknownMsp(_))) => !self.names_signers,
-            Err(Reject::UnknownConsenter(id)) => self.group.consenter(replica).is_some_and(|it| it.id == id),
-            _ => false,
-        }
+        let is_sender = |id| self.group.consenter(replica).is_some_and(|it| it.id == id);
+        self.blocks.verify_signature(&[], &[], &signature).is_err_and(|reject| self.lacks_signer(&reject, is_sender))
     }
 
     fn certifies<'a>(&self, replicas: Voters, signed: impl Iterator<Item = &'a Signed>) -> bool {
@@ -184,7 +190,7 @@ pub struct CertificateVerifier(PushVerifier);
 pub enum Verdict {
     /// It certifies the block.
     Certified,
-    /// The signatures are valid but too few: the block was not certified at its source.
+    /// Too few signatures count: the block was not certified at its source.
     TooFew,
     /// A signature is invalid or repeated. No correct node sends such a set.
     Wrong(String),
@@ -257,11 +263,14 @@ impl CertificateVerifier {
             return Verdict::Wrong(format!("{} signatures of {members} nodes", slot0.signatures.len()));
         }
         let (der, mut signers) = (header.der(), Vec::new());
+        let is_member = |id| verifier.group.consenters().iter().any(|it| it.id == id);
         for signature in &slot0.signatures {
             match verifier.blocks.verify_signature(&der, &slot0.value, signature) {
                 Ok(signer) if !signers.contains(&signer) => signers.push(signer),
                 Ok(_) if verifier.names_signers => return Verdict::Wrong("one signer signed twice".to_owned()),
                 Ok(_) => {}
+                // Without a certificate, a node has only its own signature to give.
+                Err(reject) if slot0.signatures.len() == 1 && verifier.lacks_signer(&reject, is_member) => {}
                 Err(reject) => return Verdict::Wrong(reject.to_string()),
             }
         }

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use crate::certificate::PushVerifier;
+use crate::certificate::{CertificateVerifier, PushVerifier, Verdict};
 use crate::group::ordering_group;
 use fabric_channel::ChannelConfig;
 use fabric_proto::common::{Block, Metadata, MetadataSignature};
@@ -182,13 +182,16 @@ fn a_signer_that_an_old_configuration_does_not_know_neither_counts_nor_is_blamed
     let examine = |pem: &[u8]| {
         let creator = fabric_channel::serialise(msp_id, pem);
         let header = fabric_proto::common::SignatureHeader { creator, ..Default::default() }.encode_to_vec().into();
-        let signature = MetadataSignature { signature_header: header, ..Default::default() }.encode_to_vec().into();
+        let signature = MetadataSignature { signature_header: header, ..Default::default() };
+        let push = Push { signature: signature.encode_to_vec().into(), ..pushes[0].1.clone() };
         let mut tally = Tally::new(2, previous_hash);
-        let examined = tally.examine(ReplicaId(0), &Push { signature, ..pushes[0].1.clone() }, &verifier);
-        (examined.is_ok(), tally.headers())
+        let pushed = tally.examine(ReplicaId(0), &push, &verifier);
+        let slot0 = Metadata { signatures: vec![signature], ..Metadata::default() };
+        let fetched = CertificateVerifier::new(&old, Arc::clone(&verifier.group)).verify(&Default::default(), &slot0);
+        (pushed.is_ok(), fetched == Verdict::TooFew, tally.headers())
     };
-    assert_eq!(examine(other.consenters()[0].server_tls_cert.to_pem().as_bytes()), (true, 0));
-    assert_eq!(examine(b"no certificate"), (false, 0));
+    assert_eq!(examine(other.consenters()[0].server_tls_cert.to_pem().as_bytes()), (true, true, 0));
+    assert_eq!(examine(b"no certificate"), (false, false, 0));
 }
 
 /// Every signature verifies, and only one satisfies the policy, as with a revoked certificate and its renewal.

@@ -7,9 +7,10 @@
 use std::sync::Arc;
 
 use block_store::body::read_body;
+use block_store::certificate::{CertificateVerifier, Verdict};
 use block_store::fetch::{Ask, BLOCKS_MAX, GivenBlock, Told};
 use block_store::ledger::Ledger;
-use block_store::verified_chain::VerifiedChain;
+use block_store::verified_chain::{VerifiedBlock, VerifiedChain};
 use fabric_channel::ChannelConfig;
 use fabric_proto::ChannelId;
 use fabric_proto::block::data_hash;
@@ -85,16 +86,15 @@ impl BlockCatchUp {
                 let told = timeout(answer_timeout, reading.next()).await.map_err(|_| NoAnswer::Late)??;
                 match told {
                     Told::Block(given) if given.number == chain.next() => {
-                        let block =
-                            match whole_block(&chain, &given).map(|block| (chain.verify(channel, &block), block)) {
-                                Ok((Ok(verified), _)) => verified,
-                                // The source may have cut the block but still lack its certificate.
-                                Ok((Err(what), _)) | Err(what) => {
-                                    let detail = format!("channel {channel}, block {}: {what}", given.number);
-                                    source.record().complain(Misbehaviour::WrongSignature, &detail);
-                                    return Ok(());
-                                }
-                            };
+                        let block = match self.verify_later(channel, &chain, &given) {
+                            Ok(Some(block)) => block,
+                            Ok(None) => return Ok(()),
+                            Err(what) => {
+                                let detail = format!("channel {channel}, block {}: {what}", given.number);
+                                source.record().complain(Misbehaviour::WrongSignature, &detail);
+                                return Ok(());
+                            }
+                        };
                         let stored = off_task(ledger, move |ledger| Ok(block.store(ledger).map(|()| block)?)).await?;
                         configs.extend(stored.config().cloned());
                         chain.advance(stored);
@@ -107,6 +107,24 @@ impl BlockCatchUp {
                     _ => return Err(NoAnswer::OutOfPlace),
                 }
             }
+        }
+    }
+
+    /// None if the source has cut the block but still lacks its certificate.
+    fn verify_later(
+        &self,
+        channel: &ChannelId,
+        chain: &VerifiedChain,
+        given: &GivenBlock,
+    ) -> Result<Option<VerifiedBlock>, String> {
+        let block = whole_block(chain, given)?;
+        let verdict = || {
+            let verifier = CertificateVerifier::new(chain.config()?, Arc::clone(&self.shared.group));
+            Some(verifier.verify(block.header.as_ref()?, &Metadata::decode(given.signatures.clone()).ok()?))
+        };
+        match chain.verify(channel, &block) {
+            Err(_) if verdict() == Some(Verdict::TooFew) => Ok(None),
+            verified => verified.map(Some),
         }
     }
 }

@@ -514,6 +514,8 @@ async fn later_blocks_are_taken_from_whoever_has_them_if_a_peer_would_take_them_
     assert_eq!(heard.members, [ReplicaId(1), ReplicaId(3)].into_iter().collect());
     assert!(heard.silent.len() == 1 && heard.silent[0].starts_with("replica 2: no answer"), "{:?}", heard.silent);
     assert!(heard.configs.is_empty() && ledger.missing().is_none());
+    let blamed: Vec<u64> = node.catch_up.report().sources.iter().map(|source| source.wrong_signatures).collect();
+    assert_eq!(blamed, [1, 0, 0], "too few is no lie");
 }
 
 #[tokio::test(flavor = "multi_thread")]
