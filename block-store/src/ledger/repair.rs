@@ -74,10 +74,15 @@ impl Ledger {
     pub fn note_former_height(&self, former: u64) {
         let state = self.state();
         let (height, dir) = (state.index.height(), state.files.place().1);
-        if height < former && state.spool.is_empty() {
+        if height < former && state.spool.is_empty() && !self.flaws().is_begun_anew {
             tracing::warn!(dir = %dir.display(), height, former, "a ledger has lost its newest blocks; check the disk");
             self.note_repair();
         }
+    }
+
+    /// Notes that a join has begun this ledger, so that former heights were those of another.
+    pub fn note_begun_anew(&self) {
+        self.flaws().is_begun_anew = true;
     }
 
     /// Is a file damaged?

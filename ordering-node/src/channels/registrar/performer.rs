@@ -147,7 +147,7 @@ impl<'a> Performer<'a> {
             }
             ChannelStep::EndTakeover => inner.end_asking(id)?,
             ChannelStep::SpendTakeover => inner.spend_mark(id)?,
-            ChannelStep::OpenLedger => drop(inner.open_ledger(id)?),
+            ChannelStep::OpenLedger => inner.open_ledger(id)?.note_begun_anew(),
             ChannelStep::CloseLedger => inner.close_ledger(id),
             ChannelStep::DeleteLedger | ChannelStep::SetLedgerAside => {
                 self.materials.remove(id);
