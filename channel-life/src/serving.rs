@@ -182,7 +182,7 @@ impl Judge {
             Role::Consenter(consenter) if self.verdict == Verdict::Serving => {
                 consenter.group.and_then(|group| self.others.need(now, group, consenter))
             }
-            Role::Relay(_) | Role::Follower(Follower { is_member: false, .. }) => None,
+            Role::Relay(_) | Role::Follower(Follower { is_member: false, votes: false, .. }) => None,
             _ => {
                 self.others = Others::default();
                 Some(Need::Unknown)

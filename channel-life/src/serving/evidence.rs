@@ -133,6 +133,8 @@ pub enum Presence {
 pub struct Follower {
     /// Does the newest configuration that it knows make it a consenter?
     pub is_member: bool,
+    /// Does one of its groups order the channel? Then it is a consenter by a block that it lacks.
+    pub votes: bool,
     /// Has it given up the channel's group in a recovery?
     pub is_fenced: bool,
     /// Does it lack the block that it was joined with?

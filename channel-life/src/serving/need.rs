@@ -61,12 +61,13 @@ impl Others {
 }
 
 /// Some of these members that all have links with each other. This node may be what holds the others together. Those with
-/// the fewest gaps come first, so that one member cannot displace several.
+/// the fewest gaps come first, and the accused before their accusers, so that a lie displaces only the liar.
 fn linked_among(group: &Group, members: Voters) -> Voters {
     let lacks = |one, other| group.report(one).is_some_and(|report| report.unlinked.contains(&other));
     let gaps = |one, others: Voters| others.iter().filter(|other| lacks(one, *other) || lacks(*other, one)).count();
     let mut candidates: Vec<ReplicaId> = members.iter().collect();
-    candidates.sort_by_cached_key(|member| gaps(*member, members));
+    let accusations = |one| members.iter().filter(|other| lacks(one, *other)).count();
+    candidates.sort_by_cached_key(|member| (gaps(*member, members), accusations(*member)));
     let mut linked = Voters::NONE;
     for member in candidates {
         if gaps(member, linked) == 0 {

@@ -133,11 +133,14 @@ fn members_on_another_branch_do_not_count_and_one_of_them_stops_nothing() {
 
 #[test]
 fn a_node_may_stop_only_while_the_others_do_enough_work() {
-    let faults: [fn(&mut World); 8] = [
+    let faults: [fn(&mut World); 9] = [
         |world| world.leaves(3),
         |world| world.says(3, |it| it.votes = false),
         |world| world.says(3, |it| it.channels.clear()),
-        |world| world.says(2, |it| it.unlinked = [ReplicaId(2)].into()),
+        |world| world.says(3, |it| it.unlinked = [ReplicaId(3)].into()),
+        |world| {
+            [(2, 2), (3, 1)].into_iter().for_each(|(id, of)| world.says(id, |it| it.unlinked = [ReplicaId(of)].into()))
+        },
         |world| world.says(3, |it| it.unlinked = [1, 3].map(ReplicaId).into()),
         |world| world.says(3, |it| it.unserved.clone_from(&it.channels)),
         |world| world.says(3, |it| it.delivered = InstanceId(19)),
@@ -340,6 +343,16 @@ fn a_follower_is_well_only_with_all_that_its_sources_had_and_without_a_seat() {
     let member = Follower { is_member: true, sources: Sources::Have(9), ..Follower::default() };
     assert_eq!(verdict(member.clone()), "waiting onboarding");
     assert_eq!(verdict(Follower { is_fenced: true, ..member }), "stuck fenced");
+}
+
+#[test]
+fn a_follower_may_stop_unless_it_is_a_consenter_by_a_block_that_it_lacks() {
+    for (votes, need) in [(false, None), (true, Some(&Need::Unknown))] {
+        let (mut judge, role) =
+            (Judge::joined(Duration::ZERO), Role::Follower(Follower { votes, ..Follower::default() }));
+        judge.judge(Duration::ZERO, &Evidence { height: 1, role });
+        assert_eq!(judge.need(), need);
+    }
 }
 
 #[test]

@@ -46,10 +46,9 @@ impl Component {
 impl Question {
     /// Other parameters are ignored. The name of a channel has nothing to escape.
     pub(super) fn of(query: &str) -> Self {
-        let pairs = || query.split('&').map(|pair| pair.split_once('=').unwrap_or((pair, "")));
         let named: BTreeSet<String> =
-            pairs().filter(|(key, _)| *key == "channel").map(|(_, name)| name.to_owned()).collect();
-        match pairs().any(|(key, value)| key == "all" && !matches!(value, "false" | "0")) {
+            pairs(query).filter(|(key, _)| *key == "channel").map(|(_, name)| name.to_owned()).collect();
+        match is_set(query, "all") {
             true => Self::All,
             false if named.is_empty() => Self::Any,
             false => Self::Channels(named),
@@ -82,6 +81,14 @@ impl Question {
     }
 }
 
+fn pairs(query: &str) -> impl Iterator<Item = (&str, &str)> {
+    query.split('&').map(|pair| pair.split_once('=').unwrap_or((pair, "")))
+}
+
+fn is_set(query: &str, flag: &str) -> bool {
+    pairs(query).any(|(key, value)| key == flag && !matches!(value, "false" | "0"))
+}
+
 /// The readiness of each part of the node, with reasons.
 #[must_use]
 pub fn readiness(snapshot: &Snapshot) -> Vec<Component> {
@@ -103,13 +110,14 @@ pub fn readiness(snapshot: &Snapshot) -> Vec<Component> {
 }
 
 /// For each channel, whether it would go on without this node.
-pub(super) fn needs(snapshot: &Snapshot) -> Vec<Component> {
+pub(super) fn needs(snapshot: &Snapshot, query: &str) -> Vec<Component> {
     let Some(services) = ServiceReport::all_in(&snapshot.node.client_side) else {
         return vec![Component::new("channels".to_owned(), vec!["this program does not judge them".to_owned()])];
     };
     // The node votes in the group of a channel that it lacks, and cannot tell whether that counts on it.
     let mut needs: BTreeMap<_, _> = omissions(snapshot).into_iter().map(|(id, why)| (id, Some(why))).collect();
-    needs.extend(services.into_iter().map(|it| (it.channel, it.need)));
+    let may_pause = is_set(query, "may-pause");
+    needs.extend(services.into_iter().map(|it| (it.channel, it.need.filter(|_| !(may_pause && it.is_always_needed)))));
     needs.into_iter().map(|(id, need)| Component::new(format!("channel {id}"), Vec::from_iter(need))).collect()
 }
 

@@ -69,9 +69,9 @@ async fn on_readyz(State(operations): State<Operations>, uri: Uri) -> Response {
 }
 
 /// It has a path of its own, because earlier releases would ignore a parameter of `/readyz` and say yes.
-async fn on_ok_to_stop(State(operations): State<Operations>) -> Response {
+async fn on_ok_to_stop(State(operations): State<Operations>, uri: Uri) -> Response {
     let snapshot = operations.observed.snapshot();
-    let components = needs(&snapshot);
+    let components = needs(&snapshot, uri.query().unwrap_or_default());
     let (code, status) = verdict(components.iter().all(|part| part.ready));
     uncached((code, Json(Readiness { status, time: rfc3339(snapshot.time), components })))
 }

@@ -314,7 +314,8 @@ async fn a_node_that_is_ready_and_has_forgotten_a_group_holds_up_the_stop_of_the
     assert_eq!(join(orderers.admin(1), &orderers.bft_genesis(&[1])).await.status, 201);
     orderers.wait_until_ready(1).await;
     assert_eq!(orderers.wait_for_page(1, "/ok-to-stop", "pauses whenever this node is away").await, 503);
-    assert_eq!(orderers.wait_for_page(2, "/ok-to-stop", "do no work for it (node 1)").await, 503);
+    assert_eq!(orderers.wait_for_page(1, "/ok-to-stop?may-pause", r#""status":"OK""#).await, 200);
+    assert_eq!(orderers.wait_for_page(2, "/ok-to-stop?may-pause", "do no work for it (node 1)").await, 503);
 
     assert_eq!(join(orderers.admin(1), &orderers.genesis).await.status, 201);
     wait_until("node 2 may stop again", async || may_stop(&orderers).await).await.unwrap();

@@ -26,6 +26,8 @@ pub(crate) struct ServiceReport {
     pub(crate) need: Option<String>,
     /// Would the channel go on without the node, if only the other consenters were well?
     pub(crate) lacks_others: bool,
+    /// Would it pause even then?
+    pub(crate) is_always_needed: bool,
 }
 
 impl ServiceReport {
@@ -41,6 +43,7 @@ impl ServiceReport {
             is_returning: *is_returning,
             need: need.as_ref().map(ToString::to_string),
             lacks_others: matches!(need, Some(Need::Without(_))),
+            is_always_needed: *need == Some(Need::Always),
         }
     }
 

@@ -68,7 +68,7 @@ impl Inner {
                 space_fault: relayed.channel.room().lack().map(|lack| lack.reason.clone()),
                 pull_fault: progress.fault.load().as_deref().cloned(),
             }),
-            Standing::Follower(following) => Role::Follower(self.follower_evidence(following, height)),
+            Standing::Follower(following) => Role::Follower(self.follower_evidence(channel, following, height)),
             Standing::HeldBack(group) => {
                 Role::HeldBack(self.hosting.find(*group).map(|hosted| awaited(&hosted, channel)).unwrap_or_default())
             }
@@ -118,10 +118,11 @@ impl Inner {
         }
     }
 
-    fn follower_evidence(&self, following: &Following, height: u64) -> Follower {
+    fn follower_evidence(&self, id: &ChannelId, following: &Following, height: u64) -> Follower {
         let progress = &following.progress;
         Follower {
             is_member: following.is_member.load(Ordering::Relaxed),
+            votes: self.hosting.list().iter().any(|hosted| hosted.orders_for_others(id)),
             is_fenced: progress.is_fenced,
             is_onboarding: height <= following.join_number,
             is_starved: progress.is_starved.load(Ordering::Relaxed),

@@ -65,13 +65,24 @@ impl Inner {
                 let fault = link_fault.or_else(|| self.distrust_of_peers(config, us));
                 return Some((id.clone(), fault.or_else(|| void_signatures(config, &channel.served.signers(), us))?));
             }
-            // A channel that was removed everywhere stays open in the group's state.
-            let keepers =
-                presences.iter().filter(|(_, it)| matches!(it, Presence::Reporting(it) if it.channels.contains(id)));
-            let lives = host.view.is_believable(keepers.map(|(member, _)| *member).collect());
-            (lives && !self.entries().contains_key(id)).then(|| (id.clone(), NOT_JOINED.to_owned()))
+            (hosted.orders_for_others(id) && !self.entries().contains_key(id))
+                .then(|| (id.clone(), NOT_JOINED.to_owned()))
         });
         omissions.collect()
+    }
+}
+
+impl HostedGroup {
+    /// Does the group order this channel, and a correct member have it? One that was removed everywhere stays open in
+    /// the group's state.
+    pub(super) fn orders_for_others(&self, id: &ChannelId) -> bool {
+        let host = &self.group.sessions;
+        let keepers = || {
+            let has_it = |it: &Presence| matches!(it, Presence::Reporting(it) if it.channels.contains(id));
+            self.presences().into_iter().filter(|(_, it)| has_it(it)).map(|(member, _)| member).collect()
+        };
+        host.validator.open_channels().get(id).is_some_and(|config| host.group.is_of(config))
+            && host.view.is_believable(keepers())
     }
 }
 
