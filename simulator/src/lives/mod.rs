@@ -76,6 +76,7 @@ fn run(seed: u64, tells_story: bool) -> Outcome {
         late: None,
         faulty: None,
         hanging: None,
+        cut_link: None,
         submissions: BTreeMap::new(),
         numbers: 0,
         counts: BTreeMap::new(),
@@ -118,6 +119,8 @@ struct World {
     faulty: Option<Faulty>,
     /// A node whose replicas get no message and no request.
     hanging: Option<Place>,
+    /// Two nodes whose replicas have no link with each other.
+    cut_link: Option<[Place; 2]>,
     submissions: BTreeMap<u64, Submission>,
     numbers: u64,
     counts: BTreeMap<&'static str, u64>,
@@ -176,6 +179,7 @@ impl World {
             Happening::Tick(..) | Happening::Tell(..) => {}
             Happening::Wake(seat) => self.wake(seat),
             Happening::Message { to, .. } | Happening::Request(to, _) if self.hanging == Some(to.0) => {}
+            Happening::Message { to, from, .. } if self.is_cut(from, to.0) => {}
             Happening::Message { to, from, bytes } => self.take_message(to, from, bytes),
             Happening::Request(seat, number) => self.take_request(seat, number),
             Happening::Forward(seat, from, envelope) => self.take_forwarded(seat, from, envelope),

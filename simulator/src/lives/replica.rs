@@ -83,6 +83,21 @@ impl World {
         Ok(())
     }
 
+    pub(super) fn is_cut(&self, one: Place, other: Place) -> bool {
+        [[one, other], [other, one]].map(Some).contains(&self.cut_link)
+    }
+
+    pub(super) fn mend_link(&mut self) {
+        let Some([one, other]) = self.cut_link.take() else { return };
+        let groups: Vec<_> = self.process(one).into_iter().flat_map(|it| it.groups.keys().copied()).collect();
+        for group in groups {
+            for (here, there) in [(one, other), (other, one)] {
+                let connected = self.run_of((there, group)).map(|theirs| Event::Connected(theirs.me));
+                self.work((here, group), connected.into_iter().collect());
+            }
+        }
+    }
+
     pub(super) fn sleep(&mut self, seat @ (place, group): Seat, settled: InstanceId, is_on_call: bool) {
         self.count("groups that fell asleep");
         let now = self.now;

@@ -58,17 +58,20 @@ impl World {
         let has_blocks = |id: &&ChannelId| self.heights(seat, id).is_some_and(|it| it.stored >= it.taken_up);
         let is_unserved = |id: &&ChannelId| has_blocks(id) && self.verdict(seat.0, id) != Some(&Verdict::Serving);
         let others = hosted.members.iter().filter(|other| **other != seat.0);
-        let heard: Vec<_> = others.filter_map(|other| self.run_of((*other, seat.1))?.report.as_ref()).collect();
+        let heard: Vec<_> = others.filter_map(|other| self.report_of(seat, *other)).collect();
         let samples = |id| {
             let before = run.report.as_ref().map_or(&[][..], |report| report.samples_of(id));
             forks::samples(&self.ledger(seat.0, id), before, heard.iter().map(|report| report.samples_of(id)))
         };
+        let members = || hosted.members.iter().zip(hosted.group.view().replicas());
+        let unlinked = members().filter(|(other, _)| self.report_of(seat, **other).is_none());
         let mut report = MemberReport {
             votes: !run.replica.is_silent(),
             delivered: run.replica.delivered(),
             channels: hosted.channels.keys().filter(has_blocks).cloned().collect(),
             samples: hosted.channels.keys().map(|id| (id.clone(), samples(id))).collect(),
             unserved: hosted.channels.keys().filter(is_unserved).cloned().collect(),
+            unlinked: unlinked.map(|(_, replica)| replica).collect(),
             ..MemberReport::default()
         };
         if self.does(seat, Deed::Boast) {
@@ -81,6 +84,11 @@ impl World {
         }
         self.run_mut(seat)?.report = Some(Arc::new(report));
         Some(())
+    }
+
+    /// The latest one that has reached this seat.
+    fn report_of(&self, (place, group): Seat, member: Place) -> Option<&Arc<MemberReport>> {
+        self.run_of((member, group))?.report.as_ref().filter(|_| !self.is_cut(place, member))
     }
 
     pub(super) fn judge(&mut self, place: Place, id: &ChannelId) -> Option<()> {
@@ -141,7 +149,7 @@ impl World {
     fn group_evidence(&self, seat @ (place, group): Seat) -> Option<Group> {
         let (hosted, run) = (self.hosted(seat)?, self.run_of(seat)?);
         let member = |other: &Place| {
-            let report = self.run_of((*other, group)).and_then(|theirs| theirs.report.clone());
+            let report = self.report_of(seat, *other).cloned();
             Member { id: *other as u32 + 1, presence: report.map_or(Presence::Away(None), Presence::Reporting) }
         };
         Some(Group {

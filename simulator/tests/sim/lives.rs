@@ -25,6 +25,7 @@ fn channels_go_on_whatever_their_operator_does_by_the_manual() {
         "fast-forwards",
         "fast-forwards of frontends",
         "levels raised",
+        "links cut",
         "moves that frontends followed",
         "moves that others had to prove",
         "nodes started behind their fence",

@@ -10,16 +10,20 @@ use crate::lives::{NODES, World};
 use crate::queue::Place;
 
 impl World {
-    /// The operator has left one node unfit for work, and perhaps mends that while he waits for the next one.
+    /// The operator has left one node unfit for work or without one of its links, and perhaps mends that while he waits for the next one.
     pub(super) fn stop_the_next_node(&mut self, drawer: &mut Drawer) -> Done {
-        let ([last, next, ..], ids) = (self.in_some_order(), self.peers.keys().cloned().collect::<Vec<_>>());
+        let ([last, next, third, ..], ids) = (self.in_some_order(), self.peers.keys().cloned().collect::<Vec<_>>());
         if self.peers.values().any(|peer| peer.newest.era.group.view().f() == 0) {
             return Ok(());
         }
         self.announce("nodes stopped one after another");
-        match (self.random.u8(..3), self.random.choice(&ids)) {
+        match (self.random.u8(..4), self.random.choice(&ids)) {
             (0, Some(id)) => self.remove(last, id)?,
             (1, _) => self.lose_disk(last, drawer),
+            (2, _) => {
+                self.count("links cut");
+                self.cut_link = Some([last, if self.random.bool() { next } else { third }]);
+            }
             _ => self.stop(last),
         }
         ids.iter().for_each(|id| self.broadcast_new(id));
@@ -27,6 +31,7 @@ impl World {
         self.start(last);
         if !self.run_until(Duration::from_secs(30), |world| world.may_stop(next, &ids)) {
             self.count("stops held back by a node that does no work");
+            self.mend_link();
             ids.iter().try_for_each(|id| self.join_existing(last, id))?;
             self.wait_for("liveness", "a node says that it may stop", |world| world.may_stop(next, &ids))?;
         }
@@ -38,6 +43,7 @@ impl World {
                 (0..NODES).any(|place| world.ledger(place, id).next > height + 1)
             })?;
         }
+        self.mend_link();
         self.start(next);
         ids.iter().try_for_each(|id| self.join_existing(last, id))?;
         self.settle()
