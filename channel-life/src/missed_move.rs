@@ -1,9 +1,11 @@
 //! When a consenter asks whether its channel has moved without it
 //! (docs/internals/membership.md#a-member-that-missed-the-move).
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use fabric_channel::{BlockVerifier, ChannelConfig, consenter_set};
+use fabric_proto::block::Tip;
 use fabric_proto::common::Block;
 
 use crate::guard;
@@ -27,23 +29,63 @@ pub fn by_own_ledger(opened_at: u64, next: u64, moves: impl IntoIterator<Item = 
     moves.into_iter().find(|number| *number > opened_at).map(|number| number < next)
 }
 
-/// Takes the next config block that an orderer shows, and returns whether it moves the channel. That proves the move
-/// once the headers before it are seen to follow our own: a channel of the same name may have had the same consenters.
-///
-/// # Errors
-/// It proves nothing, and `config` stays as it is.
-pub fn advance(config: &mut ChannelConfig, number: u64, block: &Block) -> Result<bool, String> {
-    if guard::weak_policy(config).is_some() {
-        return Err(format!("one malicious node could have signed block {number}"));
+/// Follows the config blocks that one orderer shows.
+#[derive(Debug)]
+pub struct Showing {
+    config: ChannelConfig,
+    is_proof: bool,
+}
+
+/// The block of a move. It counts once the headers before it are seen to follow our own: a channel of the same name may
+/// have had the same consenters.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Shown {
+    block: Tip,
+    /// Could no malicious nodes have signed it, or a config block before it?
+    is_proof: bool,
+}
+
+/// What the orderers have shown in one search.
+#[derive(Debug, Default)]
+pub struct Testimony<'a>(Vec<(&'a str, Tip)>);
+
+impl Showing {
+    /// After our newest configuration.
+    #[must_use]
+    pub const fn new(config: ChannelConfig) -> Self {
+        Self { config, is_proof: true }
     }
-    BlockVerifier::new(config).verify_block(block, number, None).map_err(|why| why.to_string())?;
-    let later = ChannelConfig::from_block(block).map_err(|why| why.to_string())?;
-    if later.channel_id() != config.channel_id() {
-        return Err(format!("block {number} configures another channel"));
+
+    /// Takes the next config block, and returns it if it moves the channel.
+    ///
+    /// # Errors
+    /// No peer would accept it.
+    pub fn advance(&mut self, number: u64, block: &Block) -> Result<Option<Shown>, String> {
+        let header_hash = block.header.as_ref().ok_or("a block without a header")?.hash();
+        BlockVerifier::new(&self.config).verify_block(block, number, None).map_err(|why| why.to_string())?;
+        let later = ChannelConfig::from_block(block).map_err(|why| why.to_string())?;
+        if later.channel_id() != self.config.channel_id() {
+            return Err(format!("block {number} configures another channel"));
+        }
+        self.is_proof &= guard::weak_policy(&self.config).is_none();
+        let moves = !consenter_set::is_same(&self.config, &later);
+        self.config = later;
+        Ok(moves.then_some(Shown { block: Tip { number, header_hash }, is_proof: self.is_proof }))
     }
-    let moves = !consenter_set::is_same(config, &later);
-    *config = later;
-    Ok(moves)
+}
+
+impl<'a> Testimony<'a> {
+    /// Whether the move is certain now: by its signatures, or because a correct orderer is among those that show it.
+    pub fn hear(
+        &mut self,
+        address: &'a str,
+        shown: Shown,
+        include_correct: impl Fn(BTreeSet<&'a str>) -> bool,
+    ) -> bool {
+        self.0.push((address, shown.block));
+        let agreeing = self.0.iter().filter(|(_, block)| *block == shown.block);
+        shown.is_proof || include_correct(agreeing.map(|(address, _)| *address).collect())
+    }
 }
 
 /// Spaces the searches of one stint, each of which costs a connection to every orderer.
@@ -87,6 +129,16 @@ mod tests {
     fn a_member_that_has_the_block_of_a_move_leaves_only_with_its_certificate() {
         assert_eq!([9, 10].map(|next| by_own_ledger(4, next, [0, 4, 9])), [Some(false), Some(true)]);
         assert_eq!(by_own_ledger(4, 9, [0, 4]), None);
+    }
+
+    #[test]
+    fn a_move_that_one_node_could_sign_counts_only_if_a_correct_orderer_shows_the_same_block() {
+        let shown = |hash, is_proof| Shown { block: Tip { number: 9, header_hash: [hash; 32] }, is_proof };
+        let (mut testimony, two) = (Testimony::default(), |addresses: BTreeSet<&str>| addresses.len() > 1);
+        let heard =
+            [("a", 1), ("a", 1), ("b", 2), ("c", 2)].map(|(by, hash)| testimony.hear(by, shown(hash, false), two));
+        assert_eq!(heard, [false, false, false, true]);
+        assert!(Testimony::default().hear("a", shown(1, true), two));
     }
 
     #[test]

@@ -53,11 +53,19 @@ async fn a_group_whose_folder_was_deleted_does_not_begin_its_channels_anew() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long tier: slow"]
 async fn a_node_restored_from_before_a_move_finds_its_channel_though_the_old_group_is_gone() {
-    let mut orderers = Orderers::start(false).await;
-    let genesis = orderers.genesis.clone();
-    for id in 1..=4 {
-        assert_eq!(join(orderers.admin(id), &genesis).await.status, 201);
-    }
+    miss_a_move(Orderers::prepare_cutting(5, false).await).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
+async fn a_node_that_missed_a_move_finds_its_channel_though_one_signature_makes_a_block() {
+    let mut orderers = Orderers::prepare_with_spare_keys(5).await;
+    orderers.genesis = orderers.raft_genesis(&[1, 2, 3, 4]);
+    miss_a_move(orderers).await;
+}
+
+async fn miss_a_move(mut orderers: Orderers) {
+    orderers.start_and_join(&[1, 2, 3, 4]).await;
     let mut sent = orderers.order(1, 20).await;
     orderers.back_up(4).await;
     let first = only_group(&orderers.data(1));

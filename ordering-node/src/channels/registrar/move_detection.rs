@@ -5,6 +5,7 @@
 //! When the group has not worked on the channel for a while, this node asks the channel's
 //! orderers for the config blocks after its own. It trusts none of them: each block must be signed as the configuration
 //! before it requires, and the one that names other consenters must be linked to our newest block, header by header.
+//! Where one node could sign such blocks, a correct orderer must be among those that show the same one.
 //! That block is the last that the group ordered, so the node leaves the group and follows the channel to its new
 //! consenters.
 
@@ -15,19 +16,19 @@ use anyhow::Context as _;
 use block_store::consenter_history::{consenter_spans, last_config};
 use block_store::verified_chain::VerifiedChain;
 use channel_life::life::Event;
-use channel_life::missed_move::{self, Searches};
+use channel_life::missed_move::{self, Searches, Showing, Shown, Testimony};
 use channel_life::notes::Mark;
 use fabric_proto::ChannelId;
 use fabric_proto::common::{Block, BlockHeader};
 use fabric_proto::metadata::last_config_index;
-use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
+use futures::{FutureExt as _, StreamExt as _};
 use mod_smart::GroupId;
 use tokio::time::{Instant, timeout};
 
 use super::Inner;
 use super::performer::Reporter;
-use super::sources::Source;
+use super::sources::{Source, witnesses};
 use crate::client::{Content, DeliverClient, Position, Seek};
 use crate::execution::joined::JoinedChannel;
 use crate::tasks::spawn_blocking;
@@ -64,7 +65,7 @@ impl Inner {
         missed_move::is_at_work(&self.judges.last_verdict(channel.served.id()), orders)
     }
 
-    /// Does any orderer prove that the channel has other consenters now?
+    /// Do the orderers prove that the channel has other consenters now?
     async fn has_ended(&self, id: &ChannelId, channel: &JoinedChannel, group: GroupId) -> anyhow::Result<bool> {
         // During a takeover, later blocks come from the group if it has a quorum.
         if Mark::is_asking(self.store.marked(id)?) && self.hosting.find(group).is_some_and(|hosted| hosted.has_quorum())
@@ -86,12 +87,16 @@ impl Inner {
         }
         let config = known.config().context("the ledger is empty")?;
         let sources = self.puller.sources(config);
-        let mut asked: FuturesUnordered<_> = sources.iter().map(|source| moves_behind(source, &known)).collect();
+        let (witnesses, mut testimony) = (witnesses(config)?, Testimony::default());
+        let asked = sources.iter().map(|source| move_behind(source, &known).map(|answer| (source.name(), answer)));
+        let mut asked: FuturesUnordered<_> = asked.collect();
         let any = async {
-            while let Some(answer) = asked.next().await {
+            while let Some((address, answer)) = asked.next().await {
                 match answer {
-                    Ok(true) => return true,
-                    Ok(false) => {}
+                    Ok(Some(shown)) if testimony.hear(address, shown, |all| witnesses.include_correct(all)) => {
+                        return true;
+                    }
+                    Ok(_) => {}
                     Err(error) => tracing::debug!(error = format!("{error:#}"), "asked where a channel is ordered"),
                 }
             }
@@ -101,8 +106,8 @@ impl Inner {
     }
 }
 
-/// Does this orderer have a config block behind what is known that names other consenters?
-async fn moves_behind(source: &Source, known: &VerifiedChain) -> anyhow::Result<bool> {
+/// This orderer's first config block behind what is known that names other consenters.
+async fn move_behind(source: &Source, known: &VerifiedChain) -> anyhow::Result<Option<Shown>> {
     let (next, known_config) = (known.next(), known.config().context("the ledger is empty")?);
     let newest = Seek { from: Position::Newest, to: Position::Newest, content: Content::HeadersWithSignatures };
     let mut blocks = source.open(newest, ANSWER_TIMEOUT).await?;
@@ -115,16 +120,16 @@ async fn moves_behind(source: &Source, known: &VerifiedChain) -> anyhow::Result<
         blocks.seek(Seek::range(before, before).with_content(Content::HeadersWithSignatures)).await?;
         at = last_config_index(&the_one(&mut blocks).await?)?;
     }
-    let mut config = known_config.clone();
+    let mut showing = Showing::new(known_config.clone());
     for number in numbers.into_iter().rev() {
         blocks.seek(Seek::range(number, number)).await?;
         let block = the_one(&mut blocks).await?;
-        if missed_move::advance(&mut config, number, &block).map_err(anyhow::Error::msg)? {
+        if let Some(shown) = showing.advance(number, &block).map_err(anyhow::Error::msg)? {
             follows(&mut blocks, known, &block.header.unwrap_or_default()).await?;
-            return Ok(true);
+            return Ok(Some(shown));
         }
     }
-    Ok(false)
+    Ok(None)
 }
 
 /// Is this the header of a block that follows what is known?
