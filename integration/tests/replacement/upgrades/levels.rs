@@ -78,7 +78,10 @@ async fn a_group_rises_when_its_last_operator_consents_and_stays_there() {
     // The consent outlasts the process, whose setting is still 1.
     orderers.crash(1).await;
     wait_for_line(&orderers, 1, "level 1; level 2 waits for node 4 (level not set)").await;
+    orderers.kill(3);
     follow(&mut orderers, "raise", 4).await;
+    wait_for_line(&orderers, 1, "level 1; level 2 waits for node 3 (away)").await;
+    orderers.start_again(3).await;
     for id in 1..=4 {
         wait_for_line(&orderers, id, "level 5").await;
     }

@@ -1,6 +1,7 @@
 //! The level of a group, with the members that keep it from rising.
 
 use blockcutter::Level;
+use channel_life::serving::Presence;
 use mod_smart::ReplicaId;
 use serde::{Deserialize, Serialize};
 
@@ -26,16 +27,20 @@ struct MemberLevels {
     release: Option<String>,
     /// A number that must be equal there and here.
     differs: Option<String>,
+    #[serde(default)]
+    is_away: bool,
 }
 
 impl LevelReport {
     pub(super) fn of(hosted: &HostedGroup) -> Self {
-        let host = &hosted.group.sessions;
+        let (host, presences) = (&hosted.group.sessions, hosted.presences());
         let member = |(replica, consenter): (u16, &fabric_channel::Consenter)| {
             let (levels, replica) = (host.keyring.levels(), ReplicaId(replica));
             let (message, release) = (levels.of(replica), levels.release_of(replica).map(|message| message.release));
             let (highest, consented) = message.map(|message| (message.highest.0, message.consented().0)).unzip();
-            MemberLevels { id: consenter.id, highest, consented, release, differs: levels.difference(host.me, replica) }
+            let (differs, is_away) =
+                (levels.difference(host.me, replica), matches!(presences[replica.index()], (_, Presence::Away(_))));
+            MemberLevels { id: consenter.id, highest, consented, release, differs, is_away }
         };
         let members = (0..).zip(host.group.consenters()).map(member).collect();
         Self { group: hex::encode(hosted.id().0), level: host.validator.level().0, highest: Level::HIGHEST.0, members }
@@ -50,6 +55,7 @@ impl std::fmt::Display for LevelReport {
                 None => "first release, or not heard",
                 Some((highest, _)) if highest <= self.level => "needs an upgrade",
                 Some((_, consented)) if consented <= self.level => "level not set",
+                Some(_) if member.is_away => "away",
                 Some(_) => return None,
             };
             Some(format!("node {} ({why})", member.id))
