@@ -186,3 +186,20 @@ async fn after_a_disaster() -> (Orderers, Vec<Bytes>) {
 }
 
 const WITH_A_PEER: &str = "the guided procedures beside a peer";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_id_that_means_another_node_in_each_channel_is_refused_and_the_address_works() {
+    let orderers = Orderers::prepare_with_spare_keys(5).await;
+    let (bft, raft, folder) = (orderers.file("bft.block"), orderers.file("raft.block"), orderers.file("recovery"));
+    fs::write(&bft, orderers.genesis_of("other")).unwrap();
+    fs::write(&raft, orderers.raft_genesis(&[2, 3, 4, 5])).unwrap();
+    let gather = |lost: &str| {
+        orderers
+            .command(2, &["recover", "gather", "--folder", &folder, "--join", &bft, "--join", &raft, "--without", lost])
+    };
+    let refusal = gather("4").unwrap_err();
+    assert!([4, 5].iter().all(|id| refusal.contains(&format!("{} in channel", orderers.address(*id)))), "{refusal}");
+    assert!(gather("nowhere:1").unwrap_err().contains("no channel has a consenter at this address"));
+    let said = gather(&orderers.address(4)).unwrap();
+    assert!(said.contains(&format!("{CHANNEL}: the update removes consenter 3 at {}", orderers.address(4))), "{said}");
+}

@@ -21,6 +21,7 @@ use super::chain::{Chain, tip_of};
 use super::consent::certify_all;
 use super::copying::{Fork, NoChain};
 use super::exchange::{Exchange, Stamp};
+use super::naming::ConsenterName;
 use super::peer_heights::say_peers;
 use super::proposing::{standing_proposal, with_tails};
 use super::{Done, Request, Step, StoppedNode, is_busy};
@@ -40,9 +41,9 @@ pub(crate) struct GuideArgs {
     /// Its MSP ID. Default: that of this node.
     #[arg(long, value_name = "ID", requires = "admin_msp_dir")]
     admin_msp_id: Option<String>,
-    /// Do not wait for the consenter with this id. Blocks that only it has are lost.
+    /// Do not wait for the consenter with this id or HOST:PORT. Blocks that only it has are lost.
     #[arg(long, value_name = "ID")]
-    absent: Vec<u32>,
+    pub(super) absent: Vec<ConsenterName>,
     /// Give up the old group without asking.
     #[arg(long)]
     yes: bool,
@@ -233,7 +234,7 @@ impl StoppedNode {
         for consenter in end.config.consenters() {
             if chain.exchange.attendance(consenter.pinned_key())?.is_some() {
                 progress.gathered.insert(consenter.id);
-            } else if !guide.absent.contains(&consenter.id) && !without.contains(&consenter.id) {
+            } else if !guide.absent.iter().chain(without).any(|name| name.means(consenter)) {
                 progress.missing.insert(consenter.id);
             }
         }

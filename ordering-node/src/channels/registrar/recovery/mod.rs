@@ -12,6 +12,7 @@ mod copying;
 mod exchange;
 mod guide;
 mod mending;
+mod naming;
 mod origins;
 mod peer_heights;
 mod proposing;
@@ -22,6 +23,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use anyhow::{Context as _, ensure};
+use fabric_channel::Consenter;
 use fabric_proto::ChannelId;
 use ordering_frontend::identity::signing::SigningIdentity;
 use replica_host::tls::identity::TlsIdentity;
@@ -29,6 +31,8 @@ use replica_host::tls::identity::TlsIdentity;
 use self::chain::Chain;
 use self::exchange::Exchange;
 pub(crate) use self::guide::{GuideArgs, note_finished, recovered_channels};
+use self::naming::ConsenterName;
+use self::proposing::with_tails;
 use super::join_block::OurKeys;
 use super::sources::Puller;
 pub(crate) use super::stopped::is_busy;
@@ -66,9 +70,9 @@ pub(crate) struct Request {
     /// Work only on this channel. Without it: on those in the folder, and `gather` on all of this node too.
     #[arg(long, value_name = "NAME")]
     pub(crate) channel: Vec<ChannelId>,
-    /// Let the update remove the consenter with this id too, because its keys are lost.
+    /// Let the update remove the consenter with this id or HOST:PORT too, because its keys are lost.
     #[arg(long, value_name = "ID")]
-    pub(crate) without: Vec<u32>,
+    pub(crate) without: Vec<ConsenterName>,
     /// A frontend to read blocks from. The endpoints in the channel's configuration are always asked.
     #[arg(long, value_name = "HOST:PORT")]
     orderer: Vec<String>,
@@ -111,6 +115,12 @@ pub(crate) struct Done {
     /// The recovery block; for `gather`, the newest certified one.
     pub(crate) block: u64,
     pub(crate) hash: [u8; 32],
+}
+
+impl Request {
+    fn removes(&self, consenter: &Consenter) -> bool {
+        self.without.iter().any(|name| name.means(consenter))
+    }
 }
 
 impl StoppedNode {
@@ -187,6 +197,24 @@ impl StoppedNode {
             };
             let tip = taken.with_context(|| format!("channel {}", chain.id()))?;
             done(Done { step, channel: chain.id().clone(), block: tip.number, hash: tip.header_hash });
+        }
+        if step == Step::Gather { self.check_names(chains) } else { Ok(()) }
+    }
+
+    /// The consenters of a channel are known only once its blocks are gathered.
+    fn check_names(&self, chains: &[Chain]) -> anyhow::Result<()> {
+        let mut configs = Vec::new();
+        for chain in chains {
+            // The names were good when it was recovered, and that may have removed the nodes.
+            if chain.recovered()?.is_some() {
+                return Ok(());
+            }
+            configs.push(with_tails(chain)?.0.config);
+        }
+        for (flag, names) in [("--without", &self.request.without), ("--absent", &self.request.guide.absent)] {
+            for name in names {
+                name.check(configs.iter().map(AsRef::as_ref)).with_context(|| format!("{flag} {name}"))?;
+            }
         }
         Ok(())
     }

@@ -20,6 +20,7 @@ use fabric_proto::{Envelope, canonical};
 use super::StoppedNode;
 use super::chain::{Chain, tip_of};
 use super::copying::check_anchor;
+use super::naming::ConsenterName;
 use crate::channels::registrar::join_block::group_of;
 
 impl StoppedNode {
@@ -77,9 +78,10 @@ impl StoppedNode {
     /// Drafts the update, unless the folder has one that will do: administrators may have signed that.
     fn draft(&self, chain: &Chain, end: &ChainEnd, now: SystemTime) -> anyhow::Result<()> {
         let (config, without) = (&end.config, &self.request.without);
-        let lost: Vec<_> = config.consenters().iter().filter(|it| without.contains(&it.id)).collect();
-        if let Some(id) = without.iter().find(|id| lost.iter().all(|it| it.id != **id)) {
-            bail!("--without {id}: there is no such consenter; name the channels that have it with --channel");
+        let lost: Vec<_> = config.consenters().iter().filter(|it| self.request.removes(it)).collect();
+        let mut ids = without.iter().filter(|name| matches!(name, ConsenterName::Id(_)));
+        if let Some(id) = ids.find(|id| !lost.iter().any(|it| id.means(it))) {
+            bail!("--without {id}: there is no such consenter; give the node's HOST:PORT in place of the id");
         }
         let keeps_none = |next: ChannelConfig| {
             next.consenters().iter().all(|kept| lost.iter().all(|it| it.pinned_key() != kept.pinned_key()))
@@ -112,7 +114,7 @@ impl StoppedNode {
         let mut desired = config.bundle().tree().clone();
         set_incarnation(&mut desired, incarnation)?;
         // On type etcdraft ids are positions, so the last one goes first.
-        for consenter in config.consenters().iter().rev().filter(|it| self.request.without.contains(&it.id)) {
+        for consenter in config.consenters().iter().rev().filter(|it| self.request.removes(it)) {
             remove_consenter(&mut desired, &ConsenterSelector::Id(consenter.id))?;
         }
         Ok(UpdateDraft::new(config.bundle(), &desired)?.envelope())
