@@ -1,12 +1,12 @@
 //! When a consenter asks whether its channel has moved without it
 //! (docs/internals/membership.md#a-member-that-missed-the-move).
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use fabric_channel::{BlockVerifier, ChannelConfig, consenter_set};
 use fabric_proto::block::Tip;
 use fabric_proto::common::Block;
+use mod_smart::{ReplicaId, View};
 
 use crate::guard;
 use crate::serving::{Reason, Verdict};
@@ -45,9 +45,9 @@ pub struct Shown {
     is_proof: bool,
 }
 
-/// What the orderers have shown in one search.
+/// What the members have shown in one search.
 #[derive(Debug, Default)]
-pub struct Testimony<'a>(Vec<(&'a str, Tip)>);
+pub struct Testimony(Vec<(ReplicaId, Tip)>);
 
 impl Showing {
     /// After our newest configuration.
@@ -74,17 +74,13 @@ impl Showing {
     }
 }
 
-impl<'a> Testimony<'a> {
-    /// Whether the move is certain now: by its signatures, or because a correct orderer is among those that show it.
-    pub fn hear(
-        &mut self,
-        address: &'a str,
-        shown: Shown,
-        include_correct: impl Fn(BTreeSet<&'a str>) -> bool,
-    ) -> bool {
-        self.0.push((address, shown.block));
+impl Testimony {
+    /// Whether the move is certain now: by its signatures, or because a correct member is among those that show it.
+    /// An address that is no member's may be that of a frontend, whose word counts for nothing.
+    pub fn hear(&mut self, member: Option<ReplicaId>, shown: Shown, view: &View) -> bool {
+        self.0.extend(member.map(|member| (member, shown.block)));
         let agreeing = self.0.iter().filter(|(_, block)| *block == shown.block);
-        shown.is_proof || include_correct(agreeing.map(|(address, _)| *address).collect())
+        shown.is_proof || view.is_any_correct(agreeing.map(|(member, _)| *member).collect())
     }
 }
 
@@ -122,6 +118,7 @@ const PAUSE_MIN: Duration = Duration::from_secs(10);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 
 #[cfg(test)]
+#[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
 
@@ -132,13 +129,13 @@ mod tests {
     }
 
     #[test]
-    fn a_move_that_one_node_could_sign_counts_only_if_a_correct_orderer_shows_the_same_block() {
+    fn a_move_that_one_node_could_sign_counts_only_if_a_correct_member_shows_the_same_block() {
         let shown = |hash, is_proof| Shown { block: Tip { number: 9, header_hash: [hash; 32] }, is_proof };
-        let (mut testimony, two) = (Testimony::default(), |addresses: BTreeSet<&str>| addresses.len() > 1);
-        let heard =
-            [("a", 1), ("a", 1), ("b", 2), ("c", 2)].map(|(by, hash)| testimony.hear(by, shown(hash, false), two));
-        assert_eq!(heard, [false, false, false, true]);
-        assert!(Testimony::default().hear("a", shown(1, true), two));
+        let (mut testimony, view) = (Testimony::default(), View::flat(mod_smart::GroupId([1; 32]), 4).unwrap());
+        let said = [(Some(1), 1), (Some(1), 1), (None, 1), (Some(2), 2), (Some(3), 2)];
+        let heard = said.map(|(member, hash)| testimony.hear(member.map(ReplicaId), shown(hash, false), &view));
+        assert_eq!(heard, [false, false, false, false, true]);
+        assert!(Testimony::default().hear(None, shown(1, true), &view));
     }
 
     #[test]

@@ -5,7 +5,7 @@
 //! When the group has not worked on the channel for a while, this node asks the channel's
 //! orderers for the config blocks after its own. It trusts none of them: each block must be signed as the configuration
 //! before it requires, and the one that names other consenters must be linked to our newest block, header by header.
-//! Where one node could sign such blocks, a correct orderer must be among those that show the same one.
+//! Where one node could sign such blocks, a correct consenter must be among those that show the same one.
 //! That block is the last that the group ordered, so the node leaves the group and follows the channel to its new
 //! consenters.
 
@@ -27,8 +27,9 @@ use mod_smart::GroupId;
 use tokio::time::{Instant, timeout};
 
 use super::Inner;
+use super::join_block::group_of;
 use super::performer::Reporter;
-use super::sources::{Source, witnesses};
+use super::sources::Source;
 use crate::client::{Content, DeliverClient, Position, Seek};
 use crate::execution::joined::JoinedChannel;
 use crate::tasks::spawn_blocking;
@@ -86,16 +87,15 @@ impl Inner {
             return Ok(has_ended);
         }
         let config = known.config().context("the ledger is empty")?;
-        let sources = self.puller.sources(config);
-        let (witnesses, mut testimony) = (witnesses(config)?, Testimony::default());
+        let (sources, old) =
+            (self.puller.sources_and_consenters(config), group_of(config).map_err(anyhow::Error::msg)?);
+        let member_at = |address| old.replica_of(old.consenters().iter().find(|it| it.address() == address)?.id);
         let asked = sources.iter().map(|source| move_behind(source, &known).map(|answer| (source.name(), answer)));
-        let mut asked: FuturesUnordered<_> = asked.collect();
+        let (mut asked, mut testimony) = (asked.collect::<FuturesUnordered<_>>(), Testimony::default());
         let any = async {
             while let Some((address, answer)) = asked.next().await {
                 match answer {
-                    Ok(Some(shown)) if testimony.hear(address, shown, |all| witnesses.include_correct(all)) => {
-                        return true;
-                    }
+                    Ok(Some(shown)) if testimony.hear(member_at(address), shown, old.view()) => return true,
                     Ok(_) => {}
                     Err(error) => tracing::debug!(error = format!("{error:#}"), "asked where a channel is ordered"),
                 }

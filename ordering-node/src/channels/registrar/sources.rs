@@ -78,12 +78,16 @@ impl Puller {
 
     /// Does a correct orderer have this block 0? For one whose data no hash covers.
     pub(super) async fn confirms_genesis(&self, config: &ChannelConfig, genesis: &Block) -> bool {
-        // The endpoints alone may stand for too few consenters.
-        let sources = Self { detours: Some(self.detours.clone().unwrap_or_default()), ..self.clone() }.sources(config);
+        let sources = self.sources_and_consenters(config);
         let answers = join_all(sources.iter().map(|source| source.has_genesis(genesis))).await;
         let agreeing = sources.iter().zip(answers).filter(|(_, answer)| matches!(answer, Ok(true)));
         let agreeing: BTreeSet<_> = agreeing.map(|(source, _)| source.name()).collect();
         witnesses(config).is_ok_and(|witnesses| witnesses.include_correct(agreeing))
+    }
+
+    /// The endpoints alone may stand for too few consenters.
+    pub(super) fn sources_and_consenters(&self, config: &ChannelConfig) -> Vec<Source> {
+        Self { detours: Some(self.detours.clone().unwrap_or_default()), ..self.clone() }.sources(config)
     }
 
     /// Every address that a configuration names, with the TLS authorities of the organisation behind it.
