@@ -199,6 +199,7 @@ async fn an_id_that_means_another_node_in_each_channel_is_refused_and_the_addres
     };
     let refusal = gather("4").unwrap_err();
     assert!([4, 5].iter().all(|id| refusal.contains(&format!("{} in channel", orderers.address(*id)))), "{refusal}");
+    assert!([CHANNEL, "other"].iter().all(|id| !fs::exists(format!("{folder}/{id}/update.pb")).unwrap()));
     assert!(gather("nowhere:1").unwrap_err().contains("no channel has a consenter at this address"));
     let said = gather(&orderers.address(4)).unwrap();
     assert!(said.contains(&format!("{CHANNEL}: the update removes consenter 3 at {}", orderers.address(4))), "{said}");

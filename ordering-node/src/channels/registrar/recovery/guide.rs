@@ -287,7 +287,7 @@ impl Seen {
         let proposer = || name_consenters(&Vec::from_iter(self.progress.gathered.first().copied()));
         let what = match self.progress.due().err()? {
             Awaited::Gathering(ids) => format!(
-                "{} to run this command. To go on without one, the operator of {} adds --absent ID",
+                "{} to run this command. To go on without one, the operator of {} adds --absent with its id or HOST:PORT",
                 named(&ids),
                 proposer()
             ),

@@ -32,7 +32,6 @@ use self::chain::Chain;
 use self::exchange::Exchange;
 pub(crate) use self::guide::{GuideArgs, note_finished, recovered_channels};
 use self::naming::ConsenterName;
-use self::proposing::with_tails;
 use super::join_block::OurKeys;
 use super::sources::Puller;
 pub(crate) use super::stopped::is_busy;
@@ -180,6 +179,9 @@ impl StoppedNode {
         if step == Step::Gather || self.request.step == Some(Step::Propose) {
             self.check_named(chains).await?;
         }
+        if step == Step::Gather {
+            self.gather_blocks(chains).await?;
+        }
         // A fence holds for all channels of a group, so none is signed unless all can be.
         if step == Step::Sign {
             for chain in chains {
@@ -190,31 +192,13 @@ impl StoppedNode {
         let now = SystemTime::now();
         for chain in chains {
             let taken = match step {
-                Step::Gather => self.gather(chain, now).await,
+                Step::Gather => self.gather(chain, now),
                 Step::Propose => self.propose(chain).await,
                 Step::Sign => self.sign(chain),
                 Step::Apply => self.apply(chain).await,
             };
             let tip = taken.with_context(|| format!("channel {}", chain.id()))?;
             done(Done { step, channel: chain.id().clone(), block: tip.number, hash: tip.header_hash });
-        }
-        if step == Step::Gather { self.check_names(chains) } else { Ok(()) }
-    }
-
-    /// The consenters of a channel are known only once its blocks are gathered.
-    fn check_names(&self, chains: &[Chain]) -> anyhow::Result<()> {
-        let mut configs = Vec::new();
-        for chain in chains {
-            // The names were good when it was recovered, and that may have removed the nodes.
-            if chain.recovered()?.is_some() {
-                return Ok(());
-            }
-            configs.push(with_tails(chain)?.0.config);
-        }
-        for (flag, names) in [("--without", &self.request.without), ("--absent", &self.request.guide.absent)] {
-            for name in names {
-                name.check(configs.iter().map(AsRef::as_ref)).with_context(|| format!("{flag} {name}"))?;
-            }
         }
         Ok(())
     }

@@ -24,11 +24,32 @@ use super::naming::ConsenterName;
 use crate::channels::registrar::join_block::group_of;
 
 impl StoppedNode {
-    pub(super) async fn gather(&self, chain: &Chain, now: SystemTime) -> anyhow::Result<Tip> {
-        if let Some(tip) = self.read_all(chain).await? {
+    /// The first half of `gather`, for all channels: only then is it known whom the operator has named.
+    pub(super) async fn gather_blocks(&self, chains: &[Chain]) -> anyhow::Result<()> {
+        let mut configs = Vec::new();
+        for chain in chains {
+            let gathering = async {
+                let is_recovered = self.read_all(chain).await?.is_some();
+                anyhow::Ok(if is_recovered { None } else { Some(self.contribute(chain).await?.0.config) })
+            };
+            configs.push(gathering.await.with_context(|| format!("channel {}", chain.id()))?);
+        }
+        // The names were good when a channel was recovered, and that may have removed the nodes.
+        let Some(configs) = configs.into_iter().collect::<Option<Vec<_>>>() else { return Ok(()) };
+        for (flag, names) in [("--without", &self.request.without), ("--absent", &self.request.guide.absent)] {
+            for name in names {
+                name.check(configs.iter().map(AsRef::as_ref)).with_context(|| format!("{flag} {name}"))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The second half.
+    pub(super) fn gather(&self, chain: &Chain, now: SystemTime) -> anyhow::Result<Tip> {
+        if let Some(tip) = chain.recovered()? {
             return Ok(tip);
         }
-        let (end, tail) = self.contribute(chain).await?;
+        let (end, tail) = with_tails(chain)?;
         self.draft(chain, &end, now)?;
         if let Some(flaw) = weak_policy(&end.config) {
             chain.say(format!("name only sources that you trust: {flaw}"));
