@@ -1,5 +1,7 @@
 //! Whether peers can find an orderer and trust it. Those that cannot would never get the block that corrects it.
 
+use std::collections::BTreeSet;
+
 use fabric_channel::{ChannelConfig, Consenter};
 
 use super::Refusal;
@@ -13,6 +15,28 @@ pub(super) fn check_update(current: &ChannelConfig, next: &ChannelConfig) -> Res
 /// Why peers can get no block. They may have overrides for the addresses and authorities that it begins with.
 pub(super) fn flaws(config: &ChannelConfig) -> impl Iterator<Item = String> {
     [untrusted(config), unknown(config)].into_iter().flatten().map(|why| format!("peers can get no block: {why}"))
+}
+
+/// Warns of endpoints that stay behind at the address or on the host of a consenter. No node notices that they are dead.
+pub(super) fn stale_endpoints(current: &ChannelConfig, next: &ChannelConfig) -> Option<String> {
+    let places = |config: &ChannelConfig| -> BTreeSet<String> {
+        let places = config.consenters().iter().flat_map(|it| [it.address(), it.host.clone()]);
+        places.map(|place| place.to_ascii_lowercase()).collect()
+    };
+    let left = &places(current) - &places(next);
+    let is_stale = |endpoint: &&str| {
+        let endpoint = endpoint.to_ascii_lowercase();
+        left.contains(&endpoint) || endpoint.rsplit_once(':').is_some_and(|(host, _)| left.contains(host))
+    };
+    let stale = next.endpoints().find(is_stale)?;
+    let effect = match next.endpoints().all(|endpoint| is_stale(&endpoint)) {
+        true => "peers get no more blocks once that node stops",
+        false => "peers lose an orderer when that node stops",
+    };
+    Some(format!(
+        "the endpoint {stale} stays, though its consenter leaves or moves, so {effect}: change the endpoints first \
+         (`channel update endpoints`)"
+    ))
 }
 
 pub(super) fn has_tls_issuer(config: &ChannelConfig, consenter: &Consenter) -> bool {

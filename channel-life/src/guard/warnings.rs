@@ -6,7 +6,7 @@ use fabric_channel::update::ElementKey;
 use fabric_channel::{ChannelConfig, ConsensusState, Consenter, Identity, name_consenters};
 
 use super::changing::{self, READERS, Scope, WRITERS};
-use super::peers::has_tls_issuer;
+use super::peers::{self, has_tls_issuer};
 use super::roll::{Roll, name, validate};
 use super::typos;
 
@@ -95,6 +95,7 @@ pub(super) fn of_update(now: &Roll<'_>, then: &Roll<'_>) -> Vec<String> {
         );
     }
     warnings.extend(stale_policy(now, then));
+    warnings.extend(peers::stale_endpoints(now.config, then.config));
     let had_issuer = |it: &Consenter| !now.has(it) || has_tls_issuer(now.config, it);
     let strangers = then.config.consenters().iter().filter(|it| !has_tls_issuer(then.config, it) && had_issuer(it));
     warnings.extend(strangers.map(|consenter| {

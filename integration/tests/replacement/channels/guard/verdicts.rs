@@ -4,7 +4,9 @@ use bytes::Bytes;
 use channel_life::Signers;
 use channel_life::guard::{self, Authors, Known, Refusal};
 use channel_life::trial::{Census, Reply, Standing};
-use fabric_channel::authoring::edit::{BatchEdit, ConsenterEdit, ConsenterSelector, replace_consenter, set_group_mark};
+use fabric_channel::authoring::edit::{
+    BatchEdit, ConsenterEdit, ConsenterSelector, replace_consenter, set_endpoints, set_group_mark,
+};
 use fabric_channel::config_transaction::EnvelopeSigner as _;
 use fabric_channel::config_tree::{ConfigTree, Group};
 use fabric_channel::{ChannelConfig, ConfigChange, ExpiryCheck};
@@ -62,6 +64,22 @@ fn a_policy_that_is_not_adapted_to_the_consenters_gets_a_warning_where_their_sig
         });
         let warnings = model.judge(&three, &Signers::default()).unwrap().join("\n");
         assert_eq!(warnings.contains("BlockValidation stays as it was"), warns, "{warnings}");
+    }
+}
+
+#[test]
+fn an_endpoint_that_its_consenter_leaves_behind_gets_a_warning() {
+    let mut model = Model::new(Kind::Raft);
+    let (old, other) = (model.config.consenters()[3].address(), model.config.consenters()[0].address());
+    for (endpoints, words) in [
+        (vec![old.clone()], Some("peers get no more blocks")),
+        (vec![other.clone(), old], Some("peers lose an orderer")),
+        (vec![other, "balancer:7050".to_owned()], None),
+    ] {
+        model.config = model.edited(|tree| set_endpoints(tree, FIRST[1], &endpoints).unwrap());
+        let moved = model.edited(|tree| edit_raft(group(tree, &["Orderer"]), |raft| raft.consenters[3].port = 9));
+        let warnings = model.judge(&moved, &Signers::default()).unwrap().join("\n");
+        assert!(words.map_or(!warnings.contains("endpoint"), |words| warnings.contains(words)), "{warnings}");
     }
 }
 
