@@ -72,8 +72,8 @@ impl ChannelSettings {
     pub fn advice(&self) -> Option<String> {
         (!self.file_lacks.is_empty()).then(|| {
             format!(
-                "the channel's settings override the local file. Once every channel here names its settings, the file may \
-                 follow; under [ordering]: {}",
+                "the channel's settings override the local file. Leave the file as it is: it still counts for new channels \
+                 that name none. It lacks under [ordering]: {}",
                 self.file_lacks.join("; ")
             )
         })
