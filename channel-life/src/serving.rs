@@ -182,7 +182,8 @@ impl Judge {
             Role::Consenter(consenter) if self.verdict == Verdict::Serving => {
                 consenter.group.and_then(|group| self.others.need(now, group, consenter))
             }
-            Role::Relay(_) | Role::Follower(Follower { is_member: false, votes: false, .. }) => None,
+            Role::Relay(Relay { votes: false, .. })
+            | Role::Follower(Follower { is_member: false, votes: false, .. }) => None,
             _ => {
                 self.others = Others::default();
                 Some(Need::Unknown)

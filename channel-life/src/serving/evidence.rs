@@ -164,6 +164,8 @@ pub struct Relay {
     pub space_fault: Option<String>,
     /// Why the last attempt to pull blocks gave none.
     pub pull_fault: Option<String>,
+    /// See [`Follower::votes`].
+    pub votes: bool,
 }
 
 /// What a member tells a frontend about one channel.

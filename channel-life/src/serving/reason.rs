@@ -256,8 +256,8 @@ impl Reason {
             }
             Self::CatchingUp => "Wait. If the height does not grow, see docs/frontends.md#a-frontend-is-stuck",
             Self::OtherChain => {
-                "If the channel was made anew, remove it here and join it again (docs/frontends.md#channels). Otherwise \
-                 keep these blocks for a recovery"
+                "If the channel was made anew, remove it here and join it again (docs/frontends.md#channels), and \
+                 then reset its peers. Otherwise keep these blocks for a recovery"
             }
             Self::Fenced => "Finish the recovery (docs/disaster-recovery.md)",
             Self::Failed => "See docs/troubleshooting.md#a-channel-is-stuck",

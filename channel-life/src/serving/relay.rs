@@ -26,6 +26,8 @@ pub(super) struct Pace {
     hindered_since: Option<Duration>,
     /// A height that the members have passed, and since when.
     passed: Option<(u64, Duration)>,
+    /// The height at the first judgement.
+    first_height: Option<u64>,
 }
 
 impl Pace {
@@ -64,7 +66,9 @@ impl Pace {
         {
             self.lag = Lag::default();
         }
-        let obstacle = match self.of_group(now, (height, quiet_for), relay) {
+        // Claims lag behind only a block that has just come.
+        let is_settled = *self.first_height.get_or_insert(height) == height || quiet_for > OVERDUE;
+        let obstacle = match self.of_group(now, (height, is_settled), relay) {
             Some(obstacle) => {
                 // It must prove anew that it is linked, and near the tip.
                 (self.linked_at, self.lag) = Default::default();
@@ -77,9 +81,9 @@ impl Pace {
         obstacle.or_else(|| relay.space_fault.as_ref().map(|fault| Obstacle::new(Reason::NoSpace, fault)))
     }
 
-    fn of_group(&self, now: Duration, (height, quiet_for): (u64, Duration), relay: &Relay) -> Option<Obstacle> {
+    fn of_group(&self, now: Duration, (height, is_settled): (u64, bool), relay: &Relay) -> Option<Obstacle> {
         let shorter = relay.who(|claim| matches!(claim, Claim::Has(theirs) if theirs < height));
-        let is_ahead = quiet_for > OVERDUE && relay.view.is_quorum(shorter);
+        let is_ahead = is_settled && relay.view.is_quorum(shorter);
         let is_linked = self.linked_at.is_some_and(|at| now.saturating_sub(at) <= RECONNECTED_WITHIN);
         let is_other = relay.view.is_any_correct(relay.who(|claim| claim == Claim::OtherChain));
         let reason = match () {

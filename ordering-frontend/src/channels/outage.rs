@@ -22,6 +22,9 @@ pub enum Outage {
     /// Too few nodes tell a standalone frontend that they serve the channel: envelopes are refused.
     #[doc(hidden)]
     Unserved,
+    /// The nodes have another chain of this name: readers get no blocks, or a peer that was reset would commit the old one.
+    #[doc(hidden)]
+    OtherChain,
 }
 
 /// A set of outages. Every envelope reads it, so it takes no lock.

@@ -34,6 +34,7 @@ impl Frontend {
             has_storage_failed: false,
             space_fault: None,
             pull_fault: None,
+            votes: false,
         });
         for _ in 0..4 * seconds {
             self.now += Duration::from_millis(250);
@@ -102,6 +103,8 @@ fn it_notices_that_the_name_has_another_chain_whatever_its_genesis_block() {
     assert_eq!(Frontend::serving().after(20, 5, [Has(1); 4]), "other_chain, pulls");
     assert_eq!(Frontend::serving().after(25, 5, [Away, Has(1), Has(1), Has(u64::MAX)]), "unserved, pulls");
     assert_eq!(Frontend::serving().after(20, 5, [Had(1); 4]), "serving");
+    assert_eq!(Frontend::new().after(1, 5, [Has(1); 4]), "other_chain", "at once after a start");
+    assert_eq!(Frontend::serving().after(5, 6, [Has(5); 4]), "serving", "but not just after a block");
 }
 
 #[test]

@@ -78,6 +78,29 @@ async fn a_frontend_with_half_of_its_nodes_says_so_and_sends_clients_and_readers
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_frontend_that_was_forgotten_when_a_name_was_used_again_gives_peers_nothing_of_the_old_chain() {
+    let orderers = four_nodes().await;
+    orderers.reach_level(5).await;
+    let mut frontend = frontend_of(&orderers, &orderers.genesis);
+    order_through(&frontend, &orderers).await;
+    frontend.kill().unwrap();
+    for id in 1..=4 {
+        assert_eq!(delete(orderers.admin(id), CHANNEL).await.status, 204);
+    }
+    for id in 1..=4 {
+        assert_eq!(join(orderers.admin(id), &orderers.genesis).await.status, 201);
+    }
+    orderers.wait_until_ready(1).await;
+    frontend.restart().unwrap();
+    let complains =
+        async || Ok(frontend.status().await.is_ok_and(|it| it.complaints.concat().contains("another chain")));
+    wait_until("it complains", complains).await.unwrap();
+    let connection = socket(&frontend).connect().await.unwrap();
+    let peer = DeliverClient::open(&connection, &orderers.user, Seek::from(1)).await.unwrap();
+    assert_eq!(end_of(peer).await, (0, UNAVAILABLE.to_owned()));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_frontend_is_operated_as_a_node_is_and_joins_with_any_config_block() {
     let orderers = four_nodes().await;
     let config = orderers.change(1, &["batch-size", "--preferred-bytes", "100000"]).await;

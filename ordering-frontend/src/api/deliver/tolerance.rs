@@ -37,7 +37,8 @@ impl Tolerance {
 
     /// Is the reader sent the blocks of a channel in this state?
     pub(super) fn is_served(&self, channel: &Channel, state: ChannelState) -> bool {
-        state.is_served(matches!(self, Self::Strict { .. })) && !self.is_ended_by(channel, Outage::CutOff)
+        state.is_served(matches!(self, Self::Strict { .. }))
+            && ![Outage::CutOff, Outage::OtherChain].into_iter().any(|outage| self.is_ended_by(channel, outage))
     }
 
     /// May the reader wait here for a block that does not exist yet?

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
-use channel_life::serving::{Group, Judge, Need, Verdict};
+use channel_life::serving::{Group, Judge, Need, Reason, Verdict};
 use fabric_proto::ChannelId;
 use mod_smart::GroupId;
 use ordering_frontend::channels::{Channel, Outage};
@@ -154,6 +154,7 @@ fn enforce(channel: &Channel, judge: &Judge, now: Duration, wait_max: Option<Dur
     let is_stalled = stalled_for
         .is_some_and(|time| wait_max.or_else(|| channel.election_timeout()).is_some_and(|most| time >= most));
     channel.set_outage(Outage::Stalled, is_stalled);
+    channel.set_outage(Outage::OtherChain, judge.verdict().reason() == Some(Reason::OtherChain));
 }
 
 /// Waiting is no news at a start or a join.
@@ -161,7 +162,7 @@ fn log(id: &ChannelId, before: &Verdict, now: &Verdict) {
     if (before.state(), before.reason()) == (now.state(), now.reason()) {
         return;
     }
-    let reason = now.reason().map(channel_life::serving::Reason::label);
+    let reason = now.reason().map(Reason::label);
     match now {
         Verdict::Stuck(_) => tracing::error!(channel = %id, reason, "the channel is stuck at this node: {now}"),
         Verdict::Waiting(_) if before.takes_envelopes() => {

@@ -62,6 +62,7 @@ impl World {
             // The disk is full by a quota, of which the frontend sees nothing.
             space_fault: None,
             pull_fault: None,
+            votes: false,
         })
     }
 

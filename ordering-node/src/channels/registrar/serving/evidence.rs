@@ -67,6 +67,7 @@ impl Inner {
                 has_storage_failed: relayed.channel.state() == ChannelState::Errored,
                 space_fault: relayed.channel.room().lack().map(|lack| lack.reason.clone()),
                 pull_fault: progress.fault.load().as_deref().cloned(),
+                votes: self.votes_for(channel),
             }),
             Standing::Follower(following) => Role::Follower(self.follower_evidence(channel, following, height)),
             Standing::HeldBack(group) => {
@@ -122,13 +123,17 @@ impl Inner {
         let progress = &following.progress;
         Follower {
             is_member: following.is_member.load(Ordering::Relaxed),
-            votes: self.hosting.list().iter().any(|hosted| hosted.orders_for_others(id)),
+            votes: self.votes_for(id),
             is_fenced: progress.is_fenced,
             is_onboarding: height <= following.join_number,
             is_starved: progress.is_starved.load(Ordering::Relaxed),
             sources: progress.sources(),
             fault: self.follower_fault(following),
         }
+    }
+
+    fn votes_for(&self, id: &ChannelId) -> bool {
+        self.hosting.list().iter().any(|hosted| hosted.orders_for_others(id))
     }
 
     pub(super) fn token_fault(&self) -> Option<String> {
