@@ -58,6 +58,10 @@ pub fn parse(sql: &str) -> Result<Option<Local>, Report> {
         ["set", "transaction", ref modes @ ..] => Local::SetTransaction(Modes::parse(modes)?),
         ["set", "session", "characteristics", "as", ref modes @ ..] => Local::SetSession(Modes::parse(modes)?),
         ["set", "session", "authorization", "default"] => Local::Nothing("SET"),
+        // There is only that role. Flyway sets it again after each step.
+        ["set", "role", ref role @ ..] | ["set", "session" | "local", "role", ref role @ ..] if is_own_role(role) => {
+            Local::Nothing("SET")
+        }
         ["set", first, .., "default"] if first != "local" => Local::Reset("SET", Some(setting()?)),
         ["reset", "all"] => Local::Reset("RESET", None),
         ["reset", "role"] | ["reset", "session", "authorization"] => Local::Nothing("RESET"),
@@ -79,6 +83,11 @@ pub fn parse(sql: &str) -> Result<Option<Local>, Report> {
         ["vacuum", ..] => Local::Vacuum(None),
         _ => return Ok(None),
     }))
+}
+
+fn is_own_role(words: &[&str]) -> bool {
+    let ([role] | ["to" | "=", role]) = words else { return false };
+    matches!(role.trim_matches(['\'', '"']), "client" | "none")
 }
 
 impl Modes {

@@ -69,7 +69,8 @@ pub struct Session<S> {
 impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
     pub fn new(group: Arc<Group>, stream: S) -> Self {
         let (input, output, startup, reported, prepared, preparations, portals, cursors) = Default::default();
-        let key = u64::from_be_bytes(random());
+        // Its first half is the process number, which drivers keep in an int4.
+        let key = u64::from_be_bytes(random()) >> 1;
         Self {
             block: Block::new(Arc::clone(&group), key),
             group,
@@ -294,6 +295,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
                 wire::put(&mut self.output, b'3', &[]);
             }
             b'S' | b'H' => {}
+            // Drivers use function calls for nothing else.
+            b'F' => return Err(Report::new("42501", "large objects are not supported; use bytea or text")),
             _ => return Err(Report::unsupported(format!("messages of type {:?} are not supported", kind as char))),
         }
         Ok(())

@@ -19,6 +19,8 @@ pub fn drivers_are_told_the_truth(group: &Group) {
     rows_that_are_fetched_in_parts_are_confirmed_before_the_first(group);
     a_failure_gives_one_error(group);
     a_cast_of_an_identifier_is_that_identifier(group);
+    a_connection_may_set_the_role_that_it_has(group);
+    assert_eq!(group.driver().send(b'F', "").answers(), "42501", "large objects");
     group.connect().ok("DROP TABLE d, later; DROP TYPE tagged, tag");
 }
 
@@ -125,6 +127,12 @@ fn a_failure_gives_one_error(group: &Group) {
     driver.parse("DECLARE c CURSOR WITH HOLD FOR SELECT 'now'::timestamptz").bind().fetch_one().flush(b'E');
     driver.sync();
     assert_eq!(driver.query("FETCH c"), "34000", "its rows were not confirmed");
+}
+
+fn a_connection_may_set_the_role_that_it_has(group: &Group) {
+    let mut psql = group.connect();
+    assert_eq!(psql.ok("SET ROLE 'client'; SET SESSION ROLE TO NONE; SELECT current_user"), "client");
+    assert_eq!(psql.code("SET ROLE owner"), "42501");
 }
 
 fn a_cast_of_an_identifier_is_that_identifier(group: &Group) {
