@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use fabric_channel::{BlockVerifier, ChannelConfig, consenter_set};
+use fabric_channel::{BlockVerifier, ChannelConfig, Consenter, consenter_set};
 use fabric_proto::block::Tip;
 use fabric_proto::common::Block;
 use mod_smart::{ReplicaId, View};
@@ -84,6 +84,15 @@ impl Testimony {
     }
 }
 
+/// The id of the consenter that answers at an address. Its own may be a port for the cluster alone, so another one on
+/// its host counts too, unless that host has several.
+#[must_use]
+pub fn consenter_at(consenters: &[Consenter], address: &str) -> Option<u32> {
+    let host = address.rsplit_once(':')?.0;
+    let there: Vec<_> = consenters.iter().filter(|it| it.host.eq_ignore_ascii_case(host)).collect();
+    there.iter().find(|it| there.len() == 1 || it.address().eq_ignore_ascii_case(address)).map(|it| it.id)
+}
+
 /// Spaces the searches of one stint, each of which costs a connection to every orderer.
 #[derive(Clone, Debug)]
 pub struct Searches {
@@ -136,6 +145,17 @@ mod tests {
         let heard = said.map(|(member, hash)| testimony.hear(member.map(ReplicaId), shown(hash, false), &view));
         assert_eq!(heard, [false, false, false, false, true]);
         assert!(Testimony::default().hear(None, shown(1, true), &view));
+    }
+
+    #[test]
+    fn an_address_speaks_for_a_consenter_only_if_it_is_its_own_or_on_a_host_that_it_has_alone() {
+        let genesis = include_bytes!("../../fabric-channel/tests/data/bft/genesis.block");
+        let config = ChannelConfig::from_block(&prost::Message::decode(&genesis[..]).unwrap()).unwrap();
+        let places = config.consenters().iter().zip([("a", 1), ("b", 1), ("b", 2)]);
+        let consenters: Vec<_> =
+            places.map(|(it, (host, port))| Consenter { host: host.to_owned(), port, ..it.clone() }).collect();
+        let found = ["A:9", "b:2", "b:9", "c:1"].map(|address| consenter_at(&consenters, address));
+        assert_eq!(found, [Some(1), Some(3), None, None]);
     }
 
     #[test]

@@ -29,13 +29,9 @@ pub(super) fn stale_endpoints(current: &ChannelConfig, next: &ChannelConfig) -> 
         left.contains(&endpoint) || endpoint.rsplit_once(':').is_some_and(|(host, _)| left.contains(host))
     };
     let stale = next.endpoints().find(is_stale)?;
-    let effect = match next.endpoints().all(|endpoint| is_stale(&endpoint)) {
-        true => "peers get no more blocks once that node stops",
-        false => "peers lose an orderer when that node stops",
-    };
     Some(format!(
-        "the endpoint {stale} stays, though its consenter leaves or moves, so {effect}: change the endpoints first \
-         (`channel update endpoints`)"
+        "the endpoint {stale} stays, though its consenter leaves or moves: unless an orderer goes on answering there, \
+         change it (`channel update endpoints`), because peers get no blocks once no endpoint answers"
     ))
 }
 

@@ -71,15 +71,11 @@ fn a_policy_that_is_not_adapted_to_the_consenters_gets_a_warning_where_their_sig
 fn an_endpoint_that_its_consenter_leaves_behind_gets_a_warning() {
     let mut model = Model::new(Kind::Raft);
     let (old, other) = (model.config.consenters()[3].address(), model.config.consenters()[0].address());
-    for (endpoints, words) in [
-        (vec![old.clone()], Some("peers get no more blocks")),
-        (vec![other.clone(), old], Some("peers lose an orderer")),
-        (vec![other, "balancer:7050".to_owned()], None),
-    ] {
+    for (endpoints, warns) in [([other.clone(), old], true), ([other, "balancer:7050".to_owned()], false)] {
         model.config = model.edited(|tree| set_endpoints(tree, FIRST[1], &endpoints).unwrap());
         let moved = model.edited(|tree| edit_raft(group(tree, &["Orderer"]), |raft| raft.consenters[3].port = 9));
         let warnings = model.judge(&moved, &Signers::default()).unwrap().join("\n");
-        assert!(words.map_or(!warnings.contains("endpoint"), |words| warnings.contains(words)), "{warnings}");
+        assert_eq!(warnings.contains("though its consenter leaves or moves"), warns, "{warnings}");
     }
 }
 

@@ -34,6 +34,14 @@ impl StoppedNode {
             };
             configs.push(gathering.await.with_context(|| format!("channel {}", chain.id()))?);
         }
+        for id in self.request.without.iter().filter(|name| matches!(name, ConsenterName::Id(_))) {
+            if let Some(config) = configs.iter().flatten().find(|it| !it.consenters().iter().any(|it| id.means(it))) {
+                let channel = config.channel_id();
+                bail!(
+                    "--without {id}: channel {channel} has no such consenter; give the node's HOST:PORT in place of the id"
+                );
+            }
+        }
         // The names were good when a channel was recovered, and that may have removed the nodes.
         let Some(configs) = configs.into_iter().collect::<Option<Vec<_>>>() else { return Ok(()) };
         for (flag, names) in [("--without", &self.request.without), ("--absent", &self.request.guide.absent)] {
@@ -98,12 +106,8 @@ impl StoppedNode {
 
     /// Drafts the update, unless the folder has one that will do: administrators may have signed that.
     fn draft(&self, chain: &Chain, end: &ChainEnd, now: SystemTime) -> anyhow::Result<()> {
-        let (config, without) = (&end.config, &self.request.without);
+        let config = &end.config;
         let lost: Vec<_> = config.consenters().iter().filter(|it| self.request.removes(it)).collect();
-        let mut ids = without.iter().filter(|name| matches!(name, ConsenterName::Id(_)));
-        if let Some(id) = ids.find(|id| !lost.iter().any(|it| id.means(it))) {
-            bail!("--without {id}: there is no such consenter; give the node's HOST:PORT in place of the id");
-        }
         let keeps_none = |next: ChannelConfig| {
             next.consenters().iter().all(|kept| lost.iter().all(|it| it.pinned_key() != kept.pinned_key()))
         };
