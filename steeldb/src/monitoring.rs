@@ -37,7 +37,8 @@ impl Monitor {
         Ok(Self(status))
     }
 
-    pub async fn watch(&self, node: &Node) -> Infallible {
+    /// Once this is dropped, the replica is shown as stopping.
+    pub async fn watch(self, node: &Node) -> Infallible {
         let (mut seen, mut looks, mut told) = (None, 0_u32, None);
         loop {
             let status = node.status();
@@ -56,12 +57,18 @@ impl Monitor {
 }
 
 async fn health(State(shown): State<Shown>) -> (StatusCode, String) {
-    match shown.borrow().as_ref().map_or(Some("it is starting"), NodeStatus::trouble) {
+    let trouble = shown.borrow().as_ref().map_or(Some("it is starting"), NodeStatus::trouble);
+    match if is_stopping(&shown) { Some("it is stopping") } else { trouble } {
         None => (StatusCode::OK, "ok\n".to_owned()),
         Some(trouble) => (StatusCode::SERVICE_UNAVAILABLE, format!("{trouble}\n")),
     }
 }
 
 async fn metrics(State(shown): State<Shown>) -> Result<String, StatusCode> {
-    shown.borrow().as_ref().map(NodeStatus::metrics).ok_or(StatusCode::SERVICE_UNAVAILABLE)
+    let metrics = shown.borrow().as_ref().map(NodeStatus::metrics);
+    metrics.filter(|_| !is_stopping(&shown)).ok_or(StatusCode::SERVICE_UNAVAILABLE)
+}
+
+fn is_stopping(shown: &Shown) -> bool {
+    shown.has_changed().is_err()
 }

@@ -3,7 +3,7 @@
 mod connection;
 
 use std::fs::{self, File};
-use std::os::unix::fs::{PermissionsExt, chown};
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt, chown};
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
@@ -204,10 +204,9 @@ impl Server {
         }
         // The lock of a server that died with its machine could name a process of today.
         let _ = fs::remove_file(folder.join(".s.PGSQL.5432.lock"));
-        // A server that was killed stays a zombie until it is reaped, which a container's first process may never do.
         let lock = data.join("postmaster.pid");
         let process = fs::read_to_string(&lock).ok().and_then(|text| text.lines().next()?.parse().ok());
-        if process.and_then(process_state) == Some('Z') {
+        if process.is_some_and(|process| is_no_server_of(process, &data)) {
             fs::remove_file(lock)?;
         }
         let format = match fs::read_to_string(folder.join(FORMAT_FILE)) {
@@ -303,6 +302,14 @@ pub async fn create_database(owner: &mut Connection, name: &str, options: &str) 
 
 pub async fn drop_database(owner: &mut Connection, name: &str) -> Result<()> {
     owner.run(&format!("DROP DATABASE IF EXISTS {name} WITH (FORCE)")).await.map(drop)
+}
+
+/// Is it certain that this process does not serve the folder, though PostgreSQL would think so? A server that was killed
+/// stays a zombie until it is reaped, which a container's first process may never do. After a boot its number is another's.
+fn is_no_server_of(process: u32, data: &Path) -> bool {
+    let identity = |folder: &Path| fs::metadata(folder).ok().map(|it| (it.dev(), it.ino()));
+    let folders = identity(Path::new(&format!("/proc/{process}/cwd"))).zip(identity(data));
+    process_state(process) == Some('Z') || folders.is_some_and(|(its, ours)| its != ours)
 }
 
 /// The letter by which Linux tells what a process does.

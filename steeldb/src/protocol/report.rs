@@ -24,6 +24,9 @@ pub struct Report {
 /// routine, by which drivers tell some errors apart.
 const LETTERS: &[u8] = b"VDHPpqWstcdnR";
 
+/// PostgreSQL's source files that write tables, temporary files and the status of transactions, or number those.
+const STORAGE_SOURCES: [&str; 5] = ["md.c", "fd.c", "buffile.c", "slru.c", "varsup.c"];
+
 const FIELD_CHARACTERS_MAX: usize = 4096;
 
 impl Report {
@@ -61,7 +64,15 @@ impl Report {
             Some(value.chars().take(FIELD_CHARACTERS_MAX).collect::<String>())
         };
         let fields = LETTERS.iter().filter_map(|letter| Some((u32::from(*letter), text(*letter)?))).collect();
-        Self { code: text(b'C').unwrap_or_default(), message: text(b'M').unwrap_or_default(), fields }
+        let code = text(b'C').unwrap_or_default();
+        // A read-only disk passes for a missing privilege, and a quota for an internal error. Only their source tells.
+        let is_of_storage = text(b'F').is_some_and(|file| STORAGE_SOURCES.contains(&&*file));
+        let is_disguised = is_of_storage && ["42501", "54000", "XX000"].contains(&&*code);
+        Self {
+            code: if is_disguised { "58030".to_owned() } else { code },
+            message: text(b'M').unwrap_or_default(),
+            fields,
+        }
     }
 
     fn field(&self, letter: u8) -> Option<&str> {

@@ -9,6 +9,7 @@ mod drivers;
 mod former;
 mod growth;
 mod history;
+mod machines;
 mod migrations;
 mod released;
 mod support;

@@ -137,8 +137,16 @@ impl Group {
 
     /// Its replica must follow by itself.
     pub fn kill_postgresql(&mut self, member: u32) {
+        kill(self.postmaster(member), Signal::SIGKILL).unwrap();
+        self.await_failure(member);
+    }
+
+    pub fn postmaster(&self, member: u32) -> Pid {
         let lock = fs::read_to_string(self.postgres(member).join("data/postmaster.pid")).unwrap();
-        kill(Pid::from_raw(lock.lines().next().unwrap().parse().unwrap()), Signal::SIGKILL).unwrap();
+        Pid::from_raw(lock.lines().next().unwrap().parse().unwrap())
+    }
+
+    pub fn await_failure(&mut self, member: u32) {
         let replica = self.processes.get_mut(&member).unwrap();
         await_that("the replica ends", || replica.try_wait().unwrap().is_some());
         assert!(!self.processes.remove(&member).unwrap().wait().unwrap().success());
@@ -153,7 +161,7 @@ impl Group {
         kill(Pid::from_raw(self.processes[&process].id() as i32), signal).unwrap();
     }
 
-    fn end(&mut self, member: u32, signal: Signal) {
+    pub fn end(&mut self, member: u32, signal: Signal) {
         let mut child = self.processes.remove(&member).unwrap();
         kill(Pid::from_raw(child.id() as i32), signal).unwrap();
         child.wait().unwrap();
@@ -171,7 +179,7 @@ impl Group {
         fs::create_dir_all(self.folder().join(format!("member-{member}/lost+found"))).unwrap();
     }
 
-    fn postgres(&self, member: u32) -> PathBuf {
+    pub fn postgres(&self, member: u32) -> PathBuf {
         self.folder().join(format!("postgres-{member}"))
     }
 

@@ -15,16 +15,22 @@ CREATE FUNCTION steeldb.newest_object() RETURNS oid STABLE
 CREATE FUNCTION steeldb.rank_new_objects() RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog AS $$
 DECLARE
     newest oid := steeldb.newest_object();
-BEGIN
-    INSERT INTO steeldb.objects
-    SELECT oid, coalesce((SELECT rank FROM steeldb.objects WHERE local = newest), 0) + row_number() OVER (ORDER BY oid)
-    FROM (
+    unranked oid[] := ARRAY(SELECT oid FROM (
         SELECT oid FROM pg_class UNION ALL SELECT oid FROM pg_type UNION ALL SELECT oid FROM pg_constraint
         UNION ALL SELECT oid FROM pg_attrdef UNION ALL SELECT oid FROM pg_trigger UNION ALL SELECT oid FROM pg_rewrite
         UNION ALL SELECT oid FROM pg_proc UNION ALL SELECT oid FROM pg_namespace UNION ALL SELECT oid FROM pg_enum
         UNION ALL SELECT oid FROM pg_operator UNION ALL SELECT oid FROM pg_cast UNION ALL SELECT oid FROM pg_statistic_ext
         UNION ALL SELECT oid FROM pg_event_trigger
-    ) object WHERE oid > newest;
+    ) object WHERE oid >= 16384 AND NOT EXISTS (SELECT FROM steeldb.objects WHERE local = oid));
+BEGIN
+    -- Every large value takes an identifier too. After the counter has wrapped, new objects would pass for old ones.
+    IF newest > ANY (unranked) THEN
+        RAISE system_error USING MESSAGE = 'a replica has used up its object identifiers, and cannot change the schema; '
+            'give it new tables by deleting its folder member-MEMBER, at one replica at a time';
+    END IF;
+    INSERT INTO steeldb.objects
+    SELECT oid, coalesce((SELECT rank FROM steeldb.objects WHERE local = newest), 0) + row_number() OVER (ORDER BY oid)
+    FROM unnest(unranked) oid;
 END $$;
 
 -- The columns by which the rows of a table are sorted where a statement leaves a choice: its primary key, or else the
@@ -296,7 +302,7 @@ BEGIN
     THEN
         PERFORM steeldb.refuse('ENABLE ALWAYS and ENABLE REPLICA are not supported', 'Use a plain ENABLE.');
     ELSIF EXISTS (
-        SELECT FROM pg_class t WHERE oid BETWEEN 16384 AND newest AND relkind = 'r' AND relnamespace <> 'steeldb'::regnamespace
+        SELECT FROM pg_class t JOIN steeldb.objects ON local = oid WHERE relkind = 'r' AND relnamespace <> 'steeldb'::regnamespace
             AND 2 > (SELECT count(*) FROM pg_trigger WHERE tgrelid = t.oid AND tgisinternal AND tgname ~ '^ steeldb (rows|trunc)')
     ) THEN
         PERFORM steeldb.refuse('the triggers of steeldb cannot be changed', 'Leave them as they are.');

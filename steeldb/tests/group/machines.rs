@@ -1,0 +1,83 @@
+//! Troubles of one replica's machine. The replica says so or stops, and goes on once they are mended.
+
+use std::fs::{self, Permissions};
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
+use std::os::unix::process::CommandExt as _;
+use std::process::Command;
+
+use nix::sys::signal::{Signal, kill};
+
+use crate::support::Group;
+
+#[test]
+#[ignore = "long tier: slow"]
+fn a_replica_outlasts_the_troubles_of_its_machine() {
+    let Some(mut group) = Group::start() else {
+        return skips::missing("steeldb: PostgreSQL 15 or later is not installed");
+    };
+    group.connect().ok("CREATE TABLE t (k int PRIMARY KEY)");
+    a_folder_that_cannot_be_written_is_no_conflict(&mut group);
+    a_replica_that_is_slow_to_stop_is_not_healthy(&mut group);
+    a_lock_that_names_another_process_prevents_no_start(&mut group);
+    a_replica_whose_identifiers_have_wrapped_stops_and_gets_new_tables(&mut group);
+}
+
+fn a_folder_that_cannot_be_written_is_no_conflict(group: &mut Group) {
+    group.await_equal("SELECT to_regclass('t') IS NULL");
+    let database = group.behind_the_protocol(4, "SELECT oid FROM pg_database WHERE datname = 'steeldb'").unwrap();
+    let folder = group.postgres(4).join("data/base").join(database.trim());
+    fs::set_permissions(&folder, Permissions::from_mode(0o500)).unwrap();
+    group.connect().ok("CREATE TABLE written (k int)");
+    // A replica that went on would take this one, and never try the first again.
+    group.connect().ok("INSERT INTO t VALUES (1)");
+    group.await_failure(4);
+    fs::set_permissions(&folder, Permissions::from_mode(0o700)).unwrap();
+    group.start_replica(4);
+    group.await_equal("SELECT (SELECT count(*) FROM written) + count(*) FROM t");
+}
+
+fn a_replica_that_is_slow_to_stop_is_not_healthy(group: &mut Group) {
+    group.await_health();
+    let postmaster = group.postmaster(4);
+    kill(postmaster, Signal::SIGSTOP).unwrap();
+    group.signal(4, Signal::SIGTERM);
+    group.await_that("it says so", || group.http(4, "/healthz").is_some_and(|it| it.ends_with("it is stopping\n")));
+    kill(postmaster, Signal::SIGCONT).unwrap();
+    group.end(4, Signal::SIGTERM);
+}
+
+fn a_lock_that_names_another_process_prevents_no_start(group: &mut Group) {
+    let data = group.postgres(4).join("data");
+    if fs::metadata(format!("/proc/{}/cwd", group.postmaster(3))).is_ok() {
+        fs::write(data.join("postmaster.pid"), format!("{}\n{}\n", group.postmaster(3), data.display())).unwrap();
+    } else {
+        skips::missing("steeldb: this system does not show the folders of processes");
+    }
+    group.start_replica(4);
+    group.await_health();
+}
+
+fn a_replica_whose_identifiers_have_wrapped_stops_and_gets_new_tables(group: &mut Group) {
+    for (next, table) in [("4000000000", "late"), ("100000", "wrapped")] {
+        group.await_health();
+        group.end(4, Signal::SIGTERM);
+        let data = group.postgres(4).join("data");
+        let (owner, mut reset) =
+            (fs::metadata(&data).unwrap(), Command::new(steeldb::programs().unwrap().join("pg_resetwal")));
+        let reset =
+            reset.uid(owner.uid()).gid(owner.gid()).current_dir("/").args(["-o", next]).arg(data).output().unwrap();
+        assert!(reset.status.success(), "{reset:?}");
+        group.start_replica(4);
+        group.await_health();
+        group.connect().ok(&format!("CREATE TABLE {table} (k int)"));
+        if table == "late" {
+            group.await_equal("SELECT count(*) FROM late");
+        }
+    }
+    group.await_failure(4);
+    assert!(group.log(4).contains("used up its object identifiers"));
+    group.wipe(4, "member");
+    group.start_replica(4);
+    group.connect().ok("INSERT INTO wrapped VALUES (1)");
+    group.await_equal("SELECT count(*) FROM wrapped");
+}
