@@ -41,14 +41,13 @@ impl NodeStatus {
         let group = shared.group(membership.number());
         let replica = group.as_ref().map(|group| *group.status.borrow());
         let read = Some(progress.reading.load(Ordering::Relaxed)).filter(|micros| *micros > 0);
-        let age = |micros| (SystemTime::UNIX_EPOCH + Duration::from_micros(micros)).elapsed().unwrap_or_default();
         Self {
             member,
             membership: membership.number(),
             is_voting: replica.is_some_and(|replica| !replica.is_silent),
             leader: group.as_ref().and_then(|group| group.leader()),
             decisions: replica.map_or(0, |replica| replica.delivered.0),
-            lag: read.map(age),
+            lag: read.map(|micros| distance(micros, SystemTime::now())),
             unconfirmed_checkpoints: group.map_or(0, |group| group.unconfirmed_checkpoints()),
             is_filling: progress.is_filling.load(Ordering::Relaxed),
             since_decision: replica.and_then(|replica| replica.progressed).map(|at| at.elapsed()),
@@ -110,3 +109,20 @@ impl NodeStatus {
 
 /// A group decides several times a second even when it is idle.
 const LATE: Duration = Duration::from_secs(5);
+
+/// A reading from the future was taken before the clock was set back, so it shows no more than an old one does.
+fn distance(reading_micros: u64, now: SystemTime) -> Duration {
+    let reading = SystemTime::UNIX_EPOCH + Duration::from_micros(reading_micros);
+    now.duration_since(reading).unwrap_or_else(|ahead| ahead.duration())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_clock_that_was_set_back_hides_no_lag() {
+        let now = SystemTime::UNIX_EPOCH + Duration::from_secs(100);
+        assert_eq!([40_000_000, 160_000_000].map(|reading| distance(reading, now).as_secs()), [60, 60]);
+    }
+}
