@@ -42,6 +42,7 @@ pub use self::limits::MeshLimits;
 use crate::keys::{BindError, VoteBinding, VoteKeys};
 use crate::log::pace::LogPace;
 use crate::net::directory::Directory;
+use crate::net::framing::COALESCE_BYTES;
 use crate::net::outbox::Outbox;
 use crate::settings::handshake::HandshakeParameters;
 use crate::stages::Stage;
@@ -338,6 +339,10 @@ impl PeerState {
     }
 
     fn push(&self, frame: Bytes) {
+        // A peer behind a slow link asks again while the answer waits, and votes would queue behind all the copies.
+        if frame.len() > COALESCE_BYTES && self.outbox.holds(&frame) {
+            return;
+        }
         let dropped = self.outbox.push_over_oldest(frame);
         if dropped > 0 {
             self.meter.on_dropped(dropped as u64);

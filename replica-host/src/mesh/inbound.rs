@@ -1,11 +1,13 @@
 //! The inbound link: everything that one peer sends to this replica arrives here.
 
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use mod_smart::{GroupId, ReplicaId};
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::frame::{Hello, MESH_VERSION, MeshFrame, MeshFrameError};
@@ -111,24 +113,37 @@ where
         return LinkEnd::Lost;
     }
     reader.allow(FRAME_BYTES_MAX);
+    let Err(end) = read_frames(silence_max, reader, writer, |frame| on_frame(shared, peer, frame)).await;
+    end
+}
+
+/// Any byte is a sign of life, because a large frame may take minutes on a slow link. The peer's pings wait behind that
+/// frame, so it gets pongs without them.
+async fn read_frames<F: Future<Output = Result<Next, LinkEnd>>>(
+    silence_max: Duration,
+    mut reader: FrameReader<impl AsyncRead + Unpin>,
+    mut writer: FrameWriter<impl AsyncWrite + Unpin>,
+    mut on_frame: impl FnMut(Frame) -> F,
+) -> Result<Infallible, LinkEnd> {
+    let (pong_interval, mut heard_at, mut ponged_at) = (silence_max / 3, Instant::now(), Instant::now());
     loop {
-        let frame = match timeout(silence_max, reader.read_frame()).await {
-            Ok(Ok(Some(frame))) => frame,
-            Ok(Ok(None) | Err(FrameError::Io(_))) | Err(_) => return LinkEnd::Lost,
-            Ok(Err(error)) => return LinkEnd::Garbage("framing", error.to_string()),
+        let arrived = reader.arrived_bytes();
+        let next = match timeout(pong_interval, reader.read_frame()).await {
+            Ok(Ok(Some(frame))) => on_frame(frame).await?,
+            Ok(Ok(None) | Err(FrameError::Io(_))) => return Err(LinkEnd::Lost),
+            Ok(Err(error)) => return Err(LinkEnd::Garbage("framing", error.to_string())),
+            Err(_) if reader.arrived_bytes() > arrived => Next::Read,
+            Err(_) if heard_at.elapsed() < 3 * pong_interval => continue,
+            Err(_) => return Err(LinkEnd::Lost),
         };
-        match on_frame(shared, peer, frame).await {
-            Ok(Next::Read) => {}
-            Ok(Next::Pong) => {
-                let pong = async {
-                    writer.write_frame(MeshFrame::Pong.encode()).await?;
-                    writer.flush().await
-                };
-                if !matches!(timeout(silence_max, pong).await, Ok(Ok(()))) {
-                    return LinkEnd::Lost;
-                }
-            }
-            Err(end) => return end,
+        heard_at = Instant::now();
+        if matches!(next, Next::Pong) || heard_at - ponged_at >= pong_interval {
+            let pong = async {
+                writer.write_frame(MeshFrame::Pong.encode()).await?;
+                writer.flush().await
+            };
+            timeout(silence_max, pong).await.ok().and_then(Result::ok).ok_or(LinkEnd::Lost)?;
+            ponged_at = heard_at;
         }
     }
 }
@@ -207,4 +222,40 @@ enum LinkEnd {
     Stopping,
     /// No correct replica sends this: the reason for the counter, and for the log.
     Garbage(&'static str, String),
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use tokio::io::AsyncWriteExt as _;
+
+    use super::*;
+    use crate::net::framing::encode_frame;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_frame_that_takes_minutes_arrives_and_its_sender_hears_pongs_meanwhile() {
+        let ((near, mut far), (answers, heard)) = (tokio::io::duplex(1000), tokio::io::duplex(1000));
+        let (silence_max, began, mut arrived) = (Duration::from_secs(15), Instant::now(), Vec::new());
+        let sending = async {
+            for piece in encode_frame(1, &[&[7; 1195]]).chunks(10) {
+                sleep(Duration::from_secs(1)).await;
+                far.write_all(piece).await.unwrap();
+            }
+        };
+        let hearing = async {
+            let mut heard = FrameReader::new(heard, 100);
+            while began.elapsed() < Duration::from_secs(115) {
+                timeout(silence_max / 2, heard.read_frame()).await.unwrap().unwrap().unwrap();
+            }
+            heard
+        };
+        let (reader, writer) = (FrameReader::new(near, FRAME_BYTES_MAX), FrameWriter::new(answers));
+        let reading = read_frames(silence_max, reader, writer, |frame| {
+            arrived.push(frame.payload.len());
+            std::future::ready(Ok(Next::Read))
+        });
+        let ((), _, Err(end)) = tokio::join!(sending, hearing, reading);
+        assert!(matches!(end, LinkEnd::Lost) && began.elapsed().as_secs() == 120 + 15, "silence still ends the link");
+        assert_eq!(arrived, [1195]);
+    }
 }

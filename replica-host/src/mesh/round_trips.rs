@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 /// The newest measurements of one outbound link.
 #[derive(Debug, Default)]
 pub(super) struct RoundTrips {
-    /// Pongs come in the order of their pings.
+    /// Pongs come in the order of their pings. One that a slow frame has caused shortens some measurements.
     unanswered: VecDeque<Instant>,
     measured: VecDeque<Duration>,
 }

@@ -53,6 +53,16 @@ async fn messages_of_any_size_arrive_in_order_and_only_where_they_should() {
 }
 
 #[tokio::test]
+async fn a_large_message_that_still_waits_is_not_queued_again() {
+    let mut nodes = World::new(2).all().await;
+    // The runtime has one thread, so nothing leaves meanwhile.
+    for (number, bytes) in [(1, 700_000), (2, 200), (1, 700_000), (2, 200), (3, 700_000)] {
+        nodes[0].mesh.send(ReplicaId(1), &numbered(number, bytes));
+    }
+    assert_eq!(numbers(&nodes[1].messages(4).await[&0]), [1, 2, 2, 3]);
+}
+
+#[tokio::test]
 async fn both_sides_of_a_link_know_each_others_vote_key() {
     let world = World::new(3);
     let nodes = world.all().await;

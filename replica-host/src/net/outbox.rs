@@ -93,6 +93,11 @@ impl Outbox {
         dropped
     }
 
+    /// Does an equal frame wait?
+    pub(crate) fn holds(&self, frame: &Bytes) -> bool {
+        self.lock().frames.contains(frame)
+    }
+
     /// Forgets what waits.
     pub fn clear(&self) {
         let mut queue = self.lock();
