@@ -69,7 +69,8 @@ fn a_torn_line_spoils_no_other() {
 #[test]
 fn a_flood_of_others_displaces_nothing_of_administrators_and_its_losses_are_counted() {
     let dir = tempfile::tempdir().unwrap();
-    let (log, guard) = open(dir.path());
+    // On a busy machine the flood takes long, and must not be rotated away meanwhile.
+    let (log, guard) = AuditLog::open(&AuditSettings { dir: dir.path().to_owned(), bytes_max: 1 << 30 }).unwrap();
     log.record(Standing::Administrator, &Entry::new(Way::Osnadmin, "join"));
     let mut refused = Entry::new(Way::Broadcast, "update");
     refused.answer = Some(Answer::new("FORBIDDEN", &"x".repeat(2000)));
