@@ -3,8 +3,8 @@
 use std::io;
 use std::path::PathBuf;
 
-use mod_smart::InstanceId;
 use mod_smart::replica::RecoveryError;
+use mod_smart::{InstanceId, ReplicaId};
 use tokio::sync::mpsc;
 
 use crate::checkpoint::CheckpointError;
@@ -49,6 +49,18 @@ pub enum StartError<E> {
         path: PathBuf,
         /// What was tried.
         cause: DiskError,
+    },
+    /// The journal is that of another member of the group.
+    #[error(
+        "{} holds the journal of another member: start this one with its own folders, or move these away and restore it as after a lost disk",
+        path.display()
+    )]
+    #[non_exhaustive]
+    OtherMember {
+        /// The folder of the journal.
+        path: PathBuf,
+        /// Who has written it.
+        owner: ReplicaId,
     },
     /// The stored vote keys of the members cannot be read.
     #[error("cannot read the vote keys: {0}")]
@@ -97,7 +109,7 @@ impl StartError<anyhow::Error> {
             Self::LostVotesMarker(cause) => cause.into(),
             Self::DiskThread(cause) => cause.into(),
             Self::Host(cause) => cause.into(),
-            Self::Randomness => anyhow::Error::msg(self.to_string()),
+            Self::OtherMember { .. } | Self::Randomness => anyhow::Error::msg(self.to_string()),
         }
     }
 }
@@ -117,6 +129,19 @@ impl<F> Faults<F> {
     /// Reports a fault. Later ones are dropped, because the process is stopping.
     pub fn report(&self, fault: F) {
         drop(self.0.try_send(fault));
+    }
+}
+
+impl<F: From<HostFault> + Send + 'static> Faults<F> {
+    /// Spawns a task that the process cannot do without, and reports its panic.
+    #[doc(hidden)]
+    pub fn spawn_vital(&self, name: &'static str, task: impl Future<Output: Send> + Send + 'static) {
+        let (task, faults) = (tokio::spawn(task), self.clone());
+        tokio::spawn(async move {
+            if task.await.is_err_and(|end| end.is_panic()) {
+                faults.report(HostFault::Ended(name).into());
+            }
+        });
     }
 }
 

@@ -305,8 +305,8 @@ async fn launch<A: Application, E: From<A::Fault>>(
     }
     let (orphan_sender, orphans) = mpsc::channel(1);
     let bodies = bodies.unwrap_or_else(|| mpsc::channel(1).1);
-    tokio::spawn(Stage::Perform.follow(performer.run(Inputs { durable, requests, orphans, bodies })));
-    tokio::spawn(Stage::Perform.follow(execute(executor, faults.clone())));
+    faults.spawn_vital("effects", Stage::Perform.follow(performer.run(Inputs { durable, requests, orphans, bodies })));
+    faults.spawn_vital("execution", Stage::Perform.follow(execute(executor, faults.clone())));
 
     let vote_guard = VoteGuard { votes, retreat: Retreat::new(me, view.clone()), lost_votes, faults: faults.clone() };
     let links = mesh.clone();
@@ -315,7 +315,7 @@ async fn launch<A: Application, E: From<A::Fault>>(
     let metrics = Arc::clone(&handle.protocol);
     let distances = Distances::of(&mesh, &view, may_enlarge);
     let ordering = task::run(replica, (clock, distances), Inbox { outside, own }, outbox, status_sender, metrics);
-    tokio::spawn(mesh.until_closed(Stage::Order.follow(ordering)));
+    faults.spawn_vital("ordering", mesh.until_closed(Stage::Order.follow(ordering)));
 
     let inbound = Inbound {
         view,
@@ -326,9 +326,9 @@ async fn launch<A: Application, E: From<A::Fault>>(
         misbehaviour: Arc::clone(&handle.misbehaviour),
         vote_arrivals: Arc::clone(&handle.vote_arrivals),
         vote_keys: Arc::new(vote_keys),
-        faults,
+        faults: faults.clone(),
     };
-    tokio::spawn(mesh.until_closed(Stage::Intake.follow(Arc::new(inbound).run(events))));
+    faults.spawn_vital("intake", mesh.until_closed(Stage::Intake.follow(Arc::new(inbound).run(events))));
     Ok(handle)
 }
 

@@ -27,6 +27,8 @@ mod error;
 mod frame;
 mod index;
 pub mod limits;
+#[doc(hidden)]
+pub mod owner;
 mod reader;
 mod replay;
 mod scan;

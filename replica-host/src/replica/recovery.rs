@@ -22,7 +22,7 @@ use crate::application::Application;
 use crate::checkpoint::{CheckpointStore, Found, StateSource};
 use crate::disk::{DirDisk, Disk};
 use crate::fault::StartError;
-use crate::journal::{self, Journal, JournalOptions, Replay};
+use crate::journal::{self, Journal, JournalOptions, Replay, owner};
 use crate::replica::own_votes::LostVotesMarker;
 
 /// The inputs of a recovery.
@@ -77,9 +77,24 @@ impl<A: Application, E: From<A::Fault>, M: Fn(Option<Vec<Bytes>>) -> Result<A, E
     /// Loads the newest checkpoint and executes every later decision again.
     ///
     /// # Errors
-    /// The disk fails, its content belongs to another group, version or history, or a repair is needed and the group
+    /// The disk fails, its content belongs to another member, group, version or history, or a repair is needed and the group
     /// has no other members.
     pub(super) async fn run(self) -> Result<Restored<A>, StartError<E>> {
+        let journal = disk(&self.journal_dir)?;
+        let (me, path) = (self.me, self.journal_dir.clone());
+        let unusable = |cause| StartError::Folder { path: path.clone(), cause };
+        let owner = owner::of(&*journal).map_err(unusable)?;
+        if let Some(owner) = owner.filter(|owner| *owner != me) {
+            return Err(StartError::OtherMember { path, owner });
+        }
+        let restored = self.recover(Arc::clone(&journal)).await?;
+        if owner.is_none() {
+            owner::claim(&*journal, me).map_err(unusable)?;
+        }
+        Ok(restored)
+    }
+
+    async fn recover(self, journal: Arc<dyn Disk>) -> Result<Restored<A>, StartError<E>> {
         let group = self.view.group();
         let states = disk(&self.dir.join(super::CHECKPOINTS))?;
         let (checkpoints, opened, pieces) = match self.form {
@@ -96,7 +111,7 @@ impl<A: Application, E: From<A::Fault>, M: Fn(Option<Vec<Bytes>>) -> Result<A, E
             self.damage.note_checkpoint(&format!("{file}: {reason}"), instance_of(opened.newest.as_ref()));
         }
         let newest = opened.newest;
-        let disk = disk(&self.journal_dir)?;
+        let disk = journal;
         if self.view.n() == 1 {
             for correction in journal::set_bits_back(&*disk).map_err(StartError::Correction)? {
                 tracing::warn!(dir = %self.journal_dir.display(), "{correction}; check the disk");

@@ -26,6 +26,7 @@ impl Application for Counter {
     async fn deliver(&mut self, decision: Decision) -> Result<(), HostFault> {
         drop(self.1.lock().await);
         let bytes = decision.requests.iter().flat_map(|request| &request.value().body);
+        assert!(bytes.clone().all(|byte| *byte != FATAL), "a bug");
         self.0.fetch_add(bytes.map(|byte| u64::from(*byte)).sum(), Ordering::SeqCst);
         Ok(())
     }
@@ -39,6 +40,8 @@ impl Application for Counter {
         Ok(())
     }
 }
+
+const FATAL: u8 = 255;
 
 struct OneByteAtMost;
 
@@ -63,6 +66,7 @@ struct Member {
     sum: Arc<AtomicU64>,
     gate: Arc<tokio::sync::Mutex<()>>,
     held: Arc<Held>,
+    faults: mpsc::Receiver<HostFault>,
     node: Node,
 }
 
@@ -97,8 +101,9 @@ impl Member {
             counter.restore(snapshot.unwrap_or(Bytes::from_static(&[0; 8])))?;
             Ok::<_, HostFault>(counter)
         };
-        let replica = ReplicaBuilder::new(setup).start(make).await.unwrap();
-        Self { replica, sum, gate, held, node }
+        let (reports, faults) = Faults::channel();
+        let replica = ReplicaBuilder::new(ReplicaSetup { faults: reports, ..setup }).start(make).await.unwrap();
+        Self { replica, sum, gate, held, faults, node }
     }
 
     /// The application is dropped when the last task that writes has ended. Other threads may hold the folders longer.
@@ -188,6 +193,28 @@ async fn a_member_that_passes_on_an_invalid_request_is_reported() {
     let what = "request body that no correct replica passes on: more than one byte".to_owned();
     assert_eq!(members[0].replica.misbehaviour.read(), [(ReplicaId(1), what, 1)]);
     count(&members, &key, 1..=2).await;
+}
+
+#[tokio::test]
+async fn a_panic_of_the_application_is_a_fault() {
+    let (world, key) = (World::new(4), FrontendKey::generate().unwrap());
+    let (mut members, _dirs) = group(&world).await;
+    for member in &members {
+        drop(member.replica.inbox.send(Event::Request(request(&key, 1, &[FATAL]))).await);
+    }
+    until(|| !members[0].faults.is_empty()).await;
+    assert!(matches!(members[0].faults.try_recv(), Ok(HostFault::Ended("execution"))));
+}
+
+#[tokio::test]
+async fn a_replica_does_not_start_on_the_folder_of_another() {
+    let (world, dir) = (World::new(4), TempDir::new().unwrap());
+    Member::start(&world, 2, &dir).await.stop(&dir).await;
+    let make = |_: Option<Bytes>| Ok::<_, HostFault>(Counter(Arc::default(), Arc::default()));
+    let (setup, _, _node) = setup(&world, 3, &dir).await;
+    let error = ReplicaBuilder::new(setup).start(make).await.unwrap_err();
+    assert!(matches!(error, StartError::OtherMember { owner: ReplicaId(2), .. }), "{error}");
+    Member::start(&world, 2, &dir).await;
 }
 
 /// Why the builder does not start member 0 on what `prepare` leaves, and why the released function does not start member 1.

@@ -21,7 +21,7 @@ use mod_smart::{Action, Event, Record, Recovered, ReplicaId, Request, RequestId,
 use prost::Message as _;
 use replica_host::checkpoint::CheckpointStore;
 use replica_host::disk::{DirDisk, Disk};
-use replica_host::journal::JournalOptions;
+use replica_host::journal::{JournalOptions, owner};
 use replica_host::replica::{CHECKPOINTS, past};
 
 use super::{JoinStore, OurKeys, Resolved};
@@ -137,7 +137,12 @@ impl Journals<'_> {
             tail.held.push((tip.number, tip.header_hash));
         }
         let options = JournalOptions::default();
-        let open = || anyhow::Ok(past::open(&disk(journal)?, group.id(), options, newest.as_ref())?);
+        let open = || {
+            let disk = disk(journal)?;
+            let is_ours = owner::of(&*disk)?.is_none_or(|owner| owner == me);
+            anyhow::ensure!(is_ours, "{} holds another node's journal: use this node's own folders", journal.display());
+            Ok(past::open(&disk, group.id(), options, newest.as_ref())?)
+        };
         let Some(Ok((_journal, records))) = journal.exists().then(open).transpose()? else {
             tail.lost_journal = Some(journal.to_owned());
             return Ok(());
