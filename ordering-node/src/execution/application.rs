@@ -265,6 +265,7 @@ impl Application {
                 Output::LeftOver { channel, .. }
                     if decision.instance <= self.resubmissions.settled || !self.has_reached(&channel) => {}
                 Output::LeftOver { channel, sequence, envelopes } => {
+                    self.resubmissions.wait_for_capacity(&envelopes).await;
                     self.resubmissions.take(channel, sequence, envelopes);
                 }
                 Output::Block(block) => self.on_block(block, decision.epoch).await?,

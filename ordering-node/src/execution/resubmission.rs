@@ -23,7 +23,7 @@ use ordering_frontend::admission::order::{Order, Submit, SubmitError};
 use replica_host::disk::DiskError;
 use replica_host::replica::task::ReplicaStatus;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::tasks::spawn_blocking;
 
@@ -81,6 +81,13 @@ pub trait Destinations: Send + Sync {
         envelopes: Vec<Bytes>,
     ) -> impl Future<Output = Vec<Bytes>> + Send;
 
+    /// Are blocks of the channel still to be fetched? The envelopes may be in those.
+    #[doc(hidden)]
+    fn lacks_blocks(&self, channel: &ChannelId) -> bool {
+        let _ = channel;
+        false
+    }
+
     /// Are the blocks after the channel's move from this group pruned? Pruning waits for the backlog, so a replay
     /// has nothing to add then, and could not be told from what is ordered.
     #[doc(hidden)]
@@ -110,13 +117,22 @@ pub fn resubmissions() -> (Resubmissions, ResubmissionQueue) {
 }
 
 impl Resubmissions {
+    /// Waits until the queue can take these. A group may hold more than the bound, and orders faster than it passes on.
+    /// What the new group does not take goes to the spool, so the wait fails only if that is full or hangs.
+    pub(crate) async fn wait_for_capacity(&self, envelopes: &[Bytes]) {
+        // In turns, so that a pause of this process uses up only one.
+        for _ in 0..3 * KEPT_AFTER.as_secs() {
+            if timeout(Duration::from_secs(1), self.quota.acquire_many(charge(envelopes))).await.is_ok() {
+                return;
+            }
+        }
+    }
+
     /// Queues envelopes in order. Beyond the bound, this node resubmits them only after a restart; the others do it
     /// meanwhile.
     pub fn take(&self, channel: ChannelId, sequence: u64, envelopes: Vec<Bytes>) {
         self.taken.send_modify(|taken| *taken += 1);
-        let bytes: usize = envelopes.iter().map(Bytes::len).sum();
-        let bytes = u32::try_from(bytes.clamp(1, QUEUED_BYTES_MAX)).unwrap_or(u32::MAX);
-        match Arc::clone(&self.quota).try_acquire_many_owned(bytes) {
+        match Arc::clone(&self.quota).try_acquire_many_owned(charge(&envelopes)) {
             Ok(permit) => {
                 let what = Envelopes { channel, sequence, envelopes };
                 let is_replay = self.status.get().is_none_or(|status| status.borrow().is_silent);
@@ -154,6 +170,11 @@ impl Resubmissions {
             std::future::pending().await
         }
     }
+}
+
+fn charge(envelopes: &[Bytes]) -> u32 {
+    let bytes: usize = envelopes.iter().map(Bytes::len).sum();
+    u32::try_from(bytes.clamp(1, QUEUED_BYTES_MAX)).unwrap_or(u32::MAX)
 }
 
 /// Resubmits the envelopes of `group` until it ends. Those that take long are spooled to disk.
@@ -276,6 +297,13 @@ impl Attempt {
             if self.is_new && self.is_replay && destinations.is_pruned(channel, group).await {
                 return true;
             }
+            if self.is_new && destinations.lacks_blocks(channel) {
+                if Instant::now() > until {
+                    return false;
+                }
+                tokio::time::sleep(AGAIN_AFTER).await;
+                continue;
+            }
             if self.is_new {
                 // If this node was away or has restarted, others resubmitted them long ago.
                 *envelopes = destinations.not_ordered(channel, group, std::mem::take(envelopes)).await;
@@ -374,11 +402,15 @@ mod tests {
     impl Destinations for Map {
         async fn after(&self, channel: &ChannelId, _: GroupId) -> Option<Arc<dyn Submit>> {
             drop(self.1.clone().wait_for(|is_so| *is_so).await);
-            (channel.as_str() == "ch").then(|| Arc::new(self.0.clone()) as Arc<dyn Submit>)
+            (channel.as_str() != "not-ours").then(|| Arc::new(self.0.clone()) as Arc<dyn Submit>)
         }
 
         fn absent_for(&self, _: &ChannelId) -> Option<Duration> {
             None
+        }
+
+        fn lacks_blocks(&self, channel: &ChannelId) -> bool {
+            channel.as_str() == "with-gap"
         }
 
         async fn not_ordered(&self, _: &ChannelId, _: GroupId, mut envelopes: Vec<Bytes>) -> Vec<Bytes> {
@@ -426,6 +458,33 @@ mod tests {
         resubmissions.are_passed_on(1).await;
         assert!(tokio::time::timeout(Duration::from_millis(20), resubmissions.are_passed_on(2)).await.is_err());
     }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_backlog_beyond_the_bound_is_passed_on_if_its_group_waits_for_capacity() {
+        let ((resubmissions, queue), elsewhere) = (resubmissions(), Elsewhere::default());
+        tokio::spawn(pass_on(queue, GroupId([1; 32]), Map::to(&elsewhere), spool(&MemDisk::default(), KEPT_AFTER)));
+        let envelopes = vec![Bytes::from(vec![0; QUEUED_BYTES_MAX / 16]); 10];
+        for _ in 0..3 {
+            resubmissions.wait_for_capacity(&envelopes).await;
+            resubmissions.take(ChannelId::new("ch").unwrap(), 0, envelopes.clone());
+        }
+        timeout(KEPT_AFTER, resubmissions.are_passed_on(3)).await.unwrap();
+        assert_eq!(elsewhere.0.lock().unwrap().1.len(), 30);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_channel_that_lacks_blocks_holds_back_neither_checkpoints_nor_other_channels() {
+        let ((resubmissions, queue), elsewhere) = (resubmissions(), Elsewhere::default());
+        let spool = spool(&MemDisk::default(), KEPT_AFTER);
+        tokio::spawn(pass_on(queue, GroupId([1; 32]), Map::to(&elsewhere), Arc::clone(&spool)));
+        for name in ["with-gap", "ch"] {
+            resubmissions.take(ChannelId::new(name).unwrap(), 0, vec![Bytes::from_static(name.as_bytes())]);
+        }
+        timeout(2 * KEPT_AFTER, resubmissions.are_passed_on(2)).await.unwrap();
+        assert_eq!(elsewhere.0.lock().unwrap().1, ["ch"]);
+        assert!(spool.waiting().contains_key(&ChannelId::new("with-gap").unwrap()));
+    }
+
     #[tokio::test(start_paused = true)]
     async fn what_a_new_group_cannot_take_yet_holds_back_no_checkpoint_and_survives_a_loss_of_power() {
         let (disk, elsewhere, channel) = (MemDisk::default(), Elsewhere::default(), ChannelId::new("ch").unwrap());

@@ -93,6 +93,10 @@ impl Destinations for ChannelDestinations {
         self.known.borrow().absent_for(channel, self.began.elapsed())
     }
 
+    fn lacks_blocks(&self, channel: &ChannelId) -> bool {
+        self.joined(channel).is_some_and(|joined| joined.ledger.missing().is_some())
+    }
+
     async fn is_pruned(&self, channel: &ChannelId, group: GroupId) -> bool {
         let found = self.joined(channel).map(|joined| Arc::clone(&joined.ledger));
         let Some(ledger) = found.filter(|ledger| ledger.first() > 0) else { return false };
@@ -103,10 +107,6 @@ impl Destinations for ChannelDestinations {
 
     async fn not_ordered(&self, channel: &ChannelId, group: GroupId, envelopes: Vec<Bytes>) -> Vec<Bytes> {
         let Some(joined) = self.joined(channel) else { return envelopes };
-        // They may be in blocks that are being fetched.
-        while joined.ledger.missing().is_some() {
-            tokio::time::sleep(FETCHED_AFTER).await;
-        }
         let (ledger, settings) = (Arc::clone(&joined.ledger), self.settings.clone());
         let (given, groups) = (envelopes.clone(), self.groups.clone());
         let looking = spawn_blocking(move || {
@@ -147,6 +147,3 @@ fn envelopes_of(ledger: &Ledger, number: u64) -> anyhow::Result<Option<Vec<Bytes
     let Some(block) = ledger.read(number)? else { return Ok(None) };
     Ok(Some(read_body(&block.data()).map_err(anyhow::Error::msg)?.data))
 }
-
-/// The interval of checking whether all blocks are here.
-const FETCHED_AFTER: Duration = Duration::from_millis(200);
