@@ -11,7 +11,9 @@ use orderer_node::node::NodeBuilder;
 use orderer_node::operations::logging::names::TARGETS;
 use orderer_node::operations::version;
 use orderer_node::{dev, error_text, programs, recover, verify};
+use ordering_node::runtime::block_on;
 use ordering_node::{commands, migration, procedures};
+use replica_host::log::output;
 use replica_host::net::descriptors;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::util::SubscriberInitExt as _;
@@ -113,7 +115,7 @@ fn main() -> ExitCode {
     match ended {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            eprintln!("error: {}", error_text::describe(&error));
+            output::finish(&format!("error: {}\n", error_text::describe(&error)));
             ExitCode::FAILURE
         }
     }
@@ -122,8 +124,8 @@ fn main() -> ExitCode {
 fn run_node(config: &std::path::Path) -> anyhow::Result<()> {
     let node = NodeBuilder::from_toml(config)?;
     let filter = EnvFilter::try_new(&node.config().log)?;
-    plain_log(filter, TARGETS, std::io::stderr).init();
-    run(node.run())
+    plain_log(filter, TARGETS, output::stderr).init();
+    block_on(node.run())
 }
 
 fn with_node(config: &std::path::Path, work: impl FnOnce(&NodeBuilder) -> anyhow::Result<()>) -> anyhow::Result<()> {

@@ -35,6 +35,8 @@ pub mod keys;
 pub mod node;
 pub mod operations;
 pub mod recover;
+#[doc(hidden)]
+pub mod runtime;
 pub mod sessions;
 pub mod standalone;
 #[doc(hidden)]

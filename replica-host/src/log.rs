@@ -1,6 +1,8 @@
-//! Protects the log from input that others control.
+//! Protects the log from input that others control, and the process from a log that nobody reads.
 
 #[cfg(feature = "subscriber")]
 pub mod library_pace;
+#[doc(hidden)]
+pub mod output;
 pub mod pace;
 pub mod printable;

@@ -15,7 +15,9 @@ use orderer_node::config::orderer_yaml::{self, Environment, OrdererYamlError};
 use orderer_node::node::NodeBuilder;
 use orderer_node::operations::{logging, version};
 use orderer_node::{error_text, recover, verify};
+use ordering_node::runtime::block_on;
 use ordering_node::{commands, migration, procedures};
+use replica_host::log::output;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 /// Keeps memory use flat in a process that runs for months.
@@ -83,9 +85,8 @@ fn main() -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             let line = format!("orderer: {}", error_text::describe(&error));
-            if format.is_none_or(|format| logging::in_format(&format, || tracing::error!("{line}")).is_err()) {
-                eprintln!("{line}");
-            }
+            let is_logged = format.is_some_and(|it| logging::in_format(&it, || tracing::error!("{line}")).is_ok());
+            output::finish(&if is_logged { String::new() } else { line + "\n" });
             ExitCode::FAILURE
         }
     }
@@ -123,7 +124,7 @@ fn start() -> anyhow::Result<()> {
     let log = logging::start(&node.config().log, &node.config().log_format)?;
     let file = node.file().map(|file| tracing::field::display(file.display()));
     tracing::info!(version = version::VERSION, commit = version::COMMIT, file, "starting");
-    tokio::runtime::Builder::new_multi_thread().enable_all().build()?.block_on(async {
+    block_on(async {
         let asked = signal(SignalKind::user_defined1())?;
         tokio::spawn(answer_user_signals(asked));
         node.with_log(Arc::new(log)).run().await

@@ -29,6 +29,7 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use replica_host::log::library_pace::LibraryPace;
+use replica_host::log::output;
 use tracing::subscriber::Interest;
 use tracing::{Event, Metadata};
 use tracing_subscriber::filter::LevelFilter;
@@ -71,7 +72,7 @@ pub enum LoggingError {
 /// One of the texts is wrong, or the process has a log already.
 pub fn start(spec: &str, format: &str) -> Result<LogControl, LoggingError> {
     let colours = std::io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none();
-    let (control, subscriber) = subscriber(spec, format, colours, std::io::stderr)?;
+    let (control, subscriber) = subscriber(spec, format, colours, output::stderr)?;
     subscriber.try_init().map_err(|_| LoggingError::Twice)?;
     Ok(control)
 }
@@ -79,7 +80,7 @@ pub fn start(spec: &str, format: &str) -> Result<LogControl, LoggingError> {
 /// Runs `write` with a log of errors in this format, whatever the levels are, and even if no log has been started.
 #[doc(hidden)]
 pub fn in_format(format: &str, write: impl FnOnce()) -> Result<(), LoggingError> {
-    let (_control, subscriber) = subscriber("error", format, false, std::io::stderr)?;
+    let (_control, subscriber) = subscriber("error", format, false, output::stderr)?;
     tracing::subscriber::with_default(subscriber, write);
     Ok(())
 }
