@@ -1,5 +1,7 @@
 //! A reader's connection to one source.
 
+use std::time::Duration;
+
 use block_store::fetch::{Ask, Told};
 use bytes::Bytes;
 use mod_smart::GroupId;
@@ -7,7 +9,7 @@ use mod_smart::codec::CodecError;
 use ordering_frontend::links::frame::{Read, ToNode, VERSION};
 use replica_host::net::framing::{FRAME_BYTES_MAX, FrameError, FrameReader, FrameWriter, HELLO_FRAME_BYTES_MAX};
 use tokio::io::{ReadHalf, WriteHalf};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use super::limits::CLOSING_MAX;
 use super::source::Connection;
@@ -58,6 +60,22 @@ impl Reading {
         }
     }
 
+    /// The next message, unless nothing of it comes for `silence_max`, or it takes longer than `time_max`.
+    pub(super) async fn next_within(
+        &mut self,
+        silence_max: Duration,
+        time_max: Duration,
+    ) -> Option<Result<Told, ReadingError>> {
+        let until = Instant::now() + time_max;
+        loop {
+            let arrived = self.reader.arrived_bytes();
+            match timeout(silence_max, self.next()).await {
+                Err(_) if self.reader.arrived_bytes() > arrived && Instant::now() < until => {}
+                told => return told.ok(),
+            }
+        }
+    }
+
     /// Closes the connection cleanly, so that the source does not take it for broken.
     pub(super) async fn close(mut self) {
         // If closing times out, the source sees a broken connection.
@@ -82,5 +100,30 @@ impl From<FrameError> for ReadingError {
 impl From<CodecError> for ReadingError {
     fn from(error: CodecError) -> Self {
         Self::Garbage(error.to_string())
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use tokio::io::AsyncWriteExt as _;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_message_is_waited_for_while_it_arrives_but_not_for_ever() {
+        for (time_max, arrives) in [(120, true), (5, false)] {
+            let (ours, mut theirs) = tokio::io::duplex(1000);
+            theirs.write_all(&Told::Welcome.encode()).await.unwrap();
+            let mut reading = Reading::begin(Box::new(ours), GroupId([1; 32])).await.unwrap();
+            let dripping = async {
+                for byte in Told::End(7).encode() {
+                    tokio::time::sleep(Duration::from_secs(1)).await;
+                    theirs.write_u8(byte).await.unwrap();
+                }
+            };
+            let waiting = reading.next_within(Duration::from_secs(2), Duration::from_secs(time_max));
+            assert_eq!(tokio::join!(dripping, waiting).1.is_some(), arrives);
+        }
     }
 }

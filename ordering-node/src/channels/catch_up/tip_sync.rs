@@ -83,8 +83,9 @@ impl BlockCatchUp {
             let from = chain.next();
             reading.ask(&Ask::Blocks { channel: channel.clone(), from, count: BLOCKS_MAX as u16 }).await?;
             loop {
-                let told = timeout(answer_timeout, reading.next()).await.map_err(|_| NoAnswer::Late)??;
-                match told {
+                // A member that passed for silent could be outvoted, with a block that peers have.
+                let told = reading.next_within(answer_timeout, self.shared.limits.patience_max).await;
+                match told.ok_or(NoAnswer::Late)?? {
                     Told::Block(given) if given.number == chain.next() => {
                         let block = match self.verify_later(channel, &chain, &given) {
                             Ok(Some(block)) => block,
