@@ -185,9 +185,8 @@ where
     let (pushes, push_queue) = mpsc::channel(PUSHES_MAX);
     let work = host.verify.client(owner.clone());
     let work = if caller.is_member() { work.of_member() } else { work };
-    let seat = work.sit(host.view.group(), frontend);
     // The session is registered before the welcome, so that no answer is lost between the two.
-    host.table.insert(frontend, owner, answers.clone());
+    let seat = host.table.insert_with((frontend, owner), answers.clone(), || work.sit(host.view.group(), frontend));
     let welcome = Welcome { version: VERSION, replica: host.me, channels: host.opened(&caller) };
     let first = ToFrontend::Welcome(welcome).encode();
     let refusal = watch::Sender::new(None);

@@ -1,10 +1,11 @@
 //! The verdict on whether this process serves a channel, and the part of its evidence that has no other home.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
+use block_store::ledger::LedgerError;
 use bytes::Bytes;
 use channel_life::serving::{Heights, Verdict};
 use fabric_channel::{ConsensusType, Consenter, go_duration};
@@ -19,6 +20,7 @@ pub(super) struct Service {
     is_said_to_be_open: AtomicBool,
     taken_up: AtomicU64,
     cut: AtomicU64,
+    genesis_hash: OnceLock<[u8; 32]>,
 }
 
 #[doc(hidden)]
@@ -56,6 +58,15 @@ impl Channel {
     /// Notes that the group's state has so many blocks.
     pub fn note_cut(&self, height: u64) {
         self.service.cut.fetch_max(height, Ordering::Relaxed);
+    }
+
+    /// The header hash of block 0, if that is stored. It is read once, so later troubles of the disk do not hide it.
+    pub fn genesis_hash(&self) -> Result<Option<[u8; 32]>, LedgerError> {
+        let known = &self.service.genesis_hash;
+        if let Some(hash) = known.get() {
+            return Ok(Some(*hash));
+        }
+        Ok(self.ledger.header_hash(0)?.map(|hash| *known.get_or_init(|| hash)))
     }
 
     /// How far its blocks have come. It does not wait for the ledger, whose disk may hang.

@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 use block_store::certificate::{PushVerifier, Signed, VerifierError, slot0};
 use block_store::consenter_history::{HistoryError, config_of};
 use block_store::group::OrderingGroup;
-use block_store::ledger::{Heights, Ledger, LedgerError};
+use block_store::ledger::{Heights, Ledger};
 use bytes::Bytes;
 use channel_life::Signers;
 use fabric_channel::ChannelConfig;
@@ -137,7 +137,7 @@ impl Collector {
             match self.step().await {
                 Ok(Step::Advanced) => self.inbox.extend_credit(),
                 Ok(Step::Wait) => self.wait(&mut heights).await,
-                Err(CollectorError::Ledger(error @ (LedgerError::Io { .. } | LedgerError::Damaged { .. }))) => {
+                Err(error) if error.may_pass() => {
                     tracing::error!("channel {}: {error}; trying again", self.channel.id());
                     tokio::time::sleep(LEDGER_RETRY_AFTER).await;
                 }

@@ -7,6 +7,7 @@
 
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher as _, RandomState};
+use std::panic::AssertUnwindSafe;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::time::Duration;
@@ -33,14 +34,14 @@ use tokio_util::task::TaskTracker;
 
 use crate::admission::order::{Order, Submit, SubmitError};
 use crate::admission::submission::{Submission, impl_submit};
-use crate::channels::Channel;
+use crate::channels::{Channel, ChannelState};
 use crate::links::collector::{Collector, CollectorError, CollectorSetup, CollectorStats};
 use crate::links::counters::{ChannelCounters, FrontendCounters};
 use crate::links::dispatch::{Dispatch, LeaderOf};
 use crate::links::frame::{Hello, ToNode, VERSION};
 use crate::links::inbox::Inbox;
 use crate::links::node_handle::NodeHandle;
-use crate::links::node_link::{NodeLink, Transport};
+use crate::links::node_link::{NodeLink, OwnSession, Transport};
 use crate::links::quorum_watch::{Linked, QuorumWatch};
 use crate::links::reach::Lookout;
 use crate::links::relay::{Relay, relay};
@@ -175,6 +176,11 @@ impl MemberFrontend {
         Arc::clone(&self.dispatch)
     }
 
+    /// Tells it how to begin another session with its own node, which gives none once the group has ended.
+    pub fn reconnect_by(&self, connect: impl Fn() -> Option<DuplexStream> + Send + Sync + 'static) {
+        drop(self.prepared.own_session.set(Box::new(connect)));
+    }
+
     /// Starts it. It shares requests with the frontends of the other members.
     #[must_use]
     pub fn start(self, leader: LeaderOf) -> FrontendHandle {
@@ -195,11 +201,12 @@ impl MemberFrontend {
 struct Prepared {
     handle: FrontendHandle,
     work: Vec<BoxFuture<'static, ()>>,
+    own_session: Arc<OnceLock<OwnSession>>,
 }
 
 impl Prepared {
     fn start(self) -> FrontendHandle {
-        self.work.into_iter().for_each(|task| drop(self.handle.0.tasks.spawn(task)));
+        self.work.into_iter().for_each(|task| self.handle.0.spawn(task));
         self.handle
     }
 
@@ -232,6 +239,7 @@ impl Prepared {
         let watch =
             QuorumWatch { view, nodes: nodes.clone(), subscriptions: subscriptions.clone(), linked: linked.clone() };
         work.push(stop.clone().run_until_cancelled_owned(watch.run()).map(drop).boxed());
+        let own_session = Arc::default();
         for (replica, transport) in transports {
             let link = NodeLink {
                 node: nodes[replica.index()].clone(),
@@ -239,6 +247,7 @@ impl Prepared {
                 delegates_hello: delegates_hello.clone(),
                 relay: link_events.clone(),
                 subscriptions: subscriptions.clone(),
+                own_session: Arc::clone(&own_session),
                 is_standalone: bodies != Bodies::SharedLedger,
                 is_quiescent: is_quiescent.clone(),
                 stop: stop.clone(),
@@ -264,7 +273,7 @@ impl Prepared {
             tasks,
             stop,
         }));
-        Ok(Self { handle, work })
+        Ok(Self { handle, work, own_session })
     }
 }
 
@@ -294,17 +303,19 @@ impl FrontendHandle {
         let (inbox, collector) = self.collector(channel, stats.clone())?;
         let stop = running.stop.child_token();
         running.subscriptions.add(inbox);
-        running.tasks.spawn(Stage::Collect.follow(collector.run(stop.clone())));
+        running.spawn(Stage::Collect.follow(collector.run(stop.clone())).boxed());
         collectors.insert(id, RunningCollector { stats, stop });
         Ok(())
     }
 
     /// Stops collecting the blocks of a channel.
     pub fn remove_channel(&self, id: &ChannelId) {
-        self.0.subscriptions.remove(id);
         if let Some(collector) = self.0.collectors().remove(id) {
             collector.stop.cancel();
         }
+        self.0.subscriptions.remove(id);
+        // A request for it that stays unanswered would in the end stop those for the other channels.
+        self.0.relay.queue().chains().doubt();
     }
 
     /// Signals that a node is up, which a node in this process may know first. A link that waits to redial it dials at
@@ -417,12 +428,11 @@ impl FrontendHandle {
         let running = &self.0;
         let id = channel.id().clone();
         let refuse = |error: CollectorError| FrontendError::Channel { channel: id.clone(), reason: error.to_string() };
-        let genesis = channel.ledger().read(0).map_err(|error| refuse(error.into()))?;
-        let genesis = genesis.ok_or_else(|| FrontendError::Channel {
+        let hash = channel.genesis_hash().map_err(|error| refuse(error.into()))?;
+        let hash = hash.ok_or_else(|| FrontendError::Channel {
             channel: id.clone(),
             reason: "the ledger holds no genesis block".to_owned(),
         })?;
-        let hash = genesis.header.hash();
         let inbox = Arc::new(Inbox::new(
             channel,
             hash,
@@ -488,13 +498,24 @@ impl FrontendHandle {
 }
 
 impl Running {
+    /// Nothing replaces such a task, so after a panic the channels are errored, and the process asks for a restart.
+    fn spawn(&self, task: BoxFuture<'static, ()>) {
+        let subscriptions = Arc::clone(&self.subscriptions);
+        self.tasks.spawn(async move {
+            if AssertUnwindSafe(task).catch_unwind().await.is_err() {
+                tracing::error!("a task of a frontend has panicked: its channels are out of service until a restart");
+                subscriptions.channels().iter().for_each(|channel| channel.enter_state(ChannelState::Errored));
+            }
+        });
+    }
+
     fn new_dispatch(&self, me: ReplicaId) -> Arc<Dispatch> {
         Arc::new(Dispatch::new(me, self.nodes.clone(), self.relay.queue().clone()))
     }
 
     fn run_dispatch(&self, dispatch: Arc<Dispatch>, leader: LeaderOf) -> Arc<Dispatch> {
         dispatch.begin(leader);
-        self.tasks.spawn(Stage::Relay.follow(Arc::clone(&dispatch).run(self.stop.clone())));
+        self.spawn(Stage::Relay.follow(Arc::clone(&dispatch).run(self.stop.clone())).boxed());
         dispatch
     }
 
@@ -515,7 +536,7 @@ fn transports(
     let mut transports = BTreeMap::new();
     for NodeEndpoint { replica, address } in endpoints {
         let transport = match address {
-            NodeAddress::InProcess(stream) => Transport::InProcess(stream),
+            NodeAddress::InProcess(stream) => Transport::InProcess(Some(stream)),
             NodeAddress::Dial(directory) => Transport::Dial { directory, identity: identity.clone() },
         };
         if replica.index() >= replicas || transports.insert(replica, transport).is_some() {

@@ -75,6 +75,10 @@ impl NodeHandle {
     /// # Errors
     /// There is no session, or the outbox is full.
     pub(crate) fn send(&self, frame: Bytes) -> Result<(), NotSent> {
+        // Pings wait behind it, and on a slow link the node would seem silent meanwhile.
+        if frame.len() > LARGE_FRAME_BYTES {
+            self.ask_for_heartbeats();
+        }
         let outbox = self.outbox.load();
         outbox.as_ref().ok_or(NotSent)?.push(frame).map_err(|_| NotSent)
     }
@@ -181,3 +185,6 @@ impl Link for NodeHandle {
         }
     }
 }
+
+/// Four seconds on the slowest usable link.
+const LARGE_FRAME_BYTES: usize = 256 << 10;

@@ -5,8 +5,8 @@
 //! what the node lacks: its subscriptions from here, its requests from the relay.
 
 use std::pin::Pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 use std::time::Instant;
 
@@ -47,9 +47,12 @@ pub(crate) enum Transport {
         /// Shown to the node.
         identity: TlsIdentity,
     },
-    /// To the node in this process, without reconnecting.
-    InProcess(DuplexStream),
+    /// To the node in this process: by this stream first, and then by [`NodeLink::own_session`].
+    InProcess(Option<DuplexStream>),
 }
+
+/// Begins another session with the node in this process. None once its group has ended.
+pub(crate) type OwnSession = Box<dyn Fn() -> Option<DuplexStream> + Send + Sync>;
 
 /// The link to one node.
 pub(crate) struct NodeLink {
@@ -60,6 +63,8 @@ pub(crate) struct NodeLink {
     pub(crate) delegates_hello: Option<Bytes>,
     pub(crate) relay: mpsc::Sender<LinkEvent>,
     pub(crate) subscriptions: Arc<Subscriptions>,
+    /// Even that session ends, if the process or its disk stands still for some seconds.
+    pub(crate) own_session: Arc<OnceLock<OwnSession>>,
     /// Does this frontend run apart from the nodes, so that they report to it?
     pub(crate) is_standalone: bool,
     /// Is it of no concern that the node is gone?
@@ -103,29 +108,23 @@ impl From<FrameError> for LinkError {
 impl NodeLink {
     /// Keeps a session with the node until `stop`.
     pub(crate) async fn run(self, transport: Transport) {
-        let stop = self.stop.clone();
-        let keeping = async {
-            match transport {
-                Transport::InProcess(stream) => {
-                    self.node.note_in_process();
-                    self.on_ended(&self.session(stream, &self.hello, None).await, &mut None);
-                }
-                Transport::Dial { directory, identity } => self.keep_dialling(&directory, &identity).await,
-            }
-        };
-        tokio::select! {
-            () = keeping => {}
-            () = stop.cancelled() => {}
-        }
+        self.stop.run_until_cancelled(self.keep_connecting(transport)).await;
         self.node.close();
     }
 
-    async fn keep_dialling(&self, directory: &Directory, identity: &TlsIdentity) {
+    async fn keep_connecting(&self, mut transport: Transport) {
         let mut pause = RECONNECT_AFTER_MIN;
         let mut last_logged = None;
         loop {
             let sessions = self.node.record.snapshot().sessions;
-            let outcome = self.dial_once(directory, identity).await;
+            let outcome = match &mut transport {
+                Transport::Dial { directory, identity } => self.dial_once(directory, identity).await,
+                Transport::InProcess(first) => {
+                    let Some(stream) = first.take().or_else(|| self.own_session.get()?()) else { return };
+                    self.node.note_in_process();
+                    self.session(stream, &self.hello, None).await
+                }
+            };
             if self.node.record.snapshot().sessions > sessions {
                 pause = RECONNECT_AFTER_MIN;
                 last_logged = None;
@@ -205,13 +204,17 @@ impl NodeLink {
         let mut last_received = Instant::now();
         let mut pings = 0;
         loop {
+            let arrived = reader.arrived_bytes();
             tokio::select! {
                 frame = reader.read_frame() => {
                     self.on_frame(frame?.ok_or(LinkError::Closed)?).await?;
                     last_received = Instant::now();
                 }
                 _ = ping.tick() => {
-                    if last_received.elapsed() > SILENCE_MAX {
+                    // A large frame may take minutes on a slow link.
+                    if reader.arrived_bytes() > arrived {
+                        last_received = Instant::now();
+                    } else if last_received.elapsed() > SILENCE_MAX {
                         return Err(LinkError::Silent);
                     }
                     pings += 1;

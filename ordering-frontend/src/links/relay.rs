@@ -112,7 +112,6 @@ pub(crate) struct RelayTask {
 pub(crate) struct Waiting {
     entry: Entry,
     since: Instant,
-    deadline: Instant,
     waiter: Waiter,
 }
 
@@ -121,6 +120,8 @@ pub(crate) struct Waiting {
 pub(crate) struct Waiter {
     /// `None` for a forwarded envelope, whose client waits at another frontend.
     done: Option<oneshot::Sender<()>>,
+    /// When its client, wherever it waits, has been told that it has timed out.
+    deadline: Instant,
     _permit: OwnedSemaphorePermit,
 }
 
@@ -169,12 +170,12 @@ pub(crate) fn relay(
 impl Waiting {
     /// An envelope that another member has forwarded, with its part of that member's quota.
     pub(crate) fn forwarded(channel: ChannelId, order: Order, permit: OwnedSemaphorePermit) -> Self {
-        let (deadline, waiter) = (order.deadline().into(), Waiter { done: None, _permit: permit });
-        Self::new(channel, order, deadline, waiter)
+        let waiter = Waiter { done: None, deadline: order.deadline().into(), _permit: permit };
+        Self::new(channel, order, waiter)
     }
 
-    fn new(channel: ChannelId, order: Order, deadline: Instant, waiter: Waiter) -> Self {
-        Self { entry: Entry { channel, order, digest: None, gathered: None }, since: Instant::now(), deadline, waiter }
+    fn new(channel: ChannelId, order: Order, waiter: Waiter) -> Self {
+        Self { entry: Entry { channel, order, digest: None, gathered: None }, since: Instant::now(), waiter }
     }
 
     pub(crate) const fn digested(mut self, digest: EnvelopeDigest) -> Self {
@@ -311,8 +312,8 @@ impl Relay {
             return Err(SubmitError::Overloaded);
         };
         let (done, held) = oneshot::channel();
-        let waiter = Waiter { done: Some(done), _permit: permit };
-        Ok((Waiting::new(channel.clone(), order, deadline, waiter), held))
+        let waiter = Waiter { done: Some(done), deadline, _permit: permit };
+        Ok((Waiting::new(channel.clone(), order, waiter), held))
     }
 }
 
@@ -396,7 +397,7 @@ impl RelayTask {
     fn sweep_if_due(&mut self, now: Instant) {
         let Some((_, until)) = self.sweep.filter(|(due, _)| *due <= now) else { return };
         self.sweep = (now < until).then_some((now + SESSIONS_APART, until));
-        let has_gone = |waiter: &Waiter| waiter.done.as_ref().is_none_or(oneshot::Sender::is_closed);
+        let has_gone = |waiter: &Waiter| waiter.deadline <= now;
         if !self.table.is_in_last_session() && self.table.give_up(has_gone) {
             self.table.begin_session(session_of_now(), now);
         }
@@ -445,7 +446,7 @@ impl RelayTask {
 
     /// Drops unsent envelopes whose clients have timed out, which frees their quota.
     fn forget_given_up(&mut self, now: Instant) {
-        while self.queue.front().is_some_and(|oldest| oldest.deadline <= now) {
+        while self.queue.front().is_some_and(|oldest| oldest.waiter.deadline <= now) {
             self.queued_bytes -= self.queue.pop_front().map_or(0, |oldest| oldest.bytes());
         }
     }

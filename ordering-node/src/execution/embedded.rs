@@ -79,16 +79,17 @@ impl Prepared {
         let (me, replicas, status) = (host.me, host.view.replicas(), host.status.clone());
         // A node that transfers state executes nothing, so nothing may wait for it.
         let leader = move || Some(status.borrow()).filter(|it| it.is_synced && !it.is_transferring).map(|it| it.leader);
+        let weak = Arc::downgrade(&host);
+        self.frontend.reconnect_by(move || {
+            let (ours, session) = tokio::io::duplex(IN_PROCESS_BYTES);
+            serve(weak.upgrade().filter(|host| !host.inbox.is_closed())?, session);
+            Some(ours)
+        });
         let frontend = match host.observer.dispatch() {
             Some(_) => self.frontend.start(Box::new(leader)),
             None => self.frontend.start_alone(),
         };
-        let session = self.session;
-        spawn(async move {
-            if let Err(end) = Stage::SessionSocket.follow(sessions::serve(&[host], session, Caller::Embedded)).await {
-                tracing::error!(%end, "the session with our own frontend ended");
-            }
-        });
+        serve(host, self.session);
         // The mesh ends with its last handle, and until then its tasks hold the frontend.
         let counters = mesh.weak_counters();
         frontend.follow_links(move || linked_among(me, counters()));
@@ -99,6 +100,15 @@ impl Prepared {
         }
         EmbeddedFrontend(frontend)
     }
+}
+
+/// Serves the node's end of a session with its own frontend.
+fn serve(host: Arc<SessionHost>, session: DuplexStream) {
+    spawn(async move {
+        if let Err(end) = Stage::SessionSocket.follow(sessions::serve(&[host], session, Caller::Embedded)).await {
+            tracing::error!(%end, "the session with our own frontend ended");
+        }
+    });
 }
 
 /// Starts a frontend for a group of [`super::group::start`], without channels. It submits all envelopes of its clients

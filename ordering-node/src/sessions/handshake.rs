@@ -63,8 +63,8 @@ impl SessionHost {
 }
 
 pub(super) fn opened(id: &ChannelId, channel: &JoinedChannel) -> Option<Opened> {
-    let genesis = channel.ledger.read(0).ok().flatten()?;
-    Some(Opened { channel: id.clone(), genesis: genesis.header.hash(), height: channel.ledger.height() })
+    let genesis = channel.served.genesis_hash().ok().flatten()?;
+    Some(Opened { channel: id.clone(), genesis, height: channel.ledger.height() })
 }
 
 const NO_SESSION: &str =

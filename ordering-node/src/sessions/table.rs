@@ -57,9 +57,17 @@ impl SessionTable {
         self.refused.fetch_add(1, Ordering::Relaxed) + 1
     }
 
-    /// Gives the answers to this frontend to a session of the owner of this key, too.
-    pub(super) fn insert(&self, frontend: FrontendId, owner: Spki, answers: mpsc::Sender<Bytes>) {
-        self.lock().entry(frontend).or_default().insert(owner, answers);
+    /// Gives the answers to this frontend to a session of the owner of this key, too. `sit` ends an earlier session
+    /// under the same lock: of two that begin together, the one that lasts must get the answers.
+    pub(super) fn insert_with<T>(
+        &self,
+        (frontend, owner): (FrontendId, Spki),
+        answers: mpsc::Sender<Bytes>,
+        sit: impl FnOnce() -> T,
+    ) -> T {
+        let mut table = self.lock();
+        table.entry(frontend).or_default().insert(owner, answers);
+        sit()
     }
 
     /// Removes this session, unless a later one has taken its place.
@@ -88,7 +96,7 @@ mod tests {
 
     fn session(table: &SessionTable, key: u8) -> (mpsc::Sender<Bytes>, mpsc::Receiver<Bytes>) {
         let (answers, queue) = mpsc::channel(8);
-        table.insert(FRONTEND, Spki::from_der(Bytes::copy_from_slice(&[key])), answers.clone());
+        table.insert_with((FRONTEND, Spki::from_der(Bytes::copy_from_slice(&[key]))), answers.clone(), || ());
         (answers, queue)
     }
 

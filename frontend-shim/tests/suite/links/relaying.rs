@@ -86,6 +86,19 @@ async fn an_envelope_is_acknowledged_when_f_plus_one_nodes_hold_it() {
 }
 
 #[tokio::test]
+async fn a_request_for_a_channel_that_has_left_does_not_stay_in_the_way_of_later_ones() {
+    let network = Network::new(&FOUR);
+    let (frontend, mut nodes) = connected(&network).await;
+    let unanswered = submit(&frontend, b"too late");
+    nodes[0].next_request().await;
+    frontend.remove_channel(&channel_id());
+    assert!(unanswered.await.unwrap().is_err());
+    eventually("it is given up", || frontend.counters().requests_in_flight == 0).await;
+    assert_eq!(frontend.counters().submitted_bytes, 0);
+    frontend.stop().await;
+}
+
+#[tokio::test]
 async fn envelopes_that_wait_together_go_out_together_and_in_order() {
     let network = Network::new(&FOUR);
     let (frontend, mut nodes) = connected(&network).await;

@@ -225,6 +225,26 @@ async fn a_group_whose_members_hang_stops_taking_envelopes_and_orders_those_that
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
+async fn a_lone_node_goes_on_after_its_machine_has_stood_still() {
+    let mut orderers = Orderers::prepare_with_spare_keys(1).await;
+    orderers.genesis = orderers.bft_genesis(&[1]);
+    orderers.start_and_join(&[1]).await;
+    let mut sent = orderers.order(1, 1).await;
+    orderers.check_chain_at(&[1], &sent).await;
+    orderers.process(1).pause().unwrap();
+    // Longer than any session may be silent.
+    tokio::time::sleep(Duration::from_secs(21)).await;
+    orderers.process(1).resume().unwrap();
+    wait_until("its session ends", async || Ok(orderers.said(1).contains("the node is silent"))).await.unwrap();
+    let envelope = orderers.user.transaction_of_size(10);
+    let is_taken = async || Ok(answer(&orderers.endpoint(1), envelope.clone()).await?.0 == Status::Success);
+    wait_until("it takes an envelope", is_taken).await.unwrap();
+    sent.push(envelope);
+    orderers.check_chain_at(&[1], &sent).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_new_node_waits_for_the_others_and_does_not_speak_of_a_lost_disk() {
     let mut orderers = Orderers::prepare_cutting(5, false).await;
     orderers.start_again(2).await;

@@ -22,3 +22,16 @@ pub(crate) enum CollectorError {
     #[error("{0}")]
     Body(String),
 }
+
+impl CollectorError {
+    /// Has a file failed, which may be readable later, or repaired?
+    pub(super) const fn may_pass(&self) -> bool {
+        matches!(
+            self,
+            Self::Ledger(error)
+            | Self::History(HistoryError::Ledger(error))
+            | Self::PushVerifier(VerifierError::History(HistoryError::Ledger(error)))
+            if matches!(error, LedgerError::Io { .. } | LedgerError::Damaged { .. })
+        )
+    }
+}
