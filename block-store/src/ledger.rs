@@ -79,6 +79,8 @@ pub struct Ledger {
     swept: Mutex<u32>,
     /// That of the index, for readers that must not take the lock.
     first: AtomicU64,
+    /// That of the index, likewise.
+    tip: Mutex<Option<Tip>>,
     cache: Mutex<Cache>,
     heights: watch::Sender<Heights>,
     certified: watch::Sender<u64>,
@@ -150,6 +152,7 @@ impl Ledger {
         Ok(Self {
             swept: Mutex::new(files.first_segment()),
             first: AtomicU64::new(index.first()),
+            tip: Mutex::new(index.tip()),
             state: Mutex::new(State { files, index, backlog: None, spool, statement }),
             syncing: Mutex::default(),
             cache: Mutex::new(Cache::new(options.cache_bytes_max)),
@@ -189,10 +192,10 @@ impl Ledger {
         *self.certified.borrow()
     }
 
-    /// The newest block that is stored, certified or not.
+    /// The newest block that is stored, certified or not. It does not wait for the disk.
     #[must_use]
     pub fn tip(&self) -> Option<Tip> {
-        self.state().index.tip()
+        *self.tip.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// How long it took to write each block since the ledger was opened. Syncs come later and are not part of it.
@@ -274,6 +277,13 @@ impl Ledger {
         self.sync_files()?;
         self.write_summary();
         Ok(())
+    }
+
+    /// Has a sync failed? Then it stores nothing until it is opened again, whatever the error says.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_failed_sync(&self) -> bool {
+        self.state().files.refuse_after_failure().is_err()
     }
 
     /// Makes everything durable, and begins a new segment. The next start then reads summaries and no block.
@@ -362,6 +372,7 @@ impl Ledger {
     /// Notifies the watchers. Called under the lock, so that they never see a height fall.
     fn publish(&self, index: &Index) {
         let heights = Heights { height: index.height(), certified: index.certified() };
+        *self.tip.lock().unwrap_or_else(PoisonError::into_inner) = index.tip();
         self.heights.send_replace(heights);
         self.certified.send_if_modified(|certified| {
             let is_news = *certified != heights.certified;

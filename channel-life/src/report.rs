@@ -48,8 +48,8 @@ pub struct FrontendReport {
     /// What requests must add to the config sequences of channels whose names have been used before, with the hash of
     /// the genesis block that it has.
     pub bases: BTreeMap<ChannelId, (Genesis, u64)>,
-    /// How many blocks it has of each channel, also of one that has left the group.
-    pub heights: BTreeMap<ChannelId, u64>,
+    /// Its newest block of each channel, also of one that has left the group.
+    pub tips: BTreeMap<ChannelId, Tip>,
 }
 
 impl MemberReport {
@@ -67,10 +67,7 @@ impl MemberReport {
         for (channel, samples) in self.samples.iter().take(CHANNELS_MAX) {
             writer.bytes(channel.as_str().as_bytes());
             writer.count(samples.len().min(SAMPLES_MAX));
-            for sample in samples.iter().take(SAMPLES_MAX) {
-                writer.u64(sample.number);
-                writer.raw(&sample.header_hash);
-            }
+            samples.iter().take(SAMPLES_MAX).for_each(|sample| write_tip(&mut writer, sample));
         }
         write_names(&mut writer, &self.unserved);
         writer.count(self.unlinked.len());
@@ -86,8 +83,7 @@ impl MemberReport {
         let mut reader = Reader::new(payload);
         let (votes, delivered) = (reader.bool()?, InstanceId(reader.u64()?));
         let ([signer, client_key], channels) = read(&mut reader)?;
-        let sample = |reader: &mut Reader| Ok(Tip { number: reader.u64()?, header_hash: reader.array()? });
-        let of_channel = |reader: &mut Reader| Ok((reader.bytes()?, reader.list(SAMPLES_MAX, 8 + 32, sample)?));
+        let of_channel = |reader: &mut Reader| Ok((reader.bytes()?, reader.list(SAMPLES_MAX, 8 + 32, read_tip)?));
         // A malformed report would close the link to a build that sends none.
         let samples = if reader.left() == 0 { Vec::new() } else { reader.list(CHANNELS_MAX, 4 + 4, of_channel)? };
         let samples = samples.into_iter().filter_map(|(name, it)| Some((channel_named(&name)?, it))).collect();
@@ -127,10 +123,10 @@ impl FrontendReport {
             writer.raw(genesis);
             writer.u64(*base);
         }
-        writer.count(self.heights.len().min(CHANNELS_MAX));
-        for (channel, height) in self.heights.iter().take(CHANNELS_MAX) {
+        writer.count(self.tips.len().min(CHANNELS_MAX));
+        for (channel, tip) in self.tips.iter().take(CHANNELS_MAX) {
             writer.bytes(channel.as_str().as_bytes());
-            writer.u64(*height);
+            write_tip(&mut writer, tip);
         }
         writer.finish()
     }
@@ -145,9 +141,9 @@ impl FrontendReport {
         let bases =
             reader.list(CHANNELS_MAX, 4 + 32 + 8, |reader| Ok((reader.bytes()?, (reader.array()?, reader.u64()?))))?;
         let bases = bases.iter().filter_map(|(name, base)| Some((channel_named(name)?, *base))).collect();
-        let heights = reader.list(CHANNELS_MAX, 4 + 8, |reader| Ok((reader.bytes()?, reader.u64()?)))?;
-        let heights = heights.iter().filter_map(|(name, height)| Some((channel_named(name)?, *height))).collect();
-        Ok(Self { signer, client_key, unserved, bases, heights })
+        let tips = reader.list(CHANNELS_MAX, 4 + 8 + 32, |reader| Ok((reader.bytes()?, read_tip(reader)?)))?;
+        let tips = tips.iter().filter_map(|(name, tip)| Some((channel_named(name)?, *tip))).collect();
+        Ok(Self { signer, client_key, unserved, bases, tips })
     }
 }
 
@@ -169,6 +165,15 @@ fn write(writer: &mut Writer, credentials: [&[u8]; 2], channels: &BTreeSet<Chann
 fn write_names(writer: &mut Writer, channels: &BTreeSet<ChannelId>) {
     writer.count(channels.len().min(CHANNELS_MAX));
     channels.iter().take(CHANNELS_MAX).for_each(|channel| writer.bytes(channel.as_str().as_bytes()));
+}
+
+fn write_tip(writer: &mut Writer, tip: &Tip) {
+    writer.u64(tip.number);
+    writer.raw(&tip.header_hash);
+}
+
+fn read_tip(reader: &mut Reader) -> Result<Tip, CodecError> {
+    Ok(Tip { number: reader.u64()?, header_hash: reader.array()? })
 }
 
 fn read(reader: &mut Reader) -> Result<([Bytes; 2], BTreeSet<ChannelId>), CodecError> {
@@ -222,6 +227,22 @@ mod tests {
         assert_eq!(MemberReport::decode([&bytes[..], b"more"].concat().into()), Ok(report));
         let whole = (0..bytes.len()).filter(|length| MemberReport::decode(bytes[..*length].to_vec().into()).is_ok());
         assert_eq!(whole.collect::<Vec<_>>(), [work.len(), sampled.len()], "only the last fields may be missing");
+    }
+
+    #[test]
+    fn the_bytes_of_a_report_to_a_frontend_stay_and_later_fields_are_ignored() {
+        let report = FrontendReport {
+            signer: Bytes::from_static(b"me"),
+            client_key: Bytes::from_static(b"k"),
+            unserved: names(1),
+            bases: names(1).into_iter().zip([([4; 32], 7)]).collect(),
+            tips: names(1).into_iter().zip([Tip { number: 9, header_hash: [5; 32] }]).collect(),
+        };
+        let (of_c0, number) = (&b"\0\0\0\x01\0\0\0\x02c0"[..], u64::to_be_bytes);
+        let credentials = &b"\0\0\0\x02me\0\0\0\x01k"[..];
+        let bytes = [credentials, of_c0, of_c0, &[4; 32], &number(7), of_c0, &number(9), &[5; 32]].concat();
+        assert_eq!(report.encode(), bytes[..]);
+        assert_eq!(FrontendReport::decode([&bytes[..], b"more"].concat().into()), Ok(report));
     }
 
     #[test]

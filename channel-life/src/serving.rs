@@ -66,6 +66,7 @@ pub struct Judge {
     /// Since when no envelope of any kind is taken.
     unserved_since: Option<Duration>,
     warns_frontends: bool,
+    has_other_chain: bool,
     verdict: Verdict,
 }
 
@@ -87,6 +88,7 @@ impl Judge {
             reason_since: now,
             unserved_since: Some(now),
             warns_frontends: false,
+            has_other_chain: false,
             verdict: Verdict::starting(),
         }
     }
@@ -106,7 +108,7 @@ impl Judge {
     /// The verdict at `now`, by any steady clock. What is overdue shows only if this is called several times a second.
     pub fn judge(&mut self, now: Duration, evidence: &Evidence<'_>) -> &Verdict {
         if std::mem::replace(&mut self.height, evidence.height) != evidence.height {
-            self.advanced_at = now;
+            (self.advanced_at, self.has_other_chain) = (now, false);
         }
         self.note_move(now, &evidence.role);
         let obstacle = self.obstacle(now, &evidence.role);
@@ -128,6 +130,8 @@ impl Judge {
         let is_lasting =
             now.saturating_sub(self.reason_since) >= BRIEF && self.verdict.reason() != Some(Reason::NotOpen);
         self.warns_frontends = self.unserved_since.is_some() && (self.warns_frontends || is_lasting);
+        self.has_other_chain |= self.verdict.reason() == Some(Reason::OtherChain);
+        self.has_other_chain &= !self.verdict.takes_updates();
         self.has_served |= self.verdict == Verdict::Serving;
         self.is_returning &= !self.verdict.is_well();
         self.note_need(now, &evidence.role);
@@ -169,6 +173,13 @@ impl Judge {
     #[must_use]
     pub const fn warns_frontends(&self) -> bool {
         self.warns_frontends
+    }
+
+    /// Have the nodes shown that the blocks here are not theirs? Only a block that fits, or service, takes that back.
+    /// Nodes that fall silent do not, nor does their chain when it outgrows this one.
+    #[must_use]
+    pub const fn has_other_chain(&self) -> bool {
+        self.has_other_chain
     }
 
     /// Should a process that relays the channel pull blocks, because the pushed ones do not come or are far behind?

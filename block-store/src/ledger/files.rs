@@ -278,7 +278,7 @@ impl Files {
         Ok(())
     }
 
-    fn refuse_after_failure(&self) -> Result<(), LedgerError> {
+    pub fn refuse_after_failure(&self) -> Result<(), LedgerError> {
         let dir = || self.dir.clone();
         match self.failure {
             None => Ok(()),

@@ -3,10 +3,11 @@
 use std::sync::Arc;
 
 use fabric_channel::ChannelConfig;
+use fabric_proto::block::Tip;
 use mod_smart::{GroupId, InstanceId, ReplicaId, View};
 
-use crate::Signers;
 use crate::report::MemberReport;
+use crate::{Signers, forks};
 
 /// All that a verdict rests on.
 #[derive(Clone, Debug)]
@@ -175,12 +176,22 @@ pub enum Claim {
     Away,
     /// The channel is not open there.
     Lacks,
-    /// It began with another genesis block there.
+    /// It has another genesis block, or another newest block under the same number.
     OtherChain,
     /// It has so many blocks.
     Has(u64),
     /// It had so many when the session began. Earlier releases say no more.
     Had(u64),
+}
+
+impl Claim {
+    /// From the member's newest block and the frontend's. A shorter chain shows by its height, and a longer one by its
+    /// next block.
+    #[must_use]
+    pub fn of(theirs: Tip, ours: Option<Tip>) -> Self {
+        let differs = forks::contradict(&[theirs], ours.as_slice());
+        if differs { Self::OtherChain } else { Self::Has(theirs.number.saturating_add(1)) }
+    }
 }
 
 /// What the orderers of a channel have answered when a follower asked for their newest block.

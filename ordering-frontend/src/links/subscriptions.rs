@@ -14,6 +14,7 @@ use channel_life::report::{FrontendReport, is_unserved};
 use channel_life::serving::Claim;
 use fabric_channel::ChannelConfig;
 use fabric_proto::ChannelId;
+use fabric_proto::block::Tip;
 use frontend_client::message::Push;
 use frontend_client::misbehaviour::Misbehaviour;
 use mod_smart::{ReplicaId, Voters};
@@ -48,8 +49,8 @@ struct State {
     /// For each replica, the latest report of its session. It is empty if the node sends none, and none until that is
     /// known.
     reports: Vec<Option<FrontendReport>>,
-    /// The heights of those reports. They are kept apart, because they change all the time.
-    heights: Vec<BTreeMap<ChannelId, u64>>,
+    /// The tips of those reports. They are kept apart, because they change all the time.
+    tips: Vec<BTreeMap<ChannelId, Tip>>,
 }
 
 impl State {
@@ -69,7 +70,7 @@ impl Subscriptions {
             were_open: BTreeSet::new(),
             levels,
             reports,
-            heights: vec![BTreeMap::new(); n],
+            tips: vec![BTreeMap::new(); n],
         };
         Self { group, chains, state: Mutex::new(state) }
     }
@@ -165,8 +166,7 @@ impl Subscriptions {
     /// Records a node's report, or that its session has ended.
     pub(crate) fn on_report(&self, node: &NodeHandle, mut report: Option<FrontendReport>) {
         let mut state = self.lock();
-        state.heights[node.replica.index()] =
-            report.as_mut().map(|it| std::mem::take(&mut it.heights)).unwrap_or_default();
+        state.tips[node.replica.index()] = report.as_mut().map(|it| std::mem::take(&mut it.tips)).unwrap_or_default();
         if state.reports[node.replica.index()] == report {
             return;
         }
@@ -220,10 +220,10 @@ impl Subscriptions {
         let report = state.reports[at].as_ref().filter(|_| !node.is_mute.load(Ordering::Relaxed));
         let Some(report) = report else { return Claim::Away };
         let Some((opened, inbox)) = state.opened[at].get(id).zip(state.inboxes.get(id)) else { return Claim::Lacks };
-        match state.heights[at].get(id) {
+        match state.tips[at].get(id) {
             None if report.unserved.contains(id) => Claim::Lacks,
             _ if opened.genesis != inbox.genesis() => Claim::OtherChain,
-            Some(height) => Claim::Has(*height),
+            Some(tip) => Claim::of(*tip, inbox.channel().ledger().tip()),
             None => Claim::Had(opened.height),
         }
     }

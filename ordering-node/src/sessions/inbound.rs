@@ -1,6 +1,7 @@
 //! The reading half of a frontend session.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -25,7 +26,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::dispatch_messages::DispatchMessages;
 use super::handshake::opened;
 use super::intake::{NotTaken, Sender};
-use super::pusher::Pusher;
+use super::pusher::{Credit, Pusher};
 use super::rights::Reader;
 use super::{ANSWERS_MAX, SessionEnd, SessionHost, decode};
 use crate::execution::joined::JoinedChannel;
@@ -48,7 +49,7 @@ pub(super) struct Session {
     pub(super) bodies: Bodies,
     pub(super) answers: mpsc::Sender<Bytes>,
     pub(super) pushes: mpsc::Sender<Bytes>,
-    pub(super) credits: BTreeMap<ChannelId, watch::Sender<u64>>,
+    pub(super) credits: BTreeMap<ChannelId, watch::Sender<Range<u64>>>,
     pub(super) fetches: Arc<Semaphore>,
     /// For requests that name a configuration which is not in force yet.
     pub(super) waiting: WaitingRoom,
@@ -146,9 +147,9 @@ impl Session {
 
     /// The first subscription to a channel starts a task that pushes; later ones move its end.
     fn subscribe(&mut self, channel: ChannelId, from: u64, until: u64) {
-        // The credit of a removed channel has no receiver.
-        if let Some(credit) = self.credits.get(&channel).filter(|credit| !credit.is_closed()) {
-            credit.send_if_modified(|known| std::mem::replace(known, until.max(*known)) < until);
+        // The credit of a removed channel has no receiver. A frontend that goes back has begun the channel anew.
+        if let Some(credit) = self.credits.get(&channel).filter(|it| !it.is_closed() && it.borrow().start <= from) {
+            credit.send_if_modified(|known| std::mem::replace(known, from..until.max(known.end)).end < until);
             return;
         }
         let Some(joined) = self.host.channels.get(&channel) else { return };
@@ -157,17 +158,17 @@ impl Session {
         {
             tracing::warn!(frontend = %self.frontend, "a frontend asks for a channel that it may not read: {no_right}");
         }
-        let (credit, until) = watch::channel(until);
-        self.credits.insert(channel.clone(), credit);
+        let (sender, credit) = watch::channel(from..until);
+        self.credits.insert(channel.clone(), sender);
         let pusher = self.pusher(channel, joined);
         let (pushes, refusal) = (self.pushes.clone(), self.refusal.clone());
         spawn(Stage::Push.follow(async move {
             // It ends with the session, whose credit's sender or queue is gone then, or with the channel.
             tokio::select! {
-                lost = pusher.run_while_permitted(from, until.clone()) => if let Some(no_right) = lost {
+                lost = pusher.run_while_permitted(from, credit.clone()) => if let Some(no_right) = lost {
                     refusal.send_replace(Some(no_right.to_string()));
                 },
-                () = is_dropped(until) => {}
+                () = is_dropped(credit) => {}
                 () = pushes.closed() => {}
                 () = pusher.joined.removed() => {}
             }
@@ -250,8 +251,8 @@ async fn send_reports(host: Arc<SessionHost>, caller: Arc<Reader>, answers: mpsc
         configurations.mark_unchanged();
         let joined = host.channels.list();
         let readable = joined.iter().filter(|(_, channel)| caller.right(channel).is_ok());
-        report.heights = readable.map(|(id, channel)| (id.clone(), channel.served.heights().stored)).collect();
-        told.extend(report.heights.keys().cloned());
+        report.tips = readable.filter_map(|(id, channel)| Some((id.clone(), channel.ledger.tip()?))).collect();
+        told.extend(report.tips.keys().cloned());
         report.unserved.retain(|id| told.contains(id));
         report.unserved.extend(told.iter().filter(|id| !joined.contains_key(*id)).cloned());
         let rules = host.validator.rules();
@@ -270,7 +271,7 @@ async fn send_reports(host: Arc<SessionHost>, caller: Arc<Reader>, answers: mpsc
         tokio::select! {
             Ok(()) = configurations.changed() => {}
             _ = reports.changed() => {}
-            () = tokio::time::sleep(HEIGHTS_INTERVAL) => {}
+            () = tokio::time::sleep(TIPS_INTERVAL) => {}
             _ = changes.changed() => {}
         }
     }
@@ -297,7 +298,7 @@ async fn announce_opening(
 }
 
 /// Ends when this credit's sender is dropped.
-async fn is_dropped(mut credit: watch::Receiver<u64>) {
+async fn is_dropped(mut credit: Credit) {
     while credit.changed().await.is_ok() {}
 }
 
@@ -308,4 +309,4 @@ const CONTROL_MESSAGES_MAX: usize = 256;
 const REPORT_WAITS_BEHIND_MAX: usize = 8;
 
 /// How often a frontend is told how far the channels are.
-const HEIGHTS_INTERVAL: Duration = Duration::from_secs(1);
+const TIPS_INTERVAL: Duration = Duration::from_secs(1);

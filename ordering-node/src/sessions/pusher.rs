@@ -1,16 +1,17 @@
 //! Pushes signed blocks to a frontend at its pace: decided ones in order, tentative ones as they come.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use block_store::ledger::StoredBlock;
+use block_store::ledger::{LedgerError, StoredBlock};
 use block_store::tentative_blocks::TentativeBlock;
 use bytes::Bytes;
 use fabric_proto::ChannelId;
 use fabric_proto::common::{BlockMetadata, Metadata, MetadataSignature};
 use fabric_proto::metadata::parse_signatures_slot;
 use frontend_client::finality::Finality;
-use frontend_client::limits::WINDOW_BLOCKS_MAX;
+use frontend_client::limits::{LEDGER_RETRY_AFTER, WINDOW_BLOCKS_MAX};
 use frontend_client::message::{Bodies, Push, body_source};
 use mod_smart::{FrontendId, Regency};
 use ordering_frontend::links::frame::ToFrontend;
@@ -23,6 +24,9 @@ use super::rights::{NoRight, Reader, Right};
 use crate::execution::joined::JoinedChannel;
 use crate::execution::signer::TOKEN_PAUSE;
 use crate::fault::Fault;
+
+/// The numbers of the blocks that a frontend has last asked for.
+pub(super) type Credit = watch::Receiver<Range<u64>>;
 
 /// Pushes the blocks of one channel to one frontend, from the ledger, as fast as the frontend takes them.
 pub(super) struct Pusher {
@@ -40,43 +44,54 @@ pub(super) struct Pusher {
 impl Pusher {
     /// Pushes once the frontend may read the channel. Ends when nothing is left to push, or with the reason when the
     /// frontend loses that right.
-    pub(super) async fn run_while_permitted(&self, from: u64, until: watch::Receiver<u64>) -> Option<NoRight> {
+    pub(super) async fn run_while_permitted(&self, from: u64, credit: Credit) -> Option<NoRight> {
         self.reader.gains(&self.joined).await;
         tokio::select! {
-            () = self.run(from, until.clone()) => self.reader.right(&self.joined).err(),
-            () = self.run_tentative(from, until.clone()) => None,
-            () = self.run_renewals(from, until) => None,
+            () = self.run(from, credit.clone()) => self.reader.right(&self.joined).err(),
+            () = self.run_tentative(from, credit.clone()) => None,
+            () = self.run_renewals(from, credit) => None,
             no_right = self.reader.loses(&self.joined) => Some(no_right),
         }
     }
 
-    async fn run(&self, from: u64, mut until: watch::Receiver<u64>) {
+    async fn run(&self, from: u64, mut credit: Credit) {
         let mut heights = self.joined.ledger.watch();
-        let mut number = from.max(1);
+        let (mut number, mut unreadable) = (from.max(1), None);
         loop {
             number = self.skip_pruned(number);
-            if until.wait_for(|until| number < *until).await.is_err() {
+            if credit.wait_for(|credit| number < credit.end).await.is_err() {
                 return;
             }
             if heights.wait_for(|heights| number < heights.height).await.is_err() {
                 return;
             }
-            if self.is_of_next_group(number) || !self.push_decided(number).await {
+            if self.is_of_next_group(number) {
                 return;
             }
-            number += 1;
+            match self.push_decided(number).await {
+                Ok(true) => number += 1,
+                Ok(false) => return,
+                // The frontend may need our signature to advance, and asks again only when it has advanced.
+                Err(error) => {
+                    if unreadable.replace(number) != Some(number) {
+                        self.log_unreadable(number, &error);
+                    }
+                    tokio::time::sleep(LEDGER_RETRY_AFTER).await;
+                    number = number.max(credit.borrow().start);
+                }
+            }
         }
     }
 
     /// Pushes the blocks that wait for signatures again after each renewal of our certificate: the old one may be why they wait.
-    async fn run_renewals(&self, from: u64, until: watch::Receiver<u64>) {
+    async fn run_renewals(&self, from: u64, credit: Credit) {
         let (mut renewals, ledger) = (self.host.signer.watch_renewals(), &self.joined.ledger);
         while renewals.changed().await.is_ok() {
             // A node that collects no certificates knows only what the frontend's credit shows.
-            let until = *until.borrow();
+            let until = credit.borrow().end;
             let first = ledger.certified_height().max(from).max(until.saturating_sub(WINDOW_BLOCKS_MAX)).max(1);
             for number in (first..until.min(ledger.height())).take_while(|number| !self.is_of_next_group(*number)) {
-                self.push(number, false).await;
+                self.push_once(number, false).await;
             }
         }
     }
@@ -94,7 +109,7 @@ impl Pusher {
 
     /// Pushes what is signed and not decided yet, each block once for each regency, until the session ends. Nothing
     /// here is late: whatever is left out comes again as soon as it is decided.
-    async fn run_tentative(&self, from: u64, until: watch::Receiver<u64>) {
+    async fn run_tentative(&self, from: u64, credit: Credit) {
         let mut changes = self.joined.served.tentative().watch();
         let mut pushed: BTreeMap<u64, (Regency, [u8; 32])> = BTreeMap::new();
         loop {
@@ -104,7 +119,7 @@ impl Pusher {
             for block in self.joined.served.tentative().from(height.max(from)) {
                 let (number, version) = (block.header.number, (block.regency, block.header_hash));
                 if !self.may_have_bodies()
-                    || number >= *until.borrow()
+                    || number >= credit.borrow().end
                     || pushed.insert(number, version) == Some(version)
                 {
                     continue;
@@ -130,7 +145,7 @@ impl Pusher {
             return;
         }
         if number < self.joined.ledger.height() {
-            self.push(number, true).await;
+            self.push_once(number, true).await;
         } else if let Some(block) =
             self.joined.served.tentative().from(number).first().filter(|it| it.header.number == number)
             && let Some(push) = self.tentative_push(block, true)
@@ -182,7 +197,7 @@ impl Pusher {
     }
 
     /// The body goes along if it is our turn and it has not gone out before.
-    async fn push_decided(&self, number: u64) -> bool {
+    async fn push_decided(&self, number: u64) -> Result<bool, LedgerError> {
         let mut with_body = self.is_our_turn(number);
         if with_body && let Some(sent_early) = self.take_sent_early(number) {
             let stored = self.joined.ledger.read(number).ok().flatten();
@@ -197,20 +212,23 @@ impl Pusher {
         std::mem::replace(&mut *sent_early, later).remove(&number)
     }
 
-    /// Says whether the frontend is still there and the block was.
-    async fn push(&self, number: u64, with_body: bool) -> bool {
-        let block = match self.joined.ledger.read(number) {
-            Ok(Some(block)) => block,
-            Ok(None) => return true,
-            Err(error) => {
-                tracing::error!(channel = %self.channel, number, %error, "cannot read a block for a frontend");
-                return false;
-            }
-        };
+    async fn push_once(&self, number: u64, with_body: bool) {
+        if let Err(error) = self.push(number, with_body).await {
+            self.log_unreadable(number, &error);
+        }
+    }
+
+    fn log_unreadable(&self, number: u64, error: &LedgerError) {
+        tracing::error!(channel = %self.channel, number, %error, "cannot read a block for a frontend");
+    }
+
+    /// Says whether the frontend can be given further blocks.
+    async fn push(&self, number: u64, with_body: bool) -> Result<bool, LedgerError> {
+        let Some(block) = self.joined.ledger.read(number)? else { return Ok(true) };
         // Asked now that the block is stored: it may be the one that removes the frontend.
-        let Some(permits_body) = self.permits_body(number).await else { return false };
-        let Some(push) = self.push_of(&block, with_body && permits_body).await else { return false };
-        self.pushes.send(ToFrontend::Push(push).encode()).await.is_ok()
+        let Some(permits_body) = self.permits_body(number).await else { return Ok(false) };
+        let Some(push) = self.push_of(&block, with_body && permits_body).await else { return Ok(false) };
+        Ok(self.pushes.send(ToFrontend::Push(push).encode()).await.is_ok())
     }
 
     async fn push_of(&self, block: &Arc<StoredBlock>, with_body: bool) -> Option<Push> {
@@ -291,7 +309,7 @@ mod tests {
         let reader = Arc::new(Reader::new(&host, &Caller::Embedded).unwrap());
         let pusher = Pusher { host, reader, frontend, bodies, channel: channel(), joined, pushes, sent_early };
         let pushing = tokio::time::timeout(Duration::from_secs(20), pusher.push_decided(number));
-        assert!(pushing.await.expect("no block waits for what clients send"));
+        assert!(pushing.await.expect("no block waits for what clients send").unwrap());
         drop(done);
         checking.await.unwrap();
         let frame = FrameReader::new(&queue.recv().await.unwrap()[..], 1 << 20).read_frame().await.unwrap().unwrap();

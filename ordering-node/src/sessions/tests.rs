@@ -340,6 +340,28 @@ async fn a_removed_consenter_reads_up_to_its_removal_while_that_may_need_its_sig
     assert!(matches!(reading.read(1).await, (numbers, Some(_)) if numbers.is_empty()));
 }
 
+/// The runtime has one thread, so the node has tried block 2 before block 1 arrives.
+#[tokio::test]
+async fn a_block_that_cannot_be_read_for_a_while_is_pushed_afterwards() {
+    let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
+    let (truth, ledger) = (world.ledger(), Ledger::open(folder.path()).unwrap());
+    world.grow(&truth, 5, 0);
+    for number in 0..5 {
+        ledger.append(number, truth.read(number).unwrap().unwrap().encoded()).unwrap();
+        ledger.close_segment().unwrap();
+    }
+    drop(ledger);
+    let node = Node::start(&world, &Arc::new(Ledger::open(folder.path()).unwrap())).await;
+    let [file, aside] = ["blocks-000002.seg", "aside"].map(|name| folder.path().join(name));
+    std::fs::rename(&file, &aside).unwrap();
+    let mut session = node.session(&world.tls[0]).await;
+    session.subscribe(&channel()).await;
+    assert_eq!(session.pushed().await.number, 1);
+    assert!(node.host.channels.get(&channel()).unwrap().ledger.read(2).is_err());
+    std::fs::rename(&aside, &file).unwrap();
+    assert_eq!([session.pushed().await.number, session.pushed().await.number], [2, 3]);
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_tls_key_that_was_replaced_reads_nothing_through_a_group_that_remembers_it() {
     let world = World::of_two_organizations(&[]);

@@ -108,6 +108,19 @@ fn it_notices_that_the_name_has_another_chain_whatever_its_genesis_block() {
 }
 
 #[test]
+fn it_withholds_another_chain_until_a_block_fits_or_it_serves() {
+    for (height, claims) in [(6, [Has(9); 4]), (5, [Has(5); 4])] {
+        let mut frontend = Frontend::serving();
+        for claims in [[OtherChain; 4], [Away; 4], [Lacks; 4], [Has(9); 4]] {
+            frontend.after(5, 5, claims);
+            assert!(frontend.judge.has_other_chain(), "{claims:?}");
+        }
+        frontend.after(1, height, claims);
+        assert!(!frontend.judge.has_other_chain(), "{claims:?}");
+    }
+}
+
+#[test]
 fn envelopes_wait_for_a_new_group_but_not_for_ever() {
     let mut frontend = Frontend { group: 2, ..Frontend::serving() };
     assert_eq!(frontend.after(1, 6, [Lacks; 4]), "moving");

@@ -79,6 +79,7 @@ async fn a_frontend_with_half_of_its_nodes_says_so_and_sends_clients_and_readers
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_frontend_that_was_forgotten_when_a_name_was_used_again_gives_peers_nothing_of_the_old_chain() {
+    // The new chain is shorter, and then just as long.
     let orderers = four_nodes().await;
     orderers.reach_level(5).await;
     let mut frontend = frontend_of(&orderers, &orderers.genesis);
@@ -91,13 +92,19 @@ async fn a_frontend_that_was_forgotten_when_a_name_was_used_again_gives_peers_no
         assert_eq!(join(orderers.admin(id), &orderers.genesis).await.status, 201);
     }
     orderers.wait_until_ready(1).await;
-    frontend.restart().unwrap();
-    let complains =
-        async || Ok(frontend.status().await.is_ok_and(|it| it.complaints.concat().contains("another chain")));
-    wait_until("it complains", complains).await.unwrap();
-    let connection = socket(&frontend).connect().await.unwrap();
-    let peer = DeliverClient::open(&connection, &orderers.user, Seek::from(1)).await.unwrap();
-    assert_eq!(end_of(peer).await, (0, UNAVAILABLE.to_owned()));
+    for height in [1, 2] {
+        if height == 2 {
+            assert_eq!(orderers.check_chain(&orderers.order(1, 1).await).await, 2);
+        }
+        frontend.restart().unwrap();
+        let complains =
+            async || Ok(frontend.status().await.is_ok_and(|it| it.complaints.concat().contains("another chain")));
+        wait_until("it complains", complains).await.unwrap();
+        let connection = socket(&frontend).connect().await.unwrap();
+        let peer = DeliverClient::open(&connection, &orderers.user, Seek::from(1)).await.unwrap();
+        assert_eq!(end_of(peer).await, (0, UNAVAILABLE.to_owned()), "at height {height}");
+        frontend.kill().unwrap();
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

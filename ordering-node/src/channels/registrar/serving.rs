@@ -154,11 +154,7 @@ fn enforce(channel: &Channel, judge: &Judge, now: Duration, wait_max: Option<Dur
     let is_stalled = stalled_for
         .is_some_and(|time| wait_max.or_else(|| channel.election_timeout()).is_some_and(|most| time >= most));
     channel.set_outage(Outage::Stalled, is_stalled);
-    // Nodes that have fallen silent take nothing back.
-    let reason = judge.verdict().reason();
-    if !matches!(reason, Some(Reason::CutOff | Reason::Unserved)) {
-        channel.set_outage(Outage::OtherChain, reason == Some(Reason::OtherChain));
-    }
+    channel.set_outage(Outage::OtherChain, judge.has_other_chain());
 }
 
 /// Waiting is no news at a start or a join.

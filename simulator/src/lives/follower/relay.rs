@@ -3,6 +3,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use channel_life::forks::Chain as _;
 use channel_life::life::Event;
 use channel_life::report::is_unserved;
 use channel_life::serving::{Claim, Judge, Relay};
@@ -62,6 +63,7 @@ impl World {
             // The disk is full by a quota, of which the frontend sees nothing.
             space_fault: None,
             pull_fault: None,
+            // It is in no group.
             votes: false,
         })
     }
@@ -100,7 +102,10 @@ impl World {
             _ if self.does(seat, Deed::Deny) => Claim::OtherChain,
             None => Claim::Lacks,
             Some(channel) if channel.era.genesis != era.genesis => Claim::OtherChain,
-            Some(_) => Claim::Has(self.ledger(member, era.channel()).height()),
+            Some(_) => {
+                let [theirs, ours] = [member, place].map(|it| self.ledger(it, era.channel()).tip());
+                theirs.map_or(Claim::Lacks, |theirs| Claim::of(theirs, ours))
+            }
         }
     }
 

@@ -40,13 +40,10 @@ impl World {
     pub(super) fn look_after_frontends(&mut self) -> Done {
         let tips: Vec<_> = self.peers.iter().map(|(id, peer)| (id.clone(), peer.newest.tip)).collect();
         for place in FRONTENDS {
-            // Heights cannot tell an earlier chain with the same genesis block from one that is just as long.
             let is_truthful = |world: &mut Self| {
                 tips.iter().all(|(id, tip)| {
                     let ledger = world.ledger(place, id);
-                    let is_as_long = world.peers.get(id).is_some_and(|it| ledger.next == it.newest.tip.number + 1);
-                    let is_level =
-                        is_as_long || ledger.next == tip.number + 1 || ledger.next > tip.number && ledger.has(*tip);
+                    let is_level = ledger.next > tip.number && ledger.has(*tip);
                     is_level || !world.verdict(place, id).is_some_and(Verdict::takes_envelopes)
                 })
             };
