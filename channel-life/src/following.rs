@@ -26,6 +26,8 @@ pub struct Turns {
     /// The source of the newest block.
     newest_from: Option<String>,
     wait: Wait,
+    /// How often the timeout has doubled, because blocks are large or links slow.
+    doublings: u32,
 }
 
 /// What the sources have answered since the last block.
@@ -33,6 +35,7 @@ pub struct Turns {
 struct Wait {
     turns: usize,
     is_lacked: bool,
+    late: BTreeSet<String>,
     contradicting: BTreeSet<String>,
     /// A source that is out of reach keeps its last answer.
     forbidding: BTreeSet<String>,
@@ -45,6 +48,8 @@ pub enum End {
     Over,
     /// No block came in time.
     Silent,
+    /// The same for a block that is known to exist.
+    Late,
     /// The source does not let this node read.
     Forbidden,
     /// It has pruned the block.
@@ -80,7 +85,7 @@ impl Turns {
     #[must_use]
     pub fn new(join: Tip, faults: usize, attempt: usize, next: u64) -> Self {
         let (unfitting, newest_from, wait) = Default::default();
-        Self { join, faults, attempt, taken: 0, next, pause: PAUSE_MIN, unfitting, newest_from, wait }
+        Self { join, faults, attempt, taken: 0, next, pause: PAUSE_MIN, unfitting, newest_from, wait, doublings: 0 }
     }
 
     /// Whose turn it is.
@@ -92,7 +97,8 @@ impl Turns {
     /// How long to wait for this block.
     #[must_use]
     pub const fn timeout(&self, number: u64) -> Duration {
-        if number <= self.join.number { BLOCK_WAIT_MAX } else { QUIET_MAX }
+        let usual = if number <= self.join.number { BLOCK_WAIT_MAX } else { QUIET_MAX };
+        usual.saturating_mul(1 << self.doublings)
     }
 
     /// Whether a turn that has lasted so long ends. Blocks do not prolong it, or a source could give them one by one.
@@ -112,17 +118,24 @@ impl Turns {
         *self = Self { taken: self.taken, ..Self::new(self.join, self.faults, self.attempt, first) };
     }
 
-    /// Ends a turn, after which the blocks from `next` on are missing.
-    pub fn on_end(&mut self, source: &str, next: u64, end: End) -> Next {
+    /// The same orderers have other names from now on, and none may count twice.
+    pub fn on_other_addresses(&mut self) {
+        (self.unfitting, self.wait, self.pause) = (BTreeSet::new(), Wait::default(), PAUSE_MIN);
+    }
+
+    /// Ends the turn of one of so many sources, after which the blocks from `next` on are missing.
+    pub fn on_end(&mut self, (source, sources): (&str, usize), next: u64, end: End) -> Next {
         let has_advanced = std::mem::replace(&mut self.next, next) < next;
         if has_advanced {
             (self.wait, self.newest_from) = (Wait::default(), Some(source.to_owned()));
+            self.doublings = self.doublings.saturating_sub(1);
         }
         self.taken += 1;
         match end {
             End::Over => return Next::Turn(Duration::ZERO),
             End::OtherJoinBlock => return self.misled_by(source),
             End::Silent => _ = self.wait.forbidding.remove(source),
+            End::Late => self.on_late(source, sources),
             End::Forbidden => _ = self.wait.forbidding.insert(source.to_owned()),
             End::Lacks => self.wait.is_lacked = true,
             End::Unfit | End::Contradicts if next <= self.join.number => {
@@ -142,8 +155,14 @@ impl Turns {
         }
         self.wait.turns += 1;
         // Waiting for a silent source counts as the pause.
-        self.pause = if has_advanced || end == End::Silent { PAUSE_MIN } else { (self.pause * 2).min(PAUSE_MAX) };
-        Next::Turn(self.pause)
+        if has_advanced || matches!(end, End::Silent | End::Late) {
+            self.pause = PAUSE_MIN;
+        } else if self.wait.turns.is_multiple_of(sources.max(1)) {
+            // The long pause comes only between rounds, or each dead source would delay the one that works.
+            self.pause = (self.pause * 2).min(PAUSE_MAX);
+            return Next::Turn(self.pause);
+        }
+        Next::Turn(PAUSE_MIN)
     }
 
     /// Has each of so many sources been asked for the next block in vain, and one has pruned it?
@@ -157,6 +176,15 @@ impl Turns {
         self.wait.forbidding.len() > self.faults || sources.all(|source| self.wait.forbidding.contains(source))
     }
 
+    /// Only a correct source lengthens the timeout, or a faulty one could buy time to withhold blocks.
+    fn on_late(&mut self, source: &str, sources: usize) {
+        self.wait.forbidding.remove(source);
+        self.wait.late.insert(source.to_owned());
+        if self.wait.late.len() > self.faults || self.wait.late.len() == sources {
+            (self.wait.late, self.doublings) = (BTreeSet::new(), DOUBLINGS_MAX.min(self.doublings + 1));
+        }
+    }
+
     fn misled_by(&self, source: &str) -> Next {
         Next::Misled { source: source.to_owned(), pause: Duration::from_secs(1 << self.attempt.min(6)) }
     }
@@ -168,12 +196,15 @@ const BLOCK_WAIT_MAX: Duration = Duration::from_secs(10);
 /// A channel may be quiet; a source that is silent for so long may also be hiding blocks, and another is asked.
 const QUIET_MAX: Duration = Duration::from_secs(15);
 
+/// Enough for the largest block at 100 kB/s.
+const DOUBLINGS_MAX: u32 = 7;
+
 /// Each turn costs a connection, and the blocks that were in flight.
 const TURN: Duration = Duration::from_secs(15);
 
-/// The first pause after a failure.
+/// The pause after a failure.
 pub const PAUSE_MIN: Duration = Duration::from_millis(100);
-/// The longest.
+/// The longest one, after all sources have failed again and again.
 pub const PAUSE_MAX: Duration = Duration::from_secs(10);
 
 #[cfg(test)]
@@ -187,24 +218,55 @@ mod tests {
     #[test]
     fn a_follower_is_forbidden_only_if_a_correct_source_says_so() {
         let (mut turns, all) = (turns(1), || ["a", "b", "c", "d"].into_iter());
-        (0..3).for_each(|_| _ = turns.on_end("a", 1, End::Forbidden));
+        (0..3).for_each(|_| _ = turns.on_end(("a", 4), 1, End::Forbidden));
         assert!(!turns.is_forbidden(all()));
         assert!(turns.is_forbidden(["a"].into_iter()), "there is no other source");
-        turns.on_end("b", 1, End::Forbidden);
+        turns.on_end(("b", 4), 1, End::Forbidden);
         assert!(turns.is_forbidden(all()));
-        turns.on_end("b", 1, End::Silent);
+        turns.on_end(("b", 4), 1, End::Silent);
         assert!(!turns.is_forbidden(all()));
+    }
+
+    #[test]
+    fn however_many_sources_are_dead_each_is_asked_again_after_one_long_pause() {
+        let mut turns = turns(6);
+        let mut pause = || match turns.on_end(("a", 7), 6, End::Failed) {
+            Next::Turn(pause) => pause,
+            other => panic!("{other:?}"),
+        };
+        let rounds: Vec<Duration> = (0..10).map(|_| (0..7).map(|_| pause()).sum()).collect();
+        assert!(rounds[0] < Duration::from_secs(1) && rounds.is_sorted(), "{rounds:?}");
+        assert_eq!(rounds[9], PAUSE_MAX + 6 * PAUSE_MIN);
+    }
+
+    #[test]
+    fn a_source_does_not_count_again_under_another_address() {
+        let mut turns = turns(1);
+        turns.on_end(("a:7050", 4), 2, End::Unfit);
+        turns.on_other_addresses();
+        assert!(matches!(turns.on_end(("a:7051", 4), 2, End::Unfit), Next::Turn(_)));
+    }
+
+    #[test]
+    fn a_block_gets_more_time_once_a_correct_source_was_late_with_it() {
+        let mut turns = turns(1);
+        let mut after = |source, next, end| {
+            turns.on_end((source, 4), next, end);
+            turns.timeout(next).as_secs()
+        };
+        assert_eq!(["a", "a", "b", "c", "d"].map(|source| after(source, 1, End::Late)), [10, 10, 20, 20, 40]);
+        assert_eq!([2, 3, 4].map(|next| after("a", next, End::Over)), [20, 10, 10]);
     }
 
     #[test]
     fn one_source_alone_makes_a_follower_give_up_neither_before_the_join_block_nor_after_it() {
         let (mut before, mut after) = (turns(1), turns(6));
         for _ in 0..3 {
-            assert!(matches!(before.on_end("a", 2, End::Unfit), Next::Turn(_)));
-            assert!(matches!(after.on_end("a", 6, End::Contradicts), Next::Turn(_)));
+            assert!(matches!(before.on_end(("a", 4), 2, End::Unfit), Next::Turn(_)));
+            assert!(matches!(after.on_end(("a", 4), 6, End::Contradicts), Next::Turn(_)));
         }
-        assert!(matches!(before.on_end("b", 2, End::Unfit), Next::Misled { source, .. } if source == "a"));
-        assert!(matches!(after.on_end("b", 6, End::Contradicts), Next::Turn(_)));
-        assert_eq!(after.on_end("a", 6, End::Contradicts), Next::Lost);
+        assert!(matches!(before.on_end(("b", 4), 2, End::Unfit), Next::Misled { source, .. } if source == "a"));
+        assert!(matches!(after.on_end(("b", 4), 6, End::Contradicts), Next::Turn(_)));
+        assert_eq!(after.on_end(("a", 4), 6, End::Contradicts), Next::Lost);
     }
 }

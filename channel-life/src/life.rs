@@ -75,11 +75,8 @@ impl Life {
             Input::ResumeRemoval(id) => steps.extend(finish_removal(&id, true).map(|it| Step::Channel(id.clone(), it))),
             Input::Start(found) => self.on_start(found, &mut steps),
             Input::Join { channel, had_ledger } => self.on_join(&channel, Occasion::Join { had_ledger }, &mut steps),
-            Input::Remove(id) => match self.channels.get(&id).map(|channel| &channel.phase) {
-                None => steps.push(Step::Refuse(Refusal::NotFound)),
-                Some(Phase::Removing) => steps.push(Step::Refuse(Refusal::Removing)),
-                Some(_) => self.turn(&id, &mut steps, |turn| turn.remove()),
-            },
+            Input::Remove(id) if self.channels.contains_key(&id) => self.turn(&id, &mut steps, |turn| turn.remove()),
+            Input::Remove(_) => steps.push(Step::Refuse(Refusal::NotFound)),
             Input::Forgotten(id) => drop(self.channels.remove(&id)),
             Input::Surveyed(id, survey) => self.turn(&id, &mut steps, |turn| turn.on_surveyed(survey)),
             Input::Name(id, name) => self.turn(&id, &mut steps, |turn| turn.on_name(name)),
@@ -89,12 +86,7 @@ impl Life {
                     turn.on_event(event);
                 }
             }),
-            Input::Repaired(id) => self.turn(&id, &mut steps, |turn| {
-                if turn.channel.phase == Phase::Failed && turn.channel.not_taken_over.is_none() {
-                    turn.channel.occasion = Occasion::Start;
-                    turn.take([ChannelStep::Survey]);
-                }
-            }),
+            Input::Repaired(id) => self.turn(&id, &mut steps, |turn| turn.try_again()),
             Input::CanReadmit(group) => self.on_can_readmit(group, &mut steps),
             Input::Tick(now, running) => {
                 self.tend(now, &running, &mut steps);
@@ -102,6 +94,10 @@ impl Life {
                     if let Phase::HeldBack { group, .. } = channel.phase {
                         steps.push(Step::Channel(id.clone(), ChannelStep::LookAtName(group)));
                     }
+                }
+                let due = self.channels.iter_mut().filter_map(|(id, it)| it.is_retry_due(now).then(|| id.clone()));
+                for id in due.collect::<Vec<_>>() {
+                    self.turn(&id, &mut steps, |turn| turn.try_again());
                 }
             }
         }

@@ -11,7 +11,9 @@ use frontend_shim::process::standalone::StandaloneBuilder;
 use frontend_shim::process::status;
 use mimalloc::MiMalloc;
 use ordering_node::operations::LogSpec;
+use ordering_node::runtime::block_on;
 use ordering_node::stop_signals::ignore_other_signals;
+use replica_host::log::output;
 use replica_host::net::descriptors;
 use tokio::signal::unix::{SignalKind, signal};
 use tracing::level_filters::LevelFilter;
@@ -49,19 +51,18 @@ enum Command {
     },
 }
 
-#[tokio::main]
-async fn main() -> ExitCode {
+fn main() -> ExitCode {
     let arguments = Arguments::parse();
     let outcome = match (arguments.command, arguments.run.config) {
-        (Some(Command::Status { socket }), _) => print_status(socket).await,
-        (None, Some(config)) => run(config).await,
+        (Some(Command::Status { socket }), _) => block_on(print_status(socket)),
+        (None, Some(config)) => block_on(run(config)),
         (None, None) => unreachable!("clap demands one of them"),
     };
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             // Every error of ours names what it is about; its causes are in its text already.
-            eprintln!("error: {error}");
+            output::finish(&format!("error: {error}\n"));
             ExitCode::FAILURE
         }
     }
@@ -76,19 +77,28 @@ async fn print_status(socket: PathBuf) -> anyhow::Result<()> {
 async fn run(config: PathBuf) -> anyhow::Result<()> {
     let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new("info"));
     let spec = Mutex::new(filter.to_string());
-    let (log, adjust) = adjustable_log(filter, TARGETS, std::io::stderr);
+    let (log, adjust) = adjustable_log(filter, TARGETS, output::stderr);
     log.init();
     let frontend = StandaloneBuilder::from_toml(&config)?.with_log(Arc::new(Levels { spec, adjust }));
     let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
+    let mut stopped = std::pin::pin!(async {
+        tokio::select! {
+            _ = interrupt.recv() => {}
+            _ = terminate.recv() => {}
+        }
+        tracing::info!("stopping");
+    });
     ignore_other_signals()?;
     descriptors::raise_limit();
-    let running = frontend.start().await?;
+    let mut running = tokio::select! {
+        running = frontend.start() => running?,
+        () = &mut stopped => return Ok(()),
+    };
     tokio::select! {
-        _ = interrupt.recv() => {}
-        _ = terminate.recv() => {}
+        // An orderly stop would wait for the disk that has failed.
+        fault = running.fault() => return Err(fault),
+        () = stopped => running.stop().await,
     }
-    tracing::info!("stopping");
-    running.stop().await;
     Ok(())
 }
 

@@ -291,7 +291,7 @@ impl Drop for ClosesToken {
 }
 
 /// A node whose blocks do not become durable must not go on as if they did.
-async fn report_unsynced(channels: Channels, faults: Faults) {
+pub(crate) async fn report_unsynced(channels: Channels, faults: Faults) {
     let UnsyncedLedger { channel, error } = channels.unsynced().await;
     faults.report(Fault::Unsynced { channel, error });
 }

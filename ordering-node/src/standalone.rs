@@ -24,6 +24,7 @@ use ordering_frontend::process::status::Counters;
 use ordering_frontend::release::{Stamp, is_unknown_format};
 use replica_host::mesh::MeshAcceptor;
 use replica_host::stages;
+use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -34,9 +35,10 @@ use self::listeners::{Listener, Socket, bind_unix};
 use crate::channels::registrar::renewal::{Audience, Credential};
 use crate::channels::registrar::{FrontendSetup, Registrar};
 use crate::config::{CERTIFICATE_EXPIRY_WARNING, GroupLife, Participation};
-use crate::fault::is_of_later_release;
+use crate::fault::{Fault, Faults, is_of_later_release};
+use crate::node::report_unsynced;
 use crate::node::services::Services;
-use crate::operations::disk_space::Disks;
+use crate::operations::disk_space::{Disks, has_ended_full};
 use crate::operations::status::NodeStatus;
 use crate::operations::{FixedLogSpec, LogSpec, WatchedCertificate, prune};
 use crate::tasks::spawn_blocking;
@@ -51,6 +53,8 @@ pub struct Standalone {
     tasks: TaskTracker,
     stop: CancellationToken,
     extras: ExtrasGuard,
+    faults: mpsc::Receiver<Fault>,
+    disks: Disks,
 }
 
 /// A standalone frontend before it starts.
@@ -123,16 +127,25 @@ impl Standalone {
         if settings.stage_times_exact {
             stages::time_every_visit();
         }
+        let (disks, (reports, faults)) = (Disks(vec![settings.data_dir.clone()]), Faults::channel());
+        // It needs no space to serve what it has, unless the lack of it has ended the last process.
+        if has_ended_full() {
+            disks.wait_for_room().await;
+        }
         let ((channels, extras), router) = (Channels::with_extras(&extras)?, Arc::new(Router::new()));
         let mut running = Self {
-            registrar: registrar(&settings, options.life, channels.clone(), Arc::clone(&router)).await?,
+            registrar: registrar(&settings, options.life, (channels.clone(), Arc::clone(&router)), reports.clone())
+                .await?,
             key: settings.msp.as_ref().map(|msp| Arc::clone(msp.identity().key())),
             addresses: Vec::new(),
             sockets: Vec::new(),
             tasks: TaskTracker::new(),
             stop: CancellationToken::new(),
             extras,
+            faults,
+            disks,
         };
+        running.spawn(report_unsynced(channels.clone(), reports));
         if let Err(error) = running.serve((settings, options), (channels, router), log).await {
             running.stop().await;
             return Err(error);
@@ -150,6 +163,16 @@ impl Standalone {
     #[must_use]
     pub fn frontends(&self) -> Vec<FrontendHandle> {
         self.registrar.relays()
+    }
+
+    /// Waits for a fault that only a restart cures. After a full disk the process replaces itself instead.
+    #[doc(hidden)]
+    pub async fn fault(&mut self) -> anyhow::Error {
+        let Some(fault) = self.faults.recv().await else { return std::future::pending().await };
+        fault.log();
+        let error = fault.into();
+        self.disks.begin_again_after(&error);
+        error
     }
 
     /// Ends everything and waits for it.
@@ -195,7 +218,7 @@ impl Standalone {
             }
             self.tasks.spawn(listener.serve(service.clone(), self.stop.clone()));
         }
-        self.spawn(Disks(vec![settings.data_dir.clone()]).watch(channels.room().clone()));
+        self.spawn(self.disks.clone().watch(channels.room().clone()));
         let services = Services {
             admin: options.admin,
             participation: Participation::default(),
@@ -230,8 +253,8 @@ impl Standalone {
 async fn registrar(
     settings: &Settings,
     life: GroupLife,
-    channels: Channels,
-    router: Arc<Router>,
+    (channels, router): (Channels, Arc<Router>),
+    faults: Faults,
 ) -> Result<Registrar, StandaloneError> {
     let (stamp, dir) = (Stamp::read(&settings.data_dir)?, configured::own_dir(settings));
     let mut configured = BTreeMap::new();
@@ -252,6 +275,7 @@ async fn registrar(
         settings: settings.ordering.clone(),
         channels,
         router,
+        faults,
         configured,
     };
     let advise = |error: anyhow::Error| if is_of_later_release(&error) { error.context(stamp.advice()) } else { error };

@@ -5,8 +5,10 @@
 //! survey ----+--> following -- promoted, misled --------+--> survey
 //!            +--> relaying --- moved, promoted ---------+
 //!            +--> held back -- its name is free --------'
-//!            '--> failed ----- repaired ----------------'
+//!            '--> failed ----- repaired, retried -------'
 //! ```
+
+use std::time::Duration;
 
 use fabric_proto::ChannelId;
 use mod_smart::GroupId;
@@ -33,6 +35,16 @@ pub(super) struct Channel {
     pub(super) before_join: Option<String>,
     /// How often the follower has been misled.
     attempt: usize,
+    retry: Retry,
+}
+
+/// When a channel that has failed is taken up again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Retry {
+    Never,
+    /// Only ticks tell the time, so the pause begins with the next one.
+    AfterPause,
+    At(Duration),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -75,7 +87,15 @@ impl Channel {
             not_taken_over: None,
             before_join: None,
             attempt: 0,
+            retry: Retry::Never,
         }
+    }
+
+    pub(super) fn is_retry_due(&mut self, now: Duration) -> bool {
+        if self.retry == Retry::AfterPause {
+            self.retry = Retry::At(now + RETRY_AFTER);
+        }
+        matches!(self.retry, Retry::At(due) if due <= now)
     }
 
     /// The group that it keeps awake.
@@ -95,7 +115,7 @@ impl Turn<'_> {
     /// Enters a phase, after which the events of the last one are out of date.
     fn enter(&mut self, phase: Phase) -> Stint {
         *self.stints += 1;
-        (self.channel.phase, self.channel.stint) = (phase, Stint(*self.stints));
+        (self.channel.phase, self.channel.stint, self.channel.retry) = (phase, Stint(*self.stints), Retry::Never);
         self.channel.stint
     }
 
@@ -121,7 +141,7 @@ impl Turn<'_> {
                 let had_blocks = self.channel.survey.as_ref().is_some_and(|survey| survey.height > 0);
                 self.take([if had_blocks { Do::SetLedgerAside } else { Do::DeleteLedger }, Do::OpenLedger, Do::Survey]);
             }
-            (Event::Lost(why), _) => self.fail(why),
+            (Event::Lost(failure), _) => self.on_failed(failure),
             (Event::Moved | Event::Ended | Event::Refused, None) => {}
         }
     }
@@ -213,12 +233,30 @@ impl Turn<'_> {
     pub(super) fn on_failed(&mut self, failure: Failure) {
         let is_join = matches!(self.channel.occasion, Occasion::Join { .. });
         match (failure, self.channel.phase.clone()) {
-            (Failure::OtherChain(why) | Failure::Token(why) | Failure::Other(why), Phase::Removing) => {
+            (
+                Failure::OtherChain(why) | Failure::Token(why) | Failure::System(why) | Failure::Other(why),
+                Phase::Removing,
+            ) => {
+                self.take([Do::Leave, Do::ShowNotRemoved(why.clone())]);
                 self.steps.push(Step::Refuse(Refusal::Failed(why)));
             }
             (Failure::OtherChain(why), Phase::Ordering(group)) => self.on_refused(group, why),
             (Failure::Token(_), Phase::Ordering(_)) if !is_join => self.take([Do::AwaitToken(self.channel.stint)]),
-            (Failure::OtherChain(why) | Failure::Token(why) | Failure::Other(why), _) => self.fail(why),
+            (Failure::System(why), _) if !is_join => {
+                self.fail(format!("{why}; it is tried again every {} s", RETRY_AFTER.as_secs()));
+                self.channel.retry = Retry::AfterPause;
+            }
+            (Failure::OtherChain(why) | Failure::Token(why) | Failure::System(why) | Failure::Other(why), _) => {
+                self.fail(why);
+            }
+        }
+    }
+
+    /// Takes up a channel that has failed, as a start would.
+    pub(super) fn try_again(&mut self) {
+        if self.channel.phase == Phase::Failed && self.channel.not_taken_over.is_none() {
+            self.channel.occasion = Occasion::Start;
+            self.take([Do::Survey]);
         }
     }
 
@@ -293,7 +331,7 @@ impl Turn<'_> {
         self.take([Do::ShowNotTakenOver(why)]);
     }
 
-    /// After a failure the channel stays as being removed, until the next start.
+    /// After a failure the name stays taken, and the administrator can ask again.
     pub(super) fn remove(&mut self) {
         let has_join_block = self.channel.not_taken_over.is_none();
         self.enter(Phase::Removing);
@@ -311,6 +349,8 @@ pub(super) fn finish_removal(id: &ChannelId, has_join_block: bool) -> impl Itera
         .into_iter()
         .chain(has_join_block.then_some(Do::EndRemoval))
 }
+
+const RETRY_AFTER: Duration = Duration::from_secs(10);
 
 impl Survey {
     /// Has the administrator removed the channel and joined it again with a genesis block, where that may begin a

@@ -70,7 +70,7 @@ pub enum Event {
     /// What the follower has pulled is not the chain of the join block.
     Misled,
     /// The follower cannot go on, for this cause.
-    Lost(String),
+    Lost(Failure),
     /// The token signs again.
     TokenSigns,
 }
@@ -82,6 +82,8 @@ pub enum Failure {
     OtherChain(String),
     /// The token does not sign, which may pass.
     Token(String),
+    /// The operating system has refused something, such as space or a descriptor. That may pass too.
+    System(String),
     /// Any other cause.
     Other(String),
 }

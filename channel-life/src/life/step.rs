@@ -105,6 +105,8 @@ pub enum ChannelStep {
     ShowShortfall,
     /// Show it as being removed.
     ShowRemoving,
+    /// Show why its removal has failed.
+    ShowNotRemoved(String),
     /// Show it no more, and give [`Input::Forgotten`](super::Input::Forgotten).
     Forget,
 }

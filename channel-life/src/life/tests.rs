@@ -171,6 +171,20 @@ fn a_move_waits_for_its_certificate_and_for_the_token() {
 }
 
 #[test]
+fn a_move_that_the_system_has_failed_is_tried_again_until_it_fails_otherwise() {
+    let (mut node, _) = Node::started(new_chain());
+    node.sees(Event::Moved, "LetMove; Survey");
+    for second in [100, 200] {
+        node.on(Input::Failed(ch(), Failure::System(String::new())), "Leave; ShowFailed");
+        node.at(second, &[], "");
+        node.at(second + 9, &[], "");
+        node.at(second + 10, &[], "Survey");
+    }
+    node.on(Input::Failed(ch(), Failure::Other(String::new())), "Leave; ShowFailed");
+    [300, 400].into_iter().for_each(|second| node.at(second, &[], ""));
+}
+
+#[test]
 fn a_restore() {
     let (mut node, steps) = Node::started(moved_chain(false));
     assert_eq!(
@@ -281,6 +295,9 @@ fn a_removal_and_a_name_that_is_used_again() {
     let (mut node, _) = Node::started(new_chain());
     let removal =
         "ShowRemoving; SpendTakeover; BeginRemoval; Leave; DeleteLedger; note the removal; EndRemoval; Forget";
+    node.on(Input::Remove(ch()), removal);
+    node.on(Input::Failed(ch(), Failure::System(String::new())), "Leave; ShowNotRemoved; Refuse");
+    assert_eq!(node.0.may_join(&ch()), Err(Refusal::Removing));
     node.on(Input::Remove(ch()), removal);
     let (mut node, old) = (Node::joining(), Some(Occupant { opened_at: GENESIS, has_blocks: true, is_moved: false }));
     node.finds(noting([Note::Removed(ch())], new_chain()), "StartGroup; LookAtName");

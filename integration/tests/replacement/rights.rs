@@ -17,7 +17,7 @@ use integration::site::wait_until;
 use tempfile::TempDir;
 use tokio::time::timeout;
 
-use crate::admin::join;
+use crate::admin::{get, join};
 use crate::caller::{Call, Caller, new_name};
 use crate::orderers::{CHANNEL, Orderers, user_of};
 
@@ -97,6 +97,20 @@ async fn an_organisation_reads_only_those_channels_of_a_group_that_name_it() {
     assert_eq!(given, [None, None]);
     guest.say(subscribe(CHANNEL)).await;
     assert_eq!(next_block(&mut guest).await, Some(1));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_follower_whose_organisation_was_removed_says_that_it_gets_no_blocks() {
+    let mut network = Network::start(&[1]).await;
+    let (orderers, msp) = (&mut network.orderers, network.guests.orderer(1).join("msp"));
+    orderers.set(2..=2, "ORDERER_GENERAL_LOCALMSPID", GUESTS);
+    orderers.set(2..=2, "ORDERER_GENERAL_LOCALMSPDIR", &msp.display().to_string());
+    orderers.start_again(2).await;
+    assert_eq!(join(orderers.admin(2), &orderers.genesis).await.status, 201);
+    assert_eq!(orderers.wait_for_page(2, "/readyz?all", r#""status":"OK""#).await, 200);
+    network.remove_guests().await;
+    assert_eq!(network.orderers.wait_for_page(2, "/readyz?all", "remove the channel here").await, 503);
+    assert_eq!(get(network.orderers.operations(2), "/readyz").await.status, 200, "it may order other channels");
 }
 
 /// A channel of two orderer organisations: the hosts, whose nodes order it, and the guests, who have frontends only.

@@ -264,7 +264,7 @@ impl Registrar {
     /// Removes a channel and its blocks from this node. What its group orders goes on at the other nodes.
     ///
     /// # Errors
-    /// [`RemoveError`]. After a disk error the removal resumes at the next start.
+    /// [`RemoveError`]. After a disk error it can be called again.
     pub async fn remove(&self, id: &ChannelId) -> Result<(), RemoveError> {
         let (registrar, id) = (self.clone(), id.clone());
         let removing = spawn(async move { registrar.remove_in_turn(&id).await });

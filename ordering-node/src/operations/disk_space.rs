@@ -58,7 +58,7 @@ impl Disks {
     /// Waits for enough space to start. After a stop on a full disk it needs more, or the next stop would follow at
     /// once.
     pub async fn wait_for_room(&self) {
-        let quarters = if std::env::var_os(ENDED_FULL).is_some() { CLOSED_AT } else { STARTED_AT };
+        let quarters = if has_ended_full() { CLOSED_AT } else { STARTED_AT };
         let mut turns = 0_u64;
         while let Some(lack) = self.lack(quarters) {
             if turns.is_multiple_of(SAID_EVERY) {
@@ -125,6 +125,11 @@ pub(crate) fn is_full(error: &(dyn std::error::Error + 'static)) -> bool {
     let mut causes = std::iter::successors(Some(error), |error| error.source());
     causes
         .any(|cause| cause.downcast_ref::<io::Error>().is_some_and(|error| error.kind() == io::ErrorKind::StorageFull))
+}
+
+/// Has this process replaced one that had no space?
+pub(crate) fn has_ended_full() -> bool {
+    std::env::var_os(ENDED_FULL).is_some()
 }
 
 /// The folder itself may be made later.

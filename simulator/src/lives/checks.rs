@@ -122,7 +122,7 @@ impl World {
     }
 
     pub(super) fn end_faults(&mut self) -> Result<(), Violation> {
-        self.nodes.iter_mut().for_each(|node| node.fuse = None);
+        self.nodes.iter_mut().for_each(|node| (node.fuse, node.refusal_after) = (None, None));
         self.wait_for("liveness", "every node runs", |world| (0..NODES).all(|place| world.process(place).is_some()))
     }
 

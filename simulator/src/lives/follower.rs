@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use channel_life::following::{End, Next, Turns};
-use channel_life::life::{Event, Role, Why};
+use channel_life::life::{Event, Failure, Role, Why};
 use fabric_proto::ChannelId;
 use mod_smart::Time;
 
@@ -48,7 +48,7 @@ impl World {
         let source = *follower.turns.source(&sources)?;
         if let Some(end) = self.pull(place, source, &mut follower) {
             self.note(|| format!("{place} {id}: the turn of {source} ends before block {}: {end:?}", follower.next));
-            match follower.turns.on_end(&source.to_string(), follower.next, end) {
+            match follower.turns.on_end((&source.to_string(), sources.len()), follower.next, end) {
                 Next::Turn(pause) => {
                     (follower.turn_at, follower.block_at) = (self.now.after(pause), self.now.after(pause))
                 }
@@ -56,7 +56,7 @@ impl World {
                     self.count("followers misled");
                     self.report_after(pause, place, id, Event::Misled);
                 }
-                Next::Lost => self.report(place, id, Event::Lost("another history".to_owned())),
+                Next::Lost => self.report(place, id, Event::Lost(Failure::Other("another history".to_owned()))),
             }
         }
         self.process_mut(place)?.followers.insert(id.clone(), follower);
@@ -151,7 +151,7 @@ impl World {
         if ledger.height() == number {
             ledger.newest = Some(Rc::clone(block));
         } else if !ledger.has(block.tip) {
-            self.report(place, id, Event::Lost("a fork".to_owned()));
+            self.report(place, id, Event::Lost(Failure::Other("a fork".to_owned())));
             return None;
         }
         if number > 0 {

@@ -29,6 +29,8 @@ pub(super) struct Node {
     pub process: Option<Process>,
     /// It crashes after so many more steps.
     pub fuse: Option<u32>,
+    /// After so many more steps that need the disk one fails, and the process lives on.
+    pub refusal_after: Option<u32>,
     /// The nodes that a frontend cannot reach.
     pub cut_off_from: Vec<Place>,
     /// Is the disk of a frontend full?

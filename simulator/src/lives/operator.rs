@@ -139,7 +139,8 @@ impl World {
         self.note(|| format!("== {procedure}"));
     }
 
-    /// In half of the procedures without a faulty member a node crashes: at some time, or between two steps.
+    /// In half of the procedures without a faulty member a node crashes: at some time, or between two steps. In some
+    /// others a step fails.
     fn begin(&mut self, procedure: &'static str) {
         self.announce(procedure);
         let (place, wait) = (self.random.usize(..NODES), Duration::from_millis(self.random.u64(..2_000)));
@@ -147,6 +148,7 @@ impl World {
             _ if self.faulty.is_some() => {}
             0 => self.queue.after(self.now, wait, Happening::Crash(place)),
             1 | 2 => self.nodes[place].fuse = Some(self.random.u32(..12)),
+            3 => self.nodes[place].refusal_after = Some(self.random.u32(..5)),
             _ => {}
         }
     }

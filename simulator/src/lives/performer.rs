@@ -23,15 +23,20 @@ use crate::queue::Place;
 impl World {
     /// Gives an input and performs all that follows. Returns the administrator's answer, or none after a crash.
     pub(super) fn tell(&mut self, place: Place, input: Input, join: Option<&Rc<Block>>) -> Option<Result<(), Refusal>> {
+        let is_unattended = matches!(input, Input::Event(..) | Input::Tick(..));
         let (mut steps, mut answer) = (VecDeque::from(self.process_mut(place)?.life.on(input)), Ok(()));
         while let Some(step) = steps.pop_front() {
+            let mut outcome = Ok(());
             if !is_periodic(&step) {
                 self.note(|| format!("{place} {}", describe(&step)));
+                if is_unattended && needs_disk(&step) {
+                    outcome = self.use_disk(place);
+                }
                 self.burn_fuse(place)?;
             }
             let mut input = None;
             match step {
-                Step::Channel(id, step) => match self.perform(place, &id, step, join) {
+                Step::Channel(id, step) => match outcome.and_then(|()| self.perform(place, &id, step, join)) {
                     Ok(answer) => input = answer,
                     Err(failure) => {
                         steps.retain(|step| !matches!(step, Step::Channel(other, _) if *other == id));
@@ -70,6 +75,16 @@ impl World {
         self.count("crashes between two steps");
         self.crash(place);
         None
+    }
+
+    fn use_disk(&mut self, place: Place) -> Result<(), Failure> {
+        let left = self.nodes[place].refusal_after;
+        self.nodes[place].refusal_after = left.and_then(|steps| steps.checked_sub(1));
+        if left != Some(0) {
+            return Ok(());
+        }
+        self.count("steps that the system failed");
+        Err(Failure::System("too many open files".to_owned()))
     }
 
     fn perform(
@@ -159,6 +174,7 @@ impl World {
             ChannelStep::ShowRefused
             | ChannelStep::ShowFailed(..)
             | ChannelStep::ShowNotTakenOver(_)
+            | ChannelStep::ShowNotRemoved(_)
             | ChannelStep::ShowShortfall => self.set_role(place, id, Role::Failed),
             ChannelStep::Forget => {
                 if let Some(process) = self.process_mut(place) {
@@ -240,6 +256,11 @@ const fn is_periodic(step: &Step) -> bool {
         Step::Channel(_, ChannelStep::LookAtName(_))
             | Step::Group(_, GroupStep::VoteOnClosing(..) | GroupStep::NoteBegun)
     )
+}
+
+const fn needs_disk(step: &Step) -> bool {
+    use ChannelStep::{Note, NoteLeft, Order, StartGroup, Survey};
+    matches!(step, Step::Channel(_, Note(_) | NoteLeft(_) | Survey | Order { .. } | StartGroup(_)))
 }
 
 fn describe(step: &Step) -> String {

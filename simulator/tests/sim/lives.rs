@@ -34,6 +34,7 @@ fn channels_go_on_whatever_their_operator_does_by_the_manual() {
         "remedies taken",
         "sites restored without their journals",
         "state transfers",
+        "steps that the system failed",
         "stops held back by a node that does no work",
         "takeovers that failed at a node",
     ];

@@ -3,11 +3,13 @@
 
 use std::time::Instant;
 
-use fabric_proto::common::Status;
+use fabric_channel::ChannelConfig;
+use fabric_proto::common::{Block, Status};
 use integration::client::broadcast;
 use integration::process::tail;
-use integration::site::PATIENCE;
+use integration::site::{PATIENCE, wait_until};
 use nix::sys::signal::Signal;
+use prost::Message as _;
 
 use crate::admin::{delete, get, join};
 use crate::clients::Clients;
@@ -125,6 +127,24 @@ async fn a_removed_consenter_that_deleted_the_channel_too_early_joins_again_and_
     orderers.wait_for_relation(5, "follower", "active").await;
     sent.extend(orderers.order(1, 10).await);
     orderers.check_chain_at(&[1, 2, 4], &sent).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_reaches_no_endpoint_for_clients_follows_and_becomes_a_consenter() {
+    let mut orderers = Orderers::prepare_with_spare_keys(5).await;
+    orderers.genesis = orderers.bft_genesis(&[1]);
+    orderers.start_and_join(&[1, 2]).await;
+    let config = ChannelConfig::from_block(&Block::decode(&orderers.genesis[..]).unwrap()).unwrap();
+    let organisation = config.orderer_organizations().keys().next().unwrap();
+    let nowhere = orderers.address(5);
+    let config = orderers.change(1, &["endpoints", "--org", organisation, "--set", &nowhere]).await;
+    let has_it = async || Ok(orderers.info(2).await["height"] == 2);
+    wait_until("it has the update", has_it).await.unwrap();
+    orderers.crash(2).await;
+    let add = [vec!["consenter".to_owned(), "add".to_owned()], orderers.described(2, 2)].concat();
+    broadcast(&orderers.endpoint(1), [orderers.update(&config, &words(&add))]).await.unwrap();
+    orderers.wait_for_relation(2, "consenter", "active").await;
+    orderers.check_chain_at(&[1, 2], &orderers.order(2, 5).await).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

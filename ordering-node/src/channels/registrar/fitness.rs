@@ -6,6 +6,7 @@ mod seat;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
+use channel_life::serving::Sources;
 use channel_life::trial::Inquiry;
 use fabric_channel::{ChannelConfig, Consenter};
 use fabric_proto::ChannelId;
@@ -115,14 +116,20 @@ impl Inner {
         self.tls_keys.load().mismatch(us)
     }
 
-    /// The channels that this node follows while their consenters may count on it, with the remedy.
-    pub(super) fn vacant_seats(&self) -> Vec<(ChannelId, String)> {
-        let vacant = |(id, entry): (&ChannelId, &Entry)| {
+    /// The channels that this node follows while their consenters may count on it, or give it no more blocks, with the
+    /// remedy.
+    pub(super) fn omissions_as_follower(&self) -> Vec<(ChannelId, String)> {
+        let omission = |(id, entry): (&ChannelId, &Entry)| {
             let Entry::Follower { following, .. } = entry else { return None };
-            let seat = following.seat.load_full().filter(|seat| is_omission(seat, following))?;
-            Some((id.clone(), seat.to_string()))
+            let seat = following.seat.load_full().filter(|seat| is_omission(seat, following));
+            let why = match following.progress.sources() {
+                Sources::Refuse if following.relayed.is_none() => Some(LOCKED_OUT),
+                Sources::Silent => Some(CUT_OFF),
+                _ => None,
+            };
+            Some((id.clone(), seat.map(|seat| seat.to_string()).or_else(|| why.map(str::to_owned))?))
         };
-        self.entries().iter().filter_map(vacant).collect()
+        self.entries().iter().filter_map(omission).collect()
     }
 
     /// Notes whether this node has sent the inquiry itself, to the address of a consenter.
@@ -148,11 +155,7 @@ impl Inner {
         match self.keys.rejection(&config, Duty::Follow) {
             Some(rejection) if is_forbidden || !rejection.is_stranger() => findings.add(never_worked, rejection),
             // The configuration that took the right away is not sent to this node.
-            None if is_forbidden => findings.add(
-                false,
-                "the channel's orderers refuse to send it blocks (FORBIDDEN): its identity must satisfy \
-                 /Channel/Readers of the newest configuration",
-            ),
+            None if is_forbidden => findings.add(false, LOCKED_OUT),
             _ => {}
         }
         if let Some(seat) = following.seat.load().as_ref().filter(|seat| !is_omission(seat, following)) {
@@ -165,6 +168,12 @@ impl Inner {
         group_of(config).is_ok_and(|group| self.keys.membership(&group).is_some())
     }
 }
+
+const LOCKED_OUT: &str = "the channel's orderers refuse to send it blocks (FORBIDDEN): its identity must satisfy \
+                          /Channel/Readers of the newest configuration. If it has left for good, remove the channel here";
+
+const CUT_OFF: &str = "none of the channel's orderers answers, so its newest blocks may be missing here: start them, or \
+                       check their addresses and the firewall";
 
 /// Does the seat fail only `/readyz?all`? The verdict shows no guess, and that of a relay is about its clients.
 fn is_omission(seat: &Seat, following: &Following) -> bool {

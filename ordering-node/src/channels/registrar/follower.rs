@@ -73,14 +73,16 @@ pub(super) struct Progress {
     pub(super) is_wanted: watch::Sender<bool>,
     /// Why the last attempt gave no block.
     pub(super) fault: ArcSwapOption<String>,
+    /// Are the endpoints out of reach, as those for clients alone may be, while the consenters answer?
+    avoids_endpoints: AtomicBool,
     sources: watch::Sender<Sources>,
 }
 
 impl Progress {
     pub(super) fn new(join: &JoinBlock) -> Self {
         let config = watch::Sender::new(Arc::new(join.config.clone()));
-        let (is_forbidden, is_starved, is_wanted, fault, sources) = Default::default();
-        Self { config, is_forbidden, is_starved, is_fenced: false, is_wanted, fault, sources }
+        let (is_forbidden, is_starved, is_wanted, fault, avoids_endpoints, sources) = Default::default();
+        Self { config, is_forbidden, is_starved, is_fenced: false, is_wanted, fault, avoids_endpoints, sources }
     }
 
     /// The same for a node that has given up the channel's group, or has not.
@@ -99,9 +101,7 @@ impl Progress {
         let mut pause = PAUSE_MIN;
         loop {
             let config = Arc::clone(&self.config.borrow());
-            let named_tip = async |source: Source| Some((source.name().to_owned(), tip_of(&source).await.ok()?));
-            let answers = join_all(puller.sources(&config).into_iter().map(named_tip)).await;
-            let (tips, ledger) = (answers.into_iter().flatten().collect(), Arc::clone(ledger));
+            let (tips, ledger) = (self.find_sources(puller, &config).await, Arc::clone(ledger));
             let Ok(sources) = spawn_blocking(move || compare(&tips, &ledger, &config)).await else {
                 return;
             };
@@ -109,6 +109,17 @@ impl Progress {
             tokio::time::sleep(if sources == Sources::Silent { pause } else { ASKED_AGAIN_AFTER }).await;
             pause = (pause * 2).min(PAUSE_MAX);
         }
+    }
+
+    /// Chooses between the endpoints and the consenters, and returns the newest block of each that answers. With both,
+    /// a faulty orderer would count twice.
+    pub(super) async fn find_sources(&self, puller: &Puller, config: &ChannelConfig) -> BTreeMap<String, Tip> {
+        let usual = tips_of(puller.sources(config)).await;
+        let are_few = usual.len() <= faults(config);
+        let direct = tips_of(if are_few { puller.consenters(config) } else { Vec::new() }).await;
+        let avoids_endpoints = direct.len() > if usual.is_empty() { 0 } else { faults(config) };
+        self.avoids_endpoints.store(avoids_endpoints, Ordering::Relaxed);
+        if avoids_endpoints { direct } else { usual }
     }
 
     fn on_advanced(&self, position: &VerifiedChain, join: &JoinBlock) {
@@ -205,8 +216,13 @@ impl Follower {
         self.progress.on_advanced(&position, &self.join);
         let channel = self.join.config.channel_id().clone();
         let join = Tip { number: self.join.number, header_hash: self.join.header_hash };
-        let (mut turns, mut failures) = (Turns::new(join, self.faults(), self.attempt, self.next), 0_u64);
+        let (mut turns, mut failures) = (Turns::new(join, faults(&self.join.config), self.attempt, self.next), 0_u64);
+        let mut avoids_endpoints = false;
         loop {
+            if self.progress.avoids_endpoints.load(Ordering::Relaxed) != avoids_endpoints {
+                avoids_endpoints = !avoids_endpoints;
+                turns.on_other_addresses();
+            }
             if position.next() < self.ledger.first() {
                 position = VerifiedChain::below(&self.ledger, self.ledger.first())?;
                 self.progress.on_advanced(&position, &self.join);
@@ -218,7 +234,7 @@ impl Follower {
             if self.is_onboarded(&position) {
                 return Ok(Outcome::Onboarded);
             }
-            let sources = self.sources(&mut position).await?;
+            let sources = self.sources(&mut position, avoids_endpoints).await?;
             let Some((source, last)) = turns.source(&sources) else {
                 anyhow::bail!("the configuration of the channel names no orderer that blocks could be had from");
             };
@@ -228,7 +244,11 @@ impl Follower {
                 pulled => pulled.err(),
             };
             let (source, next) = (source.name(), position.next());
-            let pause = match turns.on_end(source, next, failure.as_ref().map_or(End::Over, PullEnd::kind)) {
+            let end = match failure.as_ref().map_or(End::Over, PullEnd::kind) {
+                End::Silent if self.is_known_to_exist(next) => End::Late,
+                end => end,
+            };
+            let pause = match turns.on_end((source, sources.len()), next, end) {
                 Next::Turn(pause) => pause,
                 Next::Misled { source, pause } => return Ok(Outcome::OtherChain { source, pause }),
                 Next::Lost => {
@@ -252,7 +272,12 @@ impl Follower {
 
     /// The clients of a channel that is served may use up the file descriptors for a while.
     fn outlasts(&self, error: &LedgerError) -> bool {
-        is_full(error) || self.certificates.is_some() && matches!(error, LedgerError::Io { .. })
+        let may_pass = is_full(error) || self.certificates.is_some() && matches!(error, LedgerError::Io { .. });
+        may_pass && !self.ledger.has_failed_sync()
+    }
+
+    fn is_known_to_exist(&self, number: u64) -> bool {
+        number <= self.join.number || matches!(self.progress.sources(), Sources::Have(newest) if number <= newest)
     }
 
     fn is_onboarded(&self, position: &VerifiedChain) -> bool {
@@ -279,13 +304,12 @@ impl Follower {
         known.insert(now).1
     }
 
-    /// How many of the channel's consenters may be malicious.
-    fn faults(&self) -> usize {
-        group_of(&self.join.config).map_or(0, |group| group.view().f())
-    }
-
     /// The orderers of the newest configuration known, each with the last block to ask it for, if there is one.
-    async fn sources(&self, position: &mut VerifiedChain) -> anyhow::Result<Vec<(Source, Option<u64>)>> {
+    async fn sources(
+        &self,
+        position: &mut VerifiedChain,
+        avoids_endpoints: bool,
+    ) -> anyhow::Result<Vec<(Source, Option<u64>)>> {
         while self.certificates.is_some() {
             let offers = self.offers().await;
             match VerifiedChain::below(&self.ledger, self.ledger.certified_height()) {
@@ -300,7 +324,8 @@ impl Follower {
             }
         }
         let config = position.config().filter(|_| position.next() > self.join.number).unwrap_or(&self.join.config);
-        Ok(self.puller.sources(config).into_iter().map(|source| (source, None)).collect())
+        let sources = if avoids_endpoints { self.puller.consenters(config) } else { self.puller.sources(config) };
+        Ok(sources.into_iter().map(|source| (source, None)).collect())
     }
 
     /// Pulls from one source, until its turn ends or this node turns out to be a consenter.
@@ -380,7 +405,17 @@ fn compare(tips: &BTreeMap<String, Tip>, ledger: &Ledger, config: &ChannelConfig
     if witnesses(config).is_ok_and(|it| it.include_correct(differing.map(|(address, _)| address.as_str()))) {
         return Sources::Contradict;
     }
-    Sources::of(tips.values().map(|tip| tip.number).collect(), group_of(config).map_or(0, |group| group.view().f()))
+    Sources::of(tips.values().map(|tip| tip.number).collect(), faults(config))
+}
+
+/// How many of the channel's consenters may be malicious.
+fn faults(config: &ChannelConfig) -> usize {
+    group_of(config).map_or(0, |group| group.view().f())
+}
+
+async fn tips_of(sources: Vec<Source>) -> BTreeMap<String, Tip> {
+    let named_tip = async |source: Source| Some((source.name().to_owned(), tip_of(&source).await.ok()?));
+    join_all(sources.into_iter().map(named_tip)).await.into_iter().flatten().collect()
 }
 
 pub(super) async fn newest_of(source: &Source) -> Result<u64, PullEnd> {

@@ -88,7 +88,7 @@ impl Inner {
         }
         let config = known.config().context("the ledger is empty")?;
         let (sources, old) =
-            (self.puller.sources_and_consenters(config), group_of(config).map_err(anyhow::Error::msg)?);
+            (self.puller.endpoints_and_consenters(config), group_of(config).map_err(anyhow::Error::msg)?);
         let member_at = |address| old.replica_of(missed_move::consenter_at(old.consenters(), address)?);
         let asked = sources.iter().map(|source| move_behind(source, &known).map(|answer| (source.name(), answer)));
         let (mut asked, mut testimony) = (asked.collect::<FuturesUnordered<_>>(), Testimony::default());

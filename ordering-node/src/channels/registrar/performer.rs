@@ -10,6 +10,8 @@ mod startup;
 mod survey;
 
 use std::collections::{BTreeMap, VecDeque};
+use std::error::Error;
+use std::io;
 use std::sync::{Arc, Weak};
 
 use anyhow::Context as _;
@@ -202,6 +204,10 @@ impl<'a> Performer<'a> {
                 tracing::info!(channel = %id, "removing the channel");
                 inner.entries().insert(id.clone(), Entry::Removing);
             }
+            ChannelStep::ShowNotRemoved(why) => {
+                let why = format!("its removal has failed ({why}): correct that, and remove it again");
+                self.show_failed(id, ConsensusRelation::Other, why);
+            }
             ChannelStep::Forget => {
                 inner.entries().remove(id);
                 inner.judges.forget(id);
@@ -280,6 +286,11 @@ fn failure(error: &anyhow::Error) -> Failure {
     match error.downcast_ref() {
         Some(Fault::OtherGenesis { .. }) => Failure::OtherChain(why),
         _ if of_token.any(|error| error.cause.is_transient()) => Failure::Token(why),
+        _ if error.chain().any(is_of_system) => Failure::System(why),
         _ => Failure::Other(why),
     }
+}
+
+fn is_of_system(cause: &(dyn Error + 'static)) -> bool {
+    cause.downcast_ref::<io::Error>().is_some_and(|error| error.raw_os_error().is_some())
 }

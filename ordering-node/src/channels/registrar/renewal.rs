@@ -8,7 +8,7 @@ mod vetting;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context as _, ensure};
 use fabric_channel::{Certificate, ChannelConfig, Consenter};
@@ -68,6 +68,7 @@ struct Watched {
     credential: Credential,
     /// Of its files when they were last read.
     stamps: Vec<Option<Stamp>>,
+    read_at: Instant,
     /// What they held, unless it is in use.
     waiting: Option<Result<Renewed, String>>,
 }
@@ -101,7 +102,12 @@ impl Registrar {
         if let Credential::Tls(Audience::Everybody, identity) = &credential {
             self.0.renewals.shown_to_everybody.get_or_init(|| identity.clone());
         }
-        lock(&self.0.renewals.watched).push(Watched { credential, stamps: Vec::new(), waiting: None });
+        lock(&self.0.renewals.watched).push(Watched {
+            credential,
+            stamps: Vec::new(),
+            read_at: Instant::now(),
+            waiting: None,
+        });
     }
 
     /// These certificates as they are after their renewals.
@@ -167,9 +173,11 @@ impl Inner {
     /// Reads files.
     fn renew(&self) {
         let (mut all, mut found) = (lock(&self.renewals.watched), Found::default());
-        for Watched { credential, stamps, waiting } in all.iter_mut() {
+        for Watched { credential, stamps, read_at, waiting } in all.iter_mut() {
             let now: Vec<_> = credential.files().iter().map(|file| stamp(file)).collect();
-            if *stamps != now {
+            // A failure to read may pass while the files stay as they are.
+            if *stamps != now || matches!(waiting, Some(Err(_))) && read_at.elapsed() >= READ_AGAIN_AFTER {
+                *read_at = Instant::now();
                 (*stamps, *waiting) = (now, credential.read().map_err(|error| format!("{error:#}")).transpose());
             }
             // Channels change and clocks advance, so what waits is judged each time.
@@ -307,3 +315,6 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 const LOOK_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Each reading may log what it passes over.
+const READ_AGAIN_AFTER: Duration = Duration::from_secs(60);

@@ -26,8 +26,10 @@ use crate::client::{ClientError, DeliverClient, Endpoint, EnvelopeFactory, Seek,
 pub(super) struct Puller {
     /// Without one it has no sources.
     identity: Option<Arc<SigningIdentity>>,
-    /// Set if it also asks the consenters: what to dial in the place of their addresses.
-    detours: Option<Arc<BTreeMap<String, String>>>,
+    /// Are the consenters among its sources, beside the endpoints? One orderer may then answer at two addresses.
+    asks_consenters: bool,
+    /// What it dials in the place of an address.
+    detours: Arc<BTreeMap<String, String>>,
     /// The TLS identities to try, in this order. None stands for a connection in the clear.
     transports: Vec<Option<TlsIdentity>>,
     has_fallen_back: Arc<AtomicBool>,
@@ -68,30 +70,49 @@ impl Puller {
         if server.is_none_or(|server| server.certificate() != client.certificate()) {
             transports.push(server.cloned());
         }
-        Self { identity, detours: None, transports, has_fallen_back: Arc::default() }
+        Self { identity, asks_consenters: false, detours: Arc::default(), transports, has_fallen_back: Arc::default() }
+    }
+
+    /// With the operator's replacements for addresses of consenters.
+    pub(super) fn with_detours(self, detours: BTreeMap<String, String>) -> Self {
+        Self { detours: Arc::new(detours), ..self }
     }
 
     /// Also asks the consenters at their own addresses, because the endpoints of a channel may all be frontends.
-    pub(super) fn asking_consenters(self, detours: BTreeMap<String, String>) -> Self {
-        Self { detours: Some(Arc::new(detours)), ..self }
+    pub(super) fn asking_consenters(self) -> Self {
+        Self { asks_consenters: true, ..self }
     }
 
     /// Does a correct orderer have this block 0? For one whose data no hash covers.
     pub(super) async fn confirms_genesis(&self, config: &ChannelConfig, genesis: &Block) -> bool {
-        let sources = self.sources_and_consenters(config);
+        let sources = self.endpoints_and_consenters(config);
         let answers = join_all(sources.iter().map(|source| source.has_genesis(genesis))).await;
         let agreeing = sources.iter().zip(answers).filter(|(_, answer)| matches!(answer, Ok(true)));
         let agreeing: BTreeSet<_> = agreeing.map(|(source, _)| source.name()).collect();
         witnesses(config).is_ok_and(|witnesses| witnesses.include_correct(agreeing))
     }
 
-    /// The endpoints alone may stand for too few consenters.
-    pub(super) fn sources_and_consenters(&self, config: &ChannelConfig) -> Vec<Source> {
-        Self { detours: Some(self.detours.clone().unwrap_or_default()), ..self.clone() }.sources(config)
+    /// Whom it usually asks.
+    pub(super) fn sources(&self, config: &ChannelConfig) -> Vec<Source> {
+        if self.asks_consenters { self.endpoints_and_consenters(config) } else { self.endpoints(config) }
     }
 
-    /// Every address that a configuration names, with the TLS authorities of the organisation behind it.
-    pub(super) fn sources(&self, config: &ChannelConfig) -> Vec<Source> {
+    /// The endpoints alone may stand for too few consenters.
+    pub(super) fn endpoints_and_consenters(&self, config: &ChannelConfig) -> Vec<Source> {
+        let (mut sources, mut consenters) = (self.endpoints(config), self.consenters(config));
+        consenters.retain(|consenter| sources.iter().all(|source| source.address != consenter.address));
+        sources.append(&mut consenters);
+        sources
+    }
+
+    /// At their own addresses. A port for the cluster alone gives no blocks.
+    pub(super) fn consenters(&self, config: &ChannelConfig) -> Vec<Source> {
+        let addresses = config.consenters().iter().filter(|_| self.identity.is_some()).map(Consenter::address);
+        addresses.map(|address| self.source(&address, config, |msp_id| config.is_orderer_msp(msp_id))).collect()
+    }
+
+    /// Every address that a configuration names for clients, with the TLS authorities of the organisation behind it.
+    pub(super) fn endpoints(&self, config: &ChannelConfig) -> Vec<Source> {
         let mut sources = Vec::new();
         for organization in config.orderer_organizations().values() {
             let is_theirs = |msp_id: &str| msp_id == organization.msp_id;
@@ -99,17 +120,12 @@ impl Puller {
         }
         let is_any = |msp_id: &str| config.is_orderer_msp(msp_id);
         sources.extend(config.orderer_addresses().iter().map(|address| self.source(address, config, is_any)));
-        for address in config.consenters().iter().filter(|_| self.detours.is_some()).map(Consenter::address) {
-            if sources.iter().all(|source| source.address != address) {
-                sources.push(self.source(&address, config, is_any));
-            }
-        }
         if self.identity.is_some() { sources } else { Vec::new() }
     }
 
     /// One address, whose TLS certificate is of an organisation with a trusted MSP ID.
     pub(super) fn source(&self, address: &str, config: &ChannelConfig, is_trusted: impl Fn(&str) -> bool) -> Source {
-        let dialled = self.detours.as_ref().and_then(|detours| detours.get(address)).map_or(address, String::as_str);
+        let dialled = self.detours.get(address).map_or(address, String::as_str);
         let route = |transport: &Option<TlsIdentity>| {
             // The source may lack a quorum until this node has its blocks.
             let asker =

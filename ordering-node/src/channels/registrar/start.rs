@@ -29,6 +29,7 @@ use super::sources::Puller;
 use super::store::JoinStore;
 use super::{Entry, Inner, JOINED, Registrar, RegistrarSetup, trial};
 use crate::config::GroupLife;
+use crate::fault::Faults;
 use crate::tasks::spawn;
 
 /// What the registrar of a standalone frontend begins with.
@@ -43,6 +44,7 @@ pub(crate) struct FrontendSetup {
     pub settings: GroupSettings,
     pub channels: Channels,
     pub router: Arc<Router>,
+    pub faults: Faults,
     /// The join blocks that its configuration names.
     pub configured: BTreeMap<ChannelId, Bytes>,
 }
@@ -57,6 +59,7 @@ struct Parts {
     tls: Option<TlsIdentity>,
     channels: Channels,
     site: Site,
+    faults: Faults,
     hosting: Option<HostingSetup>,
     configured: BTreeMap<ChannelId, Bytes>,
 }
@@ -76,6 +79,7 @@ impl Registrar {
             tls,
             channels,
             site: Site::of(&hosting),
+            faults: hosting.faults.clone(),
             hosting: Some(hosting),
             configured: BTreeMap::new(),
         };
@@ -101,6 +105,7 @@ impl Registrar {
             keys: OurKeys { identity: setup.identity, may_vote: false, tls: Arc::default() },
             tls: None,
             channels: setup.channels,
+            faults: setup.faults,
             hosting: None,
             configured: setup.configured,
         };
@@ -132,10 +137,11 @@ impl Registrar {
 
 impl Parts {
     async fn start(self, life: GroupLife) -> anyhow::Result<Registrar> {
-        let Self { scope, data_dir, ledgers_dir, keys, tls, channels, site, hosting, configured } = self;
+        let Self { scope, data_dir, ledgers_dir, keys, tls, channels, site, faults, hosting, configured } = self;
         let listener = tls.as_ref().and_then(|tls| tls.spki().ok()).map(|key| key.der().clone());
         let cluster = keys.tls.load().as_ref().map(|key| key.spki_der().to_vec().into());
-        let puller = Puller::new(keys.identity.clone(), &site.mesh_identity, tls.as_ref());
+        let puller =
+            Puller::new(keys.identity.clone(), &site.mesh_identity, tls.as_ref()).with_detours(site.addresses.clone());
         let (store, mut joins) = JoinStore::open(&data_dir.join(JOINED))?;
         joins.joined.extend(configured.clone());
         let (store, router) = (Arc::new(store.with_configured(configured)), site.router.clone().unwrap_or_default());
@@ -147,7 +153,7 @@ impl Parts {
             keys,
             tls_keys: ArcSwap::from_pointee(TlsKeys::new(site.mesh_identity.clone(), cluster.or(listener))),
             renewals: Renewals::default(),
-            puller: if scope == Scope::Ordered { puller } else { puller.asking_consenters(site.addresses.clone()) },
+            puller: if scope == Scope::Ordered { puller } else { puller.asking_consenters() },
             channels,
             hosting: Hosting::new(site, hosting, life, Arc::clone(&store), relays),
             store,
@@ -168,10 +174,10 @@ impl Parts {
         });
         Performer::new(&inner, &mut *inner.life.lock().await).start(joins).await?;
         inner.judges.resume(inner.joined());
-        spawn(serving::watch(weak()));
+        faults.spawn_vital("judging", serving::watch(weak()));
         spawn(serving::sample_chains(weak()));
         spawn(renewal::watch(weak()));
-        spawn(performer::tick(weak(), life.rest_time));
+        faults.spawn_vital("registrar", performer::tick(weak(), life.rest_time));
         spawn(ledgers::watch(weak(), life));
         Ok(Registrar(inner))
     }

@@ -160,6 +160,7 @@ impl Inner {
         let id = &inquiry.channel;
         let checking = timeout_at(deadline, self.check_proposal(id, proposal));
         let joining = checking.await.ok().context("it has not caught up with the channel")??;
+        self.check_sources(id).await?;
         let next = joining.config.clone();
         let group = joining.group.id();
         ensure!(group == inquiry.group, "it has other shared settings in its configuration than the node that asks");
@@ -181,6 +182,21 @@ impl Inner {
         self.store.note([Note::Base(group, id.clone(), base)])?;
         // A slow disk makes the pause longer, which is no reason to refuse the update.
         timeout_at(deadline, self.read_ahead(&hosted, id)).await.unwrap_or(Ok(()))
+    }
+
+    /// A follower will have to pull the block of the move, and until then nothing shows that it cannot.
+    async fn check_sources(&self, id: &ChannelId) -> anyhow::Result<()> {
+        let progress = match self.entries().get(id) {
+            Some(Entry::Follower { following, .. }) if following.relayed.is_none() => Arc::clone(&following.progress),
+            _ => return Ok(()),
+        };
+        let config = Arc::clone(&progress.config.borrow());
+        let sources = progress.find_sources(&self.puller, &config).await;
+        ensure!(
+            !sources.is_empty(),
+            "no orderer gives it blocks: let it reach the channel's endpoints, or set BFT.Ordering.ServeFollowed there"
+        );
+        Ok(())
     }
 
     /// Reads most of what the vote to open the channel in this group needs.

@@ -8,7 +8,7 @@ use fabric_proto::ChannelId;
 use ordering_frontend::channels::settings::FileSettings;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::{Performer, Reporter};
+use super::{Performer, Reporter, failure};
 use crate::channels::participation::ConsensusRelation;
 use crate::channels::registrar::follower::{Certificates, Follower, Outcome, Progress};
 use crate::channels::registrar::join_block::group_of;
@@ -124,6 +124,6 @@ async fn follow_to_the_end(reporter: Reporter, follower: Follower) {
             tokio::time::sleep(pause).await;
             Event::Misled
         }
-        Err(error) => Event::Lost(format!("{error:#}")),
+        Err(error) => Event::Lost(failure(&error)),
     });
 }

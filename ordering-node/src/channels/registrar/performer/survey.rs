@@ -32,7 +32,9 @@ impl Performer<'_> {
         let (inner, channel, joining) = (Arc::clone(self.inner), id.clone(), self.joining.clone());
         let reading = spawn_blocking(move || {
             let stored = || JoinBlock::decode(inner.store.read(&channel)?).map_err(anyhow::Error::msg);
-            inner.survey_checked(joining.map_or_else(stored, Ok)?, inner.opened_ledger(&channel)?)
+            // Its opening may be the step that has failed.
+            let ledger = inner.opened_ledger(&channel).or_else(|_| inner.open_ledger(&channel))?;
+            inner.survey_checked(joining.map_or_else(stored, Ok)?, ledger)
         });
         let (survey, material) = reading.await.context("reading the ledger")??;
         self.materials.insert(id.clone(), material);

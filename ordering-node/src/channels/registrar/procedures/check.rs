@@ -60,7 +60,7 @@ impl CheckArgs {
         let channels = fetch(short.path()).await?.channels;
         let first = channels.iter().find(|it| it.id == id.as_str()).context("it was removed")?.certified_height;
         let endpoints: BTreeMap<_, _> =
-            keys.puller().sources(&config).into_iter().rev().map(|it| (it.name().to_owned(), it)).collect();
+            keys.puller().endpoints(&config).into_iter().rev().map(|it| (it.name().to_owned(), it)).collect();
         ensure!(!endpoints.is_empty(), "the channel names no orderer endpoint: add one (`channel update endpoints`)");
         say(id, "this node serves it. Each endpoint gets one envelope, which peers will commit as invalid");
 

@@ -135,7 +135,7 @@ impl StoppedNode {
 
     /// Reads from the endpoints in the channel's configuration. They may be down, and may lie.
     pub(super) async fn read_endpoints(&self, chain: &Chain) -> anyhow::Result<()> {
-        self.read_unnamed(chain, &self.puller.sources(&newest_config(chain)?)).await
+        self.read_unnamed(chain, &self.puller.endpoints(&newest_config(chain)?)).await
     }
 
     pub(super) async fn read_unnamed(&self, chain: &Chain, sources: &[Source]) -> anyhow::Result<()> {

@@ -1,6 +1,7 @@
 //! Finds the steps that an operator has left out, and that no verdict shows.
 //!
-//! The channel goes on without them, but its group tolerates one fault less. So `/readyz?all` fails until they are taken.
+//! The channel goes on without them, but its group tolerates one fault less, or this node's copy ages. So `/readyz?all`
+//! fails until they are taken.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +22,7 @@ impl Registrar {
         let rejoining =
             rejoining.map(|(group, id)| (id, format!("this node does not vote yet in the former group {group}: wait")));
         let hosted = inner.hosting.list().into_iter().flat_map(|hosted| inner.omissions_in(&hosted));
-        rejoining.chain(hosted).chain(inner.vacant_seats()).collect()
+        rejoining.chain(hosted).chain(inner.omissions_as_follower()).collect()
     }
 }
 
