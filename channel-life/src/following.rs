@@ -26,7 +26,7 @@ pub struct Turns {
     /// The source of the newest block.
     newest_from: Option<String>,
     wait: Wait,
-    /// How often the timeout has doubled, because blocks are large or links slow.
+    /// How often the timeout of onboarding has doubled, because blocks are large or links slow.
     doublings: u32,
 }
 
@@ -35,7 +35,7 @@ pub struct Turns {
 struct Wait {
     turns: usize,
     is_lacked: bool,
-    late: BTreeSet<String>,
+    has_timed_out: bool,
     contradicting: BTreeSet<String>,
     /// A source that is out of reach keeps its last answer.
     forbidding: BTreeSet<String>,
@@ -48,8 +48,6 @@ pub enum End {
     Over,
     /// No block came in time.
     Silent,
-    /// The same for a block that is known to exist.
-    Late,
     /// The source does not let this node read.
     Forbidden,
     /// It has pruned the block.
@@ -97,8 +95,7 @@ impl Turns {
     /// How long to wait for this block.
     #[must_use]
     pub const fn timeout(&self, number: u64) -> Duration {
-        let usual = if number <= self.join.number { BLOCK_WAIT_MAX } else { QUIET_MAX };
-        usual.saturating_mul(1 << self.doublings)
+        if number <= self.join.number { BLOCK_WAIT_MAX.saturating_mul(1 << self.doublings) } else { QUIET_MAX }
     }
 
     /// Whether a turn that has lasted so long ends. Blocks do not prolong it, or a source could give them one by one.
@@ -135,7 +132,6 @@ impl Turns {
             End::Over => return Next::Turn(Duration::ZERO),
             End::OtherJoinBlock => return self.misled_by(source),
             End::Silent => _ = self.wait.forbidding.remove(source),
-            End::Late => self.on_late(source, sources),
             End::Forbidden => _ = self.wait.forbidding.insert(source.to_owned()),
             End::Lacks => self.wait.is_lacked = true,
             End::Unfit | End::Contradicts if next <= self.join.number => {
@@ -154,10 +150,16 @@ impl Turns {
             End::Unfit | End::Failed => {}
         }
         self.wait.turns += 1;
+        self.wait.has_timed_out |= end == End::Silent && !has_advanced;
+        let ends_round = !has_advanced && self.wait.turns.is_multiple_of(sources.max(1));
+        // Only when no source was in time, or a faulty one could buy time to withhold blocks.
+        if ends_round && std::mem::take(&mut self.wait.has_timed_out) {
+            self.doublings = DOUBLINGS_MAX.min(self.doublings + 1);
+        }
         // Waiting for a silent source counts as the pause.
-        if has_advanced || matches!(end, End::Silent | End::Late) {
+        if has_advanced || end == End::Silent {
             self.pause = PAUSE_MIN;
-        } else if self.wait.turns.is_multiple_of(sources.max(1)) {
+        } else if ends_round {
             // The long pause comes only between rounds, or each dead source would delay the one that works.
             self.pause = (self.pause * 2).min(PAUSE_MAX);
             return Next::Turn(self.pause);
@@ -174,15 +176,6 @@ impl Turns {
     /// Do more sources forbid this node to read than may be faulty, or all that there are?
     pub fn is_forbidden<'a>(&self, mut sources: impl Iterator<Item = &'a str>) -> bool {
         self.wait.forbidding.len() > self.faults || sources.all(|source| self.wait.forbidding.contains(source))
-    }
-
-    /// Only a correct source lengthens the timeout, or a faulty one could buy time to withhold blocks.
-    fn on_late(&mut self, source: &str, sources: usize) {
-        self.wait.forbidding.remove(source);
-        self.wait.late.insert(source.to_owned());
-        if self.wait.late.len() > self.faults || self.wait.late.len() == sources {
-            (self.wait.late, self.doublings) = (BTreeSet::new(), DOUBLINGS_MAX.min(self.doublings + 1));
-        }
     }
 
     fn misled_by(&self, source: &str) -> Next {
@@ -248,14 +241,16 @@ mod tests {
     }
 
     #[test]
-    fn a_block_gets_more_time_once_a_correct_source_was_late_with_it() {
+    fn onboarding_gives_a_block_more_time_once_no_source_was_in_time_with_it() {
         let mut turns = turns(1);
         let mut after = |source, next, end| {
             turns.on_end((source, 4), next, end);
             turns.timeout(next).as_secs()
         };
-        assert_eq!(["a", "a", "b", "c", "d"].map(|source| after(source, 1, End::Late)), [10, 10, 20, 20, 40]);
+        let mut round = || ["a", "b", "c", "d"].map(|source| after(source, 1, End::Silent));
+        assert_eq!([round(), round()], [[10, 10, 10, 20], [20, 20, 20, 40]]);
         assert_eq!([2, 3, 4].map(|next| after("a", next, End::Over)), [20, 10, 10]);
+        assert_eq!([6; 9].map(|next| after("a", next, End::Silent)), [15; 9], "a quiet channel is no reason");
     }
 
     #[test]

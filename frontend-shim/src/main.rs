@@ -4,6 +4,7 @@
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand};
 use frontend_shim::process::log::{FRONTEND_TARGETS, TargetTable, adjustable_log};
@@ -97,10 +98,13 @@ async fn run(config: PathBuf) -> anyhow::Result<()> {
     tokio::select! {
         // An orderly stop would wait for the disk that has failed.
         fault = running.fault() => return Err(fault),
-        () = stopped => running.stop().await,
+        () = stopped => tokio::time::timeout(STOP_TIME_MAX, running.stop()).await.unwrap_or_default(),
     }
     Ok(())
 }
+
+/// A disk or token may hang.
+const STOP_TIME_MAX: Duration = Duration::from_secs(15);
 
 /// A filter that names `frontend_shim` covers all that this program says.
 const TARGETS: &[TargetTable] = &[FRONTEND_TARGETS, &[("ordering_node", "frontend_shim::node")]];

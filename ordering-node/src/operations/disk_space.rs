@@ -86,6 +86,7 @@ impl Disks {
             std::env::current_exe().ok().filter(|path| path.exists()).unwrap_or_else(|| "/proc/self/exe".into());
         let mut variables: Vec<_> = std::env::vars_os().filter(|(name, _)| name != ENDED_FULL).collect();
         variables.extend(ended_full.then(|| (ENDED_FULL.into(), "1".into())));
+        replica_host::log::output::finish("");
         let Err(error) = execute(&program, &variables);
         tracing::error!(%error, "this node cannot begin again by itself");
     }

@@ -115,9 +115,8 @@ impl Progress {
     /// a faulty orderer would count twice.
     pub(super) async fn find_sources(&self, puller: &Puller, config: &ChannelConfig) -> BTreeMap<String, Tip> {
         let usual = tips_of(puller.sources(config)).await;
-        let are_few = usual.len() <= faults(config);
-        let direct = tips_of(if are_few { puller.consenters(config) } else { Vec::new() }).await;
-        let avoids_endpoints = direct.len() > if usual.is_empty() { 0 } else { faults(config) };
+        let direct = tips_of(if usual.is_empty() { puller.consenters(config) } else { Vec::new() }).await;
+        let avoids_endpoints = !direct.is_empty();
         self.avoids_endpoints.store(avoids_endpoints, Ordering::Relaxed);
         if avoids_endpoints { direct } else { usual }
     }
@@ -244,10 +243,7 @@ impl Follower {
                 pulled => pulled.err(),
             };
             let (source, next) = (source.name(), position.next());
-            let end = match failure.as_ref().map_or(End::Over, PullEnd::kind) {
-                End::Silent if self.is_known_to_exist(next) => End::Late,
-                end => end,
-            };
+            let end = failure.as_ref().map_or(End::Over, PullEnd::kind);
             let pause = match turns.on_end((source, sources.len()), next, end) {
                 Next::Turn(pause) => pause,
                 Next::Misled { source, pause } => return Ok(Outcome::OtherChain { source, pause }),
@@ -274,10 +270,6 @@ impl Follower {
     fn outlasts(&self, error: &LedgerError) -> bool {
         let may_pass = is_full(error) || self.certificates.is_some() && matches!(error, LedgerError::Io { .. });
         may_pass && !self.ledger.has_failed_sync()
-    }
-
-    fn is_known_to_exist(&self, number: u64) -> bool {
-        number <= self.join.number || matches!(self.progress.sources(), Sources::Have(newest) if number <= newest)
     }
 
     fn is_onboarded(&self, position: &VerifiedChain) -> bool {
