@@ -1,5 +1,6 @@
 //! The program: it makes a group or changes its members, runs a replica, or runs a proxy.
 
+mod connections;
 mod members;
 mod monitoring;
 
@@ -16,16 +17,12 @@ use anyhow::{Context, Result, anyhow, ensure};
 use clap::Parser;
 use replicated_service::{Client, LocalGroup, Node};
 use steeldb::{Masters, Proxy, Replica, Server};
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, UnixListener, UnixStream};
 use tokio::signal::unix::{SignalKind, signal};
-use tokio::task::JoinSet;
 use tracing_subscriber::EnvFilter;
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
-const CONNECTIONS_MAX: usize = 1000;
 
 /// How long the proxy waits for the replicas, which may be applying a large commit.
 const TIMEOUT: Duration = Duration::from_secs(180);
@@ -167,7 +164,8 @@ async fn proxy(folder: &Path, port: u16, sockets: Option<PathBuf>, patience: Dur
         let listener = listener.with_context(|| format!("cannot listen on port {port}; choose another with --port"))?;
         tracing::info!("the proxy is ready on {}", listener.local_addr()?);
         let accept = async || listener.accept().await.and_then(|(stream, _)| stream.set_nodelay(true).map(|()| stream));
-        return serve(proxy, accept, stopped).await;
+        connections::serve(proxy, accept, stopped).await;
+        return Ok(());
     };
     let path = sockets.join(format!(".s.PGSQL.{port}"));
     if fs::symlink_metadata(&path).is_ok_and(|found| found.file_type().is_socket()) {
@@ -177,36 +175,8 @@ async fn proxy(folder: &Path, port: u16, sockets: Option<PathBuf>, patience: Dur
     let listener = UnixListener::bind(&path).with_context(|| format!("cannot listen on {}", path.display()))?;
     fs::set_permissions(&path, fs::Permissions::from_mode(0o660))?;
     tracing::info!("the proxy is ready on {}", path.display());
-    serve(proxy, async || listener.accept().await.map(|(stream, _)| stream), stopped).await?;
+    connections::serve(proxy, async || listener.accept().await.map(|(stream, _)| stream), stopped).await;
     Ok(fs::remove_file(&path)?)
-}
-
-async fn serve<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
-    proxy: Proxy,
-    accept: impl AsyncFn() -> std::io::Result<S>,
-    stopped: impl Future<Output = ()>,
-) -> Result<()> {
-    let (mut connections, mut stopped) = (JoinSet::new(), std::pin::pin!(stopped));
-    loop {
-        tokio::select! {
-            accepted = accept(), if connections.len() < CONNECTIONS_MAX => match accepted {
-                Ok(stream) => {
-                    let proxy = proxy.clone();
-                    connections.spawn(async move { proxy.serve(stream).await });
-                }
-                Err(error) => {
-                    tracing::warn!("cannot accept a connection: {error}");
-                    tokio::time::sleep(Duration::from_millis(100)).await;
-                }
-            },
-            Some(_) = connections.join_next() => {}
-            () = &mut stopped => break,
-        }
-    }
-    // The aborts of open transactions get a moment to leave, or they would keep their places until their leases end.
-    connections.shutdown().await;
-    tokio::time::sleep(Duration::from_millis(400)).await;
-    Ok(())
 }
 
 fn stop_signal() -> Result<impl Future<Output = ()>> {
