@@ -4,6 +4,7 @@
 mod advisory;
 mod ballot;
 mod block;
+mod cancellation;
 mod claims;
 mod cursors;
 mod group;

@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use super::advisory::AdvisoryLocks;
+use super::cancellation::Cancellation;
 use super::group::Group;
 use super::local::Modes;
 use super::startup::Settings;
@@ -14,8 +15,7 @@ use crate::sql::{self, Kind};
 
 pub struct Block {
     group: Arc<Group>,
-    /// The secret key of its connection.
-    connection: u64,
+    cancellation: Arc<Cancellation>,
     /// What the last commit has left.
     pub session: Session,
     pub advisory_locks: AdvisoryLocks,
@@ -35,13 +35,13 @@ pub struct Block {
 }
 
 impl Block {
-    pub fn new(group: Arc<Group>, connection: u64) -> Self {
+    pub fn new(group: Arc<Group>, cancellation: Arc<Cancellation>) -> Self {
         let (session, uncommitted, transaction, doom, modes, notices) = Default::default();
         let (is_explicit, has_failed, was_disturbed) = (false, false, false);
         Self {
             advisory_locks: AdvisoryLocks::new(group.order.clone()),
             group,
-            connection,
+            cancellation,
             session,
             uncommitted,
             transaction,
@@ -125,7 +125,7 @@ impl Block {
                 let is_on = |name| settings.get(name).is_some_and(|it| it == "on");
                 *is_read_only = self.modes.is_read_only.unwrap_or_else(|| is_on("default_transaction_read_only"));
                 *is_deferrable = self.modes.is_deferrable.unwrap_or_else(|| is_on("default_transaction_deferrable"));
-                let begun = Transaction::begin(&self.group, self.connection, &self.session, step).await;
+                let begun = Transaction::begin(&self.group, &self.cancellation, &self.session, step).await;
                 begun.map(|(transaction, piece)| {
                     self.transaction = Some(transaction);
                     piece

@@ -1,11 +1,12 @@
 //! The replicas, as all connections of a proxy share them.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use prost::Message;
 use replicated_service::Client;
+use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use super::claims::Claims;
@@ -26,16 +27,14 @@ pub struct Group {
     records: Mutex<Records>,
     drawn_at: Mutex<Option<Instant>>,
     pub claims: Claims,
-    /// By the secret keys of connections: the master and the number of the transaction.
-    running: Mutex<HashMap<u64, (u32, u64)>>,
-    /// The keys of those that wait for an advisory lock, and are not cancelled.
-    waiting: Mutex<HashSet<u64>>,
+    /// By the secret keys of connections: whether each is cancelled.
+    cancellations: Mutex<HashMap<u64, watch::Sender<bool>>>,
 }
 
 impl Group {
     pub fn new(client: Client, time_limit: Duration, masters: Masters) -> Self {
-        let (records, drawn_at, claims, running, waiting) = Default::default();
-        Self { order: Order::new(client, time_limit), masters, records, drawn_at, claims, running, waiting }
+        let (records, drawn_at, claims, cancellations) = Default::default();
+        Self { order: Order::new(client, time_limit), masters, records, drawn_at, claims, cancellations }
     }
 
     pub fn records(&self) -> MutexGuard<'_, Records> {
@@ -54,27 +53,8 @@ impl Group {
         self.order.client.membership().members().iter().map(|member| member.id).collect()
     }
 
-    /// Notes where the statements of a connection run, if anywhere.
-    pub fn locate(&self, connection: u64, place: Option<(u32, u64)>) {
-        match place {
-            Some(place) => lock(&self.running).insert(connection, place),
-            None => lock(&self.running).remove(&connection),
-        };
-    }
-
-    pub fn set_waiting(&self, connection: u64, waits: bool) {
-        _ = if waits { lock(&self.waiting).insert(connection) } else { lock(&self.waiting).remove(&connection) };
-    }
-
-    pub fn is_waiting(&self, connection: u64) -> bool {
-        lock(&self.waiting).contains(&connection)
-    }
-
-    pub async fn cancel(&self, connection: u64) {
-        self.set_waiting(connection, false);
-        let Some((master, transaction)) = lock(&self.running).get(&connection).copied() else { return };
-        self.ask(master, Request { wish: Wish::Cancel.into(), transaction, ..Request::default() }, self.order.timeout)
-            .await;
+    pub fn cancellations(&self) -> MutexGuard<'_, HashMap<u64, watch::Sender<bool>>> {
+        lock(&self.cancellations)
     }
 
     /// Waits this long for the reply, as long as the member shows signs of life. Silence is [`Status::Unfit`].

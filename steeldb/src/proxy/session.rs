@@ -13,8 +13,9 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use self::prepared::{Portal, Prepared};
 use super::block::Block;
+use super::cancellation::Cancellation;
 use super::cursors::Cursors;
-use super::group::{Group, random};
+use super::group::Group;
 use super::startup::{self, Settings, Startup};
 use crate::messages::Step;
 use crate::protocol::{AdvisoryLock, Answer, Report};
@@ -35,8 +36,7 @@ const BATCH_BYTES_MAX: usize = 1 << 20;
 
 pub struct Session<S> {
     group: Arc<Group>,
-    /// With it another connection may cancel a statement.
-    key: u64,
+    cancellation: Arc<Cancellation>,
     stream: S,
     input: BytesMut,
     output: BytesMut,
@@ -69,12 +69,11 @@ pub struct Session<S> {
 impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
     pub fn new(group: Arc<Group>, stream: S) -> Self {
         let (input, output, startup, reported, prepared, preparations, portals, cursors) = Default::default();
-        // Its first half is the process number, which drivers keep in an int4.
-        let key = u64::from_be_bytes(random()) >> 1;
+        let cancellation = Arc::new(Cancellation::new(Arc::clone(&group)));
         Self {
-            block: Block::new(Arc::clone(&group), key),
+            block: Block::new(Arc::clone(&group), Arc::clone(&cancellation)),
             group,
-            key,
+            cancellation,
             stream,
             input,
             output,
@@ -109,7 +108,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
     async fn converse(&mut self) -> io::Result<()> {
         let settings = match startup::read(&mut self.stream, &mut self.output).await? {
             Startup::Cancel(key) => {
-                self.group.cancel(key).await;
+                Cancellation::request(&self.group, key);
                 return Ok(());
             }
             Startup::Connect(settings) => settings,
@@ -119,9 +118,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
             return Ok(());
         }
         self.flush().await?;
-        let (mut frames, mut bytes) = (Vec::new(), 0);
+        let (mut frames, mut bytes, mut is_at_rest) = (Vec::new(), 0, true);
         while let Some(frame) = self.next_frame().await?.filter(|frame| frame.kind != b'X') {
             let kind = frame.kind;
+            // A cancellation that has come too late for the last batch is not for this one.
+            if is_at_rest {
+                self.cancellation.clear();
+            }
+            is_at_rest = matches!(kind, b'Q' | b'S' | b'H' | b'F');
             bytes += frame.body.len() + size_of_val(&frame);
             // What is left of a COPY that has failed.
             frames.extend((!matches!(kind, b'd' | b'c' | b'f')).then_some(frame));
@@ -130,11 +134,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
                 self.read_more().await?;
             }
             let is_copy = kind == b'E' && matches!(self.input.first(), Some(b'd' | b'c'));
-            if matches!(kind, b'Q' | b'S' | b'H' | b'F')
-                || is_copy
-                || (kind == b'E' && bytes > BATCH_BYTES_MAX)
-                || bytes > 2 * MESSAGE_BYTES_MAX
-            {
+            if is_at_rest || is_copy || (kind == b'E' && bytes > BATCH_BYTES_MAX) || bytes > 2 * MESSAGE_BYTES_MAX {
                 self.answer(&frames).await;
                 self.flush().await?;
                 (frames, bytes) = (Vec::new(), 0);
@@ -158,7 +158,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
         (self.startup, self.reported) = (self.block.session.settings.clone(), self.block.session.settings.clone());
         wire::put(&mut self.output, b'R', &[&[0; 4]]);
         startup::report(&self.startup, None, &mut self.output);
-        wire::put(&mut self.output, b'K', &[&self.key.to_be_bytes()]);
+        wire::put(&mut self.output, b'K', &[&self.cancellation.key.to_be_bytes()]);
         wire::put(&mut self.output, b'Z', &[b"I"]);
         Ok(())
     }

@@ -10,7 +10,9 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use prost::Message;
+use tokio::time::timeout;
 
+use super::cancellation::Cancellation;
 use super::claims::Claimant;
 use super::group::{Group, random};
 use super::masters::Masters;
@@ -25,12 +27,14 @@ use crate::sql;
 const ATTEMPTS_MAX: u32 = 20;
 const BEGINNINGS_MAX: u32 = 5;
 
+/// A master cancels only a statement that it has begun, so it is asked again after this pause.
+const CANCEL_PAUSE: Duration = Duration::from_millis(100);
+
 /// An open transaction. Dropping it aborts it.
 pub struct Transaction {
     group: Arc<Group>,
     begun: Begun,
-    /// The secret key of its connection.
-    connection: u64,
+    cancellation: Arc<Cancellation>,
     session: Session,
     /// The member that runs its statements, and how many of them it has run.
     master: u32,
@@ -78,7 +82,7 @@ impl Transaction {
     /// Begins on a snapshot with all that was committed before this call, and runs the first statement as `run` does.
     pub async fn begin(
         group: &Arc<Group>,
-        connection: u64,
+        cancellation: &Arc<Cancellation>,
         session: &Session,
         step: Step,
     ) -> Result<(Self, Answer), Report> {
@@ -90,7 +94,7 @@ impl Transaction {
                 Some(spare) => spare,
                 None => (group.order.begin().await?, None),
             };
-            let mut transaction = Self::new(Arc::clone(group), begun, connection, session.clone());
+            let mut transaction = Self::new(Arc::clone(group), begun, Arc::clone(cancellation), session.clone());
             let is_fresh =
                 async { if let Some(doubt) = doubt { group.order.is_fresh(begun, doubt).await } else { true } };
             match tokio::join!(is_fresh, transaction.answer(step.clone())) {
@@ -101,13 +105,13 @@ impl Transaction {
         }
     }
 
-    fn new(group: Arc<Group>, begun: Begun, connection: u64, session: Session) -> Self {
+    fn new(group: Arc<Group>, begun: Begun, cancellation: Arc<Cancellation>, session: Session) -> Self {
         let candidates = if group.masters() == Masters::All { group.members() } else { Vec::new() };
         let master = group.records().enter(candidates.into_iter(), begun.master, Instant::now());
         group.order.enter(begun.transaction);
         Self {
             begun,
-            connection,
+            cancellation,
             session,
             master,
             done: 0,
@@ -148,6 +152,10 @@ impl Transaction {
             self.commits = self.commits.max(self.group.order.commits());
         }
         for _ in 0..ATTEMPTS_MAX {
+            // Only the statement fails, so a savepoint keeps the transaction.
+            if let Err(error) = self.cancellation.check() {
+                return Ok(Answer { error: Some(error), ..Answer::default() });
+            }
             let reply = match self.resume().await? {
                 Status::Done => {
                     self.ask_master(Wish::Answer, self.script_of(self.done, std::slice::from_ref(&step))).await
@@ -288,15 +296,35 @@ impl Transaction {
     }
 
     async fn ask_master(&mut self, wish: Wish, script: Bytes) -> Reply {
-        self.group.locate(self.connection, Some((self.master, self.begun.transaction)));
         let (is_live, began) = (wish != Wish::Resume, Instant::now());
         let time_max = if is_live { STATEMENT_TIME_MAX + 2 * self.group.order.timeout } else { self.replay_time_max() };
-        let reply = self.group.ask(self.master, self.request(wish, script), time_max).await;
+        let asking = self.group.ask(self.master, self.request(wish, script), time_max);
+        // A replay that is cancelled would give other answers, and so end the transaction.
+        let reply = if is_live { self.cancelling(asking).await } else { asking.await };
         self.commits = self.commits.max(reply.commits);
         if is_live && reply.status() == Status::Done {
             self.busy += began.elapsed();
         }
         reply
+    }
+
+    /// Waits for the master's reply, and meanwhile passes a cancellation on to it.
+    async fn cancelling(&self, asking: impl Future<Output = Reply>) -> Reply {
+        let mut asking = std::pin::pin!(asking);
+        tokio::select! {
+            biased;
+            reply = &mut asking => return reply,
+            _ = self.cancellation.requested() => {}
+        }
+        loop {
+            // This is awaited even after the reply, or it could hit the next statement.
+            let cancel = self.group.ask(self.master, self.request(Wish::Cancel, Bytes::new()), STATEMENT_TIME_MAX);
+            match tokio::join!(timeout(CANCEL_PAUSE, &mut asking), cancel) {
+                (Ok(reply), _) => return reply,
+                (_, silence) if silence.status() == Status::Unfit => return silence,
+                _ => {}
+            }
+        }
     }
 
     async fn count(&mut self, failure: Report) -> Report {
@@ -321,7 +349,6 @@ impl Transaction {
 impl Drop for Transaction {
     fn drop(&mut self) {
         self.group.records().leave(self.master);
-        self.group.locate(self.connection, None);
         self.group.order.leave(self.begun.transaction, self.abort_within);
     }
 }

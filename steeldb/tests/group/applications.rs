@@ -22,6 +22,7 @@ fn applications_meet_what_postgres_gives_them() {
     constraints_hold_between_transactions_that_did_not_wait_for_each_other(&group);
     crate::migrations::migrations_commit_what_postgres_would(&group);
     crate::drivers::drivers_are_told_the_truth(&group);
+    crate::connections::connections_can_be_cancelled_and_are_bounded(&group);
     many_rows_with_one_value_in_an_index_are_deleted_in_one_scan(&group);
     unreleased_savepoints_are_bounded(&group);
     cursors_and_prepared_statements_work(&group);

@@ -24,7 +24,9 @@ impl Driver {
             Self { stream, greeting: String::new(), key: Vec::new(), error: String::new(), last: HashMap::new() };
         let length = (settings.len() as u32 + 9).to_be_bytes();
         driver.stream.write_all(&[&length[..], b"\0\x03\0\0", settings.as_bytes(), b"\0"].concat()).unwrap();
+        driver.stream.set_read_timeout(Some(std::time::Duration::from_secs(60))).unwrap();
         driver.greeting = driver.answers();
+        driver.stream.set_read_timeout(None).unwrap();
         driver
     }
 

@@ -3,6 +3,7 @@
 
 mod advisory;
 mod applications;
+mod connections;
 mod contention;
 mod driver;
 mod drivers;

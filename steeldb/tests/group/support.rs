@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
+use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use replicated_service::{Client, LocalGroup};
@@ -57,6 +58,9 @@ impl Group {
             .split(|it: char| !it.is_ascii_digit())
             .find_map(|it| it.parse::<u32>().ok())
             .filter(|major| *major >= 15)?;
+        // One case fills a proxy with connections, for which the usual 1,024 files are too few.
+        let (files, files_max) = getrlimit(Resource::RLIMIT_NOFILE).unwrap();
+        setrlimit(Resource::RLIMIT_NOFILE, files.max(4096).min(files_max), files_max).unwrap();
         // TMPDIR may be too long for a socket, or closed to the user that runs PostgreSQL.
         let mut group = Self { processes: BTreeMap::new(), programs, work: tempfile::tempdir_in("/tmp").unwrap() };
         fs::set_permissions(&group.work, fs::Permissions::from_mode(0o755)).unwrap();

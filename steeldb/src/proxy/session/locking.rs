@@ -60,7 +60,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
         if self.block.has_begun() {
             return self.send(query).await;
         }
-        let mut aside = Block::new(Arc::clone(&self.group), self.key);
+        let mut aside = Block::new(Arc::clone(&self.group), Arc::clone(&self.cancellation));
         (aside.session, aside.modes.is_read_only) = (self.block.session.clone(), Some(true));
         let own = std::mem::replace(&mut self.block, aside);
         let answer = self.send_alone(query).await;
@@ -81,9 +81,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
                 .extend((!had_it).then(|| Report::new("01000", format!("you don't own a lock of type {mode}"))));
             return Ok(had_it);
         }
-        self.group.set_waiting(self.key, true);
         let taken = self.take(&request, function == Function::Lock).await;
-        self.group.set_waiting(self.key, false);
         self.fresh_locks.extend((taken == Ok(true)).then_some((self.output.len(), request.lock)));
         taken
     }
@@ -134,12 +132,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
     }
 
     fn check_wait(&self, request: &LockRequest, waited: Duration) -> Result<(), Report> {
+        self.cancellation.check()?;
         let is_over = |limit: Option<Duration>| limit.is_some_and(|most| waited >= most);
         // Nothing looks for deadlocks. In one, some connection waits for a row, which has this default too, or has a lock.
         let default = self.block.advisory_locks.holder().map(|_| LOCK_WAIT_MAX);
-        let (code, cause) = if !self.group.is_waiting(self.key) {
-            ("57014", "user request")
-        } else if is_over(request.lock_timeout.or(default)) {
+        let (code, cause) = if is_over(request.lock_timeout.or(default)) {
             ("55P03", "lock timeout")
         } else if is_over(request.statement_timeout) {
             ("57014", "statement timeout")

@@ -1,5 +1,6 @@
 //! The end of a transaction: other replicas confirm its answers and compute its effects, and those are ordered.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -30,7 +31,12 @@ impl Transaction {
             self.abort_within = Some(LINGER);
             return Ok(session);
         }
-        let (endorsement, sources) = self.check(Wish::Endorse).await?;
+        let cancellation = Arc::clone(&self.cancellation);
+        let (endorsement, sources) = tokio::select! {
+            biased;
+            error = cancellation.requested() => return Err(error),
+            agreed = self.check(Wish::Endorse) => agreed?,
+        };
         let Endorsement { error, effects, session, bytes, unchanged, .. } = endorsement.unwrap_or_default();
         if error.is_some() || effects.is_empty() {
             self.abort_within = Some(LINGER);
@@ -40,6 +46,8 @@ impl Transaction {
         let mut effects = Bytes::from(effects.encode_to_vec());
         let (transaction, order) = (self.begun.transaction, self.group.order.clone());
         let outcome = loop {
+            // Once the last part is sent it may be ordered, and a cancellation comes too late.
+            cancellation.check()?;
             let part = Part { transaction, bytes: effects.split_to(effects.len().min(PART_BYTES)), holder };
             if effects.is_empty() {
                 let unknown = |why| Report::new("08007", format!("{why}; the transaction may or may not commit"));
