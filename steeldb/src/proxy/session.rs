@@ -1,6 +1,7 @@
 //! The messages of one connection, in the simple and the extended protocol.
 
 mod locking;
+mod portals;
 mod prepared;
 mod statements;
 
@@ -11,7 +12,8 @@ use std::sync::Arc;
 use bytes::{Buf, Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
-use self::prepared::{Portal, Prepared};
+use self::portals::Portal;
+use self::prepared::Prepared;
 use super::block::Block;
 use super::cancellation::Cancellation;
 use super::cursors::Cursors;
@@ -303,6 +305,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
     }
 
     async fn query(&mut self, sql: &str) -> Result<(), Report> {
+        // A Query takes the place of the unnamed portal.
+        self.portals.remove("");
         let statements = sql::split(sql);
         if statements.is_empty() {
             wire::put(&mut self.output, b'I', &[]);

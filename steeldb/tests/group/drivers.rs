@@ -20,6 +20,9 @@ pub fn drivers_are_told_the_truth(group: &Group) {
     a_failure_gives_one_error(group);
     a_cast_of_an_identifier_is_that_identifier(group);
     a_connection_may_set_the_role_that_it_has(group);
+    a_portal_reads_what_was_there_at_its_bind(group);
+    a_portal_neither_writes_nor_fails_before_its_execute(group);
+    a_portal_goes_with_its_savepoint(group);
     assert_eq!(group.driver().send(b'F', "").answers(), "42501", "large objects");
     group.connect().ok("DROP TABLE d, later; DROP TYPE tagged, tag");
 }
@@ -144,4 +147,38 @@ fn a_cast_of_an_identifier_is_that_identifier(group: &Group) {
     );
     driver.parse(&format!("SELECT typelem::int8 {of_tags}")).send(b'B', &format!("p\0\0{BINARY}")).fetch_one().sync();
     assert!(driver.last[&b'D'].ends_with(&tag.parse::<u64>().unwrap().to_be_bytes()));
+}
+
+fn a_portal_reads_what_was_there_at_its_bind(group: &Group) {
+    let mut driver = group.driver();
+    driver.query("BEGIN; CREATE TABLE bound AS VALUES (1), (2)");
+    assert_eq!(driver.parse("TABLE bound").bind().sync(), "1 2");
+    assert_eq!(driver.query("DELETE FROM bound"), "C");
+    assert_eq!(driver.send(b'D', "Pp\0").fetch_one().fetch_one().sync(), "T D s D C");
+    assert_eq!(driver.query("DROP TABLE bound; COMMIT"), "C C");
+}
+
+fn a_portal_neither_writes_nor_fails_before_its_execute(group: &Group) {
+    let mut driver = group.driver();
+    driver.query("BEGIN; CREATE TABLE bound AS VALUES (0)");
+    driver.query("CREATE FUNCTION put() RETURNS int LANGUAGE sql AS 'INSERT INTO bound VALUES (1) RETURNING 1'");
+    driver.parse("SELECT put()").bind().sync();
+    assert_eq!(driver.query("TABLE bound"), "T D C");
+    assert_eq!(driver.fetch_one().sync(), "D C");
+    assert_eq!(driver.query("TABLE bound"), "T D D C");
+    driver.parse("SELECT 1 / column1 FROM bound").bind().sync();
+    assert_eq!(driver.query("DELETE FROM bound"), "C");
+    assert_eq!(driver.fetch_one().sync(), "22012");
+    assert_eq!(driver.query("ROLLBACK"), "C");
+}
+
+fn a_portal_goes_with_its_savepoint(group: &Group) {
+    let mut driver = group.driver();
+    driver.query("BEGIN; SAVEPOINT a");
+    driver.parse("VALUES (1), (2)").bind().sync();
+    driver.query("RELEASE a; SAVEPOINT b; ROLLBACK TO b");
+    assert_eq!(driver.fetch_one().sync(), "D s", "it is older than that savepoint");
+    assert_eq!(driver.send(b'C', "Pp\0").bind().fetch_one().sync(), "3 2 D s");
+    driver.query("ROLLBACK TO b");
+    assert_eq!(driver.fetch_one().sync(), "34000");
 }

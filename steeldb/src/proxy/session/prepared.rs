@@ -1,4 +1,4 @@
-//! The prepared statements and portals of a connection.
+//! The prepared statements of a connection, and the messages that bind, describe and execute them.
 //!
 //! Replicas parse a statement anew for each run, while a driver goes by what it was told once. So its parameters keep
 //! the types that were described, and a result with other columns is refused.
@@ -9,6 +9,7 @@ use bytes::{Bytes, BytesMut};
 use prost::Message;
 use tokio::io::{AsyncRead, AsyncWrite};
 
+use super::portals::{Portal, Progress, Unfetched};
 use super::{Session, check_held, no_statement, put_tag, text};
 use crate::messages::{Mode, Step};
 use crate::protocol::{Answer, Report};
@@ -22,16 +23,6 @@ pub(super) struct Prepared {
     step: Step,
     /// The columns that the application was last told of.
     told: Option<Bytes>,
-}
-
-pub(super) struct Portal {
-    /// The name of its statement.
-    statement: String,
-    step: Step,
-    /// Those of its statement, unless it is described itself.
-    told: Option<Bytes>,
-    /// Once it has run: the rows that the application has not fetched.
-    answer: Option<Answer>,
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
@@ -48,7 +39,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
     pub(super) fn bind(&mut self, name: String, statement: String, binding: Vec<u8>) -> Result<(), Report> {
         let Prepared { step, told } = self.statement(&statement)?;
         self.check_portals()?;
-        self.portals.insert(name, Portal { statement, step: Step { binding, ..step }, told, answer: None });
+        let (step, savepoints) = (Step { binding, ..step }, self.block.savepoints());
+        self.portals.insert(name, Portal { statement, step, told, savepoints, progress: Progress::Bound });
         self.output.extend_from_slice(BIND_COMPLETE);
         Ok(())
     }
@@ -80,7 +72,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
         });
         let columns = match self.portals.get(name) {
             Some(portal) if is_copy(&portal.step) => None,
-            Some(portal) if is_executed || portal.answer.is_some() => self.answer_of(name).await?.columns.clone(),
+            Some(portal) if is_executed || matches!(portal.progress, Progress::Ran(_)) => {
+                self.answer_of(name).await?.columns.clone()
+            }
             Some(portal) => self.run_bound(described(portal.step.clone())).await?.columns,
             // A cursor is a portal too.
             None => {
@@ -98,8 +92,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
     pub(super) async fn execute(&mut self, name: &str, rows_max: i32) -> Result<(), Report> {
         let answer = self.answer_of(name).await?;
         let wanted = usize::try_from(rows_max).ok().filter(|count| *count > 0).unwrap_or(usize::MAX);
-        let rows: Vec<Bytes> = answer.rows.drain(..wanted.min(answer.rows.len())).collect();
-        let tag = answer.rows.is_empty().then(|| answer.tag.clone());
+        let rows = answer.fetch(wanted);
+        let tag = answer.is_empty().then(|| answer.tag.clone());
         rows.iter().for_each(|row| wire::put(&mut self.output, b'D', &[row]));
         match tag {
             Some(tag) => put_tag(&mut self.output, &tag),
@@ -109,23 +103,31 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
     }
 
     /// Runs the portal, unless it has run.
-    async fn answer_of(&mut self, name: &str) -> Result<&mut Answer, Report> {
+    async fn answer_of(&mut self, name: &str) -> Result<&mut Unfetched, Report> {
         self.check_portals()?;
         let mut portal = self.portals.remove(name).ok_or_else(|| no_portal(name))?;
-        let answer = match portal.answer.take() {
-            Some(answer) => self.block.check_sound().map(|()| answer)?,
-            None => self.run_bound(std::mem::take(&mut portal.step)).await?,
+        let answer = match portal.progress {
+            Progress::Bound | Progress::Deferred => self.run_bound(std::mem::take(&mut portal.step)).await?.into(),
+            Progress::Failed(error) => return self.block.check_sound().and_then(|()| Err(self.error_of_bound(error))),
+            Progress::Ran(answer) => self.block.check_sound().map(|()| answer)?,
         };
         if portal.told.take().zip(answer.columns.as_ref()).is_some_and(|(told, now)| !have_one_shape(&told, now)) {
             return Err(self.changed_result());
         }
-        Ok(self.portals.entry(name.to_owned()).or_insert(portal).answer.insert(answer))
+        portal.progress = Progress::Ran(answer);
+        match &mut self.portals.entry(name.to_owned()).or_insert(portal).progress {
+            Progress::Ran(answer) => Ok(answer),
+            _ => Err(no_portal(name)),
+        }
+    }
+
+    async fn run_bound(&mut self, step: Step) -> Result<Answer, Report> {
+        self.run(step).await.map_err(|error| self.error_of_bound(error))
     }
 
     /// A Bind with a format for each column fails before anything runs if their number has changed.
-    async fn run_bound(&mut self, step: Step) -> Result<Answer, Report> {
-        let is_miscounted = |error: &Report| error.routine() == Some("PortalSetResultFormat");
-        self.run(step).await.map_err(|error| if is_miscounted(&error) { self.changed_result() } else { error })
+    fn error_of_bound(&mut self, error: Report) -> Report {
+        if error.routine() == Some("PortalSetResultFormat") { self.changed_result() } else { error }
     }
 
     /// Drivers know these words as the answer to a Bind, and prepare the statement again.
@@ -149,13 +151,6 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
             .map(|(name, it)| name.len() + it.step.encoded_len() + it.told.as_ref().map_or(0, Bytes::len));
         let preparations = self.preparations.iter().map(|(name, sql)| name.len() + sql.len());
         check_held(prepared.chain(preparations).map(|bytes| bytes + 128).sum(), "prepared statements")
-    }
-
-    fn check_portals(&self) -> Result<(), Report> {
-        let bytes = |portal: &Portal| {
-            portal.statement.len() + portal.step.encoded_len() + portal.answer.as_ref().map_or(0, Answer::encoded_len)
-        };
-        check_held(self.portals.iter().map(|(name, portal)| name.len() + bytes(portal) + 256).sum(), "portals")
     }
 }
 

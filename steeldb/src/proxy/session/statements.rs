@@ -35,11 +35,15 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
         if let Some(local) = local::parse(&statement.sql)? {
             return if is_run { self.run_local(local).await.map(Answer::tagged) } else { Ok(Answer::default()) };
         }
+        let first = sql::first_words(&statement.sql, 2);
+        let first: Vec<&str> = first.iter().map(String::as_str).collect();
+        // A ROLLBACK TO ends the portals that have been bound since the last statement.
+        if is_run && first.first() != Some(&"rollback") {
+            self.run_portals_ahead().await?;
+        }
         if let Some(call) = Call::parse(&statement.sql) {
             return self.run_locking(call, statement).await;
         }
-        let first = sql::first_words(&statement.sql, 2);
-        let first: Vec<&str> = first.iter().map(String::as_str).collect();
         if matches!(first[..], ["fetch" | "move" | "close" | "declare" | "copy" | "prepare", ..]) {
             self.block.check_sound()?;
         }
@@ -83,7 +87,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
             }
             [verb @ ("release" | "rollback"), _] if is_run => {
                 let answer = self.send(statement).await?;
-                self.cursors.on_savepoints(self.block.savepoints(), verb == "rollback");
+                self.on_savepoints(verb == "rollback");
                 return Ok(answer);
             }
             // In a block PostgreSQL refuses it.
