@@ -60,6 +60,8 @@ pub struct Session<S> {
     leaves_ties: bool,
     /// Whether the present statement shares its Query with others.
     is_one_of_several: bool,
+    /// Whether only the end of its batch follows the present message, or the Execute that it announces.
+    ends_batch: bool,
     /// Whether the application has sent data for a COPY, before which a Sync does not count.
     has_copied_in: bool,
     /// Where the output of the present transaction begins.
@@ -89,6 +91,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
             is_repeatable: false,
             leaves_ties: false,
             is_one_of_several: false,
+            ends_batch: false,
             has_copied_in: false,
             unconfirmed: 0,
             fresh_locks: Vec::new(),
@@ -259,6 +262,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
             return Ok(());
         }
         for (at, frame) in frames.iter().enumerate() {
+            let rest = || frames[at..].iter().map(|frame| &frame.kind);
+            self.ends_batch = [&b"Q"[..], b"ES", b"DES"].into_iter().any(|kinds| rest().eq(kinds));
             self.dispatch(frame.clone(), frames.get(at + 1)).await?;
         }
         // A driver that fetches rows in parts expects no error after the last.

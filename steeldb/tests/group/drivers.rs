@@ -3,6 +3,7 @@
 use std::thread::sleep;
 use std::time::Duration;
 
+use crate::driver::Driver;
 use crate::support::Group;
 
 /// The end of a Bind with no parameters, which asks for the binary format.
@@ -23,6 +24,8 @@ pub fn drivers_are_told_the_truth(group: &Group) {
     a_portal_reads_what_was_there_at_its_bind(group);
     a_portal_neither_writes_nor_fails_before_its_execute(group);
     a_portal_goes_with_its_savepoint(group);
+    a_reset_is_rolled_back_with_its_batch(group);
+    a_lock_needs_a_block(group);
     assert_eq!(group.driver().send(b'F', "").answers(), "42501", "large objects");
     group.connect().ok("DROP TABLE d, later; DROP TYPE tagged, tag");
 }
@@ -181,4 +184,27 @@ fn a_portal_goes_with_its_savepoint(group: &Group) {
     assert_eq!(driver.send(b'C', "Pp\0").bind().fetch_one().sync(), "3 2 D s");
     driver.query("ROLLBACK TO b");
     assert_eq!(driver.fetch_one().sync(), "34000");
+}
+
+fn a_reset_is_rolled_back_with_its_batch(group: &Group) {
+    let mut driver = group.driver();
+    let is_set = |driver: &mut Driver| driver.query("SELECT WHERE current_setting('work_mem') = '5MB'") == "T D C";
+    driver.query("SET work_mem = '5MB'");
+    assert_eq!(driver.query("RESET ALL; SELECT 1 / 0"), "C 22012");
+    assert!(is_set(&mut driver));
+    driver.parse("RESET ALL").bind().fetch_one().send(b'C', "Pp\0");
+    assert_eq!(driver.parse("SELECT 1 / 0").bind().fetch_one().sync(), "1 2 C 3 1 2 22012");
+    assert!(is_set(&mut driver));
+    for reset in ["RESET ALL", "RESET ALL; SELECT 1"] {
+        driver.query("SET work_mem = '5MB'");
+        driver.query(reset);
+        assert!(!is_set(&mut driver), "{reset}");
+    }
+}
+
+fn a_lock_needs_a_block(group: &Group) {
+    let mut driver = group.driver();
+    assert_eq!(driver.query("LOCK TABLE d"), "25P01");
+    assert_eq!(driver.parse("LOCK d").describe().bind().fetch_one().sync(), "1 t n 2 25P01");
+    assert_eq!(driver.query("SELECT; LOCK d"), "T D C C");
 }

@@ -80,6 +80,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
             ["savepoint" | "release" | "rollback", ..] if is_run && !self.block.is_explicit() => {
                 return Err(Report::new("25P01", "savepoints can only be used in transaction blocks"));
             }
+            ["lock", _] if is_run && !self.block.is_explicit() && !self.is_one_of_several => {
+                return Err(Report::new("25P01", "LOCK TABLE can only be used in transaction blocks"));
+            }
             ["do", _] if is_run => {
                 if let Some(block) = tolerant::parse(&statement.sql) {
                     return self.run_tolerant(block).await.map(|()| Answer::tagged("DO"));
@@ -150,7 +153,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
             }
             Local::SetTransaction(modes) => (self.set_modes(modes), "SET"),
             Local::SetSession(modes) => (modes.as_defaults(), "SET"),
-            Local::Reset(tag, None) if self.block.is_idle() => {
+            // No rollback would undo this, so nothing that can fail may follow.
+            Local::Reset(tag, None) if !self.is_in_block() && self.ends_batch => {
                 self.block.session.settings.clone_from(&self.startup);
                 (None, tag)
             }
