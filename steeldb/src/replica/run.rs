@@ -89,9 +89,10 @@ impl Run {
             _ = write!(sql, "SET LOCAL steeldb.now_ms = '{}'", open.time_ms);
             catalog = Some(Arc::default());
         } else {
+            // These two outlast the rollback of the connection's last run, which may have been another client's.
             _ = write!(
                 sql,
-                "DISCARD SEQUENCES; SELECT steeldb.set_all({})",
+                "DISCARD SEQUENCES; DEALLOCATE ALL; SELECT steeldb.set_all({})",
                 literal(&settings(dialect, open, session))
             );
         }

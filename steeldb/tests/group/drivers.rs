@@ -24,6 +24,7 @@ pub fn drivers_are_told_the_truth(group: &Group) {
     a_portal_reads_what_was_there_at_its_bind(group);
     a_portal_neither_writes_nor_fails_before_its_execute(group);
     a_portal_goes_with_its_savepoint(group);
+    no_connection_sees_the_prepared_statements_of_another(group);
     a_reset_is_rolled_back_with_its_batch(group);
     a_lock_needs_a_block(group);
     assert_eq!(group.driver().send(b'F', "").answers(), "42501", "large objects");
@@ -184,6 +185,13 @@ fn a_portal_goes_with_its_savepoint(group: &Group) {
     assert_eq!(driver.send(b'C', "Pp\0").bind().fetch_one().sync(), "3 2 D s");
     driver.query("ROLLBACK TO b");
     assert_eq!(driver.fetch_one().sync(), "34000");
+}
+
+fn no_connection_sees_the_prepared_statements_of_another(group: &Group) {
+    let (mut one, mut other) = (group.connect(), group.connect());
+    one.ok("PREPARE private AS SELECT 1");
+    other.ok("DO 'BEGIN ASSERT NOT EXISTS (TABLE pg_prepared_statements); END'");
+    assert_eq!(one.code("SELECT name FROM pg_catalog.pg_prepared_statements"), "0A000", "it would lack its own");
 }
 
 fn a_reset_is_rolled_back_with_its_batch(group: &Group) {

@@ -276,6 +276,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
             &prepare
         };
         let (rows, reads_catalogs) = (sql::rows(meaning).into(), sql::reads_catalogs(meaning));
+        // A replica has a statement only while it runs it.
+        if reads_catalogs
+            && Tokens::new(meaning).any(|token| token.unquoted().eq_ignore_ascii_case("pg_prepared_statements"))
+        {
+            let refusal = Report::unsupported("pg_prepared_statements is not supported");
+            return Err(refusal.with_hint("Let the application remember what it has prepared."));
+        }
         let breaks_ties = !(self.leaves_ties && self.is_repeatable && sql::may_have_ties(meaning));
         Ok(Step { statement, prepare, rows, reads_catalogs, breaks_ties, ..Step::default() })
     }
