@@ -25,6 +25,12 @@ const TEXTS: [u32; 2] = [25, 1043];
 
 const XID: u32 = 28;
 
+/// The types `refcursor` and `refcursor[]`.
+const CURSORS: [u32; 2] = [1790, 2201];
+
+/// PostgreSQL goes on with a number that counts all such cursors since its process has started.
+const UNNAMED_CURSOR: &[u8] = b"<unnamed portal ";
+
 /// The number of the column `tableoid`.
 const TABLE_OID: u16 = -6_i16 as u16;
 
@@ -53,6 +59,20 @@ pub struct Columns {
     translations: Vec<Option<Translation>>,
     /// See [`Answer::local_columns`](crate::protocol::Answer::local_columns).
     pub local: Vec<u32>,
+    /// The places of those that name cursors.
+    cursors: Vec<usize>,
+}
+
+impl Columns {
+    /// Of the body of DataRow.
+    pub fn has_unnamed_cursor(&self, body: &Bytes) -> bool {
+        if self.cursors.is_empty() {
+            return false;
+        }
+        let values = wire::take_values(&mut body.clone()).unwrap_or_default();
+        let mut names = self.cursors.iter().filter_map(|place| values.get(*place)?.as_ref());
+        names.any(|name| name.windows(UNNAMED_CURSOR.len()).any(|part| part == UNNAMED_CURSOR))
+    }
 }
 
 #[derive(Clone, Copy)]
@@ -147,6 +167,7 @@ impl Catalog {
             if reads_catalogs && (kind == XID || (table == STORAGE_COLUMNS.0 && STORAGE_COLUMNS.1.contains(&number))) {
                 columns.local.push(columns.translations.len() as u32);
             }
+            columns.cursors.extend(CURSORS.contains(&kind).then_some(columns.translations.len()));
             let has_oids = reads_catalogs || number == TABLE_OID;
             let is_cast_oid = casts.next().flatten().is_some_and(|name| self.oid_columns.contains(&name));
             columns.translations.push(match is_binary {

@@ -285,6 +285,10 @@ impl Run {
                     format!("a row of an answer has at most {} MiB; ask for it in parts", ROW_BYTES_MAX >> 20);
                 unread.error = Some(Report::new(Failure::OVERSIZED, message));
             }
+            b'D' if self.dialect == Dialect::Current && unread.columns.has_unnamed_cursor(&body) => {
+                let refusal = Report::unsupported("a cursor without a name gets another one at each replica");
+                unread.error = Some(refusal.with_hint("Name the cursor before its OPEN, as in c := 'result'."));
+            }
             b'D' | b'd' => {
                 piece.rows.push(unread.catalog.shown_row(&unread.columns, body));
                 return Ok(bytes);

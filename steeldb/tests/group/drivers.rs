@@ -25,6 +25,7 @@ pub fn drivers_are_told_the_truth(group: &Group) {
     a_portal_neither_writes_nor_fails_before_its_execute(group);
     a_portal_goes_with_its_savepoint(group);
     no_connection_sees_the_prepared_statements_of_another(group);
+    a_cursor_that_a_function_returns_needs_a_name(group);
     a_reset_is_rolled_back_with_its_batch(group);
     a_lock_needs_a_block(group);
     assert_eq!(group.driver().send(b'F', "").answers(), "42501", "large objects");
@@ -192,6 +193,19 @@ fn no_connection_sees_the_prepared_statements_of_another(group: &Group) {
     one.ok("PREPARE private AS SELECT 1");
     other.ok("DO 'BEGIN ASSERT NOT EXISTS (TABLE pg_prepared_statements); END'");
     assert_eq!(one.code("SELECT name FROM pg_catalog.pg_prepared_statements"), "0A000", "it would lack its own");
+}
+
+fn a_cursor_that_a_function_returns_needs_a_name(group: &Group) {
+    let (mut driver, mut psql) = (group.driver(), group.connect());
+    psql.ok("CREATE FUNCTION opened(c refcursor) RETURNS refcursor LANGUAGE plpgsql \
+             AS 'BEGIN OPEN c FOR SELECT 7; RETURN c; END'");
+    for sql in ["SELECT 1, opened(NULL)", "SELECT ARRAY[opened('c'), opened(NULL)]"] {
+        assert_eq!(driver.query(&format!("BEGIN; {sql}")), "C 0A000");
+        assert!(driver.error.contains("Name the cursor"), "{}", driver.error);
+        assert_eq!(driver.query("ROLLBACK"), "C", "the replicas confirm the refusal");
+    }
+    assert_eq!(psql.ok("BEGIN; SELECT opened('c'), '<unnamed portal 1>'; FETCH c; COMMIT"), "c|<unnamed portal 1> 7");
+    psql.ok("DROP FUNCTION opened");
 }
 
 fn a_reset_is_rolled_back_with_its_batch(group: &Group) {
