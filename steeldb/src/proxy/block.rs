@@ -72,11 +72,6 @@ impl Block {
         self.transaction.is_some() || self.doom.is_some()
     }
 
-    /// Whether it has begun, and was not given up.
-    pub const fn has_transaction(&self) -> bool {
-        self.transaction.is_some()
-    }
-
     pub const fn is_idle(&self) -> bool {
         !self.is_explicit && self.transaction.is_none()
     }

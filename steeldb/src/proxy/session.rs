@@ -130,16 +130,18 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
             if is_at_rest {
                 self.cancellation.clear();
             }
-            is_at_rest = matches!(kind, b'Q' | b'S' | b'H' | b'F');
+            // What is left of a COPY that has failed begins no batch.
+            let (is_last, is_left_over) =
+                (matches!(kind, b'Q' | b'S' | b'H' | b'F'), matches!(kind, b'd' | b'c' | b'f'));
+            is_at_rest = is_last || is_at_rest && is_left_over;
             bytes += frame.body.len() + size_of_val(&frame);
-            // What is left of a COPY that has failed.
-            frames.extend((!matches!(kind, b'd' | b'c' | b'f')).then_some(frame));
+            frames.extend((!is_left_over).then_some(frame));
             // Some drivers send the data of a COPY without waiting to be asked.
             if kind == b'E' && self.input.is_empty() {
                 self.read_more().await?;
             }
             let is_copy = kind == b'E' && matches!(self.input.first(), Some(b'd' | b'c'));
-            if is_at_rest || is_copy || (kind == b'E' && bytes > BATCH_BYTES_MAX) || bytes > 2 * MESSAGE_BYTES_MAX {
+            if is_last || is_copy || (kind == b'E' && bytes > BATCH_BYTES_MAX) || bytes > 2 * MESSAGE_BYTES_MAX {
                 self.answer(&frames).await;
                 self.flush().await?;
                 (frames, bytes) = (Vec::new(), 0);

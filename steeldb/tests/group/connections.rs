@@ -30,7 +30,9 @@ fn a_write_that_is_cancelled_before_its_commit_is_sent_does_not_commit(group: &G
     assert_eq!(cancel_without(group, &[3, 4], &mut driver, "INSERT INTO cancelled VALUES (1)"), "57014");
     assert_eq!(driver.query("BEGIN; INSERT INTO cancelled VALUES (2)"), "C C");
     assert_eq!(cancel_without(group, &[3, 4], &mut driver, "COMMIT"), "57014");
-    // One that comes between two statements is for neither.
+    // One that comes between two statements is for neither, also after what is left of a COPY.
+    assert_eq!(driver.send(b'Q', "SELECT\0").send(b'c', "").answers(), "T D C");
+    group.driver();
     driver.cancel(&group.socket());
     group.driver();
     assert_eq!(driver.query("TABLE cancelled"), "T C");

@@ -9,7 +9,7 @@ use bytes::{Bytes, BytesMut};
 use prost::Message;
 use tokio::io::{AsyncRead, AsyncWrite};
 
-use super::portals::{Portal, Progress, Unfetched};
+use super::portals::{Portal, Unfetched};
 use super::{Session, check_held, no_statement, put_tag, text};
 use crate::messages::{Mode, Step};
 use crate::protocol::{Answer, Report};
@@ -40,7 +40,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
         let Prepared { step, told } = self.statement(&statement)?;
         self.check_portals()?;
         let (step, savepoints) = (Step { binding, ..step }, self.block.savepoints());
-        self.portals.insert(name, Portal { statement, step, told, savepoints, progress: Progress::Bound });
+        self.portals.insert(name, Portal { statement, step, told, savepoints, rest: None });
         self.output.extend_from_slice(BIND_COMPLETE);
         Ok(())
     }
@@ -72,9 +72,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
         });
         let columns = match self.portals.get(name) {
             Some(portal) if is_copy(&portal.step) => None,
-            Some(portal) if is_executed || matches!(portal.progress, Progress::Ran(_)) => {
-                self.answer_of(name).await?.columns.clone()
-            }
+            Some(portal) if is_executed || portal.rest.is_some() => self.answer_of(name).await?.columns.clone(),
             Some(portal) => self.run_bound(described(portal.step.clone())).await?.columns,
             // A cursor is a portal too.
             None => {
@@ -106,28 +104,20 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
     async fn answer_of(&mut self, name: &str) -> Result<&mut Unfetched, Report> {
         self.check_portals()?;
         let mut portal = self.portals.remove(name).ok_or_else(|| no_portal(name))?;
-        let answer = match portal.progress {
-            Progress::Bound | Progress::Deferred => self.run_bound(std::mem::take(&mut portal.step)).await?.into(),
-            Progress::Failed(error) => return self.block.check_sound().and_then(|()| Err(self.error_of_bound(error))),
-            Progress::Ran(answer) => self.block.check_sound().map(|()| answer)?,
+        let answer = match portal.rest.take() {
+            Some(answer) => self.block.check_sound().map(|()| answer)?,
+            None => self.run_bound(std::mem::take(&mut portal.step)).await?.into(),
         };
         if portal.told.take().zip(answer.columns.as_ref()).is_some_and(|(told, now)| !have_one_shape(&told, now)) {
             return Err(self.changed_result());
         }
-        portal.progress = Progress::Ran(answer);
-        match &mut self.portals.entry(name.to_owned()).or_insert(portal).progress {
-            Progress::Ran(answer) => Ok(answer),
-            _ => Err(no_portal(name)),
-        }
-    }
-
-    async fn run_bound(&mut self, step: Step) -> Result<Answer, Report> {
-        self.run(step).await.map_err(|error| self.error_of_bound(error))
+        Ok(self.portals.entry(name.to_owned()).or_insert(portal).rest.insert(answer))
     }
 
     /// A Bind with a format for each column fails before anything runs if their number has changed.
-    fn error_of_bound(&mut self, error: Report) -> Report {
-        if error.routine() == Some("PortalSetResultFormat") { self.changed_result() } else { error }
+    async fn run_bound(&mut self, step: Step) -> Result<Answer, Report> {
+        let is_miscounted = |error: &Report| error.routine() == Some("PortalSetResultFormat");
+        self.run(step).await.map_err(|error| if is_miscounted(&error) { self.changed_result() } else { error })
     }
 
     /// Drivers know these words as the answer to a Bind, and prepare the statement again.

@@ -37,10 +37,6 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
         }
         let first = sql::first_words(&statement.sql, 2);
         let first: Vec<&str> = first.iter().map(String::as_str).collect();
-        // A ROLLBACK TO ends the portals that have been bound since the last statement.
-        if is_run && first.first() != Some(&"rollback") {
-            self.run_portals_ahead().await?;
-        }
         if let Some(call) = Call::parse(&statement.sql) {
             return self.run_locking(call, statement).await;
         }
@@ -277,9 +273,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
         };
         let (rows, reads_catalogs) = (sql::rows(meaning).into(), sql::reads_catalogs(meaning));
         // A replica has a statement only while it runs it.
-        if reads_catalogs
-            && Tokens::new(meaning).any(|token| token.unquoted().eq_ignore_ascii_case("pg_prepared_statements"))
-        {
+        if reads_catalogs && Tokens::new(meaning).any(|token| token.name() == "pg_prepared_statements") {
             let refusal = Report::unsupported("pg_prepared_statements is not supported");
             return Err(refusal.with_hint("Let the application remember what it has prepared."));
         }
