@@ -16,6 +16,7 @@ use fabric_channel::Certificate;
 use futures::stream::{Stream, StreamExt};
 use sha2::{Digest as _, Sha256};
 use tokio::time::{Instant, sleep_until};
+use tokio_util::task::AbortOnDropHandle;
 
 use crate::limits::THROTTLED_CLIENTS_MAX;
 
@@ -55,13 +56,13 @@ impl ThrottledAs {
 /// The shares of all clients of a process.
 #[derive(Debug)]
 pub(crate) struct Throttle {
-    clients: Shares,
-    organisations: Shares,
+    clients: Arc<Shares>,
+    organisations: Arc<Shares>,
 }
 
 impl Throttle {
     pub(crate) fn new(throttling: Throttling) -> Self {
-        let shares = || Shares::new(throttling, SECOND);
+        let shares = || Arc::new(Shares::new(throttling, SECOND));
         Self { clients: shares(), organisations: shares() }
     }
 
@@ -125,22 +126,35 @@ impl Shares {
     }
 
     /// Waits until the holder of `key` may send another envelope.
-    async fn pass(&self, key: Key) {
+    async fn pass(self: &Arc<Self>, key: Key) {
         let budget = self.budget_of(key);
-        let mut turn = budget.turn.lock().await;
-        loop {
-            let now = Instant::now();
-            if now >= turn.began + self.period {
-                *turn = Turn { began: now, used: 0 };
-            }
-            // Others may have come or gone in the meantime.
-            if turn.used < self.share() {
-                turn.used += 1;
-                budget.see(now);
-                return;
-            }
-            sleep_until(turn.began + self.period).await;
+        if budget.turn.try_lock().is_ok_and(|mut turn| self.take(&budget, &mut turn)) {
+            return;
         }
+        // A task waits, because a stream whose client takes no answers is not polled, and would keep the turn for ever.
+        let shares = Arc::clone(self);
+        let waiting = tokio::spawn(async move {
+            let mut turn = budget.turn.lock().await;
+            while !shares.take(&budget, &mut turn) {
+                sleep_until(turn.began + shares.period).await;
+            }
+        });
+        drop(AbortOnDropHandle::new(waiting).await);
+    }
+
+    /// Counts an envelope, unless the share of this period is used up.
+    fn take(&self, budget: &Budget, turn: &mut Turn) -> bool {
+        let now = Instant::now();
+        if now >= turn.began + self.period {
+            *turn = Turn { began: now, used: 0 };
+        }
+        // Others may have come or gone in the meantime.
+        let has_room = turn.used < self.share();
+        if has_room {
+            turn.used += 1;
+            budget.see(now);
+        }
+        has_room
     }
 
     /// At least one, so that every client makes progress.
@@ -201,7 +215,7 @@ mod tests {
         Arc::new(Shares::new(Throttling { rate, inactivity_timeout }, PERIOD))
     }
 
-    async fn pass(shares: &Shares, key: Key, times: usize) -> Duration {
+    async fn pass(shares: &Arc<Shares>, key: Key, times: usize) -> Duration {
         let since = Instant::now();
         for _ in 0..times {
             shares.pass(key).await;
@@ -261,5 +275,14 @@ mod tests {
         assert!(shares.known().budgets.len() <= THROTTLED_CLIENTS_MAX + 1);
         assert_eq!(shares.share(), 1);
         assert!(pass(&shares, ALICE, 1).await < PERIOD * 2);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_stream_that_is_no_longer_polled_keeps_the_turn_from_nobody() {
+        let shares = shares(1, Duration::from_secs(60));
+        pass(&shares, ALICE, 1).await;
+        let mut stalled = std::pin::pin!(shares.pass(ALICE));
+        assert!(futures::poll!(&mut stalled).is_pending());
+        tokio::time::timeout(PERIOD * 3, shares.pass(ALICE)).await.unwrap();
     }
 }
