@@ -119,9 +119,11 @@ pub const UPDATE_OVERHEAD_BYTES: usize = 64 * 1024;
 /// How long an update is tracked after it was taken.
 pub const UPDATE_TRACKED_MAX: Duration = Duration::from_secs(10 * 60);
 
-/// How often an update that was overtaken is offered to nodes that are out of reach, and how long after each time.
+#[doc(hidden)]
+#[deprecated(since = "0.3.0", note = "an update is offered for as long as it is tracked")]
 pub const UPDATE_ATTEMPTS_MAX: usize = 60;
-/// See [`UPDATE_ATTEMPTS_MAX`].
+
+/// The pause between offers of an update that was overtaken, while the nodes are out of reach.
 pub const UPDATE_RETRY_AFTER: Duration = Duration::from_secs(1);
 
 /// How long a new connection may stay silent before its HTTP/2 preface; Fabric's connection timeout.

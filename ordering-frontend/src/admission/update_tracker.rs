@@ -26,9 +26,7 @@ use crate::admission::config_update::{WrappedUpdate, wrap_update_at};
 use crate::admission::order::{Submit, SubmitError};
 use crate::admission::{Refusal, Signer};
 use crate::channels::{Channel, ChannelState};
-use crate::limits::{
-    UPDATE_ATTEMPTS_MAX, UPDATE_OVERHEAD_BYTES, UPDATE_RETRY_AFTER, UPDATE_TRACKED_MAX, UPDATES_BYTES_MAX,
-};
+use crate::limits::{UPDATE_OVERHEAD_BYTES, UPDATE_RETRY_AFTER, UPDATE_TRACKED_MAX, UPDATES_BYTES_MAX};
 
 /// Submits wrapped updates and tracks them. Clones share the bound.
 #[derive(Clone)]
@@ -129,11 +127,12 @@ impl Tracked {
             let from = self.update.sequence;
             tokio::select! {
                 moved = sequences.wait_for(|sequence| *sequence > from) => if moved.is_err() { return },
-                _ = states.wait_for(|state| *state == ChannelState::Closed) => return,
+                _ = states.wait_for(|state| *state == ChannelState::Closed) => {}
                 () = tokio::time::sleep_until(self.until) => return self.give_up("it has not come into force"),
             }
             self = match self.look_again().await {
                 Some((_, Fate::InForce)) | None => return,
+                Some((tracked, _)) if tracked.is_closed() => return tracked.give_up(CLOSED),
                 Some((tracked, Fate::Refused(refusal))) => return tracked.give_up(&refusal.info),
                 Some((tracked, Fate::Postponed(refusal))) => {
                     tokio::time::sleep(UPDATE_RETRY_AFTER).await;
@@ -170,17 +169,20 @@ impl Tracked {
         looking.await.ok()
     }
 
-    /// Retries, so that a short outage of the nodes does not drop an acknowledged update.
+    /// Retries, so that an outage of the nodes does not drop an acknowledged update.
     async fn submit_again(&self) -> Result<(), SubmitError> {
-        let mut attempt = 1;
         loop {
             match self.submit().await {
-                Err(error) if attempt == UPDATE_ATTEMPTS_MAX => return Err(error),
-                Err(_) => tokio::time::sleep(UPDATE_RETRY_AFTER).await,
-                Ok(()) => return Ok(()),
+                Err(_) if Instant::now() < self.until && !self.is_closed() => {
+                    tokio::time::sleep(UPDATE_RETRY_AFTER).await;
+                }
+                submitted => return submitted,
             }
-            attempt += 1;
         }
+    }
+
+    fn is_closed(&self) -> bool {
+        self.channel.state() == ChannelState::Closed
     }
 
     fn say_again(&self) {
@@ -242,6 +244,8 @@ fn config_content(block: &Block) -> Option<ConfigContent> {
     let envelope = Envelope::decode(block.entries().first()?.clone()).ok()?;
     ConfigContent::outline(envelope.data()).ok()
 }
+
+const CLOSED: &str = "this process has left the channel before it saw the update in force: check whether it is";
 
 const LEDGER_CHECKED_AFTER: Duration = Duration::from_millis(50);
 

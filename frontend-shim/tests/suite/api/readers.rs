@@ -16,7 +16,7 @@ use fabric_proto::orderer::consensus_type::State;
 use fabric_proto::orderer::{ConsensusType, SeekInfo};
 use frontend_shim::admission::authentication::{Authentication, Clock};
 use frontend_shim::api::client::AtomicBroadcastClient;
-use frontend_shim::channels::Channel;
+use frontend_shim::channels::{Channel, Outage};
 use frontend_shim::identity::signing::SigningIdentity;
 use prost::Message;
 
@@ -163,15 +163,22 @@ async fn blocks_wait_for_the_configuration_that_governs_them() {
 }
 
 #[tokio::test]
-async fn a_stream_that_waits_for_a_configuration_ends_with_its_channel() {
-    let server = Server::new(5, Arc::new(Accepting));
-    let client = server.tcp_client().await;
-    append(&server, 5, config_envelope(next_config(&server.channel, without_org1).bundle().tree()));
-    let mut stream = seek_as(&client, &orderer(), &seek("5", "5")).await;
-    server.wait_for_requests(1).await;
-    assert_eq!(stream.next(SILENCE).await, Said::Nothing);
-    server.channels.remove(server.channel.id()).unwrap();
-    assert_eq!(stream.next(TIMEOUT).await, Said::Status(Status::ServiceUnavailable));
+async fn a_stream_that_waits_for_a_configuration_ends_when_its_channel_is_removed_or_stalls() {
+    for is_removed in [true, false] {
+        let server = Server::new(5, Arc::new(Accepting));
+        let client = server.tcp_client().await;
+        append(&server, 5, config_envelope(next_config(&server.channel, without_org1).bundle().tree()));
+        let reader = if is_removed { orderer() } else { writer() };
+        let mut stream = seek_as(&client, &reader, &seek("5", "5")).await;
+        server.wait_for_requests(1).await;
+        assert_eq!(stream.next(SILENCE).await, Said::Nothing);
+        if is_removed {
+            server.channels.remove(server.channel.id()).unwrap();
+        } else {
+            server.channel.set_outage(Outage::Stalled, true);
+        }
+        assert_eq!(stream.next(TIMEOUT).await, Said::Status(Status::ServiceUnavailable));
+    }
 }
 
 #[tokio::test]

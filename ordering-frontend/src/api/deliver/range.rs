@@ -209,7 +209,7 @@ impl BlockRange {
     async fn wait_for_sequence(&mut self, sequence: u64) -> Result<(), Status> {
         let mut sequences = self.channel.watch_sequence();
         while *sequences.borrow_and_update() < sequence {
-            if !self.is_served() {
+            if !self.is_served() || !self.tolerance.may_wait(&self.channel) {
                 return Err(Status::ServiceUnavailable);
             }
             let is_open = tokio::select! {
