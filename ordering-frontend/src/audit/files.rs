@@ -39,24 +39,26 @@ impl Files {
         self.open().map(drop)
     }
 
-    /// Moves lines into the files. After an error, those that were not written are left.
+    /// Moves lines into the files. After an error, those that were not written and synced are left.
     pub(super) fn append(&self, lines: &mut VecDeque<String>) -> io::Result<()> {
-        let (mut file, mut bytes) = self.open()?;
-        while let Some(line) = lines.front() {
-            if bytes > 0 && bytes + line.len() as u64 > self.file_bytes_max {
-                self.sync(&file)?;
-                self.rotate()?;
-                (file, bytes) = self.open()?;
+        loop {
+            let (mut file, bytes) = self.open()?;
+            let mut end = bytes;
+            let fits = |line: &&String| {
+                let is_first = end == 0;
+                end += line.len() as u64;
+                is_first || end <= self.file_bytes_max
+            };
+            let count = lines.iter().take_while(fits).count();
+            let written = lines.iter().take(count).try_for_each(|line| file.write_all(line.as_bytes()));
+            // A full disk may have taken a part of a line, and a second sync would not save what the first has lost.
+            written.and_then(|()| self.sync(&file)).inspect_err(|_| drop(file.set_len(bytes)))?;
+            lines.drain(..count);
+            if lines.is_empty() {
+                return Ok(());
             }
-            if let Err(error) = file.write_all(line.as_bytes()) {
-                // A full disk may have taken a part of the line.
-                drop(file.set_len(bytes));
-                return Err(error);
-            }
-            bytes += line.len() as u64;
-            lines.pop_front();
+            self.rotate()?;
         }
-        self.sync(&file)
     }
 
     /// The newest file with its length. A line that a crash has torn is ended, so that it spoils no other.

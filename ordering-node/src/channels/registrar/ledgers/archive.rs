@@ -74,6 +74,9 @@ fn write_blocks(ledger: &Ledger, numbers: &(impl Iterator<Item = u64> + Clone), 
     if let Some(space) = DiskSpace::of(dir) {
         check_space(ledger, numbers.clone(), dir, &space)?;
     }
+    if let Ok(found) = nix::sys::statvfs::statvfs(dir) {
+        check_inodes(numbers.clone(), dir, found.files_available(), found.files())?;
+    }
     let mut unsynced = Vec::new();
     for number in numbers.clone() {
         let block = read(ledger, number)?;
@@ -81,10 +84,29 @@ fn write_blocks(ledger: &Ledger, numbers: &(impl Iterator<Item = u64> + Clone), 
         write_block(&block, &path).with_context(|| format!("cannot write {}", path.display()))?;
         unsynced.push(path);
         if unsynced.len() == SYNCED_AT_ONCE {
-            unsynced.drain(..).try_for_each(|path| sync(&path))?;
+            unsynced.drain(..).try_for_each(|path| sync_block(&path))?;
         }
     }
-    unsynced.iter().map(PathBuf::as_path).chain(dir.ancestors().take(existing + 1)).try_for_each(sync)
+    unsynced.iter().try_for_each(|path| sync_block(path))?;
+    dir.ancestors().take(existing + 1).try_for_each(sync)
+}
+
+/// After a failed sync the cache still gives the bytes that the disk lacks, and the next sync succeeds. So the file must
+/// be written anew.
+fn sync_block(path: &Path) -> anyhow::Result<()> {
+    sync(path).inspect_err(|_| drop(fs::remove_file(path)))
+}
+
+/// Small blocks use up the inodes before the bytes. A file system that has no fixed number of them reports none.
+fn check_inodes(numbers: impl Iterator<Item = u64>, dir: &Path, free: u64, total: u64) -> anyhow::Result<()> {
+    let room = usize::try_from(free.saturating_sub(RESERVE_INODES_MAX.min(total / 10))).unwrap_or(usize::MAX);
+    match numbers.filter(|number| total > 0 && !file_of(dir, *number).exists()).nth(room) {
+        None => Ok(()),
+        Some(number) => anyhow::bail!(
+            "the disk with {} has inodes only for the blocks below {number}, because each block takes a file",
+            dir.display()
+        ),
+    }
 }
 
 /// The disk may be the node's own, and no channel is ordered once that is full.
@@ -147,6 +169,7 @@ const SYNCED_AT_ONCE: usize = 256;
 
 /// What an archive leaves free: twice the space below which a node refuses envelopes.
 const RESERVE_BYTES_MAX: u64 = 1 << 30;
+const RESERVE_INODES_MAX: u64 = 100_000;
 
 /// Common file systems give space in such units.
 const FILE_UNIT_BYTES: u64 = 4096;
@@ -182,6 +205,26 @@ mod tests {
         write(&ledger, 3, folder.path()).unwrap();
         let error = check(RESERVE_BYTES_MAX).unwrap_err().to_string();
         assert!(error.contains("space only for the blocks below 3"), "{error}");
+    }
+
+    #[test]
+    fn an_archive_that_would_use_up_the_inodes_is_refused() {
+        let folder = tempfile::tempdir().unwrap();
+        let check = |free, total| check_inodes(0..4, folder.path(), free, total);
+        check(14, 100).and(check(0, 0)).unwrap();
+        assert!(check(13, 100).unwrap_err().to_string().contains("inodes only for the blocks below 3"));
+    }
+
+    #[test]
+    fn a_block_whose_sync_has_failed_is_written_anew() {
+        let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
+        let (ledger, file) = (world.ledger(), file_of(folder.path(), 1));
+        world.grow(&ledger, 3, 3);
+        // It takes every write, and no sync.
+        std::os::unix::fs::symlink("/dev/null", &file).unwrap();
+        assert!(write(&ledger, 2, folder.path()).unwrap_err().to_string().starts_with("cannot sync"));
+        write(&ledger, 2, folder.path()).unwrap();
+        assert_eq!(fs::read(&file).unwrap(), ledger.read(1).unwrap().unwrap().encoded());
     }
 
     #[test]
