@@ -81,6 +81,8 @@ pub struct Ledger {
     first: AtomicU64,
     /// That of the index, likewise.
     tip: Mutex<Option<Tip>>,
+    /// That of the last pruning. It has its own lock, so that a report waits for no disk.
+    statement: Mutex<Option<Bytes>>,
     cache: Mutex<Cache>,
     heights: watch::Sender<Heights>,
     certified: watch::Sender<u64>,
@@ -101,8 +103,6 @@ struct State {
     index: Index,
     backlog: Option<Backlog>,
     spool: Spool,
-    /// The statement of the last pruning.
-    statement: Option<Bytes>,
 }
 
 /// The heights of a ledger. They count blocks, so the newest block's number is one less.
@@ -153,7 +153,8 @@ impl Ledger {
             swept: Mutex::new(files.first_segment()),
             first: AtomicU64::new(index.first()),
             tip: Mutex::new(index.tip()),
-            state: Mutex::new(State { files, index, backlog: None, spool, statement }),
+            state: Mutex::new(State { files, index, backlog: None, spool }),
+            statement: Mutex::new(statement),
             syncing: Mutex::default(),
             cache: Mutex::new(Cache::new(options.cache_bytes_max)),
             heights: watch::Sender::new(heights),
@@ -283,7 +284,8 @@ impl Ledger {
     #[doc(hidden)]
     #[must_use]
     pub fn has_failed_sync(&self) -> bool {
-        self.state().files.refuse_after_failure().is_err()
+        let files = &self.state().files;
+        !files.is_retired && files.refuse_after_failure().is_err()
     }
 
     /// Makes everything durable, and begins a new segment. The next start then reads summaries and no block.

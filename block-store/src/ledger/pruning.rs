@@ -65,7 +65,7 @@ impl Ledger {
     /// The statement that was given with the last pruning.
     #[must_use]
     pub fn statement(&self) -> Option<Bytes> {
-        self.state().statement.clone()
+        self.statement.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Bytes of the segment files.
@@ -141,7 +141,7 @@ impl Ledger {
         base::commit(&*disk).map_err(LedgerError::from)?;
         state.files.rebase(new.file, first_segment);
         state.index.rebase(new.last, new.kept);
-        state.statement = Some(new.statement);
+        *self.statement.lock().unwrap_or_else(PoisonError::into_inner) = Some(new.statement);
         self.first.store(first, Ordering::Release);
         self.cache().forget_below(first);
         let mut flaws = self.flaws();

@@ -178,7 +178,7 @@ impl Parts {
         spawn(serving::sample_chains(weak()));
         spawn(renewal::watch(weak()));
         faults.spawn_vital("registrar", performer::tick(weak(), life.rest_time));
-        spawn(ledgers::watch(weak(), life));
+        faults.spawn_vital("upkeep", ledgers::watch(weak(), life, faults.clone()));
         Ok(Registrar(inner))
     }
 }

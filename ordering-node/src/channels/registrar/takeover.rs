@@ -23,7 +23,7 @@ use fabric_channel::consenter_set;
 use fabric_channel::join_block::JoinBlockError;
 use fabric_proto::ChannelId;
 use mod_smart::GroupId;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::Inner;
 use super::migration::export;
@@ -129,17 +129,17 @@ pub(super) async fn ask_to_go_on(inner: Weak<Inner>, id: ChannelId, group: Group
         Asking { id, group, channel, began: Instant::now(), wait: Wait::default(), asked: None, said: None };
     let mut open = asking.channel.open.subscribe();
     loop {
-        if let Some(inner) = inner.upgrade()
+        if let Some(inner) = inner.upgrade().filter(|_| !*open.borrow())
             && let Err(error) = asking.turn(&inner).await
         {
             tracing::error!(channel = %asking.id, error = format!("{error:#}"), "cannot ask the group to go on with the channel");
         }
         if let Ok(is_open) = timeout(TURN_INTERVAL, open.wait_for(|open| *open)).await.map(|open| open.is_ok()) {
             let Some(inner) = inner.upgrade().filter(|_| is_open) else { return };
-            if let Err(error) = asking.is_open(&inner).await {
-                tracing::error!(channel = %asking.id, error = format!("{error:#}"), "cannot note that the channel goes on");
-            }
-            return;
+            let Err(error) = asking.is_open(&inner).await else { return };
+            tracing::error!(channel = %asking.id, error = format!("{error:#}"), "cannot note that the channel goes on");
+            drop(inner);
+            sleep(PROGRESS_INTERVAL).await;
         }
     }
 }

@@ -1,5 +1,5 @@
-//! Watches the ledgers: one may be damaged, be above its bound, or wait for a block that the others have pruned. The
-//! journals and checkpoints are scrubbed here too.
+//! Watches the ledgers: one may be damaged, be above its bound, wait for a block that the others have pruned, or be
+//! synced by nobody else. The journals and checkpoints are scrubbed here too.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -13,11 +13,12 @@ use tokio_util::task::AbortOnDropHandle;
 use super::{fast_forward, repair};
 use crate::channels::registrar::Inner;
 use crate::config::GroupLife;
+use crate::fault::{Fault, Faults};
 use crate::tasks::{spawn, spawn_blocking};
 
 /// Runs for as long as the registrar lives.
-pub(in crate::channels::registrar) async fn watch(registrar: Weak<Inner>, life: GroupLife) {
-    let (mut starting, mut pruning, mut repairing) = (Tasks::default(), Tasks::default(), Tasks::default());
+pub(in crate::channels::registrar) async fn watch(registrar: Weak<Inner>, life: GroupLife, faults: Faults) {
+    let [mut starting, mut pruning, mut repairing, mut syncing] = <[Tasks; 4]>::default();
     let (bytes_max, scrubbed) = (life.ledger_bytes_max, registrar.clone());
     let ledgers =
         move || scrubbed.upgrade().iter().flat_map(|inner| inner.open_ledgers.all().clone().into_values()).collect();
@@ -31,6 +32,9 @@ pub(in crate::channels::registrar) async fn watch(registrar: Weak<Inner>, life: 
             repairing.begin(id, repair::run(registrar.clone(), id.clone(), Arc::downgrade(ledger)));
         }
         for (id, ledger) in inner.ledgers() {
+            if inner.channels.find(id.as_str()).is_none() {
+                syncing.begin(&id, sync(id.clone(), Arc::clone(&ledger), faults.clone()));
+            }
             if let Some(want) = inner.want(&id) {
                 starting.begin(&id, fast_forward::look(registrar.clone(), id.clone(), want, bytes_max.is_none()));
             }
@@ -38,6 +42,15 @@ pub(in crate::channels::registrar) async fn watch(registrar: Weak<Inner>, life: 
                 pruning.begin(&id, keep_bound(registrar.clone(), id.clone(), Arc::downgrade(&ledger), bytes_max));
             }
         }
+    }
+}
+
+/// For a channel that is not served. Without it, no full segment would get its summary.
+async fn sync(channel: ChannelId, ledger: Arc<Ledger>, faults: Faults) {
+    // A follower outlasts any other error, such as a full disk.
+    let syncing = spawn_blocking(move || ledger.sync().err().filter(|_| ledger.has_failed_sync()));
+    if let Ok(Some(error)) = syncing.await {
+        faults.report(Fault::Unsynced { channel, error: error.into() });
     }
 }
 
@@ -80,14 +93,24 @@ impl Tasks {
 async fn keep_bound(registrar: Weak<Inner>, id: ChannelId, ledger: Weak<Ledger>, bytes_max: u64) {
     for attempt in 1_u64.. {
         let began = Instant::now();
-        let (Some(inner), Some(ledger)) = (registrar.upgrade(), ledger.upgrade()) else { return };
-        let Err(error) = inner.prune_to(&id, &ledger, bytes_max).await else { return };
+        let (Some(inner), Some(open)) = (registrar.upgrade(), ledger.upgrade()) else { return };
+        let Err(error) = inner.prune_to(&id, &open, bytes_max).await else { return };
         if attempt.is_power_of_two() {
-            tracing::warn!(channel = %id, mib = ledger.bytes() >> 20, why = format!("{error:#}"),
+            tracing::warn!(channel = %id, mib = open.bytes() >> 20, why = format!("{error:#}"),
                 "the ledger is larger than BFT.Ordering.LedgerMiBMax allows");
         }
-        drop((inner, ledger));
-        sleep(INTERVAL.max(began.elapsed() * PAUSE_FACTOR)).await;
+        drop((inner, open));
+        pause_after(began.elapsed(), || ledger.upgrade().map(|ledger| ledger.bytes())).await;
+    }
+}
+
+/// An attempt reads many blocks, so the pause is long. It ends when the ledger has grown by an eighth, which makes the
+/// next attempt worth its cost.
+async fn pause_after(attempt: Duration, bytes: impl Fn() -> Option<u64>) {
+    let (until, enough) = (Instant::now() + attempt * PAUSE_FACTOR, bytes().map(|bytes| bytes + bytes / 8));
+    sleep(INTERVAL).await;
+    while Instant::now() < until && bytes().is_some_and(|bytes| Some(bytes) < enough) {
+        sleep(INTERVAL).await;
     }
 }
 
@@ -95,5 +118,18 @@ const INTERVAL: Duration = Duration::from_secs(2);
 
 const GROUP_ROUND_PAUSE: Duration = Duration::from_secs(10);
 
-/// An attempt reads many blocks. If it is in vain, the pause after it is so many times as long.
 const PAUSE_FACTOR: u32 = 100;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_ledger_above_its_bound_is_pruned_again_as_soon_as_it_has_grown() {
+        for (bytes_per_second, seconds) in [(0, 2000), (10, 10)] {
+            let began = Instant::now();
+            pause_after(Duration::from_secs(20), || Some(800 + bytes_per_second * began.elapsed().as_secs())).await;
+            assert_eq!(began.elapsed().as_secs(), seconds);
+        }
+    }
+}
