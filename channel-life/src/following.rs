@@ -9,6 +9,8 @@ use std::time::Duration;
 
 use fabric_proto::block::Tip;
 
+use crate::serving::Sources;
+
 /// The turns of a follower's sources, which are known by their names.
 #[derive(Clone, Debug)]
 pub struct Turns {
@@ -26,7 +28,9 @@ pub struct Turns {
     /// The source of the newest block.
     newest_from: Option<String>,
     wait: Wait,
-    /// How often the timeout of onboarding has doubled, because blocks are large or links slow.
+    /// The newest block that the sources have shown.
+    newest: u64,
+    /// How often the timeout for a block that exists has doubled, because blocks are large or links slow.
     doublings: u32,
 }
 
@@ -83,7 +87,19 @@ impl Turns {
     #[must_use]
     pub fn new(join: Tip, faults: usize, attempt: usize, next: u64) -> Self {
         let (unfitting, newest_from, wait) = Default::default();
-        Self { join, faults, attempt, taken: 0, next, pause: PAUSE_MIN, unfitting, newest_from, wait, doublings: 0 }
+        Self {
+            join,
+            faults,
+            attempt,
+            taken: 0,
+            next,
+            pause: PAUSE_MIN,
+            unfitting,
+            newest_from,
+            wait,
+            newest: 0,
+            doublings: 0,
+        }
     }
 
     /// Whose turn it is.
@@ -95,7 +111,11 @@ impl Turns {
     /// How long to wait for this block.
     #[must_use]
     pub const fn timeout(&self, number: u64) -> Duration {
-        if number <= self.join.number { BLOCK_WAIT_MAX.saturating_mul(1 << self.doublings) } else { QUIET_MAX }
+        if number <= self.join.number {
+            return BLOCK_WAIT_MAX.saturating_mul(1 << self.doublings);
+        }
+        let doublings = if self.doublings < LATER_DOUBLINGS_MAX { self.doublings } else { LATER_DOUBLINGS_MAX };
+        if number <= self.newest { QUIET_MAX.saturating_mul(1 << doublings) } else { QUIET_MAX }
     }
 
     /// Whether a turn that has lasted so long ends. Blocks do not prolong it, or a source could give them one by one.
@@ -108,6 +128,13 @@ impl Turns {
     #[must_use]
     pub fn is_other_join_block(&self, block: Tip) -> bool {
         block.number == self.join.number && block != self.join
+    }
+
+    /// The sources have answered so when they were asked for their newest block.
+    pub const fn on_sources(&mut self, sources: Sources) {
+        if let Sources::Have(number) = sources {
+            self.newest = number;
+        }
     }
 
     /// The ledger begins at this later block now.
@@ -125,7 +152,11 @@ impl Turns {
         let has_advanced = std::mem::replace(&mut self.next, next) < next;
         if has_advanced {
             (self.wait, self.newest_from) = (Wait::default(), Some(source.to_owned()));
-            self.doublings = self.doublings.saturating_sub(1);
+            self.doublings = match next {
+                _ if next <= self.join.number => self.doublings.saturating_sub(1),
+                _ if next <= self.newest => self.doublings,
+                _ => 0,
+            };
         }
         self.taken += 1;
         match end {
@@ -150,7 +181,7 @@ impl Turns {
             End::Unfit | End::Failed => {}
         }
         self.wait.turns += 1;
-        self.wait.has_timed_out |= end == End::Silent && !has_advanced;
+        self.wait.has_timed_out |= end == End::Silent && !has_advanced && next <= self.newest.max(self.join.number);
         let ends_round = !has_advanced && self.wait.turns.is_multiple_of(sources.max(1));
         // Only when no source was in time, or a faulty one could buy time to withhold blocks.
         if ends_round && std::mem::take(&mut self.wait.has_timed_out) {
@@ -191,6 +222,9 @@ const QUIET_MAX: Duration = Duration::from_secs(15);
 
 /// Enough for the largest block at 100 kB/s.
 const DOUBLINGS_MAX: u32 = 7;
+
+/// After the join block, clients may wait for the follower. So no source holds it for more than a minute.
+const LATER_DOUBLINGS_MAX: u32 = 2;
 
 /// Each turn costs a connection, and the blocks that were in flight.
 const TURN: Duration = Duration::from_secs(15);
@@ -251,6 +285,25 @@ mod tests {
         assert_eq!([round(), round()], [[10, 10, 10, 20], [20, 20, 20, 40]]);
         assert_eq!([2, 3, 4].map(|next| after("a", next, End::Over)), [20, 10, 10]);
         assert_eq!([6; 9].map(|next| after("a", next, End::Silent)), [15; 9], "a quiet channel is no reason");
+    }
+
+    #[test]
+    fn a_follower_gives_up_to_a_minute_to_blocks_that_the_sources_have_shown() {
+        let mut turns = turns(6);
+        let round = |turns: &mut Turns| {
+            for source in ["a", "b", "c", "d"] {
+                turns.on_end((source, 4), 6, End::Silent);
+            }
+            turns.timeout(6).as_secs()
+        };
+        assert_eq!([(); 3].map(|()| round(&mut turns)), [15; 3]);
+        turns.on_sources(Sources::Have(7));
+        assert_eq!([(); 3].map(|()| round(&mut turns)), [30, 60, 60]);
+        turns.on_end(("a", 4), 7, End::Over);
+        assert_eq!([7, 8].map(|number| turns.timeout(number).as_secs()), [60, 15]);
+        turns.on_end(("b", 4), 8, End::Over);
+        turns.on_sources(Sources::Have(8));
+        assert_eq!(turns.timeout(8), QUIET_MAX, "it had caught up");
     }
 
     #[test]

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use channel_life::following::{End, Next, Turns};
 use channel_life::life::{Event, Failure, Role, Why};
+use channel_life::serving::Sources;
 use fabric_proto::ChannelId;
 use mod_smart::Time;
 
@@ -45,6 +46,8 @@ impl World {
             follower.next = first;
             follower.turns.on_fast_forward(first);
         }
+        let tips = sources.iter().filter_map(|source| self.served(*source, id)?.next.checked_sub(1));
+        follower.turns.on_sources(Sources::of(tips.collect(), follower.join.era.group.view().f()));
         let source = *follower.turns.source(&sources)?;
         if let Some(end) = self.pull(place, source, &mut follower) {
             self.note(|| format!("{place} {id}: the turn of {source} ends before block {}: {end:?}", follower.next));

@@ -234,6 +234,7 @@ impl Follower {
                 return Ok(Outcome::Onboarded);
             }
             let sources = self.sources(&mut position, avoids_endpoints).await?;
+            turns.on_sources(self.progress.sources());
             let Some((source, last)) = turns.source(&sources) else {
                 anyhow::bail!("the configuration of the channel names no orderer that blocks could be had from");
             };

@@ -148,7 +148,7 @@ async fn follows(blocks: &mut DeliverClient, known: &VerifiedChain, last: &Block
 
 /// The block of a range of one.
 pub(super) async fn the_one(blocks: &mut DeliverClient) -> anyhow::Result<Block> {
-    let block = timeout(ANSWER_TIMEOUT, blocks.next()).await??.context("no block")?;
+    let block = timeout(BLOCK_TIMEOUT, blocks.next()).await??.context("no block")?;
     anyhow::ensure!(timeout(ANSWER_TIMEOUT, blocks.next()).await??.is_none(), "more than was asked for");
     Ok(block)
 }
@@ -156,8 +156,9 @@ pub(super) async fn the_one(blocks: &mut DeliverClient) -> anyhow::Result<Block>
 /// The interval of looking whether the group is at work.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
-/// How long an orderer may take for a block.
+/// How long an orderer may take for a header, and for a whole block (docs/wide-area.md).
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
+const BLOCK_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How long all of them may take together.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(600);

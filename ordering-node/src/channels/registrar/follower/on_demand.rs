@@ -8,13 +8,14 @@ use std::time::Duration;
 
 use block_store::certificate::{CertificateVerifier, Seats};
 use block_store::group::ordering_group_after;
+use channel_life::serving::Sources;
 use fabric_channel::ChannelConfig;
 use fabric_proto::common::Block;
 use fabric_proto::metadata::parse_signatures_slot;
 use futures::future::join_all;
 use replica_host::settings::GroupSettings;
 
-use super::{Follower, newest_of};
+use super::{Follower, faults, newest_of};
 use crate::channels::registrar::sources::Source;
 
 /// Verifies the certificates of pulled blocks.
@@ -70,9 +71,11 @@ impl Follower {
                 Some(error) => format!("no orderer offers block {next} ({error})"),
                 None => format!("no orderer offers block {next}"),
             };
+            let shown = Sources::of(answers.iter().flatten().copied().collect(), faults(&config));
             let offers = sources.into_iter().zip(answers.into_iter().map(Result::ok));
             let offers: Vec<_> = offers.filter(|(_, newest)| *newest >= Some(next)).collect();
             if !offers.is_empty() {
+                progress.sources.send_replace(shown);
                 return offers;
             }
             progress.fault.store(Some(Arc::new(fault)));
