@@ -108,6 +108,13 @@ fn it_notices_that_the_name_has_another_chain_whatever_its_genesis_block() {
 }
 
 #[test]
+fn a_chain_of_the_same_height_is_told_apart_by_its_hash() {
+    let tip = |number, byte| fabric_proto::block::Tip { number, header_hash: [byte; 32] };
+    let claims = [tip(4, 1), tip(4, 2), tip(5, 2)].map(|theirs| Claim::of(theirs, Some(tip(4, 1))));
+    assert_eq!(claims, [Has(5), OtherChain, Has(6)]);
+}
+
+#[test]
 fn it_withholds_another_chain_until_a_block_fits_or_it_serves() {
     for (height, claims) in [(6, [Has(9); 4]), (5, [Has(5); 4])] {
         let mut frontend = Frontend::serving();
