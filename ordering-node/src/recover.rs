@@ -38,6 +38,7 @@ pub fn run(config: Resolved, extras: &Extras, arguments: RecoverArgs) -> anyhow:
         !request.guide.is_given(),
         "--admin-msp-dir, --absent, --yes, --start and --wait belong to `recover` without a step"
     );
+    let _owner = AsOwner::of(&config.data_dir)?.announced();
     let node = StoppedNode::open(config.clone(), request)?;
     work(node, (&config, extras), Some(step), |node, done| runtime.block_on(node.take_step(step, done)))
 }
@@ -71,7 +72,7 @@ fn work<T>(
     take: impl FnOnce(&mut StoppedNode, &mut dyn FnMut(Done)) -> anyhow::Result<T>,
 ) -> anyhow::Result<T> {
     let stamp = Stamp::read(&config.data_dir)?;
-    journal_folder::pair(&config.data_dir, config.journal_dir.as_deref())?;
+    journal_folder::check_for_command(&config.data_dir, config.journal_dir.as_deref())?;
     let audit = extras.audit.as_ref().map(AuditLog::open).transpose()?;
     let record = |entry: Entry| audit.iter().for_each(|(log, _guard)| log.record(Standing::Administrator, &entry));
     // At once, because the operator may interrupt a later wait.

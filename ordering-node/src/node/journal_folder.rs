@@ -6,9 +6,9 @@
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write as _};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, bail, ensure};
 
 use crate::config::orderer_yaml::holds_journals;
 
@@ -17,6 +17,53 @@ use crate::config::orderer_yaml::holds_journals;
 /// # Errors
 /// The folder holds other journals than those, or the disk fails.
 pub(crate) fn pair(data_dir: &Path, journal_dir: Option<&Path>) -> anyhow::Result<()> {
+    let (record, Seen { has_groups, found, recorded }) = (data_dir.join(RECORD), check(data_dir, journal_dir)?);
+    let Some(folder) = journal_dir else { return if_exists(fs::remove_file(&record), &record).map(drop) };
+    let id = match found.map_or_else(|| mark(folder), Ok) {
+        Ok(id) => id,
+        Err(error) if has_groups => return Err(error),
+        // A node without channels needs no journal yet.
+        Err(error) => {
+            tracing::warn!("no channel can be joined until Consensus.WALDir can be written: {error:#}");
+            return if_exists(fs::remove_file(&record), &record).map(drop);
+        }
+    };
+    let text = format!("{id}\n{}", folder.display());
+    // Nothing is written again, so that a node with a full disk still starts.
+    if recorded.as_deref() == Some(text.trim()) { Ok(()) } else { write(data_dir, RECORD, &text) }
+}
+
+/// For a command that reads the journals of a stopped node. It records nothing, since the node does not run with what
+/// is there.
+///
+/// # Errors
+/// The journals of the last start are in another folder, or this one holds others.
+pub(crate) fn check_for_command(data_dir: &Path, journal_dir: Option<&Path>) -> anyhow::Result<()> {
+    check_not_elsewhere(data_dir, journal_dir)?;
+    check(data_dir, journal_dir).map(drop)
+}
+
+/// A command that lacks the node's settings would take intact journals for lost.
+pub(crate) fn check_not_elsewhere(data_dir: &Path, journal_dir: Option<&Path>) -> anyhow::Result<()> {
+    let Some(record) = read(&data_dir.join(RECORD))? else { return Ok(()) };
+    let Some(was) = record.split_once('\n').map(|(_, was)| Path::new(was)) else { return Ok(()) };
+    let real = |dir| fs::canonicalize(dir).ok();
+    ensure!(
+        journal_dir.and_then(real) == real(was) || !holds_journals(was),
+        "the journals of this node are in {}: give this command the node's Consensus.WALDir",
+        was.display()
+    );
+    Ok(())
+}
+
+struct Seen {
+    has_groups: bool,
+    /// The id in the folder of the journals.
+    found: Option<String>,
+    recorded: Option<String>,
+}
+
+fn check(data_dir: &Path, journal_dir: Option<&Path>) -> anyhow::Result<Seen> {
     let (record, groups) = (data_dir.join(RECORD), data_dir.join("groups"));
     let has_groups =
         if_exists(fs::read_dir(&groups), &groups)?.is_some_and(|all| all.flatten().any(|it| it.path().is_dir()));
@@ -36,24 +83,7 @@ pub(crate) fn pair(data_dir: &Path, journal_dir: Option<&Path>) -> anyhow::Resul
             record.display()
         );
     }
-    let Some(folder) = journal_dir else { return if_exists(fs::remove_file(&record), &record).map(drop) };
-    let id = match found.map_or_else(|| mark(folder), Ok) {
-        Ok(id) => id,
-        Err(error) if has_groups => return Err(error),
-        // A node without channels needs no journal yet.
-        Err(error) => {
-            tracing::warn!("no channel can be joined until Consensus.WALDir can be written: {error:#}");
-            return if_exists(fs::remove_file(&record), &record).map(drop);
-        }
-    };
-    let text = format!("{id}\n{}", folder.display());
-    // Nothing is written again, so that a node with a full disk still starts.
-    if recorded.as_deref() == Some(text.trim()) { Ok(()) } else { write(data_dir, RECORD, &text) }
-}
-
-/// Where the journals were at the last start, unless in the data folder.
-pub(crate) fn recorded(data_dir: &Path) -> anyhow::Result<Option<PathBuf>> {
-    Ok(read(&data_dir.join(RECORD))?.and_then(|text| Some(text.split_once('\n')?.1.into())))
+    Ok(Seen { has_groups, found, recorded })
 }
 
 /// Gives a folder a new id.

@@ -135,6 +135,7 @@ async fn an_export_is_whole_or_says_what_it_lacks_and_its_node_stays_down() {
     fs::write(archive.join("1.block"), &blocks[1]).unwrap();
     for _ in 0..2 {
         export(&orderers, &["--abandon-waiting"]).unwrap();
+        says(&export(&orderers, &["--ahead"]).unwrap_err(), "exported already");
         assert!(FabricBlocks::open(&chain).map(|block| block.unwrap().encode_to_vec()).eq(blocks.clone()));
     }
     does_not_start(&mut orderers, 4, "this data folder would fork them").await;

@@ -204,3 +204,29 @@ async fn an_id_that_means_another_node_in_each_channel_is_refused_and_the_addres
     let said = gather(&orderers.address(4)).unwrap();
     assert!(said.contains(&format!("{CHANNEL}: the update removes consenter 3 at {}", orderers.address(4))), "{said}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_step_with_the_wrong_journal_folder_or_join_block_does_no_harm() {
+    let (mut orderers, _) = after_a_disaster().await;
+    let folder = orderers.file("recovery");
+    let gather = |orderers: &Orderers, id, more: &[&str]| {
+        orderers.command(id, &[&["recover", "gather", "--folder", &folder, "--channel", CHANNEL], more].concat())
+    };
+    let (wal, away) = (orderers.environment(2)["ORDERER_CONSENSUS_WALDIR"].clone(), orderers.file("away"));
+    orderers.set(2..=2, "ORDERER_CONSENSUS_WALDIR", &away);
+    assert!(gather(&orderers, 2, &[]).unwrap_err().contains("the node's Consensus.WALDir"));
+    orderers.set(2..=2, "ORDERER_CONSENSUS_WALDIR", &wal);
+    fs::rename(&wal, &away).unwrap();
+    assert!(gather(&orderers, 2, &[]).unwrap().contains("not mounted"));
+    drop(fs::remove_dir_all(&wal));
+    fs::rename(&away, &wal).unwrap();
+    assert!(!gather(&orderers, 2, &[]).unwrap().contains("lost its disk"));
+
+    fs::write(orderers.file("wrong.block"), orderers.another_genesis()).unwrap();
+    gather(&orderers, 1, &["--join", &orderers.file("wrong.block")]).unwrap_err();
+    let right = ["--join", &orderers.file("genesis.block")];
+    assert!(gather(&orderers, 1, &right).unwrap_err().contains("with another block 0"));
+    fs::remove_file(orderers.data(1).join(format!("joined/{CHANNEL}.block"))).unwrap();
+    fs::remove_dir_all(orderers.data(1).join("ledger").join(CHANNEL)).unwrap();
+    gather(&orderers, 1, &right).unwrap();
+}

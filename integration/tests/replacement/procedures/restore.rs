@@ -126,4 +126,25 @@ async fn root_leaves_files_that_belong_to_the_owner_of_the_data_folder() {
     for file in [format!("joined/{CHANNEL}.block"), format!("ledger/{CHANNEL}"), "joined/lock".to_owned()] {
         assert_eq!(fs::metadata(orderers.data(2).join(file)).unwrap().uid(), 7051);
     }
+    orderers.command(2, &["recover", "gather", "--folder", &orderers.file("recovery")]).unwrap();
+    assert_eq!(fs::metadata(orderers.file("recovery")).unwrap().uid(), 7051);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_consenter_whose_join_block_does_not_name_it_is_not_restored_without_a_quorum_of_the_others() {
+    let mut orderers = Orderers::prepare_with_spare_keys(5).await;
+    orderers.genesis = orderers.bft_genesis(&[1]);
+    orderers.start_and_join(&[1, 2]).await;
+    let add = [vec!["consenter".to_owned(), "add".to_owned()], orderers.described(2, 2)].concat();
+    orderers.change(1, &add.iter().map(String::as_str).collect::<Vec<_>>()).await;
+    orderers.wait_for_relation(2, "consenter", "active").await;
+    orderers.back_up(2).await;
+    orderers.kill(2);
+    orderers.wipe(2);
+    fs::remove_dir_all(orderers.backup(2).join("ledger")).unwrap();
+    let restore =
+        |orderers: &Orderers| orderers.command(2, &["restore", "--from", orderers.backup(2).to_str().unwrap()]);
+    assert!(restore(&orderers).unwrap_err().contains("are no quorum"));
+    orderers.kill(1);
+    assert!(restore(&orderers).unwrap_err().contains("whether it has become one"));
 }

@@ -57,6 +57,11 @@ pub fn export(config: &Resolved, extras: &Extras, arguments: &ExportArgs) -> any
     ensure!(data_dir.join(JOINED).exists(), has_none());
     let (store, joins) = lock(data_dir)?;
     ensure!(!joins.joined.is_empty(), has_none());
+    // It would make the finished export an unfinished one again.
+    ensure!(
+        !arguments.ahead || !data_dir.join(EXPORTED).exists(),
+        "the channels have been exported already: to repeat that, leave out --ahead"
+    );
     let archives = arguments.archives.clone().unwrap_or_else(|| data_dir.join("archive"));
     let (mut obstacles, mut chains) = (Obstacles::default(), Vec::new());
     for (id, dir) in fabric_ledger::chains(data_dir)? {

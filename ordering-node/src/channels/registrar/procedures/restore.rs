@@ -6,24 +6,30 @@
 
 mod files;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
+use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
 use channel_life::recovery::may_be_restored;
 use fabric_channel::{ChannelConfig, consenter_set, name_consenters};
 use fabric_proto::ChannelId;
+use fabric_proto::metadata::last_config_index;
+use futures::future::join_all;
 use ordering_frontend::release::Stamp;
 
 use self::files::{Backup, Groups};
 use crate::channels::registrar::JOINED;
-use crate::channels::registrar::join_block::JoinBlock;
+use crate::channels::registrar::join_block::{JoinBlock, group_of};
 use crate::channels::registrar::migration::export::check_not_exported;
+use crate::channels::registrar::move_detection::the_one;
+use crate::channels::registrar::sources::{Source, has_status};
 use crate::channels::registrar::stopped::owner::AsOwner;
 use crate::channels::registrar::stopped::{
     LoadedKeys, check_not_running, is_busy, lock, read_join_block, running, say,
 };
 use crate::channels::registrar::store::JoinStore;
+use crate::client::{Content, Position, Seek};
 use crate::config::Resolved;
 use crate::operations::socket::status_socket;
 use crate::operations::socket::waiting::{StartArgs, tell};
@@ -102,6 +108,8 @@ impl RestoreArgs {
              from a backup or a snapshot, or some are lost, add --set-aside"
         );
         let own = Backup::of_stopped_node(&config.data_dir)?;
+        let are_newest: BTreeSet<_> =
+            given[..self.join.len()].iter().map(|it| it.config.channel_id().clone()).collect();
         let (mut channels, mut joins) = (BTreeMap::<ChannelId, ChannelConfig>::new(), BTreeMap::new());
         let stored =
             [&own].into_iter().chain(backup).flat_map(|it| it.joins.iter().map(|join| (it.newest_config(join), None)));
@@ -121,7 +129,14 @@ impl RestoreArgs {
             "name a backup with --from, or the newest config block of each channel with --join"
         );
         for (id, channel) in &channels {
-            check_others(channel, config, keys).await.with_context(|| format!("channel {id}"))?;
+            let checking = async {
+                // A node joins before it becomes a consenter, so its join block seldom names it.
+                if names(channel, keys) || are_newest.contains(id) {
+                    return check_others(channel, config, keys).await;
+                }
+                check_others(&naming_config(channel, config, keys).await?, config, keys).await
+            };
+            checking.await.with_context(|| format!("channel {id}"))?;
         }
         groups.set_aside()?;
         backup.map_or(Ok(()), |backup| backup.copy_to(&config.data_dir, store))?;
@@ -129,6 +144,36 @@ impl RestoreArgs {
         tell(format!("{} is ready. The node fetches the rest from the others", config.data_dir.display()));
         Ok(())
     }
+}
+
+/// The newest configuration in which any orderer shows this node as a consenter, or else the known one. It is not
+/// verified, so a faulty orderer can make the command refuse, but cannot hide what a correct one shows.
+async fn naming_config(known: &ChannelConfig, config: &Resolved, keys: &LoadedKeys) -> anyhow::Result<ChannelConfig> {
+    let ask = async |source: Source| {
+        let newest = Seek { from: Position::Newest, to: Position::Newest, content: Content::HeadersWithSignatures };
+        let mut blocks = source.open(newest, ANSWER_TIMEOUT).await?;
+        let number = last_config_index(&the_one(&mut blocks).await?)?;
+        blocks.seek(Seek::range(number, number)).await?;
+        anyhow::Ok(ChannelConfig::from_block(&the_one(&mut blocks).await?)?)
+    };
+    let sources = keys.puller().with_detours(config.addresses.clone()).endpoints_and_consenters(known);
+    let answers = join_all(sources.into_iter().map(ask)).await;
+    ensure!(
+        answers.iter().any(|answer| answer.as_ref().err().is_none_or(|error| has_status(error, "FORBIDDEN"))),
+        "the backup does not name this node as a consenter, and no orderer says whether it has become one. Start those \
+         that have their disks, or give the newest config block with --join. If it is certainly no consenter, give the \
+         backup's joined/{}.block",
+        known.channel_id()
+    );
+    let later = answers
+        .into_iter()
+        .flatten()
+        .filter(|it| it.channel_id() == known.channel_id() && it.sequence() > known.sequence());
+    Ok(later.filter(|it| names(it, keys)).max_by_key(ChannelConfig::sequence).unwrap_or_else(|| known.clone()))
+}
+
+fn names(channel: &ChannelConfig, keys: &LoadedKeys) -> bool {
+    group_of(channel).is_ok_and(|group| keys.keys.membership(&group).is_some())
 }
 
 /// Refuses unless the node's group can take it back.
@@ -155,3 +200,5 @@ async fn check_others(channel: &ChannelConfig, config: &Resolved, keys: &LoadedK
     say(channel.channel_id(), format!("this node will return beside {}", others(true)));
     Ok(())
 }
+
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);

@@ -32,7 +32,7 @@ use self::chain::Chain;
 use self::exchange::Exchange;
 pub(crate) use self::guide::{GuideArgs, note_finished, recovered_channels};
 use self::naming::ConsenterName;
-use super::join_block::OurKeys;
+use super::join_block::{JoinBlock, OurKeys};
 use super::sources::Puller;
 pub(crate) use super::stopped::is_busy;
 use super::stopped::journals::{Journals, Tail};
@@ -208,20 +208,31 @@ impl StoppedNode {
         let tail = Journals { config, store, keys, id: chain.id(), ledger: &chain.ledger }
             .tail(exchange::FILE_BYTES_MAX / 2)?;
         if let Some(journal) = &tail.lost_journal {
-            chain.say(format!("{} is empty or damaged: this node counts as one that lost its disk", journal.display()));
+            chain.say(format!("{} is empty or damaged: this node counts as one that lost its disk. If its volume is only not mounted, mount it and begin again", journal.display()));
         }
         Ok(tail)
     }
 
     /// The channels to work on. Joins those whose join blocks are given.
     fn channels(&mut self, step: Step) -> anyhow::Result<BTreeSet<ChannelId>> {
-        let Request { folder, join, channel: named, .. } = &self.request;
-        for path in join.iter().chain(&self.config.channels) {
+        let Request { folder, join: given, channel: named, .. } = &self.request;
+        for path in given.iter().chain(&self.config.channels) {
             let join = read_join_block(path)?;
             let channel = join.config.channel_id();
-            if (named.is_empty() || named.contains(channel)) && self.joined.insert(channel.clone()) {
+            if !named.is_empty() && !named.contains(channel) {
+                continue;
+            }
+            if self.joined.insert(channel.clone()) {
                 self.store.keep(channel, &join.encoded)?;
             }
+            let kept = JoinBlock::decode(self.store.read(channel)?).ok().filter(|kept| kept.number == join.number);
+            ensure!(
+                kept.is_none_or(|kept| kept.header_hash == join.header_hash) || !given.contains(path),
+                "this node has joined channel {channel} with another block {} than {}. If that one was wrong, move \
+                 joined/{channel}.block and ledger/{channel} out of the data folder",
+                join.number,
+                path.display()
+            );
         }
         let mut channels: BTreeSet<_> = named.iter().cloned().collect();
         if channels.is_empty() {

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use anyhow::{Context as _, bail, ensure};
+use anyhow::{Context as _, ensure};
 use block_store::consenter_history::{config_of, last_config};
 use block_store::ledger::{Ledger, LedgerOptions};
 use fabric_channel::ChannelConfig;
@@ -19,7 +19,6 @@ use crate::channels::registrar::migration::{bytes_in, check_space, sync_dir};
 use crate::channels::registrar::stopped::{read_join_block, say};
 use crate::channels::registrar::store::JoinStore;
 use crate::config::Resolved;
-use crate::config::orderer_yaml::holds_journals;
 use crate::node::journal_folder;
 use crate::operations::socket::waiting::tell;
 
@@ -103,15 +102,7 @@ impl Backup {
 impl Groups {
     /// Journals come first: a group without its journal counts as lost, whereas a journal alone would be run.
     pub(super) fn of(config: &Resolved) -> anyhow::Result<Self> {
-        let real = |dir: &PathBuf| fs::canonicalize(dir).ok();
-        let elsewhere = journal_folder::recorded(&config.data_dir)?
-            .filter(|it| real(it) != config.journal_dir.as_ref().and_then(real));
-        if let Some(folder) = elsewhere.filter(|it| holds_journals(it)) {
-            bail!(
-                "the journals of this node are in {}: give this command the node's Consensus.WALDir",
-                folder.display()
-            );
-        }
+        journal_folder::check_not_elsewhere(&config.data_dir, config.journal_dir.as_deref())?;
         let is_group = |dir: &PathBuf| {
             dir.file_name().is_some_and(|name| hex::decode(name.as_encoded_bytes()).is_ok_and(|id| id.len() == 32))
         };
