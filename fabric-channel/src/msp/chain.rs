@@ -312,8 +312,7 @@ fn keep_sound(
 
 /// Every certificate of the chain may authenticate servers.
 fn check_server_usage(chain: &[Certificate]) -> Result<(), ChainError> {
-    let allows = |certificate: &Certificate| certificate.extensions().may_authenticate_servers;
-    if chain.iter().all(allows) { Ok(()) } else { Err(ChainError::KeyUsage) }
+    if chain.iter().all(Certificate::may_authenticate_servers) { Ok(()) } else { Err(ChainError::KeyUsage) }
 }
 
 /// Every certificate of the chain may authenticate servers, or every one may authenticate clients.
@@ -323,8 +322,7 @@ fn check_tls_usage(chain: &[Certificate]) -> Result<(), ChainError> {
 
 /// Every certificate of the chain may authenticate clients.
 fn check_client_usage(chain: &[Certificate]) -> Result<(), ChainError> {
-    let allows = |certificate: &Certificate| certificate.extensions().may_authenticate_clients;
-    if chain.iter().all(allows) { Ok(()) } else { Err(ChainError::KeyUsage) }
+    if chain.iter().all(Certificate::may_authenticate_clients) { Ok(()) } else { Err(ChainError::KeyUsage) }
 }
 
 /// Every authority of the chain allows the names of the certificates below it.

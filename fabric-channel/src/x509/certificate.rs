@@ -202,6 +202,20 @@ impl Certificate {
         &self.0.serial
     }
 
+    /// Do its extended key usages allow it on a TLS server?
+    #[doc(hidden)]
+    #[must_use]
+    pub fn may_authenticate_servers(&self) -> bool {
+        self.extensions().may_authenticate_servers
+    }
+
+    /// The same for a TLS client.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn may_authenticate_clients(&self) -> bool {
+        self.extensions().may_authenticate_clients
+    }
+
     pub(crate) fn common_name(&self) -> Option<&str> {
         self.0.subject.common_name()
     }

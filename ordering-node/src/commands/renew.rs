@@ -52,7 +52,14 @@ impl RenewArgs {
         let (mut ordered, mut updates, mut failed) = (Vec::new(), 0, 0);
         for (channel, id) in &in_use.channels {
             let Some(id) = id else {
-                tell(format!("{channel}: no update, because the node does not order it at present"));
+                if in_use.expected.contains(channel) {
+                    failed += 1;
+                    tell(format!(
+                        "{channel}: FAILED: the node does not order it at present: see `status`, and try again"
+                    ));
+                } else {
+                    tell(format!("{channel}: no update, because the node is none of its consenters"));
+                }
                 continue;
             };
             ordered.push(channel);

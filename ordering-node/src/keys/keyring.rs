@@ -189,8 +189,8 @@ impl Announcements for NodeKeyring {
 
     fn on_credential(&self, credential: &Credential) -> Result<(), String> {
         match self.learn(credential) {
-            // A credential that finds no capacity is not passed on, which loses nothing.
-            Ok(_) | Err(AdmitError::Full) => Ok(()),
+            // A correct member may send such a one. It is not passed on, which loses nothing.
+            Ok(_) | Err(AdmitError::Full | AdmitError::Expired(_)) => Ok(()),
             Err(error) => Err(error.to_string()),
         }
     }
@@ -280,6 +280,7 @@ mod tests {
         let (changes, identity) = (mesh.credential_changes().unwrap(), authority.issue("frontend"));
         let of = |identity: &TlsIdentity| credential(identity, &FrontendKey::generate().unwrap());
         assert!(mesh.on_credential(&of(&stranger.issue("stranger"))).unwrap_err().contains("no orderer organisation"));
+        assert_eq!(mesh.on_credential(&of(&authority.issue_until("retired", 2020))), Ok(()));
         assert!(mesh.credentials().is_empty() && !changes.has_changed().unwrap());
         for _ in 0..=FRONTENDS_PER_CERTIFICATE_MAX {
             assert_eq!(mesh.on_credential(&of(&identity)), Ok(()), "a full table is not the sender's fault");

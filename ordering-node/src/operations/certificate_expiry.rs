@@ -46,6 +46,7 @@ fn role_of(name: &str) -> String {
         "signing" => "enrollment".to_owned(),
         "tls" => "server TLS".to_owned(),
         "cluster" => "client TLS".to_owned(),
+        "tls_authority" => "TLS authority's".to_owned(),
         listener => format!("{listener} TLS"),
     }
 }

@@ -54,9 +54,13 @@ pub fn expire_tls(keys: &CryptoFolder, id: u16) {
 }
 
 pub fn renew_tls(keys: &CryptoFolder, id: u16) {
+    renew_tls_for(keys, id, vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth]);
+}
+
+pub fn renew_tls_for(keys: &CryptoFolder, id: u16, usages: Vec<ExtendedKeyUsagePurpose>) {
     let (node, mut tls) = (keys.orderer(id.into()), named(&format!("o{id}.orderer.example.com")));
     tls.subject_alt_names = vec![SanType::IpAddress([127, 0, 0, 1].into())];
-    tls.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
+    tls.extended_key_usages = usages;
     let authority = authority(keys.orderers_msp().parent().unwrap(), "tlsca");
     certify(tls, &node.join("tls/server.key"), &authority, &node.join("tls/server.crt"));
 }

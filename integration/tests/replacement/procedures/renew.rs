@@ -12,7 +12,9 @@ use replica_host::tls::{self, ALPN_GRPC, ServerTrust};
 
 use super::{Running, wait_for_warning, warnings};
 use crate::admin::get;
-use crate::channels::renewal::{YEAR, enrol, expire_tls, misissue_tls, misname_tls, renew, renew_tls, renew_tls_key};
+use crate::channels::renewal::{
+    YEAR, enrol, expire_tls, misissue_tls, misname_tls, renew, renew_tls, renew_tls_for, renew_tls_key,
+};
 use crate::orderers::{CHANNEL, Orderers};
 
 pub(super) const RENEW: (&str, &str) = ("consenters.md", "renew");
@@ -75,7 +77,8 @@ async fn on_etcdraft_blocks_are_signed_with_the_new_certificates_and_what_would_
     let key = orderers.keys.orderer(1).join("tls/server.key");
     let pinned = fs::read(&key).unwrap();
     type Mistake<'a> = &'a dyn Fn(&Orderers);
-    let mistakes: [(Mistake<'_>, &str); 5] = [
+    let mistakes: [(Mistake<'_>, &str); 6] = [
+        (&|it| renew_tls_for(&it.keys, 1, vec![rcgen::ExtendedKeyUsagePurpose::ClientAuth]), "usage serverAuth"),
         (&|it| misname_tls(&it.keys, 1), "it is not valid for 127.0.0.1"),
         (&|it| expire_tls(&it.keys, 1), "it has ended at"),
         (&|it| renew_tls_key(&it.keys, 1), "type etcdraft knows a consenter by that key"),
@@ -108,6 +111,11 @@ async fn on_etcdraft_blocks_are_signed_with_the_new_certificates_and_what_would_
     renew_tls(&orderers.keys, 4);
     let is_ready = async || Ok(get(orderers.operations(4), "/readyz?all").await.status == 200);
     wait_until("it has taken a certificate that peers accept", is_ready).await.unwrap();
+    orderers.wait_for_page(4, "/metrics", r#"expiry_seconds{certificate="tls_authority"}"#).await;
+    orderers.kill(4);
+    expire_tls(&orderers.keys, 4);
+    orderers.start_again(4).await;
+    assert_eq!(orderers.wait_for_page(4, "/readyz?all", "TLS certificate is valid only from").await, 503);
 }
 
 /// The update in the folder, ready to be sent.

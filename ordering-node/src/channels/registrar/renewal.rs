@@ -3,6 +3,7 @@
 //!
 //! Nobody chooses the moment, so what could cut this process off from a channel is held back, with a warning.
 
+mod authorities;
 mod vetting;
 
 use std::os::unix::fs::MetadataExt as _;
@@ -12,6 +13,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context as _, ensure};
 use fabric_channel::{Certificate, ChannelConfig, Consenter};
+use ordering_frontend::channels::Channel;
 use ordering_frontend::identity::local_msp::LocalMsp;
 use ordering_frontend::identity::signing::SigningKey;
 use replica_host::tls::identity::{TlsIdentity, load_certificates};
@@ -60,6 +62,8 @@ pub(super) struct Renewals {
 #[derive(Clone, Debug, Default)]
 struct Found {
     in_use: Vec<WatchedCertificate>,
+    /// When the first channel ceases to vouch for the certificate that peers see.
+    authority_end: Option<i64>,
     held_back: Vec<String>,
 }
 
@@ -94,6 +98,9 @@ pub(crate) struct InUse {
     pub(crate) server_tls: String,
     /// The channels that it has joined, each with its consenter id there unless it is not known to have one.
     pub(crate) channels: Vec<(String, Option<u32>)>,
+    /// Those that may count on it as a consenter.
+    #[serde(default)]
+    pub(crate) expected: Vec<String>,
 }
 
 impl Registrar {
@@ -110,14 +117,15 @@ impl Registrar {
         });
     }
 
-    /// These certificates as they are after their renewals.
+    /// These certificates as they are after their renewals, and the authority on which peers accept this process.
     pub(crate) fn renewed(&self, certificates: &[WatchedCertificate]) -> Vec<WatchedCertificate> {
         let found = lock(&self.0.renewals.found);
         let now = |first: &WatchedCertificate| {
             let named = found.in_use.iter().filter(|it| it.name == first.name);
             named.min_by_key(|it| it.not_after_unix_s).unwrap_or(first).clone()
         };
-        certificates.iter().map(now).collect()
+        let authority = |not_after_unix_s| WatchedCertificate { name: "tls_authority".to_owned(), not_after_unix_s };
+        certificates.iter().map(now).chain(found.authority_end.map(authority)).collect()
     }
 
     /// Reads all certificates at once. Blocks the thread.
@@ -134,7 +142,10 @@ impl Registrar {
             let group = group_of(&inner.ordered(id)?.newest_config()).ok()?;
             Some(group.consenter(inner.keys.membership(&group)?.me)?.id)
         };
+        let expected =
+            inner.entries().iter().filter(|(_, it)| it.is_expected()).map(|(id, _)| id.to_string()).collect();
         Ok(InUse {
+            expected,
             held_back: inner.held_back(),
             identity: pem(None)?,
             client_tls: pem(Some(Audience::Dialled))?,
@@ -151,10 +162,21 @@ impl Inner {
     }
 
     /// Says so if peers that dial this consenter would refuse its TLS certificate. A renewal holds such a one back, but a
-    /// start takes it. The one that the channel names is the guard's concern.
+    /// start takes it. The authority of the one that the channel names is the guard's concern.
     pub(super) fn distrust_of_peers(&self, config: &ChannelConfig, us: &Consenter) -> Option<String> {
         let shown = self.renewals.shown_to_everybody.get()?.current();
-        if shown.certificate()[..] == us.server_tls_cert.der()[..] || config.endpoints().all(|it| it != us.address()) {
+        if config.endpoints().all(|it| it != us.address()) {
+            return None;
+        }
+        let is_named = shown.certificate()[..] == us.server_tls_cert.der()[..];
+        let own =
+            if is_named { us.server_tls_cert.clone() } else { Certificate::from_der(shown.certificate()).ok()? };
+        if let Some(fault) = vetting::date_fault(&own, SystemTime::now()) {
+            return Some(format!(
+                "this node's TLS certificate {fault}, so peers refuse it: renew it, or correct the clock"
+            ));
+        }
+        if is_named {
             return None;
         }
         // The file may have an intermediate that the channel lacks. A root in it proves nothing, nor does a leftover.
@@ -194,6 +216,12 @@ impl Inner {
                 name: name.to_owned(),
                 not_after_unix_s: certificate.not_after_unix_s(),
             }));
+        }
+        let is_for_peers =
+            |it: &&Watched| matches!(it.credential.audience(), Some(Audience::Clients | Audience::Everybody));
+        if let Some(shown) = all.iter().find(is_for_peers).and_then(|it| it.credential.certificate().ok()) {
+            let end_in = |channel: &Arc<Channel>| authorities::end_in(&channel.config(), &shown);
+            found.authority_end = self.channels.list().iter().filter_map(end_in).min();
         }
         let before = std::mem::replace(&mut *lock(&self.renewals.found), found.clone());
         found.held_back.iter().filter(|it| !before.held_back.contains(it)).for_each(|it| tracing::warn!("{it}"));

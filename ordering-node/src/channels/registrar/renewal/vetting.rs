@@ -36,6 +36,7 @@ impl Inner {
                     .to_owned(),
             );
         }
+        credential.audience().map_or(Ok(()), |audience| check_usage(change, audience))?;
         // A node admits a frontend by the certificate with which that began.
         let is_frontend = !self.keys.may_vote || !self.hosting.relays.list().is_empty();
         if credential.audience() == Some(Audience::Dialled) && is_frontend {
@@ -95,14 +96,38 @@ impl Inner {
     }
 }
 
+/// Why nobody who verifies this certificate accepts it now.
+pub(super) fn date_fault(certificate: &Certificate, now: SystemTime) -> Option<String> {
+    let (now, from, until) = (unix_s(now), certificate.not_before_unix_s(), certificate.not_after_unix_s());
+    (!(from..=until).contains(&now)).then(|| format!("is valid only from {} until {}", time(from), time(until)))
+}
+
+fn unix_s(time: SystemTime) -> i64 {
+    i64::try_from(time.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs()).unwrap_or(i64::MAX)
+}
+
+const fn time(seconds: i64) -> prost_types::Timestamp {
+    prost_types::Timestamp { seconds, nanos: 0 }
+}
+
 fn check_dates((old, new): Change<'_>, now: SystemTime) -> Result<(), String> {
-    let now = i64::try_from(now.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs()).unwrap_or(i64::MAX);
-    let time = |seconds| prost_types::Timestamp { seconds, nanos: 0 };
+    let now = unix_s(now);
     if now < new.not_before_unix_s() {
         return Err(format!("it is valid only from {} on, and will be used then", time(new.not_before_unix_s())));
     }
     if new.not_after_unix_s() <= now && new.not_after_unix_s() < old.not_after_unix_s() {
         return Err(format!("it has ended at {}: get another one", time(new.not_after_unix_s())));
+    }
+    Ok(())
+}
+
+fn check_usage((old, new): Change<'_>, audience: Audience) -> Result<(), String> {
+    let (usage, has_it): (_, fn(&Certificate) -> bool) = match audience {
+        Audience::Dialled => ("clientAuth", Certificate::may_authenticate_clients),
+        _ => ("serverAuth", Certificate::may_authenticate_servers),
+    };
+    if has_it(old) && !has_it(new) {
+        return Err(format!("it lacks the extended key usage {usage}: get one that has it"));
     }
     Ok(())
 }
