@@ -3,8 +3,8 @@
 //! It arrives on the Unix socket, is ordered like any request, and takes effect in the synchronization phase
 //! (docs/internals/leader-change.md#hand-over).
 //!
-//! `POST /hand-over/ID` names a consenter. It answers 200 when every running group with that member was asked, and 409
-//! with the reason when one was not: only the node that leads can ask.
+//! `POST /hand-over/ID` names a consenter. It answers 200 with a line for each running group if one was asked, and
+//! otherwise 409 with the reason: only the node that leads can ask.
 
 use axum::Router;
 use axum::extract::{Path, State};
@@ -55,22 +55,33 @@ async fn on_hand_over(
     }
 }
 
-/// Asks each running group that has this member; says so in a line for each.
+/// Asks each running group, since a node may lead any of them.
 async fn hand_over(registrar: &Registrar, channels: &Channels, to: u32) -> Result<Vec<String>, Refusal> {
-    let mut asked = Vec::new();
+    let mut answers = Vec::new();
     for hosted in registrar.hosting().list().iter().filter(|hosted| !hosted.is_resting()) {
         let report = OrderingReport::of(hosted, channels);
-        let Some(replica) = member(&report, to)? else { continue };
-        let regency = ask(hosted, replica, &report).await?;
-        asked.push(format!("group {}: consenter {to} is asked to lead after regency {regency}", report.group));
+        let answer = match report.members.iter().find(|member| member.id == to) {
+            None => Err(Refusal::NoMember(to)),
+            Some(member) if member.replica == report.leader => Err(Refusal::LeadsAlready(to)),
+            Some(member) => ask(hosted, ReplicaId(member.replica), &report).await,
+        };
+        answers.push((report.group, answer));
     }
-    if asked.is_empty() { Err(Refusal::NoMember(to)) } else { Ok(asked) }
+    sum_up(answers, to)
 }
 
-/// The place of this consenter in a group that does not have it as its leader yet.
-fn member(report: &OrderingReport, to: u32) -> Result<Option<ReplicaId>, Refusal> {
-    let Some(member) = report.members.iter().find(|member| member.id == to) else { return Ok(None) };
-    if member.replica == report.leader { Err(Refusal::LeadsAlready(to)) } else { Ok(Some(ReplicaId(member.replica))) }
+/// A line for each group, unless none was asked.
+fn sum_up(answers: Vec<(String, Result<Regency, Refusal>)>, to: u32) -> Result<Vec<String>, Refusal> {
+    if answers.iter().all(|(_, answer)| answer.is_err()) {
+        let mut refusals = answers.into_iter().filter_map(|(_, answer)| answer.err());
+        return Err(refusals.find(|refusal| *refusal != Refusal::NoMember(to)).unwrap_or(Refusal::NoMember(to)));
+    }
+    let line = |(group, answer)| match answer {
+        Ok(regency) => format!("group {group}: consenter {to} is asked to lead after regency {regency}"),
+        Err(Refusal::NoMember(_)) => format!("group {group}: no change, because it has no consenter {to}"),
+        Err(refusal) => format!("group {group}: no change, because {refusal}"),
+    };
+    Ok(answers.into_iter().map(line).collect())
 }
 
 async fn ask(hosted: &HostedGroup, to: ReplicaId, report: &OrderingReport) -> Result<Regency, Refusal> {
@@ -83,5 +94,21 @@ async fn ask(hosted: &HostedGroup, to: ReplicaId, report: &OrderingReport) -> Re
             Err(Refusal::NotLeading { leader, regency: regency.0 })
         }
         Err(_) => Err(Refusal::Ended),
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_hand_over_fails_only_if_no_group_was_asked() {
+        let (lacking, led) = (Refusal::NoMember(2), Refusal::NotLeading { leader: 3, regency: 7 });
+        let mut answers = vec![("a".to_owned(), Err(lacking)), ("b".to_owned(), Err(led.clone()))];
+        assert_eq!(sum_up(answers.clone(), 2), Err(led));
+        answers.push(("c".to_owned(), Ok(Regency(1))));
+        let lines = sum_up(answers, 2).unwrap();
+        assert!(lines[1].starts_with("group b: no change") && lines[2].contains("is asked to lead"), "{lines:?}");
     }
 }
