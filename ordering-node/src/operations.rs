@@ -28,6 +28,7 @@ pub mod version;
 
 use std::sync::Arc;
 
+use ordering_frontend::process::status::Reporter;
 use tokio_util::sync::CancellationToken;
 
 pub use self::health::{FailedCheck, health};
@@ -111,9 +112,10 @@ pub struct Operations {
 }
 
 impl Operations {
-    /// How the node is now, with the counts of its log.
-    fn snapshot(&self) -> Snapshot {
-        Snapshot { log: self.log_spec.counts(), ..self.observed.snapshot() }
+    /// Tells how the node is, with the counts of its log.
+    fn reporter(&self) -> Reporter<Snapshot> {
+        let Self { observed, log_spec, .. } = self.clone();
+        Reporter::new(Arc::new(move || Snapshot { log: log_spec.counts(), ..observed.snapshot() }))
     }
 }
 

@@ -130,7 +130,7 @@ impl Standalone {
         let (disks, (reports, faults)) = (Disks(vec![settings.data_dir.clone()]), Faults::channel());
         // It needs no space to serve what it has, unless the lack of it has ended the last process.
         if has_ended_full() {
-            disks.wait_for_room().await;
+            disks.wait_for_room_answering(options.operations.as_ref()).await;
         }
         let ((channels, extras), router) = (Channels::with_extras(&extras)?, Arc::new(Router::new()));
         let mut running = Self {

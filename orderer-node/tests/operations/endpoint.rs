@@ -1,10 +1,15 @@
 //! How the operations endpoint answers each request.
 
+use std::sync::{Arc, Mutex, mpsc};
 use std::time::Duration;
 
+use frontend_shim::process::status::TokenReport;
 use orderer_node::operations::http_server::HttpTls;
+use orderer_node::operations::{Observed, Operations, Snapshot};
+use tokio::sync::Notify;
+use tokio_util::sync::CancellationToken;
 
-use super::node::serve;
+use super::node::{operations, serve, well};
 use crate::http::authority::Authority;
 use crate::http::{ask, get};
 
@@ -34,6 +39,41 @@ async fn a_channel_that_is_collected_no_more_makes_the_node_unhealthy() {
         "failed_checks": [{ "component": "channel mychannel", "reason": "no more blocks are collected: a fork" }],
     });
     assert_eq!((answer.status, answer.json()), (503, expected));
+}
+
+#[tokio::test]
+async fn a_token_that_hangs_makes_the_node_unhealthy() {
+    let served = serve(None, true).await;
+    served.change(|snapshot| snapshot.node.client_side.complaints.push(TokenReport::HANGS.to_owned()));
+    let answer = get("/healthz").send(served.address).await;
+    assert_eq!((answer.status, answer.json()["failed_checks"][0]["component"].as_str()), (503, Some("token")));
+}
+
+/// The runtime has one thread.
+#[tokio::test]
+async fn a_report_that_hangs_holds_up_no_other_task() {
+    struct Hanging(Notify, Mutex<mpsc::Receiver<()>>);
+
+    impl Observed for Hanging {
+        fn snapshot(&self) -> Snapshot {
+            self.0.notify_one();
+            self.1.lock().unwrap().recv_timeout(Duration::from_secs(60)).expect("the test goes on meanwhile");
+            well()
+        }
+    }
+
+    let (release, released) = mpsc::channel();
+    let hanging = Arc::new(Hanging(Notify::new(), Mutex::new(released)));
+    let endpoint = Operations { observed: hanging.clone(), ..operations(true).0 };
+    let serving = orderer_node::operations::serve("127.0.0.1:0", None, endpoint, CancellationToken::new());
+    let address = serving.await.unwrap().address();
+    let meanwhile = async {
+        hanging.0.notified().await;
+        assert_eq!(get("/version").send(address).await.status, 200);
+        release.send(()).unwrap();
+    };
+    let probe = async { get("/healthz").send(address).await.status };
+    assert_eq!(tokio::join!(probe, meanwhile).0, 200);
 }
 
 #[tokio::test]

@@ -100,3 +100,15 @@ fn a_node_without_channels_exposes_the_same_families() {
     let names_a_channel = |series: &&String| series.contains("channel=") && !series.contains("channel=\"unknown\"");
     assert_eq!(bare.samples.keys().find(names_a_channel), None);
 }
+
+#[test]
+fn what_only_the_question_for_all_channels_finds_shows_in_the_metrics() {
+    let mut snapshot = well();
+    let omissions = serde_json::json!({ "other": "no orderer gives it blocks", "lost": "it has not joined it" });
+    snapshot.node.client_side.sections.insert("omissions".to_owned(), omissions);
+    let exposed = Exposition::parse(&render(&snapshot));
+    let ready = |channel| exposed.value(&format!("ordering_ready{{component=\"channel {channel}\"}}"));
+    assert_eq!(["mychannel", "other", "lost"].map(ready), [1.0, 0.0, 0.0]);
+    snapshot.channels.clear();
+    assert_eq!(Exposition::parse(&render(&snapshot)).value("ordering_ready{component=\"channels\"}"), 0.0);
+}

@@ -103,7 +103,7 @@ async fn a_stuck_channel_fails_the_question_of_runbooks_and_not_that_of_load_bal
     }
     let told = get("/readyz?channel=other&channel=misspelt").send(served.address).await.json();
     let reasons: Vec<_> = told["components"].as_array().unwrap().iter().map(|part| &part["reasons"][0]).collect();
-    assert_eq!(reasons, [&json!(null), &json!("it is not joined here"), &json!("why. How")]);
+    assert_eq!(reasons, [&json!("it is not joined here"), &json!("why. How")]);
 }
 
 /// One Byzantine node must not make the others look useless.
@@ -151,4 +151,31 @@ fn channels_are_unready_until_they_are_open_and_followers_need_not_be() {
         snapshot.failures.insert(snapshot.channels[1].id.clone(), "it is another chain".to_owned());
     });
     assert_eq!(known, ["channel other: it is another chain"]);
+}
+
+#[tokio::test]
+async fn a_node_may_not_stop_during_its_readmission_to_a_former_group_but_may_as_a_follower_without_sources() {
+    let served = serve(None, true).await;
+    for (omission, status) in [("this node does not vote yet in the former group", 503), ("no orderer", 200)] {
+        served.change(|snapshot| {
+            let sections = &mut snapshot.node.client_side.sections;
+            sections.insert("service".to_owned(), json!([{ "channel": "mychannel", "state": "serving" }]));
+            sections.insert("omissions".to_owned(), json!({ "mychannel": omission }));
+        });
+        assert_eq!(get("/ok-to-stop").send(served.address).await.status, status);
+    }
+}
+
+/// All nodes have the same ledgers, so their load balancers would drop all of them at once.
+#[tokio::test]
+async fn a_node_that_serves_with_little_disk_space_keeps_its_clients() {
+    let served = serve(None, true).await;
+    served.change(|snapshot| {
+        let service = json!([{ "channel": "mychannel", "state": "serving" }]);
+        snapshot.node.client_side.sections.insert("service".to_owned(), service);
+        snapshot.disk.as_mut().unwrap().free_bytes = 900 << 20;
+    });
+    for (path, status) in [("/readyz", 200), ("/readyz?channel=mychannel", 200), ("/readyz?all", 503)] {
+        assert_eq!(get(path).send(served.address).await.status, status, "{path}");
+    }
 }

@@ -1,6 +1,7 @@
 //! The status report of a process, which [`serve`] offers on a Unix socket for [`fetch`].
 
 mod client;
+mod reporter;
 mod server;
 mod token;
 
@@ -9,6 +10,8 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 pub use self::client::{FetchError, fetch, order, query};
+#[doc(hidden)]
+pub use self::reporter::{NoReport, Reporter};
 pub use self::server::{MakeReport, PeerUser, serve, serve_with};
 pub use self::token::TokenReport;
 use crate::audit::AuditReport;

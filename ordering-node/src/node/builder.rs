@@ -129,7 +129,7 @@ impl NodeBuilder {
         let mut signals = StopSignals::hear(Terminal::Outlive)?;
         let disks = Disks::of(&self.config);
         let serving = async {
-            disks.wait_for_room().await;
+            disks.wait_for_room_answering(self.config.operations.as_ref()).await;
             if let Err(error) = self.start(faults, shutdown.clone()).await {
                 // The start error may only be the consequence of a fault.
                 return Err(fault.try_recv().map_or(error, |fault| {

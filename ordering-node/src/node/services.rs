@@ -16,7 +16,7 @@ use crate::channels::administration::Administration;
 use crate::channels::participation::{self, ParticipationSettings};
 use crate::channels::registrar::Registrar;
 use crate::channels::registrar::renewal::{Audience, Credential};
-use crate::config::{CertificateFiles, GrpcLimits, HttpListener, MetricsProvider, Participation, Resolved};
+use crate::config::{GrpcLimits, HttpListener, MetricsProvider, Participation, Resolved};
 use crate::operations::certificate_expiry;
 use crate::operations::http_server::HttpTls;
 use crate::operations::status::NodeStatus;
@@ -194,10 +194,9 @@ async fn operate(
 
 fn http_tls((name, listener): (&'static str, &HttpListener), registrar: &Registrar) -> anyhow::Result<Option<HttpTls>> {
     let Some(files) = &listener.tls else { return Ok(None) };
-    let CertificateFiles { certificate, key } = &files.server;
-    let tls = HttpTls::load(certificate, key, files.client_auth_required, &files.client_root_cas)?;
+    let tls = HttpTls::of(files)?;
     registrar.keep_current(Credential::Tls(Audience::Http(name), tls.identity.clone()));
-    Ok(Some(tls.looking_back(files.time_shift)))
+    Ok(Some(tls))
 }
 
 pub(super) fn authorities(files: &[PathBuf]) -> anyhow::Result<Vec<CertificateDer<'static>>> {

@@ -18,8 +18,12 @@ use std::time::Duration;
 
 use ordering_frontend::channels::room::{Lack, Room};
 use replica_host::HostFault;
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
 
-use crate::config::Resolved;
+use super::http_server::{HttpLimits, HttpServer, HttpTls};
+use super::routes;
+use crate::config::{HttpListener, Resolved};
 use crate::fault::Fault;
 use crate::operations::DiskSpace;
 
@@ -58,14 +62,38 @@ impl Disks {
     /// Waits for enough space to start. After a stop on a full disk it needs more, or the next stop would follow at
     /// once.
     pub async fn wait_for_room(&self) {
+        self.wait_for_room_answering(None).await;
+    }
+
+    /// The same, while the operations endpoint says why. An orchestrator would restart a process that is silent.
+    pub(crate) async fn wait_for_room_answering(&self, endpoint: Option<&HttpListener>) {
         let quarters = if has_ended_full() { CLOSED_AT } else { STARTED_AT };
-        let mut turns = 0_u64;
-        while let Some(lack) = self.lack(quarters) {
-            if turns.is_multiple_of(SAID_EVERY) {
-                tracing::error!("{lack}: this node waits, and begins by itself once there is");
+        let Some(lack) = self.lack(quarters) else { return };
+        let (reason, stop) = (watch::Sender::new(lack), CancellationToken::new());
+        let stopping = stop.clone().drop_guard();
+        let serving = async {
+            let endpoint = endpoint?;
+            let tls = endpoint.tls.as_ref().map(HttpTls::of).transpose().ok()?;
+            Some(HttpServer::bind(&endpoint.address.to_string(), tls.as_ref()).await.ok()?.start(
+                routes::while_waiting("disk", reason.subscribe()),
+                HttpLimits::default(),
+                stop,
+            ))
+        };
+        // The start reports an endpoint that cannot be served.
+        let server = serving.await;
+        for turn in 0_u64.. {
+            let Some(lack) = self.lack(quarters) else { break };
+            let lack = format!("{lack}: this node waits, and begins by itself once there is");
+            if turn.is_multiple_of(SAID_EVERY) {
+                tracing::error!("{lack}");
             }
-            turns += 1;
+            reason.send_replace(lack);
             tokio::time::sleep(WATCH_INTERVAL).await;
+        }
+        drop(stopping);
+        if let Some(server) = server {
+            server.stopped().await;
         }
     }
 

@@ -3,6 +3,7 @@
 //! An orchestrator restarts an unhealthy node, so only what a restart may cure makes it unhealthy. A quorum that is
 //! missing, or a disk that is full, does not get better by that, and makes the node [unready](super::readiness).
 
+use ordering_frontend::process::status::TokenReport;
 use serde::Serialize;
 
 use super::Snapshot;
@@ -29,7 +30,9 @@ pub fn health(snapshot: &Snapshot) -> Vec<FailedCheck> {
         let reason = format!("no more blocks are collected: {}", channel.stopped.as_ref()?);
         Some(FailedCheck { component: format!("channel {}", channel.channel), reason })
     });
-    errored.chain(stopped).collect()
+    let hanging = snapshot.node.client_side.complaints.iter().filter(|complaint| *complaint == TokenReport::HANGS);
+    let hanging = hanging.map(|reason| FailedCheck { component: "token".to_owned(), reason: reason.clone() });
+    errored.chain(stopped).chain(hanging).collect()
 }
 
 /// The first digits of a group's id, which tell the groups of one node apart.

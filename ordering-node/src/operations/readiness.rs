@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Snapshot;
 use super::health::short;
-use super::status::{GroupReport, OMISSIONS, OrderingReport, ServiceReport};
+use super::status::{GroupReport, OMISSIONS, OrderingReport, REJOINING, ServiceReport};
 use crate::channels::participation::{ChannelStatus, ConsensusRelation};
 
 /// The readiness of one part of the node.
@@ -61,7 +61,9 @@ impl Question {
         let mut parts = readiness(snapshot);
         let not_joined = |part: String, why: &str| Component::new(part, vec![why.to_owned()]);
         match (self, ServiceReport::all_in(&snapshot.node.client_side)) {
-            (Self::Any, Some(services)) => return (are_ready(&machine(snapshot)) && is_of_use(&services), parts),
+            (Self::Any, Some(services)) => {
+                return (token(snapshot).is_none_or(|it| it.ready) && is_of_use(&services), parts);
+            }
             // A node that has lost its disk has no channel that could be unready.
             (Self::All, _) if snapshot.channels.is_empty() => {
                 parts.push(not_joined("channels".to_owned(), "no channel is joined"));
@@ -74,7 +76,7 @@ impl Question {
                     found.unwrap_or_else(|| not_joined(name, "it is not joined here"))
                 };
                 let channels = names.iter().map(|name| part(format!("channel {name}")));
-                parts = machine(snapshot).into_iter().chain(channels).collect();
+                parts = token(snapshot).into_iter().chain(channels).collect();
             }
         }
         (are_ready(&parts), parts)
@@ -106,7 +108,7 @@ pub fn readiness(snapshot: &Snapshot) -> Vec<Component> {
         let reason = services.get(name).map_or_else(|| unjudged(snapshot, name), |service| service.explanation());
         Component::new(format!("channel {name}"), Vec::from_iter(reason))
     });
-    machine(snapshot).into_iter().chain(groups).chain(channels).collect()
+    [disk(snapshot)].into_iter().chain(token(snapshot)).chain(groups).chain(channels).collect()
 }
 
 /// For each channel, whether it would go on without this node.
@@ -117,13 +119,21 @@ pub(super) fn needs(snapshot: &Snapshot, query: &str) -> Vec<Component> {
     // The node votes in the group of a channel that it lacks, and cannot tell whether that counts on it.
     let mut needs: BTreeMap<_, _> = omissions(snapshot).into_iter().map(|(id, why)| (id, Some(why))).collect();
     let may_pause = is_set(query, "may-pause");
-    needs.extend(services.into_iter().map(|it| (it.channel, it.need.filter(|_| !(may_pause && it.is_always_needed)))));
+    for ServiceReport { channel, need, is_always_needed, .. } in services {
+        let rejoining = needs.remove(&channel).flatten().filter(|omission| omission.starts_with(REJOINING));
+        needs.insert(channel, need.filter(|_| !(may_pause && is_always_needed)).or(rejoining));
+    }
     needs.into_iter().map(|(id, need)| Component::new(format!("channel {id}"), Vec::from_iter(need))).collect()
 }
 
 fn omissions(snapshot: &Snapshot) -> BTreeMap<String, String> {
     let section = snapshot.node.client_side.sections.get(OMISSIONS);
     section.and_then(|it| BTreeMap::deserialize(it).ok()).unwrap_or_default()
+}
+
+/// The parts as `/readyz?all` finds them.
+pub(super) fn full_readiness(snapshot: &Snapshot) -> Vec<Component> {
+    Question::All.answer(snapshot).1
 }
 
 /// They keep no client away, but an operator from the next node.
@@ -145,16 +155,20 @@ fn is_of_use(services: &[ServiceReport]) -> bool {
     has_work && !services.iter().any(|service| service.is_returning)
 }
 
-/// What all channels need.
-fn machine(snapshot: &Snapshot) -> Vec<Component> {
+/// An early warning, which keeps no client away: the disks of all nodes fill alike. Once a node refuses envelopes, its
+/// verdicts say so.
+fn disk(snapshot: &Snapshot) -> Component {
     let least = snapshot.disk_free_min_bytes;
     let disks = [(snapshot.disk, ""), (snapshot.journal_disk, " for the journals")];
     let free = disks.into_iter().filter_map(|(disk, what)| Some((disk?.free_bytes, what)));
     let few = free.filter(|(free, _)| *free < least);
     let reasons = few.map(|(free, what)| format!("{free} bytes are free{what}, fewer than {least}")).collect();
-    let token = TokenReport::find_in(&snapshot.node.client_side)
-        .map(|token| Component::new(format!("token {}", token.label), token.failure.into_iter().collect()));
-    [Component::new("disk".to_owned(), reasons)].into_iter().chain(token).collect()
+    Component::new("disk".to_owned(), reasons)
+}
+
+fn token(snapshot: &Snapshot) -> Option<Component> {
+    let token = TokenReport::find_in(&snapshot.node.client_side)?;
+    Some(Component::new(format!("token {}", token.label), token.failure.into_iter().collect()))
 }
 
 /// The state of the replica of a group that serves no channel.

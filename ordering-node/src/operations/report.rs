@@ -7,7 +7,7 @@ use axum::Router;
 use axum::extract::State;
 use axum::http::{StatusCode, Uri};
 use axum::routing::get;
-use ordering_frontend::process::status::{self, StatusReport};
+use ordering_frontend::process::status::{self, Reporter, StatusReport};
 use serde::{Deserialize, Serialize};
 use tokio::net::UnixListener;
 
@@ -56,7 +56,9 @@ impl Snapshot {
 impl NodeObserver {
     /// Answers on the status socket for as long as the node lives, there also what these routes answer.
     pub async fn serve_status(self: Arc<Self>, socket: UnixListener, others: Router) {
-        let others = others.merge(Router::new().route("/readyz", get(on_readyz)).with_state(Arc::clone(&self)));
+        let observer = Arc::clone(&self);
+        let snapshots = Reporter::new(Arc::new(move || observer.snapshot()));
+        let others = others.merge(Router::new().route("/readyz", get(on_readyz)).with_state(snapshots));
         let report = move || self.snapshot().into_status_report();
         if let Err(error) = status::serve_with(socket, Arc::new(report), others).await {
             tracing::error!(%error, "the status socket failed");
@@ -65,8 +67,12 @@ impl NodeObserver {
 }
 
 /// The question of the operations endpoint, answered as commands are: 200, or 409 with a reason on each line.
-async fn on_readyz(State(observer): State<Arc<NodeObserver>>, uri: Uri) -> (StatusCode, String) {
-    let (is_ready, parts) = Question::of(uri.query().unwrap_or_default()).answer(&observer.snapshot());
+async fn on_readyz(State(snapshots): State<Reporter<Snapshot>>, uri: Uri) -> (StatusCode, String) {
+    let snapshot = match snapshots.report().await {
+        Ok(snapshot) => snapshot,
+        Err(error) => return (StatusCode::CONFLICT, format!("{error}\n")),
+    };
+    let (is_ready, parts) = Question::of(uri.query().unwrap_or_default()).answer(&snapshot);
     let reasons = parts.iter().flat_map(|part| part.reasons.iter().map(|why| format!("{}: {why}\n", part.component)));
     (if is_ready { StatusCode::OK } else { StatusCode::CONFLICT }, reasons.collect())
 }

@@ -1,17 +1,21 @@
 //! The handlers of the operations endpoint's paths.
 
+use std::time::SystemTime;
+
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use axum::http::{Method, Request, StatusCode, Uri};
 use axum::response::{Html, IntoResponse, Response};
 use axum::routing::{any, get};
-use axum::{Json, Router, middleware};
+use axum::{Extension, Json, Router, middleware};
+use ordering_frontend::process::status::{NoReport, Reporter};
 use serde::{Deserialize, Serialize};
+use tokio::sync::watch;
 
 use super::readiness::{Question, needs};
 use super::report::rfc3339;
-use super::{Component, FailedCheck, Operations, health, metrics, page};
+use super::{Component, FailedCheck, Operations, Snapshot, health, metrics, page};
 use crate::operations::http_server::{read_body, require_certificate};
 
 /// The endpoint as a router.
@@ -30,7 +34,23 @@ pub fn router(operations: Operations) -> Router {
         .route("/ok-to-stop", get(on_ok_to_stop))
         .route("/version", any(on_version))
         .merge(protected.route_layer(middleware::from_fn(require_certificate)))
+        .layer(Extension(operations.reporter()))
         .with_state(operations)
+}
+
+type Snapshots = Extension<Reporter<Snapshot>>;
+
+/// The endpoint of a process that waits for something which no restart brings.
+pub(super) fn while_waiting(component: &'static str, reason: watch::Receiver<String>) -> Router {
+    let time = || rfc3339(SystemTime::now());
+    let healthy =
+        move || async move { uncached(Json(Health { status: "OK", time: time(), failed_checks: Vec::new() })) };
+    let unready = move || {
+        let part = Component { component: component.to_owned(), ready: false, reasons: vec![reason.borrow().clone()] };
+        let (code, status) = verdict(false);
+        std::future::ready(uncached((code, Json(Readiness { status, time: time(), components: vec![part] }))))
+    };
+    Router::new().route("/healthz", get(healthy)).fallback(unready)
 }
 
 #[derive(Serialize)]
@@ -54,26 +74,26 @@ struct Spec {
     spec: String,
 }
 
-async fn on_healthz(State(operations): State<Operations>) -> Response {
-    let snapshot = operations.observed.snapshot();
+async fn on_healthz(snapshots: Snapshots) -> Result<Response, NoReport> {
+    let snapshot = snapshots.report().await?;
     let failed_checks = health(&snapshot);
     let (code, status) = verdict(failed_checks.is_empty());
-    uncached((code, Json(Health { status, time: rfc3339(snapshot.time), failed_checks })))
+    Ok(uncached((code, Json(Health { status, time: rfc3339(snapshot.time), failed_checks }))))
 }
 
-async fn on_readyz(State(operations): State<Operations>, uri: Uri) -> Response {
-    let snapshot = operations.observed.snapshot();
+async fn on_readyz(snapshots: Snapshots, uri: Uri) -> Result<Response, NoReport> {
+    let snapshot = snapshots.report().await?;
     let (is_ready, components) = Question::of(uri.query().unwrap_or_default()).answer(&snapshot);
     let (code, status) = verdict(is_ready);
-    uncached((code, Json(Readiness { status, time: rfc3339(snapshot.time), components })))
+    Ok(uncached((code, Json(Readiness { status, time: rfc3339(snapshot.time), components }))))
 }
 
 /// It has a path of its own, because earlier releases would ignore a parameter of `/readyz` and say yes.
-async fn on_ok_to_stop(State(operations): State<Operations>, uri: Uri) -> Response {
-    let snapshot = operations.observed.snapshot();
+async fn on_ok_to_stop(snapshots: Snapshots, uri: Uri) -> Result<Response, NoReport> {
+    let snapshot = snapshots.report().await?;
     let components = needs(&snapshot, uri.query().unwrap_or_default());
     let (code, status) = verdict(components.iter().all(|part| part.ready));
-    uncached((code, Json(Readiness { status, time: rfc3339(snapshot.time), components })))
+    Ok(uncached((code, Json(Readiness { status, time: rfc3339(snapshot.time), components }))))
 }
 
 /// Fabric answers other methods with 400.
@@ -112,13 +132,13 @@ async fn set_log_spec(operations: &Operations, body: Body) -> Result<(), String>
     Ok(())
 }
 
-async fn on_metrics(State(operations): State<Operations>) -> Response {
-    let text = metrics::render(&operations.snapshot());
-    ([(CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text).into_response()
+async fn on_metrics(snapshots: Snapshots) -> Result<Response, NoReport> {
+    let text = metrics::render(&snapshots.report().await?);
+    Ok(([(CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text).into_response())
 }
 
-async fn on_status(State(operations): State<Operations>) -> Response {
-    uncached(Json(page::told(operations.observed.snapshot())))
+async fn on_status(snapshots: Snapshots) -> Result<Response, NoReport> {
+    Ok(uncached(Json(page::told(snapshots.report().await?))))
 }
 
 /// One self-contained file. The content security policy forbids loading anything else.

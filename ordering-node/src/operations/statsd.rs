@@ -20,7 +20,7 @@ use crate::config::{Statsd, StatsdNetwork};
 /// Sends all metrics at each interval until `stop`. A server that cannot be reached is tried again at the next; the log
 /// says so once.
 pub async fn push(settings: Statsd, operations: Operations, stop: CancellationToken) {
-    let mut ticks = tokio::time::interval(settings.write_interval);
+    let (snapshots, mut ticks) = (operations.reporter(), tokio::time::interval(settings.write_interval));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let (mut told, mut connection, mut is_failing) = (Told::default(), None, false);
     loop {
@@ -28,7 +28,8 @@ pub async fn push(settings: Statsd, operations: Operations, stop: CancellationTo
             () = stop.cancelled() => return,
             _ = ticks.tick() => {}
         }
-        let lines = told.lines(&metrics::families(&operations.snapshot()), &settings.prefix);
+        let Ok(snapshot) = snapshots.report().await else { continue };
+        let lines = told.lines(&metrics::families(&snapshot), &settings.prefix);
         let sent = timeout(settings.write_interval, send(&settings, &mut connection, &lines)).await;
         let sent = sent.unwrap_or_else(|_| Err(std::io::ErrorKind::TimedOut.into()));
         match &sent {

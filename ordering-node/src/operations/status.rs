@@ -152,3 +152,6 @@ impl GroupReport {
 
 /// The section that says, by channel, what an operator has still to do.
 pub(super) const OMISSIONS: &str = "omissions";
+
+/// How the one omission begins that a stop would prolong.
+pub(crate) const REJOINING: &str = "this node does not vote yet";

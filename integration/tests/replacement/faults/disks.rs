@@ -70,6 +70,9 @@ async fn a_node_whose_disk_is_full_warns_before_waits_and_goes_on_by_itself_when
     wait_until("node 4 waits for space", async || Ok(orderers.said(4).contains("begins by itself once there is")))
         .await
         .unwrap();
+    // An orchestrator must not take it for dead.
+    assert_eq!(orderers.wait_for_page(4, "/readyz", "begins by itself once there is").await, 503);
+    assert_eq!(get(orderers.operations(4), "/healthz").await.status, 200);
     sent.extend(orderers.order(2, 20).await);
     for id in 1..=3 {
         wait_until(&format!("orderer {id} is ready"), async || Ok(group_is_ready(&orderers, id).await)).await.unwrap();

@@ -27,6 +27,8 @@ struct Shared {
     times: Times,
     /// Calls that have not returned, including those that nobody waits for any more.
     calls: Arc<AtomicUsize>,
+    /// When a thread last took up a call.
+    taken_up: Arc<Mutex<Instant>>,
     is_closed: AtomicBool,
     health: Mutex<Health>,
 }
@@ -43,6 +45,8 @@ struct Times {
     retry: Duration,
     /// A token that works is probed after so long without a signature.
     idle: Duration,
+    /// Calls that keep all threads for so long are not going to return.
+    hang: Duration,
 }
 
 impl TokenKey {
@@ -76,6 +80,7 @@ impl TokenKey {
             device,
             times,
             calls: Arc::default(),
+            taken_up: Arc::new(Mutex::new(Instant::now())),
             is_closed: AtomicBool::new(false),
             health: Mutex::new(Health { failure: None, asked: Instant::now() }),
         });
@@ -100,6 +105,12 @@ impl TokenKey {
     #[must_use]
     pub fn failure(&self) -> Option<TokenError> {
         self.0.health().failure.clone().map(|cause| self.0.named(cause))
+    }
+
+    /// Have all threads been in calls for so long that not even the probe reaches the token? Only a restart ends a call.
+    pub(crate) fn hangs(&self) -> bool {
+        let taken_up = *self.0.taken_up.lock().unwrap_or_else(PoisonError::into_inner);
+        self.failure().is_some() && taken_up.elapsed() >= self.0.times.hang
     }
 
     /// Refuses further calls, and waits briefly for those in progress. A vendor's library may crash if the process
@@ -178,9 +189,10 @@ impl Shared {
             return Err(silent);
         }
         let ((done, result), device) = (mpsc::channel(), Arc::clone(&self.device));
-        let deadline = Instant::now() + self.times.call_max;
+        let (deadline, taken_up) = (Instant::now() + self.times.call_max, Arc::clone(&self.taken_up));
         self.threads.spawn(move || {
             let _counted = counted;
+            *taken_up.lock().unwrap_or_else(PoisonError::into_inner) = Instant::now();
             if Instant::now() < deadline {
                 drop(done.send(work(&*device)));
             }
@@ -232,8 +244,12 @@ fn no_thread(error: std::io::Error) -> Cause {
     Cause::Failed(format!("cannot start its threads: {error}"))
 }
 
-const TIMES: Times =
-    Times { call_max: Duration::from_secs(5), retry: Duration::from_secs(1), idle: Duration::from_secs(10) };
+const TIMES: Times = Times {
+    call_max: Duration::from_secs(5),
+    retry: Duration::from_secs(1),
+    idle: Duration::from_secs(10),
+    hang: Duration::from_secs(300),
+};
 
 /// The library of a networked token connects and authenticates when it is initialised.
 const OPEN_TIME_MAX: Duration = Duration::from_secs(60);

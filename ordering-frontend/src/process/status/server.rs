@@ -18,7 +18,7 @@ use axum::{Json, Router};
 use nix::unistd::geteuid;
 use tokio::net::{UnixListener, UnixStream};
 
-use super::StatusReport;
+use super::{NoReport, Reporter, StatusReport};
 use crate::audit::Caller;
 
 /// Makes a fresh report; called for every request.
@@ -56,7 +56,10 @@ pub async fn serve(listener: UnixListener, report: MakeReport) -> io::Result<()>
 /// # Errors
 /// The listener has failed.
 pub async fn serve_with(listener: UnixListener, report: MakeReport, others: Router) -> io::Result<()> {
-    let router = Router::new().route("/status", get(on_status)).route("/healthz", get(on_healthz)).with_state(report);
+    let router = Router::new()
+        .route("/status", get(on_status))
+        .route("/healthz", get(on_healthz))
+        .with_state(Reporter::new(report));
     let router = router.merge(others).layer(map_request(name_peer));
     axum::serve(listener, router.into_make_service_with_connect_info::<Peer>()).await
 }
@@ -77,12 +80,12 @@ async fn name_peer(ConnectInfo(Peer(caller, user)): ConnectInfo<Peer>, mut reque
     request
 }
 
-async fn on_status(State(report): State<MakeReport>) -> Json<StatusReport> {
-    Json(report())
+async fn on_status(State(reporter): State<Reporter<StatusReport>>) -> Result<Json<StatusReport>, NoReport> {
+    reporter.report().await.map(Json)
 }
 
-async fn on_healthz(State(report): State<MakeReport>) -> impl IntoResponse {
-    let complaints = report().complaints;
+async fn on_healthz(State(reporter): State<Reporter<StatusReport>>) -> impl IntoResponse {
+    let complaints = reporter.report().await.map_or_else(|error| vec![error.to_string()], |report| report.complaints);
     let code = if complaints.is_empty() { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     let status = if complaints.is_empty() { "OK" } else { "Service Unavailable" };
     (code, Json(serde_json::json!({ "status": status, "failed_checks": complaints })))

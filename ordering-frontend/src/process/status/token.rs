@@ -15,11 +15,16 @@ pub struct TokenReport {
 }
 
 impl TokenReport {
+    /// The complaint of a process whose token only a restart can reach again.
+    #[doc(hidden)]
+    pub const HANGS: &str = "calls to the PKCS#11 token have not returned for minutes: restart this process";
+
     /// Adds the section of this token to a report.
     pub fn add_to(report: &mut StatusReport, token: &TokenKey) {
         let failure = token.failure().map(|error| error.cause.to_string());
         let section = serde_json::to_value(Self { label: token.label().to_owned(), failure });
         report.sections.insert(SECTION.to_owned(), section.unwrap_or_default());
+        report.complaints.extend(token.hangs().then(|| Self::HANGS.to_owned()));
     }
 
     /// The section, if the report has it.

@@ -99,8 +99,7 @@ impl Inner {
     }
 
     fn consenter_warnings(&self, channel: &JoinedChannel) -> Vec<String> {
-        let config = channel.newest_config();
-        let rejection = self.keys.rejection(&config, Duty::Order).filter(|it| !it.spoils_blocks);
+        let rejection = self.keys.rejection(&channel.served.config(), Duty::Order).filter(|it| !it.spoils_blocks);
         rejection.iter().map(ToString::to_string).collect()
     }
 
@@ -173,7 +172,7 @@ const LOCKED_OUT: &str = "the channel's orderers refuse to send it blocks (FORBI
                           /Channel/Readers of the newest configuration. If it has left for good, remove the channel here";
 
 const CUT_OFF: &str = "none of the channel's orderers answers, so its newest blocks may be missing here: start them, or \
-                       check their addresses and the firewall";
+                       check their addresses, the firewall and the clock of this machine";
 
 /// Does the seat fail only `/readyz?all`? The verdict shows no guess, and that of a relay is about its clients.
 fn is_omission(seat: &Seat, following: &Following) -> bool {

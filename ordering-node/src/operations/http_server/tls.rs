@@ -10,6 +10,8 @@ use replica_host::tls::identity::{TlsIdentity, load_certificates};
 use replica_host::tls::{ClientAuth, TlsError, TrustedClients, server_config};
 use rustls_pki_types::CertificateDer;
 
+use crate::config::{CertificateFiles, TlsFiles};
+
 /// What a server shows, and which certificates of clients it takes.
 #[derive(Clone, Debug)]
 pub struct HttpTls {
@@ -40,6 +42,13 @@ impl HttpTls {
         }
         let identity = TlsIdentity::load(certificate, key)?;
         Ok(Self { identity, client_auth_required, client_root_cas: authorities, time_shift: Duration::ZERO })
+    }
+
+    /// The same as a configuration names it.
+    pub(crate) fn of(files: &TlsFiles) -> Result<Self, TlsError> {
+        let CertificateFiles { certificate, key } = &files.server;
+        let tls = Self::load(certificate, key, files.client_auth_required, &files.client_root_cas)?;
+        Ok(tls.looking_back(files.time_shift))
     }
 
     /// Also accepts client certificates that were valid this long ago.

@@ -3,7 +3,8 @@
 use std::time::UNIX_EPOCH;
 
 use super::families::{Families, Sample};
-use crate::operations::{DiskSpace, Snapshot, health, readiness};
+use crate::operations::readiness::full_readiness;
+use crate::operations::{DiskSpace, Snapshot, health};
 
 pub(super) fn render(families: &mut Families, snapshot: &Snapshot) {
     let version = &snapshot.node.client_side.version;
@@ -43,10 +44,10 @@ pub(super) fn render(families: &mut Families, snapshot: &Snapshot) {
     families.summary("go_gc_duration_seconds", never, [(Sample::new(0), Sample::new(0))]);
     families.gauge("go_mem_gc_completed_count", never, [Sample::new(0)]);
     families.gauge("ordering_healthy", "1 if /healthz answers 200.", [Sample::holds(health(snapshot).is_empty())]);
-    let ready = readiness(snapshot);
+    let ready = full_readiness(snapshot);
     families.gauge(
         "ordering_ready",
-        "1 for each part of the node that /readyz finds ready.",
+        "1 for each part of the node that /readyz?all finds ready.",
         ready.iter().map(|part| Sample::holds(part.ready).label("component", &part.component)),
     );
     let left = |end| Sample::new(snapshot.seconds_until(end));

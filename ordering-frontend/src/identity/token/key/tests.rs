@@ -64,7 +64,7 @@ fn until(holds: impl Fn() -> bool) {
 #[test]
 fn an_idle_token_is_seen_to_fail_and_to_recover() {
     let device = Arc::new(Fake::default());
-    let key = key_of(&device, Times { call_max: NEVER, retry: SOON, idle: SOON });
+    let key = key_of(&device, Times { call_max: NEVER, retry: SOON, idle: SOON, ..TIMES });
     device.is_broken.store(true, Ordering::SeqCst);
     until(|| key.failure().is_some());
     assert_eq!(key.sign(b"block").unwrap_err().to_string(), "PKCS#11 token \"vault\": unplugged");
@@ -76,12 +76,23 @@ fn an_idle_token_is_seen_to_fail_and_to_recover() {
 #[test]
 fn a_token_that_hangs_holds_up_one_caller_for_a_bounded_time_and_no_later_one() {
     let (device, call_max) = (Arc::new(Fake::default()), Duration::from_millis(100));
-    let key = key_of(&device, Times { call_max, retry: NEVER, idle: NEVER });
+    let key = key_of(&device, Times { call_max, retry: NEVER, idle: NEVER, ..TIMES });
     let hanging = device.gate.write().unwrap();
     assert_eq!(key.sign(b"block").unwrap_err().cause, Cause::Silent(call_max));
     drop(hanging);
     (0..100).for_each(|_| assert!(key.sign(b"block").is_err()));
     assert!(device.asked.load(Ordering::SeqCst) <= 1, "only the probe asks a token that has failed");
+}
+
+#[test]
+fn a_token_hangs_only_while_no_thread_is_free_to_ask_it() {
+    let device = Arc::new(Fake::default());
+    let key = key_of(&device, Times { call_max: SOON * 20, retry: SOON, idle: SOON, hang: SOON * 60 });
+    let hanging = device.gate.write().unwrap();
+    until(|| key.hangs());
+    device.is_broken.store(true, Ordering::SeqCst);
+    drop(hanging);
+    until(|| key.failure().is_some_and(|error| matches!(error.cause, Cause::Failed(_))) && !key.hangs());
 }
 
 #[test]

@@ -12,6 +12,7 @@ use fabric_channel::{ChannelConfig, Consenter};
 use fabric_proto::ChannelId;
 
 use crate::channels::registrar::{HostedGroup, Inner, Registrar};
+use crate::operations::status::REJOINING;
 
 impl Registrar {
     /// What is still to be done for each channel, with the remedy.
@@ -19,10 +20,10 @@ impl Registrar {
         let inner = &self.0;
         let rejoining =
             inner.remembered.expected().into_iter().filter(|(group, _)| !inner.hosting.standing(*group).votes);
-        let rejoining =
-            rejoining.map(|(group, id)| (id, format!("this node does not vote yet in the former group {group}: wait")));
+        let rejoining = rejoining.map(|(group, id)| (id, format!("{REJOINING} in the former group {group}: wait")));
         let hosted = inner.hosting.list().into_iter().flat_map(|hosted| inner.omissions_in(&hosted));
-        rejoining.chain(hosted).chain(inner.omissions_as_follower()).collect()
+        // The last one of a channel counts, and `/ok-to-stop` goes by that about a former group.
+        hosted.chain(inner.omissions_as_follower()).chain(rejoining).collect()
     }
 }
 
