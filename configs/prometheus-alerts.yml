@@ -31,8 +31,8 @@ groups:
         annotations:
           summary: "{{ $labels.component }} of {{ $labels.instance }} is not ready; /readyz?all says why"
           description: >-
-            A disk, the token, a group or a channel has not been ready for five minutes. `/readyz?all` gives the reason.
-            With one such node the service goes on.
+            A disk, the token, a group or a channel has not been ready for five minutes, or the node has no channel.
+            `/readyz?all` gives the reason. With one such node the service goes on.
           manual: docs/monitoring.md#serving
       - alert: OrdererChannelFailed
         expr: min by (instance, channel) (ordering_channel_serving{state="stuck"}) == 0
@@ -184,7 +184,8 @@ groups:
         annotations:
           summary: "certificate {{ $labels.certificate }} of {{ $labels.instance }} ends in {{ $value | humanizeDuration }}"
           description: >-
-            Renew the certificate. If you keep its key, no channel configuration has to change.
+            Renew the certificate. If you keep its key, no channel configuration has to change. For `tls_authority`,
+            add the authority's new certificate to each channel.
           manual: docs/consenters.md#renew-a-certificate
       - alert: OrdererConsenterCertificateEnds
         expr: min by (channel, consenter, certificate) (ordering_consenter_certificate_expiry_seconds) < 30 * 86400

@@ -77,7 +77,7 @@ spec:
       # Otherwise every service of the namespace becomes variables, and those of this one begin with ORDERER_.
       enableServiceLinks: false
       terminationGracePeriodSeconds: 30
-      # One machine lost is one node lost.
+      # Nodes share a machine only if there are too few.
       topologySpreadConstraints:
         - maxSkew: 1
           topologyKey: kubernetes.io/hostname

@@ -36,5 +36,20 @@ metadata:
   name: {{ .Release.Name }}-alerts
   labels: {{ toJson .Values.monitoring.labels }}
 spec:
-  {{- .Files.Get "alerts.yml" | nindent 2 }}
+  {{- .Files.Get "alerts.yml" | trim | nindent 2 }}
+    {{- if .Values.nodes }}
+    # A pod that waits for a machine is no target, so its `up` is absent and not 0.
+    - name: ordering-service-pods
+      rules:
+        {{- range .Values.nodes }}
+        {{- $pod := printf "%s-0" (include "orderer.name" (dict "root" $ "entry" .)) }}
+        - alert: OrdererDown
+          expr: absent(up{job="orderer",namespace="{{ $.Release.Namespace }}",instance="{{ $pod }}"})
+          for: 1m
+          labels: {severity: critical, pod: {{ $pod }}}
+          annotations:
+            summary: {{ $pod }} is not scraped
+            description: The pod is missing or waits for a machine. See `kubectl describe pod {{ $pod }}`.
+        {{- end }}
+    {{- end }}
 {{- end }}

@@ -27,6 +27,7 @@ fn it_may_write_its_data_and_its_socket_and_nothing_else() {
     let config = understood(&unit.environment()).config;
     assert_eq!(unit.of_service("ProtectSystem"), "strict");
     assert_eq!(Path::new(unit.of_service("ReadWritePaths")), config.data_dir);
+    assert_eq!(unit.all("Unit", "RequiresMountsFor"), [unit.of_service("ReadWritePaths")]);
     assert_eq!(config.journal_dir, None);
     let socket = config.sockets.status.unwrap();
     assert_eq!(socket.parent().unwrap(), Path::new("/run").join(unit.of_service("RuntimeDirectory")));

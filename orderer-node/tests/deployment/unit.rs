@@ -55,7 +55,7 @@ fn settings_are_read_with_their_sections() {
 #[test]
 fn a_frontend_is_confined_as_a_node_is() {
     let Unit(frontend) = Unit::parse(&config("frontend-shim.service"));
-    let own = ["Description", "ExecStart", "Environment", "ReadWritePaths", "RuntimeDirectory"];
+    let own = ["Description", "ExecStart", "Environment", "ReadWritePaths", "RequiresMountsFor", "RuntimeDirectory"];
     for setting in Unit::read().0.iter().filter(|(_, key, _)| !own.iter().any(|own| key.starts_with(own))) {
         assert!(frontend.contains(setting), "{setting:?}");
     }

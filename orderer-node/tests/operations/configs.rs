@@ -111,3 +111,11 @@ fn the_dashboard_takes_the_range_of_each_rate_from_the_scrape_interval() {
         assert_eq!(query.matches("rate(").count(), query.matches("[$__rate_interval])").count(), "{query}");
     }
 }
+
+/// Over a range, a node that has died would keep its last value.
+#[test]
+fn the_tiles_of_the_dashboard_show_the_present() {
+    let dashboard: serde_json::Value = serde_json::from_str(&config("grafana-dashboard.json")).unwrap();
+    let tiles = dashboard["panels"].as_array().unwrap().iter().filter(|panel| panel["type"] == "stat");
+    assert_eq!(tiles.map(|tile| tile["targets"][0]["instant"] == true).collect::<Vec<_>>(), [true; 3]);
+}
