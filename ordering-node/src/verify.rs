@@ -9,7 +9,7 @@ use std::io::{ErrorKind, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use anyhow::{Context as _, bail, ensure};
+use anyhow::{Context as _, anyhow, bail, ensure};
 use block_store::consenter_history::consenter_spans;
 use block_store::group::OrderingGroup;
 use block_store::ledger::Ledger;
@@ -23,8 +23,10 @@ use replica_host::journal::JournalOptions;
 use replica_host::replica::past::{self, Unusable};
 use replica_host::settings::GroupSettings;
 
+use crate::channels::registrar::store::JoinStore;
 use crate::channels::registrar::stored_settings;
 use crate::execution::group::{FRONTENDS, empty_state};
+use crate::node::journal_folder::check_not_elsewhere;
 use crate::sessions::credential_store::CredentialStore;
 
 /// The arguments of the command.
@@ -59,14 +61,20 @@ pub fn run(
     };
     let is_ours = ["ledger", "channels", "groups", "joined"].iter().any(|name| data_dir.join(name).is_dir());
     ensure!(is_ours, "{} is not the data folder of a node or a frontend", data_dir.display());
-    // A node holds this lock even without a channel.
-    open(&data_dir.join("joined"))?;
-    let (groups, mut chains, mut failed) = (data_dir.join("groups"), Vec::new(), 0);
+    let (joined, groups) = (data_dir.join("joined"), data_dir.join("groups"));
+    let of_frontend = data_dir.join("frontend").join("joined");
+    // A process holds its lock even without a channel.
+    open(&joined).and_then(|_| open(&of_frontend))?;
+    if groups.is_dir() && journal_dir.is_none() {
+        check_not_elsewhere(&data_dir, None)
+            .context("name the folder of the journals, or of their copy, with --journal-dir")?;
+    }
+    let (mut chains, mut checked, mut failed) = (Vec::new(), 0, 0);
     // A backup may consist of join blocks alone.
-    let has_ledgers = groups.is_dir() || data_dir.join("ledger").is_dir();
+    let has_ledgers = ["groups", "ledger", "channels"].iter().any(|name| data_dir.join(name).is_dir());
     let mut heights = BTreeMap::new();
     let mut tell = |subject: &dyn Display, outcome: anyhow::Result<String>| {
-        failed += u32::from(outcome.is_err());
+        (checked, failed) = (checked + 1, failed + u32::from(outcome.is_err()));
         // A closed output changes no verdict.
         let _ = match outcome {
             Ok(text) => writeln!(std::io::stdout(), "{subject}: {text}"),
@@ -83,7 +91,18 @@ pub fn run(
             tell(&format_args!("ledger of channel {name}"), outcome);
         }
     }
-    for (name, file) in entries(&data_dir.join("joined"))? {
+    // A frontend's channels may come from its configuration.
+    for (name, _) in entries(&data_dir.join("ledger"))?.into_iter().filter(|(_, dir)| dir.is_dir()) {
+        if ChannelId::new(&name).is_ok_and(|id| !JoinStore::has(&joined, &id)) {
+            let missing =
+                anyhow!("joined/{name}.block is missing, so neither a start nor a restore takes the channel up");
+            tell(&format_args!("join block of channel {name}"), Err(missing));
+        }
+    }
+    if let Err(error) = JoinStore::check_promises(open(&joined)?) {
+        tell(&"promises of recoveries", Err(error));
+    }
+    for (name, file) in entries(&joined)?.into_iter().chain(entries(&of_frontend)?) {
         if let Some(channel) = name.strip_suffix(".block") {
             let height = has_ledgers.then(|| heights.get(channel).copied().unwrap_or(0));
             tell(&format_args!("join block of channel {channel}"), join_block(&file, height));
@@ -98,6 +117,7 @@ pub fn run(
             tell(&format_args!("frontends of group {id}"), Err(anyhow::Error::msg(damage)));
         }
     }
+    ensure!(checked > 0, "{} holds no channel, so nothing was checked", data_dir.display());
     ensure!(failed == 0, "{failed} of the checks failed (docs/backup-and-recovery.md#damaged-files)");
     Ok(())
 }

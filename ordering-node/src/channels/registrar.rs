@@ -23,7 +23,7 @@ mod serving;
 mod sources;
 mod start;
 mod stopped;
-mod store;
+pub(crate) mod store;
 pub(crate) mod stored_settings;
 mod takeover;
 mod trial;

@@ -75,6 +75,25 @@ async fn damage_costs_the_blocks_that_it_hits_and_they_are_fetched_while_the_nod
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn verify_passes_no_folder_that_it_has_not_checked_or_that_cannot_be_restored() {
+    let mut orderers = Orderers::prepare_with_spare_keys(5).await;
+    orderers.genesis = orderers.bft_genesis(&[1]);
+    orderers.start_and_join(&[1]).await;
+    orderers.back_up(1).await;
+    orderers.kill(1);
+    let verify = |dir: &Path| orderers.command(1, &["verify", dir.to_str().unwrap()]);
+    assert!(verify(&orderers.data(1)).unwrap_err().contains("--journal-dir"));
+    let backup = orderers.backup(1);
+    verify(&backup).unwrap();
+    fs::write(backup.join("joined/FENCED"), "half").unwrap();
+    assert!(verify(&backup).unwrap_err().contains("joined/FENCED"));
+    fs::remove_dir_all(backup.join("joined")).unwrap();
+    assert!(verify(&backup).unwrap_err().contains(".block is missing"));
+    fs::remove_dir_all(backup.join("ledger").join(CHANNEL)).unwrap();
+    assert!(verify(&backup).unwrap_err().contains("nothing was checked"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_ledger_that_is_gone_or_cut_short_fails_verify_and_raises_the_alert() {
     let (mut orderers, sent) = four_with_blocks().await;
     orderers.check_chain(&sent).await;

@@ -27,4 +27,9 @@ async fn a_channel_passes_only_when_every_consenter_and_endpoint_does_its_work()
     orderers.wait_until_ready(4).await;
     let printed = Running::start(&orderers, CHECK, 1, "").succeeds(&mut orderers).await;
     assert_eq!(printed.matches("has delivered them").count(), 4, "{printed}");
+
+    // It need not be an endpoint.
+    orderers.kill(4);
+    let failure = format!("FAILED: consenter 4 at {} has no link", orderers.address(4));
+    Running::start(&orderers, CHECK, 1, "--wait 10").fails(&mut orderers, &failure).await;
 }

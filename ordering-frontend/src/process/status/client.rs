@@ -1,6 +1,7 @@
 //! The HTTP client of the status socket.
 
 use std::path::Path;
+use std::time::Duration;
 
 use axum::http::{Method, Request, StatusCode};
 use http_body_util::{BodyExt, Empty, Limited};
@@ -56,11 +57,18 @@ async fn ask(path: &Path, method: Method, route: &str) -> Result<(StatusCode, by
         source,
     };
     let uri: axum::http::Uri = Uri::new(path, route).into();
+    // A command may take long, such as a pruning.
+    let time_max = if method == Method::GET { QUERY_TIME_MAX } else { Duration::MAX };
     let request = Request::builder().method(method).uri(uri).body(Empty::new()).map_err(|e| unreachable(e.into()))?;
-    let response = client.request(request).await.map_err(|e| unreachable(e.into()))?;
-    let code = response.status();
-    let body = Limited::new(response.into_body(), REPORT_BYTES_MAX).collect().await.map_err(FetchError::Body)?;
-    Ok((code, body.to_bytes()))
+    let asking = async {
+        let response = client.request(request).await.map_err(|e| unreachable(e.into()))?;
+        let code = response.status();
+        let body = Limited::new(response.into_body(), REPORT_BYTES_MAX).collect().await.map_err(FetchError::Body)?;
+        Ok((code, body.to_bytes()))
+    };
+    let silent =
+        |_| unreachable(format!("the process has been silent for {} s, so it may hang", time_max.as_secs()).into());
+    tokio::time::timeout(time_max, asking).await.map_err(silent)?
 }
 
 /// Why there is no report.
@@ -88,11 +96,29 @@ pub enum FetchError {
 /// Longest report a client of ours reads.
 const REPORT_BYTES_MAX: usize = 16 * 1024 * 1024;
 
+/// Longer than the process itself waits for a report.
+const QUERY_TIME_MAX: Duration = Duration::from_secs(30);
+
 const fn remedy(code: u16) -> &'static str {
     match code {
         404 => {
             ": that process lacks the command. Name the socket of a node, and upgrade the node if its release is older"
         }
+        503 => ": that process cannot report on itself. Check whether its disk hangs",
         _ => "",
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_process_that_is_frozen_is_not_waited_for() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("status.sock");
+        let _listener = tokio::net::UnixListener::bind(&path).unwrap();
+        assert!(fetch(&path).await.unwrap_err().to_string().contains("silent for 30 s"));
     }
 }

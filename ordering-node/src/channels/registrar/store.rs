@@ -24,7 +24,7 @@ use replica_host::disk::{DirDisk, Disk, DiskError, OverlayDisk};
 /// [recovery](super::recovery) has committed the node to, `LEVEL` its operator's consent, and `NOTES` its other
 /// [`Notes`].
 #[derive(Debug)]
-pub(super) struct JoinStore {
+pub(crate) struct JoinStore {
     disk: Arc<dyn Disk>,
     /// Channels are prepared in parallel, and all files share one temporary name.
     writing: Mutex<()>,
@@ -69,7 +69,7 @@ impl JoinStore {
     }
 
     /// Has an administrator joined this channel in the store at `dir`, or begun to remove it?
-    pub(super) fn has(dir: &Path, channel: &ChannelId) -> bool {
+    pub(crate) fn has(dir: &Path, channel: &ChannelId) -> bool {
         [State::Joined, State::Removing].iter().any(|state| dir.join(file_name(channel, *state)).exists())
     }
 
@@ -147,6 +147,12 @@ impl JoinStore {
     /// Adds to them. Durable when this returns.
     pub(super) fn note_signed(&self, links: impl Iterator<Item = (Hash, Hash)>) -> anyhow::Result<()> {
         self.add_hashes(SIGNED, links.map(<[Hash; 2]>::from))
+    }
+
+    /// Fails if the promises in a folder `joined` cannot be read. The disk should be one that keeps changes to itself.
+    pub(crate) fn check_promises(disk: Arc<dyn Disk>) -> anyhow::Result<()> {
+        let (store, _) = Self::over(disk)?;
+        store.fenced().and_then(|_| store.signed()).map(drop)
     }
 
     /// Adds the promises in another folder `joined` of this node. Either may be the newer one.

@@ -12,7 +12,7 @@ use fabric_proto::ChannelId;
 use fabric_proto::common::BlockHeader;
 use futures::future::join_all;
 use ordering_frontend::extras::Extras;
-use ordering_frontend::process::status::fetch;
+use ordering_frontend::process::status::{StatusReport, fetch};
 use serde::Deserialize as _;
 use tokio::time::timeout;
 
@@ -24,6 +24,7 @@ use crate::config::Resolved;
 use crate::operations::settings::config_in_force;
 use crate::operations::socket::waiting::Wait;
 use crate::operations::socket::{ShortPath, status_socket};
+use crate::operations::status::OrderingReport;
 
 /// The arguments of the command.
 #[derive(Clone, Debug, clap::Args)]
@@ -71,18 +72,29 @@ impl CheckArgs {
         let sources: Vec<_> = endpoints.into_values().chain(peers).collect();
         failed += probe.receive(&sources).await;
 
-        let warnings = fetch(short.path()).await?.sections.remove("warnings").unwrap_or_default();
-        let prefix = format!("channel {id}: ");
-        for warning in
-            Vec::<String>::deserialize(warnings).unwrap_or_default().iter().filter_map(|it| it.strip_prefix(&prefix))
-        {
+        for finding in findings(&fetch(short.path()).await?, id) {
             failed += 1;
-            say(id, format!("FAILED: {warning}"));
+            say(id, format!("FAILED: {finding}"));
         }
         ensure!(failed == 0, "{failed} of the checks failed");
         say(id, "the channel orders, and all have the same blocks");
         Ok(())
     }
+}
+
+/// What the node knows to be wrong with a channel, which no endpoint need show.
+fn findings(report: &StatusReport, id: &ChannelId) -> Vec<String> {
+    let section = |name| report.sections.get(name).unwrap_or(&serde_json::Value::Null);
+    let (warnings, prefix) =
+        (Vec::<String>::deserialize(section("warnings")).unwrap_or_default(), format!("channel {id}: "));
+    let warnings = warnings.iter().filter_map(|it| Some(it.strip_prefix(&prefix)?.to_owned()));
+    let groups = Vec::<OrderingReport>::deserialize(section("ordering")).unwrap_or_default();
+    let members =
+        groups.iter().filter(|it| it.channels.iter().any(|name| name == id.as_str())).flat_map(|it| &it.members);
+    let away = members.filter(|it| !it.is_us && !it.is_linked);
+    let away = away.map(|it| format!("consenter {} at {} has no link with this node", it.id, it.address));
+    let damage = report.channels.iter().filter(|it| it.id == id.as_str()).filter_map(|it| it.damage.clone());
+    warnings.chain(away).chain(damage).collect()
 }
 
 /// Envelopes on their way through a channel.
