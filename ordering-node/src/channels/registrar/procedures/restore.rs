@@ -131,10 +131,12 @@ impl RestoreArgs {
         for (id, channel) in &channels {
             let checking = async {
                 // A node joins before it becomes a consenter, so its join block seldom names it.
-                if names(channel, keys) || are_newest.contains(id) {
-                    return check_others(channel, config, keys).await;
+                let is_settled = names(channel, keys) || are_newest.contains(id);
+                let later = if is_settled { Vec::new() } else { naming_configs(channel, config, keys).await? };
+                for channel in later.iter().chain(later.is_empty().then_some(channel)) {
+                    check_others(channel, config, keys).await?;
                 }
-                check_others(&naming_config(channel, config, keys).await?, config, keys).await
+                anyhow::Ok(())
             };
             checking.await.with_context(|| format!("channel {id}"))?;
         }
@@ -146,9 +148,13 @@ impl RestoreArgs {
     }
 }
 
-/// The newest configuration in which any orderer shows this node as a consenter, or else the known one. It is not
-/// verified, so a faulty orderer can make the command refuse, but cannot hide what a correct one shows.
-async fn naming_config(known: &ChannelConfig, config: &Resolved, keys: &LoadedKeys) -> anyhow::Result<ChannelConfig> {
+/// The later configurations in which orderers show this node as a consenter. They are not verified, so the node must pass
+/// under each: a faulty orderer can make the command refuse, but cannot hide what a correct one shows.
+async fn naming_configs(
+    known: &ChannelConfig,
+    config: &Resolved,
+    keys: &LoadedKeys,
+) -> anyhow::Result<Vec<ChannelConfig>> {
     let ask = async |source: Source| {
         let newest = Seek { from: Position::Newest, to: Position::Newest, content: Content::HeadersWithSignatures };
         let mut blocks = source.open(newest, ANSWER_TIMEOUT).await?;
@@ -169,7 +175,9 @@ async fn naming_config(known: &ChannelConfig, config: &Resolved, keys: &LoadedKe
         .into_iter()
         .flatten()
         .filter(|it| it.channel_id() == known.channel_id() && it.sequence() > known.sequence());
-    Ok(later.filter(|it| names(it, keys)).max_by_key(ChannelConfig::sequence).unwrap_or_else(|| known.clone()))
+    let mut naming: Vec<_> = later.filter(|it| names(it, keys)).collect();
+    naming.dedup_by(|one, other| one.bundle().tree() == other.bundle().tree());
+    Ok(naming)
 }
 
 fn names(channel: &ChannelConfig, keys: &LoadedKeys) -> bool {
