@@ -30,3 +30,23 @@ async fn they_reach_a_node_that_names_no_socket_however_deep_its_data_folder_is(
     };
     integration::site::wait_until("the consent is audited", is_audited).await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
+async fn a_hand_over_succeeds_only_if_the_node_leads_no_longer() {
+    let mut orderers = Orderers::prepare_with_spare_keys(5).await;
+    orderers.start_and_join(&[1, 2, 3, 4]).await;
+    orderers.check_chain(&orderers.order(1, 5).await).await;
+    let leader = async |id| orderers.section(id, "ordering").await[0]["leader"].as_u64().unwrap() as u16 + 1;
+    // Within a minute the group obeys each leader once, so a slow machine only needs more turns.
+    for turn in 0..20 {
+        let from = leader(1).await;
+        let answer = orderers.command(from, &["hand-over", "--to", if from == 1 { "2" } else { "1" }]);
+        match answer {
+            Ok(_) => assert_ne!(leader(from).await, from),
+            Err(why) if why.contains("only once a minute") => return assert!(turn >= 2),
+            Err(_) => {}
+        }
+    }
+    panic!("no hand-over was in vain");
+}

@@ -3,16 +3,20 @@
 //! It arrives on the Unix socket, is ordered like any request, and takes effect in the synchronization phase
 //! (docs/internals/leader-change.md#hand-over).
 //!
-//! `POST /hand-over/ID` names a consenter. It answers 200 with a line for each running group if one was asked, and
-//! otherwise 409 with the reason: only the node that leads can ask.
+//! `POST /hand-over/ID` names a consenter. It answers 200 with a line for each running group once the node has given
+//! the lead away, and otherwise 409 with the reasons: only the node that leads can ask.
+
+use std::time::Duration;
 
 use axum::Router;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::routing::post;
+use futures::future::join_all;
 use mod_smart::{Regency, ReplicaId};
 use ordering_frontend::channels::Channels;
 use tokio::sync::oneshot;
+use tokio::time::timeout;
 
 use crate::channels::registrar::{HostedGroup, Registrar};
 use crate::execution::hosted::Control;
@@ -49,39 +53,53 @@ async fn on_hand_over(
     State((registrar, channels)): State<(Registrar, Channels)>,
     Path(to): Path<u32>,
 ) -> (StatusCode, String) {
-    match hand_over(&registrar, &channels, to).await {
-        Ok(asked) => (StatusCode::OK, asked.join("\n")),
-        Err(refusal) => (StatusCode::CONFLICT, refusal.to_string()),
-    }
+    let groups = registrar.hosting().list();
+    let asked = groups.iter().filter(|hosted| !hosted.is_resting()).map(|hosted| hand_over(hosted, &channels, to));
+    sum_up(&join_all(asked).await, to)
 }
 
-/// Asks each running group, since a node may lead any of them.
-async fn hand_over(registrar: &Registrar, channels: &Channels, to: u32) -> Result<Vec<String>, Refusal> {
-    let mut answers = Vec::new();
-    for hosted in registrar.hosting().list().iter().filter(|hosted| !hosted.is_resting()) {
-        let report = OrderingReport::of(hosted, channels);
-        let answer = match report.members.iter().find(|member| member.id == to) {
-            None => Err(Refusal::NoMember(to)),
-            Some(member) if member.replica == report.leader => Err(Refusal::LeadsAlready(to)),
-            Some(member) => ask(hosted, ReplicaId(member.replica), &report).await,
-        };
-        answers.push((report.group, answer));
-    }
-    sum_up(answers, to)
+/// What has become of the command in one group.
+struct Outcome {
+    group: String,
+    /// The regency that was to end.
+    asked: Result<Regency, Refusal>,
+    still_leads: bool,
 }
 
-/// A line for each group, unless none was asked.
-fn sum_up(answers: Vec<(String, Result<Regency, Refusal>)>, to: u32) -> Result<Vec<String>, Refusal> {
-    if answers.iter().all(|(_, answer)| answer.is_err()) {
-        let mut refusals = answers.into_iter().filter_map(|(_, answer)| answer.err());
-        return Err(refusals.find(|refusal| *refusal != Refusal::NoMember(to)).unwrap_or(Refusal::NoMember(to)));
-    }
-    let line = |(group, answer)| match answer {
-        Ok(regency) => format!("group {group}: consenter {to} is asked to lead after regency {regency}"),
-        Err(Refusal::NoMember(_)) => format!("group {group}: no change, because it has no consenter {to}"),
-        Err(refusal) => format!("group {group}: no change, because {refusal}"),
+async fn hand_over(hosted: &HostedGroup, channels: &Channels, to: u32) -> Outcome {
+    let (report, mut status) = (OrderingReport::of(hosted, channels), hosted.group.replica.status.clone());
+    let asked = match report.members.iter().find(|member| member.id == to) {
+        None => Err(Refusal::NoMember(to)),
+        Some(member) if member.replica == report.leader => Err(Refusal::LeadsAlready(to)),
+        Some(member) => ask(hosted, ReplicaId(member.replica), &report).await,
     };
-    Ok(answers.into_iter().map(line).collect())
+    if asked.is_ok() {
+        drop(timeout(OBEYED_WITHIN, status.wait_for(|status| status.leader != hosted.me)).await);
+    }
+    let still_leads = status.borrow().leader == hosted.me;
+    Outcome { group: report.group, asked, still_leads }
+}
+
+/// A node may lead any of its groups, so the others are no reason to fail.
+fn sum_up(outcomes: &[Outcome], to: u32) -> (StatusCode, String) {
+    let line = |Outcome { group, asked, still_leads }: &Outcome| match asked {
+        Ok(_) if *still_leads => format!(
+            "group {group}: this node still leads. The others obey a leader only once a minute, and need a quorum for it"
+        ),
+        Ok(regency) => format!("group {group}: consenter {to} is asked to lead after regency {regency}"),
+        Err(Refusal::NoMember(_)) if *still_leads => {
+            format!("group {group}: this node still leads, because the group has no consenter {to}")
+        }
+        Err(Refusal::NoMember(_)) => format!("group {group}: it has no consenter {to}"),
+        Err(refusal) => format!("group {group}: {refusal}"),
+    };
+    if outcomes.iter().all(|it| it.asked == Err(Refusal::NoMember(to))) {
+        return (StatusCode::CONFLICT, Refusal::NoMember(to).to_string());
+    }
+    let asked = || outcomes.iter().filter(|it| it.asked.is_ok());
+    let is_done = asked().next().is_some() && asked().all(|it| !it.still_leads);
+    let lines: Vec<_> = outcomes.iter().map(line).collect();
+    (if is_done { StatusCode::OK } else { StatusCode::CONFLICT }, lines.join("\n"))
 }
 
 async fn ask(hosted: &HostedGroup, to: ReplicaId, report: &OrderingReport) -> Result<Regency, Refusal> {
@@ -97,18 +115,22 @@ async fn ask(hosted: &HostedGroup, to: ReplicaId, report: &OrderingReport) -> Re
     }
 }
 
+const OBEYED_WITHIN: Duration = Duration::from_secs(15);
+
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
 
     #[test]
-    fn a_hand_over_fails_only_if_no_group_was_asked() {
-        let (lacking, led) = (Refusal::NoMember(2), Refusal::NotLeading { leader: 3, regency: 7 });
-        let mut answers = vec![("a".to_owned(), Err(lacking)), ("b".to_owned(), Err(led.clone()))];
-        assert_eq!(sum_up(answers.clone(), 2), Err(led));
-        answers.push(("c".to_owned(), Ok(Regency(1))));
-        let lines = sum_up(answers, 2).unwrap();
-        assert!(lines[1].starts_with("group b: no change") && lines[2].contains("is asked to lead"), "{lines:?}");
+    fn a_hand_over_succeeds_if_some_group_was_asked_and_each_such_has_obeyed() {
+        let outcome = |asked, still_leads| Outcome { group: "g".to_owned(), asked, still_leads };
+        let led = Refusal::NotLeading { leader: 3, regency: 7 };
+        let mut outcomes = vec![outcome(Err(Refusal::NoMember(2)), true), outcome(Err(led), false)];
+        let (code, text) = sum_up(&outcomes, 2);
+        assert!(code == StatusCode::CONFLICT && text.contains("still leads") && text.contains("3 does"), "{text}");
+        outcomes.push(outcome(Ok(Regency(1)), false));
+        assert_eq!(sum_up(&outcomes, 2).0, StatusCode::OK);
+        outcomes.push(outcome(Ok(Regency(1)), true));
+        assert_eq!(sum_up(&outcomes, 2).0, StatusCode::CONFLICT);
     }
 }
