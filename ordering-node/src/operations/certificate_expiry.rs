@@ -2,6 +2,7 @@
 //!
 //! Logger, levels and texts are those of Fabric's orderer, because alerts on logs match them.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use super::WatchedCertificate;
@@ -9,12 +10,14 @@ use super::WatchedCertificate;
 /// Logs when each certificate expires, then warns a week before, `threshold` before, and at its expiry. Never ends.
 pub async fn watch(certificates: impl Fn() -> Vec<WatchedCertificate>, threshold: Duration) {
     let threshold_s = i64::try_from(threshold.as_secs()).unwrap_or(i64::MAX);
-    let mut before = None;
+    // By name, because that of the authority becomes known later.
+    let mut checked = BTreeMap::new();
     loop {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let now = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
         for WatchedCertificate { name, not_after_unix_s: end } in &certificates() {
             let (role, left_s) = (role_of(name), end.saturating_sub(now));
+            let before = checked.insert(name.clone(), now);
             if before.is_none() && left_s >= 0 {
                 tracing::info!("The {role} certificate will expire on {}", go_time(*end));
             }
@@ -22,7 +25,6 @@ pub async fn watch(certificates: impl Fn() -> Vec<WatchedCertificate>, threshold
                 tracing::warn!("The {role} certificate {text}");
             }
         }
-        before = Some(now);
         tokio::time::sleep(CHECK_INTERVAL).await;
     }
 }

@@ -116,6 +116,11 @@ async fn on_etcdraft_blocks_are_signed_with_the_new_certificates_and_what_would_
     expire_tls(&orderers.keys, 4);
     orderers.start_again(4).await;
     assert_eq!(orderers.wait_for_page(4, "/readyz?all", "TLS certificate is valid only from").await, 503);
+    orderers.wait_for_log(4, "The TLS authority's certificate will expire").await;
+    orderers.kill(4);
+    renew_tls_for(&orderers.keys, 4, vec![rcgen::ExtendedKeyUsagePurpose::ClientAuth]);
+    orderers.start_again(4).await;
+    assert_eq!(orderers.wait_for_page(4, "/readyz?all", "lacks the usage serverAuth").await, 503);
 }
 
 /// The update in the folder, ready to be sent.

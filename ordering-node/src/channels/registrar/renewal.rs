@@ -176,6 +176,11 @@ impl Inner {
                 "this node's TLS certificate {fault}, so peers refuse it: renew it, or correct the clock"
             ));
         }
+        if !own.may_authenticate_servers() {
+            return Some(
+                "this node's TLS certificate lacks the usage serverAuth, so peers refuse it: renew it".to_owned(),
+            );
+        }
         if is_named {
             return None;
         }
