@@ -20,6 +20,7 @@ mod trust;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::time::{Duration, Instant};
 use std::{fmt, io, thread};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
@@ -60,12 +61,16 @@ pub struct Channels {
 #[derive(Debug, Default)]
 struct Registry {
     by_id: ArcSwap<BTreeMap<ChannelId, Arc<Channel>>>,
+    /// The newest configuration of each channel that is joined and not served, for its TLS authorities.
+    unserved: Mutex<BTreeMap<ChannelId, Arc<ChannelConfig>>>,
     // Held while the map is changed; readers never wait.
     change: Mutex<()>,
     /// Grows whenever a channel comes, goes, or has another configuration.
     revision: watch::Sender<u64>,
     /// The first ledger that could not be made durable.
     unsynced: watch::Sender<Option<UnsyncedLedger>>,
+    /// The channel whose ledger is being synced, and since when.
+    syncing: ArcSwapOption<(ChannelId, Instant)>,
     expected: OnceLock<Expected>,
     /// Each new channel is given these three.
     recorders: Recorders,
@@ -301,6 +306,13 @@ impl Channels {
         }
     }
 
+    /// The channel whose ledger is being synced, and for how long that has gone on. A sync also waits for writes.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn syncing(&self) -> Option<(ChannelId, Duration)> {
+        self.registry.syncing.load().as_deref().map(|(id, since)| (id.clone(), since.elapsed()))
+    }
+
     /// The channel of this name, which may come straight from a header.
     #[must_use]
     pub fn find(&self, name: &str) -> Option<Arc<Channel>> {
@@ -502,7 +514,10 @@ fn raise(revision: &watch::Sender<u64>) {
 
 fn sync_ledgers(registry: &Registry) {
     for channel in registry.by_id.load().values() {
-        match channel.ledger.sync() {
+        registry.syncing.store(Some(Arc::new((channel.id.clone(), Instant::now()))));
+        let synced = channel.ledger.sync();
+        registry.syncing.store(None);
+        match synced {
             Ok(()) => {}
             // It has been reported.
             Err(_) if registry.unsynced.borrow().is_some() && channel.state() == ChannelState::Errored => {}

@@ -267,8 +267,8 @@ impl Reason {
     pub(super) const fn remedy_when_stuck(self) -> &'static str {
         match self {
             Self::BlocksUnavailable => {
-                "No other node gives them. If the others have pruned them, this node goes on at their start within two minutes, \
-                 or its log says why not (docs/pruning.md#a-node-that-is-stuck). \
+                "No other node gives them, or the links are too slow for them. If the others have pruned them, this node goes \
+                 on at their start within two minutes, or its log says why not (docs/pruning.md#a-node-that-is-stuck). \
                  Otherwise restore the ledger of one node from a backup; if the channel was removed everywhere, \
                  see docs/channels.md#use-a-name-again"
             }

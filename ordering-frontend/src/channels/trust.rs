@@ -1,12 +1,29 @@
 //! The TLS clients that the channels' configurations name.
 //! These are the consenters, and whoever an organization's authority has certified.
 
+use std::sync::{Arc, PoisonError};
+
 use block_store::group::link_keys_of;
 use bytes::Bytes;
 use fabric_channel::ChannelConfig;
+use fabric_proto::ChannelId;
 use replica_host::tls::trusted_clients::{Trust, TrustSource};
 
-use super::Channels;
+use super::{Channels, raise};
+
+impl Channels {
+    /// Sets the configuration that is trusted while this channel is not served. Its consenters must reach a follower
+    /// before that becomes one of them.
+    #[doc(hidden)]
+    pub fn trust_unserved(&self, id: &ChannelId, config: Option<Arc<ChannelConfig>>) {
+        let mut unserved = self.registry.unserved.lock().unwrap_or_else(PoisonError::into_inner);
+        match config {
+            Some(config) => unserved.insert(id.clone(), config),
+            None => unserved.remove(id),
+        };
+        raise(&self.registry.revision);
+    }
+}
 
 impl TrustSource for Channels {
     fn revision(&self) -> u64 {
@@ -14,9 +31,11 @@ impl TrustSource for Channels {
     }
 
     fn trust(&self) -> Trust {
+        let mut configs = self.registry.unserved.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        configs.extend(self.list().iter().map(|channel| (channel.id().clone(), channel.config())));
         let mut trust = Trust::default();
-        for channel in self.list() {
-            let (config, origin) = (channel.config(), format!("channel {}", channel.id()));
+        for (id, config) in configs {
+            let origin = format!("channel {id}");
             trust.authorities.extend(tls_authorities(&config).map(|der| (origin.clone(), der.clone())));
             trust.pins.extend(config.consenters().iter().flat_map(link_keys_of));
         }

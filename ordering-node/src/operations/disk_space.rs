@@ -6,7 +6,7 @@
 //! | free space | what the node does |
 //! |---|---|
 //! | below the minimum | refuses its clients' envelopes, until five quarters of the minimum are free |
-//! | below half of it | drops the requests of other frontends, too |
+//! | below half of it | drops the requests of other frontends too, and pulls no blocks as a follower |
 //! | none | ends, and restarts once the minimum is free |
 
 use std::convert::Infallible;

@@ -87,6 +87,31 @@ async fn a_node_whose_disk_is_full_warns_before_waits_and_goes_on_by_itself_when
     nothing_was_lost(&orderers);
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_follower_leaves_the_last_space_of_its_disk_and_goes_on_when_there_is_more() {
+    let mut orderers = Orderers::prepare_with_spare_keys(5).await;
+    orderers.genesis = orderers.bft_genesis(&[1]);
+    orderers.start_and_join(&[1, 2]).await;
+    orderers.stop(2, Signal::SIGTERM).await;
+    let sent = orderers.order_from(&orderers.user, 1, (80, 32 * 1024)).await;
+    let height = orderers.check_chain_at(&[1], &sent).await;
+    orderers.stop(1, Signal::SIGTERM).await;
+    let Some(disk) = SmallDisk::over(&orderers.folder(2), DISK_BYTES.into()) else { return };
+    disk.leave(1200 << 10);
+    orderers.start_by(2, disk.command(&binary::orderer().unwrap())).await;
+    orderers.wait_for_log(2, "takes no more envelopes").await;
+    orderers.start_again(1).await;
+    orderers.wait_for_log(2, "pulling blocks ended: there is no space").await;
+    assert!(metric(&orderers, 2, "ordering_disk_free_bytes").await > 600_000.0);
+    // The channel would stop, because node 2 would not learn that it is a consenter.
+    let add = [vec!["consenter".to_owned(), "add".to_owned()], orderers.described(2, 2)].concat();
+    let update = orderers.update(&orderers.genesis, &add.iter().map(String::as_str).collect::<Vec<_>>());
+    let (_, why) = integration::client::answer(&orderers.endpoint(1), update).await.unwrap();
+    assert!(why.contains("there is no space"), "{why}");
+    disk.free_space();
+    wait_until("it has all blocks", async || Ok(orderers.info(2).await["height"] == height)).await.unwrap();
+}
+
 /// Whoever connects again and again takes no descriptor that the next file of the journal needs.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long tier: slow"]

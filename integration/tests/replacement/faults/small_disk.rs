@@ -69,6 +69,13 @@ impl SmallDisk {
         assert_eq!(full.kind(), ErrorKind::StorageFull, "{full}");
     }
 
+    /// Fills it but for so many bytes.
+    pub fn leave(&self, bytes: u64) {
+        self.fill();
+        let file = File::options().write(true).open(self.inside.join(BALLAST)).unwrap();
+        file.set_len(file.metadata().unwrap().len() - bytes).unwrap();
+    }
+
     /// Takes away what filled it.
     pub fn free_space(&self) {
         std::fs::remove_file(self.inside.join(BALLAST)).unwrap();

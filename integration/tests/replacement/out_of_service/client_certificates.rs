@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use integration::client::broadcast;
 use integration::site::wait_until;
 
 use crate::channels::renewal::certify_as_client;
@@ -55,4 +56,20 @@ async fn consenters_order_with_cluster_certificates_that_are_good_for_clients_al
     let sent = orderers.order(1, 5).await;
     orderers.check_chain_at(&[1, 2], &sent).await;
     orderers.wait_until_ready(2).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_follower_that_requires_client_certificates_admits_its_consenters_and_becomes_one() {
+    let mut orderers = Orderers::prepare_with_spare_keys(5).await;
+    orderers.genesis = orderers.bft_genesis(&[1]);
+    orderers.set(2..=2, "ORDERER_GENERAL_TLS_CLIENTAUTHREQUIRED", "true");
+    orderers.start_and_join(&[1, 2]).await;
+    orderers.wait_for_relation(2, "follower", "active").await;
+    let as_consenter = orderers.endpoint_with_certificate(2, 1);
+    integration::client::answer(&as_consenter, "no envelope".into()).await.unwrap();
+    let add = [vec!["consenter".to_owned(), "add".to_owned()], orderers.described(2, 2)].concat();
+    let update = orderers.update(&orderers.genesis, &add.iter().map(String::as_str).collect::<Vec<_>>());
+    broadcast(&orderers.endpoint(1), [update]).await.unwrap();
+    orderers.wait_for_relation(2, "consenter", "active").await;
+    orderers.check_chain_at(&[1], &orderers.order(1, 5).await).await;
 }

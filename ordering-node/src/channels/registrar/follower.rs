@@ -169,6 +169,8 @@ pub(super) enum PullEnd {
     Contradicted(u64),
     #[error("the ledger: {0}")]
     Ledger(#[from] LedgerError),
+    #[error("{0}")]
+    NoSpace(String),
     #[error("the ledger goes on at a later block")]
     Overtaken,
     #[error("this node is stopping")]
@@ -336,14 +338,24 @@ impl Follower {
         if is_done(position) {
             return Ok(());
         }
+        self.check_space()?;
         let mut blocks = source.open(Seek::from(position.next()), turns.timeout(position.next())).await?;
         let began = Instant::now();
         while !is_done(position) && !turns.is_over(began.elapsed()) {
             let answer_timeout = turns.timeout(position.next());
             let block = timeout(answer_timeout, blocks.next()).await.map_err(|_| PullEnd::Silent(answer_timeout))??;
             self.take(block.ok_or(PullEnd::Ended)?, turns, position).await?;
+            self.check_space()?;
         }
         Ok(())
+    }
+
+    /// A channel that does not count on this node leaves the last space to those that do.
+    fn check_space(&self) -> Result<(), PullEnd> {
+        let lack = self.registrar.upgrade().and_then(|inner| inner.channels.room().lack());
+        let is_named = || group_of(&self.progress.config.borrow()).is_ok_and(|it| self.keys.membership(&it).is_some());
+        let lack = lack.filter(|lack| lack.is_urgent && self.certificates.is_none() && !is_named());
+        lack.map_or(Ok(()), |lack| Err(PullEnd::NoSpace(lack.reason.clone())))
     }
 
     /// Verifies the next block and stores it.

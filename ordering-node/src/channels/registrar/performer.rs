@@ -210,6 +210,7 @@ impl<'a> Performer<'a> {
             }
             ChannelStep::Forget => {
                 inner.entries().remove(id);
+                inner.channels.trust_unserved(id, None);
                 inner.judges.forget(id);
                 return Ok(Some(Input::Forgotten(id.clone())));
             }
@@ -244,6 +245,9 @@ impl<'a> Performer<'a> {
         if let Some(entry) = inner.entries().get_mut(id).filter(|entry| !matches!(entry, Entry::Removing)) {
             let info = entry.info(id, inner.hosting.collects());
             *entry = Entry::Changing { relation: info.relation, height: info.height };
+        }
+        if let Some(served) = inner.channels.find(id.as_str()) {
+            inner.channels.trust_unserved(id, Some(served.config()));
         }
         // Ends its streams, and with them all pushers and readers.
         inner.channels.remove(id);

@@ -190,6 +190,9 @@ impl Inner {
             Some(Entry::Follower { following, .. }) if following.relayed.is_none() => Arc::clone(&following.progress),
             _ => return Ok(()),
         };
+        if let Some(lack) = self.channels.room().lack() {
+            anyhow::bail!("it may not be able to store the block of the move: {}", lack.reason);
+        }
         let config = Arc::clone(&progress.config.borrow());
         let sources = progress.find_sources(&self.puller, &config).await;
         ensure!(

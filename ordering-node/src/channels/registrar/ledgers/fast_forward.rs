@@ -111,6 +111,9 @@ impl Inner {
         let (sources, firsts): (Vec<_>, Vec<_>) = join_all(asking).await.into_iter().flatten().unzip();
         let witnesses = witnesses(&want.config)?;
         let claims: Vec<_> = sources.iter().map(Source::name).zip(firsts.into_iter().map(Result::ok)).collect();
+        // All channels wait while one confirms, so none waits for an orderer that is away.
+        let present =
+            || sources.iter().zip(&claims).filter(|(_, (_, first))| first.is_some()).map(|(source, _)| source);
         let mut attempt = rules.on_claims(Instant::now().into_std(), &witnesses, &claims);
         while let Some((first, name)) = attempt.next_start() {
             if !want.was_asked_for {
@@ -128,8 +131,8 @@ impl Inner {
                     continue;
                 }
             };
-            let answers = join_all(sources.iter().map(|source| timeout(FETCH_TIMEOUT, confirm(source, &start)))).await;
-            let confirming = sources.iter().zip(answers).filter(|(_, answer)| matches!(answer, Ok(Ok(()))));
+            let answers = join_all(present().map(|source| timeout(FETCH_TIMEOUT, confirm(source, &start)))).await;
+            let confirming = present().zip(answers).filter(|(_, answer)| matches!(answer, Ok(Ok(()))));
             if attempt.may_begin(name, confirming.map(|(source, _)| source.name())) {
                 return self.begin_at(id, want, start, keeps_own).await;
             }

@@ -4,8 +4,11 @@ use std::sync::Arc;
 
 use block_store::consenter_history::settings_named_in;
 use channel_life::life::{Event, Why};
+use fabric_channel::ChannelConfig;
 use fabric_proto::ChannelId;
+use ordering_frontend::channels::Channels;
 use ordering_frontend::channels::settings::FileSettings;
+use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{Performer, Reporter, failure};
@@ -69,6 +72,7 @@ impl Performer<'_> {
             tasks.push(spawn(inner.hosting.relays.clone().route(relayed.clone())));
             tasks.push(spawn(wait_for_move(reporter.clone(), relayed, sequence, Arc::clone(&progress))));
         } else {
+            tasks.push(spawn(keep_trusting(inner.channels.clone(), progress.config.subscribe())));
             let (asked, puller, ledger) = (Arc::clone(&progress), inner.puller.clone(), Arc::clone(&ledger));
             tasks.push(spawn(async move { asked.ask_how_far(&puller, &ledger).await }));
         }
@@ -92,6 +96,14 @@ impl Performer<'_> {
         let tasks = tasks.into_iter().map(AbortOnDropHandle::new).collect();
         inner.entries().insert(id, Entry::Follower { following, _tasks: tasks });
         Ok(())
+    }
+}
+
+async fn keep_trusting(channels: Channels, mut configs: watch::Receiver<Arc<ChannelConfig>>) {
+    configs.mark_changed();
+    while configs.changed().await.is_ok() {
+        let config = Arc::clone(&configs.borrow_and_update());
+        channels.trust_unserved(config.channel_id(), Some(Arc::clone(&config)));
     }
 }
 
