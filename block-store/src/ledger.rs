@@ -68,6 +68,7 @@ pub use self::repair::{DamageReport, scrub::Scrub};
 use self::segment::Kind;
 pub use self::weight::is_too_much_held;
 use crate::limits::{LEDGER_CACHE_BYTES_MAX, LEDGER_RECORD_BYTES_MAX, LEDGER_SEGMENT_BYTES};
+use crate::locking::lock_aside;
 
 /// The blocks of one channel. Shared between the tasks of one process; a second process cannot open it.
 #[derive(Debug)]
@@ -385,7 +386,12 @@ impl Ledger {
 
     // Nothing in here panics half-way through a change, so a poisoned lock guards a whole state.
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        // Only our own programs open a ledger for mending. Others may call from a `LocalSet`.
+        if self.is_mending {
+            lock_aside(&self.state)
+        } else {
+            self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        }
     }
 
     fn cache(&self) -> MutexGuard<'_, Cache> {

@@ -7,6 +7,7 @@ mod pruning;
 mod repair;
 mod summaries;
 mod unreadable;
+mod waiting;
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write};

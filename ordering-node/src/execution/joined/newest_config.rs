@@ -4,10 +4,11 @@
 //! the replay has caught up; and the state is ahead of a ledger that lacks blocks. Readers are checked against the
 //! later of the two, so that none is sent the block that removes it.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use block_store::consenter_history::config_of;
 use block_store::ledger::{Ledger, StoredBlock};
+use block_store::locking::lock_aside;
 use fabric_channel::ChannelConfig;
 use fabric_proto::common::{Block, BlockMetadata};
 use fabric_proto::metadata::last_config_index;
@@ -33,7 +34,7 @@ impl JoinedChannel {
     /// The newest configuration of the channel that is known here, in force or not. May read files.
     #[must_use]
     pub fn newest_config(&self) -> Arc<ChannelConfig> {
-        let mut looked = self.newest.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut looked = lock_aside(&self.newest.0);
         looked.look(&self.ledger);
         let in_force = self.served.config();
         match &looked.config {

@@ -1,9 +1,10 @@
-//! Finds the steps that an operator has left out, and that no verdict shows.
+//! Finds what an operator has still to do, and no verdict shows.
 //!
-//! The channel goes on without them, but its group tolerates one fault less, or this node's copy ages. So `/readyz?all`
-//! fails until they are taken.
+//! The channel goes on meanwhile, but its group tolerates one fault less, or this node's copy ages. So `/readyz?all`
+//! fails until it is done.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use blockcutter::Level;
 use channel_life::serving::Presence;
@@ -22,8 +23,11 @@ impl Registrar {
             inner.remembered.expected().into_iter().filter(|(group, _)| !inner.hosting.standing(*group).votes);
         let rejoining = rejoining.map(|(group, id)| (id, format!("{REJOINING} in the former group {group}: wait")));
         let hosted = inner.hosting.list().into_iter().flat_map(|hosted| inner.omissions_in(&hosted));
+        let hanging = inner.channels.syncing().filter(|(_, lasted)| *lasted >= SYNC_TIME_MAX).map(|(id, lasted)| {
+            (id, format!("the disk has not finished a write to its ledger for {} s: check the disk", lasted.as_secs()))
+        });
         // The last one of a channel counts, and `/ok-to-stop` goes by that about a former group.
-        hosted.chain(inner.omissions_as_follower()).chain(rejoining).collect()
+        hosted.chain(inner.omissions_as_follower()).chain(hanging).chain(rejoining).collect()
     }
 }
 
@@ -97,6 +101,8 @@ fn void_signatures(config: &ChannelConfig, signers: &Signers, us: &Consenter) ->
          accept ({why}): name a valid one with `orderer renew` (docs/consenters.md#renew-a-certificate)"
     ))
 }
+
+const SYNC_TIME_MAX: Duration = Duration::from_secs(20);
 
 const NOT_JOINED: &str = "this node is one of its consenters, but has not joined it: join it with the newest config block \
                           (docs/channels.md#osnadmin)";
