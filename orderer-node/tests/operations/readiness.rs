@@ -103,7 +103,7 @@ async fn a_stuck_channel_fails_the_question_of_runbooks_and_not_that_of_load_bal
     }
     let told = get("/readyz?channel=other&channel=misspelt").send(served.address).await.json();
     let reasons: Vec<_> = told["components"].as_array().unwrap().iter().map(|part| &part["reasons"][0]).collect();
-    assert_eq!(reasons, [&json!("it is not joined here"), &json!("why. How")]);
+    assert_eq!(reasons, [&json!(null), &json!("it is not joined here"), &json!("why. How")]);
 }
 
 /// One Byzantine node must not make the others look useless.

@@ -76,7 +76,8 @@ impl Question {
                     found.unwrap_or_else(|| not_joined(name, "it is not joined here"))
                 };
                 let channels = names.iter().map(|name| part(format!("channel {name}")));
-                parts = token(snapshot).into_iter().chain(channels).collect();
+                let needed: Vec<_> = token(snapshot).into_iter().chain(channels).collect();
+                return (are_ready(&needed), [disk(snapshot)].into_iter().chain(needed).collect());
             }
         }
         (are_ready(&parts), parts)
