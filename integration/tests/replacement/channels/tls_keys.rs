@@ -46,7 +46,7 @@ async fn a_node_whose_unnamed_tls_certificate_has_ended_still_takes_envelopes() 
     // Certificates end with a whole second.
     tokio::time::sleep(Duration::from_secs(2)).await;
     orderers.start_and_join(&[1, 2, 3, 4]).await;
-    orderers.wait_until_ready(4).await;
+    assert_eq!(orderers.wait_for_page(4, "/readyz?all", "TLS certificate is valid only from").await, 503);
     let (endpoint, envelope) = (Endpoint::unix(socket.as_ref()), orderers.user.transaction_of_size(10));
     wait_until("it takes one", async || Ok(broadcast(&endpoint, [envelope.clone()]).await.is_ok())).await.unwrap();
     assert_eq!(blocks(&endpoint, &orderers.user, 2).await.unwrap().len(), 2);

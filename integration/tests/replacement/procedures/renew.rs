@@ -108,6 +108,11 @@ async fn on_etcdraft_blocks_are_signed_with_the_new_certificates_and_what_would_
     fs::write(&file, [fs::read(&file).unwrap(), old].concat()).unwrap();
     orderers.start_again(4).await;
     assert_eq!(orderers.wait_for_page(4, "/readyz?all", "so peers refuse it").await, 503);
+    Running::start(&orderers, RENEW, 4, "").fails(&mut orderers, "so peers refuse it").await;
+    orderers.kill(4);
+    misname_tls(&orderers.keys, 4);
+    orderers.start_again(4).await;
+    assert_eq!(orderers.wait_for_page(4, "/readyz?all", "is not valid for 127.0.0.1").await, 503);
     renew_tls(&orderers.keys, 4);
     let is_ready = async || Ok(get(orderers.operations(4), "/readyz?all").await.status == 200);
     wait_until("it has taken a certificate that peers accept", is_ready).await.unwrap();

@@ -4,6 +4,7 @@
 //! Nobody chooses the moment, so what could cut this process off from a channel is held back, with a warning.
 
 mod authorities;
+mod refusals;
 mod vetting;
 
 use std::os::unix::fs::MetadataExt as _;
@@ -12,7 +13,8 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context as _, ensure};
-use fabric_channel::{Certificate, ChannelConfig, Consenter};
+use fabric_channel::Certificate;
+use fabric_proto::ChannelId;
 use ordering_frontend::channels::Channel;
 use ordering_frontend::identity::local_msp::LocalMsp;
 use ordering_frontend::identity::signing::SigningKey;
@@ -54,8 +56,8 @@ pub(super) struct Renewals {
     /// Locked while files are read.
     watched: Mutex<Vec<Watched>>,
     found: Mutex<Found>,
-    /// That of a listener for both peers and nodes.
-    shown_to_everybody: OnceLock<TlsIdentity>,
+    /// That of the first listener for peers, with its audience.
+    shown_to_peers: OnceLock<(Audience, TlsIdentity)>,
 }
 
 /// What the last look has found.
@@ -90,7 +92,7 @@ struct Renewed {
 /// What a node answers when it is told to read its certificates.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct InUse {
-    /// Why files are not in use.
+    /// Why files are not in use, or no channel should name what is.
     pub(crate) held_back: Vec<String>,
     /// The three certificates that a channel names for a consenter, in PEM.
     pub(crate) identity: String,
@@ -106,8 +108,8 @@ pub(crate) struct InUse {
 impl Registrar {
     /// Renews this from its files from now on.
     pub(crate) fn keep_current(&self, credential: Credential) {
-        if let Credential::Tls(Audience::Everybody, identity) = &credential {
-            self.0.renewals.shown_to_everybody.get_or_init(|| identity.clone());
+        if let Credential::Tls(audience @ (Audience::Clients | Audience::Everybody), identity) = &credential {
+            self.0.renewals.shown_to_peers.get_or_init(|| (*audience, identity.clone()));
         }
         lock(&self.0.renewals.watched).push(Watched {
             credential,
@@ -138,15 +140,25 @@ impl Registrar {
             let found = watched.iter().find(|it| it.credential.audience() == audience);
             anyhow::Ok(found.context("this process is no node")?.credential.certificate()?.to_pem())
         };
-        let consenter_id = |id| {
+        let consenter_id = |id: &ChannelId| {
             let group = group_of(&inner.ordered(id)?.newest_config()).ok()?;
             Some(group.consenter(inner.keys.membership(&group)?.me)?.id)
         };
         let expected =
             inner.entries().iter().filter(|(_, it)| it.is_expected()).map(|(id, _)| id.to_string()).collect();
+        // No channel should come to name a certificate that peers refuse.
+        let distrust = |id: &ChannelId| {
+            let (config, us) = (inner.ordered(id)?.newest_config(), consenter_id(id)?);
+            let why = inner.distrust_of_peers(&config, config.consenters().iter().find(|it| it.id == us)?)?;
+            Some(format!("channel {id}: {why}"))
+        };
+        let mut held_back = inner.held_back();
+        let is_named_by_channels = matches!(inner.renewals.shown_to_peers.get(), Some((Audience::Everybody, _)));
+        let refusal = inner.distrust_of_clients().filter(|_| is_named_by_channels);
+        held_back.extend(refusal.or_else(|| inner.joined().iter().find_map(distrust)));
         Ok(InUse {
             expected,
-            held_back: inner.held_back(),
+            held_back,
             identity: pem(None)?,
             client_tls: pem(Some(Audience::Dialled))?,
             server_tls: pem(Some(Audience::Members))?,
@@ -159,42 +171,6 @@ impl Inner {
     /// Why certificates in the files are not in use.
     pub(super) fn held_back(&self) -> Vec<String> {
         lock(&self.renewals.found).held_back.clone()
-    }
-
-    /// Says so if peers that dial this consenter would refuse its TLS certificate. A renewal holds such a one back, but a
-    /// start takes it. The authority of the one that the channel names is the guard's concern.
-    pub(super) fn distrust_of_peers(&self, config: &ChannelConfig, us: &Consenter) -> Option<String> {
-        let shown = self.renewals.shown_to_everybody.get()?.current();
-        if config.endpoints().all(|it| it != us.address()) {
-            return None;
-        }
-        let is_named = shown.certificate()[..] == us.server_tls_cert.der()[..];
-        let own =
-            if is_named { us.server_tls_cert.clone() } else { Certificate::from_der(shown.certificate()).ok()? };
-        if let Some(fault) = vetting::date_fault(&own, SystemTime::now()) {
-            return Some(format!(
-                "this node's TLS certificate {fault}, so peers refuse it: renew it, or correct the clock"
-            ));
-        }
-        if !own.may_authenticate_servers() {
-            return Some(
-                "this node's TLS certificate lacks the usage serverAuth, so peers refuse it: renew it".to_owned(),
-            );
-        }
-        if is_named {
-            return None;
-        }
-        // The file may have an intermediate that the channel lacks. A root in it proves nothing, nor does a leftover.
-        let file: Vec<_> = shown.chain().iter().filter_map(|der| Certificate::from_der(der).ok()).collect();
-        let intermediates = || file.iter().skip(1).filter(|it| it.issuer_text() != it.subject_text());
-        let issuer = |child: &&Certificate| intermediates().find(|it| it.subject_text() == child.issuer_text());
-        let mut chain = std::iter::successors(file.first(), issuer).take(file.len());
-        let organisations = || config.msps().iter().filter(|msp| config.is_orderer_msp(msp.id()));
-        (!chain.any(|certificate| organisations().any(|msp| msp.has_issued_tls(certificate)))).then(|| {
-            "no orderer organisation has the authority of this node's TLS certificate, so peers refuse it: correct \
-             General.TLS.Certificate (node.toml: tls.certificate), or add that authority to the channel"
-                .to_owned()
-        })
     }
 
     /// Reads files.
@@ -222,9 +198,7 @@ impl Inner {
                 not_after_unix_s: certificate.not_after_unix_s(),
             }));
         }
-        let is_for_peers =
-            |it: &&Watched| matches!(it.credential.audience(), Some(Audience::Clients | Audience::Everybody));
-        if let Some(shown) = all.iter().find(is_for_peers).and_then(|it| it.credential.certificate().ok()) {
+        if let Some(shown) = self.certificate_for_peers() {
             let end_in = |channel: &Arc<Channel>| authorities::end_in(&channel.config(), &shown);
             found.authority_end = self.channels.list().iter().filter_map(end_in).min();
         }

@@ -153,7 +153,7 @@ fn check_names((old, new): Change<'_>, config: &ChannelConfig) -> Result<(), Str
     })
 }
 
-fn is_valid_for(certificate: &Certificate, address: &str) -> bool {
+pub(super) fn is_valid_for(certificate: &Certificate, address: &str) -> bool {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
     let der = CertificateDer::from(&certificate.der()[..]);
     let parsed = ParsedCertificate::try_from(&der).ok().zip(ServerName::try_from(host).ok());

@@ -26,8 +26,10 @@ impl Registrar {
         let hanging = inner.channels.syncing().filter(|(_, lasted)| *lasted >= SYNC_TIME_MAX).map(|(id, lasted)| {
             (id, format!("the disk has not finished a write to its ledger for {} s: check the disk", lasted.as_secs()))
         });
+        let served = |why: String| inner.channels.list().into_iter().map(move |it| (it.id().clone(), why.clone()));
+        let refused = inner.distrust_of_clients().into_iter().flat_map(served);
         // The last one of a channel counts, and `/ok-to-stop` goes by that about a former group.
-        hosted.chain(inner.omissions_as_follower()).chain(hanging).chain(rejoining).collect()
+        hosted.chain(refused).chain(inner.omissions_as_follower()).chain(hanging).chain(rejoining).collect()
     }
 }
 
