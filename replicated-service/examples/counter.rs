@@ -36,6 +36,10 @@ pub(crate) async fn main() -> Result<(), Box<dyn std::error::Error>> {
 
     let client = Client::connect(group.client()?).await?;
     assert_eq!(client.invoke("increment").await?, "1");
+    // A member that does not vote yet counts as the one fault that four tolerate.
+    while !nodes.iter().all(|node| node.status().is_voting) {
+        tokio::time::sleep(std::time::Duration::from_millis(10)).await;
+    }
     nodes.remove(0).stop().await;
     assert_eq!(client.invoke("increment").await?, "2");
     println!("the counter is at {:?}, with one member stopped", client.query("read").await?);

@@ -77,7 +77,14 @@ pub(crate) async fn run(arguments: &[&str]) -> Result<String, Box<dyn Error>> {
         [role @ ("serve" | "lie"), id] => {
             let map = Map { lies: role == "lie", ..Map::default() };
             let node = Node::start(LocalGroup::open(folder)?.node(id.parse()?)?, map).await?;
-            return Err(node.failed().await.into());
+            let announce = async {
+                while !node.status().is_voting {
+                    tokio::time::sleep(std::time::Duration::from_millis(50)).await;
+                }
+                println!("member {id} votes");
+                std::future::pending().await
+            };
+            return Err(tokio::select! { error = node.failed() => error, never = announce => never }.into());
         }
         ["put", key, value] => connect().await?.invoke(json(Update::Put(key.into(), value.into()))).await?,
         ["remove", key] => connect().await?.invoke(json(Update::Remove(key.into()))).await?,

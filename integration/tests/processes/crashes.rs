@@ -31,7 +31,7 @@ async fn a_killed_leader_is_replaced_comes_back_and_votes_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long tier: slow"]
+#[ignore = "long tier: idle-machine"]
 async fn a_stopped_leader_is_replaced_in_time_and_corrected_without_another_regency_change_when_it_goes_on() {
     print!("{}", with_decision_time(400, leader(&three_leaders(LeaderFault::Stop))).await.unwrap());
 }

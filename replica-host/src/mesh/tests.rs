@@ -134,6 +134,7 @@ async fn what_waited_for_too_long_is_not_sent() {
     world.limits.outdated_after = Duration::from_millis(50);
     let mut node = world.start(0).await;
     node.mesh.send(ReplicaId(1), b"outdated");
+    until(|| node.counters(1).dials_failed >= 1).await;
     tokio::time::sleep(Duration::from_millis(100)).await;
     let mut late = world.start(1).await;
     node.connected([1]).await;

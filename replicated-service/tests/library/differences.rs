@@ -1,8 +1,10 @@
 //! What a service that is not deterministic costs, the way back from it, and what a node says of itself.
 
+use std::time::Instant;
+
 use replicated_service::{At, BadState, Bytes, Error, Failure, Node, Service, State};
 
-use crate::world::{World, until};
+use crate::world::{TIMEOUT, World, until};
 
 /// A sum. Until it is mended, it lets its member's id into whatever is called odd.
 struct Sum {
@@ -55,11 +57,16 @@ async fn an_answer_that_differs_fails_alone_and_split_checkpoints_have_a_way_bac
 
     client.invoke("odd state").await.unwrap();
     until("all tell of the split", || all(&world, Some("no quorum has equal snapshots"))).await;
-    let refusal = client.change_members(client.membership().next().any_client().build().unwrap()).await.unwrap_err();
-    assert!(
-        refusal.to_string().starts_with("nothing was changed, because no quorum has equal snapshots ([1] "),
-        "{refusal}"
-    );
+    // Busy members may have no checkpoint in common for a moment. The new one never runs, so no attempt succeeds.
+    let (next, began) =
+        (world.group.new_member(5, client.membership().next()).unwrap().1.build().unwrap(), Instant::now());
+    loop {
+        let refusal = client.change_members(next.clone()).await.unwrap_err().to_string();
+        if refusal.starts_with("nothing was changed, because no quorum has equal snapshots ([1] ") {
+            break;
+        }
+        assert!(began.elapsed() < TIMEOUT, "{refusal}");
+    }
     for id in 1..=4 {
         world.stop(id).await;
     }

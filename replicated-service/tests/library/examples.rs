@@ -1,11 +1,13 @@
 //! The examples, with each member of the map in a process of its own.
 
+use std::fs::{self, File};
 use std::net::TcpListener;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Command};
 use std::time::Duration;
 
 use replicated_service::LocalGroup;
 
+use crate::world::until;
 use crate::{counter, map};
 
 #[test]
@@ -40,6 +42,9 @@ async fn the_map_answers_rightly_with_a_member_that_lies_and_one_that_is_killed(
     assert_eq!(run("put colour red").await, "null");
     assert_eq!(run("get colour").await, "\"red\"");
 
+    for id in 1..=4 {
+        until("it votes", || fs::read_to_string(Member::output(folder, id)).unwrap().contains("votes")).await;
+    }
     // The leader. Two correct answers are no quorum, so reads are ordered from here on.
     drop(members.remove(0));
     assert_eq!(run("put colour blue").await, "\"red\"");
@@ -83,8 +88,12 @@ struct Member(Child);
 impl Member {
     fn start(folder: &str, role: &str, id: u32) -> Self {
         let mut command = Command::new(std::env::current_exe().unwrap());
-        command.arg("the_map_answers_rightly").env(ARGUMENTS, format!("{folder}\n{role}\n{id}"));
-        Self(command.stdout(Stdio::null()).spawn().unwrap())
+        command.args(["the_map_answers_rightly", "--nocapture"]).env(ARGUMENTS, format!("{folder}\n{role}\n{id}"));
+        Self(command.stdout(File::create(Self::output(folder, id)).unwrap()).spawn().unwrap())
+    }
+
+    fn output(folder: &str, id: u32) -> String {
+        format!("{folder}/output-{id}")
     }
 }
 

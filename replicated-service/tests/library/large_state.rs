@@ -12,7 +12,7 @@ use tempfile::TempDir;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 
-use crate::world::until;
+use crate::world::{until, until_truncated};
 
 /// An operation `FIRST COUNT STEP` gives new values to so many keys, and is answered with the size of the state.
 #[derive(Default)]
@@ -186,7 +186,7 @@ async fn a_member_that_was_away_receives_a_fraction_of_the_state_also_across_a_c
     *group.behind_proxy.lock().unwrap() = None;
     late.stop().await;
     group.write(100, 5, 1500).await;
-    group.pass_checkpoints(5, &[1, 2, 3], 0).await;
+    until_truncated(&group.local, 4, &group.stayers).await;
     let (late, seen) = group.start_late().await;
     group.wait_for(&seen).await;
     only_the_difference_is_new(&seen);
@@ -200,7 +200,7 @@ async fn a_member_that_was_away_receives_a_fraction_of_the_state_also_across_a_c
     group.client.change_members(group.client.membership().next().any_client().build().unwrap()).await.unwrap();
     until("the old group is gone", || (1..LATE).all(|id| !group.local.data_dir(id).join("group-0").exists())).await;
     // The new group's log no longer begins at its founding state, so a checkpoint must follow that.
-    group.pass_checkpoints(5, &[1, 2, 3], 1).await;
+    until_truncated(&group.local, 4, &group.stayers).await;
     let (late, seen) = group.start_late().await;
     until("it serves the new membership", || late.membership().number() == 1 && late.is_serving()).await;
     assert!(seen.restores.lock().unwrap().len() >= 3, "it has taken over no checkpoint of the new group");

@@ -9,7 +9,7 @@ use std::time::Duration;
 use replicated_service::testing::Trial;
 use replicated_service::{At, BadState, Bytes, Node, Service, State, Storage};
 
-use crate::world::{TIMEOUT, World, number, until};
+use crate::world::{TIMEOUT, World, number, until, until_truncated};
 
 /// What outlives a member's process: its operations, and how it was filled.
 #[derive(Clone, Default)]
@@ -137,8 +137,7 @@ async fn a_disk_that_is_behind_is_filled_from_the_others_and_never_from_a_byzant
         for byte in 2..8 {
             client.invoke([byte].to_vec()).await.unwrap();
         }
-        let decisions = world.nodes[&2].status().decisions;
-        until("the journals have moved on", || world.nodes[&2].status().decisions > decisions + 40).await;
+        until_truncated(&world.group, 8, world.nodes.values()).await;
         if loses_disk {
             disks[4] = Disk::default();
         }
@@ -183,8 +182,8 @@ async fn an_empty_disk_is_filled_although_the_others_can_no_longer_fill_it_for_t
     for byte in 2..=5 {
         client.invoke([byte].to_vec()).await.unwrap();
     }
-    let decisions = world.nodes[&2].status().decisions;
-    until("the journals have moved on", || world.nodes[&2].status().decisions > decisions + 40).await;
+    until("all have changed", || world.nodes.values().all(|node| node.membership().number() == 1)).await;
+    until_truncated(&world.group, 8, world.nodes.values()).await;
     // Without its whole folder it fetches the founding state, and without its group's it starts from the stored one.
     for (id, lost) in [(3, ""), (4, "group-1")] {
         until("all are well", || world.nodes.values().all(|node| node.status().trouble().is_none())).await;

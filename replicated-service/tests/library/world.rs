@@ -81,13 +81,30 @@ impl World {
 
     /// A client waits only for a quorum, which may need the very member that a test is about to stop.
     pub(crate) async fn until_all_serve(&self) {
-        until("all serve", || self.nodes.values().all(Node::is_serving)).await;
+        until("all serve", || self.nodes.values().all(|node| node.is_serving() && node.status().is_voting)).await;
     }
 
     pub(crate) async fn end(mut self) {
         while let Some((_, node)) = self.nodes.pop_first() {
             node.stop().await;
         }
+    }
+}
+
+/// Waits until these members have truncated what is decided by now from their logs. Only a checkpoint that a quorum has
+/// signed does that, and busy members may leave out different ones.
+pub(crate) async fn until_truncated<'a>(group: &LocalGroup, interval: u64, nodes: impl IntoIterator<Item = &'a Node>) {
+    let statuses: Vec<_> = nodes.into_iter().map(Node::status).collect();
+    let decided = statuses.iter().map(|status| status.decisions).max().unwrap();
+    for status in statuses {
+        let folder = group.data_dir(status.member.unwrap()).join(format!("group-{}/checkpoints", status.membership));
+        let stable = || {
+            let names = std::fs::read_dir(&folder).into_iter().flatten().flatten().map(|entry| entry.file_name());
+            names.filter_map(|name| name.to_str()?.strip_prefix("stable-")?.parse::<u64>().ok()).max()
+        };
+        // Two intervals stay in the log. An idle group takes over two seconds for four, and so long a link keeps the
+        // messages for a member that is away, which would catch up by them.
+        until("its log is truncated", || stable() > Some(decided + 4 * interval)).await;
     }
 }
 

@@ -67,7 +67,15 @@ fn replicas_keep_equal_tables_through_conflicts_lies_and_crashes() {
         group.http(1, "/metrics")?.split("\nreplicated_service_decisions ").nth(1)?.lines().next()?.parse::<u64>().ok()
     };
     let before = decisions().unwrap();
-    group.await_that("the journals no longer have that commit", || decisions() > Some(before + 80));
+    // Only a checkpoint that a quorum has signed truncates a journal, and busy members may leave out different ones.
+    let stable = |id| {
+        let files =
+            std::fs::read_dir(group.folder().join(format!("member-{id}/group-0/checkpoints"))).unwrap().flatten();
+        files.filter_map(|file| file.file_name().to_str()?.strip_prefix("stable-")?.parse::<u64>().ok()).max()
+    };
+    group.await_that("the journals no longer have that commit", || {
+        [1, 3, 4].map(stable).iter().all(|it| *it > Some(before + 50))
+    });
     group.start_replica(2);
     group.await_equal_tables();
     group

@@ -79,7 +79,7 @@ impl Group {
         Some(group)
     }
 
-    fn folder(&self) -> PathBuf {
+    pub fn folder(&self) -> PathBuf {
         self.work.path().join("group")
     }
 

@@ -7,6 +7,7 @@ use std::fs;
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
 use bytes::Bytes;
 use fabric_proto::ChannelId;
@@ -95,12 +96,17 @@ async fn verify_passes_no_folder_that_it_has_not_checked_or_that_cannot_be_resto
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_ledger_that_is_gone_or_cut_short_fails_verify_and_raises_the_alert() {
-    let (mut orderers, sent) = four_with_blocks().await;
-    orderers.check_chain(&sent).await;
+    let (mut orderers, mut sent) = four_with_blocks().await;
     for id in [2, 3] {
-        let is_stable = async || Ok(orderers.section(id, "ordering").await[0]["stable_checkpoint"].as_u64() >= Some(8));
+        // A busy node may have left out the checkpoints so far, or taken them over.
+        let before = orderers.section(id, "ordering").await[0]["delivered"].as_u64().max(Some(7));
+        let is_stable = async || {
+            sent.extend(order_blocks(&orderers, id, 1).await);
+            Ok(orderers.section(id, "ordering").await[0]["stable_checkpoint"].as_u64() > before)
+        };
         wait_until("a checkpoint", is_stable).await.unwrap();
     }
+    orderers.check_chain(&sent).await;
     (2..=4).for_each(|id| orderers.kill(id));
     fs::remove_dir_all(ledger_dir(&orderers, 2)).unwrap();
     assert!(verify(&orderers, 2).unwrap_err().contains("ledger is gone"));
@@ -203,12 +209,17 @@ async fn a_channel_without_its_newest_blocks_fails_alone_and_keeps_what_was_orde
     let mut sent = order_blocks(&orderers, 1, 10).await;
     let stable = async |orderers: &Orderers| orderers.section(1, "ordering").await[0]["stable_checkpoint"].as_u64();
     let delivered = async |orderers: &Orderers| orderers.section(1, "ordering").await[0]["delivered"].as_u64().unwrap();
-    // No checkpoint follows the last block.
-    while delivered(&orderers).await % 4 != 1 {
+    // No checkpoint follows the last block. A busy node may leave one out.
+    let is_just_after_checkpoint = async || {
         sent.extend(order_blocks(&orderers, 1, 1).await);
-    }
-    let before = Some(delivered(&orderers).await - 1);
-    wait_until("a checkpoint", async || Ok(stable(&orderers).await == before)).await.unwrap();
+        let last = delivered(&orderers).await;
+        if last % 4 == 1 {
+            tokio::time::sleep(Duration::from_millis(500)).await;
+        }
+        Ok(stable(&orderers).await == Some(last - 1))
+    };
+    wait_until("a checkpoint", is_just_after_checkpoint).await.unwrap();
+    let before = stable(&orderers).await;
     orderers.stop(1, Signal::SIGTERM).await;
     let (file, whole) = (first_file(&orderers, 1), fs::read(first_file(&orderers, 1)).unwrap());
     fs::write(&file, &whole[..find(&whole, &sent[3])]).unwrap();

@@ -64,6 +64,7 @@ async fn a_follower_that_requires_client_certificates_admits_its_consenters_and_
     orderers.genesis = orderers.bft_genesis(&[1]);
     orderers.set(2..=2, "ORDERER_GENERAL_TLS_CLIENTAUTHREQUIRED", "true");
     orderers.start_and_join(&[1, 2]).await;
+    orderers.wait_until_ready(1).await;
     orderers.wait_for_relation(2, "follower", "active").await;
     let as_consenter = orderers.endpoint_with_certificate(2, 1);
     integration::client::answer(&as_consenter, "no envelope".into()).await.unwrap();

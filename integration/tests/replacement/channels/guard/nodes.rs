@@ -61,6 +61,8 @@ async fn blocks_that_wait_for_a_node_with_a_revoked_certificate_are_certified_on
     let mut model = Model::of(&orderers.keys, &orderers.genesis);
     orderers.start_and_join(&[1, 2, 3, 4]).await;
     let mut sent = orderers.order(1, 5).await;
+    // Then it knows that the others vote, and as whom they sign.
+    assert_eq!(orderers.wait_for_page(1, "/ok-to-stop", r#""status":"OK""#).await, 200);
     let list = model.authorities[0].revoke([&model.nodes[2].signs_as.pem]);
     put_in_force(&orderers, &mut model, |tree| publish(tree, list)).await;
 
