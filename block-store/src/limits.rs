@@ -19,9 +19,9 @@ pub const LEDGER_SYNC_INTERVAL: Duration = Duration::from_millis(200);
 /// Size at which a ledger begins a new segment file. A single record may be larger.
 pub const LEDGER_SEGMENT_BYTES: u64 = 64 * 1024 * 1024;
 
-/// Longest record of a ledger: a block that still fits Fabric's longest gRPC message, with space for the record's own
-/// fields.
-pub const LEDGER_RECORD_BYTES_MAX: usize = 100 * 1024 * 1024 + 64 * 1024;
+/// Longest record of a ledger. It holds any block that a group can cut, with its signatures: a node that could not store
+/// one would stop again at every start.
+pub const LEDGER_RECORD_BYTES_MAX: usize = 107 * 1024 * 1024;
 
 /// Bytes of blocks that have waited behind missing ones and are stored in one step, and how many blocks.
 pub const LEDGER_BACKLOG_BYTES_MAX: usize = 16 * 1024 * 1024;

@@ -26,6 +26,7 @@ use crate::admission::{EnvelopeReject, permit};
 use crate::config_block::{ConfigBlock, check_length, cut_timeout, without_signatures};
 use crate::cutter::{Cuts, Cutter};
 use crate::level::{Level, cost};
+use crate::limits::BLOCK_DATA_BYTES_MAX;
 use crate::ordered::{EnvelopeDigest, OrderedDigests, RecentShare};
 use crate::output::{CutBlock, SkipReason};
 
@@ -160,7 +161,7 @@ impl Chain {
     }
 
     /// Executes an ordinary envelope that was admitted under this config sequence. If the sequence is still in force, a
-    /// quorum has verified that the envelope is permitted. Otherwise it is validated now.
+    /// quorum has verified that the envelope is permitted. Otherwise it is validated now. The rules are those of level 1.
     ///
     /// # Errors
     /// The envelope is larger than the channel allows, is a duplicate, or is no longer permitted; or the channel has
@@ -171,7 +172,7 @@ impl Chain {
         envelope: &Envelope,
         sequence: u64,
     ) -> Result<Vec<CutBlock>, SkipReason> {
-        let mut blocks = self.on_digested(at, (envelope, envelope.digest()), sequence)?;
+        let mut blocks = self.on_digested(Level::FIRST, at, (envelope, envelope.digest()), sequence)?;
         self.copy_newest(1);
         self.link_all(&mut blocks);
         Ok(blocks)
@@ -181,6 +182,7 @@ impl Chain {
     /// blocks, and [copy](Self::copy_newest) what stays open.
     pub(crate) fn on_digested(
         &mut self,
+        level: Level,
         at: InstanceId,
         (envelope, digest): (&Envelope, EnvelopeDigest),
         sequence: u64,
@@ -189,7 +191,8 @@ impl Chain {
             return Err(SkipReason::Moved);
         }
         let size = envelope.size() as u64;
-        let size_max = self.config.batch_size().absolute_max_bytes;
+        let allowed = self.config.batch_size().absolute_max_bytes;
+        let size_max = if level >= Level::GUARDED { allowed.min(BLOCK_DATA_BYTES_MAX) } else { allowed };
         if size > u64::from(size_max) {
             return Err(SkipReason::TooLarge { size, size_max });
         }
@@ -200,7 +203,8 @@ impl Chain {
             permit(&self.config, envelope)?;
         }
         self.remember(digest)?;
-        let cuts = self.cutter.on_envelope(size, envelope.bytes().clone());
+        let mut cuts = self.cutter.make_room(level, size);
+        cuts.extend(self.cutter.on_envelope(size, envelope.bytes().clone()));
         Ok(self.number_all(at, cuts))
     }
 

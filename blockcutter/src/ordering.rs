@@ -236,7 +236,7 @@ impl Ordering {
             let ordered = admitted.and_then(|envelope| {
                 let digest = digests.get(index).copied().unwrap_or_else(|| envelope.digest());
                 debug_assert!(digests.is_empty() || digest == envelope.digest(), "the digest of another envelope");
-                match chain.on_digested(at, (&envelope, digest), sequence) {
+                match chain.on_digested(self.level, at, (&envelope, digest), sequence) {
                     Err(SkipReason::Moved) => {
                         backlog.push(envelope.bytes().clone());
                         Ok(Vec::new())

@@ -26,6 +26,7 @@ pub(crate) mod update_tracker;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use blockcutter::limits::BLOCK_DATA_BYTES_MAX;
 use bytes::Bytes;
 use fabric_channel::config_transaction::EnvelopeSigner;
 use fabric_channel::filters::{self, FilterReject, Unverified};
@@ -234,6 +235,10 @@ impl Ordinary {
         let unverified = Stage::VerifyClient
             .within(|| filters::begin(&config, envelope, moment.expiry_unix_s()))
             .map_err(|reject| Refusal::filtered("", &reject))?;
+        let (size, size_max) = (envelope.size(), BLOCK_DATA_BYTES_MAX);
+        if size > size_max as usize {
+            return Err(Refusal::filtered("", &FilterReject::TooLarge { size, size_max }));
+        }
         Ok(Self { config, envelope: envelope.bytes().clone(), unverified })
     }
 

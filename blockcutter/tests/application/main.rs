@@ -14,6 +14,7 @@ mod hand_over;
 #[allow(dead_code, reason = "only requests are sealed here")]
 #[path = "../../../mod-smart/tests/kit/keys.rs"]
 mod keys;
+mod large_blocks;
 mod levels;
 mod opening;
 mod ordering;

@@ -3,6 +3,7 @@
 mod former_groups;
 mod guard;
 mod idemix;
+mod large_blocks;
 mod life;
 mod names;
 pub mod quiescence;
