@@ -72,6 +72,7 @@ pub fn check_rule(current: &ChannelConfig, next: &ChannelConfig) -> Result<(), R
 /// # Errors
 /// [`Refusal`].
 pub fn check_update(current: &ChannelConfig, next: &ChannelConfig, known: Known<'_>) -> Result<Vec<String>, Refusal> {
+    changing::check_revocation_lists(current, next)?;
     check_rule(current, next)?;
     let (now, then) = (Roll::call(current, known), Roll::call(next, known));
     certifying::check_update(&now, &then)?;

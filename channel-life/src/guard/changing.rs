@@ -24,6 +24,23 @@ pub(super) fn check_update(current: &ChannelConfig, next: &ChannelConfig) -> Res
     cramped(next).filter(|_| is_lowered || cramped(current).is_none()).map_or(Ok(()), stops)
 }
 
+/// Refuses a list that locks out a whole organisation by mistake. Its administrators could not take that back.
+pub(super) fn check_revocation_lists(current: &ChannelConfig, next: &ChannelConfig) -> Result<(), Refusal> {
+    let before: Vec<String> = locked_out(current).collect();
+    locked_out(next).find(|why| !before.contains(why)).map_or(Ok(()), |why| Err(Refusal::Stops(why)))
+}
+
+/// Says of each such MSP that none of its identities is valid.
+pub(super) fn locked_out(config: &ChannelConfig) -> impl Iterator<Item = String> {
+    config.msps().iter().filter(|msp| msp.has_unusable_revocation_list()).map(|msp| {
+        format!(
+            "a revocation list of {:.64} has no authority key identifier, which makes all identities of that MSP invalid: \
+             issue it with one (with OpenSSL, set crl_extensions)",
+            msp.id()
+        )
+    })
+}
+
 /// Refuses type BFT without capability V3_0 unless that can follow, because only then can the maintenance end.
 pub(super) fn check_bft_capability(current: &ChannelConfig, next: &ChannelConfig) -> Result<(), Refusal> {
     let why = match next.awaits_bft_capability() {

@@ -120,7 +120,17 @@ fn stale_policy(now: &Roll<'_>, then: &Roll<'_>) -> Option<String> {
 }
 
 pub(super) fn of_config(roll: &Roll<'_>) -> Vec<String> {
-    [of_signers(roll), typos::find(roll.config), Vec::from_iter(maintenance(roll.config))].concat()
+    let locked_out = changing::locked_out(roll.config).collect();
+    let others = [maintenance(roll.config), huge_blocks(roll.config)].into_iter().flatten().collect();
+    [locked_out, of_signers(roll), typos::find(roll.config), others].concat()
+}
+
+fn huge_blocks(config: &ChannelConfig) -> Option<String> {
+    (config.batch_size().preferred_max_bytes >= 100 << 20).then(|| {
+        "PreferredMaxBytes allows blocks that peers cannot get. Level 5 cuts them earlier, but not while a consenter is \
+         away after a move: set it to 95 MB or less"
+            .to_owned()
+    })
 }
 
 fn maintenance(config: &ChannelConfig) -> Option<String> {

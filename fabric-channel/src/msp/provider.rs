@@ -72,6 +72,20 @@ impl Msp {
         &self.admins
     }
 
+    /// Does a revocation list lack the authority key identifier? Then no identity is valid.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_unusable_revocation_list(&self) -> bool {
+        !self.revocation_lists.iter().all(RevocationList::names_authority)
+    }
+
+    /// The same for the content of one file.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_unusable_revocation_list(list: &[u8]) -> bool {
+        RevocationList::parse(list).is_ok_and(|list| !list.names_authority())
+    }
+
     /// Root certificates for TLS.
     #[must_use]
     pub fn tls_roots(&self) -> &[Certificate] {

@@ -97,6 +97,10 @@ impl RevocationList {
         })
     }
 
+    pub(crate) const fn names_authority(&self) -> bool {
+        self.authority_key_id.is_some()
+    }
+
     /// True if this list revokes `certificate`, which `issuer` has issued. A signature that cannot be checked here is
     /// treated as valid, so that no certificate is accepted here that peers consider revoked.
     pub(crate) fn revokes(&self, certificate: &Certificate, issuer: &Certificate) -> Result<bool, CrlError> {

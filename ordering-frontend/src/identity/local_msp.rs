@@ -237,7 +237,7 @@ impl<'a> Authorities<'a> {
             dir,
             roots: read("cacerts", credentials::certificates_for_fabric)?,
             intermediates: read_if_there("intermediatecerts", credentials::certificates_for_fabric)?,
-            revocation_lists: read_if_there("crls", credentials::revocation_lists_for_fabric)?,
+            revocation_lists: usable(dir, read_if_there("crls", credentials::revocation_lists_for_fabric)?),
         })
     }
 
@@ -277,6 +277,14 @@ impl<'a> Authorities<'a> {
         identity.validity().map_err(|source| KeyError::Invalid { path: path.to_owned(), source })?;
         Ok(identity.certificate().clone())
     }
+}
+
+/// A list without an authority key identifier would make our own certificate invalid. Fabric's orderer starts with one.
+fn usable(dir: &Path, mut lists: Vec<Bytes>) -> Vec<Bytes> {
+    if lists.extract_if(.., |list| Msp::is_unusable_revocation_list(list)).count() > 0 {
+        tracing::warn!(folder = %dir.join("crls").display(), "a revocation list without an authority key identifier is ignored");
+    }
+    lists
 }
 
 /// A key that cannot be used is named only if the certificate's is not found, because it may be that one.

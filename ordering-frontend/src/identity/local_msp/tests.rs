@@ -145,6 +145,14 @@ fn folders_as_kubernetes_mounts_them_and_the_roles_of_config_yaml_are_tolerated(
 }
 
 #[test]
+fn a_revocation_list_without_an_authority_key_identifier_is_ignored() {
+    let copy = copy();
+    fs::create_dir(copy.path().join("crls")).unwrap();
+    fs::copy(sample().join("../crl-without-key-identifier.pem"), copy.path().join("crls/list.pem")).unwrap();
+    LocalMsp::load(copy.path(), "OrdererMSP").unwrap();
+}
+
+#[test]
 fn of_several_certificates_the_first_by_name_is_taken() {
     let copy = copy();
     let signcerts = copy.path().join("signcerts");

@@ -292,6 +292,37 @@ fn a_bft_channel_does_not_begin_with_writers_that_leave_out_its_orderers() {
 }
 
 #[test]
+fn a_revocation_list_that_invalidates_a_whole_organisation_is_refused_and_one_in_force_is_warned_of() {
+    let mut model = Model::new(Kind::Bft);
+    model.config = model.edited(|tree| add_organization(tree, SECOND, &model.authorities[3].pem));
+    let list = include_bytes!("../../../../../orderer-node/tests/data/crl-without-key-identifier.pem");
+    let spoiled = model.edited(|tree| {
+        edit_msp(group(tree, &["Orderer", SECOND]), |msp| msp.revocation_list = vec![Bytes::from_static(list)]);
+    });
+    let signers = model.all_signers();
+    let is_named = |why: &String| why.contains("of SecondMSP has no authority key identifier");
+    assert!(is_named(&stops(model.judge(&spoiled, &signers))));
+    assert!(
+        guard::warnings(&spoiled, Known { signers: &signers, settings: &GroupSettings::default() })
+            .iter()
+            .any(is_named)
+    );
+    model.config = spoiled.clone();
+    assert_eq!(model.judge(&spoiled, &signers), Ok(Vec::new()));
+}
+
+#[test]
+fn a_preferred_size_that_no_message_holds_gets_a_warning() {
+    let model = Model::new(Kind::Bft);
+    for (mib, warnings) in [(99, 0), (100, 1)] {
+        let bytes = Some(mib << 20);
+        let edit = BatchEdit { absolute_max_bytes: bytes, preferred_max_bytes: bytes, ..BatchEdit::default() };
+        let next = model.edited(|tree| edit.apply(tree).unwrap());
+        assert_eq!(model.judge(&next, &model.all_signers()).unwrap().len(), warnings);
+    }
+}
+
+#[test]
 fn administrators_who_revoke_themselves_are_warned() {
     let model = Model::new(Kind::Bft);
     for (revoked, expected) in [(&model.administrators[0], 1), (&model.nodes[5].signs_as, 0)] {
