@@ -82,6 +82,8 @@ pub struct Ledger {
     first: AtomicU64,
     /// That of the index, likewise.
     tip: Mutex<Option<Tip>>,
+    /// The end of the missing blocks, likewise. It may be out of date below the height.
+    missing_until: AtomicU64,
     /// That of the last pruning. It has its own lock, so that a report waits for no disk.
     statement: Mutex<Option<Bytes>>,
     cache: Mutex<Cache>,
@@ -154,6 +156,7 @@ impl Ledger {
             swept: Mutex::new(files.first_segment()),
             first: AtomicU64::new(index.first()),
             tip: Mutex::new(index.tip()),
+            missing_until: AtomicU64::new(0),
             state: Mutex::new(State { files, index, backlog: None, spool }),
             statement: Mutex::new(statement),
             syncing: Mutex::default(),
@@ -245,6 +248,7 @@ impl Ledger {
             let backlog = backlog.as_mut().ok_or(lacking)?;
             backlog.push((&block, &encoded), spool, height)?;
             self.taken.send_replace(backlog.newest.number + 1);
+            self.publish_missing(&state);
             return Ok(());
         }
         self.store(&mut state, &block, &encoded)?;

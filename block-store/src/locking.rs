@@ -4,6 +4,7 @@
 //! the process would fall silent instead of saying what is wrong.
 
 use std::sync::{Mutex, MutexGuard, PoisonError, TryLockError};
+use std::time::{Duration, Instant};
 
 use tokio::runtime::{Handle, RuntimeFlavor};
 
@@ -11,10 +12,19 @@ use tokio::runtime::{Handle, RuntimeFlavor};
 pub fn lock_aside<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     let wait = || mutex.lock().unwrap_or_else(PoisonError::into_inner);
     let has_workers = || Handle::try_current().is_ok_and(|it| it.runtime_flavor() == RuntimeFlavor::MultiThread);
-    match mutex.try_lock() {
-        Ok(guard) => guard,
-        Err(TryLockError::Poisoned(poisoned)) => poisoned.into_inner(),
-        Err(TryLockError::WouldBlock) if has_workers() => tokio::task::block_in_place(wait),
-        Err(TryLockError::WouldBlock) => wait(),
+    let mut since = None;
+    loop {
+        match mutex.try_lock() {
+            Ok(guard) => return guard,
+            Err(TryLockError::Poisoned(poisoned)) => return poisoned.into_inner(),
+            Err(TryLockError::WouldBlock) if !has_workers() => return wait(),
+            Err(TryLockError::WouldBlock) if since.get_or_insert_with(Instant::now).elapsed() > BRIEF => {
+                return tokio::task::block_in_place(wait);
+            }
+            Err(TryLockError::WouldBlock) => std::thread::yield_now(),
+        }
     }
 }
+
+/// Most holders are done sooner. A longer wait costs a thread, which takes over the tasks of the waiting one.
+const BRIEF: Duration = Duration::from_micros(500);

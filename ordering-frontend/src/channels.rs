@@ -20,7 +20,6 @@ mod trust;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
-use std::time::{Duration, Instant};
 use std::{fmt, io, thread};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
@@ -69,8 +68,6 @@ struct Registry {
     revision: watch::Sender<u64>,
     /// The first ledger that could not be made durable.
     unsynced: watch::Sender<Option<UnsyncedLedger>>,
-    /// The channel whose ledger is being synced, and since when.
-    syncing: ArcSwapOption<(ChannelId, Instant)>,
     expected: OnceLock<Expected>,
     /// Each new channel is given these three.
     recorders: Recorders,
@@ -306,13 +303,6 @@ impl Channels {
         }
     }
 
-    /// The channel whose ledger is being synced, and for how long that has gone on. A sync also waits for writes.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn syncing(&self) -> Option<(ChannelId, Duration)> {
-        self.registry.syncing.load().as_deref().map(|(id, since)| (id.clone(), since.elapsed()))
-    }
-
     /// The channel of this name, which may come straight from a header.
     #[must_use]
     pub fn find(&self, name: &str) -> Option<Arc<Channel>> {
@@ -514,10 +504,7 @@ fn raise(revision: &watch::Sender<u64>) {
 
 fn sync_ledgers(registry: &Registry) {
     for channel in registry.by_id.load().values() {
-        registry.syncing.store(Some(Arc::new((channel.id.clone(), Instant::now()))));
-        let synced = channel.ledger.sync();
-        registry.syncing.store(None);
-        match synced {
+        match channel.ledger.sync() {
             Ok(()) => {}
             // It has been reported.
             Err(_) if registry.unsynced.borrow().is_some() && channel.state() == ChannelState::Errored => {}

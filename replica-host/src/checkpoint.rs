@@ -31,6 +31,7 @@ mod layout;
 mod loading;
 mod retention;
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
@@ -89,6 +90,8 @@ pub struct CheckpointStore {
     hashed: Mutex<Option<ChunkedState>>,
     /// See [`Self::begin_with`].
     initial: Mutex<Option<Snapshot>>,
+    /// See [`Self::is_outgrown`].
+    is_outgrown: AtomicBool,
 }
 
 /// A state whose content was verified once.
@@ -191,7 +194,7 @@ impl CheckpointStore {
         loading: Loading,
     ) -> Result<(Self, Opened, Vec<Bytes>), CheckpointError> {
         let (changing, kept, hashed, initial) = Default::default();
-        let store = Self { disk, group, changing, kept, hashed, initial };
+        let store = Self { disk, group, changing, kept, hashed, initial, is_outgrown: AtomicBool::new(false) };
         let (mut opened, mut pieces) = (Opened::default(), Vec::new());
         for instance in store.on_disk(Kind::Certificate)?.into_iter().rev() {
             match store.classify(Kind::Certificate, instance, store.load_certificate(instance))? {
@@ -361,10 +364,18 @@ impl CheckpointStore {
         later.map(|(instance, state)| (*instance, state.layout.manifest.digest())).collect()
     }
 
+    /// Was the last state too large to be saved?
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_outgrown(&self) -> bool {
+        self.is_outgrown.load(Ordering::Relaxed)
+    }
+
     fn cut(&self, checkpoint: &SharedCheckpoint) -> Result<ChunkedState, CheckpointError> {
         let (SharedCheckpoint { sessions, application, .. }, mut hashed) = (checkpoint, lock(&self.hashed));
-        let state = ChunkedState::new(sessions, application, hashed.as_ref())
-            .map_err(|_| CheckpointError::TooLarge { bytes: sessions.len() + application.bytes() })?;
+        let state = ChunkedState::new(sessions, application, hashed.as_ref());
+        self.is_outgrown.store(state.is_err(), Ordering::Relaxed);
+        let state = state.map_err(|_| CheckpointError::TooLarge { bytes: sessions.len() + application.bytes() })?;
         *hashed = (state.chunking() == Chunking::ByPiece).then(|| state.clone());
         *lock(&self.initial) = None;
         Ok(state)

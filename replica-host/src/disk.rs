@@ -19,6 +19,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 pub use self::dir::DirDisk;
+#[doc(hidden)]
+pub use self::dir::longest_wait;
 pub use self::format::{UnknownFormat, unknown_format};
 pub use self::mem::{MemDisk, Unsynced};
 #[doc(hidden)]

@@ -5,6 +5,8 @@
 //! scheduled fairly ([`ClientWork`]).
 
 mod client;
+#[doc(hidden)]
+pub mod ongoing;
 #[cfg(test)]
 mod tests;
 pub mod threads;

@@ -1,6 +1,8 @@
 //! The ledger's part in fetching missing blocks.
 
+use std::ops::Range;
 use std::sync::MutexGuard;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use fabric_proto::common::BlockHeader;
@@ -64,6 +66,17 @@ impl Ledger {
         (from <= tip.number).then_some(Missing { from, tip })
     }
 
+    /// The numbers of [`Self::missing`] as of a moment ago. It waits for no disk, so it serves reports.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn lately_missing(&self) -> Range<u64> {
+        self.height()..self.missing_until.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn publish_missing(&self, state: &State) {
+        self.missing_until.store(state.backlog.map_or(0, |it| it.tip.number.saturating_add(1)), Ordering::Relaxed);
+    }
+
     /// Waits until each block below this height is stored, waits to be, or is missing. [`Ledger::sync`] makes those that
     /// wait durable too. Only for a ledger that [expects](Ledger::expect) blocks.
     #[doc(hidden)]
@@ -113,6 +126,7 @@ impl Ledger {
         loop {
             let is_more = self.store_some_backlog(&mut state);
             self.publish(&state.index);
+            self.publish_missing(&state);
             drop(state);
             if !is_more? {
                 return Ok(());

@@ -214,19 +214,20 @@ impl BlockCatchUp {
     #[must_use]
     pub fn report(&self) -> CatchUpReport {
         let load = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
-        // A ledger may wait for its disk, and must not keep the lock meanwhile.
-        let running = self.running.lock().unwrap_or_else(PoisonError::into_inner);
-        let ledgers: Vec<_> = running.iter().map(|(id, running)| (id.clone(), Arc::clone(&running.ledger))).collect();
-        drop(running);
-        let channel = |(id, ledger): &(ChannelId, Arc<Ledger>)| {
-            let missing = ledger.missing()?;
-            Some(ChannelReport { channel: id.to_string(), from: missing.from, to: missing.tip.number })
+        let channel = |(id, running): (&ChannelId, &Running)| {
+            let missing = running.ledger.lately_missing();
+            (!missing.is_empty()).then(|| ChannelReport {
+                channel: id.to_string(),
+                from: missing.start,
+                to: missing.end - 1,
+            })
         };
+        let channels = self.running.lock().unwrap_or_else(PoisonError::into_inner).iter().filter_map(channel).collect();
         CatchUpReport {
             blocks: load(&self.shared.counts.blocks),
             certified: load(&self.shared.counts.certified),
             retries: load(&self.shared.counts.retries),
-            channels: ledgers.iter().filter_map(channel).collect(),
+            channels,
             sources: self.shared.sources.iter().map(|source| source.record().snapshot()).collect(),
         }
     }

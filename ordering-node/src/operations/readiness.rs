@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Snapshot;
 use super::health::short;
-use super::status::{GroupReport, OMISSIONS, OrderingReport, REJOINING, ServiceReport};
+use super::status::{GroupReport, HUNG_DISK, OMISSIONS, OrderingReport, REJOINING, ServiceReport};
 use crate::channels::participation::{ChannelStatus, ConsensusRelation};
 
 /// The readiness of one part of the node.
@@ -156,15 +156,16 @@ fn is_of_use(services: &[ServiceReport]) -> bool {
     has_work && !services.iter().any(|service| service.is_returning)
 }
 
-/// An early warning, which keeps no client away: the disks of all nodes fill alike. Once a node refuses envelopes, its
-/// verdicts say so.
+/// An early warning, which keeps no client away: the disks of all nodes fill alike. Once a full or hung disk keeps a node
+/// from its work, its verdicts say so.
 fn disk(snapshot: &Snapshot) -> Component {
     let least = snapshot.disk_free_min_bytes;
     let disks = [(snapshot.disk, ""), (snapshot.journal_disk, " for the journals")];
     let free = disks.into_iter().filter_map(|(disk, what)| Some((disk?.free_bytes, what)));
     let few = free.filter(|(free, _)| *free < least);
-    let reasons = few.map(|(free, what)| format!("{free} bytes are free{what}, fewer than {least}")).collect();
-    Component::new("disk".to_owned(), reasons)
+    let few = few.map(|(free, what)| format!("{free} bytes are free{what}, fewer than {least}"));
+    let hang = snapshot.node.client_side.sections.get(HUNG_DISK).and_then(|it| String::deserialize(it).ok());
+    Component::new("disk".to_owned(), hang.into_iter().chain(few).collect())
 }
 
 fn token(snapshot: &Snapshot) -> Option<Component> {

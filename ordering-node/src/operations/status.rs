@@ -35,9 +35,11 @@ mod text;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use ordering_frontend::channels::Channels;
 use ordering_frontend::process::status::{Counters, StatusReport};
+use replica_host::disk;
 use replica_host::mesh::MeshAcceptor;
 use replica_host::net::listener::ListenerHandle;
 use replica_host::stages::StageReport;
@@ -102,6 +104,10 @@ impl NodeStatus {
         if !omissions.is_empty() {
             section(&mut client_side.sections, OMISSIONS, &omissions);
         }
+        if let Some(hang) = hung_disk() {
+            section(&mut client_side.sections, HUNG_DISK, &hang);
+            warnings.push(hang);
+        }
         if !warnings.is_empty() {
             section(&mut client_side.sections, "warnings", &warnings);
         }
@@ -149,6 +155,16 @@ impl GroupReport {
         }
     }
 }
+
+fn hung_disk() -> Option<String> {
+    let ((operation, path), lasted) = disk::longest_wait().filter(|(_, lasted)| *lasted >= DISK_WAIT_MAX)?;
+    Some(format!("the disk has taken {} s so far to {operation} {}: check it", lasted.as_secs(), path.display()))
+}
+
+const DISK_WAIT_MAX: Duration = Duration::from_secs(20);
+
+/// The section that names a file for which the process has waited too long.
+pub(super) const HUNG_DISK: &str = "hung_disk";
 
 /// The section that says, by channel, what an operator has still to do.
 pub(super) const OMISSIONS: &str = "omissions";

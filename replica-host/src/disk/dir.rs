@@ -7,12 +7,14 @@ use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use nix::errno::Errno;
 use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
 use nix::sys::uio::pwritev;
 
 use super::{Disk, DiskError, DiskFile, REWRITTEN_BYTES};
+use crate::work_pool::ongoing::Ongoing;
 
 /// A directory of the file system.
 #[derive(Debug)]
@@ -88,20 +90,17 @@ impl DirDisk {
     }
 
     fn open_with(&self, name: &str, options: &OpenOptions) -> Result<Arc<dyn DiskFile>, DiskError> {
-        let path = self.root.join(name);
-        let file = options.open(&path).map_err(fault("open", &path))?;
+        let path = self.root.join(name).into();
+        let file = call("open", &path, || options.open(&path))?;
         Ok(Arc::new(DirFile { path, file, uncached: AtomicU64::new(0) }))
     }
 }
 
 impl Disk for DirDisk {
     fn list(&self) -> Result<Vec<String>, DiskError> {
-        let failed = || fault("list", &self.root);
-        let mut names = Vec::new();
-        for entry in fs::read_dir(&self.root).map_err(failed())? {
-            let name = entry.map_err(failed())?.file_name();
-            names.extend(name.to_str().filter(|name| *name != LOCK_NAME).map(str::to_owned));
-        }
+        let list = || fs::read_dir(&self.root)?.map(|entry| Ok(entry?.file_name())).collect::<io::Result<Vec<_>>>();
+        let all = call("list", &self.root.as_path().into(), list)?.into_iter();
+        let mut names: Vec<_> = all.filter_map(|name| name.into_string().ok()).filter(|it| it != LOCK_NAME).collect();
         names.sort_unstable();
         Ok(names)
     }
@@ -115,27 +114,27 @@ impl Disk for DirDisk {
     }
 
     fn rename(&self, from: &str, to: &str) -> Result<(), DiskError> {
-        let path = self.root.join(from);
-        fs::rename(&path, self.root.join(to)).map_err(fault("rename", &path))
+        let path = self.root.join(from).into();
+        call("rename", &path, || fs::rename(&path, self.root.join(to)))
     }
 
     fn remove(&self, name: &str) -> Result<(), DiskError> {
-        let path = self.root.join(name);
-        match fs::remove_file(&path) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(fault("remove", &path)(error)),
+        let path = self.root.join(name).into();
+        match call("remove", &path, || fs::remove_file(&path)) {
+            Err(error) if error.source.kind() != io::ErrorKind::NotFound => Err(error),
             _ => Ok(()),
         }
     }
 
     fn sync_names(&self) -> Result<(), DiskError> {
-        self.folder.sync_all().map_err(fault("sync", &self.root))
+        call("sync", &self.root.as_path().into(), || self.folder.sync_all())
     }
 }
 
 /// A file of a [`DirDisk`].
 #[derive(Debug)]
 struct DirFile {
-    path: PathBuf,
+    path: Arc<Path>,
     file: File,
     /// The offset below which the page cache was told to drop the file.
     uncached: AtomicU64,
@@ -157,42 +156,43 @@ impl DirFile {
 
 impl DiskFile for DirFile {
     fn len(&self) -> Result<u64, DiskError> {
-        self.file.metadata().map(|metadata| metadata.len()).map_err(fault("examine", &self.path))
+        call("examine", &self.path, || self.file.metadata()).map(|metadata| metadata.len())
     }
 
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> Result<(), DiskError> {
-        self.file.read_exact_at(buffer, offset).map_err(fault("read", &self.path))
+        call("read", &self.path, || self.file.read_exact_at(buffer, offset))
     }
 
     fn write_at(&self, offset: u64, bytes: &[u8]) -> Result<(), DiskError> {
-        self.file.write_all_at(bytes, offset).map_err(fault("write", &self.path))
+        call("write", &self.path, || self.file.write_all_at(bytes, offset))
     }
 
     /// Parts can have megabytes, so only the kernel copies them.
     fn write_parts_at(&self, offset: u64, parts: &[&[u8]]) -> Result<(), DiskError> {
         let slices: Vec<IoSlice<'_>> = parts.iter().map(|part| IoSlice::new(part)).collect();
-        let mut written = match pwritev(&self.file, &slices, offset as i64) {
-            Ok(written) => written,
-            Err(Errno::EINTR) => 0,
-            Err(error) => return Err(fault("write", &self.path)(error.into())),
-        };
-        // The write may be partial.
-        let mut begin = offset;
-        for part in parts {
-            let done = written.min(part.len());
-            self.write_at(begin + done as u64, &part[done..])?;
-            written -= done;
-            begin += part.len() as u64;
-        }
-        Ok(())
+        call("write", &self.path, || {
+            let mut written = match pwritev(&self.file, &slices, offset as i64) {
+                Err(Errno::EINTR) => 0,
+                written => written?,
+            };
+            // The write may be partial.
+            let mut begin = offset;
+            for part in parts {
+                let done = written.min(part.len());
+                self.file.write_all_at(&part[done..], begin + done as u64)?;
+                written -= done;
+                begin += part.len() as u64;
+            }
+            Ok(())
+        })
     }
 
     fn truncate(&self, bytes: u64) -> Result<(), DiskError> {
-        self.file.set_len(bytes).map_err(fault("truncate", &self.path))
+        call("truncate", &self.path, || self.file.set_len(bytes))
     }
 
     fn sync(&self) -> Result<(), DiskError> {
-        self.file.sync_data().map_err(fault("sync", &self.path))?;
+        call("sync", &self.path, || self.file.sync_data())?;
         self.uncache();
         Ok(())
     }
@@ -204,8 +204,19 @@ impl DiskFile for DirFile {
     }
 }
 
+/// The operation and the file for which this process has waited longest, among all its disks, and for how long.
+pub fn longest_wait() -> Option<((&'static str, Arc<Path>), Duration)> {
+    CALLS.oldest()
+}
+
+static CALLS: Ongoing<(&'static str, Arc<Path>)> = Ongoing::new();
+
+fn call<T>(operation: &'static str, path: &Arc<Path>, work: impl FnOnce() -> io::Result<T>) -> Result<T, DiskError> {
+    CALLS.during((operation, Arc::clone(path)), work).map_err(fault(operation, path))
+}
+
 fn sync_directory(path: &Path) -> Result<(), DiskError> {
-    File::open(path).and_then(|directory| directory.sync_all()).map_err(fault("sync", path))
+    call("sync", &path.into(), || File::open(path)?.sync_all())
 }
 
 fn busy(lock: &Path) -> DiskError {
@@ -239,7 +250,8 @@ mod tests {
 
     #[test]
     fn only_a_sync_gives_pages_back_and_never_those_that_may_have_to_be_written_again() {
-        let file = DirFile { path: PathBuf::new(), file: tempfile::tempfile().unwrap(), uncached: AtomicU64::new(0) };
+        let file =
+            DirFile { path: Path::new("").into(), file: tempfile::tempfile().unwrap(), uncached: AtomicU64::new(0) };
         let content: Vec<u8> = (0..7_000_000_u32).map(|at| (at % 251) as u8).collect();
         file.write_at(0, &content).unwrap();
         assert_eq!(file.uncached.load(Ordering::Relaxed), 0);

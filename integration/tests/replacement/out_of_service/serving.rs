@@ -1,6 +1,7 @@
 //! Ordinary steps of operators, after which every signal of a node must be true.
 
 use std::fs;
+use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
@@ -198,6 +199,36 @@ async fn a_node_whose_ledger_is_slow_says_that_it_is_behind_and_lets_its_peers_g
     orderers.all_signals_say(4, ("waiting", "behind"), "behind the others").await;
     assert_eq!([orderers.readyz(4, [""]).await, orderers.readyz(1, ["?all"]).await], [[503], [200]]);
     clients.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
+async fn a_hung_sync_of_a_journal_or_of_a_followers_ledger_is_named_until_it_ends() {
+    let mut orderers = Orderers::prepare_with_spare_keys(1).await;
+    orderers.start_and_join(&[1, 2, 3, 4, 5]).await;
+    let mut sent = orderers.order(1, 1).await;
+    orderers.check_chain_at(&[1, 2, 3, 4], &sent).await;
+    let group = fs::read_dir(orderers.folder(4).join("wal")).unwrap().flatten().find(|it| it.path().is_dir()).unwrap();
+    let journal: Vec<_> = (0..3).map(|number| group.path().join(format!("journal-00000{number}.log"))).collect();
+    let mut tracers = Vec::new();
+    for (id, files) in [(4, &journal[..]), (5, &[])] {
+        assert_eq!(orderers.wait_for_page(id, "/readyz?all", "\"OK\"").await, 200);
+        let Some(tracer) = delay(&orderers, id, (SYNCS, Duration::from_secs(600)), files).await else {
+            return say_skipped("a hung disk needs strace, and the right to trace a process");
+        };
+        tracers.push(tracer);
+    }
+    sent.extend(orderers.order(1, 1).await);
+    for (id, file) in [(4, "journal-0"), (5, "blocks-0")] {
+        assert_eq!(orderers.wait_for_page(id, "/readyz?all", "s so far to sync").await, 503);
+        let page = get(orderers.operations(id), "/readyz?all").await.text();
+        assert!(page.contains(file), "{page}");
+    }
+    drop(tracers);
+    for id in [4, 5] {
+        assert_eq!(orderers.wait_for_page(id, "/readyz?all", "\"OK\"").await, 200);
+    }
+    orderers.check_chain_at(&[1, 2, 3, 4], &sent).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -401,18 +432,27 @@ impl Orderers {
 
 /// Each write to the ledger takes 0.2 s, for as long as the result lives. None if the node cannot be traced.
 async fn slow_down_ledger(orderers: &Orderers, id: u16) -> Option<Process> {
-    const WRITES: &str = "pwrite64,pwritev,pwritev2,write,writev";
+    // The second file begins when the new network has risen to its level.
+    let files = [0, 1].map(|number| orderers.data(id).join(format!("ledger/{CHANNEL}/blocks-00000{number}.seg")));
+    delay(orderers, id, (WRITES, Duration::from_millis(200)), &files).await
+}
+
+/// The same for any system calls: those on these files, or all if none is named.
+async fn delay(orderers: &Orderers, id: u16, (calls, by): (&str, Duration), files: &[PathBuf]) -> Option<Process> {
     let mut command = Command::new("strace");
     command.args(["-f", "-o", "/dev/null", "-p", &orderers.process(id).id().to_string()]);
-    // The second file begins when the new network has risen to its level.
-    for number in 0..2 {
-        command.arg("-P").arg(orderers.data(id).join(format!("ledger/{CHANNEL}/blocks-00000{number}.seg")));
+    for file in files {
+        command.arg("-P").arg(file);
     }
-    command.args(["-e", &format!("trace={WRITES}"), "-e", &format!("inject={WRITES}:delay_enter=200000")]);
-    let mut strace = Process::start("strace", &mut command, orderers.file("strace.log").as_ref()).ok()?;
+    command.args(["-e", &format!("trace={calls}"), "-e", &format!("inject={calls}:delay_enter={}", by.as_micros())]);
+    let log = orderers.file(&format!("strace-{id}.log"));
+    let mut strace = Process::start("strace", &mut command, log.as_ref()).ok()?;
     let is_attached = async || strace.ensure_running().map(|()| strace.log().contains("attached"));
     wait_until("strace is attached", is_attached).await.ok()?;
     Some(strace)
 }
+
+const WRITES: &str = "pwrite64,pwritev,pwritev2,write,writev";
+const SYNCS: &str = "fdatasync";
 
 const OTHER: &str = "other";

@@ -10,6 +10,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use fabric_channel::PublicKey;
+use replica_host::work_pool::ongoing::Ongoing;
 use replica_host::work_pool::threads::WorkThreads;
 
 use super::device::{Device, Secret, SecretSource};
@@ -27,8 +28,8 @@ struct Shared {
     times: Times,
     /// Calls that have not returned, including those that nobody waits for any more.
     calls: Arc<AtomicUsize>,
-    /// When a thread last took up a call.
-    taken_up: Arc<Mutex<Instant>>,
+    /// Those of them that have reached the device.
+    ongoing: Arc<Ongoing<()>>,
     is_closed: AtomicBool,
     health: Mutex<Health>,
 }
@@ -45,7 +46,7 @@ struct Times {
     retry: Duration,
     /// A token that works is probed after so long without a signature.
     idle: Duration,
-    /// Calls that keep all threads for so long are not going to return.
+    /// A call that has lasted so long is not going to return.
     hang: Duration,
 }
 
@@ -80,7 +81,7 @@ impl TokenKey {
             device,
             times,
             calls: Arc::default(),
-            taken_up: Arc::new(Mutex::new(Instant::now())),
+            ongoing: Arc::default(),
             is_closed: AtomicBool::new(false),
             health: Mutex::new(Health { failure: None, asked: Instant::now() }),
         });
@@ -107,10 +108,9 @@ impl TokenKey {
         self.0.health().failure.clone().map(|cause| self.0.named(cause))
     }
 
-    /// Have all threads been in calls for so long that not even the probe reaches the token? Only a restart ends a call.
+    /// Does it fail while a call hangs? Only a restart ends that call, and the library cannot be initialised again before.
     pub(crate) fn hangs(&self) -> bool {
-        let taken_up = *self.0.taken_up.lock().unwrap_or_else(PoisonError::into_inner);
-        self.failure().is_some() && taken_up.elapsed() >= self.0.times.hang
+        self.failure().is_some() && self.0.ongoing.oldest().is_some_and(|((), lasted)| lasted >= self.0.times.hang)
     }
 
     /// Refuses further calls, and waits briefly for those in progress. A vendor's library may crash if the process
@@ -189,12 +189,11 @@ impl Shared {
             return Err(silent);
         }
         let ((done, result), device) = (mpsc::channel(), Arc::clone(&self.device));
-        let (deadline, taken_up) = (Instant::now() + self.times.call_max, Arc::clone(&self.taken_up));
+        let (deadline, ongoing) = (Instant::now() + self.times.call_max, Arc::clone(&self.ongoing));
         self.threads.spawn(move || {
             let _counted = counted;
-            *taken_up.lock().unwrap_or_else(PoisonError::into_inner) = Instant::now();
             if Instant::now() < deadline {
-                drop(done.send(work(&*device)));
+                drop(done.send(ongoing.during((), || work(&*device))));
             }
         });
         result.recv_timeout(self.times.call_max).unwrap_or(Err(silent))

@@ -11,6 +11,8 @@ struct Fake {
     is_broken: AtomicBool,
     /// Write-locked to make signing hang.
     gate: RwLock<()>,
+    /// Only the first call waits at the gate.
+    hangs_once: bool,
     asked: AtomicUsize,
     derives: bool,
     is_read_only: bool,
@@ -23,8 +25,9 @@ impl Device for Fake {
     }
 
     fn sign(&self, message: &[u8]) -> Result<Vec<u8>, Cause> {
-        self.asked.fetch_add(1, Ordering::SeqCst);
-        drop(self.gate.read().unwrap());
+        if self.asked.fetch_add(1, Ordering::SeqCst) == 0 || !self.hangs_once {
+            drop(self.gate.read().unwrap());
+        }
         if self.is_broken.load(Ordering::SeqCst) { Err(Cause::Failed("unplugged".into())) } else { Ok(message.into()) }
     }
 
@@ -85,14 +88,15 @@ fn a_token_that_hangs_holds_up_one_caller_for_a_bounded_time_and_no_later_one() 
 }
 
 #[test]
-fn a_token_hangs_only_while_no_thread_is_free_to_ask_it() {
-    let device = Arc::new(Fake::default());
-    let key = key_of(&device, Times { call_max: SOON * 20, retry: SOON, idle: SOON, hang: SOON * 60 });
-    let hanging = device.gate.write().unwrap();
-    until(|| key.hangs());
-    device.is_broken.store(true, Ordering::SeqCst);
-    drop(hanging);
-    until(|| key.failure().is_some_and(|error| matches!(error.cause, Cause::Failed(_))) && !key.hangs());
+fn a_token_hangs_while_it_fails_and_any_call_has_not_returned() {
+    for hangs_once in [false, true] {
+        let device = Arc::new(Fake { hangs_once, is_broken: true.into(), ..Fake::default() });
+        let hanging = device.gate.write().unwrap();
+        let key = key_of(&device, Times { call_max: SOON * 20, retry: SOON, idle: SOON, hang: SOON * 200 });
+        until(|| key.hangs());
+        drop(hanging);
+        until(|| key.failure().is_some_and(|error| matches!(error.cause, Cause::Failed(_))) && !key.hangs());
+    }
 }
 
 #[test]

@@ -46,14 +46,20 @@ impl OpenLedgers {
 impl Registrar {
     /// The damage and the repairs of each channel's ledger, whatever this node's role in it is.
     pub(crate) fn damage(&self) -> Vec<(ChannelId, DamageReport)> {
-        let report = |id: &ChannelId, entry: &Entry| match (self.0.open_ledgers.all().get(id), entry) {
-            (Some(ledger), _) => Some(ledger.damage_report()),
-            (None, Entry::Failed { why, .. }) if why.contains(REMEDY) => {
+        let unopened = |entry: &Entry| match entry {
+            Entry::Failed { why, .. } if why.contains(REMEDY) => {
                 Some(DamageReport { damage: Some(why.clone()), ..DamageReport::default() })
             }
-            (None, _) => None,
+            _ => None,
         };
-        self.0.entries().iter().filter_map(|(id, entry)| Some((id.clone(), report(id, entry)?))).collect()
+        // A ledger may wait for its disk, and must not keep these locks meanwhile.
+        let entries: Vec<_> = self.0.entries().iter().map(|(id, entry)| (id.clone(), unopened(entry))).collect();
+        let open = self.0.open_ledgers.all().clone();
+        let report = |(id, unopened): (ChannelId, Option<DamageReport>)| {
+            let report = open.get(&id).map(|ledger| ledger.damage_report()).or(unopened)?;
+            Some((id, report))
+        };
+        entries.into_iter().filter_map(report).collect()
     }
 }
 

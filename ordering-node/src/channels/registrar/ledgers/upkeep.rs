@@ -18,12 +18,13 @@ use crate::tasks::{spawn, spawn_blocking};
 
 /// Runs for as long as the registrar lives.
 pub(in crate::channels::registrar) async fn watch(registrar: Weak<Inner>, life: GroupLife, faults: Faults) {
-    let [mut starting, mut pruning, mut repairing, mut syncing] = <[Tasks; 4]>::default();
+    let [mut starting, mut pruning, mut repairing] = <[Tasks; 3]>::default();
     let (bytes_max, scrubbed) = (life.ledger_bytes_max, registrar.clone());
     let ledgers =
         move || scrubbed.upgrade().iter().flat_map(|inner| inner.open_ledgers.all().clone().into_values()).collect();
     let _scrubbing = AbortOnDropHandle::new(spawn(Scrub::run(ledgers, life.scrub_bytes_per_second)));
     let _groups = AbortOnDropHandle::new(spawn(scrub_groups(registrar.clone(), life.scrub_bytes_per_second)));
+    let _syncing = AbortOnDropHandle::new(spawn(sync_unserved(registrar.clone(), faults)));
     loop {
         sleep(INTERVAL).await;
         let Some(inner) = registrar.upgrade() else { return };
@@ -32,9 +33,6 @@ pub(in crate::channels::registrar) async fn watch(registrar: Weak<Inner>, life: 
             repairing.begin(id, repair::run(registrar.clone(), id.clone(), Arc::downgrade(ledger)));
         }
         for (id, ledger) in inner.ledgers() {
-            if inner.channels.find(id.as_str()).is_none() {
-                syncing.begin(&id, sync(id.clone(), Arc::clone(&ledger), faults.clone()));
-            }
             if let Some(want) = inner.want(&id) {
                 starting.begin(&id, fast_forward::look(registrar.clone(), id.clone(), want, bytes_max.is_none()));
             }
@@ -45,12 +43,23 @@ pub(in crate::channels::registrar) async fn watch(registrar: Weak<Inner>, life: 
     }
 }
 
-/// For a channel that is not served. Without it, no full segment would get its summary.
-async fn sync(channel: ChannelId, ledger: Arc<Ledger>, faults: Faults) {
-    // A follower outlasts any other error, such as a full disk.
-    let syncing = spawn_blocking(move || ledger.sync().err().filter(|_| ledger.has_failed_sync()));
-    if let Ok(Some(error)) = syncing.await {
-        faults.report(Fault::Unsynced { channel, error: error.into() });
+/// Without it, no full segment of such a channel would get its summary. They take turns, so that a hung disk holds one
+/// thread.
+async fn sync_unserved(registrar: Weak<Inner>, faults: Faults) {
+    loop {
+        sleep(INTERVAL).await;
+        let Some(inner) = registrar.upgrade() else { return };
+        let unserved = inner.ledgers().into_iter().filter(|(id, _)| inner.channels.find(id.as_str()).is_none());
+        let unserved: Vec<_> = unserved.map(|(id, ledger)| (id, Arc::downgrade(&ledger))).collect();
+        drop(inner);
+        for (channel, ledger) in unserved {
+            let Some(ledger) = ledger.upgrade() else { continue };
+            // A follower outlasts any other error, such as a full disk.
+            let syncing = spawn_blocking(move || ledger.sync().err().filter(|_| ledger.has_failed_sync()));
+            if let Ok(Some(error)) = syncing.await {
+                faults.report(Fault::Unsynced { channel, error: error.into() });
+            }
+        }
     }
 }
 

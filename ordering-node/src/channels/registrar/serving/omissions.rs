@@ -4,7 +4,6 @@
 //! fails until it is done.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use blockcutter::Level;
 use channel_life::serving::Presence;
@@ -23,13 +22,10 @@ impl Registrar {
             inner.remembered.expected().into_iter().filter(|(group, _)| !inner.hosting.standing(*group).votes);
         let rejoining = rejoining.map(|(group, id)| (id, format!("{REJOINING} in the former group {group}: wait")));
         let hosted = inner.hosting.list().into_iter().flat_map(|hosted| inner.omissions_in(&hosted));
-        let hanging = inner.channels.syncing().filter(|(_, lasted)| *lasted >= SYNC_TIME_MAX).map(|(id, lasted)| {
-            (id, format!("the disk has not finished a write to its ledger for {} s: check the disk", lasted.as_secs()))
-        });
         let served = |why: String| inner.channels.list().into_iter().map(move |it| (it.id().clone(), why.clone()));
         let refused = inner.distrust_of_clients().into_iter().flat_map(served);
         // The last one of a channel counts, and `/ok-to-stop` goes by that about a former group.
-        hosted.chain(refused).chain(inner.omissions_as_follower()).chain(hanging).chain(rejoining).collect()
+        hosted.chain(refused).chain(inner.omissions_as_follower()).chain(rejoining).collect()
     }
 }
 
@@ -62,15 +58,16 @@ impl Inner {
         let host = &hosted.group.sessions;
         let (open, presences) = (host.validator.open_channels(), hosted.presences());
         // Earlier releases send no reports, and do not know this level. A member that is away may have gone back to one.
-        let all_take_delegates = presences.iter().all(|(_, it)| matches!(it, Presence::Reporting(_)))
-            || host.validator.level() >= Level::GUARDED;
+        let all_report = presences.iter().all(|(_, it)| matches!(it, Presence::Reporting(_)));
         let ours = open.iter().filter(|(_, config)| host.group.is_of(config));
         let omissions = ours.filter_map(|(id, config)| {
             if let Some(channel) = host.channels.get(id) {
                 let us = config.consenters().get(hosted.me.index())?;
+                let all_take_delegates = all_report || channel.served.level().carried() >= Level::GUARDED;
                 let is_vouched_for = self.tls_keys.load().is_vouched_for(us) && all_take_delegates;
                 let link_fault = self.link_fault(us).filter(|_| !is_vouched_for);
-                let fault = link_fault.or_else(|| self.distrust_of_peers(config, us));
+                let outgrown = || hosted.group.replica.checkpoints.is_outgrown().then(|| OUTGROWN.to_owned());
+                let fault = link_fault.or_else(|| self.distrust_of_peers(config, us)).or_else(outgrown);
                 return Some((id.clone(), fault.or_else(|| void_signatures(config, &channel.served.signers(), us))?));
             }
             (hosted.orders_for_others(id) && !self.entries().contains_key(id))
@@ -104,7 +101,8 @@ fn void_signatures(config: &ChannelConfig, signers: &Signers, us: &Consenter) ->
     ))
 }
 
-const SYNC_TIME_MAX: Duration = Duration::from_secs(20);
+const OUTGROWN: &str = "the state of its group is too large for a checkpoint, so the journal grows: lower the batch sizes \
+                        or timeouts of the group's channels, or move some to another group (docs/reference/limits.md)";
 
 const NOT_JOINED: &str = "this node is one of its consenters, but has not joined it: join it with the newest config block \
                           (docs/channels.md#osnadmin)";
