@@ -10,7 +10,7 @@ use mod_smart::{Digest, Event, InstanceId, StableCheckpoint};
 use tokio::sync::mpsc;
 
 use crate::application::Application;
-use crate::checkpoint::{CheckpointStore, SharedCheckpoint};
+use crate::checkpoint::{CheckpointError, CheckpointStore, SharedCheckpoint};
 use crate::fault::{Faults, HostFault};
 use crate::journal::Truncator;
 
@@ -75,7 +75,15 @@ impl<F: From<HostFault> + Send + 'static> Checkpointing<F> {
             if let Err(fault) = flushed {
                 return faults.report(fault);
             }
-            if let Some(manifest) = blocking(move || Ok(store.save_shared(&checkpoint)?), &faults).await {
+            let save = move || match store.save_shared(&checkpoint) {
+                // Every member and every replay would reach this state, and only a group that runs can shrink it.
+                Err(error @ CheckpointError::TooLarge { .. }) => {
+                    tracing::error!(%instance, "a checkpoint was left out, so the journal grows: {error}");
+                    Ok(None)
+                }
+                saved => Ok(Some(saved?)),
+            };
+            if let Some(Some(manifest)) = blocking(save, &faults).await {
                 tracing::debug!(%instance, "a checkpoint is durable");
                 drop(saving);
                 drop(own.send(Event::CheckpointTaken { instance, manifest }).await);
@@ -174,7 +182,29 @@ async fn blocking<T: Send + 'static, F: From<HostFault>>(
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use mod_smart::GroupId;
+
     use super::*;
+    use crate::disk::MemDisk;
+    use crate::journal::{Journal, JournalOptions};
+
+    #[tokio::test]
+    async fn a_state_that_is_too_large_is_left_out_and_shown_until_a_smaller_one_is_saved() {
+        let (disk, group) = (Arc::new(MemDisk::default()), GroupId([4; 32]));
+        let (journal, _) = Journal::open(disk.clone(), group, JournalOptions::default(), InstanceId(0)).unwrap();
+        let store = Arc::new(CheckpointStore::open(disk, group).unwrap().0);
+        let ((own, _events), (faults, mut reported)) = (mpsc::channel(1), Faults::<HostFault>::channel());
+        let checkpointing = Checkpointing::new(Arc::clone(&store), journal.truncator(), own, faults);
+        for (instance, mib) in [(10, 4097), (20, 1)] {
+            let application = Snapshot { pieces: vec![vec![0; 1 << 20].into(); mib], chunking: Chunking::ByPiece };
+            let checkpoint = SharedCheckpoint { instance: InstanceId(instance), sessions: Bytes::new(), application };
+            checkpointing.save(PendingCheckpoint { checkpoint, flushed: Box::pin(async { Ok(()) }) });
+            drop(checkpointing.saving.lock().await);
+            assert!(reported.try_recv().is_err());
+            assert_eq!(store.is_outgrown(), mib > 1);
+        }
+        assert_eq!(store.instances(), [InstanceId(20)]);
+    }
 
     struct WriteOnly;
 

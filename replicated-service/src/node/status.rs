@@ -30,6 +30,7 @@ pub struct NodeStatus {
     pub is_filling: bool,
     /// The time since its last decision, unless it has had none since it started.
     pub since_decision: Option<Duration>,
+    is_too_large: bool,
     has_replica: bool,
     has_failed: bool,
 }
@@ -48,6 +49,7 @@ impl NodeStatus {
             leader: group.as_ref().and_then(|group| group.leader()),
             decisions: replica.map_or(0, |replica| replica.delivered.0),
             lag: read.map(|micros| distance(micros, SystemTime::now())),
+            is_too_large: group.as_ref().and_then(|group| group.checkpoints()).is_some_and(|it| it.is_outgrown()),
             unconfirmed_checkpoints: group.map_or(0, |group| group.unconfirmed_checkpoints()),
             is_filling: progress.is_filling.load(Ordering::Relaxed),
             since_decision: replica.and_then(|replica| replica.progressed).map(|at| at.elapsed()),
@@ -74,6 +76,8 @@ impl NodeStatus {
             "it has had no decision for five seconds; check that a quorum runs, votes, and can reach each other"
         } else if is_late(self.lag) || is_late(self.since_decision) {
             "its service is more than five seconds behind; wait until it has caught up"
+        } else if self.is_too_large {
+            "its state is too large for a checkpoint, so its journal grows; shrink the state"
         } else if self.unconfirmed_checkpoints >= UNCONFIRMED_MAX {
             "no quorum has equal snapshots; its log names the members that differ"
         } else {
