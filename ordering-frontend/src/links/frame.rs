@@ -8,7 +8,7 @@
 //! node answers with its own.
 //!
 //! **Credit.** A node pushes blocks of a channel from the number first subscribed and below `until`; a later
-//! [`ToNode::Subscribe`] of the same session only moves `until` forward, unless [`ToNode::Unsubscribe`] came between.
+//! [`ToNode::Subscribe`] of the same session only moves both forward, unless [`ToNode::Unsubscribe`] came between.
 //! So the frontend bounds what it must hold.
 
 mod codec;

@@ -17,13 +17,14 @@ use mod_smart::{FrontendId, Regency};
 use ordering_frontend::links::frame::ToFrontend;
 use prost::Message as _;
 use replica_host::stages::Stage;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{Semaphore, mpsc, watch};
 
 use super::SessionHost;
 use super::rights::{NoRight, Reader, Right};
 use crate::execution::joined::JoinedChannel;
 use crate::execution::signer::TOKEN_PAUSE;
 use crate::fault::Fault;
+use crate::tasks::spawn_blocking;
 
 /// The numbers of the blocks that a frontend has last asked for.
 pub(super) type Credit = watch::Receiver<Range<u64>>;
@@ -58,7 +59,9 @@ impl Pusher {
         let mut heights = self.joined.ledger.watch();
         let (mut number, mut unreadable) = (from.max(1), None);
         loop {
-            number = self.skip_pruned(number);
+            // What the frontend has got from others would only hold up the block that it needs.
+            let wanted = number.max(credit.borrow().start);
+            number = self.skip_pruned(wanted);
             if credit.wait_for(|credit| number < credit.end).await.is_err() {
                 return;
             }
@@ -77,7 +80,6 @@ impl Pusher {
                         self.log_unreadable(number, &error);
                     }
                     tokio::time::sleep(LEDGER_RETRY_AFTER).await;
-                    number = number.max(credit.borrow().start);
                 }
             }
         }
@@ -129,7 +131,7 @@ impl Pusher {
                     self.sent_early().insert(number, block.header_hash);
                 }
                 let Some(push) = self.tentative_push(&block, with_body) else { continue };
-                if self.pushes.send(ToFrontend::Push(push).encode()).await.is_err() {
+                if !self.send(push).await {
                     return;
                 }
             }
@@ -150,7 +152,7 @@ impl Pusher {
             self.joined.served.tentative().from(number).first().filter(|it| it.header.number == number)
             && let Some(push) = self.tentative_push(block, true)
         {
-            drop(self.pushes.send(ToFrontend::Push(push).encode()).await);
+            self.send(push).await;
         }
     }
 
@@ -198,12 +200,9 @@ impl Pusher {
 
     /// The body goes along if it is our turn and it has not gone out before.
     async fn push_decided(&self, number: u64) -> Result<bool, LedgerError> {
-        let mut with_body = self.is_our_turn(number);
-        if with_body && let Some(sent_early) = self.take_sent_early(number) {
-            let stored = self.joined.ledger.read(number).ok().flatten();
-            with_body = stored.is_none_or(|block| block.header.hash() != sent_early);
-        }
-        self.push(number, with_body).await
+        let Some(block) = self.read(number).await? else { return Ok(true) };
+        let is_new = || self.take_sent_early(number).is_none_or(|hash| hash != block.header.hash());
+        Ok(self.push(&block, self.is_our_turn(number) && is_new()).await)
     }
 
     fn take_sent_early(&self, number: u64) -> Option<[u8; 32]> {
@@ -213,8 +212,28 @@ impl Pusher {
     }
 
     async fn push_once(&self, number: u64, with_body: bool) {
-        if let Err(error) = self.push(number, with_body).await {
-            self.log_unreadable(number, &error);
+        match self.read(number).await {
+            Ok(Some(block)) => _ = self.push(&block, with_body).await,
+            Ok(None) => {}
+            Err(error) => self.log_unreadable(number, &error),
+        }
+    }
+
+    /// A disk that hangs must hold neither a worker nor all blocking threads.
+    async fn read(&self, number: u64) -> Result<Option<Arc<StoredBlock>>, LedgerError> {
+        if let Some(block) = self.joined.ledger.cached(number) {
+            return Ok(Some(block));
+        }
+        let (turn, ledger) = (READS.acquire().await, Arc::clone(&self.joined.ledger));
+        let read = move || {
+            let _turn = turn;
+            ledger.read(number)
+        };
+        match spawn_blocking(read).await {
+            Ok(read) => read,
+            Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+            // The runtime is ending.
+            Err(_) => std::future::pending().await,
         }
     }
 
@@ -223,12 +242,16 @@ impl Pusher {
     }
 
     /// Says whether the frontend can be given further blocks.
-    async fn push(&self, number: u64, with_body: bool) -> Result<bool, LedgerError> {
-        let Some(block) = self.joined.ledger.read(number)? else { return Ok(true) };
+    async fn push(&self, block: &Arc<StoredBlock>, with_body: bool) -> bool {
         // Asked now that the block is stored: it may be the one that removes the frontend.
-        let Some(permits_body) = self.permits_body(number).await else { return Ok(false) };
-        let Some(push) = self.push_of(&block, with_body && permits_body).await else { return Ok(false) };
-        Ok(self.pushes.send(ToFrontend::Push(push).encode()).await.is_ok())
+        let Some(permits_body) = self.permits_body(block.number).await else { return false };
+        let Some(push) = self.push_of(block, with_body && permits_body).await else { return false };
+        self.send(push).await
+    }
+
+    /// Copies the body only once the queue has room. Says whether the session lasts.
+    async fn send(&self, push: Push) -> bool {
+        self.pushes.reserve().await.map(|place| place.send(ToFrontend::Push(push).encode())).is_ok()
     }
 
     async fn push_of(&self, block: &Arc<StoredBlock>, with_body: bool) -> Option<Push> {
@@ -274,6 +297,11 @@ fn signatures_of(metadata: Bytes) -> Option<Metadata> {
     parse_signatures_slot(&BlockMetadata::decode(metadata).ok()?).ok()
 }
 
+static READS: Semaphore = Semaphore::const_new(PUSH_READS_MAX);
+
+/// The reads from files that the pushers of a process make at a time.
+const PUSH_READS_MAX: usize = 32;
+
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
@@ -295,26 +323,33 @@ mod tests {
         pushed_by(world.host(replica, ledger), number).await
     }
 
-    async fn pushed_by(host: Arc<SessionHost>, number: u64) -> (Bytes, u32) {
-        let (pushes, mut queue) = mpsc::channel(1);
+    fn pusher_of(host: Arc<SessionHost>) -> (Pusher, mpsc::Receiver<Bytes>) {
+        let (pushes, queue) = mpsc::channel(1);
         let joined = host.channels.get(&channel()).unwrap();
-        let (frontend, sent_early) = (FrontendId([0; 32]), Arc::default());
-        let bodies = Bodies::SharedLedger;
+        let (frontend, bodies, sent_early) = (FrontendId([0; 32]), Bodies::SharedLedger, Arc::default());
+        let reader = Arc::new(Reader::new(&host, &Caller::Embedded).unwrap());
+        (Pusher { host, reader, frontend, bodies, channel: channel(), joined, pushes, sent_early }, queue)
+    }
+
+    async fn next_push(queue: &mut mpsc::Receiver<Bytes>) -> Push {
+        let frame = FrameReader::new(&queue.recv().await.unwrap()[..], 1 << 20).read_frame().await.unwrap().unwrap();
+        let ToFrontend::Push(push) = ToFrontend::decode(frame).unwrap() else { panic!("a push") };
+        push
+    }
+
+    async fn pushed_by(host: Arc<SessionHost>, number: u64) -> (Bytes, u32) {
         // What clients sent keeps the thread that checks it busy, for longer than this test takes.
         let (done, working) = std::sync::mpsc::channel::<()>();
         let checks = host.verify.clone();
         let checking = tokio::spawn(async move { checks.run(move || working.recv()).await });
         tokio::task::yield_now().await;
 
-        let reader = Arc::new(Reader::new(&host, &Caller::Embedded).unwrap());
-        let pusher = Pusher { host, reader, frontend, bodies, channel: channel(), joined, pushes, sent_early };
+        let (pusher, mut queue) = pusher_of(host);
         let pushing = tokio::time::timeout(Duration::from_secs(20), pusher.push_decided(number));
         assert!(pushing.await.expect("no block waits for what clients send").unwrap());
         drop(done);
         checking.await.unwrap();
-        let frame = FrameReader::new(&queue.recv().await.unwrap()[..], 1 << 20).read_frame().await.unwrap().unwrap();
-        let ToFrontend::Push(push) = ToFrontend::decode(frame).unwrap() else { panic!("a push") };
-        let signature = MetadataSignature::decode(push.signature).unwrap();
+        let signature = MetadataSignature::decode(next_push(&mut queue).await.signature).unwrap();
         let signer = IdentifierHeader::decode(signature.identifier_header).unwrap().identifier;
         (signature.signature, signer)
     }
@@ -339,6 +374,22 @@ mod tests {
         world.grow(&ledger, 3, 2);
         assert_eq!(pushed(&world, 2, &ledger, 1).await.1, 3);
         assert_eq!(pushed(&world, 2, &ledger, 2).await.1, 3, "not certified");
+    }
+
+    #[tokio::test]
+    async fn blocks_that_a_frontend_has_got_from_others_are_left_out() {
+        let world = World::new();
+        let ledger = world.ledger();
+        world.grow(&ledger, 20, 0);
+        let ((pusher, mut queue), (credit, given)) = (pusher_of(world.host(1, &ledger)), watch::channel(1..100));
+        let _pushing = tokio::spawn(async move { pusher.run(1, given).await });
+        let mut numbers = vec![next_push(&mut queue).await.number];
+        credit.send_replace(15..100);
+        while numbers.last() < Some(&15) {
+            numbers.push(next_push(&mut queue).await.number);
+        }
+        // One may be in the queue already, and one on its way.
+        assert!(numbers.len() <= 4 && numbers.last() == Some(&15), "{numbers:?}");
     }
 
     #[tokio::test]
