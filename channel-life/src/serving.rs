@@ -276,5 +276,6 @@ fn of_follower(follower: &Follower, height: u64, was_well: bool, quiet_for: Dura
         Sources::Silent if was_well => return None,
         Sources::Silent => Reason::NoSource,
     };
-    Some(reason.into())
+    let space_fault = follower.space_fault.as_ref().filter(|_| matches!(reason, Reason::Onboarding | Reason::Pulling));
+    Some(space_fault.map_or_else(|| reason.into(), |fault| Obstacle::new(Reason::NoSpace, fault)))
 }

@@ -146,6 +146,8 @@ pub struct Follower {
     pub sources: Sources,
     /// What is wrong with its identity or keys, if that spoils its work.
     pub fault: Option<String>,
+    /// Why it pulls no blocks for lack of space.
+    pub space_fault: Option<String>,
 }
 
 /// What a frontend knows about a channel, or a follower that serves clients.

@@ -340,6 +340,14 @@ fn a_follower_is_well_only_with_all_that_its_sources_had_and_without_a_seat() {
         ["following", "waiting blocks_unavailable"],
         "an idle channel starves nobody"
     );
+    let full = |newest| {
+        verdict(Follower {
+            space_fault: Some("full".to_owned()),
+            sources: Sources::Have(newest),
+            ..Follower::default()
+        })
+    };
+    assert_eq!([full(9), full(10)], ["following", "stuck no_space"]);
     let member = Follower { is_member: true, sources: Sources::Have(9), ..Follower::default() };
     assert_eq!(verdict(member.clone()), "waiting onboarding");
     assert_eq!(verdict(Follower { is_fenced: true, ..member }), "stuck fenced");

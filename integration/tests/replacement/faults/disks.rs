@@ -101,7 +101,9 @@ async fn a_follower_leaves_the_last_space_of_its_disk_and_goes_on_when_there_is_
     orderers.start_by(2, disk.command(&binary::orderer().unwrap())).await;
     orderers.wait_for_log(2, "takes no more envelopes").await;
     orderers.start_again(1).await;
+    orderers.wait_until_ready(1).await;
     orderers.wait_for_log(2, "pulling blocks ended: there is no space").await;
+    assert_eq!(orderers.wait_for_page(2, "/readyz?all", "Free space").await, 503);
     assert!(metric(&orderers, 2, "ordering_disk_free_bytes").await > 600_000.0);
     // The channel would stop, because node 2 would not learn that it is a consenter.
     let add = [vec!["consenter".to_owned(), "add".to_owned()], orderers.described(2, 2)].concat();

@@ -73,6 +73,8 @@ pub(super) struct Progress {
     pub(super) is_wanted: watch::Sender<bool>,
     /// Why the last attempt gave no block.
     pub(super) fault: ArcSwapOption<String>,
+    /// Why it has paused for lack of space, if it has.
+    pub(super) space_fault: ArcSwapOption<String>,
     /// Are the endpoints out of reach, as those for clients alone may be, while the consenters answer?
     avoids_endpoints: AtomicBool,
     sources: watch::Sender<Sources>,
@@ -81,8 +83,18 @@ pub(super) struct Progress {
 impl Progress {
     pub(super) fn new(join: &JoinBlock) -> Self {
         let config = watch::Sender::new(Arc::new(join.config.clone()));
-        let (is_forbidden, is_starved, is_wanted, fault, avoids_endpoints, sources) = Default::default();
-        Self { config, is_forbidden, is_starved, is_fenced: false, is_wanted, fault, avoids_endpoints, sources }
+        let (is_forbidden, is_starved, is_wanted, fault, space_fault, avoids_endpoints, sources) = Default::default();
+        Self {
+            config,
+            is_forbidden,
+            is_starved,
+            is_fenced: false,
+            is_wanted,
+            fault,
+            space_fault,
+            avoids_endpoints,
+            sources,
+        }
     }
 
     /// The same for a node that has given up the channel's group, or has not.
@@ -355,6 +367,7 @@ impl Follower {
         let lack = self.registrar.upgrade().and_then(|inner| inner.channels.room().lack());
         let is_named = || group_of(&self.progress.config.borrow()).is_ok_and(|it| self.keys.membership(&it).is_some());
         let lack = lack.filter(|lack| lack.is_urgent && self.certificates.is_none() && !is_named());
+        self.progress.space_fault.store(lack.as_ref().map(|lack| Arc::new(lack.reason.clone())));
         lack.map_or(Ok(()), |lack| Err(PullEnd::NoSpace(lack.reason.clone())))
     }
 

@@ -129,6 +129,7 @@ impl Inner {
             is_starved: progress.is_starved.load(Ordering::Relaxed),
             sources: progress.sources(),
             fault: self.follower_fault(following),
+            space_fault: progress.space_fault.load().as_deref().cloned(),
         }
     }
 
