@@ -68,10 +68,8 @@ impl ChannelLevel {
             return Ok(());
         }
         let Some(what) = unsupported().filter(|_| self.is_readable(config)) else { return Ok(()) };
-        Err(format!(
-            "a certificate with {what} needs level 2, and channel {} is at level 1: set BFT.Ordering.Level to 2 on all its orderers",
-            config.channel_id()
-        ))
+        let (channel, remedy) = (config.channel_id(), self.remedy(Level::FORGETTING));
+        Err(format!("a certificate with {what} needs level 2, and channel {channel} is at level 1: {remedy}"))
     }
 
     /// Refuses an update that the nodes would skip at this level.
@@ -80,13 +78,18 @@ impl ChannelLevel {
         let Some((needed, what)) = Level::needed_by(current, next).filter(|(needed, _)| level < *needed) else {
             return Ok(());
         };
-        let remedy = match self.carried() >= needed {
-            true => "it has moved, so try again once all its consenters run".to_owned(),
+        let (channel, remedy) = (current.channel_id(), self.remedy(needed));
+        Err(format!("{what} needs level {needed}, and channel {channel} is at level {level}: {remedy}"))
+    }
+
+    fn remedy(&self, needed: Level) -> String {
+        match self.carried() >= needed {
+            true => "it has moved, so try again once all its consenters run, or remove those that are gone".to_owned(),
             false => format!(
-                "run `orderer level --consent {needed}` or set BFT.Ordering.Level to {needed} on all its orderers"
+                "run `orderer level --consent {needed}` or set BFT.Ordering.Level to {needed} on all its orderers, \
+                 and start or remove those that are away"
             ),
-        };
-        Err(format!("{what} needs level {needed}, and channel {} is at level {level}: {remedy}", current.channel_id()))
+        }
     }
 
     fn is_readable(&self, config: &ChannelConfig) -> bool {
@@ -115,6 +118,9 @@ mod tests {
         let marked = ChannelConfig::from_bundle(Bundle::from_tree(plain.channel_id().as_str(), tree).unwrap()).unwrap();
         let admits = |config| ChannelLevel::default().admit(config, || Some(Unsupported::P224)).is_ok();
         assert_eq!((admits(&plain), admits(&marked)), (false, true));
+        let moved = ChannelLevel::default();
+        moved.carry(Level::GUARDED);
+        assert!(moved.admit(&plain, || Some(Unsupported::P224)).unwrap_err().contains("it has moved"));
     }
 
     #[test]

@@ -58,7 +58,25 @@ async fn below_level_5_an_unnamed_tls_key_is_missed_while_a_member_may_have_gone
     orderers.set(1..=4, "ORDERER_BFT_ORDERING_LEVEL", "4");
     renew_tls_key(&orderers.keys, 1);
     orderers.start_and_join(&[1, 2, 3, 4]).await;
-    orderers.wait_until_ready(1).await;
+    for id in 1..=4 {
+        orderers.wait_until_ready(id).await;
+    }
     orderers.kill(3);
     assert_eq!(orderers.wait_for_page(1, "/readyz?all", "nodes of earlier releases").await, 503);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_unnamed_tls_key_stays_fine_when_a_channel_of_level_5_moves_without_a_member() {
+    let mut orderers = Orderers::prepare_with_spare_keys(5).await;
+    renew_tls_key(&orderers.keys, 1);
+    orderers.start_and_join(&[1, 2, 3, 4]).await;
+    orderers.reach_level(5).await;
+    for id in 1..=4 {
+        orderers.wait_until_ready(id).await;
+    }
+    let add = [vec!["consenter".to_owned(), "add".to_owned()], orderers.described(5, 5)].concat();
+    orderers.change(1, &add.iter().map(String::as_str).collect::<Vec<_>>()).await;
+    // Only the new group can have ordered these.
+    orderers.check_chain(&orderers.order(1, 5).await).await;
+    assert_eq!(orderers.wait_for_page(1, "/readyz?all", r#""status":"OK""#).await, 200);
 }
