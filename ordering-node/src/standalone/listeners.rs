@@ -13,6 +13,7 @@ use ordering_frontend::api::service::Service;
 use ordering_frontend::api::tls_clients::{CertificateBinding, serve_tls, serve_unix_tls};
 use ordering_frontend::channels::Channels;
 use ordering_frontend::identity::client_chains;
+use replica_host::net::tcp;
 use replica_host::tls::{ALPN_GRPC, ClientAuth, TlsError, TrustedClients, server_config};
 use tokio::net::{TcpListener, UnixListener, UnixSocket};
 use tokio_util::sync::CancellationToken;
@@ -85,7 +86,7 @@ fn security(tls: ServerTls, channels: &Channels) -> Result<(Arc<rustls::ServerCo
 }
 
 async fn bind_tcp(address: SocketAddr) -> Result<Socket, StandaloneError> {
-    let bound = TcpListener::bind(address).await.and_then(|listener| Ok(Socket::Tcp(listener.local_addr()?, listener)));
+    let bound = tcp::listen(address).await.map(|(listener, bound)| Socket::Tcp(bound, listener));
     bound.map_err(|source| StandaloneError::Listen { address: address.to_string(), source })
 }
 

@@ -150,7 +150,9 @@ impl Settings {
     /// A host in one key and a port in another.
     pub(super) fn host_and_port(&self, host_key: &str, host: &str, port: u16) -> Reading<ListenAddress> {
         let explain = |_: NotAnAddress| self.wrong(host_key, format!("= {host:?} is neither an IP address nor a name"));
-        ListenAddress::new(host, port).map_err(explain)
+        // Fabric puts the port behind the text, so there an address of IPv6 needs brackets.
+        let bare = host.strip_prefix('[').and_then(|it| it.strip_suffix(']')).filter(|it| it.contains(':'));
+        ListenAddress::new(bare.unwrap_or(host), port).map_err(explain)
     }
 
     /// A path, relative to the file.

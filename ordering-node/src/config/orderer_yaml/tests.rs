@@ -193,6 +193,16 @@ BFT:
 }
 
 #[test]
+fn an_address_of_ipv6_may_stand_in_brackets_as_fabric_needs_it() {
+    let listening = |host| {
+        let loaded = parse_with(MINIMAL, &[("ORDERER_GENERAL_LISTENADDRESS", host)]).ok()?;
+        Some(loaded.config.listen_address.to_string())
+    };
+    assert_eq!(["[::]", "::"].map(listening), [(); 2].map(|()| Some("[::]:7050".to_owned())));
+    assert_eq!(["[name]", "[::"].map(listening), [None, None]);
+}
+
+#[test]
 fn variables_override_the_file_and_empty_ones_do_not() {
     let variables = [
         ("ORDERER_GENERAL_LISTENPORT", "7777"),
