@@ -8,6 +8,8 @@
 //! `fabric-channel/CONTRACT.md#block-signatures`, `fabric-channel/CONTRACT.md#block-cutting`; cuts by time,
 //! `docs/internals/protocol.md#cuts-by-time`.
 
+mod splitting;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,6 +24,7 @@ use fabric_proto::metadata::{metadata_value, ordered_by};
 use fabric_proto::{ChannelId, Envelope};
 use mod_smart::{InstanceId, ReplicaId, View, Voters};
 
+use self::splitting::split;
 use crate::admission::{EnvelopeReject, permit};
 use crate::config_block::{ConfigBlock, check_length, cut_timeout, without_signatures};
 use crate::cutter::{Cuts, Cutter};
@@ -203,9 +206,8 @@ impl Chain {
             permit(&self.config, envelope)?;
         }
         self.remember(digest)?;
-        let mut cuts = self.cutter.make_room(level, size);
-        cuts.extend(self.cutter.on_envelope(size, envelope.bytes().clone()));
-        Ok(self.number_all(at, cuts))
+        let cuts = self.cutter.on_envelope(size, envelope.bytes().clone());
+        Ok(self.number_all(at, split(level, cuts)))
     }
 
     /// Copies what is open of the last `count` envelopes, so that they do not keep their request's body in memory.
@@ -260,7 +262,7 @@ impl Chain {
         }
         self.remember(envelope.digest())?;
         let cuts = self.cutter.on_config(Bytes::copy_from_slice(envelope.bytes()));
-        let mut blocks = self.number_all(at, cuts);
+        let mut blocks = self.number_all(at, split(level, cuts));
         self.link_all(&mut blocks);
         if let Some(block) = blocks.last_mut() {
             self.enter_config(config, block);
@@ -269,7 +271,7 @@ impl Chain {
     }
 
     /// Counts a replica's time-to-cut vote for this block number. The block is cut at `f + 1` votes, when one voter
-    /// must be correct.
+    /// must be correct. It is one block, however large.
     ///
     /// # Errors
     /// The number is not the open one.
@@ -280,28 +282,30 @@ impl Chain {
         replica: ReplicaId,
         number: u64,
     ) -> Result<Option<CutBlock>, SkipReason> {
-        let mut block = self.count_cut_vote(at, view, replica, number)?;
+        let cuts = self.cut_by_vote(view, replica, number)?;
+        let mut block = self.number_all(at, cuts).pop();
         self.link_all(block.as_mut_slice());
         Ok(block)
     }
 
-    /// Like [`Self::on_cut_ask`], for a caller that [links](Self::link) the block.
+    /// Like [`Self::on_cut_ask`], for a caller that takes several blocks and [links](Self::link) them.
     pub(crate) fn count_cut_vote(
         &mut self,
+        level: Level,
         at: InstanceId,
         view: &View,
-        replica: ReplicaId,
-        number: u64,
-    ) -> Result<Option<CutBlock>, SkipReason> {
+        (replica, number): (ReplicaId, u64),
+    ) -> Result<Vec<CutBlock>, SkipReason> {
+        let cuts = self.cut_by_vote(view, replica, number)?;
+        Ok(self.number_all(at, split(level, cuts)))
+    }
+
+    fn cut_by_vote(&mut self, view: &View, replica: ReplicaId, number: u64) -> Result<Cuts<Bytes>, SkipReason> {
         if !self.cutter.is_open() || number != self.next_number() {
             return Err(SkipReason::NotOpenCut(number));
         }
         self.askers.insert(replica);
-        if !view.is_any_correct(self.askers) {
-            return Ok(None);
-        }
-        let cuts = self.cutter.on_timeout();
-        Ok(self.number_all(at, cuts).pop())
+        Ok(if view.is_any_correct(self.askers) { self.cutter.on_timeout() } else { Cuts::new() })
     }
 
     fn next_number(&self) -> u64 {

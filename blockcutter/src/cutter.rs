@@ -10,8 +10,6 @@
 //! Invariants: an event that adds an entry leaves fewer than `max_message_count` entries open, and `bytes` is the sum
 //! of their sizes.
 
-mod ceiling;
-
 use fabric_channel::BatchSize;
 
 /// The open cut of one channel. `T` is what a block's data is made of.

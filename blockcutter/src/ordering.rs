@@ -305,8 +305,8 @@ impl Ordering {
         let Some(chain) = self.chains.get_mut(&channel) else {
             return self.skip_without_chain(channel, SkipReason::NotOpenCut(number), out);
         };
-        match chain.count_cut_vote(at, &self.view, replica, number) {
-            Ok(block) => out.extend(block.map(Output::Block)),
+        match chain.count_cut_vote(self.level, at, &self.view, (replica, number)) {
+            Ok(blocks) => out.extend(blocks.into_iter().map(Output::Block)),
             Err(reason) => skip(out, channel, reason),
         }
     }

@@ -26,8 +26,6 @@ async fn no_batch_size_makes_a_block_that_cannot_be_stored_or_delivered() {
     for _ in 0..12 {
         sent.extend(orderers.order_from(&orderers.user, 1, (1, 9 << 20)).await);
     }
-    // These fill the block that the last large one has begun.
-    sent.extend(orderers.order(1, 11).await);
     orderers.start_and_join(&[4]).await;
     let too_large = orderers.user.transaction_of_size((100 << 20) - (100 << 10));
     let (status, why) = answer(&orderers.endpoint(1), too_large).await.unwrap();

@@ -1,0 +1,44 @@
+//! Splits a cut that is too large to be stored or sent as one block. Fabric has no such rule.
+//!
+//! Every new group begins at level 1, so the rule must help there too. Below level 5 it touches only cuts that earlier
+//! releases could not store, and so changes no chain that exists.
+
+use bytes::Bytes;
+
+use crate::cutter::Cuts;
+use crate::level::Level;
+use crate::limits::BLOCK_DATA_BYTES_MAX;
+
+/// The data of the blocks that these cuts become.
+pub(super) fn split(level: Level, cuts: Cuts<Bytes>) -> Cuts<Bytes> {
+    let bytes_max = if level >= Level::GUARDED { BLOCK_DATA_BYTES_MAX as usize } else { FORMER_RECORD_BYTES_MAX };
+    let fits = |cut: &Vec<Bytes>| cut.iter().map(encoded_len).sum::<usize>() <= bytes_max;
+    if cuts.iter().all(fits) {
+        return cuts;
+    }
+    cuts.into_iter().flat_map(|cut| if fits(&cut) { vec![cut] } else { fill_blocks(cut) }).collect()
+}
+
+fn fill_blocks(entries: Vec<Bytes>) -> Cuts<Bytes> {
+    let (mut blocks, mut room) = (Cuts::<Bytes>::new(), 0);
+    for entry in entries {
+        let bytes = encoded_len(&entry);
+        match blocks.last_mut() {
+            Some(block) if bytes <= room => block.push(entry),
+            _ => {
+                blocks.push(vec![entry]);
+                room = BLOCK_DATA_BYTES_MAX as usize;
+            }
+        }
+        room = room.saturating_sub(bytes);
+    }
+    blocks
+}
+
+/// With its tag and length.
+fn encoded_len(entry: &Bytes) -> usize {
+    1 + prost::length_delimiter_len(entry.len()) + entry.len()
+}
+
+/// The largest block that releases without level 5 store.
+const FORMER_RECORD_BYTES_MAX: usize = (100 << 20) + (64 << 10);
