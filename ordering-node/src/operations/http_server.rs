@@ -17,7 +17,7 @@ use std::time::Duration;
 use axum::Router;
 use replica_host::net::tcp;
 use replica_host::tls::TlsError;
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, lookup_host};
 use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -97,10 +97,13 @@ impl HttpServer {
     pub async fn bind(address: &str, tls: Option<&HttpTls>) -> Result<Self, HttpServerError> {
         let explain = |source| HttpServerError::Listen { address: address.to_owned(), source };
         let with_host = if address.starts_with(':') { format!("0.0.0.0{address}") } else { address.to_owned() };
-        let bound = match with_host.parse() {
-            Ok(number) => tcp::listen(number).await,
-            Err(_) => TcpListener::bind(address).await.and_then(|tcp| tcp.local_addr().map(|address| (tcp, address))),
-        };
+        let mut bound = Err(io::Error::other("the name has no address"));
+        for number in lookup_host(with_host).await.map_err(explain)? {
+            bound = tcp::listen(number).await;
+            if bound.is_ok() {
+                break;
+            }
+        }
         let (tcp, address) = bound.map_err(explain)?;
         let tls = tls.map(HttpTls::server_config).transpose()?.map(|config| Handshake { config, on_refused: None });
         Ok(Self { tcp, address, tls })

@@ -14,29 +14,33 @@ use super::descriptors;
 pub async fn listen(address: SocketAddr) -> io::Result<(TcpListener, SocketAddr)> {
     // A process that was just killed keeps its ports until its last thread has ended.
     for _ in 0..BIND_RETRIES {
-        match bind(address).await {
+        match bind(address) {
             Err(error) if error.kind() == io::ErrorKind::AddrInUse => tokio::time::sleep(BIND_PAUSE).await,
             outcome => return outcome,
         }
     }
-    bind(address).await
+    bind(address)
 }
 
-async fn bind(address: SocketAddr) -> io::Result<(TcpListener, SocketAddr)> {
-    let listener = match (address.ip() == Ipv4Addr::UNSPECIFIED).then(|| dual_stack(address.port())) {
+fn bind(address: SocketAddr) -> io::Result<(TcpListener, SocketAddr)> {
+    let dual_stack = SocketAddr::from((Ipv6Addr::UNSPECIFIED, address.port()));
+    let listener = match (address.ip() == Ipv4Addr::UNSPECIFIED).then(|| bind_exactly(dual_stack)) {
         Some(Ok(listener)) => listener,
-        _ => TcpListener::bind(address).await?,
+        _ => bind_exactly(address)?,
     };
     let mut bound = address;
     bound.set_port(listener.local_addr()?.port());
     Ok((listener, bound))
 }
 
-fn dual_stack(port: u16) -> io::Result<TcpListener> {
-    let socket = TcpSocket::new_v6()?;
-    SockRef::from(&socket).set_only_v6(false)?;
+/// Tokio's own backlog is 128, and all peers reconnect at once after a restart.
+fn bind_exactly(address: SocketAddr) -> io::Result<TcpListener> {
+    let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+    if address.is_ipv6() {
+        SockRef::from(&socket).set_only_v6(false)?;
+    }
     socket.set_reuseaddr(true)?;
-    socket.bind((Ipv6Addr::UNSPECIFIED, port).into())?;
+    socket.bind(address)?;
     socket.listen(BACKLOG)
 }
 
@@ -105,6 +109,17 @@ mod tests {
             let (far, peer) = accept(&listener).await.unwrap();
             assert_eq!(peer.ip(), host);
             assert_eq!([near, far].map(|end| SockRef::from(&end).keepalive().unwrap()), [true; 2]);
+        }
+    }
+
+    #[tokio::test]
+    async fn a_listener_on_one_address_holds_a_burst_of_connections() {
+        let allowed =
+            std::fs::read_to_string("/proc/sys/net/core/somaxconn").ok().and_then(|it| it.trim().parse().ok());
+        let (_listener, address) = listen((Ipv4Addr::LOCALHOST, 0).into()).await.unwrap();
+        // A connection stays in the queue after its client has closed it.
+        for _ in 0..allowed.unwrap_or(128).min(300) {
+            std::net::TcpStream::connect_timeout(&address, Duration::from_secs(10)).unwrap();
         }
     }
 
