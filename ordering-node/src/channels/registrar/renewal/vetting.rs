@@ -90,7 +90,7 @@ impl Inner {
         }
         // The newest configuration may have to be read from the ledger.
         all.extend(
-            ordered.iter().map(|it| Joined { config: it.newest_config(), level: Some(it.served.level().carried()) }),
+            ordered.iter().map(|it| Joined { config: it.newest_config(), level: Some(it.served.level().in_force()) }),
         );
         all
     }

@@ -58,13 +58,17 @@ impl Inner {
         let host = &hosted.group.sessions;
         let (open, presences) = (host.validator.open_channels(), hosted.presences());
         // Earlier releases send no reports, and do not know this level. A member that is away may have gone back to one.
-        let all_report = presences.iter().all(|(_, it)| matches!(it, Presence::Reporting(_)));
+        let all_take_delegates = presences.iter().all(|(_, it)| matches!(it, Presence::Reporting(_)))
+            || host.validator.level() >= Level::GUARDED;
+        // But none can go back in a channel that has had this level, so there only a newcomer may be of such a release.
+        let none_seems_older =
+            presences.iter().all(|(_, it)| matches!(it, Presence::Reporting(_) | Presence::Away(None)));
         let ours = open.iter().filter(|(_, config)| host.group.is_of(config));
         let omissions = ours.filter_map(|(id, config)| {
             if let Some(channel) = host.channels.get(id) {
                 let us = config.consenters().get(hosted.me.index())?;
-                let all_take_delegates = all_report || channel.served.level().carried() >= Level::GUARDED;
-                let is_vouched_for = self.tls_keys.load().is_vouched_for(us) && all_take_delegates;
+                let has_had_level = none_seems_older && channel.served.level().carried() >= Level::GUARDED;
+                let is_vouched_for = self.tls_keys.load().is_vouched_for(us) && (all_take_delegates || has_had_level);
                 let link_fault = self.link_fault(us).filter(|_| !is_vouched_for);
                 let outgrown = || hosted.group.replica.checkpoints.is_outgrown().then(|| OUTGROWN.to_owned());
                 let fault = link_fault.or_else(|| self.distrust_of_peers(config, us)).or_else(outgrown);
