@@ -35,7 +35,7 @@ pub(super) fn locked_out(config: &ChannelConfig) -> impl Iterator<Item = String>
     config.msps().iter().filter(|msp| msp.has_unusable_revocation_list()).map(|msp| {
         format!(
             "a revocation list of {:.64} has no authority key identifier, which makes all identities of that MSP invalid: \
-             issue it with one (with OpenSSL, set crl_extensions)",
+             issue it with one (with OpenSSL, put `authorityKeyIdentifier=keyid` in the section that crl_extensions names)",
             msp.id()
         )
     })

@@ -127,7 +127,7 @@ pub(super) fn of_config(roll: &Roll<'_>) -> Vec<String> {
 
 fn huge_blocks(config: &ChannelConfig) -> Option<String> {
     (config.batch_size().preferred_max_bytes >= 100 << 20).then(|| {
-        "PreferredMaxBytes allows blocks that peers cannot get. Level 5 cuts them earlier, but not while a consenter is \
+        "PreferredMaxBytes allows blocks that peers cannot get. Level 5 splits them, but not while a consenter is \
          away after a move: set it to 95 MB or less"
             .to_owned()
     })

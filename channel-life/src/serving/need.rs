@@ -102,7 +102,7 @@ impl fmt::Display for Need {
             ),
             Self::Without(names) => write!(
                 f,
-                "it may stop without this node, since others do no work for it ({names}): start them, or see their \
+                "the channel could stall without this node, since others do no work for it ({names}): start them, or see their \
                  status"
             ),
             Self::Unknown => f.write_str("this node does not serve it, and cannot tell whether the others would"),

@@ -35,11 +35,9 @@ mod text;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use ordering_frontend::channels::Channels;
 use ordering_frontend::process::status::{Counters, StatusReport};
-use replica_host::disk;
 use replica_host::mesh::MeshAcceptor;
 use replica_host::net::listener::ListenerHandle;
 use replica_host::stages::StageReport;
@@ -54,6 +52,7 @@ pub use self::round_trips::RoundTripReport;
 pub(crate) use self::service::ServiceReport;
 pub(crate) use self::text::levels_text;
 pub use self::text::text;
+use super::disk_space::hung_disk;
 use crate::channels::registrar::{HostedGroup, Registrar};
 use crate::execution::embedded::EmbeddedFrontend;
 
@@ -106,7 +105,6 @@ impl NodeStatus {
         }
         if let Some(hang) = hung_disk() {
             section(&mut client_side.sections, HUNG_DISK, &hang);
-            warnings.push(hang);
         }
         if !warnings.is_empty() {
             section(&mut client_side.sections, "warnings", &warnings);
@@ -155,13 +153,6 @@ impl GroupReport {
         }
     }
 }
-
-fn hung_disk() -> Option<String> {
-    let ((operation, path), lasted) = disk::longest_wait().filter(|(_, lasted)| *lasted >= DISK_WAIT_MAX)?;
-    Some(format!("the disk has taken {} s so far to {operation} {}: check it", lasted.as_secs(), path.display()))
-}
-
-const DISK_WAIT_MAX: Duration = Duration::from_secs(20);
 
 /// The section that names a file for which the process has waited too long.
 pub(super) const HUNG_DISK: &str = "hung_disk";

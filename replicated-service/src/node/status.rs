@@ -70,14 +70,14 @@ impl NodeStatus {
             "its storage is being filled from the other members; keep those running"
         } else if !self.has_replica {
             "it lacks the state with which its membership begins; keep the members of the last one running, or start them"
+        } else if self.is_too_large {
+            "its state is too large for a checkpoint, so its journal grows; shrink the state, and change no member before"
         } else if !self.is_voting {
             "it does not vote until a quorum of the others has readmitted it; stop no other member meanwhile"
         } else if is_late(self.since_decision) && is_late(self.lag) {
             "it has had no decision for five seconds; check that a quorum runs, votes, and can reach each other"
         } else if is_late(self.lag) || is_late(self.since_decision) {
             "its service is more than five seconds behind; wait until it has caught up"
-        } else if self.is_too_large {
-            "its state is too large for a checkpoint, so its journal grows; shrink the state"
         } else if self.unconfirmed_checkpoints >= UNCONFIRMED_MAX {
             "no quorum has equal snapshots; its log names the members that differ"
         } else {

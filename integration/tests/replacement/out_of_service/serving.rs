@@ -223,6 +223,7 @@ async fn a_hung_sync_of_a_journal_or_of_a_followers_ledger_is_named_until_it_end
         assert_eq!(orderers.wait_for_page(id, "/readyz?all", "s so far to sync").await, 503);
         let page = get(orderers.operations(id), "/readyz?all").await.text();
         assert!(page.contains(file), "{page}");
+        orderers.wait_for_log(id, "s so far to sync").await;
     }
     drop(tracers);
     for id in [4, 5] {

@@ -14,6 +14,7 @@ use super::{fast_forward, repair};
 use crate::channels::registrar::Inner;
 use crate::config::GroupLife;
 use crate::fault::{Fault, Faults};
+use crate::operations::disk_space::log_hangs;
 use crate::tasks::{spawn, spawn_blocking};
 
 /// Runs for as long as the registrar lives.
@@ -24,6 +25,7 @@ pub(in crate::channels::registrar) async fn watch(registrar: Weak<Inner>, life: 
         move || scrubbed.upgrade().iter().flat_map(|inner| inner.open_ledgers.all().clone().into_values()).collect();
     let _scrubbing = AbortOnDropHandle::new(spawn(Scrub::run(ledgers, life.scrub_bytes_per_second)));
     let _groups = AbortOnDropHandle::new(spawn(scrub_groups(registrar.clone(), life.scrub_bytes_per_second)));
+    let _hangs = AbortOnDropHandle::new(spawn(log_hangs()));
     let _syncing = AbortOnDropHandle::new(spawn(sync_unserved(registrar.clone(), faults)));
     loop {
         sleep(INTERVAL).await;
