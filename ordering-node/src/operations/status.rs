@@ -25,6 +25,7 @@
 //! | `stages`, `hashed_bytes` | processor time by stage, and the bytes of envelopes, requests and blocks that were hashed |
 
 mod damage;
+mod hangs;
 mod journal;
 mod levels;
 mod node_report;
@@ -43,6 +44,8 @@ use replica_host::net::listener::ListenerHandle;
 use replica_host::stages::StageReport;
 
 pub(crate) use self::damage::DiskDamage;
+use self::hangs::hung_disk;
+pub(crate) use self::hangs::log_hangs;
 pub use self::journal::JournalReport;
 use self::levels::LevelReport;
 pub use self::node_report::{GroupReport, LeftOverReport, NodeReport};
@@ -52,7 +55,6 @@ pub use self::round_trips::RoundTripReport;
 pub(crate) use self::service::ServiceReport;
 pub(crate) use self::text::levels_text;
 pub use self::text::text;
-use super::disk_space::hung_disk;
 use crate::channels::registrar::{HostedGroup, Registrar};
 use crate::execution::embedded::EmbeddedFrontend;
 

@@ -14,7 +14,7 @@ use super::{fast_forward, repair};
 use crate::channels::registrar::Inner;
 use crate::config::GroupLife;
 use crate::fault::{Fault, Faults};
-use crate::operations::disk_space::log_hangs;
+use crate::operations::status::log_hangs;
 use crate::tasks::{spawn, spawn_blocking};
 
 /// Runs for as long as the registrar lives.
