@@ -45,8 +45,8 @@ pub(in crate::channels::registrar) async fn watch(registrar: Weak<Inner>, life: 
     }
 }
 
-/// Without it, no full segment of such a channel would get its summary. They take turns, so that a hung disk holds one
-/// thread.
+/// Syncs the ledgers of channels that are not served, or no full segment would get its summary. They take turns, so that
+/// a hung disk holds one thread.
 async fn sync_unserved(registrar: Weak<Inner>, faults: Faults) {
     loop {
         sleep(INTERVAL).await;
