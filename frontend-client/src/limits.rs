@@ -145,12 +145,12 @@ pub const WINDOW_BYTES: usize = 32 << 20;
 pub const BODY_BYTES_PER_NODE_MAX: usize = 32 << 20;
 
 /// How long a body may be missing from a block that is otherwise complete before another node is asked; doubles with
-/// each node asked, up to `BODY_AFTER_MAX`.
+/// each node asked, up to `BODY_AFTER_MAX`. Both are longer on a slow link.
 pub const BODY_AFTER_MIN: Duration = Duration::from_millis(250);
 /// See [`BODY_AFTER_MIN`].
 pub const BODY_AFTER_MAX: Duration = Duration::from_secs(8);
 
-/// A node that owed a body and did not send it is not waited for during this time.
+/// A node that owed a body and did not send it is not waited for during this time, or longer on a slow link.
 pub const SILENT_SOURCE_SKIPPED: Duration = Duration::from_secs(10);
 
 /// How long a collector waits before it uses a ledger again that has failed.

@@ -25,7 +25,7 @@ use frontend_client::limits::{LEDGER_RETRY_AFTER, WINDOW_BLOCKS_MAX, WINDOW_BLOC
 use frontend_client::message::{Bodies, Push, body_source};
 use frontend_client::misbehaviour::Misbehaviour;
 use frontend_client::tally::{Certified, Tally};
-use mod_smart::{FrontendId, ReplicaId};
+use mod_smart::{FrontendId, ReplicaId, Voters};
 use replica_host::stages::Stage;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -46,6 +46,8 @@ pub(crate) struct Collector {
     number: u64,
     phase: Phase,
     silence: Silence,
+    /// What had come from each node when the search for a body began, or at its last deadline.
+    received_bytes: Vec<u64>,
     /// Size of recent bodies, leaning towards the large ones.
     usual_body_bytes: usize,
     /// When to look again whether nodes need credit.
@@ -97,7 +99,7 @@ impl Collector {
         on_config(&channel, bodies, config);
         channel.change_signers(Signers::listen);
         let silence = Silence::new(inbox.nodes().len());
-        let phase = Phase::Tallying(tally);
+        let (phase, received_bytes) = (Phase::Tallying(tally), vec![0; inbox.nodes().len()]);
         let (usual_body_bytes, credit_due) = (0, Instant::now());
         Ok(Self {
             inbox,
@@ -109,6 +111,7 @@ impl Collector {
             number,
             phase,
             silence,
+            received_bytes,
             usual_body_bytes,
             credit_due,
             stats,
@@ -229,6 +232,11 @@ impl Collector {
         if self.bodies == Bodies::SharedLedger {
             return self.store_tentative(certified).await;
         }
+        let (now, source) = (Instant::now(), body_source(self.frontend, self.number, self.group.view()));
+        if let Phase::Certified(_, seeking @ None) = &mut self.phase {
+            *seeking = Some(search(source, &self.silence, now));
+            busy_nodes(&self.inbox, &mut self.received_bytes);
+        }
         let matching = pushes.iter().filter(|(_, push)| push.data_hash == certified.data_hash);
         for (replica, body) in matching.filter_map(|(replica, push)| Some((*replica, push.body.clone()?))) {
             let bytes = body.len();
@@ -237,11 +245,14 @@ impl Collector {
                 Err(error) => return Err(error),
                 Ok(()) => {
                     self.usual_body_bytes = (self.usual_body_bytes * 7 / 8).max(bytes);
+                    if let Phase::Certified(_, Some(search)) = &self.phase {
+                        search.end(replica, &mut self.silence, now);
+                    }
                     return Ok(true);
                 }
             }
         }
-        self.seek_body(certified, Instant::now());
+        self.seek_body(certified, pushes.iter().map(|(replica, _)| *replica).collect(), Instant::now());
         Ok(false)
     }
 
@@ -284,11 +295,13 @@ impl Collector {
         }
     }
 
-    fn seek_body(&mut self, certified: &Certified<Signed>, now: Instant) {
-        let Phase::Certified(_, seeking) = &mut self.phase else { return };
-        let source = body_source(self.frontend, self.number, self.group.view());
-        let seeking = seeking.get_or_insert_with(|| search(source, &self.silence, now));
+    fn seek_body(&mut self, certified: &Certified<Signed>, pushed: Voters, now: Instant) {
+        let Phase::Certified(_, Some(seeking)) = &mut self.phase else { return };
         let (inbox, stats) = (&self.inbox, &self.stats);
+        inbox.nodes().iter().filter(|node| !node.is_connected()).for_each(|node| seeking.on_wrong(node.replica, now));
+        if now >= seeking.deadline() {
+            seeking.on_traffic(self.group.view(), busy_nodes(inbox, &mut self.received_bytes), pushed, now);
+        }
         let fetch = |source| {
             let is_asked = inbox.fetch(source);
             stats.bodies_fetched.fetch_add(u64::from(is_asked), Ordering::Relaxed);
@@ -357,6 +370,18 @@ fn report(inbox: &Inbox, number: u64, replica: ReplicaId, misbehaviour: Misbehav
     let detail = format!("channel {}, block {number}: {what}", inbox.channel().id());
     inbox.nodes()[replica.index()].record.complain(misbehaviour, &detail);
 }
+
+/// The nodes from which much has come since these counts, which are brought up to date.
+fn busy_nodes(inbox: &Inbox, received_bytes: &mut [u64]) -> Voters {
+    let counted = inbox.nodes().iter().zip(received_bytes).filter_map(|(node, bytes)| {
+        let before = std::mem::replace(bytes, node.received_bytes());
+        (*bytes >= before + BUSY_BYTES_MIN).then_some(node.replica)
+    });
+    counted.collect()
+}
+
+/// What the slowest usable link carries in the shortest timeout.
+const BUSY_BYTES_MIN: u64 = 16 << 10;
 
 const CREDIT_INTERVAL: Duration = Duration::from_secs(1);
 

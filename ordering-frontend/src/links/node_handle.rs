@@ -4,7 +4,7 @@
 //! what its node lacks.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use arc_swap::ArcSwapOption;
 use blockcutter::Level;
@@ -26,6 +26,8 @@ pub(crate) struct NodeHandle {
     outbox: ArcSwapOption<Outbox>,
     shown_up: Notify,
     is_heard: AtomicBool,
+    /// Of all its sessions.
+    received_bytes: AtomicU64,
     /// Has this session been asked for heartbeats, and has one come?
     is_asked: AtomicBool,
     has_heartbeat: AtomicBool,
@@ -55,6 +57,7 @@ impl NodeHandle {
             outbox: ArcSwapOption::empty(),
             shown_up: Notify::new(),
             is_heard: AtomicBool::new(false),
+            received_bytes: AtomicU64::new(0),
             is_asked: AtomicBool::new(false),
             has_heartbeat: AtomicBool::new(false),
             is_mute: AtomicBool::new(false),
@@ -84,8 +87,13 @@ impl NodeHandle {
     }
 
     /// Notes that bytes of a session have come.
-    pub(crate) fn on_heard(&self) {
+    pub(crate) fn on_heard(&self, bytes: usize) {
         self.is_heard.store(true, Ordering::Relaxed);
+        self.received_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
+    }
+
+    pub(crate) fn received_bytes(&self) -> u64 {
+        self.received_bytes.load(Ordering::Relaxed)
     }
 
     pub(crate) fn on_cooperates(&self) {

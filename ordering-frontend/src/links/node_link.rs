@@ -299,9 +299,10 @@ impl<R: AsyncRead + Unpin> AsyncRead for Heard<'_, R> {
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<std::io::Result<()>> {
+        let before = buffer.filled().len();
         let read = Pin::new(&mut self.reading).poll_read(cx, buffer);
         if read.is_ready() {
-            self.node.on_heard();
+            self.node.on_heard(buffer.filled().len() - before);
         }
         read
     }

@@ -199,7 +199,8 @@ impl Frontend {
         let bodies: Vec<_> = with_body.filter_map(|(replica, push)| Some((replica, push.body.clone()?))).collect();
         for (replica, bytes) in bodies {
             if let Some(data) = read_body(&bytes).ok().filter(|data| data_hash(&data.data) == certified.data_hash) {
-                let (certified, _) = self.certified.take()?;
+                let (certified, body) = self.certified.take()?;
+                body.end(replica, &mut self.silence, time);
                 self.sequence += u64::from(is_config(&data.data));
                 self.blocks.advance(WINDOW_BLOCKS_MAX);
                 self.tally = Tally::new(number + 1, certified.header_hash(number));
