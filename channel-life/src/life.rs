@@ -119,7 +119,7 @@ impl Life {
         self.channels.insert(id.clone(), Channel::new(Occasion::Start));
         self.turn(id, steps, |turn| match found {
             Found::Joined(survey) => turn.on_surveyed(survey),
-            Found::Unreadable(why) => turn.fail(why),
+            Found::Unreadable(failure) => turn.on_failed(failure),
             Found::NotTakenOver(why) => turn.fail_takeover(why),
         });
     }

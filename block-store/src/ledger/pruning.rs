@@ -62,6 +62,13 @@ impl Ledger {
         self.state().index.kept().collect()
     }
 
+    /// The bytes of those blocks and their certificates.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn kept_bytes(&self) -> u64 {
+        self.state().index.records_in(BASE_SEGMENT).iter().map(|(.., place)| u64::from(place.len)).sum()
+    }
+
     /// The statement that was given with the last pruning.
     #[must_use]
     pub fn statement(&self) -> Option<Bytes> {

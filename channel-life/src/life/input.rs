@@ -49,7 +49,7 @@ pub enum Found {
     /// Its join block and its ledger.
     Joined(Survey),
     /// Its join block, and this obstacle.
-    Unreadable(String),
+    Unreadable(Failure),
     /// Only a chain of Fabric's orderers, which cannot be taken over for this cause.
     NotTakenOver(String),
 }

@@ -185,6 +185,16 @@ fn a_move_that_the_system_has_failed_is_tried_again_until_it_fails_otherwise() {
 }
 
 #[test]
+fn a_ledger_that_the_system_does_not_open_at_the_start_is_tried_again() {
+    let mut node = Node(Life::new(QUIESCENCE_TIME, Scope::Ordered));
+    let found = Found::Unreadable(Failure::System(String::new()));
+    node.on(Input::Start(vec![(ch(), found)]), "Gather; Leave; ShowFailed; StartGathered");
+    node.at(0, &[], "");
+    node.at(10, &[], "Survey");
+    node.finds(new_chain(), "order in first (Vote, Here)");
+}
+
+#[test]
 fn a_restore() {
     let (mut node, steps) = Node::started(moved_chain(false));
     assert_eq!(

@@ -48,6 +48,15 @@ pub(super) fn whole() -> (MemDisk, Ledger) {
     (disk, ledger)
 }
 
+#[test]
+fn a_ledger_knows_the_bytes_that_it_keeps_below_its_first_block() {
+    let (disk, ledger) = whole();
+    assert_eq!(ledger.kept_bytes(), 0);
+    ledger.prune(HEIGHT - 1, b"").unwrap();
+    let file = disk.content("pruned").unwrap().len() as u64;
+    assert!((file - 100..file).contains(&ledger.kept_bytes()), "all but its head and its statement");
+}
+
 /// What a ledger that begins at `first` keeps.
 fn kept(first: u64) -> Vec<u64> {
     let is_kept = |number: &u64| number + 1 == first || CONFIGS.contains(number) || CONFIGS.contains(&(number + 1));

@@ -124,6 +124,33 @@ async fn no_new_channel_founds_a_group_again_whose_journals_are_lost() {
     orderers.check_chain(&sent).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
+async fn a_former_group_that_cannot_start_stops_no_channel_and_is_shown_and_tried_again() {
+    let mut orderers = Orderers::start(false).await;
+    for id in 1..=4 {
+        assert_eq!(join(orderers.admin(id), &orderers.genesis).await.status, 201);
+    }
+    orderers.reach_level(5).await;
+    let first = orderers.section(1, "ordering").await[0]["group"].as_str().unwrap().to_owned();
+    orderers.change(1, &["incarnation"]).await;
+    let mut sent = orderers.order(1, 5).await;
+    orderers.check_chain(&sent).await;
+    orderers.wait_until_ready(1).await;
+    orderers.kill(1);
+    // Unlike missing rights, a file in a folder's place fails for root too.
+    let spool = orderers.data(1).join("groups").join(first).join("left-over");
+    std::fs::remove_dir_all(&spool).unwrap();
+    std::fs::write(&spool, "").unwrap();
+    orderers.start_again(1).await;
+    sent.extend(orderers.order(1, 5).await);
+    orderers.check_chain(&sent).await;
+    assert_eq!(orderers.wait_for_page(1, "/readyz?all", "cannot be started").await, 503);
+    std::fs::remove_file(&spool).unwrap();
+    orderers.wait_until_ready(1).await;
+    assert!(spool.is_dir(), "the group runs");
+}
+
 /// The first of the three leads a new group.
 #[tokio::test(flavor = "multi_thread")]
 async fn two_of_three_consenters_order_until_the_third_has_restarted_with_its_new_key() {

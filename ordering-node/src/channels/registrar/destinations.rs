@@ -1,7 +1,8 @@
 //! Routes each channel's envelopes to the group that orders it at this node.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use block_store::body::read_body;
@@ -36,8 +37,37 @@ pub(super) struct ChannelDestinations {
 /// A channel in the group that orders it.
 pub(super) struct Destination {
     /// Submits to the group. A node that serves no clients has none for a channel's first group.
-    pub(super) submitter: Option<Arc<dyn Submit>>,
-    pub(super) channel: Arc<JoinedChannel>,
+    submitter: Option<Arc<dyn Submit>>,
+    history: Arc<History>,
+}
+
+/// A channel, with the config blocks by which it has left groups, as far as those have been asked for.
+struct History {
+    channel: Arc<JoinedChannel>,
+    last_blocks: Mutex<BTreeMap<GroupId, u64>>,
+}
+
+impl Destination {
+    pub(super) fn new(submitter: Option<Arc<dyn Submit>>, channel: Arc<JoinedChannel>) -> Self {
+        Self { submitter, history: Arc::new(History { channel, last_blocks: Mutex::default() }) }
+    }
+}
+
+impl History {
+    /// The config block with which the channel left this group. Each left-over command asks, and only the first reads
+    /// every config block.
+    fn last_block_of(&self, group: GroupId, groups: &Path, settings: &GroupSettings) -> anyhow::Result<Option<u64>> {
+        let mut known = self.last_blocks.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(last) = known.get(&group) {
+            return Ok(Some(*last));
+        }
+        for pair in consenter_spans(&self.channel.ledger)?.windows(2) {
+            if former_group(groups, &pair[0], settings)?.id() == group {
+                return Ok(Some(*known.entry(group).or_insert(pair[1].founded_at.number)));
+            }
+        }
+        Ok(None)
+    }
 }
 
 impl ChannelDestinations {
@@ -57,8 +87,8 @@ impl ChannelDestinations {
         self.known.send_modify(|known| known.remove(channel, self.began.elapsed()));
     }
 
-    fn joined(&self, channel: &ChannelId) -> Option<Arc<JoinedChannel>> {
-        self.known.borrow().get(channel).map(|(_, now)| Arc::clone(&now.channel))
+    fn history(&self, channel: &ChannelId) -> Option<Arc<History>> {
+        self.known.borrow().get(channel).map(|(_, now)| Arc::clone(&now.history))
     }
 
     /// Lets the envelopes that wait for a channel go to its new group, once enough members of it are in reach.
@@ -94,26 +124,27 @@ impl Destinations for ChannelDestinations {
     }
 
     fn lacks_blocks(&self, channel: &ChannelId) -> bool {
-        self.joined(channel).is_some_and(|joined| joined.ledger.missing().is_some())
+        self.history(channel).is_some_and(|history| history.channel.ledger.missing().is_some())
     }
 
     async fn is_pruned(&self, channel: &ChannelId, group: GroupId) -> bool {
-        let found = self.joined(channel).map(|joined| Arc::clone(&joined.ledger));
-        let Some(ledger) = found.filter(|ledger| ledger.first() > 0) else { return false };
+        let Some(history) = self.history(channel).filter(|it| it.channel.ledger.first() > 0) else { return false };
         let (groups, settings) = (self.groups.clone(), self.settings.clone());
-        let looking = move || matches!(last_block_of(&ledger, group, &groups, &settings), Ok(Some(last)) if ledger.first() > last + 1);
+        let looking = move || {
+            let last = history.last_block_of(group, &groups, &settings);
+            matches!(last, Ok(Some(last)) if history.channel.ledger.first() > last + 1)
+        };
         spawn_blocking(looking).await.unwrap_or(false)
     }
 
     async fn not_ordered(&self, channel: &ChannelId, group: GroupId, envelopes: Vec<Bytes>) -> Vec<Bytes> {
-        let Some(joined) = self.joined(channel) else { return envelopes };
-        let (ledger, settings) = (Arc::clone(&joined.ledger), self.settings.clone());
-        let (given, groups) = (envelopes.clone(), self.groups.clone());
+        let Some(history) = self.history(channel) else { return envelopes };
+        let (given, groups, settings) = (envelopes.clone(), self.groups.clone(), self.settings.clone());
         let looking = spawn_blocking(move || {
             // Without such a block they belong to another chain of this name.
-            let last = last_block_of(&ledger, group, &groups, &settings)?;
-            let Some(last) = last else { return Ok(Vec::new()) };
-            joined.search_after(last).not_ordered(envelopes, |number| envelopes_of(&ledger, number))
+            let Some(last) = history.last_block_of(group, &groups, &settings)? else { return Ok(Vec::new()) };
+            let joined = &history.channel;
+            joined.search_after(last).not_ordered(envelopes, |number| envelopes_of(&joined.ledger, number))
         });
         // A duplicate is better than a lost envelope.
         match looking.await {
@@ -125,22 +156,6 @@ impl Destinations for ChannelDestinations {
             Err(_) => given,
         }
     }
-}
-
-/// The config block with which the channel left this group. Reads every config block.
-fn last_block_of(
-    ledger: &Ledger,
-    group: GroupId,
-    groups: &Path,
-    settings: &GroupSettings,
-) -> anyhow::Result<Option<u64>> {
-    let all = consenter_spans(ledger)?;
-    for pair in all.windows(2) {
-        if former_group(groups, &pair[0], settings)?.id() == group {
-            return Ok(Some(pair[1].founded_at.number));
-        }
-    }
-    Ok(None)
 }
 
 fn envelopes_of(ledger: &Ledger, number: u64) -> anyhow::Result<Option<Vec<Bytes>>> {

@@ -7,8 +7,9 @@ mod hosted;
 mod inheritance;
 mod site;
 mod standing;
+mod unstarted;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
@@ -40,6 +41,7 @@ use self::ending::{GroupStart, OnCall, Traces};
 pub use self::hosted::HostedGroup;
 use self::hosted::Trials;
 pub(super) use self::site::Site;
+use self::unstarted::Unstarted;
 use super::destinations::{ChannelDestinations, Destination};
 use super::join_block::Membership;
 use super::opening::read_ahead::ReadAhead;
@@ -106,6 +108,7 @@ pub struct Hosting {
     pub(super) departures: Arc<ArcSwap<Departures>>,
     groups: Mutex<BTreeMap<GroupId, Running>>,
     ended: Mutex<BTreeMap<GroupId, Option<OnCall>>>,
+    unstarted: Mutex<BTreeMap<GroupId, Unstarted>>,
     destinations: ChannelDestinations,
 }
 
@@ -126,7 +129,7 @@ struct Running {
 }
 
 /// Channels that come to a group.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Joining {
     /// The configuration of one of them.
     pub(super) config: ChannelConfig,
@@ -137,6 +140,8 @@ pub(super) struct Joining {
     pub(super) channels: Vec<(ChannelId, Arc<JoinedChannel>)>,
     /// Channels that it ordered before they moved. Late members still read their blocks.
     pub(super) former: Vec<(ChannelId, Arc<JoinedChannel>)>,
+    /// Those channels, and the ones among its former that this node only follows.
+    pub(super) left_by: BTreeSet<ChannelId>,
     /// Whether envelopes wait for it.
     pub(super) arrival: Arrival,
     /// Who may found the group without the others, if it starts for a trial.
@@ -148,6 +153,7 @@ impl Joining {
     pub(super) fn add(&mut self, other: Self) {
         self.channels.extend(other.channels);
         self.former.extend(other.former);
+        self.left_by.extend(other.left_by);
     }
 
     /// Only starts the group.
@@ -158,6 +164,7 @@ impl Joining {
             membership,
             channels: Vec::new(),
             former: Vec::new(),
+            left_by: BTreeSet::new(),
             arrival: Arrival::Here,
             founders: None,
         }
@@ -184,6 +191,7 @@ impl Hosting {
             departures: Arc::default(),
             groups: Mutex::default(),
             ended: Mutex::default(),
+            unstarted: Mutex::default(),
             destinations,
         }
     }
@@ -205,7 +213,7 @@ impl Hosting {
     /// # Errors
     /// The group cannot be started, or a channel does not fit what it has ordered; the channels before that one are in.
     pub(super) async fn attach(&self, joining: Joining) -> anyhow::Result<()> {
-        let Joining { config, group: ordering, membership, channels, former, arrival, founders } = joining;
+        let Joining { config, group: ordering, membership, channels, former, arrival, founders, .. } = joining;
         let (notes, group) = (self.store.notes(), ordering.id());
         let hosted = match self.find(ordering.id()) {
             Some(hosted) => {
@@ -231,7 +239,7 @@ impl Hosting {
         let Some(frontend) = &hosted.frontend else {
             // Its resubmissions after a move wait for its next group.
             for (id, channel) in channels {
-                self.destinations.set(id, hosted.id(), Destination { submitter: None, channel });
+                self.destinations.set(id, hosted.id(), Destination::new(None, channel));
             }
             return Ok(());
         };
@@ -240,8 +248,7 @@ impl Hosting {
             if self.collects() {
                 frontend.add_channel(Arc::clone(&channel.served))?;
             }
-            let submitter = Some(frontend.as_submit());
-            self.destinations.set(id.clone(), hosted.id(), Destination { submitter, channel });
+            self.destinations.set(id.clone(), hosted.id(), Destination::new(Some(frontend.as_submit()), channel));
             let Some(router) = &self.site.router else { continue };
             match arrival {
                 Arrival::Here => router.add(id, frontend.as_submit()),
@@ -325,6 +332,7 @@ impl Hosting {
         }
         self.destinations.remove(channel);
         self.ended().values().flatten().for_each(|on_call| on_call.origin.channels.remove(channel));
+        self.unstarted().values_mut().for_each(|it| it.joining.former.retain(|(id, _)| id != channel));
         for hosted in self.list() {
             if let Some(frontend) = &hosted.frontend {
                 frontend.remove_channel(channel);

@@ -102,7 +102,10 @@ impl Inner {
             }
             false
         };
-        Ok(timeout(SEARCH_TIMEOUT, any).await.unwrap_or(false))
+        timeout(SEARCH_TIMEOUT, any).await.context(
+            "the orderers' headers take too long. If the channel has moved, remove it here and join it with its newest \
+             config block",
+        )
     }
 }
 

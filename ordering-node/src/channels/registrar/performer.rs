@@ -106,11 +106,7 @@ impl<'a> Performer<'a> {
                 },
                 Step::Group(group, step) => self.perform_on_group(group, step).await,
                 Step::Gather => self.gathered = Some(BTreeMap::new()),
-                Step::StartGathered => {
-                    for joining in self.gathered.take().unwrap_or_default().into_values() {
-                        self.inner.hosting.attach(joining).await?;
-                    }
-                }
+                Step::StartGathered => self.start_gathered().await?,
                 Step::Refuse(refusal) => drop(self.refusal.get_or_insert(refusal)),
             }
             answer.into_iter().flat_map(|input| self.decide(input)).rev().for_each(|step| steps.push_front(step));
@@ -211,6 +207,7 @@ impl<'a> Performer<'a> {
             ChannelStep::Forget => {
                 inner.entries().remove(id);
                 inner.channels.trust_unserved(id, None);
+                inner.hosting.forget_in_unstarted(id);
                 inner.judges.forget(id);
                 return Ok(Some(Input::Forgotten(id.clone())));
             }
@@ -236,6 +233,18 @@ impl<'a> Performer<'a> {
         match gathered.get_mut(&joining.group.id()) {
             Some(known) => known.add(joining),
             None => drop(gathered.insert(joining.group.id(), joining)),
+        }
+        Ok(())
+    }
+
+    /// A group that all its channels have left, perhaps years ago, must not keep the others from starting.
+    async fn start_gathered(&mut self) -> anyhow::Result<()> {
+        for joining in self.gathered.take().unwrap_or_default().into_values() {
+            if !joining.channels.is_empty() {
+                self.inner.hosting.attach(joining).await?;
+            } else if let Some(error) = self.inner.hosting.attach_former(joining).await.err().filter(ends_start) {
+                return Err(error);
+            }
         }
         Ok(())
     }

@@ -18,7 +18,8 @@ use prost::Message as _;
 pub(in crate::channels::registrar) struct KeptBlocks {
     wanted: Option<u64>,
     blocks: BTreeMap<u64, Block>,
-    bytes: usize,
+    bytes: u64,
+    bytes_max: u64,
 }
 
 /// Blocks that lead from a genesis block to the start of a pruned ledger.
@@ -48,7 +49,12 @@ impl Start {
 impl KeptBlocks {
     /// For a ledger that begins with this block.
     pub(in crate::channels::registrar) const fn below(first: u64) -> Self {
-        Self { wanted: first.checked_sub(1), blocks: BTreeMap::new(), bytes: 0 }
+        Self { wanted: first.checked_sub(1), blocks: BTreeMap::new(), bytes: 0, bytes_max: BYTES_MAX }
+    }
+
+    /// The same for as many as a ledger can keep. A recovery has the machine to itself, and no other way.
+    pub(in crate::channels::registrar) fn for_recovery(first: u64) -> Self {
+        Self { bytes_max: u32::MAX.into(), ..Self::below(first) }
     }
 
     /// The block to ask for; `None` once block 0 is here.
@@ -60,8 +66,9 @@ impl KeptBlocks {
     pub(in crate::channels::registrar) fn push(&mut self, block: Block) -> anyhow::Result<()> {
         let number = self.wanted.context("more blocks than were asked for")?;
         // Decoded entries take memory even if they are empty.
-        self.bytes += block.encoded_len() + (block.entries().len() + BLOCK_OVERHEAD_ENTRIES) * size_of::<Bytes>();
-        ensure!(self.bytes <= BYTES_MAX, "its kept blocks have more than {} MiB", BYTES_MAX >> 20);
+        let overhead = (block.entries().len() + BLOCK_OVERHEAD_ENTRIES) * size_of::<Bytes>();
+        self.bytes += (block.encoded_len() + overhead) as u64;
+        ensure!(self.bytes <= self.bytes_max, "its kept blocks have more than {} MiB", self.bytes_max >> 20);
         self.wanted = if block.is_config() { number.checked_sub(1) } else { Some(last_config_index(&block)?) };
         ensure!(self.wanted.is_none_or(|wanted| wanted < number), "block {number} names no earlier config block");
         self.blocks.insert(number, block);
@@ -103,7 +110,7 @@ impl KeptBlocks {
 }
 
 /// The most memory that the blocks of one source take before they are verified.
-const BYTES_MAX: usize = 256 << 20;
+pub(super) const BYTES_MAX: u64 = 256 << 20;
 
 /// What a decoded block takes beside its bytes, in units of an entry.
 const BLOCK_OVERHEAD_ENTRIES: usize = 32;
@@ -114,6 +121,7 @@ mod tests {
     use std::sync::Arc;
 
     use block_store::ledger::Ledger;
+    use fabric_proto::common::BlockData;
     use fabric_proto::metadata::block_metadata;
 
     use super::*;
@@ -178,6 +186,17 @@ mod tests {
             start(|number| if number == 0 { ours.clone() } else { block(&truth, number) }, tip(&truth, 3)).unwrap();
         assert_eq!([&ours, &forged].map(|it| start.agrees_with(&start.to_confirm[0], it)), [true, false]);
         assert!(VerifiedChain::default().verify(&channel(), &ours).unwrap_err().contains("no data hash"));
+    }
+
+    #[test]
+    fn a_recovery_takes_more_kept_blocks_than_a_running_node() {
+        let large = Block { data: Some(BlockData { data: vec![vec![0; 64 << 20].into()] }), ..Block::default() };
+        let take_five = |mut kept: KeptBlocks| {
+            let naming = |config| Some(block_metadata(config, Bytes::new(), Vec::new()));
+            (4..9).rev().try_for_each(|config| kept.push(Block { metadata: naming(config), ..large.clone() }))
+        };
+        assert!(take_five(KeptBlocks::below(10)).unwrap_err().to_string().contains("more than 256 MiB"));
+        take_five(KeptBlocks::for_recovery(10)).unwrap();
     }
 
     #[test]

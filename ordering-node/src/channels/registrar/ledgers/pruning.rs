@@ -14,7 +14,7 @@ use fabric_proto::common::BlockData;
 use mod_smart::GroupId;
 use prost::Message as _;
 
-use super::{Change, archive, statement};
+use super::{Change, archive, kept_blocks, statement};
 use crate::channels::registrar::{Entry, HostedGroup, Inner, Registrar};
 use crate::tasks::spawn_blocking;
 
@@ -45,6 +45,7 @@ impl Registrar {
             report = format!("the archive is written; check it with: channel verify {arguments}\n");
         }
         let freed = bytes.saturating_sub(ledger.bytes()) >> 20;
+        report.extend(too_much_kept(&ledger).map(|warning| format!("warning: {warning}\n")));
         Ok(format!("{report}channel {id} begins at block {first} now; {freed} MiB are freed"))
     }
 
@@ -99,6 +100,9 @@ impl Inner {
         let (statement, verify) = preparing.await??;
         self.change_ledger((id, ledger), Change::OldBlocks, move |ledger| Ok(ledger.prune(first, &statement)?)).await?;
         tracing::info!(channel = %id, first, archived = verify.is_some(), "pruned the ledger");
+        if let Some(warning) = too_much_kept(ledger) {
+            tracing::warn!(channel = %id, "{warning}");
+        }
         Ok(verify)
     }
 
@@ -121,7 +125,12 @@ impl Inner {
                 return nothing("the node is still taking the channel over from Fabric's orderers");
             }
             pruning::Limit::Backlog(group, last) => {
-                let why = format!("its former group {group} is still passing on envelopes that block {last} left over");
+                let doing = if self.hosting.is_unstarted(group) {
+                    "cannot be started, and may hold"
+                } else {
+                    "is still passing on"
+                };
+                let why = format!("its former group {group} {doing} envelopes that block {last} left over");
                 return Ok(Limit { first: start_of_window(ledger, last)?, why });
             }
             pruning::Limit::Newest(last) => start_of_window(ledger, last)?,
@@ -142,12 +151,26 @@ impl Inner {
         let passes_on = |hosted: Arc<HostedGroup>| self.hosting.passes_on(&hosted, id);
         for pair in consenter_spans(ledger)?.windows(2) {
             let (group, last) = (self.hosting.former_group(&pair[0])?.id(), pair[1].founded_at.number);
-            if last >= ledger.first() && self.hosting.find(group).is_some_and(passes_on) {
+            let has_backlog = self.hosting.is_unstarted(group) || self.hosting.find(group).is_some_and(passes_on);
+            if last >= ledger.first() && has_backlog {
                 return Ok(Some((group, last)));
             }
         }
         Ok(None)
     }
+}
+
+/// Warns somewhat early, since decoded blocks count for more than stored ones.
+fn too_much_kept(ledger: &Ledger) -> Option<String> {
+    let (kept, limit) = (ledger.kept_bytes(), kept_blocks::BYTES_MAX);
+    (kept > limit / 4 * 3).then(|| {
+        format!(
+            "the blocks that this ledger keeps for its config updates take {} MiB. Beyond about {} MiB, a new node needs \
+             an orderer that has not pruned, or a copy of a ledger (docs/pruning.md#new-and-restored-nodes)",
+            kept >> 20,
+            limit >> 20
+        )
+    })
 }
 
 /// The first of the blocks up to `last` that hold the envelopes which `TakeUpChannel` would name there, as far as the

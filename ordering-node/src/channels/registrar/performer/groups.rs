@@ -88,6 +88,7 @@ pub(in crate::channels::registrar) async fn tick(registrar: Weak<Inner>, quiesce
         inner.hosting.announce_levels().await;
         inner.hosting.relays.stop_idle().await;
         drop(Performer::new(&inner, &mut life).run(Input::Tick(epoch.elapsed(), states)).await);
+        inner.hosting.start_unstarted().await;
         inner.hosting.start_wanted((quiescence_time / 4).clamp(RESTART_DELAY_MIN, RESTART_DELAY_MAX)).await;
     }
 }

@@ -64,6 +64,7 @@ impl Performer<'_> {
     pub(super) async fn assist(&mut self, id: &ChannelId, at: usize) -> anyhow::Result<()> {
         let span = self.span(id, at)?;
         let mut joining = self.inner.joining(span, self.inner.hosting.former_group(span)?)?;
+        joining.left_by.insert(id.clone());
         if let Some(now) = self.inner.ordered(id) {
             let former = JoinedChannel {
                 is_taken_over: now.is_taken_over,
@@ -72,7 +73,11 @@ impl Performer<'_> {
             };
             joining.former.push((id.clone(), Arc::new(former)));
         }
-        self.attach(joining).await
+        if self.gathered.is_some() {
+            self.attach(joining).await
+        } else {
+            self.inner.hosting.attach_former(joining).await
+        }
     }
 
     pub(super) async fn start_group(&mut self, id: &ChannelId, at: usize) -> anyhow::Result<()> {

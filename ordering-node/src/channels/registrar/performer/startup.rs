@@ -9,7 +9,7 @@ use channel_life::life::{Found, Input, Survey};
 use fabric_proto::ChannelId;
 
 use super::survey::Material;
-use super::{Performer, ends_start};
+use super::{Performer, ends_start, failure};
 use crate::channels::registrar::Inner;
 use crate::channels::registrar::store::StoredJoins;
 use crate::tasks::spawn_blocking;
@@ -37,7 +37,7 @@ impl Performer<'_> {
                     Found::Joined(survey)
                 }
                 Err(error) if ends_start(&error) => return Err(error),
-                Err(error) => Found::Unreadable(format!("{error:#}")),
+                Err(error) => Found::Unreadable(failure(&error)),
             };
             all.push((id, found));
         }

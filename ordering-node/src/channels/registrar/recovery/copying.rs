@@ -49,7 +49,7 @@ struct Gap {
 pub(super) struct NoChain(u64);
 
 /// With its name for the operator.
-type Origin<'a> = (String, BlockReader<'a>);
+type NamedReader<'a> = (String, BlockReader<'a>);
 
 impl StoppedNode {
     /// Reads from the operators' folder and from the sources that the operator names. Each of them has to work.
@@ -83,8 +83,8 @@ impl StoppedNode {
     async fn read_each<'a>(
         &self,
         chain: &Chain,
-        mut origins: Vec<Origin<'a>>,
-    ) -> anyhow::Result<Vec<(Origin<'a>, anyhow::Error)>> {
+        mut origins: Vec<NamedReader<'a>>,
+    ) -> anyhow::Result<Vec<(NamedReader<'a>, anyhow::Error)>> {
         loop {
             let (height, mut behind_gaps) = (chain.ledger.certified_height(), Vec::new());
             for (name, mut origin) in origins {
@@ -240,7 +240,7 @@ impl StoppedNode {
         // They decide the group's id.
         let has_no_history = chain.join.number > 0 && chain.ledger.height() <= 1;
         ensure!(!has_no_history, "only the genesis block can vouch for it: {}", how_to_give_genesis(chain));
-        let mut kept = KeptBlocks::below(first);
+        let mut kept = KeptBlocks::for_recovery(first);
         while let Some(number) = kept.wanted() {
             kept.push(vouched_for(chain, origin.block(number, number).await?)?)?;
         }

@@ -35,7 +35,7 @@ impl StoppedNode {
     }
 
     async fn mend_base(&self, chain: &Chain, origin: &mut BlockReader<'_>, first: u64) -> anyhow::Result<()> {
-        let mut kept = KeptBlocks::below(first);
+        let mut kept = KeptBlocks::for_recovery(first);
         while let Some(number) = kept.wanted() {
             kept.push(match chain.ledger.read_if_intact(number)? {
                 Some(own) => Block::decode(own.encoded())?,
