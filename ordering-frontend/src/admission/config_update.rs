@@ -154,7 +154,10 @@ fn check_wrapped(config: &ChannelConfig, wrapped: &Bytes, moment: Moment) -> Res
         // The submitter has passed these filters, so the fault is ours and another orderer may take the update.
         let channel = config.channel_id();
         let why = if reject.is_forbidden() { "may not write" } else { "has expired" };
-        tracing::error!("channel {channel}: the identity of this orderer {why}, so no update can be taken");
+        tracing::error!(
+            "channel {channel}: the identity of this orderer {why}, so no update can be taken \
+             (docs/consenters.md#when-certificates-have-expired)"
+        );
         Refusal::unavailable(format!("{FINAL_CHECKS}the identity of this orderer {why}, try another one: {reject}"))
     })?;
     if wrapped.len() > CONFIG_BLOCK_BYTES_MAX {

@@ -5,7 +5,10 @@ use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use integration::crypto_folder::CryptoFolder;
-use rcgen::{CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose, SanType};
+use rcgen::{
+    BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose,
+    SanType,
+};
 
 /// Has both authorities of the orderers' organisation certify the keys of a node anew; the new certificates take the
 /// place of the old ones in its folder.
@@ -51,6 +54,20 @@ pub fn expire_tls(keys: &CryptoFolder, id: u16) {
     let (tls, authority) =
         (keys.orderer(id.into()).join("tls"), authority(keys.orderers_msp().parent().unwrap(), "tlsca"));
     certify_for(Duration::ZERO, named("expired"), &tls.join("server.key"), &authority, &tls.join("server.crt"));
+}
+
+/// Gives a node a valid TLS certificate from an intermediate that has ended, and that only its file has.
+pub fn expire_tls_authority(keys: &CryptoFolder, id: u16) {
+    let (tls, root) = (keys.orderer(id.into()).join("tls"), authority(keys.orderers_msp().parent().unwrap(), "tlsca"));
+    let (mut params, key, now) = (named("intermediate"), KeyPair::generate().unwrap(), SystemTime::now());
+    (params.not_before, params.not_after, params.is_ca) =
+        (now.into(), now.into(), IsCa::Ca(BasicConstraints::Unconstrained));
+    params.use_authority_key_identifier_extension = true;
+    let intermediate = params.signed_by(&key, &root).unwrap().pem();
+    let (mut leaf, file) = (named(&format!("o{id}.orderer.example.com")), tls.join("server.crt"));
+    leaf.subject_alt_names = vec![SanType::IpAddress([127, 0, 0, 1].into())];
+    certify(leaf, &tls.join("server.key"), &Issuer::new(params, key), &file);
+    fs::write(&file, fs::read_to_string(&file).unwrap() + &intermediate).unwrap();
 }
 
 pub fn renew_tls(keys: &CryptoFolder, id: u16) {

@@ -17,6 +17,7 @@ use tokio::net::{TcpListener, UnixStream};
 
 use super::{UNAVAILABLE, end_of};
 use crate::admin::{delete, get, join, try_get};
+use crate::channels::renewal::expire_tls;
 use crate::orderers::{CHANNEL, Orderers};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -130,6 +131,21 @@ async fn a_frontend_is_operated_as_a_node_is_and_joins_with_any_config_block() {
     reconfigure(&mut frontend, |text| text.replace("[[channel]]\ngenesis", "#"));
     let is_ready = async || Ok(try_get(operations, "/readyz?all").await.is_some_and(|it| it.status == 200));
     wait_until("it serves what was joined", is_ready).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_frontend_says_that_nodes_refuse_its_expired_certificate() {
+    let (orderers, operations) = (four_nodes().await, free_ports(1).unwrap());
+    expire_tls(&orderers.keys, 5);
+    let mut frontend =
+        StandaloneFrontend::start_with(&frontend_shim().unwrap(), &orderers.keys.orderer(5), &orderers.genesis)
+            .unwrap();
+    reconfigure(&mut frontend, |text| format!("{text}[operations]\nlisten_address = '127.0.0.1:{operations}'\n"));
+    let says_so = async || {
+        let Some(page) = try_get(operations, "/status.json").await else { return Ok(false) };
+        Ok(page.json()["omissions"][CHANNEL].as_str().is_some_and(|it| it.contains("nodes refuse its next sessions")))
+    };
+    wait_until("it says so", says_so).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]

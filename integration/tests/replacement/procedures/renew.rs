@@ -13,7 +13,8 @@ use replica_host::tls::{self, ALPN_GRPC, ServerTrust};
 use super::{Running, wait_for_warning, warnings};
 use crate::admin::get;
 use crate::channels::renewal::{
-    YEAR, enrol, expire_tls, misissue_tls, misname_tls, renew, renew_tls, renew_tls_for, renew_tls_key,
+    YEAR, enrol, expire_tls, expire_tls_authority, misissue_tls, misname_tls, renew, renew_tls, renew_tls_for,
+    renew_tls_key,
 };
 use crate::orderers::{CHANNEL, Orderers};
 
@@ -122,6 +123,13 @@ async fn on_etcdraft_blocks_are_signed_with_the_new_certificates_and_what_would_
     orderers.start_again(4).await;
     assert_eq!(orderers.wait_for_page(4, "/readyz?all", "TLS certificate is valid only from").await, 503);
     orderers.wait_for_log(4, "The TLS authority's certificate will expire").await;
+    orderers.kill(4);
+    expire_tls_authority(&orderers.keys, 4);
+    orderers.start_again(4).await;
+    assert_eq!(
+        orderers.wait_for_page(4, "/readyz?all", "authority of this node's TLS certificate has expired").await,
+        503
+    );
     orderers.kill(4);
     renew_tls_for(&orderers.keys, 4, vec![rcgen::ExtendedKeyUsagePurpose::ClientAuth]);
     orderers.start_again(4).await;

@@ -126,7 +126,9 @@ impl Inner {
                 Sources::Silent => Some(CUT_OFF),
                 _ => None,
             };
-            Some((id.clone(), seat.map(|seat| seat.to_string()).or_else(|| why.map(str::to_owned))?))
+            let expired =
+                || following.relayed.as_ref().and_then(|_| self.distrust_of_nodes(&following.progress.config.borrow()));
+            Some((id.clone(), seat.map(|seat| seat.to_string()).or_else(expired).or_else(|| why.map(str::to_owned))?))
         };
         self.entries().iter().filter_map(omission).collect()
     }
@@ -169,7 +171,8 @@ impl Inner {
 }
 
 const LOCKED_OUT: &str = "the channel's orderers refuse to send it blocks (FORBIDDEN): its identity must satisfy \
-                          /Channel/Readers of the newest configuration. If it has left for good, remove the channel here";
+                          /Channel/Readers of the newest configuration, and must not have expired. If it has left for \
+                          good, remove the channel here";
 
 const CUT_OFF: &str = "none of the channel's orderers answers, so its newest blocks may be missing here: start them, or \
                        check their addresses, the firewall and the clock of this machine";

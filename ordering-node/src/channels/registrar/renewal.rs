@@ -198,10 +198,9 @@ impl Inner {
                 not_after_unix_s: certificate.not_after_unix_s(),
             }));
         }
-        if let Some(shown) = self.certificate_for_peers() {
-            let end_in = |channel: &Arc<Channel>| authorities::end_in(&channel.config(), &shown);
-            found.authority_end = self.channels.list().iter().filter_map(end_in).min();
-        }
+        let shown = self.chain_for_peers();
+        let end_in = |channel: &Arc<Channel>| authorities::end_in(&channel.config(), &shown);
+        found.authority_end = self.channels.list().iter().filter_map(end_in).min();
         let before = std::mem::replace(&mut *lock(&self.renewals.found), found.clone());
         found.held_back.iter().filter(|it| !before.held_back.contains(it)).for_each(|it| tracing::warn!("{it}"));
     }

@@ -4,23 +4,54 @@
 
 use fabric_channel::{Certificate, ChannelConfig};
 
-/// By the authorities of the orderer organisations. None if they have not issued it.
-pub(super) fn end_in(config: &ChannelConfig, leaf: &Certificate) -> Option<i64> {
-    let organisations = config.msps().iter().filter(|msp| config.is_orderer_msp(msp.id()));
-    let authorities = organisations.flat_map(|msp| msp.tls_roots().iter().chain(msp.tls_intermediates()));
-    end_of_chain(leaf, &authorities.collect::<Vec<_>>())
+/// By the authorities of the orderer organisations, and the intermediates that are shown with it. None if they have not
+/// issued it.
+pub(super) fn end_in(config: &ChannelConfig, shown: &[Certificate]) -> Option<i64> {
+    end_of_chain(shown.first()?, &[authorities_of(config), intermediates_of(shown)].concat())
 }
 
-/// Of an authority that was issued anew, the certificate that lasts longest counts.
+/// When peers begin to refuse it. They trust the channel's intermediates as they do its roots, so that can be later.
+pub(super) fn refused_from(config: &ChannelConfig, shown: &[Certificate]) -> Option<i64> {
+    end_of_trust(shown, &authorities_of(config))
+}
+
+fn authorities_of(config: &ChannelConfig) -> Vec<&Certificate> {
+    let organisations = config.msps().iter().filter(|msp| config.is_orderer_msp(msp.id()));
+    organisations.flat_map(|msp| msp.tls_roots().iter().chain(msp.tls_intermediates())).collect()
+}
+
+/// A root that is shown proves nothing.
+fn intermediates_of(shown: &[Certificate]) -> Vec<&Certificate> {
+    shown.iter().skip(1).filter(|it| it.issuer_der() != it.subject_der()).collect()
+}
+
 fn end_of_chain(leaf: &Certificate, authorities: &[&Certificate]) -> Option<i64> {
+    issuers(leaf, authorities).map(Certificate::not_after_unix_s).min()
+}
+
+/// The longest-lasting of the paths that leave the shown chain for a trusted authority.
+fn end_of_trust(shown: &[Certificate], trusted: &[&Certificate]) -> Option<i64> {
+    let (leaf, intermediates) = (shown.first()?, intermediates_of(shown));
+    let by_trusted = |child| Some(issuers(child, trusted).next()?.not_after_unix_s());
+    let (mut shown_until, mut end) = (i64::MAX, by_trusted(leaf));
+    for intermediate in issuers(leaf, &intermediates) {
+        shown_until = shown_until.min(intermediate.not_after_unix_s());
+        end = end.max(by_trusted(intermediate).map(|until| until.min(shown_until)));
+    }
+    end
+}
+
+/// From the leaf's issuer upwards. Of an authority that was issued anew, the certificate that lasts longest counts.
+fn issuers<'a>(leaf: &Certificate, authorities: &[&'a Certificate]) -> impl Iterator<Item = &'a Certificate> {
     let issuer = |child: &Certificate| {
         let has_key = |it: &Certificate| child.authority_key_id().zip(it.subject_key_id()).is_none_or(|(a, b)| a == b);
-        let candidates = authorities.iter().filter(|it| it.subject_der() == child.issuer_der() && has_key(it));
+        let named = || authorities.iter().filter(|it| it.subject_der() == child.issuer_der());
+        // Another tool gives the same key another identifier.
+        let candidates = named().filter(|it| named().any(|other| has_key(other) && other.spki_der() == it.spki_der()));
         candidates.max_by_key(|it| it.not_after_unix_s()).copied()
     };
     // A root is its own issuer.
-    let chain = std::iter::successors(issuer(leaf), |child| issuer(child)).take(authorities.len());
-    chain.map(Certificate::not_after_unix_s).min()
+    std::iter::successors(issuer(leaf), move |child| issuer(child)).take(authorities.len())
 }
 
 #[cfg(test)]
@@ -48,5 +79,13 @@ mod tests {
         assert_eq!(end_of_chain(&leaf, &[&other, &old, &middle]), Some(old.not_after_unix_s()));
         assert_eq!(end_of_chain(&leaf, &[&other, &old, &middle, &new]), Some(middle.not_after_unix_s()));
         assert_eq!(end_of_chain(&leaf, &[&other]), None);
+
+        let (alone, with_middle) = ([leaf.clone()], [leaf, middle.clone(), new.clone()]);
+        assert_eq!(end_of_trust(&alone, &[&old, &middle]), Some(middle.not_after_unix_s()), "peers need no root");
+        assert_eq!(end_of_trust(&with_middle, &[&old]), Some(old.not_after_unix_s()), "a shown root does not help");
+        assert_eq!(end_of_trust(&with_middle, &[&new]), Some(middle.not_after_unix_s()));
+        let first_middle = issue("middle", "root", 2025);
+        assert_eq!(end_of_trust(&with_middle, &[&new, &first_middle]), Some(middle.not_after_unix_s()));
+        assert_eq!(end_of_trust(&with_middle, &[&other]), None);
     }
 }

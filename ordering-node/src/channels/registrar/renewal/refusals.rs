@@ -1,23 +1,54 @@
-//! Why clients and peers refuse the TLS certificate that is in use.
+//! Why clients, peers and nodes refuse a TLS certificate that is in use.
 //!
 //! A renewal holds such a certificate back, but a start takes it. Other nodes do not notice, because they pin its key.
 
+use std::sync::Arc;
 use std::time::SystemTime;
 
 use fabric_channel::{Certificate, ChannelConfig, Consenter};
+use fabric_proto::ChannelId;
+use ordering_frontend::channels::Channel;
 
-use super::Audience;
-use super::vetting::{date_fault, is_valid_for};
+use super::vetting::{date_fault, is_valid_for, time, unix_s};
+use super::{Audience, authorities};
 use crate::channels::registrar::Inner;
 
 impl Inner {
-    pub(super) fn certificate_for_peers(&self) -> Option<Certificate> {
-        Certificate::from_der(self.renewals.shown_to_peers.get()?.1.current().certificate()).ok()
+    /// The certificate, and what follows it in its file.
+    pub(super) fn chain_for_peers(&self) -> Vec<Certificate> {
+        let Some((_, shown)) = self.renewals.shown_to_peers.get() else { return Vec::new() };
+        shown.current().chain().iter().map_while(|der| Certificate::from_der(der).ok()).collect()
+    }
+
+    /// The channels whose peers refuse it because its authority has expired.
+    pub(in crate::channels::registrar) fn expired_authorities(&self) -> Vec<(ChannelId, String)> {
+        let (shown, now) = (self.chain_for_peers(), unix_s(SystemTime::now()));
+        let expired = |channel: &Arc<Channel>| {
+            let end = authorities::refused_from(&channel.config(), &shown).filter(|end| *end < now)?;
+            let why = format!(
+                "the authority of this node's TLS certificate has expired at {}, so peers refuse it: replace that \
+                 (docs/consenters.md#revoke-a-certificate-or-replace-an-authority)",
+                time(end)
+            );
+            Some((channel.id().clone(), why))
+        };
+        self.channels.list().iter().filter(|_| self.hosting.collects()).filter_map(expired).collect()
+    }
+
+    /// For a process that relays to these consenters. Its sessions last, so their next restart would cut it off.
+    pub(in crate::channels::registrar) fn distrust_of_nodes(&self, config: &ChannelConfig) -> Option<String> {
+        let shown = Certificate::from_der(self.hosting.mesh_identity().certificate()).ok()?;
+        let is_members = config.consenters().iter().any(|it| it.client_tls_cert.spki_der() == shown.spki_der());
+        let end = Some(shown.not_after_unix_s()).filter(|end| *end < unix_s(SystemTime::now()) && !is_members)?;
+        Some(format!(
+            "its TLS client certificate has expired at {}, so nodes refuse its next sessions: renew it, and restart",
+            time(end)
+        ))
     }
 
     /// What makes every client refuse it, whatever address and authorities that goes by.
     pub(in crate::channels::registrar) fn distrust_of_clients(&self) -> Option<String> {
-        let shown = self.certificate_for_peers().filter(|_| self.hosting.collects())?;
+        let shown = self.chain_for_peers().into_iter().next().filter(|_| self.hosting.collects())?;
         let (fault, remedy) = match date_fault(&shown, SystemTime::now()) {
             Some(fault) => (fault, "renew it, or correct the clock"),
             None if shown.may_authenticate_servers() => return None,

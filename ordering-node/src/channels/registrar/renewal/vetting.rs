@@ -102,11 +102,11 @@ pub(super) fn date_fault(certificate: &Certificate, now: SystemTime) -> Option<S
     (!(from..=until).contains(&now)).then(|| format!("is valid only from {} until {}", time(from), time(until)))
 }
 
-fn unix_s(time: SystemTime) -> i64 {
+pub(super) fn unix_s(time: SystemTime) -> i64 {
     i64::try_from(time.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs()).unwrap_or(i64::MAX)
 }
 
-const fn time(seconds: i64) -> prost_types::Timestamp {
+pub(super) const fn time(seconds: i64) -> prost_types::Timestamp {
     prost_types::Timestamp { seconds, nanos: 0 }
 }
 

@@ -23,9 +23,11 @@ impl Registrar {
         let rejoining = rejoining.map(|(group, id)| (id, format!("{REJOINING} in the former group {group}: wait")));
         let hosted = inner.hosting.list().into_iter().flat_map(|hosted| inner.omissions_in(&hosted));
         let served = |why: String| inner.channels.list().into_iter().map(move |it| (it.id().clone(), why.clone()));
-        let refused = inner.distrust_of_clients().into_iter().flat_map(served);
+        let refused =
+            inner.expired_authorities().into_iter().chain(inner.distrust_of_clients().into_iter().flat_map(served));
+        let unstarted = inner.hosting.failed_starts().into_iter();
         // The last one of a channel counts, and `/ok-to-stop` goes by that about a former group.
-        hosted.chain(refused).chain(inner.omissions_as_follower()).chain(rejoining).collect()
+        unstarted.chain(hosted).chain(refused).chain(inner.omissions_as_follower()).chain(rejoining).collect()
     }
 }
 
