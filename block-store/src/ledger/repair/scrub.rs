@@ -18,6 +18,8 @@ use crate::ledger::{Ledger, LedgerError, summary};
 pub struct Scrub {
     /// Files are taken in a circle, from this one. The base follows the last segment.
     start: u32,
+    /// The first and the last segment when the round began. If the circle grew, the round would pass over files.
+    ends: Option<(u32, u32)>,
     /// How many of them are done.
     done: u32,
     /// The segment that is being read, the salt that tells it from its replacement, and the offset of its next record.
@@ -28,10 +30,10 @@ impl Scrub {
     /// A round that begins with a file of chance, so that a node which restarts often still reads them all.
     #[must_use]
     pub fn begin() -> Self {
-        let mut start = [0; 2];
+        let mut start = [0; 4];
         // Any number will do.
         let _ = aws_lc_rs::rand::fill(&mut start);
-        Self { start: u16::from_be_bytes(start).into(), done: 0, within: None }
+        Self { start: u32::from_be_bytes(start), ends: None, done: 0, within: None }
     }
 
     /// Reads these ledgers at this pace, for ever. They take turns, so a large one holds up no other.
@@ -76,10 +78,12 @@ impl Ledger {
         let _alone = self.swept.lock().unwrap_or_else(PoisonError::into_inner);
         let state = self.state();
         let (first, (last, _), (disk, _)) = (state.files.first_segment(), state.files.tail(), state.files.place());
-        let count = last - first + 1 + u32::from(state.index.first() > 0);
-        let next = Some(first + (scrub.start + scrub.done) % count).filter(|next| *next <= last);
+        let (lowest, highest) = *scrub.ends.get_or_insert((first, last));
+        let count = highest - lowest + 2;
+        let next = Some(lowest + (scrub.start % count + scrub.done) % count).filter(|next| *next <= highest);
         let segment = scrub.within.map_or(next.unwrap_or(BASE_SEGMENT), |(segment, ..)| segment);
         let len = state.files.len_of(segment);
+        let exists = if segment == BASE_SEGMENT { state.index.first() > 0 } else { segment >= first };
         drop(state);
         if scrub.done >= count {
             return self.survey_one_set_aside();
@@ -101,7 +105,7 @@ impl Ledger {
             scrub.within = Some((segment, head.salt, scanner.offset())).filter(|(.., at)| *at < len);
             Some(())
         };
-        if segment >= first && is_sound().is_none() {
+        if exists && is_sound().is_none() {
             read += self.examine(segment, len)?;
         }
         scrub.done += u32::from(scrub.within.is_none());

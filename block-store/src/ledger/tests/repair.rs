@@ -417,3 +417,22 @@ fn a_ledger_that_a_join_has_begun_has_lost_nothing_of_an_earlier_one() {
         assert_eq!(ledger.damage_report().repairs, repairs);
     }
 }
+
+#[test]
+fn a_round_of_the_scrub_passes_over_no_file_of_a_ledger_that_grows() {
+    let (sound, _) = whole();
+    for number in 1..HEIGHT {
+        let disk = sound.duplicate();
+        let ledger = mending(&disk);
+        let hit = place(&ledger, number);
+        zero(&disk, &segment_name(hit.segment), hit.range());
+        let (mut scrub, mut steps) = (Scrub::begin(), 0);
+        while ledger.scrub(&mut scrub, u64::MAX).unwrap().is_some() {
+            ledger.append(ledger.height(), follow(&ledger, 10)).unwrap();
+            ledger.close_segment().unwrap();
+            steps += 1;
+            assert!(steps < 10 * HEIGHT, "the round has no end");
+        }
+        assert!(ledger.lost().iter().any(|run| run.contains(&number)), "{number}");
+    }
+}
