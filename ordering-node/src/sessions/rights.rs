@@ -19,7 +19,7 @@
 //! count as a consenter.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use block_store::group::link_keys_of;
 use bytes::Bytes;
@@ -65,7 +65,8 @@ pub(crate) struct Reader {
     cached: Mutex<BTreeMap<ChannelId, CachedRight>>,
 }
 
-type CachedRight = (Arc<ChannelConfig>, Result<Right, NoRight>);
+/// Weak, because a configuration keeps all its successors alive, and a session may last for months.
+type CachedRight = (Weak<ChannelConfig>, Result<Right, NoRight>);
 
 #[derive(Debug)]
 enum Who {
@@ -129,12 +130,12 @@ impl Reader {
         let config = channel.newest_config();
         let mut cached = self.cached.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some((by, right)) = cached.get(config.channel_id())
-            && Arc::ptr_eq(by, &config)
+            && by.as_ptr() == Arc::as_ptr(&config)
         {
             return right.clone();
         }
         let right = self.who.right_under(&config);
-        cached.insert(config.channel_id().clone(), (config, right.clone()));
+        cached.insert(config.channel_id().clone(), (Arc::downgrade(&config), right.clone()));
         right
     }
 
@@ -288,5 +289,22 @@ impl SessionHost {
     fn replica_of_key(&self, key: &Spki) -> Option<ReplicaId> {
         let serves_with_it = |replica| self.members.contacts(replica).iter().any(|contact| contact.server_key == *key);
         self.view.replicas().find(|replica| self.members.is_client_key(*replica, key) || serves_with_it(*replica))
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+    use crate::channels::catch_up::tests::world::{World, channel};
+
+    #[tokio::test]
+    async fn a_session_keeps_no_configuration_alive() {
+        let world = World::new();
+        let host = world.host(1, &world.ledger());
+        let (reader, joined) = (Reader::new(&host, &Caller::Embedded).unwrap(), host.channels.get(&channel()).unwrap());
+        let holders = Arc::strong_count(&joined.newest_config());
+        assert!(reader.right(&joined).is_ok());
+        assert_eq!(Arc::strong_count(&joined.newest_config()), holders);
     }
 }
