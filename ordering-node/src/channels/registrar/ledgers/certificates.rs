@@ -54,6 +54,10 @@ impl Inner {
         source: &Source,
     ) -> anyhow::Result<()> {
         let (next, last) = (ledger.certified_height(), ledger.height().saturating_sub(1));
+        // They may have come meanwhile, and the source would log a bad request.
+        if next > last {
+            return Ok(());
+        }
         let seek = Seek::range(next, last).with_content(Content::HeadersWithSignatures);
         let (mut blocks, mut verifier) = (source.open(seek, TURN).await?, None);
         for number in next..=last {
