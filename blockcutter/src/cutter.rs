@@ -20,7 +20,7 @@ pub struct Cutter<T> {
     batch_size: BatchSize,
 }
 
-/// The data of the blocks that one event completed, in order: at most two blocks, none empty.
+/// The data of the blocks that one event completed, in order. None is empty, and a cutter gives at most two.
 pub type Cuts<T> = Vec<Vec<T>>;
 
 /// An input of the cutter.

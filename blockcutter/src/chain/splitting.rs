@@ -1,7 +1,7 @@
 //! Splits a cut that is too large to be stored or sent as one block. Fabric has no such rule.
 //!
 //! Every new group begins at level 1, so the rule must help there too. Below level 5 it touches only cuts that earlier
-//! releases could not store, and so changes no chain that exists.
+//! releases could not store, and so changes no chain in their ledgers. docs/upgrading.md has the caution for mixed groups.
 
 use bytes::Bytes;
 

@@ -125,8 +125,9 @@ pub(super) fn of_config(roll: &Roll<'_>) -> Vec<String> {
     [locked_out, of_signers(roll), typos::find(roll.config), others].concat()
 }
 
+/// That size does not count the framing of envelopes, nor the signatures.
 fn huge_blocks(config: &ChannelConfig) -> Option<String> {
-    (config.batch_size().preferred_max_bytes >= 100 << 20).then(|| {
+    (config.batch_size().preferred_max_bytes > 99 << 20).then(|| {
         "PreferredMaxBytes allows blocks that peers cannot get. Level 5 splits them, but not while a consenter is \
          away after a move: set it to 95 MB or less"
             .to_owned()

@@ -314,8 +314,8 @@ fn a_revocation_list_that_invalidates_a_whole_organisation_is_refused_and_one_in
 #[test]
 fn a_preferred_size_that_no_message_holds_gets_a_warning() {
     let model = Model::new(Kind::Bft);
-    for (mib, warnings) in [(99, 0), (100, 1)] {
-        let bytes = Some(mib << 20);
+    for (kib, warnings) in [(99 << 10, 0), ((100 << 10) - 100, 1)] {
+        let bytes = Some(kib << 10);
         let edit = BatchEdit { absolute_max_bytes: bytes, preferred_max_bytes: bytes, ..BatchEdit::default() };
         let next = model.edited(|tree| edit.apply(tree).unwrap());
         assert_eq!(model.judge(&next, &model.all_signers()).unwrap().len(), warnings);
