@@ -58,6 +58,10 @@ impl<S: Service> Executor<S> {
         self.head.replies.calls()
     }
 
+    pub(crate) const fn micros(&self) -> u64 {
+        self.head.clock.micros()
+    }
+
     pub(crate) fn last_call(&self, caller: Caller) -> Option<u64> {
         self.head.replies.last_call(caller)
     }

@@ -104,6 +104,13 @@ impl<S: Service> Server<S> {
         self.readings.get(&member).copied()
     }
 
+    /// How many microseconds that reading is before or after the agreed time.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn clock_offset_of(&self, member: PublicKey) -> Option<u64> {
+        Some(self.reading_of(member)?.abs_diff(self.executor.micros()))
+    }
+
     /// See [`Service::storage`].
     #[doc(hidden)]
     pub fn storage(&mut self) -> Option<&mut dyn Storage> {

@@ -99,6 +99,8 @@ pub(super) struct Progress {
     has_changed: Notify,
     /// The latest reading of this member's clock that the service has executed, or 0.
     pub(super) reading: AtomicU64,
+    /// The microseconds between that and the agreed time.
+    pub(super) clock_offset: AtomicU64,
     pub(super) is_filling: AtomicBool,
     stop: CancellationToken,
     /// Why the thread has ended.
@@ -232,6 +234,7 @@ fn run<S: Service>(server: &Locked<S>, jobs: &mpsc::Receiver<Job>, mut around: S
         let Some(server) = locked.as_mut() else { break };
         let has_changed = perform(server, job, &mut around)?;
         progress.reading.store(server.reading_of(me).unwrap_or(0), Ordering::Relaxed);
+        progress.clock_offset.store(server.clock_offset_of(me).unwrap_or(0), Ordering::Relaxed);
         let number = server.membership().number();
         let serving = server.is_serving().then_some(number);
         progress.calls.store(server.calls(), Ordering::Relaxed);

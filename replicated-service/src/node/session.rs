@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::task::Poll;
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, bail, ensure};
 use bytes::Bytes;
 use mod_smart::{Event, Request, Sealed};
 use replica_host::net::framing::{COALESCE_BYTES, FrameReader, HELLO_FRAME_BYTES_MAX};
@@ -132,18 +132,25 @@ impl Session<'_> {
         loop {
             let is_admitted = self.is_admitted();
             // The bound is for idle connections; the pool has its own for a large frame that stalls.
-            silence.as_mut().reset(Instant::now() + SILENCE_MAX * if is_admitted { LARGE_FRAME_SILENCES } else { 1 });
-            let reading = async {
-                if is_admitted {
-                    return self.work.read_frame(&mut reader).await;
+            let deadline = Instant::now() + SILENCE_MAX * if is_admitted { LARGE_FRAME_SILENCES } else { 1 };
+            let (frame, _turn) = {
+                let mut reading = pin!(async {
+                    if is_admitted {
+                        return self.work.read_frame(&mut reader).await;
+                    }
+                    reader.allow(HELLO_FRAME_BYTES_MAX);
+                    Ok((reader.read_frame().await?, None))
+                });
+                loop {
+                    silence.as_mut().reset(Instant::now() + SILENCE_MAX / 2);
+                    tokio::select! {
+                        biased;
+                        read = &mut reading => break read?,
+                        () = &mut silence => ensure!(Instant::now() < deadline, "it has been silent for too long"),
+                    }
+                    // A client's pings wait behind its large request, and it would take this member for silent.
+                    self.connection.queue_status(None, |membership| self.shared.status(membership));
                 }
-                reader.allow(HELLO_FRAME_BYTES_MAX);
-                Ok((reader.read_frame().await?, None))
-            };
-            let (frame, _turn) = tokio::select! {
-                biased;
-                read = reading => read?,
-                () = &mut silence => bail!("it has been silent for too long"),
             };
             let payload = frame.context("it was closed")?.payload;
             self.on_message(payload).await?;

@@ -30,6 +30,7 @@ pub struct NodeStatus {
     pub is_filling: bool,
     /// The time since its last decision, unless it has had none since it started.
     pub since_decision: Option<Duration>,
+    clock_offset: Duration,
     is_too_large: bool,
     has_replica: bool,
     has_failed: bool,
@@ -49,6 +50,7 @@ impl NodeStatus {
             leader: group.as_ref().and_then(|group| group.leader()),
             decisions: replica.map_or(0, |replica| replica.delivered.0),
             lag: read.map(|micros| distance(micros, SystemTime::now())),
+            clock_offset: Duration::from_micros(progress.clock_offset.load(Ordering::Relaxed)),
             is_too_large: group.as_ref().and_then(|group| group.checkpoints()).is_some_and(|it| it.is_outgrown()),
             unconfirmed_checkpoints: group.map_or(0, |group| group.unconfirmed_checkpoints()),
             is_filling: progress.is_filling.load(Ordering::Relaxed),
@@ -80,6 +82,9 @@ impl NodeStatus {
             "its service is more than five seconds behind; wait until it has caught up"
         } else if self.unconfirmed_checkpoints >= UNCONFIRMED_MAX {
             "no quorum has equal snapshots; its log names the members that differ"
+        } else if self.clock_offset > CLOCK_OFFSET_MAX {
+            "its clock is over a minute from the agreed time; correct the clocks, and change the members if one was far \
+             ahead. If all are right, the agreed time stands still until it is reached"
         } else {
             return None;
         })
@@ -114,6 +119,9 @@ impl NodeStatus {
 /// A group decides several times a second even when it is idle.
 const LATE: Duration = Duration::from_secs(5);
 
+/// A clock that is once far ahead counts for that time for good, and `f + 1` such stop every lease of the service.
+const CLOCK_OFFSET_MAX: Duration = Duration::from_secs(60);
+
 /// A reading from the future was taken before the clock was set back, so it shows no more than an old one does.
 fn distance(reading_micros: u64, now: SystemTime) -> Duration {
     let reading = SystemTime::UNIX_EPOCH + Duration::from_micros(reading_micros);
@@ -123,6 +131,27 @@ fn distance(reading_micros: u64, now: SystemTime) -> Duration {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_clock_far_from_the_agreed_time_is_a_trouble() {
+        let with_offset = |seconds| NodeStatus {
+            member: Some(1),
+            membership: 0,
+            is_voting: true,
+            leader: Some(1),
+            decisions: 9,
+            lag: Some(Duration::ZERO),
+            unconfirmed_checkpoints: 0,
+            is_filling: false,
+            since_decision: Some(Duration::ZERO),
+            clock_offset: Duration::from_secs(seconds),
+            is_too_large: false,
+            has_replica: true,
+            has_failed: false,
+        };
+        assert_eq!(with_offset(59).trouble(), None);
+        assert!(with_offset(61).trouble().is_some_and(|trouble| trouble.contains("agreed time")));
+    }
 
     #[test]
     fn a_clock_that_was_set_back_hides_no_lag() {

@@ -13,5 +13,6 @@ mod large_state;
 #[path = "../../examples/map.rs"]
 mod map;
 mod members;
+mod slow_link;
 mod storage;
 mod world;

@@ -279,6 +279,15 @@ fn a_clock_that_was_ahead_hides_no_lag_and_no_other_member_can_feign_one() {
 }
 
 #[test]
+fn a_member_sees_that_two_clocks_which_were_once_ahead_hold_the_time() {
+    let mut member = Member::new();
+    member.deliver(1, &[reading(0, 9_000), reading(1, 5_000), reading(3, 5_000)]);
+    assert_eq!(member.0.clock_offset_of(Key(3).public()), Some(0));
+    member.deliver(2, &[reading(1, 8_000), reading(1, 6_000), reading(3, 6_000)]);
+    assert_eq!(member.0.clock_offset_of(Key(3).public()), Some(2_000));
+}
+
+#[test]
 fn a_member_that_forgoes_its_state_serves_nobody_until_it_has_a_later_one() {
     let (mut member, mut other, mut messages) = (Member::new(), Member::new(), Vec::new());
     let clocks = [reading(0, 1), reading(1, 1), reading(2, 1)];
