@@ -90,6 +90,10 @@ enum Command {
         /// Which replicas run statements. `all` is faster if this proxy does nearly all writes and they are near it.
         #[arg(long, value_enum, default_value_t = Masters::One)]
         masters: Masters,
+        /// How long a transaction may be open. No replica can vacuum what is written meanwhile.
+        #[arg(long, value_name = "SECONDS", default_value_t = Proxy::TRANSACTION_TIMEOUT.as_secs())]
+        #[arg(value_parser = clap::value_parser!(u64).range(1..))]
+        transaction_timeout: u64,
     },
 }
 
@@ -104,8 +108,10 @@ async fn main() -> ExitCode {
         Command::Replica { folder, member, listen, metrics } => replica(&folder, member, listen, metrics).await,
         Command::Key { folder, member } => members::key(&folder, member),
         Command::Members { folder, add, remove } => members::change(&folder, &add, &remove).await,
-        Command::Proxy { folder, port, socket, patience, masters } => {
-            proxy(&folder, port, socket, Duration::from_secs(patience), masters).await
+        Command::Proxy { folder, port, socket, patience, masters, transaction_timeout } => {
+            let (patience, limit) = (Duration::from_secs(patience), Duration::from_secs(transaction_timeout));
+            proxy(&folder, port, socket, async |client| Proxy::start_limited(client, patience, masters, limit).await)
+                .await
         }
     };
     result.map_or_else(
@@ -155,10 +161,15 @@ async fn replica(folder: &Path, member: u32, listen: Option<SocketAddr>, metrics
     result
 }
 
-async fn proxy(folder: &Path, port: u16, sockets: Option<PathBuf>, patience: Duration, masters: Masters) -> Result<()> {
+async fn proxy(
+    folder: &Path,
+    port: u16,
+    sockets: Option<PathBuf>,
+    start: impl AsyncFnOnce(Client) -> Proxy,
+) -> Result<()> {
     let stopped = stop_signal()?;
     let client = Client::connect(LocalGroup::open(folder)?.client()?.timeout(TIMEOUT)).await?;
-    let proxy = Proxy::start(client, patience, masters).await;
+    let proxy = start(client).await;
     let Some(sockets) = sockets else {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).await;
         let listener = listener.with_context(|| format!("cannot listen on port {port}; choose another with --port"))?;

@@ -2,6 +2,7 @@
 
 mod connection;
 
+use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt, chown};
 use std::os::unix::net::UnixStream;
@@ -72,7 +73,7 @@ const SETUP: [&str; 6] = [
 
 /// The file that says that a cluster is whole, and has the format of its setup. One of release 23865a62 has none.
 const FORMAT_FILE: &str = "data/steeldb-format";
-const FORMAT: &str = "6\n";
+const FORMAT: &str = "7\n";
 
 /// How the name of a cluster begins that waits until the one that replaces it is filled.
 const REPLACED: &str = "data.replaced-";
@@ -182,7 +183,10 @@ impl Server {
     }
 
     fn launch(folder: PathBuf, cluster: Cluster) -> Result<Self> {
-        let programs = programs().context("PostgreSQL is not installed: put the folder of `postgres` on the PATH")?;
+        let (path, major) =
+            (std::env::var_os("PATH").unwrap_or_default(), fs::read_to_string(folder.join("data/PG_VERSION")));
+        let programs = find_programs(&path, Path::new(DEBIAN_RELEASES), major.ok().as_deref());
+        let programs = programs.context("PostgreSQL is not installed: put the folder of `postgres` on the PATH")?;
         let user = || ["postgres", "nobody"].iter().find_map(|name| User::from_name(name).ok()?);
         let user = geteuid().is_root().then(|| user().context("PostgreSQL refuses root: add a user `postgres`"));
         let user = user.transpose()?;
@@ -218,6 +222,13 @@ impl Server {
             "{} has another format; run the release that has made it",
             data.display()
         );
+        let entries = fs::read_dir(folder)?.flatten();
+        for left in entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(REPLACED)) {
+            tracing::warn!(
+                "{} has tables that an earlier start set aside: delete it once all replicas are healthy",
+                left.path().display()
+            );
+        }
         if format.is_none() || cluster == Cluster::Replaced {
             let aside = (1..).map(|number| folder.join(format!("{REPLACED}{number}"))).find(|path| !path.exists());
             if let Some(aside) = aside.filter(|_| format.is_some()) {
@@ -319,9 +330,33 @@ pub fn process_state(process: u32) -> Option<char> {
 
 /// The folder of PostgreSQL's programs: that of `postgres` on the PATH, or else the newest where Debian keeps them.
 pub fn programs() -> Option<PathBuf> {
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    let versions = fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
-    let debian = versions.map(|version| version.path().join("bin")).max();
-    let found = std::env::split_paths(&path).chain(debian).filter_map(|it| it.join("postgres").canonicalize().ok());
+    find_programs(&std::env::var_os("PATH").unwrap_or_default(), Path::new(DEBIAN_RELEASES), None)
+}
+
+/// A cluster keeps its `major` release when an upgrade of the system has put a newer one beside it.
+fn find_programs(path: &OsStr, releases: &Path, major: Option<&str>) -> Option<PathBuf> {
+    let newest = fs::read_dir(releases).into_iter().flatten().flatten().map(|release| release.path()).max();
+    let debian = major.map(|major| releases.join(major.trim())).into_iter().chain(newest).map(|it| it.join("bin"));
+    let found = std::env::split_paths(path).chain(debian).filter_map(|it| it.join("postgres").canonicalize().ok());
     found.filter_map(|postgres| Some(postgres.parent()?.to_owned())).find(|folder| folder.join("initdb").exists())
+}
+
+const DEBIAN_RELEASES: &str = "/usr/lib/postgresql";
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_cluster_keeps_its_release_when_a_newer_one_is_installed() {
+        let releases = tempfile::tempdir().unwrap();
+        let bin = |major: &str| releases.path().canonicalize().unwrap().join(major).join("bin");
+        for major in ["15", "17"] {
+            fs::create_dir_all(bin(major)).unwrap();
+            ["postgres", "initdb"].iter().for_each(|program| fs::write(bin(major).join(program), "").unwrap());
+        }
+        let found = [Some("15\n"), Some("16\n"), None].map(|it| find_programs("/none".as_ref(), releases.path(), it));
+        assert_eq!(found, ["15", "17", "17"].map(|major| Some(bin(major))));
+    }
 }

@@ -36,8 +36,23 @@ impl Proxy {
     /// A proxy for the group of this client, whose timeout must exceed the 60 seconds that a statement may take.
     ///
     /// It replaces a master that is silent for longer than the timeout. It first waits as long for all members to
-    /// serve, so that no master is replaced for starting last.
+    /// serve, so that no master is replaced for starting last. It aborts a transaction after four hours.
     pub async fn start(client: Client, timeout: Duration, masters: Masters) -> Self {
+        Self::start_limited(client, timeout, masters, Self::TRANSACTION_TIMEOUT).await
+    }
+
+    /// Long enough for a large dump, and too short for an ordinary load to fill the disks with dead rows.
+    #[doc(hidden)]
+    pub const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(4 * 3600);
+
+    /// The same with another limit for transactions.
+    #[doc(hidden)]
+    pub async fn start_limited(
+        client: Client,
+        timeout: Duration,
+        masters: Masters,
+        transaction_timeout: Duration,
+    ) -> Self {
         let all_serve = async {
             for member in client.membership().members() {
                 while client.ask(member.id, Bytes::new()).await.is_err() {
@@ -46,7 +61,7 @@ impl Proxy {
             }
         };
         let _ = tokio::time::timeout(timeout, all_serve).await;
-        Self(Arc::new(Group::new(client, timeout, masters)))
+        Self(Arc::new(Group::new(client, timeout, masters, transaction_timeout)))
     }
 
     /// Speaks PostgreSQL's protocol on the stream until the application leaves. It asks for no password.

@@ -25,7 +25,7 @@ pub struct Report {
 const LETTERS: &[u8] = b"VDHPpqWstcdnR";
 
 /// PostgreSQL's source files that write tables, temporary files and the status of transactions, or number those.
-const STORAGE_SOURCES: [&str; 5] = ["md.c", "fd.c", "buffile.c", "slru.c", "varsup.c"];
+const STORAGE_SOURCES: [&str; 6] = ["md.c", "fd.c", "buffile.c", "slru.c", "varsup.c", "multixact.c"];
 
 const FIELD_CHARACTERS_MAX: usize = 4096;
 

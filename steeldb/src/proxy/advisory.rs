@@ -158,7 +158,7 @@ impl AdvisoryLocks {
         }
         self.holder = (!counts.is_empty()).then_some(outcome.transaction);
         match self.holder {
-            Some(holder) => self.order.enter(holder),
+            Some(holder) => self.order.enter(holder, Duration::MAX),
             None => self.order.leave(outcome.transaction, None),
         }
         self.counts = counts;

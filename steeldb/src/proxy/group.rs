@@ -23,6 +23,7 @@ const DRAWING_PAUSE: Duration = Duration::from_secs(60);
 
 pub struct Group {
     pub order: Order,
+    pub transaction_timeout: Duration,
     masters: Masters,
     records: Mutex<Records>,
     drawn_at: Mutex<Option<Instant>>,
@@ -32,9 +33,17 @@ pub struct Group {
 }
 
 impl Group {
-    pub fn new(client: Client, time_limit: Duration, masters: Masters) -> Self {
+    pub fn new(client: Client, time_limit: Duration, masters: Masters, transaction_timeout: Duration) -> Self {
         let (records, drawn_at, claims, cancellations) = Default::default();
-        Self { order: Order::new(client, time_limit), masters, records, drawn_at, claims, cancellations }
+        Self {
+            order: Order::new(client, time_limit),
+            transaction_timeout,
+            masters,
+            records,
+            drawn_at,
+            claims,
+            cancellations,
+        }
     }
 
     pub fn records(&self) -> MutexGuard<'_, Records> {

@@ -10,6 +10,7 @@ const FAILURES_MAX: u32 = 20;
 /// How long a member that has failed gets no transaction. It doubles with each time, to about 17 hours.
 const SHUNNED_MIN: Duration = Duration::from_secs(60);
 const DOUBLINGS_MAX: u32 = 10;
+const FORGIVEN_AFTER: Duration = Duration::from_secs(24 * 3600);
 
 const LATE_PAUSE: Duration = Duration::from_secs(10);
 
@@ -81,9 +82,12 @@ impl Records {
         failures.take_if(|(count, since)| *count >= FAILURES_MAX && now - *since > timeout).is_some()
     }
 
-    /// All transactions that meet one fault count as one offence.
+    /// All transactions that meet one fault count as one offence. Restarts over the years do not add up.
     pub fn shun(&mut self, member: u32, now: Instant) {
         let record = self.members.entry(member).or_default();
+        if record.shunned_until.is_some_and(|until| until + FORGIVEN_AFTER <= now) {
+            record.offences = 0;
+        }
         if record.shunned_until.is_none_or(|until| until <= now) {
             record.shunned_until = Some(now + SHUNNED_MIN * (1 << record.offences));
             record.offences = DOUBLINGS_MAX.min(record.offences + 1);
@@ -107,6 +111,9 @@ mod tests {
             assert_eq!(records.enter(2..=2, 9, until - Duration::from_secs(1)), 9);
             assert_eq!(records.enter(2..=2, 9, until), 2);
         }
+        let later = start + 2 * FORGIVEN_AFTER;
+        records.shun(2, later);
+        assert_eq!(records.enter(2..=2, 9, later + SHUNNED_MIN), 2, "a day without an offence forgives the others");
     }
 
     #[test]

@@ -63,8 +63,8 @@ struct State {
     in_flight: usize,
     /// In the order of their times.
     spares: VecDeque<Begun>,
-    /// The transactions that are in use, and since when.
-    live: BTreeMap<u64, Instant>,
+    /// The transactions that are in use, since when, and for how long they are renewed.
+    live: BTreeMap<u64, (Instant, Duration)>,
     /// Whether the replicas are known to take this release's operations.
     is_understood: bool,
     /// Transactions whose end the replicas have not been told of.
@@ -79,6 +79,20 @@ struct State {
 impl State {
     fn has_use_for_spares(&self) -> bool {
         self.is_busy && self.in_flight < CROWD && self.spoilt_at.is_none_or(|at| at.elapsed() > SPOILT_PAUSE)
+    }
+
+    /// An open transaction keeps every replica from vacuuming, so a forgotten one would fill all disks together.
+    fn abort_overdue(&mut self) -> bool {
+        let before = self.aborted.len();
+        self.live.retain(|transaction, (since, time_max)| {
+            let is_overdue = since.elapsed() > *time_max;
+            if is_overdue {
+                tracing::warn!("a transaction is aborted, since it has been open for over {} s", time_max.as_secs());
+                self.aborted.push(*transaction);
+            }
+            !is_overdue
+        });
+        self.aborted.len() > before
     }
 
     fn abort_spares(&mut self) {
@@ -114,9 +128,9 @@ impl Order {
         Self { client, timeout, state }
     }
 
-    /// Keeps a transaction open, or the advisory locks of a holder, until `leave`.
-    pub fn enter(&self, transaction: u64) {
-        self.update(|state| _ = state.live.entry(transaction).or_insert_with(Instant::now));
+    /// Keeps a transaction open, or the advisory locks of a holder, until `leave` or for so long.
+    pub fn enter(&self, transaction: u64, time_max: Duration) {
+        self.update(|state| _ = state.live.entry(transaction).or_insert_with(|| (Instant::now(), time_max)));
     }
 
     /// The replicas hear of it within the delay, unless it has ended there.
@@ -260,8 +274,13 @@ async fn keep_renewing(client: Client, timeout: Duration, state: Weak<watch::Sen
     loop {
         tokio::time::sleep(RENEWAL_PAUSE).await;
         let Some(state) = state.upgrade() else { return };
-        if state.borrow().live.values().any(|since| since.elapsed() >= RENEWAL_PAUSE) {
-            let _ = Order { client: client.clone(), timeout, state }.send(None).await;
+        let order = Order { client: client.clone(), timeout, state };
+        let is_due = order.update(|state| {
+            let has_aborted = state.abort_overdue();
+            has_aborted || state.live.values().any(|(since, _)| since.elapsed() >= RENEWAL_PAUSE)
+        });
+        if is_due {
+            let _ = order.send(None).await;
         }
     }
 }

@@ -34,6 +34,7 @@ const CANCEL_PAUSE: Duration = Duration::from_millis(100);
 pub struct Transaction {
     group: Arc<Group>,
     begun: Begun,
+    since: Instant,
     cancellation: Arc<Cancellation>,
     session: Session,
     /// The member that runs its statements, and how many of them it has run.
@@ -108,9 +109,11 @@ impl Transaction {
     fn new(group: Arc<Group>, begun: Begun, cancellation: Arc<Cancellation>, session: Session) -> Self {
         let candidates = if group.masters() == Masters::All { group.members() } else { Vec::new() };
         let master = group.records().enter(candidates.into_iter(), begun.master, Instant::now());
-        group.order.enter(begun.transaction);
+        let since = Instant::now();
+        group.order.enter(begun.transaction, group.transaction_timeout);
         Self {
             begun,
+            since,
             cancellation,
             session,
             master,
@@ -135,7 +138,20 @@ impl Transaction {
 
     /// Gives the first piece of the master's answer, which is unconfirmed. After an `Err` the transaction is of no use.
     pub async fn run(&mut self, step: Step) -> Result<Answer, Report> {
+        self.check_age()?;
         Ok(self.answer(step).await?)
+    }
+
+    /// The replicas abort it whatever it is doing, so no failure after that is the master's.
+    fn check_age(&self) -> Result<(), Report> {
+        let time_max = self.group.transaction_timeout;
+        if self.since.elapsed() > time_max {
+            let why = format!("the transaction is aborted, since it has been open for over {} s", time_max.as_secs());
+            return Err(
+                Report::new("25P04", why).with_hint("End it sooner, or raise the proxy's --transaction-timeout.")
+            );
+        }
+        Ok(())
     }
 
     async fn answer(&mut self, mut step: Step) -> Result<Answer, Stop> {
@@ -181,6 +197,7 @@ impl Transaction {
 
     /// The next piece of the last answer.
     pub async fn more(&mut self) -> Result<Answer, Report> {
+        self.check_age()?;
         let reply = self.ask_master(Wish::More, self.script_of(self.done, &[])).await;
         match (reply.status(), reply.answer) {
             (Status::Done, Some(piece)) if piece.has_head() => {
@@ -252,6 +269,7 @@ impl Transaction {
     /// Gets ready to begin again at a master, after this one has given no answer.
     async fn recover(&mut self, status: Status) -> Result<(), Stop> {
         self.done = 0;
+        self.check_age().map_err(Stop::Failed)?;
         // The client has dropped its links, and the master may be none of the members any more.
         if self.group.order.client.membership().number() != self.begun.membership {
             return Err(Stop::Closed("the members of the group have changed"));
@@ -328,6 +346,9 @@ impl Transaction {
     }
 
     async fn count(&mut self, failure: Report) -> Report {
+        if let Err(overdue) = self.check_age() {
+            return overdue;
+        }
         let is_starving = self.group.records().is_starving(self.master, self.group.order.timeout, Instant::now());
         if is_starving && failure.is_conflict() { self.depose("lets no write commit").await } else { failure }
     }

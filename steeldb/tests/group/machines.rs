@@ -1,9 +1,7 @@
 //! Troubles of one replica's machine. The replica says so or stops, and goes on once they are mended.
 
 use std::fs::{self, Permissions};
-use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
-use std::os::unix::process::CommandExt as _;
-use std::process::Command;
+use std::os::unix::fs::PermissionsExt as _;
 
 use nix::sys::signal::{Signal, kill};
 
@@ -61,12 +59,7 @@ fn a_replica_whose_identifiers_have_wrapped_stops_and_gets_new_tables(group: &mu
     for (next, table) in [("4000000000", "late"), ("100000", "wrapped")] {
         group.await_health();
         group.end(4, Signal::SIGTERM);
-        let data = group.postgres(4).join("data");
-        let (owner, mut reset) =
-            (fs::metadata(&data).unwrap(), Command::new(steeldb::programs().unwrap().join("pg_resetwal")));
-        let reset =
-            reset.uid(owner.uid()).gid(owner.gid()).current_dir("/").args(["-o", next]).arg(data).output().unwrap();
-        assert!(reset.status.success(), "{reset:?}");
+        group.on_cluster(4, "pg_resetwal", &["-o", next, "DATA"], "");
         group.start_replica(4);
         group.await_health();
         group.connect().ok(&format!("CREATE TABLE {table} (k int)"));

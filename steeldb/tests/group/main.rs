@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod advisory;
+mod age;
 mod applications;
 mod connections;
 mod contention;

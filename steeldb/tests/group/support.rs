@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
-use std::os::unix::fs::PermissionsExt;
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt};
+use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
@@ -66,17 +67,30 @@ impl Group {
         fs::set_permissions(&group.work, fs::Permissions::from_mode(0o755)).unwrap();
         fill(&group);
         (1..=4).for_each(|member| group.start_replica(member));
-        let sockets = group.work.path().display().to_string();
-        for (proxy, masters) in [(PROXY, "one"), (PROXY_TO_ALL, "all")] {
-            let port = proxy.to_string();
-            group.spawn(
-                proxy,
-                "proxy",
-                &["--socket", &sockets, "--port", &port, "--patience=60", "--masters", masters],
-            );
-        }
-        group.await_that("all listen", || group.processes.keys().all(|it| group.log(*it).contains("is ready")));
+        group.start_proxy(PROXY, "--masters=one");
+        group.start_proxy(PROXY_TO_ALL, "--masters=all");
+        group.await_listeners();
         Some(group)
+    }
+
+    pub fn start_proxy(&mut self, proxy: u32, option: &str) {
+        let (sockets, port) = (self.work.path().display().to_string(), proxy.to_string());
+        self.spawn(proxy, "proxy", &["--socket", &sockets, "--port", &port, "--patience=60", option]);
+    }
+
+    pub fn await_listeners(&self) {
+        self.await_that("all listen", || self.processes.keys().all(|it| self.log(*it).contains("is ready")));
+    }
+
+    /// Runs one of PostgreSQL's programs on the cluster of a member that is stopped. `DATA` stands for its folder.
+    pub fn on_cluster(&self, member: u32, program: &str, arguments: &[&str], input: &str) {
+        let (data, file) = (self.postgres(member).join("data"), self.work.path().join("input"));
+        fs::write(&file, input).unwrap();
+        let (owner, mut command) = (fs::metadata(&data).unwrap(), Command::new(self.programs.join(program)));
+        command.uid(owner.uid()).gid(owner.gid()).current_dir("/").stdin(File::open(file).unwrap());
+        let output =
+            command.args(arguments.iter().map(|it| it.replace("DATA", data.to_str().unwrap()))).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
     }
 
     pub fn folder(&self) -> PathBuf {

@@ -251,25 +251,25 @@ DECLARE
 BEGIN
     IF EXISTS (SELECT FROM pg_type WHERE oid > newest AND typbasetype = ANY (lossy)) OR EXISTS (
         SELECT FROM pg_attribute a JOIN pg_class ON oid = attrelid AND relkind IN ('r', 'p', 'c')
-        WHERE attrelid >= 16384 AND a.xmin::text::int8 >= own AND atttypid = ANY (lossy)
+        WHERE attrelid >= 16384 AND steeldb.is_own(a.xmin, own) AND atttypid = ANY (lossy)
     ) THEN
         PERFORM steeldb.refuse('xml, regclass and the like cannot be stored', 'Store it as text, and cast that in queries.');
     ELSIF EXISTS (
         SELECT FROM pg_attribute a JOIN pg_type t ON t.oid = atttypid JOIN pg_class c ON c.oid = attrelid AND relkind IN ('r', 'p')
-        WHERE attrelid >= 16384 AND a.xmin::text::int8 >= own AND attstorage = 'p' AND typstorage <> 'p'
+        WHERE attrelid >= 16384 AND steeldb.is_own(a.xmin, own) AND attstorage = 'p' AND typstorage <> 'p'
     ) THEN
         PERFORM steeldb.refuse('SET STORAGE PLAIN is not supported, since stored rows may not fit a copy', 'Use MAIN.');
     ELSIF EXISTS (
         -- Stored values keep the compression that they have, and a copy would give them the new one.
         SELECT FROM pg_attribute a JOIN pg_class c ON c.oid = attrelid JOIN pg_am ON pg_am.oid = relam AND amname = 'btree'
-        WHERE attrelid >= 16384 AND a.xmin::text::int8 >= own AND (attstorage = 'e' OR attcompression <> '')
+        WHERE attrelid >= 16384 AND steeldb.is_own(a.xmin, own) AND (attstorage = 'e' OR attcompression <> '')
             AND (SELECT typstorage <> 'e' FROM pg_type WHERE oid = atttypid)
     ) THEN
         PERFORM steeldb.refuse('an indexed column cannot have STORAGE EXTERNAL or a COMPRESSION of its own, since stored '
             'values may not fit the index of a copy', 'Leave that setting out.');
     ELSIF EXISTS (SELECT FROM steeldb.changed_keys(current_setting('steeldb.generated')::jsonb, steeldb.generated_types())) THEN
         PERFORM steeldb.refuse('the type of a generated column cannot be changed', 'Drop the column, and add it again.');
-    ELSIF EXISTS (SELECT FROM pg_range WHERE rngsubdiff::oid >= 16384 AND xmin::text::int8 >= own) THEN
+    ELSIF EXISTS (SELECT FROM pg_range WHERE rngsubdiff::oid >= 16384 AND steeldb.is_own(xmin, own)) THEN
         -- An index calls it whenever it splits a page, which each replica does at other rows.
         PERFORM steeldb.refuse('the subtype_diff of a range cannot be a function of your own', 'Leave it out.');
     ELSIF EXISTS (SELECT FROM steeldb.changed_keys(current_setting('steeldb.fields')::jsonb, steeldb.held_fields())) THEN
@@ -278,7 +278,7 @@ BEGIN
     ELSIF EXISTS (
         SELECT FROM pg_inherits i JOIN pg_attribute parent ON parent.attrelid = inhparent AND parent.attnum > 0
         JOIN pg_attribute child ON (child.attrelid, child.attname) = (inhrelid, parent.attname)
-        WHERE i.xmin::text::int8 >= own AND child.attgenerated <> parent.attgenerated AND NOT parent.attisdropped
+        WHERE steeldb.is_own(i.xmin, own) AND child.attgenerated <> parent.attgenerated AND NOT parent.attisdropped
     ) THEN
         PERFORM steeldb.refuse('a column must be generated in both a table and its parent, or in neither', 'Declare them alike.');
     ELSIF EXISTS (SELECT FROM pg_class WHERE relpersistence <> 'p') THEN
@@ -348,11 +348,11 @@ DECLARE
     own int8 := steeldb.own_transaction();
 BEGIN
     SELECT coalesce(sum(hashtextextended(text, 0)), 0) INTO total FROM (
-        SELECT attmissingval::text FROM pg_attribute WHERE attrelid >= 16384 AND atthasmissing AND xmin::text::int8 >= own
+        SELECT attmissingval::text FROM pg_attribute WHERE attrelid >= 16384 AND atthasmissing AND steeldb.is_own(xmin, own)
         UNION ALL SELECT pg_get_expr(adbin, adrelid) FROM pg_attrdef WHERE oid > newest
         UNION ALL SELECT pg_get_constraintdef(oid) FROM pg_constraint WHERE oid > newest AND contype = 'c'
-        UNION ALL SELECT pg_get_expr(relpartbound, oid) FROM pg_class WHERE relispartition AND xmin::text::int8 >= own
-        UNION ALL SELECT pg_get_ruledef(oid) FROM pg_rewrite WHERE ev_class >= 16384 AND xmin::text::int8 >= own
+        UNION ALL SELECT pg_get_expr(relpartbound, oid) FROM pg_class WHERE relispartition AND steeldb.is_own(xmin, own)
+        UNION ALL SELECT pg_get_ruledef(oid) FROM pg_rewrite WHERE ev_class >= 16384 AND steeldb.is_own(xmin, own)
     ) computed (text);
     FOR relation IN SELECT oid FROM pg_class WHERE oid = ANY (current_setting('steeldb.rewritten')::oid[]) LOOP
         BEGIN
@@ -367,8 +367,24 @@ BEGIN
     RETURN total;
 END $$;
 
--- The rows that this transaction sees with this number or a later one are its own.
-CREATE FUNCTION steeldb.own_transaction() RETURNS int8 SECURITY DEFINER RETURN txid_current() % 4294967296;
+CREATE FUNCTION steeldb.own_transaction() RETURNS int8 SECURITY DEFINER RETURN txid_current();
+
+CREATE FUNCTION steeldb.is_in_progress(transaction int8) RETURNS bool
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog AS $$
+BEGIN
+    RETURN txid_status(transaction) IS NOT DISTINCT FROM 'in progress';
+EXCEPTION WHEN invalid_parameter_value THEN
+    -- No transaction has had that number yet.
+    RETURN false;
+END $$;
+
+-- Has this transaction written a row that it sees? A row shows 32 bits of its writer's number, even when it is frozen.
+-- So an old one can seem later than `own`, and at each replica another. The bound only spares most rows the call.
+CREATE FUNCTION steeldb.is_own(writer xid, own int8) RETURNS bool RETURN CASE
+    WHEN ((writer::text::int8 - own) & 4294967295) < (1 << 28)
+    THEN steeldb.is_in_progress(own + ((writer::text::int8 - own) & 4294967295))
+    ELSE false
+END;
 
 -- Follows a client's change of the schema, and reports it with the settings that its meaning depends on.
 CREATE FUNCTION steeldb.report_statement() RETURNS void LANGUAGE plpgsql AS $$

@@ -58,7 +58,7 @@ BEGIN
     -- Draws are certified by the name of their sequence. So one that this transaction has altered must be as it was.
     IF current_setting('steeldb.names') <> '{}' THEN
         PERFORM FROM steeldb.sequences s JOIN pg_class c ON c.oid = sequence
-        WHERE sequence = relation AND c.xmin::text::int8 >= steeldb.own_transaction() FOR SHARE OF s;
+        WHERE sequence = relation AND steeldb.is_own(c.xmin, steeldb.own_transaction()) FOR SHARE OF s;
     END IF;
     IF hints::text = 'none' THEN
         hint := NULL;

@@ -27,6 +27,7 @@ type Agreed = (Option<Endorsement>, Vec<(u32, Bytes)>);
 impl Transaction {
     /// Gives what outlasts it. It writes only while the advisory locks of this holder last.
     pub async fn commit(mut self, holder: Option<u64>) -> Result<Session, Report> {
+        self.check_age()?;
         if let Some((_, session)) = self.rehearsed.take().filter(|(steps, _)| *steps == self.steps) {
             self.abort_within = Some(LINGER);
             return Ok(session);
