@@ -115,7 +115,7 @@ mod tests {
         let all = Processors::own().unwrap();
         let Ok((one, others)) = all.clone().one_and_others() else {
             assert_eq!(all.count(), 1);
-            return;
+            return skips::excused("confining a process: this machine has one processor");
         };
         assert_eq!((one.count(), others.count()), (1, all.count() - 1));
         {

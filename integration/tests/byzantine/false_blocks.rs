@@ -11,7 +11,7 @@ use replica_host::net::listener::Socket;
 use tokio::io::{ReadHalf, WriteHalf};
 use tokio::sync::watch;
 
-use super::lies::{Lie, Signer, Tip};
+use super::lies::{Lie, NextBlock, Signer};
 
 /// What all sessions of the Byzantine node share.
 #[derive(Clone, Debug)]
@@ -21,7 +21,7 @@ pub struct FalseBlocks {
     pub me: ReplicaId,
     pub genesis: [u8; 32],
     /// The last certified block that an honest node has shown.
-    pub tip: watch::Receiver<Tip>,
+    pub tip: watch::Receiver<NextBlock>,
 }
 
 impl FalseBlocks {

@@ -25,7 +25,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
 use super::false_blocks::FalseBlocks;
-use super::lies::{Last, Lie, Signer, Tip};
+use super::lies::{Last, Lie, NextBlock, Signer};
 
 /// How it behaves on its listener.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -121,7 +121,7 @@ async fn serve(mut accepted: mpsc::Receiver<Accepted>, blocks: FalseBlocks) {
 }
 
 /// Follows the chain as a client of node 1 does.
-fn follow(tasks: &mut JoinSet<()>, network: &Network, genesis: &Block) -> anyhow::Result<watch::Receiver<Tip>> {
+fn follow(tasks: &mut JoinSet<()>, network: &Network, genesis: &Block) -> anyhow::Result<watch::Receiver<NextBlock>> {
     let (sender, receiver) = watch::channel(tip_after(genesis).context("a genesis block has a header")?);
     let (endpoint, user) = (network.endpoint(1)?, network.user().clone());
     tasks.spawn(async move {
@@ -134,7 +134,11 @@ fn follow(tasks: &mut JoinSet<()>, network: &Network, genesis: &Block) -> anyhow
     Ok(receiver)
 }
 
-async fn follow_once(endpoint: &Endpoint, user: &EnvelopeFactory, tip: &watch::Sender<Tip>) -> anyhow::Result<()> {
+async fn follow_once(
+    endpoint: &Endpoint,
+    user: &EnvelopeFactory,
+    tip: &watch::Sender<NextBlock>,
+) -> anyhow::Result<()> {
     let next = tip.borrow().next;
     let mut stream = DeliverClient::open(&endpoint.connect().await?, user, Seek::from(next)).await?;
     while let Some(block) = stream.next().await? {
@@ -143,9 +147,9 @@ async fn follow_once(endpoint: &Endpoint, user: &EnvelopeFactory, tip: &watch::S
     Ok(())
 }
 
-fn tip_after(block: &Block) -> Option<Tip> {
+fn tip_after(block: &Block) -> Option<NextBlock> {
     let header = block.header.as_ref()?;
-    Some(Tip {
+    Some(NextBlock {
         next: header.number + 1,
         previous_hash: header_hash(header.number, &header.previous_hash, &header.data_hash),
         last: Last {

@@ -31,7 +31,7 @@ pub enum Lie {
 
 /// What is known of the chain before anybody can know the next block.
 #[derive(Clone, Copy, Debug)]
-pub struct Tip {
+pub struct NextBlock {
     pub next: u64,
     pub previous_hash: [u8; 32],
     pub last: Last,
@@ -53,7 +53,7 @@ pub struct Signer {
 
 impl Lie {
     /// The frames for the block after this tip.
-    pub fn tell(self, signer: &Signer, tip: Tip) -> Vec<Bytes> {
+    pub fn tell(self, signer: &Signer, tip: NextBlock) -> Vec<Bytes> {
         match self {
             Self::Signature => {
                 let signature = match tip.next % 4 {
@@ -65,19 +65,19 @@ impl Lie {
                 vec![signer.push(tip, signature)]
             }
             Self::Header if tip.next.is_multiple_of(2) => {
-                let detached = Tip { previous_hash: [7; 32], ..tip };
+                let detached = NextBlock { previous_hash: [7; 32], ..tip };
                 vec![signer.push(detached, signer.sign(4, detached, &FALSE_DATA_HASH))]
             }
             Self::Header => vec![signer.push(tip, signer.sign(4, tip, &FALSE_DATA_HASH))],
             Self::Garbage => {
-                let far = Tip { next: tip.next + 1_000_000, ..tip };
+                let far = NextBlock { next: tip.next + 1_000_000, ..tip };
                 let garbage = encode_frame(FIRST_NOTICE - 1, &[b"garbage"]);
                 vec![signer.push(far, signer.sign(4, far, &FALSE_DATA_HASH)), garbage]
             }
             Self::Nothing => Vec::new(),
             Self::Body => {
                 let Last { previous_hash, data_hash } = tip.last;
-                let at = Tip { next: tip.next - 1, previous_hash, ..tip };
+                let at = NextBlock { next: tip.next - 1, previous_hash, ..tip };
                 let body = BlockData { data: vec![Bytes::from_static(b"never ordered")] };
                 let signature = signer.sign(4, at, &data_hash);
                 vec![signer.frame(at, data_hash, signature, Some(body.encode_to_vec().into()))]
@@ -88,18 +88,18 @@ impl Lie {
 
 impl Signer {
     /// An encoded `MetadataSignature` under our key: as this consenter, over this header.
-    fn sign(&self, consenter: u32, tip: Tip, data_hash: &[u8; 32]) -> Bytes {
+    fn sign(&self, consenter: u32, tip: NextBlock, data_hash: &[u8; 32]) -> Bytes {
         let header = SignerHeader::from_identifier(consenter, Bytes::from_static(&[5; 24]));
         let der = header_der(tip.next, &tip.previous_hash, data_hash);
         let signature = self.identity.sign(&signature_preimage(&value(), &header, &der));
         header.into_signature(signature.into()).encode_to_vec().into()
     }
 
-    fn push(&self, tip: Tip, signature: Bytes) -> Bytes {
+    fn push(&self, tip: NextBlock, signature: Bytes) -> Bytes {
         self.frame(tip, FALSE_DATA_HASH, signature, None)
     }
 
-    fn frame(&self, tip: Tip, data_hash: [u8; 32], signature: Bytes, body: Option<Bytes>) -> Bytes {
+    fn frame(&self, tip: NextBlock, data_hash: [u8; 32], signature: Bytes, body: Option<Bytes>) -> Bytes {
         let push = Push {
             channel: self.channel.clone(),
             number: tip.next,

@@ -367,6 +367,10 @@ mod tests {
         Batch { records: vec![vote(number + 1), vote(number + 1)], then: number }
     }
 
+    async fn next(durable: &mut mpsc::Receiver<u64>) -> Option<u64> {
+        tokio::time::timeout(Duration::from_secs(120), durable.recv()).await.expect("the thread goes on")
+    }
+
     fn journalled(disk: &MemDisk) -> Vec<Record> {
         let group = GroupId([1; 32]);
         let options = JournalOptions::default();
@@ -389,10 +393,10 @@ mod tests {
         assert!(durable.try_recv().is_err(), "nothing is passed on before the sync");
         disk.is_shut.store(false, Ordering::SeqCst);
         for number in 0..=500 {
-            assert_eq!(durable.recv().await, Some(number));
+            assert_eq!(next(&mut durable).await, Some(number));
         }
         drop(batches);
-        assert_eq!(durable.recv().await, None);
+        assert_eq!(next(&mut durable).await, None);
         thread.stopped().await.unwrap();
         let figures = metrics.read();
         assert!(figures.syncs <= 3, "the first commit may have taken a part, the rest is one: {figures:?}");
@@ -448,10 +452,10 @@ mod tests {
     async fn a_body_is_made_durable_though_no_vote_follows() {
         let (thread, batches, mut durable) = start(journal(MemDisk::default(), Durability::Full), 16);
         batches.send(body(4)).await.unwrap();
-        assert_eq!(durable.recv().await, Some(4), "alone it is made durable too");
+        assert_eq!(next(&mut durable).await, Some(4), "alone it is made durable too");
         batches.send(body(5)).await.unwrap();
         drop(batches);
-        assert_eq!(durable.recv().await, Some(5), "and when nothing can come any more");
+        assert_eq!(next(&mut durable).await, Some(5), "and when nothing can come any more");
         thread.stopped().await.unwrap();
     }
 
@@ -460,11 +464,11 @@ mod tests {
         let disk = MemDisk::default();
         let (thread, batches, mut durable) = start(journal(disk.clone(), Durability::Full), 8);
         batches.send(batch(1)).await.unwrap();
-        assert_eq!(durable.recv().await, Some(1));
+        assert_eq!(next(&mut durable).await, Some(1));
         // The write succeeds, the sync fails.
         disk.fail_after(1, io::ErrorKind::StorageFull);
         batches.send(batch(2)).await.unwrap();
-        assert_eq!(durable.recv().await, None, "a batch was passed on that is not durable");
+        assert_eq!(next(&mut durable).await, None, "a batch was passed on that is not durable");
         assert!(batches.send(batch(3)).await.is_err(), "a batch was taken after the fault");
         let fault = thread.stopped().await.unwrap_err();
         let text = fault.to_string();
@@ -485,9 +489,9 @@ mod tests {
         }
         drop(batches);
         for number in 0..50 {
-            assert_eq!(durable.recv().await, Some(number));
+            assert_eq!(next(&mut durable).await, Some(number));
         }
-        assert_eq!(durable.recv().await, None);
+        assert_eq!(next(&mut durable).await, None);
         thread.stopped().await.unwrap();
         disk.crash();
         assert_eq!(journalled(&disk).len(), 100);
@@ -508,7 +512,7 @@ mod tests {
         // A commit also takes the batches that arrive while it is gathered.
         let most = 4 + 4 + COMMIT_BATCHES_MAX as u64;
         assert!(sent <= most, "more than both queues and a commit were taken: {sent}");
-        assert_eq!(durable.recv().await, Some(0));
+        assert_eq!(next(&mut durable).await, Some(0));
         drop(durable);
         thread.stopped().await.unwrap();
         assert!(batches.send(batch(99)).await.is_err());

@@ -72,11 +72,16 @@ async fn a_frame_of_any_size_is_read() {
     assert!(client.read_frame(&mut reader).await.unwrap().0.is_none());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn many_certificates_have_few_large_frames_in_memory_and_members_do_not_wait_for_them() {
     let pool = WorkPool::start("test", 1, 4).unwrap();
     let frame = encode_frame(9, &[&vec![1; SMALL_BYTES_MAX]]);
-    let read = async |client: ClientWork| client.read_frame(&mut FrameReader::new(&frame[..], 100)).await.unwrap();
+    let read = async |client: ClientWork| {
+        timeout(Duration::from_secs(60), client.read_frame(&mut FrameReader::new(&frame[..], 100)))
+            .await
+            .unwrap()
+            .unwrap()
+    };
     let mut held = Vec::new();
     for number in 0..client::COMMON_LARGE_FRAMES_MAX {
         held.push(read(pool.client(key(number as u8))).await);
@@ -87,7 +92,7 @@ async fn many_certificates_have_few_large_frames_in_memory_and_members_do_not_wa
     assert!(read(pool.client(key(100))).await.0.is_some());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_large_frame_that_stands_still_is_given_up() {
     let frame = encode_frame(9, &[&vec![1; SMALL_BYTES_MAX]]);
     let (mut near, far) = tokio::io::duplex(frame.len());

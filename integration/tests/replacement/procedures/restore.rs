@@ -109,6 +109,7 @@ async fn a_config_block_leads_a_backup_to_consenters_that_it_does_not_know() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: image"]
 async fn root_leaves_files_that_belong_to_the_owner_of_the_data_folder() {
     if !nix::unistd::geteuid().is_root() {
         return say_skipped("a restore as root: this test is not run by root");

@@ -410,10 +410,13 @@ async fn a_crash_in_the_middle_resumes_where_it_was() {
     node.reaches(700).await;
     drop((node, ledger, count));
     // The tasks let go of the ledger when they notice.
+    let deadline = std::time::Instant::now() + Duration::from_secs(120);
     let reopened = loop {
         match Ledger::open(&world.folder_of(1)) {
             Ok(ledger) => break Arc::new(ledger),
-            Err(LedgerError::InUse { .. }) => tokio::time::sleep(Duration::from_millis(10)).await,
+            Err(LedgerError::InUse { .. }) if std::time::Instant::now() < deadline => {
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
             Err(error) => panic!("{error}"),
         }
     };
