@@ -18,7 +18,7 @@ use crate::limits::{BODY_AFTER_MAX, BODY_AFTER_MIN, SILENT_SOURCE_SKIPPED};
 #[derive(Debug)]
 pub struct Silence {
     skipped_until: Vec<Option<Instant>>,
-    /// How long blocks have waited in each node's turns, leaning towards the long waits. Not all nodes take turns.
+    /// How long the bodies of each node's turns were waited for, leaning towards the long waits. Not all nodes take turns.
     waits: Vec<Option<Duration>>,
     /// For the first node of a search.
     timeout: Duration,
@@ -61,9 +61,14 @@ pub struct BodySearch {
     is_awaited: bool,
     deadline: Instant,
     timeout: Duration,
-    /// The node whose turn it is, unless it is skipped. The whole wait is its own, whoever ends it.
-    source: Option<ReplicaId>,
+    /// The node that sends the body unasked.
+    source: ReplicaId,
+    /// Whether its push may still be on the way. Not if it is skipped, or has pushed the block without a body.
+    is_source_due: bool,
     began: Instant,
+    /// Until when a full link holds up further requests. A node may also be busy with other channels, and have dropped
+    /// ours.
+    held_until: Instant,
     asked: Voters,
 }
 
@@ -72,8 +77,18 @@ pub struct BodySearch {
 pub fn search(source: ReplicaId, silence: &Silence, now: Instant) -> BodySearch {
     let (is_awaited, timeout) = (!silence.is_skipped(source, now), silence.timeout);
     let deadline = if is_awaited { now + timeout } else { now };
-    let (turn, source) = (source, is_awaited.then_some(source));
-    BodySearch { turn, is_awaited, deadline, timeout, source, began: now, asked: Voters::NONE }
+    let held_until = now + TIMEOUT_MAX.min(timeout * HELD_TIMEOUTS_MAX);
+    BodySearch {
+        turn: source,
+        is_awaited,
+        deadline,
+        timeout,
+        source,
+        is_source_due: is_awaited,
+        began: now,
+        held_until,
+        asked: Voters::NONE,
+    }
 }
 
 impl BodySearch {
@@ -106,25 +121,40 @@ impl BodySearch {
         late
     }
 
-    /// The body has come from this node. If that stayed skipped, its next ones would travel twice.
+    /// The body has come from this node. Returns the source if it was busy at its deadline, and has sent none after all.
     #[doc(hidden)]
-    pub fn end(&self, from: ReplicaId, silence: &mut Silence, now: Instant) {
-        silence.skipped_until[from.index()] = None;
-        if let Some(source) = self.source {
-            silence.note_wait(source, now.saturating_duration_since(self.began));
+    pub fn end(&self, from: ReplicaId, silence: &mut Silence, now: Instant) -> Option<ReplicaId> {
+        // Only a body that came unasked tells of the link. Any other wait includes a timeout, which would feed on itself.
+        if from == self.source && !self.asked.contains(from) {
+            // One that was here already may lie between two that were dropped.
+            silence.skipped_until[from.index()].take_if(|_| now > self.began);
+            silence.note_wait(from, now.saturating_duration_since(self.began));
         }
+        let is_late = from != self.source && self.is_source_due && !silence.is_skipped(self.source, now);
+        if is_late {
+            silence.skip(self.source, now);
+        }
+        is_late.then_some(self.source)
     }
 
-    /// At a deadline, takes the nodes from which much has come since the last one, and those whose push of the block is
-    /// here. A node that may be sending the body is not late. If a correct one is among them, the link is full, and a
+    /// Takes the nodes whose push of the block is here, and at a deadline those from which much has come since the last.
+    /// A node that may be sending the body is not late yet. If a correct one is among them, the link is full, and a
     /// further copy would only make the next bodies late too.
     #[doc(hidden)]
-    pub fn on_traffic(&mut self, view: &View, busy: Voters, pushed: Voters, now: Instant) {
-        let owes =
-            |node: &ReplicaId| self.asked.contains(*node) || self.source == Some(*node) && !pushed.contains(*node);
-        let sending: Voters = busy.iter().filter(owes).collect();
+    pub fn on_traffic(&mut self, view: &View, pushed: Voters, now: Instant, busy: impl FnOnce() -> Voters) {
+        if self.is_source_due && pushed.contains(self.source) {
+            self.is_source_due = false;
+            if self.asked == Voters::NONE {
+                self.deadline = self.deadline.min(self.began + BODY_AFTER_MIN);
+            }
+        }
+        if now < self.deadline {
+            return;
+        }
+        let owes = |node: &ReplicaId| self.asked.contains(*node) || self.is_source_due && *node == self.source;
+        let sending: Voters = busy().iter().filter(owes).collect();
         self.is_awaited &= !sending.contains(self.turn);
-        if view.is_any_correct(sending) && now < self.began + TIMEOUT_MAX {
+        if self.asked != Voters::NONE && view.is_any_correct(sending) && now < self.held_until {
             self.deadline = now + BODY_AFTER_MIN;
         }
     }
@@ -137,6 +167,7 @@ impl BodySearch {
 
     /// Stops waiting for a node that sent a wrong body, or has no session.
     pub fn on_wrong(&mut self, replica: ReplicaId, now: Instant) {
+        self.is_source_due &= replica != self.source;
         if replica == self.turn {
             self.is_awaited = false;
             self.deadline = now;
@@ -171,6 +202,8 @@ impl BodySearch {
 
 /// Every link must carry the largest block within a minute (docs/wide-area.md).
 const TIMEOUT_MAX: Duration = Duration::from_secs(60);
+
+const HELD_TIMEOUTS_MAX: u32 = 16;
 
 #[cfg(test)]
 #[allow(clippy::disallowed_methods, clippy::unwrap_used)]
@@ -224,24 +257,51 @@ mod tests {
         }
     }
 
-    #[test]
-    fn a_busy_node_holds_up_no_request_unless_a_correct_one_owes_the_body_too() {
-        let (view, all) = (View::flat(GroupId([0; 32]), 4).unwrap(), voters(&[0, 1, 2, 3]));
-        // The source has pushed the block without its body, or has not yet.
-        for (pushed, requests) in [(all, 2), (voters(&[1, 2, 3]), 1)] {
-            let (began, mut silence, mut asked) = (Instant::now(), Silence::new(4), 0);
-            let mut search = search(ReplicaId(0), &silence, began);
-            while search.deadline() < began + 2 * TIMEOUT_MAX {
-                assert!(asked <= requests || search.deadline() > began + TIMEOUT_MAX);
-                let now = search.deadline();
-                search.on_traffic(&view, all, pushed, now);
-                search.go_on(voters(&[1, 2, 3]), &mut silence, now, |_| {
-                    asked += 1;
-                    true
-                });
-                assert!(asked >= requests || now < began + Duration::from_secs(1));
+    /// While all nodes are busy and these have pushed, searches until so many are asked, and takes the body from the last.
+    /// Gives the time that this took, and who was late.
+    fn ask_busy_nodes(
+        (silence, now): (&mut Silence, &mut Instant),
+        source: u16,
+        pushed: Voters,
+        requests: usize,
+    ) -> (Duration, Vec<ReplicaId>) {
+        let (view, began) = (View::flat(GroupId([0; 32]), 4).unwrap(), *now);
+        let (mut search, mut asked, mut late) = (search(ReplicaId(source), silence, began), Vec::new(), Vec::new());
+        loop {
+            search.on_traffic(&view, pushed, *now, || voters(&[0, 1, 2, 3]));
+            late.extend(search.go_on(pushed, silence, *now, |node| {
+                asked.push(node);
+                true
+            }));
+            if asked.len() == requests {
+                late.extend(search.end(asked[requests - 1], silence, *now));
+                return (*now - began, late);
             }
-            assert!(asked > requests, "not for ever");
+            *now = search.deadline();
+        }
+    }
+
+    /// A frontend that catches up drops the bodies that it has no room for.
+    #[test]
+    fn bodies_that_were_dropped_cost_one_short_pause_for_each_node() {
+        let (mut silence, mut now) = (Silence::new(4), Instant::now());
+        (0..4).for_each(|node| wait(&mut silence, node, Duration::from_secs(1)));
+        let dropped_and_kept = |number: u16| {
+            let (pause, _) = ask_busy_nodes((&mut silence, &mut now), number % 4, voters(&[0, 1, 2, 3]), 1);
+            wait(&mut silence, number % 4, Duration::ZERO);
+            pause
+        };
+        assert_eq!((0..40).map(dropped_and_kept).sum::<Duration>(), 4 * BODY_AFTER_MIN);
+        assert!(silence.timeout < Duration::from_secs(1));
+    }
+
+    #[test]
+    fn a_node_that_is_busy_with_other_channels_is_waited_for_once() {
+        for (requests, pause) in [(1, BODY_AFTER_MIN), (2, BODY_AFTER_MIN * HELD_TIMEOUTS_MAX)] {
+            let (mut silence, mut now, others) = (Silence::new(4), Instant::now(), voters(&[1, 2, 3]));
+            assert_eq!(ask_busy_nodes((&mut silence, &mut now), 0, others, requests), (pause, vec![ReplicaId(0)]));
+            let next_turn = ask_busy_nodes((&mut silence, &mut now), 0, others, requests);
+            assert_eq!(next_turn, (BODY_AFTER_MIN * (requests as u32 - 1), vec![]));
         }
     }
 

@@ -245,8 +245,10 @@ impl Collector {
                 Err(error) => return Err(error),
                 Ok(()) => {
                     self.usual_body_bytes = (self.usual_body_bytes * 7 / 8).max(bytes);
-                    if let Phase::Certified(_, Some(search)) = &self.phase {
-                        search.end(replica, &mut self.silence, now);
+                    if let Phase::Certified(_, Some(search)) = &self.phase
+                        && let Some(late) = search.end(replica, &mut self.silence, now)
+                    {
+                        report(&self.inbox, self.number, late, Misbehaviour::SilentBody, "it was its turn");
                     }
                     return Ok(true);
                 }
@@ -299,9 +301,7 @@ impl Collector {
         let Phase::Certified(_, Some(seeking)) = &mut self.phase else { return };
         let (inbox, stats) = (&self.inbox, &self.stats);
         inbox.nodes().iter().filter(|node| !node.is_connected()).for_each(|node| seeking.on_wrong(node.replica, now));
-        if now >= seeking.deadline() {
-            seeking.on_traffic(self.group.view(), busy_nodes(inbox, &mut self.received_bytes), pushed, now);
-        }
+        seeking.on_traffic(self.group.view(), pushed, now, || busy_nodes(inbox, &mut self.received_bytes));
         let fetch = |source| {
             let is_asked = inbox.fetch(source);
             stats.bodies_fetched.fetch_add(u64::from(is_asked), Ordering::Relaxed);

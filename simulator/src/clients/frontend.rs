@@ -164,6 +164,8 @@ impl Frontend {
         self.send(effects);
         if let Some((certified, body)) = &mut self.certified {
             let number = self.blocks.next();
+            let pushed = self.blocks.of_next().map(|(replica, _)| replica).collect();
+            body.on_traffic(&self.view, pushed, time, Default::default);
             body.go_on(certified.voters, &mut self.silence, time, |source| {
                 self.blocks.on_asked(source);
                 effects.push(Effect::Send(source, Frame::FetchBody(number)));
