@@ -143,7 +143,7 @@ async fn a_frontend_says_that_nodes_refuse_its_expired_certificate() {
     reconfigure(&mut frontend, |text| format!("{text}[operations]\nlisten_address = '127.0.0.1:{operations}'\n"));
     let says_so = async || {
         let Some(page) = try_get(operations, "/status.json").await else { return Ok(false) };
-        Ok(page.json()["omissions"][CHANNEL].as_str().is_some_and(|it| it.contains("nodes refuse its next sessions")))
+        Ok(page.json()["sections"]["omissions"][CHANNEL].to_string().contains("nodes refuse its next sessions"))
     };
     wait_until("it says so", says_so).await.unwrap();
 }
