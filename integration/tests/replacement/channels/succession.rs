@@ -118,6 +118,10 @@ async fn a_removed_consenter_that_deleted_the_channel_too_early_joins_again_and_
     let mut orderers = Orderers::prepare_with_spare_keys(5).await;
     orderers.genesis = orderers.bft_genesis(&[1, 2, 3, 4, 5]);
     orderers.start_and_join(&[1, 2, 3, 4, 5]).await;
+    // A member that is late for the founding is admitted only by four others.
+    for id in 1..=5 {
+        orderers.wait_until_ready(id).await;
+    }
     orderers.kill(3);
     let mut sent = orderers.order(1, 10).await;
     let removal = orderers.update(&orderers.genesis, &["consenter", "remove", "--id", "5"]);
