@@ -119,7 +119,7 @@ impl NodeStatus {
 /// A group decides several times a second even when it is idle.
 const LATE: Duration = Duration::from_secs(5);
 
-/// A clock that is once far ahead counts for that time for good, and `f + 1` such stop every lease of the service.
+/// A reading that was far ahead counts until the members change, and `f + 1` such stop the agreed time.
 const CLOCK_OFFSET_MAX: Duration = Duration::from_secs(60);
 
 /// A reading from the future was taken before the clock was set back, so it shows no more than an old one does.

@@ -140,7 +140,7 @@ pub(super) struct Joining {
     pub(super) channels: Vec<(ChannelId, Arc<JoinedChannel>)>,
     /// Channels that it ordered before they moved. Late members still read their blocks.
     pub(super) former: Vec<(ChannelId, Arc<JoinedChannel>)>,
-    /// Those channels, and the ones among its former that this node only follows.
+    /// The channels that have left it, also those that this node only follows now.
     pub(super) left_by: BTreeSet<ChannelId>,
     /// Whether envelopes wait for it.
     pub(super) arrival: Arrival,
