@@ -26,6 +26,10 @@ pub trait Application: Send + 'static {
     #[doc(hidden)]
     const WATCHES_ACCEPTS: bool = true;
 
+    /// Whether it can restart from a checkpoint of any age. One with storage of its own may not.
+    #[doc(hidden)]
+    const RESTARTS_FROM_ANY_CHECKPOINT: bool = false;
+
     /// Executes the next decision.
     fn deliver(&mut self, decision: Decision) -> impl Future<Output = Result<(), Self::Fault>> + Send;
 

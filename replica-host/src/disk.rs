@@ -11,6 +11,8 @@ pub mod flipped_bit;
 mod format;
 mod mem;
 mod overlay;
+#[doc(hidden)]
+pub mod presence;
 
 use std::fmt;
 use std::io;
@@ -173,8 +175,9 @@ pub struct DiskError {
 
 impl DiskError {
     /// For an error in reading what was stored: is the file short or gone, or does the disk fail to read it?
+    #[doc(hidden)]
     #[must_use]
-    pub(crate) fn is_loss(&self) -> bool {
+    pub fn is_loss(&self) -> bool {
         const EIO: i32 = 5;
         matches!(self.source.kind(), io::ErrorKind::UnexpectedEof | io::ErrorKind::NotFound)
             || self.source.raw_os_error() == Some(EIO)

@@ -77,7 +77,7 @@ pub enum StartError<E> {
     /// A flipped bit in the journal of a group of one cannot be set back.
     #[error(transparent)]
     Correction(DiskError),
-    /// The note that this replica has lost votes cannot be removed.
+    /// The note that this replica has lost votes cannot be looked for or removed.
     #[error(transparent)]
     LostVotesMarker(io::Error),
     /// The thread that writes the journal cannot be started.

@@ -241,8 +241,11 @@ async fn launch<A: Application, E: From<A::Fault>>(
         damage: Arc::clone(&damage),
         make,
     };
-    let Restored { replica, application, journal, checkpoints, resends, pending_checkpoint, votes } =
+    let Restored { mut replica, application, journal, checkpoints, resends, pending_checkpoint, votes } =
         recovery.run().await?;
+    if A::RESTARTS_FROM_ANY_CHECKPOINT {
+        replica.enable_checkpoint_backoff();
+    }
 
     let (decisions, truncator) = (journal.reader(), journal.truncator());
     let (released, durable) = mpsc::channel(BATCHES_MAX);
@@ -314,7 +317,8 @@ async fn launch<A: Application, E: From<A::Fault>>(
     let outbox = Outbox { send_early, batches, deferred, orphans: orphan_sender, no_ops, vote_guard };
     let metrics = Arc::clone(&handle.protocol);
     let distances = Distances::of(&mesh, &view, may_enlarge);
-    let ordering = task::run(replica, (clock, distances), Inbox { outside, own }, outbox, status_sender, metrics);
+    let ordering =
+        task::run((view.group(), replica), (clock, distances), Inbox { outside, own }, outbox, status_sender, metrics);
     faults.spawn_vital("ordering", mesh.until_closed(Stage::Order.follow(ordering)));
 
     let inbound = Inbound {

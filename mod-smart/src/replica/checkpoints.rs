@@ -43,6 +43,8 @@ pub(crate) struct Checkpoints {
     cut_at: InstanceId,
     /// Decisions up to here are no longer in the log.
     log_start: InstanceId,
+    /// See [`Replica::enable_checkpoint_backoff`].
+    backs_off: bool,
 }
 
 impl Checkpoints {
@@ -59,6 +61,16 @@ impl Checkpoints {
     /// The base checkpoint, which serves state transfers.
     pub(crate) fn to_give(&self) -> Option<(&StableCheckpoint, &Manifest)> {
         self.base.as_ref().map(|(stable, manifest)| (stable, manifest))
+    }
+
+    /// A host that needs several intervals to save a state skips others than its peers do, and votes when they have
+    /// forgotten theirs. So while no checkpoint becomes the base, all keep to ever fewer of them: to multiples of a
+    /// power of two, which replicas with different counts still have in common.
+    fn is_worth_taking(&self, instance: InstanceId, interval: u64) -> bool {
+        let base = self.to_give().map_or(0, |(stable, _)| stable.instance().0);
+        let intervals_since = instance.0.saturating_sub(base) / interval;
+        let stride = (intervals_since / ATTEMPTS_PER_STRIDE).clamp(1, STRIDE_MAX).next_power_of_two();
+        !self.backs_off || (instance.0 / interval).is_multiple_of(stride)
     }
 
     /// Whether this chunk is stored here.
@@ -175,7 +187,20 @@ impl Checkpoints {
     }
 }
 
+/// The stride first doubles after twice as many intervals.
+const ATTEMPTS_PER_STRIDE: u64 = 8;
+
+/// A readmission may have to wait for so many intervals.
+const STRIDE_MAX: u64 = 32;
+
 impl Replica {
+    /// Takes ever fewer checkpoints while none becomes stable. The application must be able to restart from a state that
+    /// is 32 intervals old.
+    #[doc(hidden)]
+    pub const fn enable_checkpoint_backoff(&mut self) {
+        self.checkpoints.backs_off = true;
+    }
+
     /// The checkpoint that this replica sends to replicas that lag further than its log reaches.
     #[must_use]
     pub fn base_checkpoint(&self) -> Option<&StableCheckpoint> {
@@ -187,7 +212,11 @@ impl Replica {
         if self.is_checkpoint_due() {
             self.pending.forget_unreached(|| instance::named(&self.instances));
             self.mark(self.delivered, actions);
-            self.take_checkpoint(actions);
+            if self.checkpoints.is_worth_taking(self.delivered, self.limits.checkpoint_interval) {
+                self.take_checkpoint(actions);
+            } else {
+                self.pending.remove_ended(&self.sessions);
+            }
         }
     }
 

@@ -34,6 +34,22 @@ fn a_quorum_of_equal_digests_is_a_stable_checkpoint_and_the_journal_is_cut_behin
     }
 }
 
+#[test]
+fn journals_are_cut_under_steady_load_although_a_needed_replica_saves_slowly() {
+    for (seed, millis) in [(1, [0, 0, 300]), (2, [130, 210, 300]), (3, [70, 0, 110])] {
+        let mut world = world(4, seed);
+        world.crash(3);
+        world.nodes.iter_mut().zip(millis).for_each(|(node, millis)| node.save_time = Duration::from_millis(millis));
+        load(&mut world, 1..=2000);
+        world.check_safety();
+        for node in 0..3 {
+            let (first, last) =
+                (decided_instance_first(&world.node(node).disk.journal), world.replica(node).delivered());
+            assert!(first > last.0 / 3, "{millis:?}: replica {node} has the decisions from {first} to {last}");
+        }
+    }
+}
+
 fn decided_instance_first(journal: &[Record]) -> u64 {
     journal.iter().find_map(decided_instance).unwrap()
 }

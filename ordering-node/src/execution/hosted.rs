@@ -75,6 +75,7 @@ impl replica_host::Application for OrderingService {
     type Control = Control;
 
     const WATCHES_ACCEPTS: bool = false;
+    const RESTARTS_FROM_ANY_CHECKPOINT: bool = true;
 
     async fn deliver(&mut self, decision: Decision) -> Result<(), Fault> {
         let (instance, level) = (decision.instance, self.application.level());

@@ -5,10 +5,12 @@
 use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use mod_smart::InstanceId;
 use mod_smart::own_votes::{OwnVotes, Retreat};
 
+use crate::disk::presence;
 use crate::fault::{Faults, HostFault};
 
 /// Checks a replica's actions for lost votes before they reach the journal.
@@ -25,18 +27,22 @@ pub(crate) struct VoteGuard<F> {
 impl<F: From<HostFault>> VoteGuard<F> {
     /// Reports a fault, so that the replica restarts as if it had lost its disk, unless the group cannot tolerate one
     /// more silent member. Returns whether the replica must stop.
-    pub(crate) fn end(&self, instance: InstanceId) -> bool {
+    pub(crate) async fn end(&mut self, instance: InstanceId) -> bool {
         if !self.retreat.is_bearable() {
             tracing::error!(%instance, silent = self.retreat.silent(), "this replica has voted in an instance and does not know of it: its data folder is an older copy or runs twice. It goes on, because the group cannot bear one more silent member");
             return false;
         }
-        if let Err(error) = self.lost_votes.note(instance) {
-            tracing::error!(%error, "it cannot be noted that this replica has forgotten votes: set its journal aside by hand");
+        // The fault restarts the process at once, and without the marker it would vote by the same journal.
+        while let Err(error) = self.lost_votes.note(instance) {
+            tracing::error!(%error, "it cannot be noted that this replica has forgotten votes, so it stays silent. If you restart it, set its journal aside first");
+            tokio::time::sleep(RETRY_AFTER).await;
         }
         self.faults.report(HostFault::Forgotten(instance).into());
         true
     }
 }
+
+const RETRY_AFTER: Duration = Duration::from_secs(5);
 
 /// A file that marks a group's journal as lacking votes, until the replica has restarted without that journal.
 #[derive(Clone, Debug)]
@@ -60,10 +66,14 @@ impl LostVotesMarker {
         self.0.parent().map_or(Ok(()), |dir| File::open(dir)?.sync_all())
     }
 
-    /// Whether the marker exists.
+    /// Whether the marker exists. In doubt it does.
     #[must_use]
     pub fn is_noted(&self) -> bool {
-        self.0.exists()
+        self.find().unwrap_or(true)
+    }
+
+    pub(super) fn find(&self) -> io::Result<bool> {
+        presence::exists(&self.0).map_err(io::Error::other)
     }
 
     /// Removes the marker, if there is one.
@@ -81,7 +91,26 @@ impl LostVotesMarker {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use mod_smart::{GroupId, ReplicaId, View};
+    use tokio::time::timeout;
+
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_replica_that_has_forgotten_votes_restarts_only_once_that_is_noted() {
+        let (dir, me) = (tempfile::tempdir().unwrap(), ReplicaId(0));
+        let folder = dir.path().join("away");
+        let mut guard = VoteGuard::<HostFault> {
+            votes: OwnVotes::new(me),
+            retreat: Retreat::new(me, View::flat(GroupId([0; 32]), 4).unwrap()),
+            lost_votes: LostVotesMarker::of(&folder),
+            faults: Faults::channel().0,
+        };
+        let mut ending = std::pin::pin!(guard.end(InstanceId(7)));
+        assert!(timeout(10 * RETRY_AFTER, &mut ending).await.is_err());
+        fs::create_dir(&folder).unwrap();
+        assert!(timeout(2 * RETRY_AFTER, ending).await.unwrap() && LostVotesMarker::of(&folder).is_noted());
+    }
 
     #[test]
     fn what_was_forgotten_stays_noted_until_it_is_cleared() {
@@ -93,5 +122,7 @@ mod tests {
         assert!(LostVotesMarker::of(dir.path()).is_noted());
         lost_votes.clear().unwrap();
         assert!(!lost_votes.is_noted());
+        std::os::unix::fs::symlink(&lost_votes.0, &lost_votes.0).unwrap();
+        assert!(lost_votes.is_noted(), "it cannot be looked for");
     }
 }

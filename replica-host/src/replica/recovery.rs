@@ -119,7 +119,7 @@ impl<A: Application, E: From<A::Fault>, M: Fn(Option<Vec<Bytes>>) -> Result<A, E
             }
         }
         let lost_votes = LostVotesMarker::of(&self.dir);
-        if lost_votes.is_noted() {
+        if lost_votes.find().map_err(StartError::LostVotesMarker)? {
             let restored = self.begin_silent(&disk, (checkpoints, newest), &pieces, &Unusable::lost_votes())?;
             lost_votes.clear().map_err(StartError::LostVotesMarker)?;
             return Ok(restored);

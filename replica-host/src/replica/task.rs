@@ -10,7 +10,9 @@ use std::time::{Instant, SystemTime};
 
 use bytes::Bytes;
 use mod_smart::replica::StopReason;
-use mod_smart::{Action, Dropped, Event, InstanceId, Message, Regency, Replica, ReplicaId, Request, Sealed, Time};
+use mod_smart::{
+    Action, Dropped, Event, GroupId, InstanceId, Message, Regency, Replica, ReplicaId, Request, Sealed, Time,
+};
 use tokio::sync::{mpsc, watch};
 
 use self::distances::Distances;
@@ -138,7 +140,7 @@ const EVENTS_PER_BATCH_MAX: usize = 256;
 
 /// Runs a replica until its inbox is closed or the disk thread has stopped.
 pub(crate) async fn run<F: From<HostFault>>(
-    mut replica: Replica,
+    (group, mut replica): (GroupId, Replica),
     (clock, mut distances): (Clock, Distances),
     mut inbox: Inbox,
     mut outbox: Outbox<F, impl FnMut(Message)>,
@@ -190,7 +192,9 @@ pub(crate) async fn run<F: From<HostFault>>(
                 return;
             }
             let missed = fall_silent(&mut inbox, &mut outbox.vote_guard).await;
-            if outbox.vote_guard.end(instance) {
+            // It may have to wait for the disk. If it goes on, its status is set anew below.
+            status.send_modify(|known| known.is_silent = true);
+            if outbox.vote_guard.end(instance).await {
                 return;
             }
             goes_on_anyway = true;
@@ -208,7 +212,7 @@ pub(crate) async fn run<F: From<HostFault>>(
                 return;
             }
         }
-        tracker.follow(&replica);
+        tracker.follow(group, &replica);
         metrics.follow(&replica);
         status.send_if_modified(|known| {
             let pending_since = replica.oldest_pending().map(|since| clock.past(since));
@@ -278,13 +282,13 @@ impl StatusTracker {
     }
 
     /// Logs each regency that begins, and at debug level each that is entered and has not begun.
-    fn follow(&mut self, replica: &Replica) {
+    fn follow(&mut self, group: GroupId, replica: &Replica) {
         if replica.delivered() != self.delivered {
             (self.delivered, self.progressed) = (replica.delivered(), Some(Instant::now()));
         }
         let (regency, leader, is_synced) = (replica.regency(), replica.leader(), replica.is_synced());
         if self.is_silent && !replica.is_silent() {
-            tracing::info!(delivered = %replica.delivered(), %regency, "this replica speaks: whatever it may have forgotten can do no harm");
+            tracing::info!(delivered = %replica.delivered(), %regency, %group, "this replica speaks: whatever it may have forgotten can do no harm");
         }
         self.is_silent = replica.is_silent();
         if (regency, is_synced) == (self.regency, self.is_synced) {
@@ -298,7 +302,7 @@ impl StatusTracker {
             (self.regency, self.is_synced) = (regency, is_synced);
             return;
         }
-        tracing::info!(%regency, old_leader = %self.leader, new_leader = %leader, reason = why, "a new regency began");
+        tracing::info!(%regency, old_leader = %self.leader, new_leader = %leader, reason = why, %group, "a new regency began");
         self.changed = Some(RegencyChange { reason, at: SystemTime::now() });
         self.changes.count(reason);
         self.begun = regency;
@@ -333,7 +337,7 @@ pub fn status_of(replica: &Replica) -> ReplicaStatus {
 #[allow(clippy::unwrap_used)]
 mod tests {
     use mod_smart::own_votes::{OwnVotes, Retreat};
-    use mod_smart::{Client, GroupId, Limits, Recipients, Record, RequestId, Sequence, SessionId, View};
+    use mod_smart::{Client, Limits, Recipients, Record, RequestId, Sequence, SessionId, View};
 
     use super::*;
     use crate::keys::frontend::FrontendKey;
@@ -380,7 +384,7 @@ mod tests {
         let status = watch::channel(ReplicaStatus::default()).0;
         events.send(request(Sequence(1))).await.unwrap();
         let task = tokio::spawn(run(
-            replica,
+            (group, replica),
             (stuck_clock(), Distances::default()),
             Inbox { outside, own },
             outbox,
@@ -422,8 +426,15 @@ mod tests {
             no_ops: (mpsc::channel(1).0, Bytes::new()),
             vote_guard,
         };
-        run(replica, (stuck_clock(), Distances::default()), Inbox { outside, own }, outbox, status, Arc::default())
-            .await;
+        run(
+            (GroupId([0; 32]), replica),
+            (stuck_clock(), Distances::default()),
+            Inbox { outside, own },
+            outbox,
+            status,
+            Arc::default(),
+        )
+        .await;
         let mut actions = Vec::new();
         while let Some(batch) = done.recv().await {
             actions.extend(batch.then);

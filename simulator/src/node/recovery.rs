@@ -75,6 +75,7 @@ impl World {
         };
         replica.enable_early_proposals();
         replica.enable_chunk_reuse();
+        replica.enable_checkpoint_backoff();
         replica.set_round_trips(self.round_trips_at(place));
         self.update_health(place, replica.is_silent());
         let (records, torn) = summary.map_or((0, None), |summary| (summary.records, summary.torn));

@@ -42,6 +42,9 @@ pub struct Node {
     /// Pages that its application adds to its state, which is then cut by piece.
     pub pages: usize,
     pub skips_checkpoints: bool,
+    /// How long it takes to save a checkpoint, during which it skips others.
+    pub save_time: Duration,
+    saving_until: Time,
     /// No commit completes, so none of its actions is performed.
     pub is_disk_stalled: bool,
     /// What becomes of the messages it sends, if it lies.
@@ -166,6 +169,15 @@ impl World {
 
     fn tell_itself(&mut self, me: ReplicaId, own: Own) {
         self.post(me, Packet::Own(self.nodes[me.index()].life, Box::new(own)));
+    }
+
+    fn save_slowly(&mut self, me: ReplicaId, checkpoint: Checkpoint) {
+        let node = &mut self.nodes[me.index()];
+        if node.saving_until <= self.now {
+            (node.saving_until, self.counter) = (self.now.after(node.save_time), self.counter + 1);
+            let saved = Packet::Own(node.life, Box::new(Own::Saved(checkpoint, None)));
+            self.queue.insert((node.saving_until, self.counter), (me, saved));
+        }
     }
 
     pub fn node(&self, node: u16) -> &Node {
@@ -303,6 +315,7 @@ impl World {
         if self.proposes_early {
             replica.enable_early_proposals();
         }
+        replica.enable_checkpoint_backoff();
         if self.reuses_chunks {
             replica.enable_chunk_reuse();
         }

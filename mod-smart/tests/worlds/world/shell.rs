@@ -74,6 +74,7 @@ impl World {
                     self.send(me, to, message);
                 }
                 Some(Effect::Save(_, None)) if node.skips_checkpoints => {}
+                Some(Effect::Save(checkpoint, None)) if !node.save_time.is_zero() => self.save_slowly(me, checkpoint),
                 Some(Effect::Save(checkpoint, certificate)) => {
                     self.tell_itself(me, Own::Saved(checkpoint, certificate))
                 }

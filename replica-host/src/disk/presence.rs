@@ -1,0 +1,54 @@
+//! Whether something is on the disk. [`Path::exists`] and its kin answer no if they cannot look, and whoever then goes
+//! on without it may lose data or vote twice.
+
+use std::fs::{self, Metadata};
+use std::io::ErrorKind;
+use std::path::Path;
+
+use super::DiskError;
+
+/// What is at the path, behind any symbolic links.
+pub fn find(path: &Path) -> Result<Option<Metadata>, DiskError> {
+    match fs::metadata(path) {
+        Ok(found) => Ok(Some(found)),
+        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => Ok(None),
+        // Nothing can have so long a name.
+        Err(error) if error.kind() == ErrorKind::InvalidFilename => Ok(None),
+        Err(source) => Err(DiskError { operation: "look for", path: path.to_owned(), source }),
+    }
+}
+
+/// Is anything there?
+pub fn exists(path: &Path) -> Result<bool, DiskError> {
+    Ok(find(path)?.is_some())
+}
+
+/// For a caller whose next step fails safely if nothing is there after all.
+#[must_use]
+pub fn may_exist(path: &Path) -> bool {
+    exists(path).unwrap_or(true)
+}
+
+/// Is a folder there?
+pub fn is_dir(path: &Path) -> Result<bool, DiskError> {
+    Ok(find(path)?.is_some_and(|it| it.is_dir()))
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_cannot_be_looked_for_is_not_absent() {
+        let dir = tempfile::tempdir().unwrap();
+        let [file, cycle, absent] = ["file", "cycle", "absent"].map(|name| dir.path().join(name));
+        fs::write(&file, "").unwrap();
+        std::os::unix::fs::symlink(&cycle, &cycle).unwrap();
+        assert!(exists(&file).unwrap() && !is_dir(&file).unwrap() && is_dir(dir.path()).unwrap());
+        assert!(
+            !may_exist(&absent) && !may_exist(&file.join("below")) && !may_exist(&dir.path().join("n".repeat(256)))
+        );
+        assert!(exists(&cycle).unwrap_err().to_string().contains("cycle") && may_exist(&cycle));
+    }
+}
