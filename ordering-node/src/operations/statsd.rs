@@ -71,7 +71,7 @@ async fn send(settings: &Statsd, connection: &mut Option<TcpStream>, lines: &[St
         StatsdNetwork::Tcp => {
             let stream = match connection {
                 Some(stream) => stream,
-                None => connection.insert(TcpStream::connect(address).await?),
+                None => connection.insert(replica_host::net::tcp::connect(&address).await?),
             };
             stream.write_all(lines.concat().as_bytes()).await
         }

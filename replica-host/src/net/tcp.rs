@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use socket2::{SockRef, TcpKeepalive};
-use tokio::net::{TcpListener, TcpSocket, TcpStream, lookup_host};
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
 use super::descriptors;
+use super::resolver::resolve;
 
 /// Listens, and returns the address with its real port. `0.0.0.0` includes IPv6 where the machine has that.
 pub async fn listen(address: SocketAddr) -> io::Result<(TcpListener, SocketAddr)> {
@@ -53,7 +54,7 @@ pub async fn accept(listener: &TcpListener) -> io::Result<(TcpStream, SocketAddr
 
 /// Connects to the first address of `host:port` that answers. The caller bounds the time.
 pub async fn connect(address: &str) -> io::Result<TcpStream> {
-    first_to_answer(lookup_host(address).await?.map(TcpStream::connect)).await.map(prepared)
+    first_to_answer(resolve(address).await?.into_iter().map(TcpStream::connect)).await.map(prepared)
 }
 
 /// Each attempt begins when the one before has failed, or has had a head start (RFC 8305).

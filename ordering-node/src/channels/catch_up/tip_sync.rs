@@ -19,6 +19,7 @@ use fabric_proto::metadata::block_metadata;
 use frontend_client::misbehaviour::Misbehaviour;
 use mod_smart::{ReplicaId, Voters};
 use prost::Message as _;
+use replica_host::tls::HANDSHAKE_TIMEOUT;
 use tokio::time::timeout;
 
 use super::BlockCatchUp;
@@ -77,7 +78,9 @@ impl BlockCatchUp {
             let io = source.dial().await.map_err(ReadingError::from)?;
             Ok::<_, NoAnswer>(Reading::begin(io, self.shared.group.id()).await?)
         };
-        let mut reading = timeout(answer_timeout, beginning).await.map_err(|_| NoAnswer::Late)??;
+        // The dial may first try an address that the member has left.
+        let mut reading =
+            timeout(2 * HANDSHAKE_TIMEOUT + answer_timeout, beginning).await.map_err(|_| NoAnswer::Late)??;
         let mut chain = off_task(ledger, |ledger| Ok(VerifiedChain::below(ledger, ledger.height())?)).await?;
         loop {
             let from = chain.next();

@@ -521,6 +521,24 @@ async fn later_blocks_are_taken_from_whoever_has_them_if_a_peer_would_take_them_
     assert_eq!(blamed, [1, 0, 0], "too few is no lie");
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_member_that_is_slow_to_connect_is_heard_before_a_takeover() {
+    let world = World::new();
+    let (truth, ledger) = (world.ledger(), world.ledger());
+    world.grow(&truth, 4, 4);
+    let member = Arc::new(world.source(1, &truth, Manners::Honest));
+    let distant = super::BlockSource::new(ReplicaId(1), "distant".to_owned(), move || {
+        let member = Arc::clone(&member);
+        Box::pin(async move {
+            tokio::time::sleep(Duration::from_secs(6)).await;
+            member.dial().await
+        })
+    });
+    let node = world.node_with(Arc::clone(&ledger), vec![distant], short_timeouts());
+    assert_eq!(node.catch_up.level(&channel(), &ledger).await.silent, [""; 0]);
+    assert_eq!(ledger.height(), 4);
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn what_others_made_is_stored_without_the_signatures_that_a_source_has_added() {
     let world = World::new();
