@@ -76,7 +76,7 @@ pub struct BodySearch {
 #[must_use]
 pub fn search(source: ReplicaId, silence: &Silence, now: Instant) -> BodySearch {
     let (is_awaited, timeout) = (!silence.is_skipped(source, now), silence.timeout);
-    let deadline = if is_awaited { now + timeout } else { now };
+    let deadline = if is_awaited { now + timeout.min(SILENT_AFTER) } else { now };
     let held_until = now + TIMEOUT_MAX.min(timeout * HELD_TIMEOUTS_MAX);
     BodySearch {
         turn: source,
@@ -153,6 +153,10 @@ impl BodySearch {
         }
         let owes = |node: &ReplicaId| self.asked.contains(*node) || self.is_source_due && *node == self.source;
         let sending: Voters = busy().iter().filter(owes).collect();
+        if self.asked == Voters::NONE && sending.contains(self.source) && now < self.began + self.timeout {
+            self.deadline = now + SILENT_AFTER;
+            return;
+        }
         self.is_awaited &= !sending.contains(self.turn);
         if self.asked != Voters::NONE && view.is_any_correct(sending) && now < self.held_until {
             self.deadline = now + BODY_AFTER_MIN;
@@ -202,6 +206,9 @@ impl BodySearch {
 
 /// Every link must carry the largest block within a minute (docs/wide-area.md).
 const TIMEOUT_MAX: Duration = Duration::from_secs(60);
+
+/// A longer timeout is only for a source that keeps sending.
+const SILENT_AFTER: Duration = Duration::from_secs(2);
 
 const HELD_TIMEOUTS_MAX: u32 = 16;
 
@@ -302,6 +309,22 @@ mod tests {
             assert_eq!(ask_busy_nodes((&mut silence, &mut now), 0, others, requests), (pause, vec![ReplicaId(0)]));
             let next_turn = ask_busy_nodes((&mut silence, &mut now), 0, others, requests);
             assert_eq!(next_turn, (BODY_AFTER_MIN * (requests as u32 - 1), vec![]));
+        }
+    }
+
+    #[test]
+    fn only_a_source_that_sends_gets_the_timeout_of_a_slow_link() {
+        let (view, began, others) = (View::flat(GroupId([0; 32]), 4).unwrap(), Instant::now(), voters(&[1, 2, 3]));
+        for (busy, pause) in [(Voters::NONE, SILENT_AFTER), (voters(&[0]), Duration::from_secs(30))] {
+            let mut silence = Silence::new(4);
+            (0..4).for_each(|node| wait(&mut silence, node, Duration::from_secs(10)));
+            let (mut search, mut now) = (search(ReplicaId(0), &silence, began), began);
+            while search.asked == Voters::NONE {
+                now = search.deadline();
+                search.on_traffic(&view, others, now, || busy);
+                search.go_on(others, &mut silence, now, |_| true);
+            }
+            assert_eq!(now - began, pause);
         }
     }
 

@@ -85,6 +85,8 @@ enum LinkError {
     Closed,
     #[error("the node is silent")]
     Silent,
+    #[error("the node has named many channels, so the session begins anew")]
+    Outgrown,
     #[error("the node refused: {0}")]
     Refused(String),
     #[error("the node speaks version {0} of the session protocol, this is version {VERSION}")]
@@ -250,6 +252,9 @@ impl NodeLink {
         match message {
             ToFrontend::Answer(answer) => self.tell_relay(LinkEvent::Answer(self.node.replica, answer)).await,
             ToFrontend::Push(push) => self.subscriptions.on_push(&self.node, push),
+            ToFrontend::Opened(opened) if self.subscriptions.is_outgrown(&self.node, &opened.channel) => {
+                return Err(LinkError::Outgrown);
+            }
             ToFrontend::Opened(opened) => self.subscriptions.on_opened(&self.node, opened),
             ToFrontend::Pong(HEARTBEAT) => self.node.on_heartbeat(),
             ToFrontend::Pong(_) => {}

@@ -145,15 +145,17 @@ impl Subscriptions {
         }
     }
 
+    /// Does this name need a new session, whose Welcome leaves out the channels that are gone? The bound differs from
+    /// node to node, so that the sessions do not end together.
+    pub(crate) fn is_outgrown(&self, node: &NodeHandle, id: &ChannelId) -> bool {
+        let (state, at) = (self.lock(), node.replica.index());
+        state.opened[at].len() >= CHANNELS_MAX / 2 + at && !state.opened[at].contains_key(id)
+    }
+
     /// Gives the channel's inbox, if it is one of ours that began with the same block.
     fn note_opened(&self, node: &NodeHandle, opened: Opened) -> Option<Arc<Inbox>> {
         let mut state = self.lock();
-        let of_node = &mut state.opened[node.replica.index()];
-        if of_node.len() >= CHANNELS_MAX && !of_node.contains_key(&opened.channel) {
-            node.record.complain(Misbehaviour::Garbage, &"more open channels than a group can have");
-            return None;
-        }
-        of_node.insert(opened.channel.clone(), opened.clone());
+        state.opened[node.replica.index()].insert(opened.channel.clone(), opened.clone());
         let inbox = state.inboxes.get(&opened.channel).cloned();
         if inbox.as_ref().is_some_and(|inbox| inbox.genesis() != opened.genesis) {
             let detail = format!("channel {} began with another block there than here", opened.channel);

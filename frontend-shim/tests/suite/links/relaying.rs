@@ -173,7 +173,19 @@ async fn a_node_that_is_overloaded_is_asked_again() {
     assert_eq!(frontend.counters().nodes[1].overloaded, 1);
 }
 
-/// A frontend whose four sessions are established.
+#[tokio::test]
+async fn a_session_that_has_seen_thousands_of_channels_ends_without_blame() {
+    let network = Network::new(&FOUR);
+    let (frontend, mut nodes) = connected(&network).await;
+    // The Welcome has named one.
+    for number in 0..2048 {
+        let channel = fabric_proto::ChannelId::new(&format!("passing{number}")).unwrap();
+        nodes[0].send(ToFrontend::Opened(Opened { channel, ..network.opened() })).await;
+    }
+    eventually("the session ends", || !frontend.counters().nodes[0].connected).await;
+    assert_eq!(frontend.counters().nodes[0].garbage, 0);
+}
+
 /// Nodes acknowledge nothing for a chain that has left their group.
 #[tokio::test]
 async fn requests_for_a_channel_that_the_nodes_no_longer_have_do_not_block_later_ones() {
@@ -200,6 +212,7 @@ async fn requests_for_a_channel_that_the_nodes_no_longer_have_do_not_block_later
     assert_eq!(envelopes(&later), ["later"]);
 }
 
+/// A frontend whose four sessions are established.
 async fn connected(network: &Network) -> (FrontendHandle, Vec<FakeNode<DuplexStream>>) {
     let (frontend, nodes) = network.welcomed(Bodies::Pushed).await;
     eventually("the sessions stand", || frontend.counters().nodes.iter().all(|node| node.connected)).await;
