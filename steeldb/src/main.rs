@@ -140,8 +140,8 @@ async fn replica(folder: &Path, member: u32, listen: Option<SocketAddr>, metrics
     let (cluster, past) = (folder.join(format!("postgres-{member}")), folder.join(format!("member-{member}")));
     let is_of_file_system = |entry: std::io::Result<DirEntry>| entry.is_ok_and(|it| it.file_name() == "lost+found");
     let is_empty = std::fs::read_dir(&past).is_ok_and(|mut entries| entries.all(is_of_file_system));
-    let server =
-        if past.exists() && !is_empty { Server::start(&cluster).await? } else { Server::start_anew(&cluster).await? };
+    let has_past = past.try_exists().with_context(|| format!("cannot look for {}", past.display()))? && !is_empty;
+    let server = if has_past { Server::start(&cluster).await? } else { Server::start_anew(&cluster).await? };
     let (server_stopped, replica) = (server.stopped(), Replica::new(server)?);
     let node = tokio::select! {
         node = Node::start(config.direct(replica.master()), replica) => node?,

@@ -61,9 +61,14 @@ pub async fn change(folder: &Path, added: &[Newcomer], removed: &[u32]) -> Resul
         // A replica or proxy that starts meanwhile must not read half a file.
         let (draft, path) = (folder.join("membership.toml.new"), folder.join("membership.toml"));
         let written = write_membership(&draft, &membership).map_err(anyhow::Error::from);
-        written.and_then(|()| Ok(fs::rename(&draft, &path)?)).with_context(|| {
-            format!("the group has these members, but {} is old; run this without --add and --remove", path.display())
-        })?;
+        written
+            .and_then(|()| Ok(fs::rename(&draft, &path).and_then(|()| fs::File::open(folder)?.sync_all())?))
+            .with_context(|| {
+                format!(
+                    "the group has these members, but {} is old; run this without --add and --remove",
+                    path.display()
+                )
+            })?;
     }
     Ok(())
 }

@@ -38,6 +38,7 @@ search_path = public
 timezone = UTC
 datestyle = 'iso, mdy'
 max_parallel_workers_per_gather = 0
+max_parallel_maintenance_workers = 0
 synchronize_seqscans = off
 jit = off
 max_locks_per_transaction = 512
@@ -120,7 +121,7 @@ impl Server {
     async fn start_with(folder: &Path, cluster: Cluster) -> Result<Self> {
         let folder = std::path::absolute(folder)?;
         let server = tokio::task::spawn_blocking(move || Self::launch(folder, cluster)).await??;
-        if !server.folder.join(FORMAT_FILE).exists() {
+        if !server.folder.join(FORMAT_FILE).try_exists()? {
             server.set_up().await.context("steeldb needs PostgreSQL 15 or later")?;
         }
         Ok(server)
@@ -145,13 +146,22 @@ impl Server {
         async move {
             // An operator may have ended only this connection.
             while let Ok(mut idle) = Connection::open(&socket, Role::Owner, "postgres").await {
-                while idle.next().await.is_ok() {}
+                // A connection outlasts its socket, which a cleaner of old files may delete.
+                while socket.exists() && !matches!(tokio::time::timeout(LOOK_PAUSE, idle.next()).await, Ok(Err(_))) {}
             }
             if is_dropped.load(Ordering::SeqCst) {
                 std::future::pending::<()>().await;
             }
-            anyhow::anyhow!("its PostgreSQL has stopped: see {}, and start this replica again", log.display())
+            anyhow::anyhow!(
+                "its PostgreSQL has stopped, or lost its socket: see {}, and start this replica again",
+                log.display()
+            )
         }
+    }
+
+    /// The file that marks tables which differ from the others'. It goes with the cluster.
+    pub(crate) fn difference_mark(&self) -> PathBuf {
+        self.folder.join("data/steeldb-differs")
     }
 
     /// Deletes the cluster that this one has replaced, if there is one.
@@ -173,7 +183,19 @@ impl Server {
                 "the group has begun anew, and {} has tables of the earlier one. Dump them as steeldb's README says, or delete that folder",
                 self.folder.display()
             ),
-            _ => fs::write(&path, history).with_context(|| format!("cannot write {}", path.display()))?,
+            Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
+                return Err(error).with_context(|| format!("cannot read {}", path.display()));
+            }
+            _ => {
+                let new = path.with_extension("new");
+                let write = || {
+                    fs::write(&new, history)?;
+                    File::open(&new)?.sync_all()?;
+                    fs::rename(&new, &path)?;
+                    path.parent().map_or(Ok(()), |folder| File::open(folder)?.sync_all())
+                };
+                write().with_context(|| format!("cannot write {}", path.display()))?;
+            }
         }
         Ok(())
     }
@@ -208,10 +230,8 @@ impl Server {
         }
         // The lock of a server that died with its machine could name a process of today.
         let _ = fs::remove_file(folder.join(".s.PGSQL.5432.lock"));
-        let lock = data.join("postmaster.pid");
-        let process = fs::read_to_string(&lock).ok().and_then(|text| text.lines().next()?.parse().ok());
-        if process.is_some_and(|process| is_no_server_of(process, &data)) {
-            fs::remove_file(lock)?;
+        if is_served(&data) == Some(false) {
+            fs::remove_file(data.join(LOCK_FILE))?;
         }
         let format = match fs::read_to_string(folder.join(FORMAT_FILE)) {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => None,
@@ -284,9 +304,9 @@ impl Server {
         Ok(())
     }
 
-    /// Only a server that listens is signalled: the process number in an old file may be another's by now.
+    /// Only a server that is known to run is signalled: the process number in an old file may be another's by now.
     fn stop(&self) {
-        if UnixStream::connect(self.socket()).is_ok()
+        if (UnixStream::connect(self.socket()).is_ok() || is_served(&self.folder.join("data")) == Some(true))
             && let Err(error) = self.call("pg_ctl", &["stop", "--wait", "--mode=fast"])
         {
             tracing::warn!("PostgreSQL does not stop: {error:#}");
@@ -315,13 +335,19 @@ pub async fn drop_database(owner: &mut Connection, name: &str) -> Result<()> {
     owner.run(&format!("DROP DATABASE IF EXISTS {name} WITH (FORCE)")).await.map(drop)
 }
 
-/// Is it certain that this process does not serve the folder, though PostgreSQL would think so? A server that was killed
-/// stays a zombie until it is reaped, which a container's first process may never do. After a boot its number is another's.
-fn is_no_server_of(process: u32, data: &Path) -> bool {
+/// Does the process that the folder's lock names serve it? None if that is not known. A server that was killed stays a
+/// zombie until it is reaped, which a container's first process may never do. After a boot its number is another's.
+fn is_served(data: &Path) -> Option<bool> {
+    let process = fs::read_to_string(data.join(LOCK_FILE)).ok()?.lines().next()?.parse().ok()?;
     let identity = |folder: &Path| fs::metadata(folder).ok().map(|it| (it.dev(), it.ino()));
-    let folders = identity(Path::new(&format!("/proc/{process}/cwd"))).zip(identity(data));
-    process_state(process) == Some('Z') || folders.is_some_and(|(its, ours)| its != ours)
+    Some(
+        process_state(process) != Some('Z') && identity(Path::new(&format!("/proc/{process}/cwd")))? == identity(data)?,
+    )
 }
+
+const LOCK_FILE: &str = "postmaster.pid";
+
+const LOOK_PAUSE: Duration = Duration::from_secs(1);
 
 /// The letter by which Linux tells what a process does.
 pub fn process_state(process: u32) -> Option<char> {

@@ -17,6 +17,7 @@ mod run;
 mod runs;
 mod transactions;
 
+use std::fs::File;
 use std::io::{self, Read};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -54,6 +55,8 @@ struct Inner {
 struct Core {
     master: Master,
     stage: Stage,
+    /// The last entry and the number of commits when the engine ended, unless the tables have been replaced since.
+    counted: Option<(u64, u64)>,
     /// Opened on the service's thread, when it is first needed.
     database: Option<Database>,
     server: Server,
@@ -70,7 +73,7 @@ impl Replica {
     /// The service, on a server that nothing else uses.
     pub fn new(server: Server) -> Result<Self> {
         let master = Master::new(server.socket());
-        let core = Core { master: master.clone(), stage: Stage::Initial, database: None, server };
+        let core = Core { master: master.clone(), stage: Stage::Initial, counted: None, database: None, server };
         Ok(Self { master, inner: Mutex::new(Inner { core, runtime: Blocking::new()? }) })
     }
 
@@ -194,7 +197,7 @@ impl Core {
     }
 
     async fn restore(&mut self, state: State) -> Result<()> {
-        self.stage = Stage::Initial;
+        self.end_engine();
         self.master.runs().clear(false);
         match Books::read(&state)? {
             Some(books) => self.go_on_from(books).await?,
@@ -210,11 +213,38 @@ impl Core {
 
     async fn go_on_from(&mut self, books: Books) -> Result<()> {
         self.server.check_history(&books.history)?;
+        self.check_commits(&books).await?;
         let (transactions, database) =
             (Transactions::new(&self.master, DATABASE), open(&mut self.database, &self.server).await?);
         self.stage = Stage::Current(Box::new(Engine::restore(books, transactions, database).await?));
         drop_database(&mut Connection::open(&self.server.socket(), Role::Owner, "postgres").await?, FORMER_DATABASE)
             .await
+    }
+
+    fn end_engine(&mut self) {
+        if let Stage::Current(engine) = std::mem::replace(&mut self.stage, Stage::Initial) {
+            self.counted = Some((engine.books.stored, engine.books.register.commits));
+        }
+    }
+
+    /// A replica that has refused a commit alone stops at its next checkpoint. If it takes that from the others instead,
+    /// only the number of commits shows what its tables lack.
+    async fn check_commits(&mut self, books: &Books) -> Result<()> {
+        let (database, mark) = (open(&mut self.database, &self.server).await?, self.server.difference_mark());
+        let is_in_log = |(stored, _): &(u64, u64)| database.pruned <= *stored && *stored <= books.stored;
+        if let Some((stored, commits)) =
+            self.counted.take().filter(is_in_log).filter(|_| database.version >= books.stored)
+        {
+            let since = format!(
+                "SELECT count(*) FROM steeldb.log WHERE position > {stored} AND position <= {} AND outcome = ''",
+                books.stored
+            );
+            if commits + database.connection.text(&since).await?.parse::<u64>()? != books.register.commits {
+                File::create(&mark)?.sync_all()?;
+            }
+        }
+        ensure!(!mark.try_exists()?, "its tables have other commits than the group's: {REPAIR}");
+        Ok(())
     }
 }
 
@@ -230,7 +260,7 @@ impl Inner {
     /// Its transactions end, since the database is about to change without them.
     fn fill(&mut self, fill: impl FnOnce(&Blocking, &mut Transactions, &mut Database) -> Result<()>) -> io::Result<()> {
         let Self { core, runtime } = self;
-        core.stage = Stage::Initial;
+        core.end_engine();
         let mut transactions = Transactions::new(&core.master, DATABASE);
         let filled = runtime
             .run(open(&mut core.database, &core.server))
@@ -267,7 +297,9 @@ impl Storage for Inner {
             *database = runtime.run(import.finish(socket))?;
             tracing::info!("the database is replaced by a copy of the others'");
             Ok(())
-        })
+        })?;
+        self.core.counted = None;
+        Ok(())
     }
 
     fn changes(&mut self, from: u64, to: u64) -> io::Result<Option<Box<dyn Read + Send>>> {

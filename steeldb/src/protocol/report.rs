@@ -108,6 +108,11 @@ impl Report {
         ["53", "57", "58", "XX001", "XX002"].iter().any(|class| self.code.starts_with(class))
     }
 
+    /// Whether it comes of a disk that is full, failing or damaged.
+    pub fn is_of_disk(&self) -> bool {
+        ["53100", "58", "XX001", "XX002"].iter().any(|class| self.code.starts_with(class))
+    }
+
     pub fn is_lack_of_room(&self) -> bool {
         self.code.starts_with("53")
     }

@@ -179,6 +179,19 @@ impl Transaction {
                 status => status.into(),
             };
             match (reply.status(), reply.answer) {
+                // Another member has another disk. If the transaction commits, this one meets its fault again and stops.
+                (Status::Done, Some(Answer { error: Some(error), .. }))
+                    if error.is_of_disk() && self.tried.is_empty() && self.group.members().len() > 1 =>
+                {
+                    tracing::warn!(
+                        "the master, member {}, reports trouble with its disk: {:?}",
+                        self.master,
+                        error.to_string()
+                    );
+                    // Behind a savepoint the run keeps its locks.
+                    self.group.ask(self.master, self.request(Wish::Release, Bytes::new()), RELEASE_TIME_MAX).await;
+                    self.recover(Status::Unable).await?;
+                }
                 (Status::Done, Some(piece)) => {
                     step.key = Bytes::copy_from_slice(&random::<16>());
                     let fingerprint = Fingerprint::new(&step);
@@ -366,6 +379,8 @@ impl Transaction {
         Report::retry(&complaint)
     }
 }
+
+const RELEASE_TIME_MAX: Duration = Duration::from_secs(1);
 
 impl Drop for Transaction {
     fn drop(&mut self) {

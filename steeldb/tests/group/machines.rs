@@ -14,24 +14,69 @@ fn a_replica_outlasts_the_troubles_of_its_machine() {
         return skips::missing("steeldb: PostgreSQL 15 or later is not installed");
     };
     group.connect().ok("CREATE TABLE t (k int PRIMARY KEY)");
-    a_folder_that_cannot_be_written_is_no_conflict(&mut group);
+    for (member, key) in [(4, 1), (group.master(), 2)] {
+        a_folder_that_cannot_be_written_is_no_conflict(&mut group, member, key);
+    }
+    a_replica_whose_socket_is_deleted_stops_and_starts_again(&mut group);
+    a_replica_that_has_refused_a_commit_alone_does_not_hide_that_behind_a_checkpoint(&mut group);
     a_replica_that_is_slow_to_stop_is_not_healthy(&mut group);
     a_lock_that_names_another_process_prevents_no_start(&mut group);
     a_replica_whose_identifiers_have_wrapped_stops_and_gets_new_tables(&mut group);
 }
 
-fn a_folder_that_cannot_be_written_is_no_conflict(group: &mut Group) {
+fn a_folder_that_cannot_be_written_is_no_conflict(group: &mut Group, member: u32, key: u32) {
     group.await_equal("SELECT to_regclass('t') IS NULL");
-    let database = group.behind_the_protocol(4, "SELECT oid FROM pg_database WHERE datname = 'steeldb'").unwrap();
-    let folder = group.postgres(4).join("data/base").join(database.trim());
+    group.await_health();
+    let database = group.behind_the_protocol(member, "SELECT oid FROM pg_database WHERE datname = 'steeldb'").unwrap();
+    let folder = group.postgres(member).join("data/base").join(database.trim());
     fs::set_permissions(&folder, Permissions::from_mode(0o500)).unwrap();
-    group.connect().ok("CREATE TABLE written (k int)");
+    group.connect().ok(&format!("CREATE TABLE written{key} (k int)"));
     // A replica that went on would take this one, and never try the first again.
-    group.connect().ok("INSERT INTO t VALUES (1)");
-    group.await_failure(4);
+    group.connect().ok(&format!("INSERT INTO t VALUES ({key})"));
+    group.await_failure(member);
     fs::set_permissions(&folder, Permissions::from_mode(0o700)).unwrap();
+    group.start_replica(member);
+    group.await_equal(&format!("SELECT (SELECT count(*) FROM written{key}) + count(*) FROM t"));
+}
+
+fn a_replica_whose_socket_is_deleted_stops_and_starts_again(group: &mut Group) {
+    group.await_health();
+    if fs::metadata(format!("/proc/{}/cwd", group.postmaster(4))).is_err() {
+        return skips::missing("steeldb: this system does not show the folders of processes");
+    }
+    fs::remove_file(group.postgres(4).join(".s.PGSQL.5432")).unwrap();
+    group.await_failure(4);
     group.start_replica(4);
-    group.await_equal("SELECT (SELECT count(*) FROM written) + count(*) FROM t");
+}
+
+fn a_replica_that_has_refused_a_commit_alone_does_not_hide_that_behind_a_checkpoint(group: &mut Group) {
+    let mut client = group.connect();
+    let mut pass_checkpoint = |group: &Group| {
+        let before = group.stable_checkpoint(1);
+        group.await_that("a checkpoint is stable", || {
+            client.ok("UPDATE t SET k = k WHERE k = 2");
+            group.stable_checkpoint(1) > before
+        });
+    };
+    group.await_health();
+    pass_checkpoint(group);
+    group.behind_the_protocol(4, "DELETE FROM t WHERE k = 1").unwrap();
+    group.connect().ok("UPDATE t SET k = 10 WHERE k = 1");
+    group.connect().ok("INSERT INTO t VALUES (11)");
+    // It stops by itself if the next checkpoint comes first.
+    let count = "SELECT count(*) FROM t WHERE k = 11";
+    group.await_that("it has gone on", || group.behind_the_protocol(4, count).is_none_or(|it| it.trim() == "1"));
+    group.end(4, Signal::SIGTERM);
+    (0..4).for_each(|_| pass_checkpoint(group));
+    for _ in 0..2 {
+        group.start_replica(4);
+        group.await_failure(4);
+    }
+    let log = group.log(4);
+    assert!(log.contains("other commits than the group's") || log.contains("snapshot differs"), "{log}");
+    group.wipe(4, "member");
+    group.start_replica(4);
+    group.await_equal("SELECT sum(k) FROM t");
 }
 
 fn a_replica_that_is_slow_to_stop_is_not_healthy(group: &mut Group) {

@@ -69,13 +69,8 @@ fn replicas_keep_equal_tables_through_conflicts_lies_and_crashes() {
     };
     let before = decisions().unwrap();
     // Only a checkpoint that a quorum has signed truncates a journal, and busy members may leave out different ones.
-    let stable = |id| {
-        let files =
-            std::fs::read_dir(group.folder().join(format!("member-{id}/group-0/checkpoints"))).unwrap().flatten();
-        files.filter_map(|file| file.file_name().to_str()?.strip_prefix("stable-")?.parse::<u64>().ok()).max()
-    };
     group.await_that("the journals no longer have that commit", || {
-        [1, 3, 4].map(stable).iter().all(|it| *it > Some(before + 50))
+        [1, 3, 4].into_iter().all(|member| group.stable_checkpoint(member) > Some(before + 50))
     });
     group.start_replica(2);
     group.await_equal_tables();

@@ -197,6 +197,11 @@ impl Group {
         fs::create_dir_all(self.folder().join(format!("member-{member}/lost+found"))).unwrap();
     }
 
+    pub fn stable_checkpoint(&self, member: u32) -> Option<u64> {
+        let files = std::fs::read_dir(self.folder().join(format!("member-{member}/group-0/checkpoints"))).unwrap();
+        files.flatten().filter_map(|file| file.file_name().to_str()?.strip_prefix("stable-")?.parse().ok()).max()
+    }
+
     pub fn postgres(&self, member: u32) -> PathBuf {
         self.folder().join(format!("postgres-{member}"))
     }
