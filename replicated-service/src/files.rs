@@ -1,5 +1,7 @@
 //! A membership as a TOML file.
 
+use std::fs::File;
+use std::io::Write as _;
 use std::path::Path;
 
 use service_protocol::membership::Membership;
@@ -16,11 +18,21 @@ pub fn read_membership(path: impl AsRef<Path>) -> Result<Membership, Error> {
     input_files::toml::read(&text).map_err(|cause| Error::config(format_args!("{}: {cause}", path.display())))
 }
 
-/// Writes a membership for [`read_membership`]. It holds no secret.
+/// Writes a membership for [`read_membership`]. It is durable afterwards, and holds no secret.
 ///
 /// # Errors
 /// The file cannot be written.
 pub fn write_membership(path: impl AsRef<Path>, membership: &Membership) -> Result<(), Error> {
     let (path, text) = (path.as_ref(), toml::to_string(membership).map_err(Error::config)?);
-    std::fs::write(path, text).map_err(|cause| Error::config(format_args!("cannot write {}: {cause}", path.display())))
+    let write = || {
+        let mut file = File::create(path)?;
+        file.write_all(text.as_bytes())?;
+        // It may be a pipe or a terminal.
+        if file.metadata()?.is_file() {
+            file.sync_all()?;
+            std::path::absolute(path)?.parent().map_or(Ok(()), |folder| File::open(folder)?.sync_all())?;
+        }
+        std::io::Result::Ok(())
+    };
+    write().map_err(|cause| Error::config(format_args!("cannot write {}: {cause}", path.display())))
 }

@@ -40,8 +40,7 @@ impl LocalGroup {
         change: impl FnOnce(MembershipBuilder) -> MembershipBuilder,
     ) -> Result<Self, Error> {
         let dir = dir.as_ref().to_owned();
-        std::fs::create_dir_all(&dir)
-            .map_err(|cause| Error::config(format_args!("cannot create {}: {cause}", dir.display())))?;
+        replica_host::disk::DirDisk::open_shared(&dir).map_err(Error::config)?;
         let mut membership = Membership::builder("local").administrator(new_key(&dir.join(CLIENT_KEY))?.public());
         // The ports stay taken until all are chosen.
         let mut taken = Vec::new();

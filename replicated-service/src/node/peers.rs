@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use replica_host::net::outbox::Outbox;
 use service_protocol::identity::{Caller, Peer, PublicKey};
 use service_protocol::message::{Status, ToClient};
+use tokio_util::sync::CancellationToken;
 
 use crate::link::frame;
 
@@ -20,6 +21,8 @@ pub(super) struct Connection {
     pub(super) outbox: Outbox,
     /// Whether it gets replies without asking for them.
     pub(super) is_subscribed: AtomicBool,
+    /// Ends it even while it waits to write.
+    pub(super) replaced: CancellationToken,
     /// The membership of its last ping.
     membership: Mutex<Option<u64>>,
 }
@@ -35,9 +38,11 @@ impl Peers {
     /// An earlier connection of the same peer ends: it was lost unnoticed.
     pub(super) fn enter(&self, peer: Peer) -> Place<'_> {
         let outbox = Outbox::new(OUTBOX_BYTES_MAX, OUTBOX_FRAMES_MAX);
-        let connection = Arc::new(Connection { outbox, is_subscribed: true.into(), membership: Mutex::default() });
+        let (is_subscribed, replaced) = (true.into(), CancellationToken::new());
+        let connection = Arc::new(Connection { outbox, is_subscribed, replaced, membership: Mutex::default() });
         if let Some(earlier) = self.lock().insert(peer, Arc::clone(&connection)) {
             earlier.outbox.close();
+            earlier.replaced.cancel();
         }
         Place { peers: self, peer, connection }
     }

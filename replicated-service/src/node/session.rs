@@ -90,7 +90,7 @@ async fn serve(shared: &Shared, reads: Reads, connection: Accepted) -> anyhow::R
     let (work, connection) = (host.client_pool.client(spki), &place.connection);
     let mut session = Session { shared, peer, connection, work, reads, verified: None, questions };
     let writing = async {
-        write_frames(&connection.outbox, writer).await?;
+        connection.replaced.run_until_cancelled(write_frames(&connection.outbox, writer)).await.transpose()?;
         bail!("a later connection has taken its place, or it does not read")
     };
     let (mut reading, mut writing) = (pin!(session.read(reader)), pin!(writing));

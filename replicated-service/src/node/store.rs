@@ -15,7 +15,7 @@ use mod_smart::checkpoint::split_chunks;
 use mod_smart::codec::CodecError;
 use mod_smart::{InstanceId, Manifest};
 use replica_host::checkpoint::{CheckpointStore, SharedCheckpoint};
-use replica_host::disk::{DirDisk, Disk, unknown_format};
+use replica_host::disk::{DirDisk, Disk, presence, unknown_format};
 use replica_host::journal::{Format, JournalOptions};
 use replica_host::replica::{CHECKPOINTS, past};
 use service_protocol::executor::Image;
@@ -137,7 +137,7 @@ impl Store {
     /// Removes the checkpoints after the newest that a quorum has signed. The journal has all decisions since that one.
     pub(super) fn drop_unconfirmed_checkpoints(&self, membership: &Membership) -> Result<(), Error> {
         let dir = self.group_dir(membership.number()).join(CHECKPOINTS);
-        if !dir.exists() {
+        if !presence::exists(&dir).map_err(Error::node)? {
             return Ok(());
         }
         let disk = Arc::new(DirDisk::open(dir).map_err(Error::node)?);
@@ -160,7 +160,7 @@ impl Store {
 
     /// The founding state of this membership, unless it is missing or damaged.
     pub(super) fn read_founding(&self, membership: &Membership) -> Result<Option<StoredFounding>, Error> {
-        if !self.founding_dir(membership).exists() {
+        if !presence::exists(&self.founding_dir(membership)).map_err(Error::node)? {
             return Ok(None);
         }
         let (checkpoints, manifest) = self.open_founding(membership)?;

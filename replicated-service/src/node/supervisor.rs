@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use futures::stream::{FuturesUnordered, StreamExt as _};
+use replica_host::disk::presence;
 use replica_host::mesh::MeshAcceptor;
 use replica_host::work_pool::WorkPool;
 use service_protocol::membership::Membership;
@@ -59,6 +60,8 @@ impl Running {
         let (shown, group, founding) =
             (watch::Sender::new(lineage.clone()), watch::Sender::default(), watch::Sender::default());
         let (runtime, stop) = (tokio::runtime::Handle::current(), CancellationToken::new());
+        // A start that is given up must end the fill, for which the replica's tasks may be waiting.
+        let giving_up = stop.clone().drop_guard();
         let filler = Filler { key: key.clone(), lineage: shown.subscribe(), runtime, stop };
         let execution = Arc::new(Execution::start(service, first, Arc::clone(&peers), filler)?);
         let rewound = drops_unconfirmed.then_some(lineage.newest().number());
@@ -68,7 +71,8 @@ impl Running {
         let mut parts = Parts { shared, store, replicas: BTreeMap::new() };
         let recovered = async {
             let founding = parts.load_founding(&lineage).await?;
-            let has_previous_group = lineage.previous().is_some_and(|it| parts.store.group_dir(it.number()).exists());
+            let has_previous_group =
+                lineage.previous().is_some_and(|it| presence::may_exist(&parts.store.group_dir(it.number())));
             let (supervisor, steps) = Supervisor::recover(me, Found { lineage, folder, founding, has_previous_group })
                 .map_err(|stranded| Error::node(format_args!("{}: {stranded}", data_dir.display())))?;
             parts.perform_all(steps).await?;
@@ -83,7 +87,10 @@ impl Running {
             }
         };
         match recovered.await {
-            Ok((supervisor, listening)) => Ok((Self { supervisor, parts, listening }, address)),
+            Ok((supervisor, listening)) => {
+                giving_up.disarm();
+                Ok((Self { supervisor, parts, listening }, address))
+            }
             Err(error) => {
                 parts.stop().await;
                 Err(error)
