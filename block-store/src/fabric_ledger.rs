@@ -19,6 +19,7 @@ use std::path::{Path, PathBuf};
 use bytes::{Buf as _, Bytes};
 use fabric_proto::ChannelId;
 use fabric_proto::common::{Block, BlockData, BlockHeader, BlockMetadata};
+use replica_host::disk::presence;
 
 #[doc(hidden)]
 pub use self::writing::FabricChainWriter;
@@ -54,7 +55,7 @@ pub enum FabricLedgerError {
 /// The folder cannot be read.
 pub fn chains(location: &Path) -> Result<Vec<(ChannelId, PathBuf)>, FabricLedgerError> {
     let dir = location.join(CHAINS);
-    if !dir.is_dir() {
+    if !is_dir(&dir)? {
         return Ok(Vec::new());
     }
     let failed = |source| FabricLedgerError::Io { path: dir.clone(), source };
@@ -63,8 +64,9 @@ pub fn chains(location: &Path) -> Result<Vec<(ChannelId, PathBuf)>, FabricLedger
         let path = entry.map_err(failed)?.path();
         let Some(name) = path.file_name().and_then(|name| name.to_str()) else { continue };
         let Ok(channel) = ChannelId::new(name) else { continue };
-        let has_blocks = fs::metadata(block_file(&path, 0)).is_ok_and(|file| file.len() > 0);
-        if has_blocks && !is_being_removed(location, &channel) {
+        // One that cannot be looked into fails when it is read, and is not left behind unnoticed.
+        let is_empty = presence::find(&block_file(&path, 0)).is_ok_and(|file| file.is_none_or(|it| it.len() == 0));
+        if !is_empty && !is_being_removed(location, &channel)? {
             chains.push((channel, path));
         }
     }
@@ -76,20 +78,33 @@ pub fn chains(location: &Path) -> Result<Vec<(ChannelId, PathBuf)>, FabricLedger
 #[doc(hidden)]
 pub fn pending_joins(location: &Path) -> Result<Vec<(ChannelId, PathBuf)>, FabricLedgerError> {
     let dir = location.join(PENDING_JOINS);
-    if !dir.is_dir() {
+    if !is_dir(&dir)? {
         return Ok(Vec::new());
     }
     let entries = fs::read_dir(&dir).and_then(Iterator::collect::<io::Result<Vec<_>>>);
     let entries = entries.map_err(|source| FabricLedgerError::Io { path: dir, source })?;
-    let join = |entry: &fs::DirEntry| {
-        let channel = ChannelId::new(entry.file_name().to_str()?.strip_suffix(".join")?).ok()?;
-        (!is_being_removed(location, &channel)).then(|| (channel, entry.path()))
-    };
-    Ok(entries.iter().filter_map(join).collect())
+    let channel_of = |entry: &fs::DirEntry| ChannelId::new(entry.file_name().to_str()?.strip_suffix(".join")?).ok();
+    let mut joins = Vec::new();
+    for entry in entries {
+        if let Some(channel) = channel_of(&entry)
+            && !is_being_removed(location, &channel)?
+        {
+            joins.push((channel, entry.path()));
+        }
+    }
+    Ok(joins)
 }
 
-fn is_being_removed(location: &Path, channel: &ChannelId) -> bool {
-    location.join(PENDING_REMOVALS).join(format!("{channel}.remove")).exists()
+fn is_being_removed(location: &Path, channel: &ChannelId) -> Result<bool, FabricLedgerError> {
+    exists(&location.join(PENDING_REMOVALS).join(format!("{channel}.remove")))
+}
+
+fn exists(path: &Path) -> Result<bool, FabricLedgerError> {
+    presence::exists(path).map_err(|error| FabricLedgerError::Io { path: error.path, source: error.source })
+}
+
+fn is_dir(path: &Path) -> Result<bool, FabricLedgerError> {
+    presence::is_dir(path).map_err(|error| FabricLedgerError::Io { path: error.path, source: error.source })
 }
 
 /// The blocks of one chain, in order.
@@ -177,7 +192,7 @@ impl BlockFile {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             Err(source) => return Err(FabricLedgerError::Io { path, source }),
         };
-        let is_last = !block_file(dir, number + 1).exists();
+        let is_last = !exists(&block_file(dir, number + 1))?;
         let len = file.metadata().map_err(|source| FabricLedgerError::Io { path: path.clone(), source })?.len();
         Ok(Some(Self { path, reader: BufReader::new(file), offset: 0, len, is_last }))
     }
@@ -298,7 +313,7 @@ fn varint(bytes: &mut Bytes) -> Option<u64> {
 }
 
 fn count_files(dir: &Path) -> u32 {
-    (0..u32::MAX).find(|number| !block_file(dir, *number).exists()).unwrap_or(u32::MAX)
+    (0..u32::MAX).find(|number| !exists(&block_file(dir, *number)).unwrap_or(false)).unwrap_or(u32::MAX)
 }
 
 fn block_file(dir: &Path, number: u32) -> PathBuf {

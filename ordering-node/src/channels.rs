@@ -2,5 +2,6 @@
 
 pub mod administration;
 pub mod catch_up;
+mod growing_timeout;
 pub mod participation;
 pub mod registrar;

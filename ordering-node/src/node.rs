@@ -82,7 +82,9 @@ impl Node {
         let tls_key = SigningKey::load_matching(&files.key, mesh_identity.spki()?.der())
             .map(Arc::new)
             .with_context(|| files.key.display().to_string())?;
-        std::fs::create_dir_all(&config.data_dir)
+        // That makes the name of a new folder durable.
+        replica_host::disk::DirDisk::open_shared(&config.data_dir)
+            .map_err(|error| error.source)
             .with_context(|| format!("cannot create data folder {}", config.data_dir.display()))?;
         journal_folder::pair(&config.data_dir, config.journal_dir.as_deref())?;
         VoteSecret::of(msp.identity().key(), &config.data_dir).check_at_start();

@@ -18,7 +18,7 @@ use fabric_proto::common::Block;
 use mod_smart::GroupId;
 use prost::Message as _;
 use replica_host::checkpoint::{CheckpointStore, Found, StateSource};
-use replica_host::disk::{Disk, DiskError, MemDisk, OverlayDisk};
+use replica_host::disk::{Disk, DiskError, MemDisk, OverlayDisk, presence};
 use replica_host::journal::JournalOptions;
 use replica_host::replica::past::{self, Unusable};
 use replica_host::settings::GroupSettings;
@@ -82,7 +82,7 @@ pub fn run(
         };
     };
     for (name, dir) in entries(&data_dir.join("ledger"))?.into_iter().chain(entries(&data_dir.join("channels"))?) {
-        if dir.is_dir() {
+        if presence::is_dir(&dir).unwrap_or(true) {
             let outcome = open_ledger(&dir).and_then(|(opened, torn_bytes)| {
                 chains.extend(chain_of(&opened, &groups));
                 heights.insert(name.clone(), opened.height());

@@ -106,6 +106,17 @@ fn chains_without_blocks_or_being_removed_are_none() {
     assert_eq!(found, ["a", "b"]);
 }
 
+#[test]
+fn a_chain_that_cannot_be_looked_into_is_listed_and_fails() {
+    let dir = tempfile::tempdir().unwrap();
+    let chain = dir.path().join(CHAINS).join("a");
+    fs::create_dir(dir.path().join(CHAINS)).unwrap();
+    // Unlike missing rights, this fails for root too.
+    std::os::unix::fs::symlink(&chain, &chain).unwrap();
+    assert_eq!(chains(dir.path()).unwrap().len(), 1);
+    assert!(FabricBlocks::open(&chain).next().unwrap().is_err());
+}
+
 proptest! {
     #[test]
     fn any_bytes_are_read_or_refused(bytes in proptest::collection::vec(any::<u8>(), 0..400)) {

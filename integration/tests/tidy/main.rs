@@ -104,6 +104,17 @@ fn nothing_is_left_open() {
     complain("left open", &complaints);
 }
 
+#[test]
+fn code_that_keeps_data_never_takes_a_failed_look_for_absence() {
+    let keepers = ["block-store/src", "ordering-node/src/channels", "replica-host/src/replica"];
+    let is_keeper = |path: &PathBuf| keepers.iter().any(|folder| path.starts_with(workspace().join(folder)));
+    let is_test = |path: &PathBuf| path.ends_with("tests.rs") || path.iter().any(|name| name == "tests");
+    let asks =
+        |path: &PathBuf| fs::read_to_string(path).unwrap().split("\nmod tests {").next().unwrap().contains(".exists()");
+    let asking = files(".rs").into_iter().filter(|path| is_keeper(path) && !is_test(path) && asks(path));
+    complain("use disk::presence", &asking.map(|path| path.display().to_string()).collect::<Vec<_>>());
+}
+
 /// The workspace forbids it for every program and test, as long as each crate takes its lints from there.
 #[test]
 fn every_crate_forbids_unsafe_code() {

@@ -501,6 +501,9 @@ mod tests {
         assert!(elsewhere.0.lock().unwrap().1.is_empty());
 
         disk.crash();
+        disk.run_out_of_descriptors();
+        assert!(Spool::open(Arc::new(disk.clone()), SOON).is_err(), "it would seem empty");
+        disk.heal();
         let spool = spool(&disk, SOON);
         assert_eq!(spool.waiting(), [(channel, 2)].into());
         let (_second, queue) = resubmissions();

@@ -14,6 +14,7 @@ use anyhow::{Context as _, anyhow, bail, ensure};
 use nix::unistd::{AccessFlags, access};
 use ordering_frontend::identity::signing::SigningKey;
 use ordering_frontend::identity::token::{Cause, Secret, SecretSource, TokenError};
+use replica_host::disk::presence;
 use replica_host::keys::VoteKey;
 use sha2::{Digest as _, Sha256};
 
@@ -69,7 +70,10 @@ impl<'a> VoteSecret<'a> {
             self.homes()
         );
         // An operator may have written the file, so it has passed no check until there is a record.
-        Ok(Secret { value, origin: if self.record.exists() { SecretSource::Kept } else { SecretSource::New } })
+        Ok(Secret {
+            value,
+            origin: if presence::exists(&self.record)? { SecretSource::Kept } else { SecretSource::New },
+        })
     }
 
     /// Makes sure that [`Self::find`] gives this secret from now on. Refuses it if another is on record.

@@ -9,6 +9,7 @@ use std::io::{self, ErrorKind, Write as _};
 use std::path::Path;
 
 use anyhow::{Context as _, bail, ensure};
+use replica_host::disk::{DirDisk, presence};
 
 use crate::config::orderer_yaml::holds_journals;
 
@@ -49,7 +50,7 @@ pub(crate) fn check_not_elsewhere(data_dir: &Path, journal_dir: Option<&Path>) -
     let Some(was) = record.split_once('\n').map(|(_, was)| Path::new(was)) else { return Ok(()) };
     let real = |dir| fs::canonicalize(dir).ok();
     ensure!(
-        journal_dir.and_then(real) == real(was) || !holds_journals(was),
+        journal_dir.and_then(real).is_some_and(|dir| Some(dir) == real(was)) || !holds_journals(was)?,
         "the journals of this node are in {}: give this command the node's Consensus.WALDir",
         was.display()
     );
@@ -65,14 +66,18 @@ struct Seen {
 
 fn check(data_dir: &Path, journal_dir: Option<&Path>) -> anyhow::Result<Seen> {
     let (record, groups) = (data_dir.join(RECORD), data_dir.join("groups"));
-    let has_groups =
-        if_exists(fs::read_dir(&groups), &groups)?.is_some_and(|all| all.flatten().any(|it| it.path().is_dir()));
+    let mut has_groups = false;
+    for entry in if_exists(fs::read_dir(&groups), &groups)?.into_iter().flatten() {
+        // One that cannot be looked at may be a group.
+        has_groups |= entry.ok().and_then(|it| presence::is_dir(&it.path()).ok()).unwrap_or(true);
+    }
     let found = journal_dir.map(|folder| read(&folder.join(ID))).transpose()?.flatten();
     let recorded = read(&record)?;
     if let Some((id, was)) = recorded.as_deref().map(|text| text.split_once('\n').unwrap_or((text, "")))
         && has_groups
         && found.as_deref() != Some(id)
-        && let Some(folder) = journal_dir.filter(|folder| holds_journals(folder))
+        && let Some(folder) = journal_dir
+        && holds_journals(folder)?
     {
         bail!(
             "the journals of this node were in {was} at its last start, and {} holds other journals. With older ones \
@@ -108,7 +113,7 @@ fn if_exists<T>(result: io::Result<T>, path: &Path) -> anyhow::Result<Option<T>>
 fn write(folder: &Path, name: &str, text: &str) -> anyhow::Result<()> {
     let (path, temporary) = (folder.join(name), folder.join(format!("{name}.new")));
     let replace = || {
-        fs::create_dir_all(folder)?;
+        DirDisk::open_shared(folder).map_err(|error| error.source)?;
         let mut file = File::create(&temporary)?;
         writeln!(file, "{text}")?;
         file.sync_all()?;

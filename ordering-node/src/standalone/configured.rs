@@ -4,7 +4,7 @@
 
 use std::path::{Path, PathBuf};
 
-use anyhow::ensure;
+use anyhow::{Context as _, ensure};
 use block_store::ledger::{Ledger, LedgerError};
 use bytes::Bytes;
 use fabric_proto::ChannelId;
@@ -58,7 +58,12 @@ pub(super) async fn prepare(settings: &Settings, id: &ChannelId, block: &Bytes) 
 /// Only the join block vouches for what is pulled below it. So a note keeps an earlier block from taking its place before
 /// the ledger has reached it. The note holds the height at which the pulling began, and the number of the join block.
 fn note_onboarding(dir: &Path, id: &ChannelId, number: u64, height: u64) -> anyhow::Result<()> {
-    let text = std::fs::read_to_string(dir.join(id.as_str())).unwrap_or_default();
+    let note = dir.join(id.as_str());
+    let text = match std::fs::read(&note) {
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Vec::new(),
+        read => read.with_context(|| format!("cannot read {}", note.display()))?,
+    };
+    let text = String::from_utf8_lossy(&text);
     let noted = text.trim().split_once(' ').and_then(|(from, to)| from.parse::<u64>().ok().zip(to.parse::<u64>().ok()));
     let unproven = noted.filter(|(from, to)| height != *from && (1..=*to).contains(&height));
     if let Some((_, to)) = unproven {
@@ -71,7 +76,7 @@ fn note_onboarding(dir: &Path, id: &ChannelId, number: u64, height: u64) -> anyh
         let from = unproven.map_or(height, |(from, _)| from);
         DirDisk::open(dir)?.replace(id.as_str(), "NEW", format!("{from} {number}\n").as_bytes())?;
     } else if noted.is_some() {
-        std::fs::remove_file(dir.join(id.as_str()))?;
+        std::fs::remove_file(note)?;
     }
     Ok(())
 }

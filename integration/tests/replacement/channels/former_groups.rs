@@ -8,6 +8,7 @@ use integration::client::answer;
 use integration::site::wait_until;
 
 use crate::admin::join;
+use crate::channels::quiescence::{QUIESCENCE_TIME, SHORT_QUIESCENCE};
 use crate::orderers::{CHANNEL, Orderers};
 
 /// Two channels begin in one group. Gives the group that the test channel has passed through, and the other genesis block.
@@ -149,6 +150,32 @@ async fn a_former_group_that_cannot_start_stops_no_channel_and_is_shown_and_trie
     std::fs::remove_file(&spool).unwrap();
     orderers.wait_until_ready(1).await;
     assert!(spool.is_dir(), "the group runs");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
+async fn a_former_group_that_cannot_wake_is_shown_and_tried_again() {
+    let mut orderers = Orderers::prepare_cutting(5, false).await;
+    orderers.set(1..=4, QUIESCENCE_TIME, &format!("{SHORT_QUIESCENCE:?}"));
+    let mut orderers = orderers.started().await;
+    for id in 1..=4 {
+        assert_eq!(join(orderers.admin(id), &orderers.genesis).await.status, 201);
+    }
+    orderers.reach_level(5).await;
+    let first = orderers.section(1, "ordering").await[0]["group"].as_str().unwrap().to_owned();
+    orderers.change(1, &["incarnation"]).await;
+    let has_ended = async || Ok(orderers.section(1, "ended_groups").await[0].is_string());
+    wait_until("the first group has ended", has_ended).await.unwrap();
+    let spool = orderers.data(1).join("groups").join(first).join("left-over");
+    std::fs::remove_dir_all(&spool).unwrap();
+    std::fs::write(&spool, "").unwrap();
+    // A node starts its former groups, and they dial their members for as long as they run.
+    orderers.set(2..=2, QUIESCENCE_TIME, "5m");
+    orderers.crash(2).await;
+    assert_eq!(orderers.wait_for_page(1, "/readyz?all", "cannot be started").await, 503);
+    std::fs::remove_file(&spool).unwrap();
+    orderers.wait_until_ready(1).await;
+    assert!(spool.is_dir(), "the group has run");
 }
 
 /// The first of the three leads a new group.

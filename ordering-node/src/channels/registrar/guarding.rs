@@ -13,6 +13,7 @@ use fabric_channel::{ChannelConfig, RaftMetadataError, check_raft_metadata};
 use fabric_proto::ChannelId;
 use mod_smart::settings::GroupSettings;
 use ordering_frontend::channels::Channel;
+use replica_host::disk::presence;
 
 use super::join_block::{JoinBlock, group_of};
 use super::{Entry, Inner};
@@ -21,7 +22,10 @@ use crate::tasks::spawn_blocking;
 impl Inner {
     /// Refuses to begin a channel that could not work, while its name is still free.
     pub(super) fn check_genesis(&self, join: &JoinBlock) -> Result<(), String> {
-        if join.number > 0 || !self.keys.may_vote || self.ledger_dir(join.config.channel_id()).exists() {
+        if join.number > 0
+            || !self.keys.may_vote
+            || presence::exists(&self.ledger_dir(join.config.channel_id())).unwrap_or(false)
+        {
             return Ok(());
         }
         // Fabric's tests compare all of this text.

@@ -388,7 +388,7 @@ impl Hosting {
             tracing::warn!(group = %id, "this ordering group has no weights: {misfit}");
         }
         stored_settings::keep(&setup.dir, &ordering)?;
-        if ordering.moves() == 0 && !stored_settings::has_decided(&setup.dir, id) {
+        if ordering.moves() == 0 && !stored_settings::has_decided(&setup.dir, id)? {
             self.note_first_start(id).await;
         }
         let keyring = Arc::new(keyring(&config, &ordering).with_members(Arc::clone(&directory)));

@@ -19,6 +19,7 @@ use block_store::ledger::{Ledger, LedgerError};
 use blockcutter::Level;
 use bytes::Bytes;
 use fabric_proto::ChannelId;
+use replica_host::disk::presence;
 
 pub(super) use self::folder_locks::FolderLocks;
 pub(super) use self::repair::OpenLedgers;
@@ -113,7 +114,9 @@ impl Inner {
         let block = match join_copy::replacement(&block, &ledger) {
             None => block,
             Some(whole) => {
-                self.store.keep(id, &whole).context("cannot replace the damaged join block")?;
+                // Closed, so that the next attempt comes here again.
+                let kept = self.store.keep(id, &whole).inspect_err(|_| self.close_ledger(id));
+                kept.context("cannot replace the damaged join block")?;
                 tracing::warn!(channel = %id, "the join block was damaged, and is replaced from the ledger; check the disk");
                 ledger.note_repair();
                 whole
@@ -132,7 +135,7 @@ impl Inner {
     /// Deletes what a crash has left of ledgers that were thrown away.
     pub(super) fn empty_removed(&self) -> anyhow::Result<()> {
         let dir = self.data_dir.join(REMOVED);
-        if dir.exists() {
+        if presence::exists(&dir)? {
             std::fs::remove_dir_all(&dir).with_context(|| format!("cannot empty {}", dir.display()))?;
         }
         Ok(())
@@ -142,7 +145,7 @@ impl Inner {
     /// name even while a reader still has a file open.
     pub(super) fn throw_away_ledger(&self, id: &ChannelId) -> anyhow::Result<()> {
         self.retire_ledger(id);
-        if !self.ledger_dir(id).exists() {
+        if !presence::exists(&self.ledger_dir(id))? {
             return Ok(());
         }
         let to = self.move_ledger(id, REMOVED)?;
@@ -170,13 +173,17 @@ impl Inner {
         std::fs::create_dir_all(&folder).with_context(|| format!("cannot create {}", folder.display()))?;
         let to = unused_name(&folder, id);
         std::fs::rename(&from, &to).with_context(|| format!("cannot move {} aside", from.display()))?;
+        // After a loss of power, a ledger that came back would belong to no channel, and block its name.
+        from.parent().map_or(Ok(()), super::migration::sync_dir)?;
         Ok(to)
     }
 }
 
 /// A name below `dir` that nothing has yet.
 fn unused_name(dir: &Path, id: &ChannelId) -> PathBuf {
-    let free = (0_u64..).map(|number| dir.join(format!("{id}.{number}"))).find(|path| !path.exists());
+    let free = (0_u64..)
+        .map(|number| dir.join(format!("{id}.{number}")))
+        .find(|path| !presence::exists(path).unwrap_or(false));
     free.unwrap_or_else(|| dir.join(id.as_str()))
 }
 

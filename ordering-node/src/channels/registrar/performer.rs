@@ -20,6 +20,8 @@ use channel_life::life::{ChannelStep, Event, Failure, Input, Life, Occasion, Ref
 use fabric_proto::ChannelId;
 use mod_smart::GroupId;
 use ordering_frontend::identity::token::TokenError;
+use ordering_frontend::links::frontend::FrontendError;
+use replica_host::disk::presence;
 
 pub(super) use self::groups::{Remembered, tick};
 pub(super) use self::names::awaited;
@@ -78,7 +80,7 @@ impl<'a> Performer<'a> {
 
     pub(super) async fn join(mut self, block: JoinBlock) -> Result<(), Refusal> {
         let channel = block.config.channel_id().clone();
-        let had_ledger = self.inner.ledger_dir(&channel).exists();
+        let had_ledger = presence::may_exist(&self.inner.ledger_dir(&channel));
         self.joining = Some(block);
         self.answer(Input::Join { channel, had_ledger }).await
     }
@@ -305,5 +307,21 @@ fn failure(error: &anyhow::Error) -> Failure {
 }
 
 fn is_of_system(cause: &(dyn Error + 'static)) -> bool {
-    cause.downcast_ref::<io::Error>().is_some_and(|error| error.raw_os_error().is_some())
+    // A collector says only in words why it cannot read a ledger, which the survey has just accepted.
+    matches!(cause.downcast_ref(), Some(FrontendError::Channel { .. }))
+        || cause.downcast_ref::<io::Error>().is_some_and(|error| error.raw_os_error().is_some())
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_collector_that_cannot_read_its_ledger_is_tried_again() {
+        let channel = ChannelId::new("ch").unwrap();
+        let unread = FrontendError::Channel { channel: channel.clone(), reason: "too many open files".to_owned() };
+        assert!(matches!(failure(&unread.into()), Failure::System(_)));
+        assert!(matches!(failure(&FrontendError::Exists(channel).into()), Failure::Other(_)));
+    }
 }

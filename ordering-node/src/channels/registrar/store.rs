@@ -16,7 +16,7 @@ use channel_life::notes::{Left, Mark, Note, Notes};
 use fabric_channel::recovery::Hash;
 use fabric_proto::ChannelId;
 use mod_smart::GroupId;
-use replica_host::disk::{DirDisk, Disk, DiskError, OverlayDisk};
+use replica_host::disk::{DirDisk, Disk, DiskError, OverlayDisk, presence};
 
 /// The folder of join blocks: `<channel>.block`, and `<channel>.removing` from the moment a removal begins until
 /// nothing of the channel is left. Beside them `<channel>.taken-over` says what became of a chain of Fabric's own
@@ -70,7 +70,7 @@ impl JoinStore {
 
     /// Has an administrator joined this channel in the store at `dir`, or begun to remove it?
     pub(crate) fn has(dir: &Path, channel: &ChannelId) -> bool {
-        [State::Joined, State::Removing].iter().any(|state| dir.join(file_name(channel, *state)).exists())
+        [State::Joined, State::Removing].iter().any(|state| presence::may_exist(&dir.join(file_name(channel, *state))))
     }
 
     /// Takes these channels as joined too.

@@ -12,7 +12,7 @@ use anyhow::{Context as _, bail};
 use block_store::consenter_history::ConsenterSpan;
 use block_store::group::OrderingGroup;
 use mod_smart::GroupId;
-use replica_host::disk::{DirDisk, Disk as _};
+use replica_host::disk::{DirDisk, Disk as _, presence};
 use replica_host::settings::GroupSettings;
 use serde::{Deserialize, Serialize};
 
@@ -31,10 +31,10 @@ struct Founded {
 pub(super) fn keep(groups: &Path, group: &OrderingGroup) -> anyhow::Result<()> {
     let folder = groups.join(hex::encode(group.id().0));
     check(groups, group)?;
-    if folder.join(FILE).exists() {
+    if presence::exists(&folder.join(FILE))? {
         return Ok(());
     }
-    if !has_decided(groups, group.id()) {
+    if !has_decided(groups, group.id())? {
         DirDisk::open(&folder)?.replace(UNDECIDED, NEW, &[])?;
     }
     let founded = Founded { consenters: hex::encode(group.plain_id().0), ordering: group.settings().clone() };
@@ -51,16 +51,21 @@ pub(super) fn note_decided(groups: &Path, group: GroupId) -> anyhow::Result<()> 
 }
 
 /// Does the folder of a group hold a decision? Those of earlier releases count as holding one.
-pub(super) fn has_decided(groups: &Path, group: GroupId) -> bool {
-    let entries = std::fs::read_dir(groups.join(hex::encode(group.0))).into_iter().flatten().flatten();
+pub(super) fn has_decided(groups: &Path, group: GroupId) -> anyhow::Result<bool> {
+    let folder = groups.join(hex::encode(group.0));
+    let listed = std::fs::read_dir(&folder).and_then(|all| all.map(|entry| Ok(entry?.file_name())).collect());
+    let mut names: Vec<_> = match listed {
+        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => return Ok(false),
+        names => names.with_context(|| format!("cannot read {}", folder.display()))?,
+    };
     // A new folder is there before its first file.
-    let names: Vec<_> = entries.map(|entry| entry.file_name()).filter(|name| name != NEW && name != "lock").collect();
-    !names.is_empty() && names.iter().all(|name| name != UNDECIDED)
+    names.retain(|name| name != NEW && name != "lock");
+    Ok(!names.is_empty() && names.iter().all(|name| name != UNDECIDED))
 }
 
 /// Refuses a group whose consenters have worked here under other settings.
 pub(super) fn check(groups: &Path, group: &OrderingGroup) -> anyhow::Result<()> {
-    if !has_decided(groups, group.id())
+    if !has_decided(groups, group.id())?
         && let Some(before) = others(groups, group)?
     {
         let ours = group.settings();
@@ -86,7 +91,9 @@ pub(crate) fn former_group(
     settings: &GroupSettings,
 ) -> anyhow::Result<OrderingGroup> {
     let group = span.group(settings)?;
-    if group.named_settings().is_some() || has_decided(groups, group.id()) {
+    // An unreadable folder fails the start of its group, which stops no channel.
+    let has_worked = || has_decided(groups, group.id()).unwrap_or_else(|_| is_known(groups, group.id()));
+    if group.named_settings().is_some() || has_worked() {
         return Ok(group);
     }
     match others(groups, &group)? {
@@ -99,7 +106,7 @@ pub(crate) fn former_group(
 fn others(groups: &Path, group: &OrderingGroup) -> anyhow::Result<Option<GroupSettings>> {
     // Groups from before there were settings have no such file, and are named by the plain id.
     let plain = groups.join(hex::encode(group.plain_id().0));
-    if has_decided(groups, group.plain_id()) && !plain.join(FILE).exists() {
+    if has_decided(groups, group.plain_id())? && !presence::exists(&plain.join(FILE))? {
         return Ok(Some(GroupSettings::plain()));
     }
     let entries = match std::fs::read_dir(groups) {
@@ -117,7 +124,7 @@ fn others(groups: &Path, group: &OrderingGroup) -> anyhow::Result<Option<GroupSe
         };
         let founded: Founded = toml::from_str(&text)
             .with_context(|| format!("{} does not tell the settings of a group", file.display()))?;
-        if founded.consenters == hex::encode(group.plain_id().0) && !folder.join(UNDECIDED).exists() {
+        if founded.consenters == hex::encode(group.plain_id().0) && !presence::exists(&folder.join(UNDECIDED))? {
             return Ok(Some(founded.ordering));
         }
     }
@@ -128,9 +135,9 @@ fn write(folder: &Path, text: &str) -> anyhow::Result<()> {
     Ok(DirDisk::open(folder)?.replace(FILE, NEW, text.as_bytes())?)
 }
 
-/// Does a group with this id have a folder here?
+/// Does a group with this id have a folder here? In doubt it has.
 pub(super) fn is_known(groups: &Path, group: GroupId) -> bool {
-    groups.join(hex::encode(group.0)).exists()
+    presence::may_exist(&groups.join(hex::encode(group.0)))
 }
 
 const FILE: &str = "settings.toml";
@@ -209,10 +216,18 @@ mod tests {
         let (groups, group) = (tempfile::tempdir().unwrap(), GroupId([1; 32]));
         let folder = groups.path().join(hex::encode(group.0));
         drop(DirDisk::open(&folder).unwrap());
-        assert!(!has_decided(groups.path(), group));
+        assert!(!has_decided(groups.path(), group).unwrap());
         std::fs::write(folder.join(NEW), []).unwrap();
-        assert!(!has_decided(groups.path(), group));
+        assert!(!has_decided(groups.path(), group).unwrap());
         std::fs::create_dir(folder.join("checkpoints")).unwrap();
-        assert!(has_decided(groups.path(), group), "an earlier release has made it");
+        assert!(has_decided(groups.path(), group).unwrap(), "an earlier release has made it");
+    }
+
+    #[test]
+    fn a_folder_that_cannot_be_looked_at_is_not_taken_for_absent() {
+        let (groups, group) = (tempfile::tempdir().unwrap(), group(0, "window = 4"));
+        let folder = groups.path().join(hex::encode(group.id().0));
+        std::os::unix::fs::symlink(&folder, &folder).unwrap();
+        assert!(is_known(groups.path(), group.id()) && check(groups.path(), &group).is_err());
     }
 }

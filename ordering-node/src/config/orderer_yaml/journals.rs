@@ -61,8 +61,8 @@ pub(super) fn place(wal: PathBuf, data_dir: &Path, notices: &mut Vec<Notice>) ->
 }
 
 /// Is there the journal of a group in this folder?
-pub(crate) fn holds_journals(wal: &Path) -> bool {
-    journals(wal, "").is_ok_and(|found| !found.is_empty())
+pub(crate) fn holds_journals(wal: &Path) -> anyhow::Result<bool> {
+    Ok(!journals(wal, "").map_err(|why| anyhow::anyhow!("{WAL_DIR} {why}"))?.is_empty())
 }
 
 /// The folders `GROUP/below` in `folder` that hold a journal. What cannot be listed may hold one, so that is an error.

@@ -62,12 +62,11 @@ fn locate_one(settings: &Settings, key: &str, written: &str, working_dir: &Path,
         return written.to_owned();
     }
     let (beside, there) = (settings.beside(written), working_dir.join(written));
+    let holds = |folder| journals::holds_journals(folder).ok();
     let takes_there = match (beside.canonicalize(), there.canonicalize()) {
         (Err(_), Ok(_)) => true,
         (Ok(one), Ok(other)) if one == other => false,
-        (Ok(_), Ok(_)) if key == WAL_DIR && journals::holds_journals(&there) && !journals::holds_journals(&beside) => {
-            true
-        }
+        (Ok(_), Ok(_)) if key == WAL_DIR && holds(&there) == Some(true) && holds(&beside) == Some(false) => true,
         (Ok(_), Ok(_)) => {
             let (origin, ours, fabrics) = (settings.origin(key), beside.display(), there.display());
             let text = format!("{origin}: {key}: {ours} is used, where Fabric uses {fabrics}; write an absolute path");

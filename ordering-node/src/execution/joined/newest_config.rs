@@ -6,7 +6,7 @@
 
 use std::sync::{Arc, Mutex};
 
-use block_store::consenter_history::config_of;
+use block_store::consenter_history::{HistoryError, config_of};
 use block_store::ledger::{Ledger, StoredBlock};
 use block_store::locking::lock_aside;
 use fabric_channel::ChannelConfig;
@@ -45,7 +45,7 @@ impl JoinedChannel {
 }
 
 impl Looked {
-    /// A failed read is harmless: an unreadable ledger serves no blocks either.
+    /// A failed read is repeated at the next call. Until then the ledger does not serve that block either.
     fn look(&mut self, ledger: &Ledger) {
         let height = ledger.height();
         if height == self.height {
@@ -54,7 +54,10 @@ impl Looked {
         let newest = height.checked_sub(1).and_then(|newest| ledger.read(newest).ok().flatten());
         let Some(config_block) = newest.and_then(|newest| config_block_of(&newest)) else { return };
         if self.config_block != Some(config_block) {
-            self.config = config_of(ledger, config_block).ok().map(Arc::new);
+            self.config = match config_of(ledger, config_block) {
+                Err(HistoryError::Ledger(_)) => return,
+                read => read.ok().map(Arc::new),
+            };
             self.config_block = Some(config_block);
         }
         self.height = height;

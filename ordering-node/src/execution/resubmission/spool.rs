@@ -37,7 +37,7 @@ struct File {
 }
 
 impl Spool {
-    /// Opens the folder. Unreadable files are left alone: the other members resubmit their content.
+    /// Opens the folder. Damaged files are left alone: only the other members can resubmit their content.
     ///
     /// # Errors
     /// The disk fails.
@@ -54,7 +54,10 @@ impl Spool {
             match read(&*disk, number) {
                 Ok(Some((envelopes, bytes))) => drop(files.insert(number, File::new(envelopes.channel, &bytes))),
                 Ok(None) => tracing::error!(name, "what a channel left over when it moved is damaged"),
-                Err(error) => tracing::error!(name, %error, "cannot read what a channel left over when it moved"),
+                Err(error) if error.is_loss() => {
+                    tracing::error!(name, %error, "cannot read what a channel left over when it moved");
+                }
+                Err(error) => return Err(error),
             }
         }
         Ok(Self { after, disk, files: Mutex::new(files), next: Mutex::new(next) })

@@ -10,14 +10,15 @@ use block_store::group::OrderingGroup;
 use fabric_channel::ChannelConfig;
 use fabric_proto::ChannelId;
 use mod_smart::{GroupId, InstanceId};
-use replica_host::disk::DirDisk;
+use replica_host::disk::{DirDisk, presence};
 use replica_host::mesh::MeshHandle;
 use replica_host::net::directory::Directory;
 use replica_host::replica::CHECKPOINTS;
 use replica_host::replica::task::ReplicaStatus;
 use tokio::time::Instant;
 
-use super::{HostedGroup, Hosting, Membership, Running, SPOOL_FOLDER, Trials};
+use super::{HostedGroup, Hosting, Joining, Membership, Running, SPOOL_FOLDER, Trials};
+use crate::error_text::describe;
 use crate::execution::group::FRONTENDS;
 use crate::execution::joined::JoinedChannels;
 
@@ -43,6 +44,8 @@ pub(super) struct OnCall {
     /// It is closed, and still knows the members when they dial.
     mesh: MeshHandle,
     since: Instant,
+    /// Was the delay before a restart over at the last look? Otherwise a knock may be from within it.
+    is_listening: bool,
 }
 
 /// What the start of a group has begun so far.
@@ -87,7 +90,12 @@ impl Hosting {
         let Some(Running { hosted, origin, resubmissions, .. }) = self.groups().remove(&group) else { return };
         let (origin, replica_status) = (GroupStart { settled, ..origin }, hosted.group.replica.status.clone());
         origin.channels.list().values().for_each(|channel| channel.opening.store(None));
-        let on_call = is_on_call.then(|| OnCall { origin, mesh: hosted.mesh.clone(), since: Instant::now() });
+        let on_call = is_on_call.then(|| OnCall {
+            origin,
+            mesh: hosted.mesh.clone(),
+            since: Instant::now(),
+            is_listening: false,
+        });
         self.ended().insert(group, on_call);
         if !is_on_call {
             self.site.mesh_door.close(group);
@@ -111,8 +119,9 @@ impl Hosting {
     /// Restarts the groups that were requested since the last call, unless they ended less than `restart_delay` ago.
     pub(in crate::channels::registrar) async fn start_wanted(&self, restart_delay: Duration) {
         let wanted = |on_call: &mut OnCall| {
-            (on_call.mesh.take_knock() && on_call.since.elapsed() >= restart_delay).then(|| {
-                on_call.since = Instant::now();
+            let was_listening = std::mem::replace(&mut on_call.is_listening, on_call.since.elapsed() >= restart_delay);
+            (on_call.mesh.take_knock() && was_listening).then(|| {
+                (on_call.since, on_call.is_listening) = (Instant::now(), false);
                 on_call.mesh.group()
             })
         };
@@ -142,24 +151,31 @@ impl Hosting {
                 return;
             }
         }
-        for folder in new_folders.iter().filter(|folder| folder.exists()) {
+        for folder in new_folders.iter().filter(|folder| presence::may_exist(folder)) {
             if let Err(error) = std::fs::remove_dir_all(folder) {
                 tracing::warn!(%group, %error, "cannot delete {} after a failed start", folder.display());
             }
         }
     }
 
-    async fn start_again(&self, group: GroupId) {
+    pub(super) async fn start_again(&self, group: GroupId) {
         let Some(origin) = self.on_call(group) else { return };
         tracing::info!(%group, "somebody asks for an ordering group that has ended: it starts again");
-        if let Err(error) = self.start(origin, None).await {
-            tracing::error!(%group, error = format!("{error:#}"), "an ordering group that has ended cannot start again");
+        let joining = Joining {
+            left_by: origin.channels.list().keys().cloned().collect(),
+            ..Joining::without_channels(origin.config.clone(), origin.group.clone(), origin.membership.clone())
+        };
+        match self.start(origin, None).await {
+            // The channels of an earlier failure still have to be taken in.
+            Ok(_) => self.unstarted().retain(|id, it| *id != group || !it.joining.former.is_empty()),
+            Err(error) => self.note_failed_wake(joining, describe(&error)),
         }
     }
 
     async fn unlocked(&self, group: GroupId) {
         let is_locked = |folder: &PathBuf| {
-            folder.exists() && DirDisk::open(folder).is_err_and(|error| error.source.kind() == ErrorKind::ResourceBusy)
+            presence::exists(folder).unwrap_or(false)
+                && DirDisk::open(folder).is_err_and(|error| error.source.kind() == ErrorKind::ResourceBusy)
         };
         let (dir, journal) = self.folders(group);
         for folder in [journal, dir.join(CHECKPOINTS), dir.join(FRONTENDS), dir.join(SPOOL_FOLDER)] {

@@ -14,12 +14,12 @@ use std::sync::{Arc, MutexGuard, PoisonError};
 use anyhow::Context as _;
 use blockcutter::Level;
 use mod_smart::GroupId;
-use replica_host::disk::{DirDisk, Disk as _, DiskError};
+use replica_host::disk::{DirDisk, Disk as _, DiskError, presence};
 
 use super::{HostedGroup, Hosting, Running};
 use crate::channels::registrar::Registrar;
 use crate::keys::LevelMessage;
-use crate::tasks::spawn_blocking;
+use crate::tasks::{spawn, spawn_blocking};
 
 impl Registrar {
     /// Consents to a level in all groups, for good. Returns the highest level to which the operator has consented.
@@ -28,14 +28,18 @@ impl Registrar {
             level > Level::FIRST,
             "every group has level 1: to hold a new one there, set BFT.Ordering.Level"
         );
-        let (_change, hosting) = (self.0.life.lock().await, &self.0.hosting);
-        let store = Arc::clone(&hosting.store);
-        let keep = move || store.note_consent(store.consent().map_or(level, |kept| kept.max(level)));
-        spawn_blocking(keep).await?.context("cannot store the consent")?;
-        let highest = level.max(hosting.level());
-        *hosting.consent() = Some(highest);
-        hosting.announce_levels().await;
-        Ok(highest)
+        let (change, inner) = (Arc::clone(&self.0.life).lock_owned().await, Arc::clone(&self.0));
+        // In a task, so that a consent on the disk is in force even if the operator hangs up.
+        let consenting = spawn(async move {
+            let (_change, hosting, store) = (change, &inner.hosting, Arc::clone(&inner.hosting.store));
+            let keep = move || store.note_consent(store.consent().map_or(level, |kept| kept.max(level)));
+            spawn_blocking(keep).await?.context("cannot store the consent")?;
+            let highest = level.max(hosting.level());
+            *hosting.consent() = Some(highest);
+            hosting.announce_levels().await;
+            anyhow::Ok(highest)
+        });
+        consenting.await?
     }
 }
 
@@ -72,13 +76,13 @@ impl Hosting {
 
     /// Notes that this release has made the group's folder. Earlier ones have no such file in a channel's first group.
     pub(super) async fn note_first_start(&self, group: GroupId) {
-        if !self.has_inheritance(group) {
+        if !presence::may_exist(&self.inheritance_folder(group).join(FILE)) {
             self.store_inherited(group, Level::FIRST).await;
         }
     }
 
     fn has_inheritance(&self, group: GroupId) -> bool {
-        self.inheritance_folder(group).join(FILE).exists()
+        presence::exists(&self.inheritance_folder(group).join(FILE)).unwrap_or(false)
     }
 
     async fn store_inherited(&self, group: GroupId, level: Level) {

@@ -12,7 +12,10 @@ impl Hosting {
     pub(in crate::channels::registrar) fn standing(&self, group: GroupId) -> Standing {
         let status = self.find(group).map(|hosted| *hosted.group.replica.status.borrow());
         let has_begun = self.store.notes().has_begun(group) || status.is_some_and(|status| status.delivered.0 > 0);
-        let votes = status.map_or_else(|| stored_settings::has_decided(self.dir(), group), |status| !status.is_silent);
+        let votes = status.map_or_else(
+            || stored_settings::has_decided(self.dir(), group).unwrap_or(false),
+            |status| !status.is_silent,
+        );
         Standing {
             has_begun,
             votes,

@@ -40,11 +40,14 @@ impl Hosting {
         let is_due = |it: &&Unstarted| it.since.elapsed() >= RETRY_AFTER;
         let due: Vec<_> = self.unstarted().values().filter(is_due).map(|it| it.joining.clone()).collect();
         for joining in due {
-            if self.has_worked(joining.group.id()) {
-                drop(self.attach_former(joining).await);
-            } else {
+            let group = joining.group.id();
+            if !self.has_worked(group) {
                 // It would start from an empty state.
                 self.note_unstarted(joining, "its folder is gone: put it back, or restart the node".to_owned());
+            } else if joining.former.is_empty() && self.find(group).is_none() && self.on_call(group).is_some() {
+                self.start_again(group).await;
+            } else if let Some(error) = self.attach_former(joining).await.err().filter(|_| self.find(group).is_some()) {
+                tracing::warn!(%group, error = describe(&error), "a former group does not take a channel back");
             }
         }
     }
@@ -55,6 +58,14 @@ impl Hosting {
             it.joining.left_by.remove(id);
             !it.joining.left_by.is_empty()
         });
+    }
+
+    /// For a group that was on call. The channels of an earlier failure still wait for it.
+    pub(super) fn note_failed_wake(&self, mut joining: Joining, why: String) {
+        if let Some(before) = self.unstarted().get(&joining.group.id()) {
+            joining.add(before.joining.clone());
+        }
+        self.note_unstarted(joining, why);
     }
 
     fn note_unstarted(&self, joining: Joining, why: String) {
@@ -72,8 +83,8 @@ impl Hosting {
 
     /// Channels that have left such a group, each with the cause and the remedy.
     pub(in crate::channels::registrar) fn failed_starts(&self) -> Vec<(ChannelId, String)> {
-        let mut failed = Vec::new();
-        for (group, Unstarted { joining, why, .. }) in self.unstarted().iter() {
+        let (mut failed, running) = (Vec::new(), self.groups().keys().copied().collect::<Vec<_>>());
+        for (group, Unstarted { joining, why, .. }) in self.unstarted().iter().filter(|(it, _)| !running.contains(it)) {
             let why = format!(
                 "its former group {group} cannot be started ({why}); it is tried again every {} s \
                  (docs/consenters.md#former-groups)",

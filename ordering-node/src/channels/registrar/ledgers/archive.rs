@@ -10,6 +10,7 @@ use block_store::consenter_history::last_config;
 use block_store::ledger::{Ledger, StoredBlock};
 use fabric_proto::common::Block;
 use prost::Message as _;
+use replica_host::disk::presence;
 
 use crate::operations::DiskSpace;
 
@@ -30,7 +31,7 @@ pub(super) fn check_place(dir: &Path, ledgers: &Path) -> anyhow::Result<()> {
 
 /// An absolute path without links. Its end need not exist.
 fn resolve(path: &Path) -> anyhow::Result<PathBuf> {
-    let existing = path.ancestors().find(|it| it.exists()).unwrap_or(path);
+    let existing = path.ancestors().find(|it| presence::may_exist(it)).unwrap_or(path);
     let rest = path.strip_prefix(existing)?;
     ensure!(rest.components().all(|it| it != Component::ParentDir), "{} leads through no folder", path.display());
     Ok(existing.canonicalize().with_context(|| format!("cannot find {}", existing.display()))?.join(rest))
@@ -97,10 +98,15 @@ fn sync_block(path: &Path) -> anyhow::Result<()> {
     sync(path).inspect_err(|_| drop(fs::remove_file(path)))
 }
 
+/// In doubt the block needs room.
+fn lacks(dir: &Path, number: u64) -> bool {
+    !presence::exists(&file_of(dir, number)).unwrap_or(false)
+}
+
 /// Small blocks use up the inodes before the bytes. A file system that has no fixed number of them reports none.
 fn check_inodes(numbers: impl Iterator<Item = u64>, dir: &Path, free: u64, total: u64) -> anyhow::Result<()> {
     let room = usize::try_from(free.saturating_sub(RESERVE_INODES_MAX.min(total / 10))).unwrap_or(usize::MAX);
-    match numbers.filter(|number| total > 0 && !file_of(dir, *number).exists()).nth(room) {
+    match numbers.filter(|number| total > 0 && lacks(dir, *number)).nth(room) {
         None => Ok(()),
         Some(number) => anyhow::bail!(
             "the disk with {} has inodes only for the blocks below {number}, because each block takes a file",
@@ -118,7 +124,7 @@ fn check_space(
 ) -> anyhow::Result<()> {
     let reserve = RESERVE_BYTES_MAX.min(space.total_bytes / 10);
     let mut needed = reserve;
-    for number in numbers.filter(|number| !file_of(dir, *number).exists()) {
+    for number in numbers.filter(|number| lacks(dir, *number)) {
         needed += (read(ledger, number)?.encoded_len() as u64).next_multiple_of(FILE_UNIT_BYTES);
         ensure!(
             needed <= space.free_bytes,

@@ -22,6 +22,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::kept_blocks::{KeptBlocks, Start};
 use super::{Change, archive, statement};
+use crate::channels::growing_timeout::GrowingTimeout;
 use crate::channels::registrar::follower::newest_of;
 use crate::channels::registrar::join_block::{JoinBlock, group_of};
 use crate::channels::registrar::move_detection::the_one;
@@ -45,6 +46,7 @@ pub(super) struct Want {
 /// the blocks that the ledger loses by that are archived.
 pub(super) async fn look(registrar: Weak<Inner>, id: ChannelId, first_want: Want, keeps_own: bool) {
     let (mut rules, next) = (LateStart::new(first_want.next), first_want.next);
+    let mut limit = GrowingTimeout::new(FETCH_TIMEOUT);
     drop(first_want);
     loop {
         sleep(rules.pause()).await;
@@ -58,7 +60,7 @@ pub(super) async fn look(registrar: Weak<Inner>, id: ChannelId, first_want: Want
                 return;
             }
         }
-        if let Err(error) = inner.fast_forward(&id, &want, &mut rules, keeps_own).await {
+        if let Err(error) = inner.fast_forward(&id, &want, (&mut rules, &mut limit), keeps_own).await {
             tracing::warn!(channel = %id, next, error = format!("{error:#}"),
                 "other orderers say that they have pruned the next block, and \
                  this node cannot begin at their start yet (docs/pruning.md#a-node-that-is-stuck)");
@@ -99,7 +101,7 @@ impl Inner {
         self: &Arc<Self>,
         id: &ChannelId,
         want: &Want,
-        rules: &mut LateStart,
+        (rules, limit): (&mut LateStart, &mut GrowingTimeout),
         keeps_own: bool,
     ) -> anyhow::Result<()> {
         let asking = self.other_orderers(&want.config).into_iter().map(|source| async {
@@ -115,6 +117,7 @@ impl Inner {
         let present =
             || sources.iter().zip(&claims).filter(|(_, (_, first))| first.is_some()).map(|(source, _)| source);
         let mut attempt = rules.on_claims(Instant::now().into_std(), &witnesses, &claims);
+        limit.begin_attempt();
         while let Some((first, name)) = attempt.next_start() {
             if !want.was_asked_for {
                 let answers = join_all(sources.iter().map(|source| has_blocks_from(source, want.next))).await;
@@ -123,7 +126,7 @@ impl Inner {
             let _turn = ONE_AT_A_TIME.acquire().await?;
             let known = self.known_config(id, want).await?;
             let source = sources.iter().find(|source| source.name() == name).context("no such source")?;
-            let fetched = timeout(FETCH_TIMEOUT, fetch(source, id, first, known)).await;
+            let fetched = limit.run(fetch(source, id, first, known)).await;
             let start = match fetched.context("it takes too long").and_then(|fetched| fetched) {
                 Ok(start) => start,
                 Err(error) => {
@@ -131,7 +134,7 @@ impl Inner {
                     continue;
                 }
             };
-            let answers = join_all(present().map(|source| timeout(FETCH_TIMEOUT, confirm(source, &start)))).await;
+            let answers = join_all(present().map(|source| limit.run(confirm(source, &start)))).await;
             let confirming = present().zip(answers).filter(|(_, answer)| matches!(answer, Ok(Ok(()))));
             if attempt.may_begin(name, confirming.map(|(source, _)| source.name())) {
                 return self.begin_at(id, want, start, keeps_own).await;
@@ -244,7 +247,7 @@ pub(super) async fn confirm(source: &Source, start: &Start) -> anyhow::Result<()
 /// Bounds the memory for unverified blocks, however many channels wait.
 static ONE_AT_A_TIME: Semaphore = Semaphore::const_new(1);
 
-/// How long a source may take for one answer, and for all kept blocks.
+/// How long a source may take for one answer, and at first for all kept blocks.
 pub(super) const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 pub(super) const FETCH_TIMEOUT: Duration = Duration::from_secs(120);
 

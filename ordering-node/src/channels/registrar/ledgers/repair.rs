@@ -26,6 +26,7 @@ use tokio::time::{sleep, timeout};
 use super::fast_forward::{ANSWER_TIMEOUT, FETCH_TIMEOUT, confirm, first_of};
 use super::kept_blocks::KeptBlocks;
 use super::{Change, statement};
+use crate::channels::growing_timeout::GrowingTimeout;
 use crate::channels::registrar::join_block::JoinBlock;
 use crate::channels::registrar::move_detection::the_one;
 use crate::channels::registrar::sources::{Source, witnesses};
@@ -65,13 +66,15 @@ impl Registrar {
 
 /// Ends when the ledger is whole, or closed.
 pub(super) async fn run(registrar: Weak<Inner>, id: ChannelId, ledger: Weak<Ledger>) {
+    let mut limit = GrowingTimeout::new(FETCH_TIMEOUT);
     for attempt in 1_u32.. {
+        limit.begin_attempt();
         let (Some(inner), Some(ledger)) = (registrar.upgrade(), ledger.upgrade()) else { return };
         if attempt == 1 {
             ledger.note_obstacle("this node is repairing it".to_owned());
         }
         let before = ledger.damage_report();
-        let outcome = inner.repair(&id, &ledger).await;
+        let outcome = inner.repair(&id, &ledger, &limit).await;
         let after = ledger.damage_report();
         if (after.lost, after.repairs) != (before.lost, before.repairs) {
             // In a new task, because this one may be aborted.
@@ -89,7 +92,12 @@ pub(super) async fn run(registrar: Weak<Inner>, id: ChannelId, ledger: Weak<Ledg
 
 impl Inner {
     /// Tries each damaged part once, and returns the first failure.
-    async fn repair(self: &Arc<Self>, id: &ChannelId, ledger: &Arc<Ledger>) -> anyhow::Result<()> {
+    async fn repair(
+        self: &Arc<Self>,
+        id: &ChannelId,
+        ledger: &Arc<Ledger>,
+        limit: &GrowingTimeout,
+    ) -> anyhow::Result<()> {
         let (inner, channel, read) = (Arc::clone(self), id.clone(), Arc::clone(ledger));
         let (join, config) = spawn_blocking(move || {
             let join = JoinBlock::decode(inner.store.read(&channel)?).map_err(anyhow::Error::msg)?;
@@ -100,7 +108,7 @@ impl Inner {
         .await??;
         let (sources, mut outcome) = (self.other_orderers(&config), Ok(()));
         if let Some(first) = ledger.first_after_repair() {
-            outcome = self.repair_base((id, ledger), first, (&join, &config), &sources).await;
+            outcome = self.repair_base((id, ledger), first, (&join, &config), &sources, limit).await;
         }
         // Lowest first: a config block must be back before the blocks under it can be verified.
         for run in ledger.lost() {
@@ -183,15 +191,16 @@ impl Inner {
         first: u64,
         (join, config): (&JoinBlock, &ChannelConfig),
         sources: &[Source],
+        limit: &GrowingTimeout,
     ) -> anyhow::Result<()> {
         let (known, mut failures) = (Tip { number: join.number, header_hash: join.header_hash }, Vec::new());
         for source in std::iter::once(None).chain(sources.iter().map(Some)) {
             let attempt = async {
-                let kept = gather((ledger, join), first, source).await?;
+                let kept = limit.run(gather((ledger, join), first, source)).await.context("it takes too long")??;
                 let channel = id.clone();
                 let start = spawn_blocking(move || kept.verify(&channel, known)).await??;
                 if source.is_some() {
-                    let answers = join_all(sources.iter().map(|it| timeout(FETCH_TIMEOUT, confirm(it, &start)))).await;
+                    let answers = join_all(sources.iter().map(|it| limit.run(confirm(it, &start)))).await;
                     let agreeing = sources.iter().zip(answers).filter(|(_, answer)| matches!(answer, Ok(Ok(()))));
                     let is_confirmed = witnesses(config)?.include_correct(agreeing.map(|(it, _)| it.name()));
                     ensure!(is_confirmed, "too few other orderers confirm its blocks");
@@ -199,7 +208,7 @@ impl Inner {
                 anyhow::Ok(start)
             };
             let _turn = ONE_AT_A_TIME.acquire().await?;
-            match timeout(FETCH_TIMEOUT, attempt).await.context("it takes too long").flatten() {
+            match attempt.await {
                 Ok(start) => {
                     let (identity, channel) = (self.keys.identity.clone(), id.clone());
                     let replace = move |ledger: &Ledger| {

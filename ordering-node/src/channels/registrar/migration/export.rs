@@ -19,6 +19,7 @@ use fabric_proto::metadata::last_config_index;
 use ordering_frontend::extras::Extras;
 use ordering_frontend::release::Stamp;
 use prost::Message as _;
+use replica_host::disk::presence;
 
 use super::stock::block_at;
 use super::{Obstacles, Progress, bytes_in, check_space, is_ours, sync_dir};
@@ -54,12 +55,12 @@ pub fn export(config: &Resolved, extras: &Extras, arguments: &ExportArgs) -> any
     let data_dir = &config.data_dir;
     Stamp::read(data_dir)?;
     let has_none = || format!("{} holds no channel: run this with the settings of the node", data_dir.display());
-    ensure!(data_dir.join(JOINED).exists(), has_none());
+    ensure!(presence::exists(&data_dir.join(JOINED))?, has_none());
     let (store, joins) = lock(data_dir)?;
     ensure!(!joins.joined.is_empty(), has_none());
     // It would make the finished export an unfinished one again.
     ensure!(
-        !arguments.ahead || !data_dir.join(EXPORTED).exists(),
+        !arguments.ahead || !presence::exists(&data_dir.join(EXPORTED))?,
         "the channels have been exported already: to repeat that, leave out --ahead"
     );
     let archives = arguments.archives.clone().unwrap_or_else(|| data_dir.join("archive"));
@@ -98,7 +99,7 @@ pub fn export(config: &Resolved, extras: &Extras, arguments: &ExportArgs) -> any
 pub(in crate::channels::registrar) fn check_not_exported(data_dir: &Path) -> anyhow::Result<()> {
     let note = data_dir.join(EXPORTED);
     ensure!(
-        !note.exists(),
+        !presence::exists(&note)?,
         "the channels were exported to {} for Fabric's orderer, so this data folder would fork them. To migrate again, use \
          that folder (docs/return-to-fabric.md#migrate-again). If no orderer has run on any export, delete it and {}",
         fs::read_to_string(&note).unwrap_or_default().trim(),
@@ -110,19 +111,20 @@ pub(in crate::channels::registrar) fn check_not_exported(data_dir: &Path) -> any
 /// Returns the folder to write the chains to.
 fn open_target(to: &Path, joined: &[(ChannelId, Bytes)], ours: &[Chain<'_>]) -> anyhow::Result<PathBuf> {
     let (unfinished, chains) = (to.join(UNFINISHED), to.join(CHAINS));
-    let is_used =
-        [INDEX, JOINED].iter().any(|name| to.join(name).exists()) || chains.exists() && !to.join(OURS).exists();
+    let has = |name: &str| presence::exists(&to.join(name));
+    let has_chains = has(CHAINS)?;
+    let is_used = has(INDEX)? || has(JOINED)? || has_chains && !has(OURS)?;
     ensure!(!is_used, "an orderer has used {}: name a new folder", to.display());
     for Chain { id, ledger, .. } in ours {
-        let is_longer = |dir: &PathBuf| block_at(&dir.join(id.as_str()), ledger.certified_height()).is_some();
+        let next_in = |dir: &PathBuf| block_at(&dir.join(id.as_str()), ledger.certified_height());
         ensure!(
-            !is_longer(&chains) && !is_longer(&unfinished),
+            next_in(&chains)?.is_none() && next_in(&unfinished)?.is_none(),
             "{} has more blocks of channel {id} than this node, and is left as it is",
             to.display()
         );
     }
     let open = || {
-        if chains.exists() { fs::rename(&chains, &unfinished) } else { fs::create_dir_all(&unfinished) }?;
+        if has_chains { fs::rename(&chains, &unfinished) } else { fs::create_dir_all(&unfinished) }?;
         fs::write(to.join(OURS), "")?;
         for entry in fs::read_dir(&unfinished)? {
             let entry = entry?;
@@ -140,7 +142,7 @@ fn hand_over(data_dir: &Path, to: &Path) -> anyhow::Result<()> {
     let (note, to) = (data_dir.join(EXPORTED), std::path::absolute(to)?);
     fs::write(&note, format!("{}\n", to.display())).with_context(|| format!("cannot write {}", note.display()))?;
     // Fabric's orderer may be started on the wrong folder, where it would go on from the takeover.
-    for stale in [CHAINS, INDEX].map(|name| data_dir.join(name)).into_iter().filter(|dir| dir.exists()) {
+    for stale in [CHAINS, INDEX].map(|name| data_dir.join(name)).into_iter().filter(|dir| presence::may_exist(dir)) {
         fs::rename(&stale, stale.with_extension("stale"))
             .with_context(|| format!("cannot rename {}: delete it", stale.display()))?;
     }
@@ -177,7 +179,8 @@ impl<'a> Chain<'a> {
         let join = JoinBlock::decode(join.clone()).map_err(anyhow::Error::msg)?;
         ensure!(ledger.certified_height() > join.number, "it has not reached its join block: let the node catch up");
         let chain = Self { id, ledger, archive: archives.join(id.as_str()) };
-        let is_lacking = |number: &u64| chain.ledger.is_pruned(*number) && !chain.archived(*number).exists();
+        let is_lacking =
+            |number: &u64| chain.ledger.is_pruned(*number) && !presence::may_exist(&chain.archived(*number));
         if let Some(number) = (0..chain.ledger.first()).find(is_lacking) {
             anyhow::bail!(
                 "Fabric's orderer needs every block, and block {number} is pruned and not in {}: name the archives with \

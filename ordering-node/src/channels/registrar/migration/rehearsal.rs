@@ -97,9 +97,11 @@ impl Rehearsal<'_> {
         let ends = spans.iter().skip(1).map(|next| next.founded_at.number).chain([u64::MAX]);
         // A group has begun too if the channel has only moved there.
         for (span, end) in spans.iter().zip(ends) {
-            let blocks = FabricBlocks::open_at(dir, span.founded_at.number)?.map_while(Result::ok);
-            if (span.founded_at.number..=end).zip(blocks).any(|(_, block)| is_ours(&block)) {
-                self.used.insert(span.group(settings)?.id());
+            for (_, block) in (span.founded_at.number..=end).zip(FabricBlocks::open_at(dir, span.founded_at.number)?) {
+                if is_ours(&block?) {
+                    self.used.insert(span.group(settings)?.id());
+                    break;
+                }
             }
         }
         let span = spans.pop().context("it has no configuration")?;

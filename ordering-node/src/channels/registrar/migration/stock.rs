@@ -5,7 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, ensure};
-use block_store::fabric_ledger::{FabricBlocks, chains, pending_joins};
+use block_store::fabric_ledger::{FabricBlocks, FabricLedgerError, chains, pending_joins};
 use block_store::ledger::Ledger;
 use block_store::verified_chain::VerifiedChain;
 use bytes::Bytes;
@@ -13,6 +13,7 @@ use fabric_channel::join_block;
 use fabric_proto::ChannelId;
 use fabric_proto::common::Block;
 use prost::Message as _;
+use replica_host::disk::presence;
 
 use super::{Progress, is_ours, sync_dir};
 use crate::channels::registrar::join_block::{JoinBlock, check_type};
@@ -29,7 +30,9 @@ pub fn channels(location: &Path) -> anyhow::Result<BTreeMap<ChannelId, Found>> {
     let mut all: BTreeMap<_, _> = chains(location)?.into_iter().map(|(id, dir)| (id, Found::Chain(dir))).collect();
     for (id, file) in pending_joins(location)? {
         let number = read_join(&id, &file).map_or(0, |join| join.number);
-        if !matches!(all.get(&id), Some(Found::Chain(dir)) if block_at(dir, number).is_some()) {
+        // A chain that cannot be read may have reached the block, and fails at its import.
+        let may_have = |dir| !block_at(dir, number).is_ok_and(|block| block.is_none());
+        if !matches!(all.get(&id), Some(Found::Chain(dir)) if may_have(dir)) {
             all.insert(id, Found::Join(file));
         }
     }
@@ -74,7 +77,7 @@ pub fn copy(id: &ChannelId, dir: &Path, ledger: &Ledger, tell: impl Fn(u64)) -> 
     check_type(config, "migrate the channel to etcdraft with Fabric's orderers first").map_err(anyhow::Error::msg)?;
     // A group opens a chain at block 0 only if that has a data hash.
     ensure!(
-        chain.next() > 1 || !block_at(dir, 0).is_some_and(|block| block.is_unhashed_genesis()),
+        chain.next() > 1 || !block_at(dir, 0)?.is_some_and(|block| block.is_unhashed_genesis()),
         "its only block has no data hash: let Fabric's orderers make one more block first"
     );
     Ok(chain)
@@ -92,7 +95,8 @@ pub fn digests_file(location: &Path, id: &ChannelId) -> PathBuf {
 
 /// Makes the rehearsal's copy the ledger, if there is a copy and no ledger.
 pub fn adopt_copy(copy: &Path, dir: &Path, ledger_dir: &Path) -> anyhow::Result<()> {
-    let Some(ledgers) = ledger_dir.parent().filter(|_| copy.exists() && !ledger_dir.exists()) else { return Ok(()) };
+    let is_due = presence::exists(copy)? && !presence::exists(ledger_dir)?;
+    let Some(ledgers) = ledger_dir.parent().filter(|_| is_due) else { return Ok(()) };
     let locked = Ledger::open(copy)?;
     ensure!(is_copy_of(&locked, dir), "the chain does not have its newest block");
     fs::create_dir_all(ledgers)?;
@@ -102,14 +106,18 @@ pub fn adopt_copy(copy: &Path, dir: &Path, ledger_dir: &Path) -> anyhow::Result<
 
 /// The hash of the newest block covers all before it.
 pub fn is_copy_of(ledger: &Ledger, dir: &Path) -> bool {
-    let hash_at = |number| Some(block_at(dir, number).filter(|block| !block.is_unhashed_genesis())?.header?.hash());
+    let hash_at =
+        |number| Some(block_at(dir, number).ok()?.filter(|block| !block.is_unhashed_genesis())?.header?.hash());
     ledger.tip().is_none_or(|tip| hash_at(tip.number) == Some(tip.header_hash))
 }
 
 /// A group that has gone on after block `last` would order others in the place of later ones.
 pub fn check_ends_with(dir: &Path, last: u64) -> anyhow::Result<()> {
+    let next = block_at(dir, last.saturating_add(1)).with_context(|| {
+        format!("cannot tell whether Fabric's orderer has gone on: let the node read {}, or delete it", dir.display())
+    })?;
     ensure!(
-        block_at(dir, last.saturating_add(1)).is_none_or(|block| is_ours(&block)),
+        next.is_none_or(|block| is_ours(&block)),
         "Fabric's orderer has gone on after block {last} since the takeover, so this node would fork the chain. If you have \
          rolled back, do step 2 of docs/migrate-from-fabric.md#roll-back. If no peer has those blocks, delete {}",
         dir.display()
@@ -117,8 +125,12 @@ pub fn check_ends_with(dir: &Path, last: u64) -> anyhow::Result<()> {
     Ok(())
 }
 
-pub fn block_at(dir: &Path, number: u64) -> Option<Block> {
-    FabricBlocks::open_at(dir, number).ok()?.next()?.ok()
+/// The chain ends before bytes that are no block.
+pub fn block_at(dir: &Path, number: u64) -> Result<Option<Block>, FabricLedgerError> {
+    match FabricBlocks::open_at(dir, number).and_then(|mut blocks| blocks.next().transpose()) {
+        Err(FabricLedgerError::Malformed { .. }) => Ok(None),
+        read => read,
+    }
 }
 
 /// A block that was copied before must be the same, unless it has been pruned since.

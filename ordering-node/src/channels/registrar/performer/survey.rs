@@ -31,10 +31,14 @@ impl Performer<'_> {
     pub(super) async fn survey(&mut self, id: &ChannelId) -> anyhow::Result<Survey> {
         let (inner, channel, joining) = (Arc::clone(self.inner), id.clone(), self.joining.clone());
         let reading = spawn_blocking(move || {
-            let stored = || JoinBlock::decode(inner.store.read(&channel)?).map_err(anyhow::Error::msg);
-            // Its opening may be the step that has failed.
-            let ledger = inner.opened_ledger(&channel).or_else(|_| inner.open_ledger(&channel))?;
-            inner.survey_checked(joining.map_or_else(stored, Ok)?, ledger)
+            let stored = || inner.store.read(&channel);
+            let (join, ledger) = match (joining, inner.opened_ledger(&channel)) {
+                (Some(join), ledger) => (join, ledger.or_else(|_| inner.open_ledger(&channel))?),
+                (None, Ok(ledger)) => (JoinBlock::decode(stored()?).map_err(anyhow::Error::msg)?, ledger),
+                // Its opening may be the step that has failed.
+                (None, Err(_)) => inner.open_joined(&channel, stored()?)?,
+            };
+            inner.survey_checked(join, ledger)
         });
         let (survey, material) = reading.await.context("reading the ledger")??;
         self.materials.insert(id.clone(), material);

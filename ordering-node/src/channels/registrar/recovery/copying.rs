@@ -11,6 +11,7 @@ use fabric_channel::ChannelConfig;
 use fabric_proto::common::Block;
 use futures::future::join_all;
 use prost::Message as _;
+use replica_host::disk::presence;
 
 use super::StoppedNode;
 use super::chain::Chain;
@@ -307,10 +308,10 @@ pub(super) fn newest_config(chain: &Chain) -> anyhow::Result<ChannelConfig> {
     Ok(ChannelConfig::clone(&chain.end_before(chain.ledger.certified_height())?.config))
 }
 
-/// The folders of this channel in those that the operator has named.
+/// The folders of this channel in those that the operator has named. One that cannot be looked for fails when it is read.
 fn folders_of(chain: &Chain, named: &[PathBuf]) -> Vec<PathBuf> {
     let (found, missing): (Vec<_>, _) =
-        named.iter().map(|dir| dir.join(chain.id().as_str())).partition(|it| it.is_dir());
+        named.iter().map(|dir| dir.join(chain.id().as_str())).partition(|it| presence::is_dir(it).unwrap_or(true));
     missing.iter().for_each(|dir| chain.say(format!("there is no {}", dir.display())));
     found
 }

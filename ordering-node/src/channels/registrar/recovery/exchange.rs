@@ -15,7 +15,7 @@ use fabric_channel::recovery::Proposal;
 use fabric_proto::ChannelId;
 use fabric_proto::common::{Block, BlockData, MetadataSignature};
 use prost::Message;
-use replica_host::disk::{DirDisk, Disk as _};
+use replica_host::disk::{DirDisk, Disk as _, presence};
 use sha2::{Digest as _, Sha256};
 
 pub(super) struct Exchange(DirDisk);
@@ -30,8 +30,16 @@ impl Exchange {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(BTreeSet::new()),
             entries => entries.with_context(|| format!("cannot read {}", folder.display()))?,
         };
-        let channels = entries.flatten().filter(|entry| entry.path().join(LEDGER).is_dir());
-        Ok(channels.filter_map(|entry| ChannelId::new(entry.file_name().to_str()?).ok()).collect())
+        let mut channels = BTreeSet::new();
+        for entry in entries {
+            let entry = entry.with_context(|| format!("cannot read {}", folder.display()))?;
+            if let Some(id) = entry.file_name().to_str().and_then(|name| ChannelId::new(name).ok())
+                && presence::is_dir(&entry.path().join(LEDGER))?
+            {
+                channels.insert(id);
+            }
+        }
+        Ok(channels)
     }
 
     /// Differs once an operator has written to the folder. It takes no lock.
@@ -174,7 +182,7 @@ impl Exchange {
 
     fn read(&self, name: &str) -> anyhow::Result<Option<Bytes>> {
         let path = self.0.root().join(name);
-        path.exists().then(|| read_file(&path)).transpose()
+        presence::exists(&path)?.then(|| read_file(&path)).transpose()
     }
 }
 

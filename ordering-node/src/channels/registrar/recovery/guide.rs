@@ -16,6 +16,7 @@ use fabric_proto::ChannelId;
 use ordering_frontend::identity::local_msp::LocalMsp;
 use ordering_frontend::identity::signing::SigningIdentity;
 use ordering_frontend::process::status::fetch;
+use replica_host::disk::presence;
 
 use super::chain::{Chain, tip_of};
 use super::consent::certify_all;
@@ -197,7 +198,7 @@ impl StoppedNode {
     /// Empty nodes that start from the folder of an earlier recovery would begin its group a second time.
     async fn check_not_outdated(&self, chain: &Chain, recovery: Tip) -> anyhow::Result<()> {
         let height = chain.ledger.certified_height();
-        let is_finished = height > recovery.number + 1 || self.request.folder.join(FINISHED).exists();
+        let is_finished = height > recovery.number + 1 || presence::exists(&self.request.folder.join(FINISHED))?;
         if !is_finished && self.store.signed()?.values().any(|hash| *hash == recovery.header_hash) {
             return Ok(());
         }

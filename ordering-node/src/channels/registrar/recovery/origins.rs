@@ -28,9 +28,10 @@ pub(super) enum BlockReader<'a> {
 impl BlockReader<'_> {
     /// The files named `NUMBER.block` in a folder.
     pub(super) fn files(dir: &Path) -> anyhow::Result<Self> {
-        let entries = std::fs::read_dir(dir).with_context(|| format!("cannot read {}", dir.display()))?;
+        let entries = std::fs::read_dir(dir).and_then(Iterator::collect::<std::io::Result<Vec<_>>>);
+        let entries = entries.with_context(|| format!("cannot read {}", dir.display()))?;
         let numbered = |path: PathBuf| Some((path.file_name()?.to_str()?.strip_suffix(".block")?.parse().ok()?, path));
-        Ok(Self::Files(entries.flatten().filter_map(|entry| numbered(entry.path())).collect()))
+        Ok(Self::Files(entries.iter().filter_map(|entry| numbered(entry.path())).collect()))
     }
 
     /// The number of its newest block. None if it has no block.

@@ -20,7 +20,7 @@ use fabric_proto::common::{Block, BlockData};
 use mod_smart::{Action, Event, Record, Recovered, ReplicaId, Request, RequestId, Time};
 use prost::Message as _;
 use replica_host::checkpoint::CheckpointStore;
-use replica_host::disk::{DirDisk, Disk};
+use replica_host::disk::{DirDisk, Disk, presence};
 use replica_host::journal::{JournalOptions, owner};
 use replica_host::replica::{CHECKPOINTS, past};
 
@@ -108,11 +108,11 @@ impl Journals<'_> {
         let Some(membership) = self.keys.membership(&group) else { return Ok(()) };
         stored_settings::check(&groups, &group)?;
         let (dir, journal) = folders_in(&groups, self.config.journal_dir.as_deref(), group.id());
-        if !dir.exists() {
+        if !presence::exists(&dir)? {
             return Ok(());
         }
-        let spool = DirDisk::open(dir.join(SPOOL_FOLDER)).and_then(|disk| Spool::open(Arc::new(disk), Duration::ZERO));
-        tail.has_waiting |= spool.is_ok_and(|spool| spool.waiting().contains_key(self.id));
+        let spool = Spool::open(Arc::new(DirDisk::open(dir.join(SPOOL_FOLDER))?), Duration::ZERO)?;
+        tail.has_waiting |= spool.waiting().contains_key(self.id);
         let replayed = self.replay((&group, membership.me), (&dir, &journal), tail);
         replayed.with_context(|| format!("the journal in {}", journal.display()))
     }
@@ -143,7 +143,7 @@ impl Journals<'_> {
             anyhow::ensure!(is_ours, "{} holds another node's journal: use this node's own folders", journal.display());
             Ok(past::open(&disk, group.id(), options, newest.as_ref())?)
         };
-        let Some(Ok((_journal, records))) = journal.exists().then(open).transpose()? else {
+        let Some(Ok((_journal, records))) = presence::exists(journal)?.then(open).transpose()? else {
             tail.lost_journal = Some(journal.to_owned());
             return Ok(());
         };

@@ -11,7 +11,7 @@ use anyhow::{Context as _, ensure};
 use block_store::consenter_history::{config_of, last_config};
 use block_store::ledger::{Ledger, LedgerOptions};
 use fabric_channel::ChannelConfig;
-use replica_host::disk::OverlayDisk;
+use replica_host::disk::{OverlayDisk, presence};
 
 use crate::channels::registrar::JOINED;
 use crate::channels::registrar::join_block::JoinBlock;
@@ -73,12 +73,12 @@ impl Backup {
         }
         store.keep_promises_of(&self.dir.join(JOINED))?;
         let staging = data_dir.join(STAGING);
-        if staging.exists() {
+        if presence::exists(&staging)? {
             fs::remove_dir_all(&staging).with_context(|| format!("cannot delete {}", staging.display()))?;
         }
         for id in self.joins.iter().map(|join| join.config.channel_id()) {
             let (from, to) = (self.dir.join(LEDGER).join(id.as_str()), data_dir.join(LEDGER).join(id.as_str()));
-            if from.is_dir() && !to.exists() {
+            if presence::is_dir(&from)? && !presence::exists(&to)? {
                 check_space(data_dir, bytes_in(&from))?;
                 say(id, format!("copying its ledger, {} MiB", bytes_in(&from).div_ceil(1 << 20)));
                 files(&from)?.iter().try_for_each(|file| copy_into(file, &staging).map(drop))?;
@@ -90,7 +90,7 @@ impl Backup {
         notes.sort_by_key(|file| is_join_block(file));
         for file in notes {
             let to = data_dir.join(JOINED).join(file.file_name().unwrap_or_default());
-            if !to.exists() {
+            if !presence::exists(&to)? {
                 move_to(&copy_into(&file, &staging)?, &to)?;
             }
         }
@@ -150,7 +150,13 @@ fn entries(dir: &Path) -> anyhow::Result<Vec<PathBuf>> {
 }
 
 fn files(dir: &Path) -> anyhow::Result<Vec<PathBuf>> {
-    Ok(entries(dir)?.into_iter().filter(|file| file.is_file() && !file.ends_with(LOCK)).collect())
+    let mut files = Vec::new();
+    for file in entries(dir)? {
+        if !file.ends_with(LOCK) && presence::find(&file)?.is_some_and(|it| it.is_file()) {
+            files.push(file);
+        }
+    }
+    Ok(files)
 }
 
 /// The copy is durable, and can be written even if the backup cannot.
