@@ -27,7 +27,8 @@ use crate::record::Record;
 pub(crate) struct Checkpoints {
     /// The newest stable one.
     stable: Option<StableCheckpoint>,
-    /// The newest stable ones, to compare with votes and local states that arrive late.
+    /// The newest stable ones, to compare with votes and local states that arrive late. A slow disk delivers a state
+    /// many intervals after the others have agreed on it.
     agreed: BTreeMap<InstanceId, StableCheckpoint>,
     /// The newest one that is stable and matches a local state.
     base: Option<(StableCheckpoint, Manifest)>,
@@ -118,7 +119,7 @@ impl Checkpoints {
 
     /// Records a stable checkpoint. Returns whether it is the newest.
     pub(crate) fn learn(&mut self, stable: StableCheckpoint) -> bool {
-        keep_newest(&mut self.agreed, stable.instance(), stable.clone(), CHECKPOINT_VOTES_MAX);
+        keep_newest(&mut self.agreed, stable.instance(), stable.clone(), MARKS_MAX);
         self.rebase(stable.instance());
         let is_newer = stable.instance() > self.stable_instance();
         if is_newer {

@@ -35,10 +35,13 @@ fn a_quorum_of_equal_digests_is_a_stable_checkpoint_and_the_journal_is_cut_behin
 }
 
 #[test]
-fn journals_are_cut_under_steady_load_although_a_needed_replica_saves_slowly() {
-    for (seed, millis) in [(1, [0, 0, 300]), (2, [130, 210, 300]), (3, [70, 0, 110])] {
+fn journals_are_cut_under_steady_load_although_a_replica_saves_slowly() {
+    let needed = [[0, 0, 300], [130, 210, 300], [70, 0, 110]].map(|millis| (millis, true));
+    for (seed, (millis, is_needed)) in (1..).zip(needed.into_iter().chain([([0, 0, 300], false)])) {
         let mut world = world(4, seed);
-        world.crash(3);
+        if is_needed {
+            world.crash(3);
+        }
         world.nodes.iter_mut().zip(millis).for_each(|(node, millis)| node.save_time = Duration::from_millis(millis));
         load(&mut world, 1..=2000);
         world.check_safety();
