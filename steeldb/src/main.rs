@@ -144,21 +144,31 @@ async fn replica(folder: &Path, member: u32, listen: Option<SocketAddr>, metrics
     let server = if has_past { Server::start(&cluster).await? } else { Server::start_anew(&cluster).await? };
     let (server_stopped, replica) = (server.stopped(), Replica::new(server)?);
     let node = tokio::select! {
-        node = Node::start(config.direct(replica.master()), replica) => node?,
+        node = Node::start(config.direct(replica.master()), replica) => node.map_err(|error| with_folder(&error, &past))?,
         () = &mut stopped => return Ok(()),
     };
     tracing::info!("member {member} is ready");
     let result = tokio::select! {
-        error = node.failed() => Err(anyhow!(
-            "{error}. Start it again. If it stops again although its disk has space, its tables may be damaged: delete {}, at this replica only",
-            past.display()
-        )),
+        error = node.failed() => Err(match error.to_string().contains(ITS_FOLDER) {
+            true => with_folder(&error, &past),
+            false => anyhow!(
+                "{error}. Correct the cause, which is logged above, and start it again. If its disk is sound, has space and can be written, its tables may be damaged: delete {}, at this replica only",
+                past.display()
+            ),
+        }),
         error = server_stopped => Err(error),
         never = monitor.watch(&node) => match never {},
         () = stopped => Ok(()),
     };
     node.stop().await;
     result
+}
+
+/// How the service, which does not know the path, names the member's folder in a remedy.
+const ITS_FOLDER: &str = "member-N";
+
+fn with_folder(error: &replicated_service::Error, folder: &Path) -> anyhow::Error {
+    anyhow!(error.to_string().replace(ITS_FOLDER, &folder.display().to_string()))
 }
 
 async fn proxy(

@@ -19,7 +19,14 @@ pub(super) async fn resolve(address: &str) -> io::Result<Vec<SocketAddr>> {
     }
     let ask_system = || {
         let address = address.to_owned();
-        let asking = tokio::task::spawn_blocking(move || address.to_socket_addrs().map(Vec::from_iter));
+        let asking = tokio::task::spawn_blocking(move || {
+            let began = std::time::Instant::now();
+            let found = address.to_socket_addrs().map(Vec::from_iter);
+            if began.elapsed() > SLOW {
+                tracing::warn!("looking up {address} took {} s: check the name servers", began.elapsed().as_secs());
+            }
+            found
+        });
         async { asking.await? }.boxed()
     };
     NAMES.resolve(address, ask_system).await
@@ -65,6 +72,9 @@ impl Names {
 
 /// How long a caller waits for a new answer if there is an earlier one.
 const STALE_AFTER: Duration = Duration::from_millis(500);
+
+/// Such a lookup makes a dial seem unanswered.
+const SLOW: Duration = Duration::from_secs(3);
 
 const NAMES_MAX: usize = 4096;
 

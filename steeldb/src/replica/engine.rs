@@ -158,7 +158,7 @@ impl Engine {
             let refusal =
                 apply(&mut self.transactions, database, &entry(at, Bytes::new(), encoded), &effects, rivals).await?;
             let unexpected = refusal.as_ref().filter(|_| rivals == Rivals::None);
-            unexpected.inspect(|why| tracing::warn!("effects that a quorum has computed do not apply: {why}"));
+            unexpected.inspect(|why| tracing::warn!("effects that a quorum has computed do not apply here. Unless the others log that too, this replica's tables are damaged: {why}"));
             refusal.is_none()
         };
         if !is_committed {

@@ -57,11 +57,12 @@ impl Inner {
                 Ok(_) if is_joined => {}
                 Ok(join) => joins.joined.push((id, join)),
                 Err(error) => {
-                    tracing::error!(channel = %id, from = %dir.display(), error = format!("{error:#}"),
+                    let why = stock::obstacle(&error);
+                    tracing::error!(channel = %id, from = %dir.display(), error = why,
                         "the channel of the orderer that was here before cannot be taken over");
                     // A system channel has no clients.
                     if !is_joined && !matches!(error.downcast_ref(), Some(JoinBlockError::Consortiums)) {
-                        let why = format!("it cannot be taken over from the orderer that was here before: {error:#}");
+                        let why = format!("it cannot be taken over from the orderer that was here before: {why}");
                         failed.push((id, why));
                     }
                 }

@@ -54,7 +54,9 @@ pub fn rehearse(config: &Resolved, extras: &Extras) -> anyhow::Result<()> {
                 Err(error) if matches!(error.downcast_ref(), Some(JoinBlockError::Consortiums)) => {
                     say(id, "WARNING: a system channel is left behind");
                 }
-                Err(error) => rehearsal.obstacles.add(id, error.context("it cannot be taken over")),
+                Err(error) => {
+                    rehearsal.obstacles.add(id, format!("it cannot be taken over: {}", stock::obstacle(&error)))
+                }
             }
         }
         read.iter().try_for_each(|(config, group)| rehearsal.judge(config, group))?;

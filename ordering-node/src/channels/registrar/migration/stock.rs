@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, ensure};
@@ -17,6 +18,7 @@ use replica_host::disk::presence;
 
 use super::{Progress, is_ours, sync_dir};
 use crate::channels::registrar::join_block::{JoinBlock, check_type};
+use crate::error_text::describe;
 
 /// What the orderer has of a channel.
 pub enum Found {
@@ -130,6 +132,16 @@ pub fn block_at(dir: &Path, number: u64) -> Result<Option<Block>, FabricLedgerEr
     match FabricBlocks::open_at(dir, number).and_then(|mut blocks| blocks.next().transpose()) {
         Err(FabricLedgerError::Malformed { .. }) => Ok(None),
         read => read,
+    }
+}
+
+/// Why a channel cannot be taken over. Missing rights get their remedy, because that for damage deletes blocks.
+pub fn obstacle(error: &anyhow::Error) -> String {
+    match error.downcast_ref() {
+        Some(FabricLedgerError::Io { source, .. }) if source.kind() == ErrorKind::PermissionDenied => {
+            format!("{}; give the node's user the right to read the chain's folder and files", describe(error))
+        }
+        _ => describe(error),
     }
 }
 
