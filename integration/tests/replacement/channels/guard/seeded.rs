@@ -271,6 +271,8 @@ fn edit_consenters(model: &Model, random: &mut Rng, tree: &mut ConfigTree) {
             replace_consenter(tree, &which, &ConsenterEdit { msp_id, identity_pem, ..ConsenterEdit::default() })
                 .unwrap();
         }
+        // The last one cannot be drafted away, so that never comes to the guard.
+        Some(_) if model.config.consenters().len() == 1 => {}
         Some(which) => remove_consenter(tree, &which).unwrap(),
     }
 }
