@@ -156,6 +156,8 @@ fn cargo<'a>(tree: &Tree, arguments: impl IntoIterator<Item = &'a str>) -> anyho
     Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
         .args(arguments)
         .env("CARGO_TARGET_DIR", target(tree))
+        // The gate's wrapper would refuse what a mutant leaves unused.
+        .env_remove("RUSTC_WORKSPACE_WRAPPER")
         // A mutant changes only a few lines.
         .env("CARGO_INCREMENTAL", "1")
         .current_dir(tree.root())

@@ -1,7 +1,9 @@
 //! The copy of the source tree that mutants are applied to.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 
 use anyhow::Context as _;
 
@@ -11,13 +13,17 @@ use super::{Mutant, workspace};
 #[derive(Debug)]
 pub struct Tree {
     root: PathBuf,
+    /// Read once, so that the tree may be edited during a run of an hour.
+    sources: OnceLock<Sources>,
 }
+
+type Sources = BTreeMap<PathBuf, Vec<u8>>;
 
 impl Tree {
     /// A copy below this folder, made or brought up to date when a mutant is applied.
     #[must_use]
     pub const fn new(root: PathBuf) -> Self {
-        Self { root }
+        Self { root, sources: OnceLock::new() }
     }
 
     /// The folder of the copy.
@@ -31,38 +37,45 @@ impl Tree {
     /// # Errors
     /// The mutant does not fit, or a file cannot be copied.
     pub fn reset(&self, mutant: &Mutant) -> anyhow::Result<()> {
-        let changed = mutant.apply(|path| Ok(fs::read_to_string(workspace().join(path))?))?;
-        self.copy(Path::new(""), &|path| changed.get(path).map(String::as_bytes))
-    }
-
-    fn copy<'a>(&self, folder: &Path, changed: &dyn Fn(&Path) -> Option<&'a [u8]>) -> anyhow::Result<()> {
-        let from = workspace().join(folder);
-        fs::create_dir_all(self.root.join(folder))?;
-        for entry in fs::read_dir(&from).with_context(|| format!("cannot read {}", from.display()))? {
-            let entry = entry?;
-            let name = entry.file_name();
-            let path = folder.join(&name);
-            if name.to_string_lossy().starts_with('.') || name == "target" {
-                continue;
-            }
-            let kind = entry.file_type()?;
-            if kind.is_dir() {
-                self.copy(&path, changed)?;
-                continue;
-            }
-            // A network that ran here may have left its sockets behind.
-            if !kind.is_file() {
-                continue;
-            }
-            let to = self.root.join(&path);
-            let wanted = match changed(&path) {
-                Some(bytes) => bytes.to_vec(),
-                None => fs::read(entry.path())?,
-            };
-            if fs::read(&to).ok().as_deref() != Some(&wanted[..]) {
-                fs::write(&to, wanted).with_context(|| format!("cannot write {}", to.display()))?;
+        let sources = self.sources()?;
+        let changed = mutant.apply(|path| {
+            let bytes = sources.get(path).with_context(|| format!("there is no {}", path.display()))?;
+            Ok(String::from_utf8(bytes.clone())?)
+        })?;
+        for (path, original) in sources {
+            let (to, wanted) = (self.root.join(path), changed.get(path).map_or(&original[..], String::as_bytes));
+            if fs::read(&to).ok().as_deref() != Some(wanted) {
+                let written = to.parent().map_or(Ok(()), fs::create_dir_all).and_then(|()| fs::write(&to, wanted));
+                written.with_context(|| format!("cannot write {}", to.display()))?;
             }
         }
         Ok(())
     }
+
+    fn sources(&self) -> anyhow::Result<&Sources> {
+        if let Some(sources) = self.sources.get() {
+            return Ok(sources);
+        }
+        let mut sources = Sources::new();
+        read(Path::new(""), &mut sources)?;
+        Ok(self.sources.get_or_init(|| sources))
+    }
+}
+
+fn read(folder: &Path, sources: &mut Sources) -> anyhow::Result<()> {
+    let from = workspace().join(folder);
+    for entry in fs::read_dir(&from).with_context(|| format!("cannot read {}", from.display()))? {
+        let entry = entry?;
+        let (name, kind) = (entry.file_name(), entry.file_type()?);
+        if name.to_string_lossy().starts_with('.') || name == "target" {
+            continue;
+        }
+        // A network that ran here may have left its sockets behind.
+        if kind.is_dir() {
+            read(&folder.join(name), sources)?;
+        } else if kind.is_file() {
+            sources.insert(folder.join(name), fs::read(entry.path())?);
+        }
+    }
+    Ok(())
 }
