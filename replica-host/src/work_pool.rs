@@ -72,7 +72,7 @@ impl WorkPool {
         self.threads.time_in_arrears()
     }
 
-    /// Waits until one more job may be in progress. The permit is held until its result has been handed on.
+    /// Waits until one more job may be in progress. Hold the permit until the job has run.
     pub async fn room(&self) -> Option<OwnedSemaphorePermit> {
         Arc::clone(&self.quota).acquire_owned().await.ok()
     }

@@ -1,6 +1,7 @@
 //! The checks of a request on its way from a session to the replica.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use blockcutter::Objection;
 use bytes::Bytes;
@@ -15,6 +16,10 @@ use replica_host::work_pool::{ClientRoom, ClientWork};
 use super::{SessionHost, copies};
 use crate::execution::joined::JoinedChannel;
 use crate::keys::NodeKeyring;
+
+/// A request that the replica does not take in this time is dropped, and its frontend sends it again. While it waits, it
+/// holds a part of its sender's quota, which that needs for this node's other groups too.
+const INBOX_WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// Whose requests a session brings.
 #[derive(Clone, Copy, Debug)]
@@ -65,7 +70,7 @@ impl SessionHost {
         };
         let checked = if is_cheap { Some(check()) } else { permit.run(check).await };
         let Some(request) = checked.ok_or(NotTaken::Panicked)?? else { return Ok(()) };
-        drop(self.inbox.send(Event::Request(request.sponsored_by(sender.sponsor))).await);
+        drop(self.inbox.send_timeout(Event::Request(request.sponsored_by(sender.sponsor)), INBOX_WAIT_MAX).await);
         Ok(())
     }
 

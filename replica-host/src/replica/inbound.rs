@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use mod_smart::{Event, Message, Reject, ReplicaId, Sealed, View};
-use tokio::sync::mpsc;
+use tokio::sync::{OwnedSemaphorePermit, mpsc};
 
 use super::misbehaviour::MisbehaviourCounts;
 use super::vote_arrivals::VoteArrivals;
@@ -59,11 +59,19 @@ impl<F: From<HostFault> + Send + 'static> Inbound<F> {
         }
     }
 
-    /// `permits` are held until the replica has the message, or the message moves to the sender's [`WaitingRoom`].
-    async fn receive(self: Arc<Self>, from: ReplicaId, message: Bytes, waiting: WaitingRoom, permits: impl Send) {
+    /// `credit` is held until the replica has the message, or the message moves to the sender's [`WaitingRoom`]. The
+    /// pool's permit is held only for the check: other groups need the pool while this replica waits for its disk.
+    async fn receive(
+        self: Arc<Self>,
+        from: ReplicaId,
+        message: Bytes,
+        waiting: WaitingRoom,
+        (permit, credit): (OwnedSemaphorePermit, impl Send),
+    ) {
         let (bytes, knew_all, this) = (message.len(), self.mesh.keyring().knows_all(), Arc::clone(&self));
         let check = move || Stage::Decode.within(|| this.open(message, from));
         let opened = if bytes <= CHECKED_AT_ONCE_BYTES_MAX { Some(check()) } else { self.pool.run(check).await };
+        drop(permit);
         match self.vote_keys.keep().await {
             Ok(true) => {}
             Ok(false) => return,
@@ -86,7 +94,7 @@ impl<F: From<HostFault> + Send + 'static> Inbound<F> {
             }
             Some(Ok((message, Err(Rejection::Early(is_reached))))) => {
                 // The state that it waits for may need other messages of this peer.
-                drop(permits);
+                drop(credit);
                 if let Some(_place) = waiting.enter(bytes)
                     && is_reached.await
                 {
@@ -122,9 +130,11 @@ impl<F: From<HostFault> + Send + 'static> Inbound<F> {
 
     /// A message that fails again is dropped: the replica asks for the bodies that it still needs.
     async fn validate_again(self: Arc<Self>, message: Sealed<Message>) {
-        let Some(_permit) = self.pool.room().await else { return };
+        let Some(permit) = self.pool.room().await else { return };
         let this = Arc::clone(&self);
-        if let Some((message, Ok(()))) = self.pool.run(move || this.validate(message)).await {
+        let validated = self.pool.run(move || this.validate(message)).await;
+        drop(permit);
+        if let Some((message, Ok(()))) = validated {
             drop(self.inbox.send(Event::Message(message)).await);
         }
     }

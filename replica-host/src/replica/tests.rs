@@ -196,6 +196,30 @@ async fn a_member_that_passes_on_an_invalid_request_is_reported() {
 }
 
 #[tokio::test]
+async fn a_replica_that_reads_nothing_leaves_the_pool_to_other_groups() {
+    let (world, key, dir) = (World::new(4), FrontendKey::generate().unwrap(), TempDir::new().unwrap());
+    let ((setup, _, _node), peer) = (setup(&world, 0, &dir).await, world.start(1).await);
+    let ReplicaSetup { view, mesh: (mesh, events), validator, member_pool: pool, faults, .. } = setup;
+    let vote_keys = Arc::new(VoteKeyStore::open(dir.path(), Arc::clone(mesh.keyring())).unwrap());
+    let ((inbox, unread), seen) = (mpsc::channel(4), Arc::<MisbehaviourCounts>::default());
+    let (misbehaviour, vote_arrivals) = (Arc::clone(&seen), Arc::default());
+    let inbound = Inbound { view, mesh, validator, pool, inbox, misbehaviour, vote_arrivals, vote_keys, faults };
+    tokio::spawn(Arc::new(inbound).run(events));
+    let send = |body| peer.mesh.send(ReplicaId(0), &Message::Bodies(vec![request(&key, 1, body)]).encode());
+    until(|| {
+        send(&[1]);
+        unread.capacity() == 0
+    })
+    .await;
+    // More than the pool has permits. The last one shows that it has been checked.
+    for _ in 0..100 {
+        send(&[1]);
+    }
+    send(&[1, 1]);
+    until(|| !seen.read().is_empty()).await;
+}
+
+#[tokio::test]
 async fn a_panic_of_the_application_is_a_fault() {
     let (world, key) = (World::new(4), FrontendKey::generate().unwrap());
     let (mut members, _dirs) = group(&world).await;
