@@ -50,7 +50,7 @@ pub async fn change(folder: &Path, added: &[Newcomer], removed: &[u32]) -> Resul
     let client =
         client.context("no quorum of the members serves; start them, or copy the newest membership.toml")??;
     let mut membership = client.membership();
-    if !added.is_empty() || !removed.is_empty() {
+    if (!added.is_empty() || !removed.is_empty()) && !is_done(&membership, added, removed) {
         membership = next(&membership, added, removed)?;
         client.change_members(membership.clone()).await?;
     }
@@ -71,6 +71,13 @@ pub async fn change(folder: &Path, added: &[Newcomer], removed: &[u32]) -> Resul
             })?;
     }
     Ok(())
+}
+
+/// A command that was cut off is repeated, and has still to write the file. A removal alone could be a mistyped one.
+fn is_done(present: &Membership, added: &[Newcomer], removed: &[u32]) -> bool {
+    let members = || present.members().iter();
+    let has = |new: &Newcomer| members().any(|it| (it.id, &it.address, it.key) == (new.member, &new.address, new.key));
+    !added.is_empty() && added.iter().all(has) && members().all(|it| !removed.contains(&it.id))
 }
 
 fn next(present: &Membership, added: &[Newcomer], removed: &[u32]) -> Result<Membership> {

@@ -132,11 +132,7 @@ impl Server {
         let mut owner = Connection::open(&self.socket(), Role::Owner, "postgres").await?;
         owner.run("SET synchronous_commit = on").await?;
         create_database(&mut owner, DATABASE, "OWNER client").await?;
-        let (path, new) = (self.folder.join(FORMAT_FILE), self.folder.join("data/steeldb-format.new"));
-        fs::write(&new, FORMAT)?;
-        File::open(&new)?.sync_all()?;
-        fs::rename(new, path)?;
-        Ok(File::open(self.folder.join("data"))?.sync_all()?)
+        write_atomically(&self.folder.join(FORMAT_FILE), FORMAT.as_bytes())
     }
 
     /// Waits until it has stopped without being dropped. An idle replica would not notice that.
@@ -186,16 +182,7 @@ impl Server {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
                 return Err(error).with_context(|| format!("cannot read {}", path.display()));
             }
-            _ => {
-                let new = path.with_extension("new");
-                let write = || {
-                    fs::write(&new, history)?;
-                    File::open(&new)?.sync_all()?;
-                    fs::rename(&new, &path)?;
-                    path.parent().map_or(Ok(()), |folder| File::open(folder)?.sync_all())
-                };
-                write().with_context(|| format!("cannot write {}", path.display()))?;
-            }
+            _ => write_atomically(&path, history)?,
         }
         Ok(())
     }
@@ -312,6 +299,17 @@ impl Server {
             tracing::warn!("PostgreSQL does not stop: {error:#}");
         }
     }
+}
+
+fn write_atomically(path: &Path, content: &[u8]) -> Result<()> {
+    let new = path.with_extension("new");
+    let write = || {
+        fs::write(&new, content)?;
+        File::open(&new)?.sync_all()?;
+        fs::rename(&new, path)?;
+        path.parent().map_or(Ok(()), |folder| File::open(folder)?.sync_all())
+    };
+    write().with_context(|| format!("cannot write {}", path.display()))
 }
 
 impl Drop for Server {

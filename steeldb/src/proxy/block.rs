@@ -187,9 +187,10 @@ impl Block {
         rehearsed.map_err(|report| self.give_up(report))
     }
 
-    /// COMMIT. Gives false if the block had failed, and was rolled back.
+    /// COMMIT. Gives false if the block had failed, and was rolled back. If the replicas have lost it, that is an error:
+    /// drivers ignore the tag, and the application may have caught the first error, which PostgreSQL would not give.
     pub async fn commit(&mut self) -> Result<bool, Report> {
-        if self.has_failed {
+        if self.has_failed && self.doom.is_none() {
             self.roll_back().await;
             return Ok(false);
         }

@@ -219,9 +219,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
             let mut failure = self.dispatch_all(frames).await.err();
             if failure.is_some() {
                 self.block.fail();
-                self.is_skipping = true;
+                // After an error in the extended protocol only a Sync counts, and no Query.
+                self.is_skipping = !(last == b'Q' && self.ends_batch);
             }
-            is_whole = matches!(last, b'Q' | b'F') || (last == b'S' && !self.has_copied_in);
+            is_whole = last == b'F' || (last == b'Q' && !self.is_skipping) || (last == b'S' && !self.has_copied_in);
             if is_whole && !self.block.is_explicit() {
                 match self.block.end_implicit().await {
                     Ok(()) => {}
@@ -238,7 +239,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
             self.is_skipping &= !is_whole;
             match (failure, &prepared) {
                 (Some(failure), Some(prepared))
-                    if failure.is_conflict() && self.is_repeatable && attempt < ATTEMPTS_MAX =>
+                    if failure.is_conflict() && self.is_repeatable && !self.is_skipping && attempt < ATTEMPTS_MAX =>
                 {
                     self.prepared = prepared.clone();
                     self.withdraw(0).await;

@@ -106,6 +106,7 @@ impl Export {
             let mut connection = Connection::open(socket, Role::Export, DATABASE).await?;
             connection.run("BEGIN READ ONLY; SELECT").await?;
             let parts = list(&mut connection).await?.into();
+            connection.run("SAVEPOINT part").await?;
             anyhow::Ok(Source { connection, parts, is_running: false, end: Some(since) })
         })?;
         Ok(Self { source, unread: Bytes::new(), runtime })
@@ -169,6 +170,8 @@ impl Source {
                 _ => bail!("a row has other columns than its query"),
             };
             if row.is_none() {
+                // That frees the table for a client's LOCK, and keeps the snapshot.
+                self.connection.run("ROLLBACK TO part").await?;
                 self.parts.pop_front();
                 self.is_running = false;
             }

@@ -160,6 +160,8 @@ fn a_set_in_a_function_lasts_as_long_as_in_postgres(group: &Group) {
 fn the_modes_of_a_transaction_are_those_that_it_has_named(group: &Group) {
     let (mut psql, show) = (group.connect(), "SHOW transaction_read_only; SHOW transaction_deferrable");
     assert_eq!(psql.ok(&format!("BEGIN READ ONLY, DEFERRABLE; {show}; COMMIT AND CHAIN; {show}; END")), "on on on on");
+    let undone = "BEGIN; SAVEPOINT s; SET TRANSACTION READ ONLY; ROLLBACK TO s; COMMIT AND CHAIN";
+    assert_eq!(psql.ok(&format!("{undone}; {show}; END")), "off off");
     psql.ok("SET SESSION CHARACTERISTICS AS TRANSACTION READ ONLY, DEFERRABLE");
     assert_eq!(psql.ok(&format!("BEGIN; SET TRANSACTION NOT DEFERRABLE; {show}; END; {show}")), "on off on on");
     let mut driver = group.driver();

@@ -19,6 +19,9 @@ pub fn drivers_are_told_the_truth(group: &Group) {
     a_binary_copy_without_a_list_tells_its_columns(group);
     rows_that_are_fetched_in_parts_are_confirmed_before_the_first(group);
     a_failure_gives_one_error(group);
+    the_commit_of_a_lost_transaction_is_an_error(group);
+    no_statement_claims_to_have_run_twice(group);
+    a_query_is_skipped_until_the_sync(group);
     a_cast_of_an_identifier_is_that_identifier(group);
     a_connection_may_set_the_role_that_it_has(group);
     a_portal_neither_writes_nor_fails_before_its_execute(group);
@@ -134,6 +137,31 @@ fn a_failure_gives_one_error(group: &Group) {
     driver.parse("DECLARE c CURSOR WITH HOLD FOR SELECT 'now'::timestamptz").bind().fetch_one().flush(b'E');
     driver.sync();
     assert_eq!(driver.query("FETCH c"), "34000", "its rows were not confirmed");
+}
+
+/// Django catches the first error if it comes from a nested `atomic()`, and does not look at the tag of the COMMIT.
+fn the_commit_of_a_lost_transaction_is_an_error(group: &Group) {
+    let (mut psql, mut other) = (group.connect(), group.connect());
+    psql.ok("BEGIN; DELETE FROM d");
+    other.ok("TRUNCATE later");
+    // A master that has not applied the change yet still takes the savepoint.
+    psql.code("SAVEPOINT s");
+    assert_eq!([psql.code("COMMIT"), psql.code("SELECT")], ["40001", "00000"]);
+}
+
+fn no_statement_claims_to_have_run_twice(group: &Group) {
+    let mut driver = group.driver();
+    driver.query("BEGIN");
+    assert_eq!(driver.parse("DELETE FROM d").bind().fetch_one().fetch_one().sync(), "1 2 C 55000");
+    driver.query("ROLLBACK");
+}
+
+fn a_query_is_skipped_until_the_sync(group: &Group) {
+    let (mut driver, rows) = (group.driver(), || group.connect().ok("SELECT count(*) FROM d"));
+    let before = rows();
+    driver.parse("TABLE nobody").describe().send(b'Q', "SELECT\0").send(b'Q', "INSERT INTO d DEFAULT VALUES\0");
+    assert!(driver.sync().ends_with("42P01"));
+    assert_eq!((driver.query("SELECT"), rows()), ("T D C".to_owned(), before));
 }
 
 fn a_connection_may_set_the_role_that_it_has(group: &Group) {

@@ -104,6 +104,7 @@ fn the_master_is_replaced_by_a_new_replica_while_a_proxy_goes_on(group: &mut Gro
         change.join().unwrap().unwrap()
     });
     assert!(listed.contains(&newcomer));
+    assert_eq!(group.command("members", &["--remove", "3", "--add", &newcomer]), Ok(listed), "a script may repeat it");
     assert_eq!(group.members(), [1, 2, 4, 5]);
     assert_eq!(writer.ok("SELECT balance - 7 FROM accounts WHERE k = 1"), written.to_string());
     group.await_equal_tables();

@@ -32,15 +32,21 @@ pub(super) struct Unfetched {
     rows: VecDeque<Bytes>,
     /// Those of the rows. It is asked for at each Execute, which may fetch only one of millions.
     bytes: usize,
+    is_executed: bool,
 }
 
 impl From<Answer> for Unfetched {
     fn from(Answer { columns, tag, rows, .. }: Answer) -> Self {
-        Self { columns, tag, bytes: rows.iter().map(Bytes::len).sum(), rows: rows.into() }
+        Self { columns, tag, bytes: rows.iter().map(Bytes::len).sum(), rows: rows.into(), is_executed: false }
     }
 }
 
 impl Unfetched {
+    /// Notes an Execute. A statement without rows takes only one, since its tag would claim that it has run again.
+    pub fn may_execute(&mut self) -> bool {
+        !std::mem::replace(&mut self.is_executed, true) || self.columns.is_some() || self.tag.is_empty()
+    }
+
     pub fn fetch(&mut self, count: usize) -> Vec<Bytes> {
         let rows: Vec<Bytes> = self.rows.drain(..count.min(self.rows.len())).collect();
         self.bytes -= rows.iter().map(Bytes::len).sum::<usize>();

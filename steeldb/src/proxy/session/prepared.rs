@@ -89,6 +89,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
 
     pub(super) async fn execute(&mut self, name: &str, rows_max: i32) -> Result<(), Report> {
         let answer = self.answer_of(name).await?;
+        if !answer.may_execute() {
+            return Err(Report::new("55000", format!("portal \"{name}\" cannot be run")));
+        }
         let wanted = usize::try_from(rows_max).ok().filter(|count| *count > 0).unwrap_or(usize::MAX);
         let rows = answer.fetch(wanted);
         let tag = answer.is_empty().then(|| answer.tag.clone());
