@@ -30,7 +30,9 @@ pub fn write_membership(path: impl AsRef<Path>, membership: &Membership) -> Resu
         // It may be a pipe or a terminal.
         if file.metadata()?.is_file() {
             file.sync_all()?;
-            std::path::absolute(path)?.parent().map_or(Ok(()), |folder| File::open(folder)?.sync_all())?;
+            // A folder that may only be written cannot be synced.
+            let folder = std::path::absolute(path)?.parent().and_then(|folder| File::open(folder).ok());
+            folder.map_or(Ok(()), |folder| folder.sync_all())?;
         }
         std::io::Result::Ok(())
     };

@@ -42,11 +42,12 @@ impl Divergence {
             let checkpoints = unconfirmed(&self.checkpoints, &self.membership);
             if checkpoints >= UNCONFIRMED_MAX.max(2 * told) {
                 told = checkpoints;
-                let members = camps(&self.membership, &self.key).await.to_string();
+                let camps = camps(&self.membership, &self.key).await;
+                let (members, lateness) = (camps.to_string(), if camps.is_split() { "" } else { LATENESS });
                 tracing::error!(
                     checkpoints,
                     members,
-                    "no quorum has equal snapshots, so the journal grows: {CAUSE}. {REMEDY}"
+                    "no quorum has equal snapshots, so the journal grows: {lateness}{CAUSE}. {REMEDY}"
                 );
             }
             tokio::time::sleep(LOOK_INTERVAL).await;
@@ -90,6 +91,8 @@ pub(super) fn unconfirmed(checkpoints: &CheckpointStore, membership: &Membership
 }
 
 const CAUSE: &str = "the service is not deterministic, or is not the same at all members";
+const LATENESS: &str = "start the members that are down, and raise the checkpoint interval if one needs longer to save a \
+                        snapshot. Otherwise ";
 const REMEDY: &str = "Mend that, and start every member once with `NodeConfig::drop_unconfirmed_checkpoints`";
 
 /// A member that catches up passes a few checkpoints before it learns their certificates.

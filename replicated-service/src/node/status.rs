@@ -81,7 +81,7 @@ impl NodeStatus {
         } else if is_late(self.lag) || is_late(self.since_decision) {
             "its service is more than five seconds behind; wait until it has caught up"
         } else if self.unconfirmed_checkpoints >= UNCONFIRMED_MAX {
-            "no quorum has equal snapshots; its log names the members that differ"
+            "no quorum has equal snapshots; its log names the members that differ or are late"
         } else if self.clock_offset > CLOCK_OFFSET_MAX {
             "its clock is over a minute from the agreed time; correct the clocks, and change the members if one was far \
              ahead. If all are right, the agreed time stands still until it is reached"
