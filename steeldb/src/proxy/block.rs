@@ -30,13 +30,15 @@ pub struct Block {
     /// Whether the last statement has failed for a conflict or a timeout.
     was_disturbed: bool,
     pub modes: Modes,
+    /// The modes before they were changed behind so many savepoints.
+    outer_modes: Vec<(usize, Modes)>,
     /// For the application, before whatever else it gets next.
     pub notices: Vec<Report>,
 }
 
 impl Block {
     pub fn new(group: Arc<Group>, cancellation: Arc<Cancellation>) -> Self {
-        let (session, uncommitted, transaction, doom, modes, notices) = Default::default();
+        let (session, uncommitted, transaction, doom, modes, outer_modes, notices) = Default::default();
         let (is_explicit, has_failed, was_disturbed) = (false, false, false);
         Self {
             advisory_locks: AdvisoryLocks::new(group.order.clone()),
@@ -50,6 +52,7 @@ impl Block {
             has_failed,
             was_disturbed,
             modes,
+            outer_modes,
             notices,
         }
     }
@@ -78,6 +81,22 @@ impl Block {
 
     pub fn savepoints(&self) -> usize {
         self.transaction.as_ref().map_or(0, Transaction::savepoints)
+    }
+
+    pub fn set_modes(&mut self, modes: Modes) {
+        let savepoints = self.savepoints();
+        if savepoints > self.outer_modes.last().map_or(0, |(outer, _)| *outer) {
+            self.outer_modes.push((savepoints, self.modes));
+        }
+        self.modes = modes.or(self.modes);
+    }
+
+    /// Follows a RELEASE or a ROLLBACK TO. A mode ends with either.
+    pub fn on_savepoints(&mut self, is_rollback: bool) {
+        let untouched = self.savepoints().saturating_sub(is_rollback.into());
+        while let Some((_, modes)) = self.outer_modes.pop_if(|(savepoints, _)| *savepoints > untouched) {
+            self.modes = modes;
+        }
     }
 
     /// The settings that its statements meet now, as far as drivers are told of them.
@@ -113,14 +132,15 @@ impl Block {
         let (sql, is_run) = (&step.statement.sql, step.statement.mode() == Mode::Run);
         let is_recovery = sql::kind(sql)? == Kind::RollbackTo;
         let verb = sql::Tokens::new(sql).next().filter(|first| is_recovery || first.is_any(&["savepoint", "release"]));
+        // A ROLLBACK TO is never the one to tell of a loss. Django would swallow that error, and roll back in silence.
+        let tag = verb.filter(|_| is_recovery || self.doom.is_some()).map(|verb| verb.text.to_ascii_uppercase());
         if !is_recovery {
             self.check_sound()?;
         }
-        let piece = match (&self.doom, verb, &mut self.transaction) {
-            (Some(_), Some(verb), _) => Ok(Answer::tagged(&verb.text.to_ascii_uppercase())),
-            (Some(doom), None, _) => return Err(doom.clone()),
-            (None, _, Some(transaction)) => transaction.run(step).await,
-            (None, _, None) => {
+        let piece = match (&self.doom, &mut self.transaction) {
+            (Some(doom), _) => Err(doom.clone()),
+            (None, Some(transaction)) => transaction.run(step).await,
+            (None, None) => {
                 let Session { settings, is_read_only, is_deferrable, .. } = &mut self.session;
                 let is_on = |name| settings.get(name).is_some_and(|it| it == "on");
                 *is_read_only = self.modes.is_read_only.unwrap_or_else(|| is_on("default_transaction_read_only"));
@@ -132,7 +152,13 @@ impl Block {
                 })
             }
         };
-        let piece = self.accept(piece)?;
+        let piece = match (piece, tag) {
+            (Err(loss), Some(tag)) => {
+                self.give_up(loss);
+                Answer::tagged(&tag)
+            }
+            (piece, _) => self.accept(piece)?,
+        };
         self.has_failed &= !(is_recovery && is_run);
         Ok(piece)
     }
@@ -225,6 +251,7 @@ impl Block {
     fn end(&mut self) -> Result<Option<Transaction>, Report> {
         (self.is_explicit, self.has_failed, self.was_disturbed, self.modes) = (false, false, false, Modes::default());
         self.uncommitted.clear();
+        self.outer_modes.clear();
         self.doom.take().map_or(Ok(self.transaction.take()), Err)
     }
 }

@@ -162,6 +162,8 @@ fn the_modes_of_a_transaction_are_those_that_it_has_named(group: &Group) {
     assert_eq!(psql.ok(&format!("BEGIN READ ONLY, DEFERRABLE; {show}; COMMIT AND CHAIN; {show}; END")), "on on on on");
     let undone = "BEGIN; SAVEPOINT s; SET TRANSACTION READ ONLY; ROLLBACK TO s; COMMIT AND CHAIN";
     assert_eq!(psql.ok(&format!("{undone}; {show}; END")), "off off");
+    let standing = "BEGIN; SAVEPOINT s; SET TRANSACTION READ ONLY; SAVEPOINT t; RELEASE t; COMMIT AND CHAIN";
+    assert_eq!(psql.ok(&format!("{standing}; {show}; END")), "on off");
     psql.ok("SET SESSION CHARACTERISTICS AS TRANSACTION READ ONLY, DEFERRABLE");
     assert_eq!(psql.ok(&format!("BEGIN; SET TRANSACTION NOT DEFERRABLE; {show}; END; {show}")), "on off on on");
     let mut driver = group.driver();

@@ -139,14 +139,16 @@ fn a_failure_gives_one_error(group: &Group) {
     assert_eq!(driver.query("FETCH c"), "34000", "its rows were not confirmed");
 }
 
-/// Django catches the first error if it comes from a nested `atomic()`, and does not look at the tag of the COMMIT.
+/// Django swallows the error of a ROLLBACK TO, and does not look at the tag of a COMMIT.
 fn the_commit_of_a_lost_transaction_is_an_error(group: &Group) {
     let (mut psql, mut other) = (group.connect(), group.connect());
-    psql.ok("BEGIN; DELETE FROM d");
-    other.ok("TRUNCATE later");
-    // A master that has not applied the change yet still takes the savepoint.
-    psql.code("SAVEPOINT s");
-    assert_eq!([psql.code("COMMIT"), psql.code("SELECT")], ["40001", "00000"]);
+    for (first, code) in [("SAVEPOINT t", "40001"), ("ROLLBACK TO s", "00000"), ("TABLE d", "40001")] {
+        psql.ok("BEGIN; DELETE FROM d; SAVEPOINT s");
+        other.ok("CREATE TABLE applied ()");
+        group.await_equal("SELECT count(*) FROM applied");
+        assert_eq!([psql.code(first), psql.code("COMMIT")], [code, "40001"], "{first}");
+        other.ok("DROP TABLE applied");
+    }
 }
 
 fn no_statement_claims_to_have_run_twice(group: &Group) {

@@ -69,6 +69,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
     /// Follows a RELEASE or a ROLLBACK TO.
     pub(super) fn on_savepoints(&mut self, is_rollback: bool) {
         let left = self.block.savepoints();
+        self.block.on_savepoints(is_rollback);
         self.cursors.on_savepoints(left, is_rollback);
         self.portals.retain(|_, portal| !is_rollback || portal.savepoints < left);
         self.portals.values_mut().for_each(|portal| portal.savepoints = portal.savepoints.min(left));

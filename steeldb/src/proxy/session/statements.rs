@@ -189,10 +189,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
         if has_begun && modes.is_deferrable.is_some_and(|it| it != self.block.session.is_deferrable) {
             self.block.notices.push(Report::new("25001", "[NOT] DEFERRABLE is ignored after other statements"));
         }
-        // What is set behind a savepoint ends with it, and does not reach a chained transaction.
-        if self.block.savepoints() == 0 {
-            self.block.modes = modes.or(self.block.modes);
-        }
+        self.block.set_modes(modes);
         let access = if modes.is_read_only? { "ONLY" } else { "WRITE" };
         has_begun.then(|| format!("SET TRANSACTION READ {access}"))
     }
