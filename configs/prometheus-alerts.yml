@@ -34,6 +34,15 @@ groups:
             A disk, the token, a group or a channel has not been ready for five minutes, or the node has no channel.
             `/readyz?all` gives the reason. With one such node the service goes on.
           manual: docs/monitoring.md#serving
+      - alert: OrdererWarns
+        expr: ordering_warnings > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has had a warning for ten minutes; orderer status shows it"
+          description: >-
+            Something needs correcting although the channels may be served, such as checkpoints that do not become
+            stable, or a block that is too large to be sent. `status` gives the cause and the remedy.
       - alert: OrdererChannelFailed
         expr: min by (instance, channel) (ordering_channel_serving{state="stuck"}) == 0
         for: 30s

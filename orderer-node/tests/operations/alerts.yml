@@ -30,6 +30,15 @@ tests:
       - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
         eval_time: 15m
         exp_samples: [{labels: '{alertname="OrdererNotReady",instance="ill"}', value: 1}]
+  - name: OrdererWarns
+    interval: 1m
+    input_series:
+      - {series: 'ordering_warnings{instance="well"}', values: 0x9 1x6 0x15}
+      - {series: 'ordering_warnings{instance="ill"}', values: 2x30}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples: [{labels: '{alertname="OrdererWarns",instance="ill"}', value: 1}]
   - name: OrdererChannelFailed
     interval: 1m
     input_series:

@@ -127,6 +127,7 @@ const SECTIONS: [Section; 9] = [
             "process_",
             "ordering_healthy",
             "ordering_ready",
+            "ordering_warnings",
             "ordering_stage_",
             "ordering_certificate_",
             "ordering_consenter_",

@@ -9,12 +9,13 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use fabric_channel::{Certificate, CertificateError};
 use fabric_proto::ChannelId;
 use nix::sys::resource::{Resource, getrlimit};
+use replica_host::disk::presence;
 use serde::{Deserialize, Serialize};
 
 use crate::channels::participation::{ChannelInfo, ChannelStatus, ConsensusRelation, Registrar};
 use crate::operations::logging::LogCounts;
 use crate::operations::measurements::Measurements;
-use crate::operations::status::{NodeReport, NodeStatus};
+use crate::operations::status::{HUNG_DISK, NodeReport, NodeStatus};
 
 /// A node at one moment.
 #[derive(Clone, Debug)]
@@ -163,6 +164,15 @@ impl Surroundings {
         DiskSpace::of(&self.data_dir)
     }
 
+    /// Space that is unknown must not pass for enough.
+    fn disk_fault(&self) -> Option<String> {
+        let journal_dir = self.journal_dir.iter().filter(|dir| presence::may_exist(dir));
+        std::iter::once(&self.data_dir).chain(journal_dir).find_map(|dir| {
+            let error = nix::sys::statvfs::statvfs(dir.as_path()).err()?;
+            Some(format!("the free space of {} is unknown ({error}): check its disk", dir.display()))
+        })
+    }
+
     /// The folder of the journals is made with the first channel.
     fn journal_disk(&self) -> Option<DiskSpace> {
         let journal_dir = self.journal_dir.as_ref()?;
@@ -228,7 +238,10 @@ impl NodeObserver {
 
 impl Observed for NodeObserver {
     fn snapshot(&self) -> Snapshot {
-        let node = self.status.node_report();
+        let mut node = self.status.node_report();
+        if let Some(fault) = self.surroundings.disk_fault() {
+            node.client_side.sections.entry(HUNG_DISK.to_owned()).or_insert(fault.into());
+        }
         Snapshot {
             time: SystemTime::now(),
             started: self.started,
@@ -260,6 +273,15 @@ impl Snapshot {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_data_folder_that_is_gone_is_a_fault_and_a_journal_folder_that_is_not_made_yet_is_none() {
+        let fault = |data_dir: &str, journal_dir: &str| {
+            let (data_dir, journal_dir) = (data_dir.into(), Some(journal_dir.into()));
+            Surroundings { data_dir, journal_dir, disk_free_min_bytes: 0, certificates: Vec::new() }.disk_fault()
+        };
+        assert!(fault("gone", ".").is_some() && fault(".", "gone").is_none());
+    }
 
     #[test]
     fn the_system_tells_what_this_process_takes_and_what_the_disk_has() {

@@ -5,7 +5,7 @@
 //! count. As in Fabric, times are in seconds, whatever the suffix says. Nothing waits for the server: what it does not
 //! take within an interval is lost.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::{TcpStream, UdpSocket};
@@ -28,8 +28,11 @@ pub async fn push(settings: Statsd, operations: Operations, stop: CancellationTo
             () = stop.cancelled() => return,
             _ = ticks.tick() => {}
         }
-        let Ok(snapshot) = snapshots.report().await else { continue };
-        let lines = told.lines(&metrics::families(&snapshot), &settings.prefix);
+        let lines = match snapshots.report().await {
+            Ok(snapshot) => told.lines(&metrics::families(&snapshot), &settings.prefix),
+            // As /healthz answers then.
+            Err(_) => vec![format!("{}ordering.healthy:0|g\n", dotted(&settings.prefix))],
+        };
         let sent = timeout(settings.write_interval, send(&settings, &mut connection, &lines)).await;
         let sent = sent.unwrap_or_else(|_| Err(std::io::ErrorKind::TimedOut.into()));
         match &sent {
@@ -90,26 +93,38 @@ fn datagrams(lines: &[String]) -> Vec<String> {
     datagrams
 }
 
-/// The last values sent of all counters.
+fn dotted(prefix: &str) -> String {
+    if prefix.is_empty() || prefix.ends_with('.') { prefix.to_owned() } else { format!("{prefix}.") }
+}
+
+/// What the server has been sent.
 #[derive(Debug, Default)]
-struct Told(BTreeMap<String, f64>);
+struct Told {
+    /// The last values of all counters.
+    counters: BTreeMap<String, f64>,
+    /// The series of [`ASSURANCES`].
+    assurances: BTreeSet<String>,
+}
 
 impl Told {
     /// The lines to send now, each with its newline.
     fn lines(&mut self, families: &Families, prefix: &str) -> Vec<String> {
-        let separator = if prefix.is_empty() || prefix.ends_with('.') { "" } else { "." };
-        let (mut lines, mut now) = (Vec::new(), BTreeMap::new());
+        let prefix = dotted(prefix);
+        let (mut lines, mut now, mut assurances) = (Vec::new(), BTreeMap::new(), BTreeSet::new());
         for family in families.list() {
-            let name = |sample: &Sample| format!("{prefix}{separator}{}", name_of(&family.name, sample));
+            let name = |sample: &Sample| format!("{prefix}{}", name_of(&family.name, sample));
             match family.kind {
                 Kind::Gauge => {
                     let each =
                         family.samples.iter().map(|(_, sample)| format!("{}:{}|g\n", name(sample), sample.value));
                     lines.extend(each);
+                    if ASSURANCES.contains(&&*family.name) {
+                        assurances.extend(family.samples.iter().map(|(_, sample)| name(sample)));
+                    }
                     if family.name == VERSION {
                         // Fabric's name has no namespace. The first release gave it one, so both are sent.
                         let each = family.samples.iter().map(|(_, sample)| with_labels(VERSION.to_owned(), sample));
-                        lines.extend(each.map(|name| format!("{prefix}{separator}{name}:1|g\n")));
+                        lines.extend(each.map(|name| format!("{prefix}{name}:1|g\n")));
                     }
                 }
                 Kind::Counter => {
@@ -130,14 +145,15 @@ impl Told {
                 }
             }
         }
+        lines.extend(self.assurances.difference(&assurances).map(|name| format!("{name}:0|g\n")));
         // What is not there any more is forgotten.
-        self.0 = now;
+        *self = Self { counters: now, assurances };
         lines
     }
 
     /// By how much a series has grown since the server was told of it. One that fell has begun again.
     fn grown(&self, now: &mut BTreeMap<String, f64>, series: String, value: f64) -> f64 {
-        let before = self.0.get(&series).copied().filter(|before| *before <= value).unwrap_or(0.0);
+        let before = self.counters.get(&series).copied().filter(|before| *before <= value).unwrap_or(0.0);
         now.insert(series, value);
         value - before
     }
@@ -175,6 +191,9 @@ fn with_labels(mut name: String, sample: &Sample) -> String {
 const NAMESPACES: [&str; 7] =
     ["cluster_comm", "consensus_BFT", "consensus_etcdraft", "consensus_smartbft", "go_mem", "grpc_comm", "grpc_server"];
 
+/// Gauges that say that all is well. A server keeps the last value, so a series that ends is set to 0.
+const ASSURANCES: [&str; 2] = ["ordering_channel_open", "ordering_channel_serving"];
+
 const VERSION: &str = "fabric_version";
 
 /// What a packet of Ethernet has space for, with IPv6 and UDP in it.
@@ -201,6 +220,15 @@ mod tests {
         assert_eq!(name("consensus_BFT_is_leader", &[("channel", "ch")]), "consensus.BFT.is_leader.ch");
         assert_eq!(name("logging_entries_written", &[("level", "info")]), "logging.entries_written.info");
         assert_eq!(name("fabric_version", &[("version", "3.1.0 a|b:c")]), "fabric.version.3_1_0_a_b_c");
+    }
+
+    #[test]
+    fn a_channel_that_is_no_longer_served_does_not_stay_open() {
+        let (mut told, mut families) = (Told::default(), Families::default());
+        families.gauge("ordering_channel_open", "", [Sample::new(1).label("channel", "a")]);
+        assert_eq!(told.lines(&families, "net"), ["net.ordering.channel_open.a:1|g\n"]);
+        assert_eq!(told.lines(&Families::default(), "net"), ["net.ordering.channel_open.a:0|g\n"]);
+        assert!(told.lines(&Families::default(), "net").is_empty());
     }
 
     #[test]

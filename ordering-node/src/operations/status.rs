@@ -33,6 +33,7 @@ mod ordering;
 mod round_trips;
 mod service;
 mod text;
+pub(crate) mod warnings;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -44,8 +45,7 @@ use replica_host::net::listener::ListenerHandle;
 use replica_host::stages::StageReport;
 
 pub(crate) use self::damage::DiskDamage;
-use self::hangs::hung_disk;
-pub(crate) use self::hangs::log_hangs;
+pub(crate) use self::hangs::{hung_disk, log_hangs};
 pub use self::journal::JournalReport;
 use self::levels::LevelReport;
 pub use self::node_report::{GroupReport, LeftOverReport, NodeReport};
@@ -100,7 +100,7 @@ impl NodeStatus {
         }
         let omissions: BTreeMap<_, _> =
             self.registrar.omissions().into_iter().map(|(id, it)| (id.to_string(), it)).collect();
-        let mut warnings = self.registrar.warnings();
+        let mut warnings = self.warnings(working.iter().map(|group| &***group));
         warnings.extend(omissions.iter().map(|(id, omission)| format!("channel {id}: {omission}")));
         if !omissions.is_empty() {
             section(&mut client_side.sections, OMISSIONS, &omissions);
@@ -109,7 +109,7 @@ impl NodeStatus {
             section(&mut client_side.sections, HUNG_DISK, &hang);
         }
         if !warnings.is_empty() {
-            section(&mut client_side.sections, "warnings", &warnings);
+            section(&mut client_side.sections, warnings::SECTION, &warnings);
         }
         let pruned: Vec<_> = self.registrar.pruned().into_iter().map(PrunedReport::of).collect();
         if !pruned.is_empty() {
@@ -156,8 +156,8 @@ impl GroupReport {
     }
 }
 
-/// The section that names a file for which the process has waited too long.
-pub(super) const HUNG_DISK: &str = "hung_disk";
+/// The section that names a file for which the process has waited too long, or a folder that it cannot look at.
+pub(crate) const HUNG_DISK: &str = "hung_disk";
 
 /// The section that says, by channel, what an operator has still to do.
 pub(super) const OMISSIONS: &str = "omissions";

@@ -324,6 +324,11 @@ impl Hosting {
         }
     }
 
+    /// The decisions between two checkpoints of this group.
+    pub(crate) fn checkpoint_interval(&self, hosted: &HostedGroup) -> u64 {
+        limits_of(&self.site.limits, &hosted.group.sessions.group).checkpoint_interval
+    }
+
     /// Lets go of a channel: afterwards no group touches its ledger.
     pub(super) async fn detach(&self, channel: &ChannelId) {
         self.relays.detach(channel);

@@ -53,7 +53,7 @@ pub(super) const STORE_BUCKETS: &[u64] = &[5_000, 10_000, 15_000, 50_000, 100_00
 
 impl Sample {
     /// A sample without labels yet.
-    pub(super) fn new(value: impl Display) -> Self {
+    pub(in crate::operations) fn new(value: impl Display) -> Self {
         Self { labels: Vec::new(), value: value.to_string() }
     }
 
@@ -63,7 +63,7 @@ impl Sample {
     }
 
     /// Adds a label. The value may hold any character.
-    pub(super) fn label(mut self, name: &str, value: impl Display) -> Self {
+    pub(in crate::operations) fn label(mut self, name: &str, value: impl Display) -> Self {
         self.labels.push((name.to_owned(), value.to_string()));
         self
     }
@@ -103,7 +103,7 @@ impl Kind {
 
 impl Families {
     /// A value that goes up and down.
-    pub(super) fn gauge(&mut self, name: &str, help: &str, samples: impl IntoIterator<Item = Sample>) {
+    pub(in crate::operations) fn gauge(&mut self, name: &str, help: &str, samples: impl IntoIterator<Item = Sample>) {
         self.add(Kind::Gauge, name, help, samples.into_iter().map(|sample| ("", sample)));
     }
 

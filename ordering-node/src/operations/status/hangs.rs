@@ -5,7 +5,7 @@ use std::time::Duration;
 use replica_host::disk;
 
 /// Names the file for which this process has waited too long.
-pub(super) fn hung_disk() -> Option<String> {
+pub(crate) fn hung_disk() -> Option<String> {
     let ((operation, path), lasted) = disk::longest_wait().filter(|(_, lasted)| *lasted >= DISK_WAIT_MAX)?;
     Some(format!("the disk has taken {} s so far to {operation} {}: check it", lasted.as_secs(), path.display()))
 }

@@ -33,7 +33,7 @@ pub fn text(report: &StatusReport) -> String {
     for complaint in &report.complaints {
         line(&mut out, format_args!("NOT HEALTHY: {complaint}"));
     }
-    for warning in section::<String>(report, "warnings") {
+    for warning in super::warnings::all_in(report) {
         line(&mut out, format_args!("WARNING: {warning}"));
     }
     show_surroundings(&mut out, report);

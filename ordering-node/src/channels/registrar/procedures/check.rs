@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, HashSet};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail, ensure};
+use blockcutter::config_block::cut_timeout;
 use bytes::Bytes;
 use fabric_channel::{BlockVerifier, ChannelConfig};
 use fabric_proto::ChannelId;
@@ -24,7 +25,7 @@ use crate::config::Resolved;
 use crate::operations::settings::config_in_force;
 use crate::operations::socket::waiting::Wait;
 use crate::operations::socket::{ShortPath, status_socket};
-use crate::operations::status::OrderingReport;
+use crate::operations::status::{HUNG_DISK, OrderingReport, ServiceReport, warnings};
 
 /// The arguments of the command.
 #[derive(Clone, Debug, clap::Args)]
@@ -59,7 +60,9 @@ impl CheckArgs {
         Wait::of(Some(limit)).until_ready(&socket, &[id]).await?;
         let config = config_in_force(short.path(), id.as_str()).await?;
         let channels = fetch(short.path()).await?.channels;
-        let first = channels.iter().find(|it| it.id == id.as_str()).context("it was removed")?.certified_height;
+        let channel = channels.iter().find(|it| it.id == id.as_str()).context("it was removed")?;
+        // Only the embedded frontend collects certificates.
+        let first = if node.embedded_frontend { channel.certified_height } else { channel.height };
         let endpoints: BTreeMap<_, _> =
             keys.puller().endpoints(&config).into_iter().rev().map(|it| (it.name().to_owned(), it)).collect();
         ensure!(!endpoints.is_empty(), "the channel names no orderer endpoint: add one (`channel update endpoints`)");
@@ -72,7 +75,13 @@ impl CheckArgs {
         let sources: Vec<_> = endpoints.into_values().chain(peers).collect();
         failed += probe.receive(&sources).await;
 
-        for finding in findings(&fetch(short.path()).await?, id) {
+        let (mut report, since) = (fetch(short.path()).await?, Instant::now());
+        // A consenter that has just returned has yet to show that it keeps up.
+        while failed == 0 && need(&report, id).is_some() && since.elapsed() < limit {
+            tokio::time::sleep(Duration::from_millis(200)).await;
+            report = fetch(short.path()).await?;
+        }
+        for finding in findings(&report, id) {
             failed += 1;
             say(id, format!("FAILED: {finding}"));
         }
@@ -85,8 +94,7 @@ impl CheckArgs {
 /// What the node knows to be wrong with a channel, which no endpoint need show.
 fn findings(report: &StatusReport, id: &ChannelId) -> Vec<String> {
     let section = |name| report.sections.get(name).unwrap_or(&serde_json::Value::Null);
-    let (warnings, prefix) =
-        (Vec::<String>::deserialize(section("warnings")).unwrap_or_default(), format!("channel {id}: "));
+    let (warnings, prefix) = (warnings::all_in(report), format!("channel {id}: "));
     let warnings = warnings.iter().filter_map(|it| Some(it.strip_prefix(&prefix)?.to_owned()));
     let groups = Vec::<OrderingReport>::deserialize(section("ordering")).unwrap_or_default();
     let members =
@@ -94,7 +102,15 @@ fn findings(report: &StatusReport, id: &ChannelId) -> Vec<String> {
     let away = members.filter(|it| !it.is_us && !it.is_linked);
     let away = away.map(|it| format!("consenter {} at {} has no link with this node", it.id, it.address));
     let damage = report.channels.iter().filter(|it| it.id == id.as_str()).filter_map(|it| it.damage.clone());
-    warnings.chain(away).chain(damage).collect()
+    let hang = section(HUNG_DISK).as_str().map(str::to_owned);
+    let away: Vec<_> = away.collect();
+    let idle = need(report, id).filter(|_| away.is_empty());
+    warnings.chain(away).chain(idle).chain(damage).chain(hang).collect()
+}
+
+/// Why the channel tolerates no further fault, if other consenters are the reason.
+fn need(report: &StatusReport, id: &ChannelId) -> Option<String> {
+    ServiceReport::all_in(report)?.into_iter().find(|it| it.channel == id.as_str() && it.lacks_others)?.need
 }
 
 /// Envelopes on their way through a channel.
@@ -130,7 +146,7 @@ impl Probe<'_> {
 
     /// Returns how many sources have failed.
     async fn receive(&self, sources: &[Source]) -> usize {
-        let limit = self.limit + self.config.batch_timeout();
+        let limit = self.limit + cut_timeout(self.config);
         let read = async |source: &Source| {
             let mut is_behind = false;
             let reading = async {

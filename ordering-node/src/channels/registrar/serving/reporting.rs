@@ -7,6 +7,7 @@ use ordering_frontend::channels::{ChannelState, Outage};
 use super::Round;
 use crate::channels::registrar::{HostedGroup, Inner};
 use crate::execution::joined::JoinedChannel;
+use crate::operations::status::hung_disk;
 
 impl Inner {
     /// A channel that has moved stays in it, for the members that have not seen the move yet.
@@ -18,6 +19,8 @@ impl Inner {
             .iter()
             .filter_map(|(id, channel)| Some((id.clone(), self.judges.samples.of(hosted.id(), id, &channel.ledger)?)));
         let away = hosted.presences().into_iter().filter(|(_, presence)| matches!(presence, Presence::Away(_)));
+        // On an idle channel no verdict shows it, and the others would count on this node.
+        let hangs = hung_disk().is_some();
         host.keyring.reports().set_own(MemberReport {
             votes: !status.is_silent,
             delivered: status.delivered,
@@ -25,7 +28,7 @@ impl Inner {
             client_key: self.tls_keys.load().client_key(),
             channels: channels().collect(),
             samples: samples.collect(),
-            unserved: channels().filter(|id| self.judges.last_verdict(id) != Verdict::Serving).collect(),
+            unserved: channels().filter(|id| hangs || self.judges.last_verdict(id) != Verdict::Serving).collect(),
             unlinked: away.map(|(member, _)| member).collect(),
         });
         let Some(frontend) = &hosted.frontend else { return };
