@@ -43,6 +43,17 @@ struct Wait {
     contradicting: BTreeSet<String>,
     /// A source that is out of reach keeps its last answer.
     forbidding: BTreeSet<String>,
+    /// The blocks that have not continued our chain, since a source was last out of reach.
+    refusals: usize,
+}
+
+impl Wait {
+    /// Notes such a block. A channel may have too few endpoints to include a correct one for certain, and then all of
+    /// them suffice, if they keep to it.
+    const fn is_hopeless(&mut self, against: usize, sources: usize) -> bool {
+        self.refusals += 1;
+        against >= sources && self.refusals >= REFUSALS_MAX
+    }
 }
 
 /// How a turn has ended.
@@ -167,18 +178,22 @@ impl Turns {
             End::Lacks => self.wait.is_lacked = true,
             End::Unfit | End::Contradicts if next <= self.join.number => {
                 self.unfitting.insert(source.to_owned());
-                if self.unfitting.len() > self.faults {
+                // The source of the pulled chain need never contradict it.
+                let giver = self.newest_from.iter().filter(|giver| !self.unfitting.contains(*giver)).count();
+                if self.unfitting.len() > self.faults || self.wait.is_hopeless(self.unfitting.len() + giver, sources) {
                     return self.misled_by(self.newest_from.as_deref().unwrap_or("an earlier source"));
                 }
             }
             End::Contradicts => {
                 // When a source comes a second time, all have had their turn, and none continued our chain.
                 let is_again = !self.wait.contradicting.insert(source.to_owned());
-                if is_again && self.wait.contradicting.len() > self.faults {
+                let against = self.wait.contradicting.len();
+                if is_again && against > self.faults || self.wait.is_hopeless(against, sources) {
                     return Next::Lost;
                 }
             }
-            End::Unfit | End::Failed => {}
+            End::Failed => self.wait.refusals = 0,
+            End::Unfit => {}
         }
         self.wait.turns += 1;
         self.wait.has_timed_out |= end == End::Silent && !has_advanced && next <= self.newest.max(self.join.number);
@@ -213,6 +228,9 @@ impl Turns {
         Next::Misled { source: source.to_owned(), pause: Duration::from_secs(1 << self.attempt.min(6)) }
     }
 }
+
+/// One address may lead to several orderers, of which a faulty one must not undo what the others have given.
+const REFUSALS_MAX: usize = 16;
 
 /// While the join block is ahead, a block is known to exist.
 const BLOCK_WAIT_MAX: Duration = Duration::from_secs(10);
@@ -304,6 +322,22 @@ mod tests {
         turns.on_end(("b", 4), 8, End::Over);
         turns.on_sources(Sources::Have(8));
         assert_eq!(turns.timeout(8), QUIET_MAX, "it had caught up");
+    }
+
+    #[test]
+    fn a_follower_with_few_endpoints_gives_up_a_chain_that_none_continues() {
+        let last_round = |next, ends: &[(&str, End)]| {
+            let mut turns = turns(next - 1);
+            turns.on_end(("a", ends.len()), next, End::Over);
+            let mut all =
+                ends.iter().cycle().take(100).map(|(source, end)| turns.on_end((source, ends.len()), next, *end));
+            all.position(|next| !matches!(next, Next::Turn(_))).map(|turn| 1 + turn / ends.len())
+        };
+        assert_eq!(last_round(2, &[("a", End::Unfit)]), Some(REFUSALS_MAX));
+        assert_eq!(last_round(2, &[("a", End::Lacks), ("b", End::Unfit)]), Some(REFUSALS_MAX));
+        assert_eq!(last_round(7, &[("a", End::Contradicts)]), Some(REFUSALS_MAX));
+        assert_eq!(last_round(2, &[("a", End::Failed), ("b", End::Unfit)]), None, "the correct one may be down");
+        assert_eq!(last_round(7, &[("a", End::Lacks), ("b", End::Contradicts)]), None);
     }
 
     #[test]

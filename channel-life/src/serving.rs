@@ -33,6 +33,7 @@ use self::consenter::Progress;
 pub use self::evidence::{
     Claim, Consenter, Evidence, Follower, Group, Heights, Member, Presence, Relay, Role, Sources,
 };
+use self::lag::Lag;
 pub use self::need::Need;
 use self::need::Others;
 pub use self::reason::Reason;
@@ -56,6 +57,8 @@ pub struct Judge {
     others: Others,
     need: Option<Need>,
     pace: Pace,
+    /// Of a follower, behind its sources.
+    lag: Lag,
     group: Option<GroupId>,
     /// When the move began that clients are waiting for.
     moving_since: Option<Duration>,
@@ -81,6 +84,7 @@ impl Judge {
             others: Others::default(),
             need: Some(Need::Unknown),
             pace: Pace::default(),
+            lag: Lag::default(),
             group: None,
             moving_since: None,
             height: 0,
@@ -235,7 +239,10 @@ impl Judge {
             }
             Role::Follower(follower) => {
                 let was_well = self.verdict == Verdict::Following;
-                of_follower(follower, self.height, was_well, now.saturating_sub(self.advanced_at))
+                let is_slow = matches!(follower.sources, Sources::Have(newest)
+                    if self.lag.is_below(now, newest.saturating_add(1), self.height));
+                let keeps_up = !is_slow && now.saturating_sub(self.advanced_at) <= OVERDUE;
+                of_follower(follower, self.height, was_well, keeps_up)
             }
             Role::Relay(relay) => self.pace.obstacle(now, (self.height, now.saturating_sub(self.advanced_at)), relay),
             Role::Changing => Some(Reason::Moving.into()),
@@ -256,7 +263,7 @@ impl Judge {
 }
 
 /// A follower is well once it has all that its sources had. Before that, a block to come may make it a consenter.
-fn of_follower(follower: &Follower, height: u64, was_well: bool, quiet_for: Duration) -> Option<Obstacle> {
+fn of_follower(follower: &Follower, height: u64, was_well: bool, keeps_up: bool) -> Option<Obstacle> {
     if let Some(fault) = &follower.fault {
         return Some(Obstacle::new(Reason::Identity, fault));
     }
@@ -269,7 +276,7 @@ fn of_follower(follower: &Follower, height: u64, was_well: bool, quiet_for: Dura
         _ if needs_blocks => Reason::Onboarding,
         Sources::Refuse => return None,
         Sources::Contradict => Reason::Forked,
-        Sources::Have(newest) if height > newest || was_well && quiet_for <= OVERDUE => return None,
+        Sources::Have(newest) if height > newest || was_well && keeps_up => return None,
         // On an idle channel no source has the next block either, so starving counts only below a known one.
         Sources::Have(_) if follower.is_starved => Reason::BlocksUnavailable,
         Sources::Have(_) | Sources::Unasked => Reason::Pulling,

@@ -354,6 +354,22 @@ fn a_follower_is_well_only_with_all_that_its_sources_had_and_without_a_seat() {
 }
 
 #[test]
+fn a_follower_that_gains_blocks_more_slowly_than_its_sources_is_behind() {
+    // It asks them twice a minute, and they gain a hundred blocks a second.
+    let seconds_behind = |height_at: fn(u64) -> u64| {
+        let mut judge = Judge::resumed(Duration::ZERO);
+        let is_behind = |second: &u64| {
+            let follower = Follower { sources: Sources::Have(second / 30 * 3000), ..Follower::default() };
+            let evidence = Evidence { height: 1 + height_at(*second), role: Role::Follower(follower) };
+            shown(judge.judge(Duration::from_secs(*second), &evidence)) == "waiting pulling"
+        };
+        (0..120).filter(is_behind).collect::<Vec<_>>()
+    };
+    assert_eq!(seconds_behind(|second| 100 * second.saturating_sub(5)), [0_u64; 0]);
+    assert_eq!(seconds_behind(|second| second), Vec::from_iter(45..120));
+}
+
+#[test]
 fn a_follower_may_stop_unless_it_is_a_consenter_by_a_block_that_it_lacks() {
     for (votes, need) in [(false, None), (true, Some(&Need::Unknown))] {
         let (mut judge, role) =

@@ -7,7 +7,7 @@
 
 mod on_demand;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
@@ -75,15 +75,17 @@ pub(super) struct Progress {
     pub(super) fault: ArcSwapOption<String>,
     /// Why it has paused for lack of space, if it has.
     pub(super) space_fault: ArcSwapOption<String>,
-    /// Are the endpoints out of reach, as those for clients alone may be, while the consenters answer?
-    avoids_endpoints: AtomicBool,
+    /// Set while it goes by the consenters, because too few endpoints answer: those may be for clients alone, or one
+    /// load balancer. It holds those that do answer. They may have older blocks, but their failures prove nothing.
+    uncounted_endpoints: ArcSwapOption<BTreeSet<String>>,
     sources: watch::Sender<Sources>,
 }
 
 impl Progress {
     pub(super) fn new(join: &JoinBlock) -> Self {
         let config = watch::Sender::new(Arc::new(join.config.clone()));
-        let (is_forbidden, is_starved, is_wanted, fault, space_fault, avoids_endpoints, sources) = Default::default();
+        let (is_forbidden, is_starved, is_wanted, fault, space_fault, uncounted_endpoints, sources) =
+            Default::default();
         Self {
             config,
             is_forbidden,
@@ -92,7 +94,7 @@ impl Progress {
             is_wanted,
             fault,
             space_fault,
-            avoids_endpoints,
+            uncounted_endpoints,
             sources,
         }
     }
@@ -110,14 +112,15 @@ impl Progress {
     /// Asks the channel's orderers for their newest block, again and again: an answer may be false, and the
     /// follower may fall behind later.
     pub(super) async fn ask_how_far(&self, puller: &Puller, ledger: &Arc<Ledger>) {
-        let mut pause = PAUSE_MIN;
+        let (mut pause, mut doubts) = (PAUSE_MIN, 0);
         loop {
             let config = Arc::clone(&self.config.borrow());
             let (tips, ledger) = (self.find_sources(puller, &config).await, Arc::clone(ledger));
-            let Ok(sources) = spawn_blocking(move || compare(&tips, &ledger, &config)).await else {
+            let Ok((sources, all_differ)) = spawn_blocking(move || compare(&tips, &ledger, &config)).await else {
                 return;
             };
-            self.sources.send_replace(sources);
+            doubts = if all_differ { DOUBTS_MAX.min(doubts + 1) } else { 0 };
+            self.sources.send_replace(if doubts == DOUBTS_MAX { Sources::Contradict } else { sources });
             tokio::time::sleep(if sources == Sources::Silent { pause } else { ASKED_AGAIN_AFTER }).await;
             pause = (pause * 2).min(PAUSE_MAX);
         }
@@ -126,11 +129,21 @@ impl Progress {
     /// Chooses between the endpoints and the consenters, and returns the newest block of each that answers. With both,
     /// a faulty orderer would count twice.
     pub(super) async fn find_sources(&self, puller: &Puller, config: &ChannelConfig) -> BTreeMap<String, Tip> {
-        let usual = tips_of(puller.sources(config)).await;
-        let direct = tips_of(if usual.is_empty() { puller.consenters(config) } else { Vec::new() }).await;
-        let avoids_endpoints = !direct.is_empty();
-        self.avoids_endpoints.store(avoids_endpoints, Ordering::Relaxed);
-        if avoids_endpoints { direct } else { usual }
+        let suffice = |tips: &BTreeMap<String, Tip>| {
+            witnesses(config).is_ok_and(|witnesses| witnesses.include_correct(tips.keys().map(String::as_str)))
+        };
+        let (asked, consenters) = (puller.sources(config), puller.consenters(config));
+        let are_others = consenters.iter().any(|consenter| asked.iter().all(|it| it.name() != consenter.name()));
+        let usual = tips_of(asked).await;
+        let goes_on = usual.is_empty() || are_others && !suffice(&usual);
+        let direct = tips_of(if goes_on { consenters } else { Vec::new() }).await;
+        if direct.is_empty() || !usual.is_empty() && !suffice(&direct) {
+            self.uncounted_endpoints.store(None);
+            return usual;
+        }
+        let uncounted = usual.into_keys().filter(|name| config.consenters().iter().all(|it| it.address() != *name));
+        self.uncounted_endpoints.store(Some(Arc::new(uncounted.collect())));
+        direct
     }
 
     fn on_advanced(&self, position: &VerifiedChain, join: &JoinBlock) {
@@ -232,7 +245,9 @@ impl Follower {
         let (mut turns, mut failures) = (Turns::new(join, faults(&self.join.config), self.attempt, self.next), 0_u64);
         let mut avoids_endpoints = false;
         loop {
-            if self.progress.avoids_endpoints.load(Ordering::Relaxed) != avoids_endpoints {
+            let uncounted = self.progress.uncounted_endpoints.load_full();
+            let counts = |source: &str| uncounted.as_ref().is_none_or(|uncounted| !uncounted.contains(source));
+            if uncounted.is_some() != avoids_endpoints {
                 avoids_endpoints = !avoids_endpoints;
                 turns.on_other_addresses();
             }
@@ -247,7 +262,7 @@ impl Follower {
             if self.is_onboarded(&position) {
                 return Ok(Outcome::Onboarded);
             }
-            let sources = self.sources(&mut position, avoids_endpoints).await?;
+            let sources = self.sources(&mut position, uncounted.as_deref()).await?;
             turns.on_sources(self.progress.sources());
             let Some((source, last)) = turns.source(&sources) else {
                 anyhow::bail!("the configuration of the channel names no orderer that blocks could be had from");
@@ -258,7 +273,10 @@ impl Follower {
                 pulled => pulled.err(),
             };
             let (source, next) = (source.name(), position.next());
-            let end = failure.as_ref().map_or(End::Over, PullEnd::kind);
+            let end = match failure.as_ref().map_or(End::Over, PullEnd::kind) {
+                End::Unfit | End::Contradicts | End::Forbidden if !counts(source) => End::Failed,
+                end => end,
+            };
             let pause = match turns.on_end((source, sources.len()), next, end) {
                 Next::Turn(pause) => pause,
                 Next::Misled { source, pause } => return Ok(Outcome::OtherChain { source, pause }),
@@ -315,7 +333,7 @@ impl Follower {
     async fn sources(
         &self,
         position: &mut VerifiedChain,
-        avoids_endpoints: bool,
+        uncounted: Option<&BTreeSet<String>>,
     ) -> anyhow::Result<Vec<(Source, Option<u64>)>> {
         while self.certificates.is_some() {
             let offers = self.offers().await;
@@ -331,7 +349,11 @@ impl Follower {
             }
         }
         let config = position.config().filter(|_| position.next() > self.join.number).unwrap_or(&self.join.config);
-        let sources = if avoids_endpoints { self.puller.consenters(config) } else { self.puller.sources(config) };
+        let mut sources = self.puller.sources(config);
+        if let Some(uncounted) = uncounted {
+            sources.retain(|source| uncounted.contains(source.name()));
+            sources.extend(self.puller.consenters(config));
+        }
         Ok(sources.into_iter().map(|source| (source, None)).collect())
     }
 
@@ -417,13 +439,17 @@ fn verify(
     Ok(verified)
 }
 
-/// What the newest blocks at these addresses say about our chain. Several addresses may lead to one orderer.
-fn compare(tips: &BTreeMap<String, Tip>, ledger: &Ledger, config: &ChannelConfig) -> Sources {
+/// What the newest blocks at these addresses say about our chain, and whether all endpoints have another one. Several
+/// addresses may lead to one orderer.
+fn compare(tips: &BTreeMap<String, Tip>, ledger: &Ledger, config: &ChannelConfig) -> (Sources, bool) {
     let differing = tips.iter().filter(|(_, tip)| forks::differing(&Headers(ledger), **tip).is_some());
-    if witnesses(config).is_ok_and(|it| it.include_correct(differing.map(|(address, _)| address.as_str()))) {
-        return Sources::Contradict;
+    let differing: BTreeSet<_> = differing.map(|(address, _)| address.as_str()).collect();
+    let are_all =
+        !tips.is_empty() && tips.keys().map(String::as_str).chain(config.endpoints()).all(|it| differing.contains(it));
+    match witnesses(config).is_ok_and(|witnesses| witnesses.include_correct(differing)) {
+        true => (Sources::Contradict, are_all),
+        false => (Sources::of(tips.values().map(|tip| tip.number).collect(), faults(config)), are_all),
     }
-    Sources::of(tips.values().map(|tip| tip.number).collect(), faults(config))
 }
 
 /// How many of the channel's consenters may be malicious.
@@ -464,6 +490,10 @@ async fn store(ledger: &Arc<Ledger>, number: u64, block: VerifiedBlock) -> Resul
 
 /// A source that works answers sooner.
 const NEWEST_WAIT_MAX: Duration = Duration::from_secs(3);
+
+/// Too few endpoints to include a correct one count as a fork once all have had another chain so many times in a row. A
+/// load balancer may lead to a faulty orderer now and then.
+const DOUBTS_MAX: u32 = 4;
 
 /// Each question costs a connection to every orderer.
 const ASKED_AGAIN_AFTER: Duration = Duration::from_secs(30);
