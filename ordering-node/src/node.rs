@@ -86,7 +86,10 @@ impl Node {
         replica_host::disk::DirDisk::open_shared(&config.data_dir)
             .map_err(|error| error.source)
             .with_context(|| format!("cannot create data folder {}", config.data_dir.display()))?;
+        // A second process with other settings must not change what the running node has recorded.
+        let alone = Registrar::lock_if_used(&config.data_dir)?;
         journal_folder::pair(&config.data_dir, config.journal_dir.as_deref())?;
+        drop(alone);
         VoteSecret::of(msp.identity().key(), &config.data_dir).check_at_start();
         let (recorders, extras) = extras.start()?;
         let (audit, room) = (recorders.audit.clone(), Room::default());
@@ -115,6 +118,7 @@ impl Node {
         let closing = ClosesToken(Arc::clone(self.msp.identity().key()));
         log_verification_mode(config.verification);
         services::warn_of_ignored_settings(config);
+        services::warn_of_long_waits(&config.limits);
         let listener = Listener::bind(config.listen_address.resolve().await?).await?;
         let cluster = match &config.cluster {
             Some(cluster) => Some(Listener::bind(cluster.listen_address.resolve().await?).await?),

@@ -51,13 +51,15 @@ impl StopSignals {
 }
 
 /// Keeps signals that a Go program ignores from ending this process, for good. A write beyond the file size limit then fails as
-/// on a full disk. Must be called inside a tokio runtime.
+/// on a full disk. Without a terminal that holds for SIGHUP too: hooks send it to ask for a reload, and systemd does not restart a
+/// service that it has ended. Must be called inside a tokio runtime.
 ///
 /// # Errors
 /// The system does not let this process listen.
 pub fn ignore_other_signals() -> anyhow::Result<()> {
-    use nix::sys::signal::Signal::{SIGALRM, SIGIO, SIGUSR1, SIGUSR2, SIGVTALRM, SIGXCPU, SIGXFSZ};
-    for ignored in [SIGUSR1, SIGUSR2, SIGALRM, SIGVTALRM, SIGIO, SIGXCPU, SIGXFSZ] {
+    use nix::sys::signal::Signal::{SIGALRM, SIGHUP, SIGIO, SIGUSR1, SIGUSR2, SIGVTALRM, SIGXCPU, SIGXFSZ};
+    let hang_up = std::fs::File::open("/dev/tty").is_err().then_some(SIGHUP);
+    for ignored in [SIGUSR1, SIGUSR2, SIGALRM, SIGVTALRM, SIGIO, SIGXCPU, SIGXFSZ].into_iter().chain(hang_up) {
         drop(signal(SignalKind::from_raw(ignored as i32)).context("cannot listen for signals")?);
     }
     Ok(())

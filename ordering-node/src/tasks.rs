@@ -3,8 +3,11 @@
 //! Tokio's task code is compiled four times for each type of future, and twice for each closure. With the node's many
 //! tasks that is thousands of functions. Boxed, all tasks with the same result share one copy.
 
+use std::future::poll_fn;
+
 use futures::future::BoxFuture;
-use tokio::task::JoinHandle;
+use tokio::runtime::{Handle, RuntimeFlavor};
+use tokio::task::{JoinHandle, block_in_place};
 
 /// As [`tokio::spawn`].
 #[track_caller]
@@ -18,4 +21,33 @@ pub(crate) fn spawn<T: Send + 'static>(task: impl Future<Output = T> + Send + 's
 pub(crate) fn spawn_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> JoinHandle<T> {
     let work: Box<dyn FnOnce() -> T + Send> = Box::new(work);
     tokio::task::spawn_blocking(work)
+}
+
+/// Awaits a future that may wait for a disk while it is polled. Another thread takes over the worker's tasks meanwhile,
+/// or they would stand still with the disk, and so would the probes that tell of it.
+pub(crate) fn aside<T>(future: impl Future<Output = T>) -> impl Future<Output = T> {
+    // Unoptimised, every caller would copy it onto the stack, and the start of a group is large.
+    let mut future = Box::pin(future);
+    poll_fn(move |context| match Handle::current().runtime_flavor() {
+        RuntimeFlavor::MultiThread => block_in_place(|| future.as_mut().poll(context)),
+        _ => future.as_mut().poll(context),
+    })
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+    async fn other_tasks_run_while_a_future_waits_for_a_disk() {
+        let waiting = spawn(aside(async {
+            let (sender, disk) = std::sync::mpsc::channel();
+            spawn(async move { sender.send(()) });
+            disk.recv_timeout(Duration::from_secs(60))
+        }));
+        waiting.await.unwrap().unwrap();
+    }
 }

@@ -63,8 +63,8 @@ pub fn run(
     ensure!(is_ours, "{} is not the data folder of a node or a frontend", data_dir.display());
     let (joined, groups) = (data_dir.join("joined"), data_dir.join("groups"));
     let of_frontend = data_dir.join("frontend").join("joined");
-    // A process holds its lock even without a channel.
-    open(&joined).and_then(|_| open(&of_frontend))?;
+    // A process holds its lock even without a channel, and none starts while these are held.
+    let _locks = (open(&joined)?, open(&of_frontend)?);
     if groups.is_dir() && journal_dir.is_none() {
         check_not_elsewhere(&data_dir, None)
             .context("name the folder of the journals, or of their copy, with --journal-dir")?;
@@ -105,7 +105,9 @@ pub fn run(
     for (name, file) in entries(&joined)?.into_iter().chain(entries(&of_frontend)?) {
         if let Some(channel) = name.strip_suffix(".block") {
             let height = has_ledgers.then(|| heights.get(channel).copied().unwrap_or(0));
-            tell(&format_args!("join block of channel {channel}"), join_block(&file, height));
+            let has_folder =
+                ["ledger", "channels"].iter().any(|all| presence::may_exist(&data_dir.join(all).join(channel)));
+            tell(&format_args!("join block of channel {channel}"), join_block(&file, height, has_folder));
         }
     }
     for (name, dir) in entries(&groups)? {
@@ -168,15 +170,15 @@ fn ledger(ledger: &Ledger, torn_bytes: u64) -> anyhow::Result<String> {
 }
 
 /// `height` is that of the channel's ledger, if the folder keeps ledgers.
-fn join_block(file: &Path, height: Option<u64>) -> anyhow::Result<String> {
+fn join_block(file: &Path, height: Option<u64>, has_folder: bool) -> anyhow::Result<String> {
     let bytes = std::fs::read(file).with_context(|| format!("cannot read {}", file.display()))?;
     let block = Block::decode(&bytes[..]).unwrap_or_default();
     let is_whole = block.header.as_ref().is_some_and(|header| header.fits_trusted(block.entries()));
     ensure!(is_whole, "{} is damaged: copy it from a backup, or from a node that joined with it", file.display());
     let number = block.header.as_ref().map_or(0, |header| header.number);
-    // A join with the genesis block stores that block at once.
+    // A join makes the folder at once, and stores a genesis block in it.
     ensure!(
-        number > 0 || height != Some(0),
+        number > 0 && has_folder || height != Some(0),
         "the channel's ledger is gone: the node would have to fetch all blocks again"
     );
     if block.is_unhashed_genesis() {

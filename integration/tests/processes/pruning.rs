@@ -50,8 +50,16 @@ async fn nodes_are_pruned_while_clients_send_and_one_that_was_away_or_lost_its_d
         assert!(report.contains(&format!("blocks         {blocks} good")), "{report}");
     }
     network.wait_for_height(3, network.height(2).await.unwrap()).await.unwrap();
-    network.prune(3, first, None).unwrap();
-    assert!(network.prune(3, first, None).unwrap_err().to_string().contains("already"));
+    // A script that gives up on the archive prunes without one.
+    let slow = archives.path().join("slow");
+    std::thread::scope(|scope| {
+        let archiving = scope.spawn(|| network.prune(3, first, Some(&slow)));
+        while !slow.exists() && !archiving.is_finished() {
+            std::thread::yield_now();
+        }
+        assert!(network.prune(3, first, None).unwrap_err().to_string().contains("already"));
+        archiving.join().unwrap().unwrap();
+    });
     check_statement(&archives.path().join(format!("new/pruned-{first}.json")), first);
     let status = output_of(network.command(2, &["status"]).unwrap()).unwrap();
     assert!(status.contains(&format!("channel {CHANNEL}: pruned, first block {first}\n")), "{status}");

@@ -8,4 +8,5 @@ pub mod lies;
 pub mod misleading;
 pub mod operators;
 pub mod proxy;
+mod pruned;
 pub mod small_disk;

@@ -116,3 +116,27 @@ async fn the_expiry_of_certificates_is_logged_as_fabric_logs_it() {
     };
     wait_until("the expiry is logged", is_logged).await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_warns_of_a_block_that_it_may_not_send_and_of_checkpoints_that_nobody_shares() {
+    let mut orderers = Orderers::prepare_with_spare_keys(1).await;
+    // Its policy is weak, which the metric leaves out.
+    orderers.genesis = orderers.raft_genesis(&[1, 2, 3, 4]);
+    orderers.set(1..=1, "ORDERER_GENERAL_MAXSENDMSGSIZE", "20000");
+    orderers.set(1..=1, "ORDERER_BFT_ORDERING_CHECKPOINTINTERVAL", "1");
+    orderers.set(2..=4, "ORDERER_BFT_ORDERING_CHECKPOINTINTERVAL", "4294967295");
+    orderers.start_and_join(&[1, 2, 3, 4]).await;
+    orderers.wait_for_log(2, "journals grow for 4294967295 decisions").await;
+    orderers.wait_for_page(1, "/metrics", "ordering_warnings 0").await;
+    let warns = async |words: &str| orderers.section(1, "warnings").await.to_string().contains(words);
+
+    orderers.order_from(&orderers.user, 1, (1, 30_000)).await;
+    let is_refused = async || Ok(orderers.blocks(1).await.is_none() && warns("raise General.MaxSendMsgSize").await);
+    wait_until("it warns of the block", is_refused).await.unwrap();
+    let is_stalled = async || {
+        orderers.order(1, 1).await;
+        Ok(warns("no checkpoint has become stable").await)
+    };
+    wait_until("it warns of the checkpoints", is_stalled).await.unwrap();
+    orderers.wait_for_page(1, "/metrics", "ordering_warnings 2").await;
+}

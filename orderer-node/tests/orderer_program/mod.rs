@@ -60,7 +60,7 @@ fn what_keeps_it_from_starting_is_the_last_line() {
     assert_eq!(told(&orderer(dir.path(), &["stop"], &[]).output().unwrap()).0, Some(2));
 }
 
-/// A node that wants nothing but these settings, started.
+/// A node that wants nothing but these settings, started without a terminal.
 fn start(dir: &Path) -> Child {
     let made = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
     std::fs::write(dir.join("server.crt"), made.cert.pem()).unwrap();
@@ -78,7 +78,9 @@ fn start(dir: &Path) -> Child {
         ("FABRIC_LOGGING_SPEC", "info:msp=error"),
         ("FABRIC_LOGGING_FORMAT", "%{level:.4s} [%{module}] %{message}"),
     ];
-    orderer(dir, &[], &variables).stderr(Stdio::piped()).spawn().unwrap()
+    let mut command = Command::new("setsid");
+    command.arg(env!("CARGO_BIN_EXE_orderer")).current_dir(dir).env_clear().envs(variables);
+    command.stderr(Stdio::piped()).spawn().unwrap()
 }
 
 #[test]
@@ -98,13 +100,30 @@ fn it_serves_from_file_and_environment_until_it_is_told_to_stop() {
         "{seen:#?}"
     );
 
-    [Signal::SIGUSR2, Signal::SIGALRM, Signal::SIGUSR1].into_iter().for_each(|signal| tell(&node, signal));
+    [Signal::SIGHUP, Signal::SIGUSR2, Signal::SIGALRM, Signal::SIGUSR1]
+        .into_iter()
+        .for_each(|signal| tell(&node, signal));
     // Another task logs when the certificates expire, before or after the line above.
     let answer = lines.find(|line| !line.contains("certificate will expire on")).unwrap();
     assert!(answer.contains("Received signal: 10 (SIGUSR1)"), "{answer}");
     tell(&node, Signal::SIGTERM);
     seen.extend(lines);
     assert!(node.wait().unwrap().success(), "{seen:#?}");
+}
+
+#[test]
+fn a_second_process_with_other_settings_leaves_the_record_of_the_journal_folder() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut node = start(dir.path());
+    let mut lines = BufReader::new(node.stderr.take().unwrap()).lines().map(Result::unwrap);
+    assert!(lines.any(|line| line.contains("Beginning to serve requests")));
+    let record = dir.path().join("data/journal-folder");
+    std::fs::write(&record, "id\n/the/first/ones/volume").unwrap();
+    let (code, text) = told(&start(dir.path()).wait_with_output().unwrap());
+    tell(&node, Signal::SIGTERM);
+    node.wait().unwrap();
+    assert!(code == Some(1) && text.contains("another process holds"), "{text}");
+    assert!(record.exists());
 }
 
 #[test]

@@ -53,7 +53,8 @@ use self::fitness::{Seat, TlsKeys};
 use self::follower::Progress;
 pub use self::hosting::{HostedGroup, Hosting, HostingSetup};
 use self::join_block::{JoinBlock, OurKeys, check_type};
-use self::ledgers::{FolderLocks, OpenLedgers};
+pub(crate) use self::ledgers::empty_removed;
+use self::ledgers::{ChannelLocks, OpenLedgers};
 use self::performer::{Performer, Remembered};
 use self::relays::Relayed;
 use self::renewal::Renewals;
@@ -105,7 +106,11 @@ struct Inner {
     took_over_in: OnceLock<Duration>,
     /// Its lock serialises all changes of channels and groups.
     life: Arc<tokio::sync::Mutex<Life>>,
-    folders: FolderLocks,
+    /// Keep the folder of a ledger in place. Pruning and long readings hold one shared, and whatever deletes the folder
+    /// holds it exclusively. All take it under the lock of `life`, so only a deletion ever waits.
+    folders: ChannelLocks,
+    /// A pruning holds one exclusively, or another could drop the blocks that it has still to archive.
+    prunings: ChannelLocks,
     open_ledgers: OpenLedgers,
     judges: Judges,
 }

@@ -15,6 +15,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::Node;
 use crate::channels::registrar::Registrar;
+use crate::channels::registrar::empty_removed;
 use crate::config::orderer_yaml::{self, Environment, Loaded, Notice, OrdererYamlError};
 use crate::config::{Config, ConfigError, Resolved};
 use crate::fault::{Faults, is_of_later_release};
@@ -128,6 +129,8 @@ impl NodeBuilder {
         // Installed now: a supervisor may stop the node as soon as it serves, and recovery may take long.
         let mut signals = StopSignals::hear(Terminal::Outlive)?;
         let disks = Disks::of(&self.config);
+        // That may be the space that the node is about to wait for.
+        empty_removed(&self.config.data_dir);
         let serving = async {
             disks.wait_for_room_answering(self.config.operations.as_ref()).await;
             if let Err(error) = self.start(faults, shutdown.clone()).await {

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use mod_smart::Limits;
 use ordering_frontend::api::service::{Service, Throttling, TransportLimits};
 use ordering_frontend::limits::{CONNECTIONS_MAX, MESSAGE_BYTES_MAX};
 use replica_host::net::descriptors;
@@ -39,6 +40,9 @@ pub(super) fn warn_of_ignored_settings(config: &Resolved) {
              limit of open files to twice the setting"
         );
     }
+    if config.group_life.serves_followed && !config.embedded_frontend {
+        tracing::warn!("BFT.Ordering.ServeFollowed has no effect without the embedded frontend");
+    }
     match &config.tls {
         _ if config.throttling.rate == 0 => {}
         None => tracing::warn!(
@@ -52,6 +56,35 @@ pub(super) fn warn_of_ignored_settings(config: &Resolved) {
         Some(_) => {}
     }
 }
+
+/// Warns of values that cost nothing until a node fails.
+pub(super) fn warn_of_long_waits(limits: &Limits) {
+    let leader = limits.request_timeout.max(limits.decision_time).saturating_mul(2);
+    if leader > LONG_WAIT {
+        tracing::warn!(
+            "by BFT.Ordering.RequestTimeout and DecisionTime, this node bears with a dead leader for {} s",
+            leader.as_secs()
+        );
+    }
+    if limits.request_timeout_max > LONG_WAIT {
+        tracing::warn!(
+            "by BFT.Ordering.RequestTimeoutMax, this node waits {} s for an absent member after the loss of its disk",
+            limits.request_timeout_max.as_secs()
+        );
+    }
+    if limits.checkpoint_interval > LONG_INTERVAL {
+        tracing::warn!(
+            "by BFT.Ordering.CheckpointInterval, journals grow for {} decisions, and a restored node may wait as long \
+             before it votes",
+            limits.checkpoint_interval
+        );
+    }
+}
+
+const LONG_WAIT: Duration = Duration::from_secs(120);
+
+/// The most that a channel may name.
+const LONG_INTERVAL: u64 = 100_000;
 
 /// Bounds what clients may send and receive, and how fast, as the configuration says.
 pub(super) fn bounded(service: Service, config: &Resolved) -> Service {

@@ -55,7 +55,9 @@ struct Asked {
 async fn on_prune(State(registrar): State<Registrar>, Path(asked): Path<Asked>) -> (StatusCode, String) {
     // In a task, so that it is finished and logged even if the operator hangs up.
     let pruning = spawn(async move {
-        registrar.prune(ChannelId::new(&asked.channel)?, asked.first, asked.archive.map(PathBuf::from)).await
+        let channel = ChannelId::new(&asked.channel)?;
+        let pruned = registrar.prune(channel.clone(), asked.first, asked.archive.map(PathBuf::from)).await;
+        pruned.inspect_err(|error| tracing::info!(%channel, error = format!("{error:#}"), "the ledger is not pruned"))
     });
     match pruning.await.unwrap_or_else(|error| Err(error.into())) {
         Ok(done) => (StatusCode::OK, done),

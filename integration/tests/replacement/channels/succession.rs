@@ -3,13 +3,11 @@
 
 use std::time::Instant;
 
-use fabric_channel::ChannelConfig;
-use fabric_proto::common::{Block, Status};
+use fabric_proto::common::Status;
 use integration::client::broadcast;
 use integration::process::tail;
 use integration::site::{PATIENCE, wait_until};
 use nix::sys::signal::Signal;
-use prost::Message as _;
 
 use crate::admin::{delete, get, join};
 use crate::clients::Clients;
@@ -138,10 +136,7 @@ async fn a_node_that_reaches_no_endpoint_for_clients_follows_and_becomes_a_conse
     let mut orderers = Orderers::prepare_with_spare_keys(5).await;
     orderers.genesis = orderers.bft_genesis(&[1]);
     orderers.start_and_join(&[1, 2]).await;
-    let config = ChannelConfig::from_block(&Block::decode(&orderers.genesis[..]).unwrap()).unwrap();
-    let organisation = config.orderer_organizations().keys().next().unwrap();
-    let nowhere = orderers.address(5);
-    let config = orderers.change(1, &["endpoints", "--org", organisation, "--set", &nowhere]).await;
+    let config = orderers.name_endpoint(5).await;
     let has_it = async || Ok(orderers.info(2).await["height"] == 2);
     wait_until("it has the update", has_it).await.unwrap();
     orderers.crash(2).await;

@@ -3,6 +3,7 @@
 use std::time::Instant;
 
 use bytes::Bytes;
+use fabric_channel::ChannelConfig;
 use fabric_proto::common::Block;
 use integration::administration;
 use integration::client::broadcast;
@@ -96,6 +97,13 @@ impl Orderers {
             (file("tls/server.crt"), file(&format!("msp/signcerts/o{whose}.orderer.example.com-cert.pem")));
         let words = ["--address", &self.address(id), "--msp-id", ORDERER_MSP_ID, "--identity", &identity];
         [&words[..], &["--client-tls", &tls, "--server-tls", &tls]].concat().into_iter().map(str::to_owned).collect()
+    }
+
+    /// Makes the address of this node, which need not run, the channel's only endpoint. Returns the config block.
+    pub async fn name_endpoint(&self, id: u16) -> Vec<u8> {
+        let config = ChannelConfig::from_block(&Block::decode(&self.genesis[..]).unwrap()).unwrap();
+        let organisation = config.orderer_organizations().keys().next().unwrap();
+        self.change(1, &["endpoints", "--org", organisation, "--set", &self.address(id)]).await
     }
 }
 

@@ -44,6 +44,26 @@ async fn followers_pull_over_tls_with_the_cluster_client_certificate_whatever_th
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_node_with_a_cluster_port_says_that_peers_do_not_trust_its_other_port() {
+    let mut orderers = Orderers::prepare_with_spare_keys(5).await;
+    orderers.genesis = orderers.bft_genesis(&[1]);
+    let (own, foreign) = (orderers.environment(1), NewTls::in_folder(Path::new(&orderers.file(""))));
+    for (name, value) in [
+        ("LISTENPORT", orderers.port_of(4).to_string()),
+        ("TLS_CERTIFICATE", foreign.certificate.display().to_string()),
+        ("TLS_PRIVATEKEY", foreign.key.display().to_string()),
+        ("CLUSTER_LISTENADDRESS", "127.0.0.1".to_owned()),
+        ("CLUSTER_LISTENPORT", orderers.port_of(1).to_string()),
+        ("CLUSTER_SERVERCERTIFICATE", own["ORDERER_GENERAL_TLS_CERTIFICATE"].clone()),
+        ("CLUSTER_SERVERPRIVATEKEY", own["ORDERER_GENERAL_TLS_PRIVATEKEY"].clone()),
+    ] {
+        orderers.set(1..=1, &format!("ORDERER_GENERAL_{name}"), &value);
+    }
+    orderers.start_and_join(&[1]).await;
+    assert_eq!(orderers.wait_for_page(1, "/readyz?all", "has the authority of this node's TLS").await, 503);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn consenters_order_with_cluster_certificates_that_are_good_for_clients_alone() {
     let mut orderers = Orderers::prepare_with_spare_keys(5).await;
     orderers.genesis = orderers.raft_genesis(&[1, 2]);

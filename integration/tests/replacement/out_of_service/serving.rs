@@ -56,6 +56,22 @@ async fn a_consenter_and_a_follower_say_so_when_wiped_nodes_have_gone_on_with_an
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_follower_says_that_it_is_on_another_chain_although_the_channel_has_one_endpoint() {
+    let mut orderers = Orderers::prepare_with_spare_keys(1).await;
+    orderers.start_and_join(&[1, 2, 3, 4]).await;
+    let config = orderers.name_endpoint(1).await;
+    orderers.start_again(5).await;
+    assert_eq!(join(orderers.admin(5), &config).await.status, 201);
+    wait_until("the follower has the block", async || Ok(orderers.info(5).await["height"] == 2)).await.unwrap();
+    (1..=5).for_each(|id| orderers.kill(id));
+    (1..=4).for_each(|id| orderers.wipe(id));
+    orderers.start_and_join(&[1, 2, 3, 4]).await;
+    orderers.check_chain(&orderers.order(1, 1).await).await;
+    orderers.start_again(5).await;
+    assert_eq!(orderers.wait_for_page(5, "/readyz?all", "the chain has forked").await, 503);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 #[ignore = "long tier: slow"]
 async fn below_level_5_a_channel_that_was_removed_everywhere_and_joined_again_takes_nothing_and_harms_no_other() {
     let mut orderers = Orderers::prepare_cutting(1, false).await;
@@ -230,6 +246,44 @@ async fn a_hung_sync_of_a_journal_or_of_a_followers_ledger_is_named_until_it_end
         assert_eq!(orderers.wait_for_page(id, "/readyz?all", "\"OK\"").await, 200);
     }
     orderers.check_chain_at(&[1, 2, 3, 4], &sent).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
+async fn nobody_counts_on_a_consenter_whose_disk_hangs_while_the_channel_is_idle() {
+    let mut orderers = Orderers::prepare_with_spare_keys(1).await;
+    orderers.start_and_join(&[1, 2, 3, 4]).await;
+    orderers.check_chain(&orderers.order(1, 1).await).await;
+    let may_stop = async || Ok(get(orderers.operations(1), "/ok-to-stop").await.status == 200);
+    wait_until("node 1 may stop", may_stop).await.unwrap();
+    let Some(_tracer) = delay(&orderers, 4, (SYNCS, Duration::from_secs(600)), &[]).await else {
+        return say_skipped("a hung disk needs strace, and the right to trace a process");
+    };
+    // A join uses the disk, and needs no decision.
+    tokio::time::timeout(Duration::from_secs(5), join(orderers.admin(4), &orderers.genesis_of(OTHER))).await.ok();
+    wait_until("node 1 is needed", async || Ok(!may_stop().await?)).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_slow_deletion_holds_up_neither_probes_nor_other_channels() {
+    let mut orderers = Orderers::prepare_with_spare_keys(1).await;
+    orderers.genesis = orderers.bft_genesis(&[1]);
+    orderers.set(1..=1, "TOKIO_WORKER_THREADS", "1");
+    orderers.start_and_join(&[1]).await;
+    let sent = orderers.order(1, 1).await;
+    assert_eq!(join(orderers.admin(1), &orderers.genesis_of(OTHER)).await.status, 201);
+    let removed = orderers.data(1).join("removed").join(format!("{OTHER}.0"));
+    let Some(tracer) =
+        delay(&orderers, 1, ("unlinkat", Duration::from_secs(600)), std::slice::from_ref(&removed)).await
+    else {
+        return say_skipped("a slow deletion needs strace, and the right to trace a process");
+    };
+    assert_eq!(delete(orderers.admin(1), OTHER).await.status, 204);
+    assert_eq!(orderers.wait_for_page(1, "/readyz?all", "\"OK\"").await, 200);
+    orderers.check_chain_at(&[1], &[sent, orderers.order(1, 1).await].concat()).await;
+    assert!(removed.exists());
+    drop(tracer);
+    wait_until("it is deleted", async || Ok(!removed.exists())).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -2,11 +2,12 @@
 
 mod archive;
 mod certificates;
+mod channel_locks;
 mod fast_forward;
-mod folder_locks;
 mod join_copy;
 pub(super) mod kept_blocks;
 mod pruning;
+mod pull;
 pub(super) mod repair;
 pub(super) mod statement;
 mod upkeep;
@@ -21,7 +22,7 @@ use bytes::Bytes;
 use fabric_proto::ChannelId;
 use replica_host::disk::presence;
 
-pub(super) use self::folder_locks::FolderLocks;
+pub(super) use self::channel_locks::ChannelLocks;
 pub(super) use self::repair::OpenLedgers;
 use self::repair::REMEDY;
 pub(super) use self::upkeep::watch;
@@ -132,15 +133,6 @@ impl Inner {
         Ok((join, ledger))
     }
 
-    /// Deletes what a crash has left of ledgers that were thrown away.
-    pub(super) fn empty_removed(&self) -> anyhow::Result<()> {
-        let dir = self.data_dir.join(REMOVED);
-        if presence::exists(&dir)? {
-            std::fs::remove_dir_all(&dir).with_context(|| format!("cannot empty {}", dir.display()))?;
-        }
-        Ok(())
-    }
-
     /// Deletes the blocks of a channel. They are moved aside first, so that the place is free for a channel of the same
     /// name even while a reader still has a file open.
     pub(super) fn throw_away_ledger(&self, id: &ChannelId) -> anyhow::Result<()> {
@@ -148,8 +140,8 @@ impl Inner {
         if !presence::exists(&self.ledger_dir(id))? {
             return Ok(());
         }
-        let to = self.move_ledger(id, REMOVED)?;
-        std::fs::remove_dir_all(&to).with_context(|| format!("cannot delete {}", to.display()))
+        delete_later(self.move_ledger(id, REMOVED)?);
+        Ok(())
     }
 
     /// Frees the place of a channel's blocks, and keeps them for the operator.
@@ -176,6 +168,25 @@ impl Inner {
         // After a loss of power, a ledger that came back would belong to no channel, and block its name.
         from.parent().map_or(Ok(()), super::migration::sync_dir)?;
         Ok(to)
+    }
+}
+
+/// Begins to delete what a stop has left of ledgers that were thrown away.
+pub(crate) fn empty_removed(data_dir: &Path) {
+    let left = std::fs::read_dir(data_dir.join(REMOVED)).into_iter().flatten().flatten();
+    left.for_each(|entry| delete_later(entry.path()));
+}
+
+/// A large ledger takes minutes, for which neither other channels nor a stop shall wait.
+fn delete_later(folder: PathBuf) {
+    let delete = move || match std::fs::remove_dir_all(&folder) {
+        Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
+            tracing::warn!(%error, "cannot delete {}, which is no longer needed", folder.display());
+        }
+        _ => {}
+    };
+    if let Err(error) = std::thread::Builder::new().name("delete".to_owned()).spawn(delete) {
+        tracing::warn!(%error, "the blocks of a removed channel stay until the next start");
     }
 }
 

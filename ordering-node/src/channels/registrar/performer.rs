@@ -16,6 +16,7 @@ use std::sync::{Arc, Weak};
 
 use anyhow::Context as _;
 use block_store::consenter_history::ConsenterSpan;
+use block_store::ledger::LedgerError;
 use channel_life::life::{ChannelStep, Event, Failure, Input, Life, Occasion, Refusal, Step, Stint};
 use fabric_proto::ChannelId;
 use mod_smart::GroupId;
@@ -33,7 +34,7 @@ use crate::channels::participation::ConsensusRelation;
 use crate::execution::group::LOST_END_REMEDY;
 use crate::fault::{Fault, is_of_later_release};
 use crate::operations::disk_space::is_lack_of_room;
-use crate::tasks::spawn;
+use crate::tasks::{aside, spawn};
 
 /// The steps that follow from one input.
 pub(super) struct Performer<'a> {
@@ -98,7 +99,7 @@ impl<'a> Performer<'a> {
         while let Some(step) = steps.pop_front() {
             let mut answer = None;
             match step {
-                Step::Channel(id, step) => match self.perform(&id, step).await {
+                Step::Channel(id, step) => match aside(self.perform(&id, step)).await {
                     Ok(input) => answer = input,
                     Err(error) if is_start && ends_start(&error) => return Err(error),
                     Err(error) => {
@@ -106,7 +107,7 @@ impl<'a> Performer<'a> {
                         answer = Some(Input::Failed(id, failure(&error)));
                     }
                 },
-                Step::Group(group, step) => self.perform_on_group(group, step).await,
+                Step::Group(group, step) => aside(self.perform_on_group(group, step)).await,
                 Step::Gather => self.gathered = Some(BTreeMap::new()),
                 Step::StartGathered => self.start_gathered().await?,
                 Step::Refuse(refusal) => drop(self.refusal.get_or_insert(refusal)),
@@ -309,6 +310,7 @@ fn failure(error: &anyhow::Error) -> Failure {
 fn is_of_system(cause: &(dyn Error + 'static)) -> bool {
     // A collector says only in words why it cannot read a ledger, which the survey has just accepted.
     matches!(cause.downcast_ref(), Some(FrontendError::Channel { .. }))
+        || matches!(cause.downcast_ref(), Some(LedgerError::InUse { .. }))
         || cause.downcast_ref::<io::Error>().is_some_and(|error| error.raw_os_error().is_some())
 }
 
@@ -323,5 +325,10 @@ mod tests {
         let unread = FrontendError::Channel { channel: channel.clone(), reason: "too many open files".to_owned() };
         assert!(matches!(failure(&unread.into()), Failure::System(_)));
         assert!(matches!(failure(&FrontendError::Exists(channel).into()), Failure::Other(_)));
+    }
+
+    #[test]
+    fn a_ledger_that_another_process_reads_is_tried_again() {
+        assert!(matches!(failure(&LedgerError::InUse { dir: "ledger".into() }.into()), Failure::System(_)));
     }
 }

@@ -13,6 +13,7 @@ use mod_smart::Limits;
 use ordering_frontend::channels::Channels;
 use ordering_frontend::identity::signing::SigningIdentity;
 use ordering_frontend::links::router::Router;
+use replica_host::disk::{DirDisk, presence};
 use replica_host::mesh::MeshAcceptor;
 use replica_host::settings::GroupSettings;
 use replica_host::tls::identity::TlsIdentity;
@@ -20,7 +21,7 @@ use replica_host::tls::identity::TlsIdentity;
 use super::fitness::TlsKeys;
 use super::hosting::{Hosting, HostingSetup, Site};
 use super::join_block::OurKeys;
-use super::ledgers::{self, FolderLocks, OpenLedgers};
+use super::ledgers::{self, ChannelLocks, OpenLedgers};
 use super::performer::{self, Performer, Remembered};
 use super::relays::Relays;
 use super::renewal::{self, Renewals};
@@ -112,6 +113,17 @@ impl Registrar {
         parts.start(life).await
     }
 
+    /// Takes the lock that a running node holds, unless none has run with this data folder yet.
+    pub(crate) fn lock_if_used(data_dir: &Path) -> anyhow::Result<Option<DirDisk>> {
+        let joined = data_dir.join(JOINED);
+        presence::exists(&joined)?.then(|| DirDisk::open(joined)).transpose().map_err(|error| {
+            let is_busy = error.source.kind() == std::io::ErrorKind::ResourceBusy;
+            let remedy = "another node, or a command such as `orderer verify`, uses the data folder; let it end, and \
+                          never delete the lock";
+            if is_busy { anyhow::Error::from(error).context(remedy) } else { error.into() }
+        })
+    }
+
     /// Has an administrator joined this channel at the registrar with this folder, or begun to remove it?
     pub(crate) fn has_stored(dir: &Path, id: &ChannelId) -> bool {
         JoinStore::has(&dir.join(JOINED), id)
@@ -162,7 +174,8 @@ impl Parts {
             entries: Mutex::default(),
             took_over_in: OnceLock::new(),
             life: Arc::new(tokio::sync::Mutex::new(Life::new(life.rest_time, scope))),
-            folders: FolderLocks::default(),
+            folders: ChannelLocks::default(),
+            prunings: ChannelLocks::default(),
             open_ledgers: OpenLedgers::default(),
             judges: Judges::new(),
         });

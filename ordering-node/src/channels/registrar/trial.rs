@@ -28,7 +28,7 @@ use super::join_block::JoinBlock;
 use super::{Entry, HostedGroup, Inner, Registrar};
 use crate::sessions::rights::{self, Right};
 use crate::sessions::{Caller, Greeting, SessionEnd};
-use crate::tasks::{spawn, spawn_blocking};
+use crate::tasks::{aside, spawn, spawn_blocking};
 
 /// The proposals of one consenter are read and verified one at a time, and so are those of all standalone frontends. So
 /// a faulty member delays only its own.
@@ -66,7 +66,8 @@ impl Registrar {
         let inquiry = Inquiry::decode(first.payload).ok_or_else(garbage)?;
         self.0.on_inquiry(&inquiry);
         let right = self.0.held(&inquiry.channel).and_then(|(config, _)| rights::right_of(caller, &config));
-        let standing = Standing { holds_channel: right.is_some(), ..self.0.standing(inquiry.group, inquiry.members) };
+        let standing = aside(async { self.0.standing(inquiry.group, inquiry.members) }).await;
+        let standing = Standing { holds_channel: right.is_some(), ..standing };
         writer.write_frame(encode_frame(Inquiry::KIND, &[&standing.encode()])).await?;
         writer.flush().await?;
         let Some(right) = right else { return Ok(()) };
@@ -75,7 +76,7 @@ impl Registrar {
         reader.allow(CONFIG_BLOCK_BYTES_MAX + HELLO_FRAME_BYTES_MAX);
         let Some(frame) = timeout_at(deadline, reader.read_frame()).await.unwrap_or(Ok(None))? else { return Ok(()) };
         let proposal = Proposal::decode(frame.payload).map_err(|_| garbage())?;
-        let trying = self.0.try_move(&inquiry, (proposal, turn), deadline);
+        let trying = aside(self.0.try_move(&inquiry, (proposal, turn), deadline));
         let outcome = Outcome(trying.await.map_err(|error| format!("{error:#}")));
         writer.write_frame(encode_frame(Inquiry::KIND, &[&outcome.encode()])).await?;
         Ok(writer.flush().await?)

@@ -40,7 +40,7 @@ impl Inner {
     ) -> anyhow::Result<()> {
         let read = Arc::clone(ledger);
         let known = spawn_blocking(move || VerifiedChain::below(&read, read.certified_height())).await??;
-        let sources = known.config().into_iter().chain([newest]).flat_map(|config| self.other_orderers(config));
+        let sources = known.config().into_iter().chain([newest]).flat_map(|config| self.other_addresses(config));
         let sources: BTreeMap<_, _> = sources.map(|source| (source.name().to_owned(), source)).collect();
         ensure!(!sources.is_empty(), "there is no other orderer");
         let asked = sources.values().map(|source| Box::pin(self.certificates_from(channel, group, source)));

@@ -96,7 +96,7 @@ impl Inner {
         lack.may_be_pruned(self.is_at_work(&channel)).then_some(Want { ledger, next, config, group, was_asked_for })
     }
 
-    /// Does nothing unless a source says that it has pruned the block.
+    /// Does nothing unless a source has kept the block, or says that it has pruned it.
     async fn fast_forward(
         self: &Arc<Self>,
         id: &ChannelId,
@@ -104,15 +104,34 @@ impl Inner {
         (rules, limit): (&mut LateStart, &mut GrowingTimeout),
         keeps_own: bool,
     ) -> anyhow::Result<()> {
-        let asking = self.other_orderers(&want.config).into_iter().map(|source| async {
-            let (newest, first) = tokio::join!(newest_of(&source), first_of(&source));
-            // This process may be behind any endpoint, and must not wait for itself.
-            let lacks_it = newest.map_or_else(|end| end.is_lack(), |newest| newest < want.next);
-            (!lacks_it).then_some((source, first))
-        });
-        let (sources, firsts): (Vec<_>, Vec<_>) = join_all(asking).await.into_iter().flatten().unzip();
+        let mut answers = ask_first_blocks(self.other_orderers(&want.config), want.next).await;
+        let keepers = answers.iter().filter(|(_, first)| first.is_some_and(|first| first <= want.next));
+        let keepers: Vec<_> = keepers.map(|(source, _)| source).collect();
+        // A follower asks them by itself.
+        if let Some(group) = want.group.as_ref().filter(|_| want.was_asked_for)
+            && self.pull_missing((id, &want.ledger), group, &keepers).await
+        {
+            return Ok(());
+        }
         let witnesses = witnesses(&want.config)?;
-        let claims: Vec<_> = sources.iter().map(Source::name).zip(firsts.into_iter().map(Result::ok)).collect();
+        let suffice = |answers: &[(Source, Option<u64>)]| {
+            witnesses.include_correct(answers.iter().filter(|(_, first)| first.is_some()).map(|(it, _)| it.name()))
+        };
+        // The endpoints may be for clients alone. Beside the consenters they are only waited for, or a faulty orderer
+        // would count twice.
+        if !suffice(&answers) && self.has_other_addresses(&want.config) {
+            let mut direct = ask_first_blocks(self.other_consenters(&want.config), want.next).await;
+            if suffice(&direct) {
+                answers.retain(|(source, first)| {
+                    first.is_none_or(|first| first <= want.next)
+                        && direct.iter().all(|(it, _)| it.name() != source.name())
+                });
+                direct.extend(answers.into_iter().map(|(source, _)| (source, None)));
+                answers = direct;
+            }
+        }
+        let (sources, firsts): (Vec<_>, Vec<_>) = answers.into_iter().unzip();
+        let claims: Vec<_> = sources.iter().map(Source::name).zip(firsts).collect();
         // All channels wait while one confirms, so none waits for an orderer that is away.
         let present =
             || sources.iter().zip(&claims).filter(|(_, (_, first))| first.is_some()).map(|(source, _)| source);
@@ -143,13 +162,32 @@ impl Inner {
         attempt.obstacle().map_or(Ok(()), |obstacle| Err(anyhow::Error::msg(obstacle)))
     }
 
-    /// Each address once, without that of this node as a consenter.
+    /// Those that are usually asked.
     pub(in crate::channels::registrar) fn other_orderers(&self, config: &ChannelConfig) -> Vec<Source> {
+        self.others(config, self.puller.sources(config))
+    }
+
+    pub(super) fn other_consenters(&self, config: &ChannelConfig) -> Vec<Source> {
+        self.others(config, self.puller.consenters(config))
+    }
+
+    /// For what proves itself. Several of them may lead to one orderer, so they must not be counted.
+    pub(super) fn other_addresses(&self, config: &ChannelConfig) -> Vec<Source> {
+        self.others(config, self.puller.endpoints_and_consenters(config))
+    }
+
+    /// Is there a consenter that is not usually asked at its own address?
+    pub(super) fn has_other_addresses(&self, config: &ChannelConfig) -> bool {
+        self.other_addresses(config).len() > self.other_orderers(config).len()
+    }
+
+    /// Each address once, without that of this node as a consenter.
+    fn others(&self, config: &ChannelConfig, all: Vec<Source>) -> Vec<Source> {
         let own = group_of(config).ok().and_then(|group| {
             let consenter = group.consenter(self.keys.membership(&group)?.me)?;
             Some(format!("{}:{}", consenter.host, consenter.port))
         });
-        let sources = self.puller.sources(config).into_iter().filter(|source| Some(source.name()) != own.as_deref());
+        let sources = all.into_iter().filter(|source| Some(source.name()) != own.as_deref());
         let by_name: BTreeMap<_, _> = sources.rev().map(|source| (source.name().to_owned(), source)).collect();
         by_name.into_values().collect()
     }
@@ -201,6 +239,17 @@ impl Inner {
             "the other orderers have pruned the next block: this node goes on at their first one");
         Ok(())
     }
+}
+
+/// The sources with their first blocks, as far as they answer. Those that have not come as far as `next` are left out:
+/// this process may be behind any endpoint, and must not wait for itself.
+async fn ask_first_blocks(sources: Vec<Source>, next: u64) -> Vec<(Source, Option<u64>)> {
+    let asking = sources.into_iter().map(|source| async move {
+        let (newest, first) = tokio::join!(newest_of(&source), first_of(&source));
+        let lacks_it = newest.map_or_else(|end| end.is_lack(), |newest| newest < next);
+        (!lacks_it).then_some((source, first.ok()))
+    });
+    join_all(asking).await.into_iter().flatten().collect()
 }
 
 /// The block from which a source has an unbroken chain.

@@ -29,6 +29,7 @@ impl Registrar {
     /// Drops the blocks of a channel below `first`, after writing them to the archive if one is named. Returns what was
     /// done, for the operator.
     pub(crate) async fn prune(&self, id: ChannelId, first: u64, archive: Option<PathBuf>) -> anyhow::Result<String> {
+        let _turn = self.0.prunings.of(&id).write_owned().await;
         let ledger = self.0.entries().get(&id).and_then(Entry::ledger).cloned();
         let ledger = ledger.with_context(|| format!("this node neither orders nor follows a channel {id}"))?;
         ensure!(first > ledger.first(), "the ledger of channel {id} begins at block {} already", ledger.first());
@@ -67,6 +68,7 @@ impl Inner {
         ledger: &Arc<Ledger>,
         bytes_max: u64,
     ) -> anyhow::Result<()> {
+        let _turn = self.prunings.of(id).write_owned().await;
         let limit = self.limit(id, ledger).await?;
         // Only a whole segment frees space.
         let sizes = (bytes_max / 8 * 7..ledger.bytes()).step_by(LEDGER_SEGMENT_BYTES as usize / 2);

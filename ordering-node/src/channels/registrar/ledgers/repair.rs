@@ -106,9 +106,19 @@ impl Inner {
             anyhow::Ok((join, config))
         })
         .await??;
-        let (sources, mut outcome) = (self.other_orderers(&config), Ok(()));
+        let (sources, mut outcome) = (self.other_addresses(&config), Ok(()));
         if let Some(first) = ledger.first_after_repair() {
-            outcome = self.repair_base((id, ledger), first, (&join, &config), &sources, limit).await;
+            let repair = async |sources: Vec<Source>| {
+                self.repair_base((id, ledger), first, (&join, &config), &sources, limit).await
+            };
+            outcome = repair(self.other_orderers(&config)).await;
+            // Not both at once, or a faulty orderer would confirm twice.
+            if outcome.is_err()
+                && self.has_other_addresses(&config)
+                && repair(self.other_consenters(&config)).await.is_ok()
+            {
+                outcome = Ok(());
+            }
         }
         // Lowest first: a config block must be back before the blocks under it can be verified.
         for run in ledger.lost() {
@@ -151,18 +161,8 @@ impl Inner {
     ) -> anyhow::Result<()> {
         let (read, numbers) = (Arc::clone(ledger), run.clone());
         let (mut chain, last_hash) = spawn_blocking(move || ends_of(&read, &numbers)).await??;
+        let (_, hashes) = hashes_of(source, run.start, Tip { number: run.end - 1, header_hash: last_hash }).await?;
         let seek = Seek::range(run.start, run.end - 1);
-        let mut blocks = source.open(seek.with_content(Content::HeadersWithSignatures), ANSWER_TIMEOUT).await?;
-        let mut hashes: Vec<[u8; 32]> = Vec::new();
-        for number in run.clone() {
-            let block = timeout(ANSWER_TIMEOUT, blocks.next()).await??;
-            let header = block.and_then(|block| block.header).context("no block")?;
-            let is_linked = hashes.last().is_none_or(|hash| header.previous_hash == hash[..]);
-            ensure!(header.number == number && is_linked, "its block {number} does not follow the one before it");
-            hashes.push(header.hash());
-        }
-        ensure!(hashes.last() == Some(&last_hash), "its blocks do not lead to block {} here", run.end);
-
         let _turn = ONE_AT_A_TIME.acquire().await?;
         let (mut blocks, mut batch, mut bytes) = (source.open(seek, ANSWER_TIMEOUT).await?, Vec::new(), 0);
         for (number, hash) in run.clone().zip(hashes) {
@@ -222,6 +222,23 @@ impl Inner {
         }
         anyhow::bail!("nobody gives the blocks that are kept below block {first} ({})", failures.join("; "))
     }
+}
+
+/// The hash of the block before `from`, and those of the blocks from there to a trusted one, by the source's headers.
+pub(super) async fn hashes_of(source: &Source, from: u64, top: Tip) -> anyhow::Result<(Bytes, Vec<[u8; 32]>)> {
+    let seek = Seek::range(from, top.number).with_content(Content::HeadersWithSignatures);
+    let mut blocks = source.open(seek, ANSWER_TIMEOUT).await?;
+    let (mut before, mut hashes) = (None, Vec::<[u8; 32]>::new());
+    for number in from..=top.number {
+        let block = timeout(ANSWER_TIMEOUT, blocks.next()).await??;
+        let header = block.and_then(|block| block.header).context("no block")?;
+        let is_linked = hashes.last().is_none_or(|hash| header.previous_hash == hash[..]);
+        ensure!(header.number == number && is_linked, "its block {number} does not follow the one before it");
+        hashes.push(header.hash());
+        before.get_or_insert(header.previous_hash);
+    }
+    ensure!(hashes.last() == Some(&top.header_hash), "its blocks do not lead to block {} here", top.number + 1);
+    Ok((before.unwrap_or_default(), hashes))
 }
 
 /// The chain before these lost blocks, and the hash of the last of them. Reads files.

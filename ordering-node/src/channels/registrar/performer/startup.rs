@@ -10,8 +10,8 @@ use fabric_proto::ChannelId;
 
 use super::survey::Material;
 use super::{Performer, ends_start, failure};
-use crate::channels::registrar::Inner;
 use crate::channels::registrar::store::StoredJoins;
+use crate::channels::registrar::{Inner, empty_removed};
 use crate::tasks::spawn_blocking;
 
 type Surveyed = (ChannelId, anyhow::Result<(Survey, Material)>);
@@ -19,7 +19,7 @@ type Surveyed = (ChannelId, anyhow::Result<(Survey, Material)>);
 impl Performer<'_> {
     /// Finishes removals, takes over what Fabric's orderer has left, and resumes the channels that are joined.
     pub(in crate::channels::registrar) async fn start(mut self, mut joins: StoredJoins) -> anyhow::Result<()> {
-        self.inner.empty_removed()?;
+        empty_removed(&self.inner.data_dir);
         for id in &joins.removing {
             self.run(Input::ResumeRemoval(id.clone())).await?;
         }

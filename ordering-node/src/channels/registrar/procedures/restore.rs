@@ -111,8 +111,10 @@ impl RestoreArgs {
         let are_newest: BTreeSet<_> =
             given[..self.join.len()].iter().map(|it| it.config.channel_id().clone()).collect();
         let (mut channels, mut joins) = (BTreeMap::<ChannelId, ChannelConfig>::new(), BTreeMap::new());
-        let stored =
-            [&own].into_iter().chain(backup).flat_map(|it| it.joins.iter().map(|join| (it.newest_config(join), None)));
+        let stored = [&own]
+            .into_iter()
+            .chain(backup)
+            .flat_map(|it| it.joins.iter().map(|join| (it.newest_config(join, config.embedded_frontend), None)));
         for (config, block) in stored.chain(given.into_iter().map(|join| (join.config, Some(join.encoded)))) {
             let (id, known) = (config.channel_id().clone(), channels.get(config.channel_id()));
             if known.is_some_and(|known| known.sequence() >= config.sequence()) {

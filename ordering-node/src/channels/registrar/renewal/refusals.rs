@@ -57,19 +57,26 @@ impl Inner {
         Some(format!("this node's TLS certificate {fault}, so peers refuse it: {remedy}"))
     }
 
-    /// For peers that dial this consenter's address. A certificate that the channel names is the guard's concern.
+    /// For peers that dial this consenter's address, or beside a cluster port an endpoint on its host. A certificate that the channel names is the guard's concern.
     pub(in crate::channels::registrar) fn distrust_of_peers(
         &self,
         config: &ChannelConfig,
         us: &Consenter,
     ) -> Option<String> {
-        let (_, shown) = self.renewals.shown_to_peers.get().filter(|(audience, _)| *audience == Audience::Everybody)?;
-        let (shown, address) = (shown.current(), us.address());
-        if shown.certificate()[..] == us.server_tls_cert.der()[..] || config.endpoints().all(|it| it != address) {
+        let (audience, shown) = self.renewals.shown_to_peers.get()?;
+        let (shown, address, is_shared) = (shown.current(), us.address(), *audience == Audience::Everybody);
+        if shown.certificate()[..] == us.server_tls_cert.der()[..] {
+            return None;
+        }
+        let file: Vec<_> = shown.chain().iter().filter_map(|der| Certificate::from_der(der).ok()).collect();
+        let is_ours = |endpoint: &str| match is_shared {
+            true => endpoint == address,
+            false => self.hosting.collects() && host_of(endpoint) == host_of(&address),
+        };
+        if !config.endpoints().any(is_ours) {
             return None;
         }
         // The file may have an intermediate that the channel lacks. A root in it proves nothing, nor does a leftover.
-        let file: Vec<_> = shown.chain().iter().filter_map(|der| Certificate::from_der(der).ok()).collect();
         let intermediates = || file.iter().skip(1).filter(|it| it.issuer_text() != it.subject_text());
         let issuer = |child: &&Certificate| intermediates().find(|it| it.subject_text() == child.issuer_text());
         let mut chain = std::iter::successors(file.first(), issuer).take(file.len());
@@ -81,10 +88,15 @@ impl Inner {
             ));
         }
         // Where the named one lacks the address too, peers know this node by another name.
-        let has_lost_name = is_valid_for(&us.server_tls_cert, &address) && !is_valid_for(file.first()?, &address);
+        let has_lost_name =
+            is_shared && is_valid_for(&us.server_tls_cert, &address) && !is_valid_for(file.first()?, &address);
         has_lost_name
             .then(|| format!("this node's TLS certificate is not valid for {address}, so peers refuse it: {CORRECT}"))
     }
+}
+
+fn host_of(address: &str) -> Option<String> {
+    Some(address.rsplit_once(':')?.0.to_ascii_lowercase())
 }
 
 const CORRECT: &str = "correct General.TLS.Certificate (node.toml: tls.certificate)";

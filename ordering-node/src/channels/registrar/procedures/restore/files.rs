@@ -54,14 +54,16 @@ impl Backup {
         fs::canonicalize(&self.dir).ok() == fs::canonicalize(dir).ok()
     }
 
-    /// That of the join block if the ledger has no later one. The node repairs a ledger that cannot be read.
-    pub(super) fn newest_config(&self, join: &JoinBlock) -> ChannelConfig {
+    /// That of the join block if the ledger has no later one. The node repairs a ledger that cannot be read. Only a node
+    /// with the embedded frontend `collects` certificates.
+    pub(super) fn newest_config(&self, join: &JoinBlock, collects: bool) -> ChannelConfig {
         let dir = self.dir.join(LEDGER).join(join.config.channel_id().as_str());
         let read = || {
             let ledger =
                 Ledger::open_mending_on(Arc::new(OverlayDisk::open(&dir).ok()?), &dir, LedgerOptions::default())
                     .ok()?;
-            config_of(&ledger, last_config(&ledger, ledger.certified_height().checked_sub(1)?).ok()?).ok()
+            let height = if collects { ledger.certified_height() } else { ledger.height() };
+            config_of(&ledger, last_config(&ledger, height.checked_sub(1)?).ok()?).ok()
         };
         read().filter(|it| it.sequence() > join.config.sequence()).unwrap_or_else(|| join.config.clone())
     }

@@ -1,4 +1,4 @@
-//! Keeps the folder of a ledger in place while its files are in use.
+//! Locks that let work on one channel wait for other work on the same one only.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
@@ -6,13 +6,11 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 use fabric_proto::ChannelId;
 use tokio::sync::RwLock;
 
-/// A lock for each channel. Pruning and long readings hold it shared, and whatever deletes the folder holds it exclusively.
-///
-/// All take it under the registrar's lock for changes, so only a deletion ever waits.
+/// A lock for each channel.
 #[derive(Debug, Default)]
-pub(in crate::channels::registrar) struct FolderLocks(Mutex<BTreeMap<ChannelId, Weak<RwLock<()>>>>);
+pub(in crate::channels::registrar) struct ChannelLocks(Mutex<BTreeMap<ChannelId, Weak<RwLock<()>>>>);
 
-impl FolderLocks {
+impl ChannelLocks {
     pub(in crate::channels::registrar) fn of(&self, id: &ChannelId) -> Arc<RwLock<()>> {
         let mut locks = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         locks.retain(|_, lock| lock.strong_count() > 0);
@@ -29,7 +27,7 @@ mod tests {
 
     #[test]
     fn pruning_holds_up_the_deletion_of_its_own_channel_only() {
-        let (locks, [one, other]) = (FolderLocks::default(), ["one", "other"].map(|id| ChannelId::new(id).unwrap()));
+        let (locks, [one, other]) = (ChannelLocks::default(), ["one", "other"].map(|id| ChannelId::new(id).unwrap()));
         let pruning = locks.of(&one).try_read_owned().unwrap();
         assert!(locks.of(&other).try_write().is_ok() && locks.of(&one).try_write().is_err());
         drop(pruning);

@@ -1,0 +1,166 @@
+//! Pulls the blocks that a consenter lacks, and that the members of its group have pruned, from an orderer that has kept
+//! them.
+//!
+//! Under some policies one faulty orderer signs a block alone. So the headers come first, downwards from the tip in the
+//! group's state, and a source without the true ones fails at its first section.
+
+use std::sync::Arc;
+
+use anyhow::{Context as _, ensure};
+use block_store::certificate::{CertificateVerifier, Verdict};
+use block_store::group::OrderingGroup;
+use block_store::ledger::{Ledger, Missing, Tip};
+use block_store::verified_chain::VerifiedChain;
+use bytes::Bytes;
+use fabric_proto::ChannelId;
+use fabric_proto::common::Block;
+use fabric_proto::metadata::parse_signatures_slot;
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt as _, StreamExt as _};
+use prost::Message as _;
+use tokio::time::timeout;
+
+use super::Change;
+use super::fast_forward::{ANSWER_TIMEOUT, FETCH_TIMEOUT};
+use super::repair::{hashes_of, verify};
+use crate::channels::registrar::Inner;
+use crate::channels::registrar::sources::Source;
+use crate::client::Seek;
+use crate::tasks::spawn_blocking;
+
+impl Inner {
+    /// Has one of these sources given all missing blocks? All are asked at once, so that a slow one delays nothing that
+    /// another has.
+    pub(super) async fn pull_missing(
+        &self,
+        channel @ (id, ledger): (&ChannelId, &Arc<Ledger>),
+        group: &Arc<OrderingGroup>,
+        sources: &[&Source],
+    ) -> bool {
+        let Some(missing @ Missing { from, .. }) = ledger.missing() else { return false };
+        let mut pulls = FuturesUnordered::new();
+        for &source in sources {
+            pulls.push(self.pull_from(channel, group, missing, source).map(|end| (source.name(), end)));
+        }
+        while let Some((source, end)) = pulls.next().await {
+            let Err(error) = end else {
+                tracing::info!(channel = %id, from, source, "an endpoint has given the blocks that the consenters lack");
+                return true;
+            };
+            tracing::warn!(channel = %id, from, source, error = format!("{error:#}"),
+                "an endpoint does not give the blocks that the consenters lack");
+        }
+        false
+    }
+
+    async fn pull_from(
+        &self,
+        channel @ (id, ledger): (&ChannelId, &Arc<Ledger>),
+        group: &Arc<OrderingGroup>,
+        Missing { from, tip }: Missing,
+        source: &Source,
+    ) -> anyhow::Result<()> {
+        let (mut lowest, mut tops, mut section) = (tip, vec![tip], SECTION_BLOCKS_MIN);
+        while lowest.number >= from + section {
+            let number = lowest.number - section;
+            let (hash, _) = hashes_of(source, number + 1, lowest).await?;
+            lowest = Tip { number, header_hash: hash[..].try_into()? };
+            tops.push(lowest);
+            section = SECTION_BLOCKS_MAX.min(2 * section);
+        }
+        let taken_up = self.channels.find(id.as_str()).context("the channel has left")?.heights().taken_up;
+        let (id, read, group) = (id.clone(), Arc::clone(ledger), Arc::clone(group));
+        let beginning = move || {
+            VerifiedChain::below(&read, from).map(|chain| Checks {
+                id,
+                ledger: read,
+                group,
+                taken_up,
+                chain,
+                verifier: None,
+            })
+        };
+        let mut checks = spawn_blocking(beginning).await??;
+        for top in tops.into_iter().rev() {
+            let next = checks.chain.next();
+            let (_, hashes) = hashes_of(source, next, top).await?;
+            let mut blocks = source.open(Seek::range(next, top.number), ANSWER_TIMEOUT).await?;
+            for (number, hash) in (next..).zip(hashes) {
+                let block = timeout(FETCH_TIMEOUT, blocks.next()).await??.context("no block")?;
+                let verifying = spawn_blocking(move || checks.verify(&block, hash).map(|it| (checks, it)));
+                let (encoded, certificate);
+                (checks, (encoded, certificate)) = verifying.await?.with_context(|| format!("block {number}"))?;
+                let store = move |ledger: &Ledger| {
+                    ledger.append(number, encoded)?;
+                    Ok(ledger.certify(number, certificate)?)
+                };
+                self.change_ledger(channel, Change::NewestBlocks, store).await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// What the next block has to fit.
+struct Checks {
+    id: ChannelId,
+    ledger: Arc<Ledger>,
+    group: Arc<OrderingGroup>,
+    /// The first block that the group has made. For earlier ones it is enough that a peer would take them.
+    taken_up: u64,
+    chain: VerifiedChain,
+    /// Kept until the next config block.
+    verifier: Option<CertificateVerifier>,
+}
+
+impl Checks {
+    /// The block and its certificate. The first certificate stays, so one that frontends refuse would bar them for good.
+    fn verify(&mut self, block: &Block, hash: [u8; 32]) -> anyhow::Result<(Bytes, Bytes)> {
+        let number = self.chain.next();
+        let encoded = verify(&mut self.chain, &self.id, block, hash)?;
+        let Block { header, metadata, .. } = Block::decode(encoded.clone())?;
+        let (header, metadata) = header.zip(metadata).context("no such block")?;
+        if number >= self.taken_up {
+            let after = || CertificateVerifier::after(&self.ledger, number - 1, &self.group);
+            let verifier = self.verifier.take().map_or_else(after, Ok)?;
+            let verdict = verifier.verify(&header, &parse_signatures_slot(&metadata)?);
+            ensure!(verdict == Verdict::Certified, "it comes without a certificate");
+            self.verifier = (self.chain.config_block() != number).then_some(verifier);
+        }
+        Ok((encoded, metadata.metadata.into_iter().next().unwrap_or_default()))
+    }
+}
+
+/// Sections grow, so that a source can spend time only on about as many false headers as it has given true ones.
+const SECTION_BLOCKS_MIN: u64 = 8;
+
+/// Bounds the hashes in memory.
+const SECTION_BLOCKS_MAX: u64 = 65_536;
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+    use crate::channels::catch_up::tests::world::{World, channel, entry};
+
+    #[test]
+    fn only_the_block_of_the_header_passes_and_only_with_a_certificate() {
+        let world = World::new();
+        let theirs = |bytes, signers: &[usize]| {
+            let theirs = world.ledger();
+            world.append(&theirs, 0, vec![entry(1, bytes)]);
+            world.certify(&theirs, 1, signers);
+            Block::decode(theirs.read(1).unwrap().unwrap().encoded()).unwrap()
+        };
+        let (ledger, hash) = (world.ledger(), theirs(10, &[1]).header.unwrap().hash());
+        let passes = |block: Block| {
+            let (chain, group) = (VerifiedChain::below(&ledger, 1).unwrap(), Arc::clone(&world.group));
+            let ledger = Arc::clone(&ledger);
+            Checks { id: channel(), ledger, group, taken_up: 1, chain, verifier: None }.verify(&block, hash).is_ok()
+        };
+        assert_eq!(
+            [theirs(10, &[1, 2, 3]), theirs(10, &[1]), theirs(20, &[1, 2, 3])].map(passes),
+            [true, false, false]
+        );
+    }
+}
