@@ -173,7 +173,8 @@ BFT:
   # frontends do, so no frontend or node may be malicious. Configuration updates are always verified.
   Verification: full
 
-  # Serve Broadcast and Deliver from this process. Turn it off if only standalone frontends should.
+  # Serve Broadcast and Deliver from this process. Turn it off if only standalone frontends should. The node then
+  # collects no certificates, so `status` shows its blocks as not certified, and it cannot prune them.
   EmbeddedFrontend: true
 
   # Verify the signatures of clients and busy frontends with this project's own, faster curve arithmetic. false leaves
@@ -200,7 +201,8 @@ BFT:
 
   Ordering:
     # A request that waits this long is forwarded to all nodes. After twice as long, this node asks for a leader
-    # change. Slow decisions raise the timeout, up to the maximum.
+    # change. Slow decisions raise the timeout, up to the maximum. A node that has lost its disk waits for an absent
+    # member as long as the maximum.
     RequestTimeout: 400ms
     RequestTimeoutMax: 10s
     # A leader whose decisions take this long is not replaced as slow, and a dead one only after twice as long. It
