@@ -80,7 +80,7 @@ impl Block {
     }
 
     pub fn savepoints(&self) -> usize {
-        self.transaction.as_ref().map_or(0, Transaction::savepoints)
+        self.transaction.as_ref().map_or(0, |transaction| transaction.savepoints().count())
     }
 
     pub fn set_modes(&mut self, modes: Modes) {
@@ -132,8 +132,10 @@ impl Block {
         let (sql, is_run) = (&step.statement.sql, step.statement.mode() == Mode::Run);
         let is_recovery = sql::kind(sql)? == Kind::RollbackTo;
         let verb = sql::Tokens::new(sql).next().filter(|first| is_recovery || first.is_any(&["savepoint", "release"]));
-        // A ROLLBACK TO is never the one to tell of a loss. Django would swallow that error, and roll back in silence.
-        let tag = verb.filter(|_| is_recovery || self.doom.is_some()).map(|verb| verb.text.to_ascii_uppercase());
+        // Django swallows an error at the end of a savepoint, and rolls the outer block back in silence. So it ends the
+        // transaction, whatever the master calls it, and a later statement tells of that.
+        let must_succeed = self.transaction.as_ref().is_some_and(|it| it.savepoints().is_ended_by(sql));
+        let tag = verb.filter(|_| must_succeed || self.doom.is_some()).map(|verb| verb.text.to_ascii_uppercase());
         if !is_recovery {
             self.check_sound()?;
         }
@@ -153,8 +155,12 @@ impl Block {
             }
         };
         let piece = match (piece, tag) {
-            (Err(loss), Some(tag)) => {
+            (Err(loss) | Ok(Answer { error: Some(loss), .. }), Some(tag)) => {
                 self.give_up(loss);
+                Answer::tagged(&tag)
+            }
+            (Ok(Answer { has_more: true, .. }), Some(tag)) => {
+                self.give_up(Report::retry("the master has given a long answer to the end of a savepoint"));
                 Answer::tagged(&tag)
             }
             (piece, _) => self.accept(piece)?,

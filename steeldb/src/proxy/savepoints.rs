@@ -2,7 +2,7 @@
 
 use crate::limits::SAVEPOINTS_MAX;
 use crate::protocol::Report;
-use crate::sql::{self, Tokens};
+use crate::sql::{self, Token, Tokens};
 
 /// Their names, oldest first.
 #[derive(Default)]
@@ -13,11 +13,14 @@ impl Savepoints {
         self.0.len()
     }
 
+    /// Is this a RELEASE or a ROLLBACK TO of one that exists? PostgreSQL never fails those.
+    pub fn is_ended_by(&self, sql: &str) -> bool {
+        parse(sql).is_some_and(|(verb, name)| !verb.is("savepoint") && self.0.contains(&name))
+    }
+
     /// Follows a statement that is about to run.
     pub fn follow(&mut self, sql: &str) -> Result<(), Report> {
-        let verb = Tokens::new(sql).next().filter(|verb| verb.is_any(&["savepoint", "release", "rollback"]));
-        let name = verb.and_then(|_| sql::outer_tokens(sql).filter(|token| !token.is(";")).last());
-        let Some((verb, name)) = verb.zip(name.map(|name| name.name())) else { return Ok(()) };
+        let Some((verb, name)) = parse(sql) else { return Ok(()) };
         if verb.is("savepoint") {
             self.0.push(name);
         } else if let Some(place) = self.0.iter().rposition(|open| *open == name) {
@@ -32,6 +35,12 @@ impl Savepoints {
         }
         Ok(())
     }
+}
+
+/// The first word of a statement about a savepoint, and that one's name.
+fn parse(sql: &str) -> Option<(Token<'_>, String)> {
+    let verb = Tokens::new(sql).next().filter(|verb| verb.is_any(&["savepoint", "release", "rollback"]))?;
+    Some((verb, sql::outer_tokens(sql).filter(|token| !token.is(";")).last()?.name()))
 }
 
 #[cfg(test)]

@@ -204,8 +204,8 @@ impl Transaction {
         Err(Stop::Failed(self.count(Report::retry("the transaction was in the way of others again and again")).await))
     }
 
-    pub const fn savepoints(&self) -> usize {
-        self.savepoints.count()
+    pub const fn savepoints(&self) -> &Savepoints {
+        &self.savepoints
     }
 
     /// The next piece of the last answer.

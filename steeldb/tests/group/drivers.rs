@@ -139,10 +139,12 @@ fn a_failure_gives_one_error(group: &Group) {
     assert_eq!(driver.query("FETCH c"), "34000", "its rows were not confirmed");
 }
 
-/// Django swallows the error of a ROLLBACK TO, and does not look at the tag of a COMMIT.
+/// Django swallows an error at the end of a savepoint, and does not look at the tag of a COMMIT.
 fn the_commit_of_a_lost_transaction_is_an_error(group: &Group) {
     let (mut psql, mut other) = (group.connect(), group.connect());
-    for (first, code) in [("SAVEPOINT t", "40001"), ("ROLLBACK TO s", "00000"), ("TABLE d", "40001")] {
+    for (first, code) in
+        [("SAVEPOINT t", "40001"), ("ROLLBACK TO s", "00000"), ("RELEASE s", "00000"), ("TABLE d", "40001")]
+    {
         psql.ok("BEGIN; DELETE FROM d; SAVEPOINT s");
         other.ok("CREATE TABLE applied ()");
         group.await_equal("SELECT count(*) FROM applied");
