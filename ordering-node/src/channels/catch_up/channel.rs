@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
 use super::Shared;
 use super::failure::Failure;
-use super::limits::{FIRST_BLOCK_BYTES, SECTION_BLOCKS, STUCK_LOG_INTERVAL};
+use super::limits::{FIRST_BLOCK_BYTES, SECTION_BLOCKS, STUCK_LOG_INTERVAL, TURN};
 use super::reading::{Reading, ReadingError};
 use super::section::Section;
 use super::source::SourceChoice;
@@ -42,6 +42,7 @@ pub(super) struct ChannelCatchUp {
     reading: Option<Reading>,
     /// Held while a source is asked, so that channels whose blocks nobody has keep no other one waiting.
     place: Option<OwnedSemaphorePermit>,
+    placed_at: Instant,
     /// When a source last delivered something that was missing.
     progress: Instant,
     /// The sources that have failed since then.
@@ -80,6 +81,7 @@ impl ChannelCatchUp {
             source: 0,
             reading: None,
             place: None,
+            placed_at: Instant::now(),
             progress: Instant::now(),
             failed: BTreeSet::new(),
             is_lacked: false,
@@ -278,6 +280,7 @@ impl ChannelCatchUp {
         }
         // Whatever the failed source still sends would match no request.
         self.hang_up();
+        self.place = None;
         self.choice.avoid(self.source, Instant::now() + avoided);
         shared.counts.retries.fetch_add(1, Ordering::Relaxed);
         Ok(())
@@ -290,6 +293,11 @@ impl ChannelCatchUp {
 
     /// Switches to the best source. Waits while all are avoided.
     async fn choose_source(&mut self) {
+        // A long chain takes turns with the channels that wait.
+        if self.place.is_some() && self.placed_at.elapsed() > TURN && self.shared.places.available_permits() == 0 {
+            self.hang_up();
+            self.place = None;
+        }
         loop {
             let now = Instant::now();
             if let Some(best) = self.choice.best(self.source, now) {
@@ -299,6 +307,7 @@ impl ChannelCatchUp {
                 }
                 if self.place.is_none() {
                     self.place = Arc::clone(&self.shared.places).acquire_owned().await.ok();
+                    self.placed_at = Instant::now();
                 }
                 return;
             }

@@ -57,6 +57,9 @@ pub(super) const VERIFYING_BYTES_MAX: usize = 4 << 20;
 /// Blocks that are stored in one turn, if so many are ready.
 pub(super) const STORED_AT_ONCE_MAX: usize = 16;
 
+/// How long a channel keeps its place among those that fetch, while all places are taken.
+pub(super) const TURN: Duration = Duration::from_secs(10);
+
 /// How long closing a connection may take.
 pub(super) const CLOSING_MAX: Duration = Duration::from_secs(1);
 

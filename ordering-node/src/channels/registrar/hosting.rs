@@ -422,6 +422,7 @@ impl Hosting {
         let spool = Arc::new(resubmission::Spool::open(Arc::new(spool), resubmission::KEPT_AFTER)?);
         spawn(resubmission::pass_on(queue, id, Arc::new(self.destinations.clone()), Arc::clone(&spool)));
         setup.mesh_door.open(&mesh);
+        let given = Mutex::new(channels.list().keys().cloned().collect());
         let group = GroupSetup {
             me,
             group: Arc::new(ordering.clone()),
@@ -460,8 +461,18 @@ impl Hosting {
             frontend.reach_own_node(Arc::clone(own_node));
         }
         let read_ahead = ReadAhead::default();
-        let hosted =
-            Arc::new(HostedGroup { me, mesh, group, frontend, spool, own_requests, may_be_new, trials, read_ahead });
+        let hosted = Arc::new(HostedGroup {
+            me,
+            mesh,
+            group,
+            frontend,
+            spool,
+            own_requests,
+            may_be_new,
+            trials,
+            read_ahead,
+            given,
+        });
         self.ended().remove(&id);
         self.groups().insert(id, Running { hosted: Arc::clone(&hosted), origin, resubmissions, is_noted: false });
         Ok(hosted)

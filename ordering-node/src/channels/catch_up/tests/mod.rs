@@ -114,6 +114,22 @@ async fn blocks_that_become_large_are_asked_for_again_when_an_answer_is_cut_shor
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_channel_whose_blocks_nobody_has_leaves_its_place_to_another() {
+    let world = World::new();
+    let (truth, longer) = (world.ledger(), world.ledger());
+    world.grow(&truth, 4, 4);
+    world.grow(&longer, 9, 9);
+    // Far away, a source may be asked again before the next one has answered.
+    let limits = CatchUpLimits { channels_at_once: 1, lacking_avoided: Duration::ZERO, ..long_timeouts() };
+    let node = world.node_with(world.ledger(), vec![world.source(1, &truth, Manners::Far(Arc::default()))], limits);
+    let other = fabric_proto::ChannelId::new("other").unwrap();
+    assert!(node.catch_up.start(&other, &world.ledger(), style(0), (0, longer.tip().unwrap())).unwrap());
+    until("its source has failed", || node.catch_up.report().retries > 0).await;
+    assert!(node.start(truth.tip().unwrap()));
+    node.reaches(4).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn pruned_sources_starve_a_ledger_only_if_no_other_has_the_blocks() {
     let world = World::new();
     let (whole, pruned) = (world.ledger(), world.ledger());

@@ -1,6 +1,7 @@
 //! One group that runs at this node.
 
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use blockcutter::Level;
 use blockcutter::closing::ClosingVote;
@@ -39,6 +40,8 @@ pub struct HostedGroup {
     pub(super) may_be_new: bool,
     pub(crate) trials: Trials,
     pub(in crate::channels::registrar) read_ahead: ReadAhead,
+    /// The channels that its executor has been given, and has not been told to leave.
+    pub(super) given: Mutex<BTreeSet<ChannelId>>,
 }
 
 /// The configurations that a group is being tried for. Its members are reached as these say too. Clones share them.
@@ -119,17 +122,27 @@ impl HostedGroup {
     }
 
     pub(super) async fn join(&self, id: &ChannelId, channel: &Arc<JoinedChannel>) -> Result<(), Fault> {
+        self.given().insert(id.clone());
         let (done, joined) = oneshot::channel();
         let join = Control::Join { id: id.clone(), channel: Arc::clone(channel), done };
         self.group.replica.control.send(join).await.map_err(|_| Fault::Ended("effects"))?;
         joined.await.unwrap_or(Err(Fault::Ended("effects")))
     }
 
-    /// A group whose tasks have ended touches nothing any more.
+    /// A group whose tasks have ended touches nothing any more. One that never had the channel is not asked, because its
+    /// executor may be waiting for a token or a disk.
     pub(super) async fn leave(&self, id: &ChannelId) {
+        if !self.given().contains(id) {
+            return;
+        }
         let (done, left) = oneshot::channel();
         if self.group.replica.control.send(Control::Leave { id: id.clone(), done }).await.is_ok() {
             drop(left.await);
         }
+        self.given().remove(id);
+    }
+
+    fn given(&self) -> MutexGuard<'_, BTreeSet<ChannelId>> {
+        self.given.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

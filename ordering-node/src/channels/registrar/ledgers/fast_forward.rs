@@ -142,7 +142,8 @@ impl Inner {
                 let answers = join_all(sources.iter().map(|source| has_blocks_from(source, want.next))).await;
                 ensure!(!answers.iter().any(Result::is_ok), "another one still has it");
             }
-            let _turn = ONE_AT_A_TIME.acquire().await?;
+            let is_long = keeps_own && want.ledger.bytes() > SMALL_LEDGER_BYTES;
+            let _turn = if is_long { &ONE_ARCHIVE_AT_A_TIME } else { &ONE_AT_A_TIME }.acquire().await?;
             let known = self.known_config(id, want).await?;
             let source = sources.iter().find(|source| source.name() == name).context("no such source")?;
             let fetched = limit.run(fetch(source, id, first, known)).await;
@@ -295,6 +296,12 @@ pub(super) async fn confirm(source: &Source, start: &Start) -> anyhow::Result<()
 
 /// Bounds the memory for unverified blocks, however many channels wait.
 static ONE_AT_A_TIME: Semaphore = Semaphore::const_new(1);
+
+/// The same for a ledger whose archive may take hours, which the small ones do not wait for. Two large archives would each
+/// count on the same free space.
+static ONE_ARCHIVE_AT_A_TIME: Semaphore = Semaphore::const_new(1);
+
+const SMALL_LEDGER_BYTES: u64 = 64 << 20;
 
 /// How long a source may take for one answer, and at first for all kept blocks.
 pub(super) const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);

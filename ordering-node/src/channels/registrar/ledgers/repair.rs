@@ -21,7 +21,7 @@ use fabric_proto::metadata::last_config_index;
 use futures::future::join_all;
 use prost::Message as _;
 use tokio::sync::Semaphore;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::fast_forward::{ANSWER_TIMEOUT, FETCH_TIMEOUT, confirm, first_of};
 use super::kept_blocks::KeptBlocks;
@@ -163,7 +163,7 @@ impl Inner {
         let (mut chain, last_hash) = spawn_blocking(move || ends_of(&read, &numbers)).await??;
         let (_, hashes) = hashes_of(source, run.start, Tip { number: run.end - 1, header_hash: last_hash }).await?;
         let seek = Seek::range(run.start, run.end - 1);
-        let _turn = ONE_AT_A_TIME.acquire().await?;
+        let (mut turn, mut since) = (ONE_AT_A_TIME.acquire().await?, Instant::now());
         let (mut blocks, mut batch, mut bytes) = (source.open(seek, ANSWER_TIMEOUT).await?, Vec::new(), 0);
         for (number, hash) in run.clone().zip(hashes) {
             let block = timeout(FETCH_TIMEOUT, blocks.next()).await??.context("no block")?;
@@ -173,10 +173,14 @@ impl Inner {
             (chain, encoded) = verifying.await?.with_context(|| format!("block {number}"))?;
             bytes += encoded.len() as u64;
             batch.push(encoded);
-            if bytes >= LEDGER_SEGMENT_BYTES || number + 1 == run.end {
+            let is_last = number + 1 == run.end;
+            if bytes >= LEDGER_SEGMENT_BYTES || is_last || since.elapsed() > TURN_MAX {
                 let batch = std::mem::take(&mut batch);
                 self.change_ledger((id, ledger), Change::OldBlocks, move |ledger| Ok(ledger.mend(&batch)?)).await?;
-                bytes = 0;
+                if !is_last {
+                    drop(turn);
+                    (turn, since, bytes) = (ONE_AT_A_TIME.acquire().await?, Instant::now(), 0);
+                }
             }
         }
         tracing::warn!(channel = %id, from = run.start, to = run.end - 1, source = source.name(),
@@ -312,6 +316,9 @@ pub(in crate::channels::registrar) const REMEDY: &str = "start an orderer that h
 
 /// Bounds the memory for fetched blocks, however many ledgers are damaged.
 static ONE_AT_A_TIME: Semaphore = Semaphore::const_new(1);
+
+/// After so long a repair stores what it has, and lets that of another channel have a turn.
+const TURN_MAX: Duration = Duration::from_secs(30);
 
 /// The pause between attempts grows up to this.
 const PAUSE_MAX: Duration = Duration::from_secs(30);
