@@ -50,9 +50,10 @@ impl StopSignals {
     }
 }
 
-/// Keeps signals that a Go program ignores from ending this process, for good. A write beyond the file size limit then fails as
-/// on a full disk. Without a terminal that holds for SIGHUP too: hooks send it to ask for a reload, and systemd does not restart a
-/// service that it has ended. Must be called inside a tokio runtime.
+/// Keeps signals that a Go program ignores from ending this process, for good. A write beyond the file size limit then
+/// fails as on a full disk. Must be called inside a tokio runtime.
+///
+/// Without a terminal it ignores SIGHUP too. Hooks send that to ask for a reload, and systemd takes it for a clean end.
 ///
 /// # Errors
 /// The system does not let this process listen.

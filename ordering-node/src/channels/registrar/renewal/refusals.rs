@@ -57,7 +57,8 @@ impl Inner {
         Some(format!("this node's TLS certificate {fault}, so peers refuse it: {remedy}"))
     }
 
-    /// For peers that dial this consenter's address, or beside a cluster port an endpoint on its host. A certificate that the channel names is the guard's concern.
+    /// For peers that dial this consenter's address, or beside a cluster port an endpoint on its host. A certificate
+    /// that the channel names is the guard's concern.
     pub(in crate::channels::registrar) fn distrust_of_peers(
         &self,
         config: &ChannelConfig,
