@@ -145,7 +145,15 @@ fn build_simulator(tree: &Tree) -> anyhow::Result<std::path::PathBuf> {
 }
 
 fn build<'a>(tree: &Tree, arguments: impl IntoIterator<Item = &'a str>) -> anyhow::Result<()> {
-    let output = cargo(tree, arguments)?;
+    let arguments: Vec<_> = arguments.into_iter().collect();
+    let mut output = cargo(tree, arguments.iter().copied())?;
+    // Among a hundred builds, rustc may trip over its own cache.
+    if String::from_utf8_lossy(&output.stderr).contains("incremental compilation error") {
+        eprintln!("the compiler has failed on its incremental cache, so that is made anew");
+        std::fs::remove_dir_all(target(tree).join("debug/incremental"))
+            .context("cannot delete the compiler's cache")?;
+        output = cargo(tree, arguments)?;
+    }
     if !output.status.success() {
         bail!("the mutant does not compile:\n{}", String::from_utf8_lossy(&output.stderr));
     }
