@@ -100,6 +100,9 @@ pub struct IsFresh {
 }
 
 impl Outcome {
+    /// The code of a conflict although nothing else has committed: another attempt would end alike.
+    pub(crate) const NEVER_APPLIES: &str = "0A000";
+
     pub(crate) fn of(verdict: Verdict) -> Self {
         Self { verdict: verdict.into(), ..Self::default() }
     }

@@ -74,7 +74,7 @@ const SETUP: [&str; 6] = [
 
 /// The file that says that a cluster is whole, and has the format of its setup. One of release 23865a62 has none.
 const FORMAT_FILE: &str = "data/steeldb-format";
-const FORMAT: &str = "7\n";
+const FORMAT: &str = "8\n";
 
 /// How the name of a cluster begins that waits until the one that replaces it is filled.
 const REPLACED: &str = "data.replaced-";

@@ -125,12 +125,13 @@ pub fn kind(sql: &str) -> Result<Kind, Report> {
         if kind == Kind::Replicated(Scope::Schema)
             && is_relative_time(token)
             && rewriting::end_of_old_clock(sql, token).is_none()
+            && !stays_text(sql, token)
             && !has("enum")
             && !stores_text()
         {
             let message =
                 format!("{} in a change of the schema can be the time of each replica's own clock", token.text);
-            return Err(Report::unsupported(message).with_hint("Write now() for a time, and E'..' for a text."));
+            return Err(Report::unsupported(message).with_hint("Write now() for a time, and '..'::text for a text."));
         }
         previous = Some(token);
     }
@@ -142,11 +143,34 @@ fn is_relative_time(token: Token) -> bool {
     let words = || token.text.split(|it: char| !it.is_alphabetic()).filter(|word| !word.is_empty());
     let is_among = |word: &str, known: &[&str]| known.iter().any(|it| it.eq_ignore_ascii_case(word));
     let is_time = |word| is_among(word, &["now", "today", "tomorrow", "yesterday"]);
-    token.text.starts_with('\'')
-        && words().any(is_time)
-        && words().all(|word| {
-            is_time(word) || is_among(word, &["infinity", "epoch", "allballs", "am", "pm", "z", "utc", "gmt"])
-        })
+    let is_usual =
+        |word| is_time(word) || is_among(word, &["infinity", "epoch", "allballs", "am", "pm", "z", "utc", "gmt"]);
+    // The name of a zone has up to four words, as in America/North_Dakota/Center.
+    let has_hour = token.text.as_bytes().windows(3).any(|it| matches!(it, [b'0'..=b'9', b':', b'0'..=b'9']));
+    let others_max = if has_hour { 4 } else { 0 };
+    token.text.starts_with('\'') && words().any(is_time) && words().filter(|word| !is_usual(word)).count() <= others_max
+}
+
+/// Whether a literal is cast to a text, and to no time. `pg_dump` writes every text so.
+fn stays_text(sql: &str, literal: Token) -> bool {
+    const TIMES: [&str; 5] = ["date", "time", "timetz", "timestamp", "timestamptz"];
+    let callee = sql[..literal.start].trim_end().strip_suffix('(').map(|it| it.trim_end_matches([' ', '(', '"']));
+    let callee = callee.and_then(|it| it.rsplit(|it: char| !it.is_alphanumeric() && it != '_').next());
+    let is_padding =
+        |token: &Token| token.is_any(&["(", ")", "[", "]", "varying"]) || token.text.parse::<u32>().is_ok();
+    let mut tokens = Tokens::new(&sql[literal.end()..]).filter(|token| !is_padding(token));
+    let mut is_text = false;
+    while let Some(token) = tokens.next() {
+        if !token.is(":") {
+            is_text &= !(token.is("as") && tokens.next().is_some_and(|kind| kind.is_any(&TIMES)));
+            break;
+        }
+        is_text = tokens.nth(1).is_some_and(|kind| kind.is_any(&["text", "varchar", "character", "bpchar"]));
+        if !is_text {
+            break;
+        }
+    }
+    is_text && callee.is_none_or(|name| !TIMES.iter().any(|it| it.eq_ignore_ascii_case(name)))
 }
 
 /// The syntax tree by PostgreSQL's grammar, or an error. `None` if the parser cannot tell.

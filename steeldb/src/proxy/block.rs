@@ -155,12 +155,24 @@ impl Block {
             }
         };
         let piece = match (piece, tag) {
-            (Err(loss) | Ok(Answer { error: Some(loss), .. }), Some(tag)) => {
+            (Err(loss), Some(tag)) => {
                 self.give_up(loss);
                 Answer::tagged(&tag)
             }
-            (Ok(Answer { has_more: true, .. }), Some(tag)) => {
-                self.give_up(Report::retry("the master has given a long answer to the end of a savepoint"));
+            (Ok(Answer { error, has_more, .. }), Some(tag)) if error.is_some() || has_more => {
+                let loss = match (error, &mut self.transaction) {
+                    (Some(error), _) if error.is_circumstantial() => error,
+                    (error, transaction) => {
+                        let what = error.map_or_else(|| "a long answer".to_owned(), |error| error.to_string());
+                        let loss = Report::retry(&format!("the master has failed the end of a savepoint ({what})"));
+                        // No check follows, so only this finds a master that always does so.
+                        match transaction {
+                            Some(transaction) => transaction.count(loss).await,
+                            None => loss,
+                        }
+                    }
+                };
+                self.give_up(loss);
                 Answer::tagged(&tag)
             }
             (piece, _) => self.accept(piece)?,

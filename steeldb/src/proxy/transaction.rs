@@ -358,7 +358,7 @@ impl Transaction {
         }
     }
 
-    async fn count(&mut self, failure: Report) -> Report {
+    pub async fn count(&mut self, failure: Report) -> Report {
         if let Err(overdue) = self.check_age() {
             return overdue;
         }

@@ -151,10 +151,10 @@ impl Engine {
         if !self.books.certifier.admits(open.snapshot, &checked) {
             return Ok(Outcome::of(Verdict::Conflict));
         }
+        let rivals = if open.snapshot == self.books.register.commits { Rivals::None } else { Rivals::Some };
         let is_committed = if at.position() <= database.version {
             recall(database, at).await?.is_some()
         } else {
-            let rivals = if open.snapshot == self.books.register.commits { Rivals::None } else { Rivals::Some };
             let refusal =
                 apply(&mut self.transactions, database, &entry(at, Bytes::new(), encoded), &effects, rivals).await?;
             let unexpected = refusal.as_ref().filter(|_| rivals == Rivals::None);
@@ -166,7 +166,8 @@ impl Engine {
             if shows_through_snapshots(&effects) {
                 self.transactions.close_all(&mut self.books.register).await?;
             }
-            return Ok(Outcome::of(Verdict::Conflict));
+            let code = if rivals == Rivals::None { Outcome::NEVER_APPLIES } else { "" };
+            return Ok(Outcome { code: code.to_owned(), ..Outcome::of(Verdict::Conflict) });
         }
         self.count_commit(at, shows_through_snapshots(&effects)).await?;
         self.books.certifier.record(self.books.register.commits, left);

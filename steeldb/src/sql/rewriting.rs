@@ -235,8 +235,19 @@ mod tests {
     fn the_old_spelling_of_the_clock_is_replaced_only_where_it_is_a_time() {
         let default = |value| format!("alter table t alter a set default {value}");
         assert_eq!(in_schema_change(&default("('now'::text)::time(2)")), default("(now())::time(2)"));
-        assert!(kind(&default("('now'::text)::date")).is_ok());
-        for other in ["('now'::text)::varchar", "('1' || 'now'::text)::date", "f('now'::text)::date", "'now'::date"] {
+        for allowed in ["('now'::text)::date", "'today'::text", "(ARRAY['now'::character varying])::text[]"] {
+            assert!(kind(&default(allowed)).is_ok(), "{allowed}");
+        }
+        for other in [
+            "('now'::text)::varchar::date",
+            "'today 0:00 CET'",
+            "date('today'::text)",
+            "CAST('today'::text AS date)",
+            "'today'::varchar(9)::date",
+            "('1' || 'now'::text)::date",
+            "f('now'::text)::date",
+            "'now'::date",
+        ] {
             assert!(in_schema_change(&default(other)) == default(other) && kind(&default(other)).is_err(), "{other}");
         }
     }

@@ -10,6 +10,28 @@ pub fn migrations_commit_what_postgres_would(group: &Group) {
     a_deferred_key_may_be_broken_across_a_change_of_the_schema(group);
     an_index_may_be_asked_for_concurrently(group);
     the_statements_of_generated_migrations_run(group);
+    what_a_copy_would_not_repeat_is_refused(group);
+}
+
+fn what_a_copy_would_not_repeat_is_refused(group: &Group) {
+    let mut psql = group.connect();
+    psql.ok(
+        "CREATE TYPE shade AS ENUM ('ok'); CREATE TABLE c (b bytea, at timestamptz, due text DEFAULT 'today'::text)",
+    );
+    psql.ok("CREATE TABLE own (b bytea CHECK (b::text !~ 'x'))");
+    let codes = [
+        "DO $$ BEGIN EXECUTE format('ALTER DATABASE %I SET work_mem = 999', current_database()); END $$",
+        "DO $$ BEGIN ALTER ROLE CURRENT_USER SET search_path = app; END $$",
+        "CREATE FUNCTION f(at timestamptz DEFAULT 'now') RETURNS timestamptz RETURN at",
+        "CREATE DOMAIN d AS timestamptz DEFAULT E'now'",
+        "CREATE UNIQUE INDEX ON c (b) WHERE at > E'now'",
+        "CREATE TABLE h (x shade[]) PARTITION BY HASH (x)",
+        "SET bytea_output = escape; ALTER TABLE c ADD h text GENERATED ALWAYS AS (md5(b::text)) STORED",
+        "INSERT INTO own VALUES ('a')",
+    ]
+    .map(|statement| psql.code(statement));
+    assert_eq!(codes, ["0A000"; 8]);
+    psql.ok("RESET ALL; DROP TABLE c, own; DROP TYPE shade");
 }
 
 fn the_statements_of_generated_migrations_run(group: &Group) {

@@ -40,10 +40,33 @@ BEGIN
     END LOOP;
 END $$;
 
+CREATE FUNCTION steeldb.own_transaction() RETURNS int8 SECURITY DEFINER RETURN txid_current();
+
+CREATE FUNCTION steeldb.is_in_progress(transaction int8) RETURNS bool
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog AS $$
+BEGIN
+    RETURN txid_status(transaction) IS NOT DISTINCT FROM 'in progress';
+EXCEPTION WHEN invalid_parameter_value THEN
+    -- No transaction has had that number yet.
+    RETURN false;
+END $$;
+
+-- Has this transaction written a row that it sees? A row shows 32 bits of its writer's number, even when it is frozen.
+-- So an old one can seem later than `own`, and at each replica another. The bound only spares most rows the call.
+CREATE FUNCTION steeldb.is_own(writer xid, own int8) RETURNS bool RETURN CASE
+    WHEN ((writer::text::int8 - own) & 4294967295) < (1 << 28)
+    THEN steeldb.is_in_progress(own + ((writer::text::int8 - own) & 4294967295))
+    ELSE false
+END;
+
 -- The count of the changes that stand, and the settings that outlast the transaction.
 CREATE FUNCTION steeldb.finish(OUT changes text, OUT session text) BEGIN ATOMIC
     SELECT steeldb.refuse('RESET ALL is not supported within a function', 'Send it as a statement of its own.')
     WHERE current_setting('steeldb.seed') = '';
+    -- No event trigger tells of these. The setup's own row is passed over first, since a read shall take no transaction number.
+    SELECT steeldb.refuse('ALTER DATABASE and ALTER ROLE are not supported', 'Set it in each session, or in the startup message.')
+    FROM pg_catalog.pg_db_role_setting
+    WHERE CASE WHEN setrole <> to_regrole('applier') THEN steeldb.is_own(xmin, steeldb.own_transaction()) END;
     SELECT current_setting('steeldb.changes'), current_setting('steeldb.session');
 END;
 

@@ -267,6 +267,13 @@ BEGIN
     ) THEN
         PERFORM steeldb.refuse('an indexed column cannot have STORAGE EXTERNAL or a COMPRESSION of its own, since stored '
             'values may not fit the index of a copy', 'Leave that setting out.');
+    ELSIF current_setting('default_toast_compression') <> 'pglz' OR (
+        current_setting('bytea_output') <> 'hex' OR current_setting('extra_float_digits')::int < 1
+    ) AND (EXISTS (SELECT FROM pg_attribute WHERE attgenerated <> '') OR EXISTS (SELECT FROM pg_index WHERE coalesce(indexprs, indpred) IS NOT NULL))
+    THEN
+        -- A copy computes generated columns and indexes anew, with the defaults.
+        PERFORM steeldb.refuse('this change of the schema needs the defaults of bytea_output, extra_float_digits and '
+            'default_toast_compression', 'RESET them first.');
     ELSIF EXISTS (SELECT FROM steeldb.changed_keys(current_setting('steeldb.generated')::jsonb, steeldb.generated_types())) THEN
         PERFORM steeldb.refuse('the type of a generated column cannot be changed', 'Drop the column, and add it again.');
     ELSIF EXISTS (SELECT FROM pg_range WHERE rngsubdiff::oid >= 16384 AND steeldb.is_own(xmin, own)) THEN
@@ -307,10 +314,11 @@ BEGIN
     ) THEN
         PERFORM steeldb.refuse('the triggers of steeldb cannot be changed', 'Leave them as they are.');
     ELSIF EXISTS (
-        SELECT FROM pg_partitioned_table JOIN pg_opclass ON oid = ANY (partclass::oid[])
-        WHERE partstrat = 'h' AND opcname = 'enum_ops'
+        SELECT FROM pg_partitioned_table, unnest(partclass::oid[], partattrs::int2[]) key (class, number), pg_opclass c
+        WHERE partstrat = 'h' AND c.oid = class AND opcname IN ('enum_ops', 'array_ops', 'record_ops', 'range_ops', 'multirange_ops')
+            AND NOT EXISTS (SELECT FROM pg_attribute WHERE (attrelid, attnum) = (partrelid, number) AND atttypid < 16384)
     ) THEN
-        PERFORM steeldb.refuse('the hash of an enum differs between replicas', 'Partition by a list.');
+        PERFORM steeldb.refuse('the hash of an enum, and of a type that may hold one, differs between replicas', 'Partition by a list.');
     ELSIF EXISTS (
         -- The row would be routed by the counter of each replica, before it gets the agreed value.
         SELECT FROM pg_partitioned_table JOIN pg_attribute key ON attrelid = partrelid AND attnum = ANY (partattrs::int2[])
@@ -352,6 +360,12 @@ BEGIN
         UNION ALL SELECT pg_get_expr(adbin, adrelid) FROM pg_attrdef WHERE oid > newest
         UNION ALL SELECT pg_get_constraintdef(oid) FROM pg_constraint WHERE oid > newest AND contype = 'c'
         UNION ALL SELECT pg_get_expr(relpartbound, oid) FROM pg_class WHERE relispartition AND steeldb.is_own(xmin, own)
+        UNION ALL SELECT pg_get_indexdef(indexrelid) FROM pg_index WHERE indexrelid > newest AND coalesce(indexprs, indpred) IS NOT NULL
+        UNION ALL SELECT pg_get_expr(typdefaultbin, 0) FROM pg_type WHERE oid >= 16384 AND typdefaultbin IS NOT NULL AND steeldb.is_own(xmin, own)
+        UNION ALL SELECT concat(pg_get_expr(proargdefaults, 0), pg_get_function_sqlbody(oid)) FROM pg_proc
+        WHERE oid >= 16384 AND coalesce(proargdefaults, prosqlbody) IS NOT NULL AND steeldb.is_own(xmin, own)
+            AND pronamespace <> 'steeldb'::regnamespace
+        UNION ALL SELECT pg_get_triggerdef(oid) FROM pg_trigger WHERE tgqual IS NOT NULL AND NOT tgisinternal AND steeldb.is_own(xmin, own)
         UNION ALL SELECT pg_get_ruledef(oid) FROM pg_rewrite WHERE ev_class >= 16384 AND steeldb.is_own(xmin, own)
     ) computed (text);
     FOR relation IN SELECT oid FROM pg_class WHERE oid = ANY (current_setting('steeldb.rewritten')::oid[]) LOOP
@@ -366,25 +380,6 @@ BEGIN
     PERFORM local_set_config('steeldb.rewritten', '{}', true);
     RETURN total;
 END $$;
-
-CREATE FUNCTION steeldb.own_transaction() RETURNS int8 SECURITY DEFINER RETURN txid_current();
-
-CREATE FUNCTION steeldb.is_in_progress(transaction int8) RETURNS bool
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog AS $$
-BEGIN
-    RETURN txid_status(transaction) IS NOT DISTINCT FROM 'in progress';
-EXCEPTION WHEN invalid_parameter_value THEN
-    -- No transaction has had that number yet.
-    RETURN false;
-END $$;
-
--- Has this transaction written a row that it sees? A row shows 32 bits of its writer's number, even when it is frozen.
--- So an old one can seem later than `own`, and at each replica another. The bound only spares most rows the call.
-CREATE FUNCTION steeldb.is_own(writer xid, own int8) RETURNS bool RETURN CASE
-    WHEN ((writer::text::int8 - own) & 4294967295) < (1 << 28)
-    THEN steeldb.is_in_progress(own + ((writer::text::int8 - own) & 4294967295))
-    ELSE false
-END;
 
 -- Follows a client's change of the schema, and reports it with the settings that its meaning depends on.
 CREATE FUNCTION steeldb.report_statement() RETURNS void LANGUAGE plpgsql AS $$

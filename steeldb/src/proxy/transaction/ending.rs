@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep_until};
 use super::Transaction;
 use crate::effects::Effects;
 use crate::limits::PART_BYTES;
-use crate::messages::Verdict;
+use crate::messages::{Outcome, Verdict};
 use crate::protocol::{Action, Endorsement, LockRefusal, Part, Reply, Report, Request, Session, Status, Step, Wish};
 use crate::proxy::ballot::{Ballot, Finding};
 use crate::proxy::order::LINGER;
@@ -67,6 +67,13 @@ impl Transaction {
             Verdict::Done => self.group.records().on_write(self.master),
             Verdict::Failed => {
                 return Err(Report::new(&outcome.code, "too many large transactions commit at once; try again"));
+            }
+            _ if outcome.code == Outcome::NEVER_APPLIES => {
+                let hint = "A CHECK may depend on a setting of the session, or a NOT NULL domain may hold a null. The \
+                            replicas log the cause.";
+                return Err(
+                    Report::unsupported("the replicas cannot store these rows; nothing is committed").with_hint(hint)
+                );
             }
             _ => {
                 return Err(self
