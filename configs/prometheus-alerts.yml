@@ -44,7 +44,7 @@ groups:
             Something needs correcting although the channels may be served, such as checkpoints that do not become
             stable, or a block that is too large to be sent. `status` gives the cause and the remedy.
       - alert: OrdererChannelFailed
-        expr: min by (instance, channel) (ordering_channel_serving{state="stuck"}) == 0
+        expr: min without (state, reason) (ordering_channel_serving{state="stuck"}) == 0
         for: 30s
         labels: {severity: critical}
         annotations:
@@ -53,7 +53,7 @@ groups:
             The channel is stuck at this node, and somebody must act. `/readyz?all` gives the cause and the remedy.
           manual: docs/troubleshooting.md#a-channel-is-stuck
       - alert: OrderingNoQuorum
-        expr: min by (instance, channel) (ordering_channel_serving{reason=~"no_quorum|too_few_vote|journals_lost"}) == 0
+        expr: min without (state, reason) (ordering_channel_serving{reason=~"no_quorum|too_few_vote|journals_lost"}) == 0
         for: 30s
         labels: {severity: critical}
         annotations:
@@ -62,6 +62,16 @@ groups:
             Too few consenters are linked, or too few of them vote. If one node has this alert, check its network. If
             all nodes have it, nothing is ordered until a quorum votes.
           manual: docs/troubleshooting.md#a-network-partition
+      - alert: OrderingChannelUnserved
+        expr: max by (namespace, channel) (ordering_channel_serving{state!="following",reason!~"onboarding|pulling|no_source|removing"}) == 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "none of the monitored nodes and frontends serves channel {{ $labels.channel }}"
+          description: >-
+            Each of them waits for something, such as its HSM or the other consenters, and refuses envelopes. `/readyz?all`
+            gives the cause.
+          manual: docs/monitoring.md#serving
       - alert: OrderingChannelDegraded
         expr: ordering_channel_degraded == 1
         for: 10m
@@ -73,7 +83,7 @@ groups:
             it, even if they run and are ready. Stop no other node until they do.
           manual: docs/monitoring.md#before-you-stop-a-node
       - alert: OrderingStandstill
-        expr: min by (instance, channel) (ordering_channel_serving{reason="standstill"}) == 0
+        expr: min without (state, reason) (ordering_channel_serving{reason="standstill"}) == 0
         for: 30s
         labels: {severity: critical}
         annotations:
@@ -82,7 +92,7 @@ groups:
             Requests wait and nothing is ordered, although a quorum seems to vote. Look for hung nodes and full disks,
             and compare the regency in `status` on each node.
       - alert: OrderingLeaderKeepsChanging
-        expr: sum by (instance, group) (increase(ordering_regency_changes[10m])) > 5
+        expr: sum without (reason) (increase(ordering_regency_changes[10m])) > 5
         labels: {severity: warning}
         annotations:
           summary: "more than five changes of leader in ten minutes in group {{ $labels.group }}"
@@ -136,7 +146,7 @@ groups:
             stop the node and mount its data folder.
           manual: docs/backup-and-recovery.md#restore-a-node
       - alert: OrdererBehind
-        expr: min by (instance, channel) (ordering_channel_serving{reason=~"behind|fetching|pulling"}) == 0
+        expr: min without (state, reason) (ordering_channel_serving{reason=~"behind|fetching|pulling"}) == 0
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -145,7 +155,7 @@ groups:
             The node has been catching up for five minutes. If the gap does not shrink, look for a slow disk, and check
             in its log which source it asks.
       - alert: OrdererBlocksNotCertified
-        expr: min by (instance, channel) (ordering_channel_serving{reason=~"too_few_sign|policy|not_certified"}) == 0
+        expr: min without (state, reason) (ordering_channel_serving{reason=~"too_few_sign|policy|not_certified"}) == 0
         for: 30s
         labels: {severity: critical}
         annotations:
@@ -197,7 +207,7 @@ groups:
             add the authority's new certificate to each channel.
           manual: docs/consenters.md#renew-a-certificate
       - alert: OrdererConsenterCertificateEnds
-        expr: min by (channel, consenter, certificate) (ordering_consenter_certificate_expiry_seconds) < 30 * 86400
+        expr: min by (namespace, channel, consenter, certificate) (ordering_consenter_certificate_expiry_seconds) < 30 * 86400
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.certificate }} of consenter {{ $labels.consenter }} in channel {{ $labels.channel }} ends in {{ $value | humanizeDuration }}"

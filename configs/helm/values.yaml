@@ -34,6 +34,9 @@ imagePullSecrets: []
 # Variables of all nodes, over those of the chart. Quote the values. docs/reference/settings.md has them all.
 env: {}
 
+# How long a start may take before the pod is killed. It grows with the chains, and a migration takes longer.
+startupSeconds: 600
+
 # There is no limit of processors, because a node that is throttled votes late.
 resources:
   requests: {cpu: 500m, memory: 1Gi}
@@ -51,7 +54,7 @@ service:
   type: ClusterIP
   annotations: {}
 
-# How many nodes a drain may take at once.
+# How many nodes a drain may take at once. Where drains are automatic, 0 is safer (docs/install.md#kubernetes).
 disruptionBudget:
   enabled: true
   maxUnavailable: 1

@@ -64,7 +64,7 @@ fn main() -> ExitCode {
         Err(error) => {
             // Every error of ours names what it is about; its causes are in its text already.
             output::finish(&format!("error: {error}\n"));
-            ExitCode::FAILURE
+            ordering_node::exit_status::after(&error)
         }
     }
 }

@@ -116,7 +116,7 @@ fn main() -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             output::finish(&format!("error: {}\n", error_text::describe(&error)));
-            ExitCode::FAILURE
+            ordering_node::exit_status::after(&error)
         }
     }
 }

@@ -30,6 +30,8 @@ pub mod config;
 mod deprecated;
 pub mod error_text;
 pub mod execution;
+#[doc(hidden)]
+pub mod exit_status;
 pub mod fault;
 pub mod keys;
 pub mod node;

@@ -121,6 +121,8 @@ spec:
         - maxSkew: 1
           topologyKey: kubernetes.io/hostname
           whenUnsatisfiable: DoNotSchedule
+          # Otherwise the control plane, or a machine that is drained, counts as a free one.
+          nodeTaintsPolicy: Honor
           labelSelector:
             matchLabels:
               {{- include "orderer.kindLabels" . | nindent 14 }}
@@ -144,7 +146,7 @@ spec:
             httpGet: {path: /healthz, port: operations, scheme: HTTPS}
             periodSeconds: 10
             timeoutSeconds: 5
-            failureThreshold: 60
+            failureThreshold: {{ div ($values.startupSeconds | default 600) 10 }}
           livenessProbe:
             httpGet: {path: /healthz, port: operations, scheme: HTTPS}
             periodSeconds: 10

@@ -87,7 +87,7 @@ fn main() -> ExitCode {
             let line = format!("orderer: {}", error_text::describe(&error));
             let is_logged = format.is_some_and(|it| logging::in_format(&it, || tracing::error!("{line}")).is_ok());
             output::finish(&if is_logged { String::new() } else { line + "\n" });
-            ExitCode::FAILURE
+            ordering_node::exit_status::after(&error)
         }
     }
 }

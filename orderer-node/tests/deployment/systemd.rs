@@ -65,12 +65,11 @@ fn it_is_hardened() {
 }
 
 #[test]
-fn it_is_started_again_after_a_fault_but_not_for_ever() {
+fn it_is_started_again_however_long_a_fault_lasts() {
     let unit = Unit::read();
     assert_eq!(unit.of_service("Restart"), "on-failure");
     let number = |section: &str, key: &str| unit.all(section, key)[0].parse::<u32>().unwrap();
-    let tried = number("Unit", "StartLimitBurst") * number("Service", "RestartSec");
-    assert!(tried < number("Unit", "StartLimitIntervalSec"), "the limit is never reached");
+    assert_eq!(number("Unit", "StartLimitIntervalSec"), 0);
     assert_eq!(unit.all("Install", "WantedBy"), ["multi-user.target"]);
     // Its clients alone may be this many.
     assert!(number("Service", "LimitNOFILE") > replica_host::net::listener::GRPC_CONNECTIONS_MAX as u32);

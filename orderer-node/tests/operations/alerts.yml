@@ -59,6 +59,26 @@ tests:
       - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
         eval_time: 15m
         exp_samples: [{labels: '{alertname="OrderingNoQuorum",instance="ill"}', value: 1}]
+  - name: OrderingChannelUnserved
+    interval: 1m
+    input_series:
+      - {series: 'ordering_channel_serving{instance="well",channel="a",state="serving",reason="none"}', values: 1x30}
+      - {series: 'ordering_channel_serving{instance="ill",channel="a",state="waiting",reason="token"}', values: 0x30}
+      - {series: 'ordering_channel_serving{instance="well",channel="b",state="following",reason="none"}', values: 0x30}
+      - {series: 'ordering_channel_serving{instance="well",channel="c",state="waiting",reason="onboarding"}', values: 0x30}
+      - {series: 'ordering_channel_serving{instance="ill",channel="d",state="waiting",reason="token"}', values: 0x30}
+    promql_expr_test:
+      - expr: count by (alertname, channel) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples: [{labels: '{alertname="OrderingChannelUnserved",channel="d"}', value: 1}]
+  - name: An alert keeps the labels that route it
+    interval: 1m
+    input_series:
+      - {series: 'ordering_channel_serving{instance="ill",namespace="n",channel="a",state="stuck",reason="no_quorum"}', values: 0x30}
+    promql_expr_test:
+      - expr: count by (namespace) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples: [{labels: '{namespace="n"}', value: 3}]
   - name: OrderingChannelDegraded
     interval: 1m
     input_series:
@@ -135,6 +155,7 @@ tests:
   - name: OrdererBehind
     interval: 1m
     input_series:
+      - {series: 'ordering_channel_serving{instance="other",channel="a",state="serving",reason="none"}', values: 1x30}
       - {series: 'ordering_channel_serving{instance="well",channel="a",state="waiting",reason="behind"}', values: _x13 0 0 0 stale}
       - {series: 'ledger_blockchain_height{instance="well",channel="a"}', values: 0+720x30}
       - {series: 'ledger_blockchain_height{instance="ill",channel="a"}', values: 700+720x30}
@@ -146,6 +167,7 @@ tests:
   - name: OrdererBlocksNotCertified
     interval: 1m
     input_series:
+      - {series: 'ordering_channel_serving{instance="other",channel="a",state="serving",reason="none"}', values: 1x30}
       - {series: 'ledger_blockchain_height{instance="well",channel="a"}', values: 2+720x30}
       - {series: 'ordering_certified_height{instance="well",channel="a"}', values: 0+720x30}
       - {series: 'ordering_channel_serving{instance="ill",channel="a",state="waiting",reason="not_certified"}', values: 0x30}

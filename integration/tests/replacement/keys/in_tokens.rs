@@ -155,7 +155,8 @@ async fn a_token_that_cannot_sign_ends_the_start_with_the_cause() {
         token.configure(&mut orderers);
         orderers.set(1..=1, &format!("ORDERER_GENERAL_{name}"), value);
         orderers.launch(1, Command::new(binary::orderer().unwrap()));
-        assert_eq!(orderers.wait_for_end(1).await.code(), Some(1));
+        // systemd starts the node again after 1, and not after 2.
+        assert_eq!(orderers.wait_for_end(1).await.code(), Some(if name.ends_with("PIN") { 2 } else { 1 }));
         assert!(orderers.said(1).contains(cause), "{}", orderers.said(1));
     }
 }
