@@ -193,6 +193,10 @@ BFT:
   # Genesis blocks, or later config blocks, of channels to join at start, besides those joined with osnadmin.
   Channels: []
 
+  # Dials a consenter at another address than its channels name, as in [orderer2.example.com:7050=10.0.0.2:7050]. The
+  # TOML files give the two as `name` and `address`.
+  AddressOverrides: []
+
   Audit:
     # The folder of the audit log (docs/audit.md). Setting it turns the log on.
     Dir:

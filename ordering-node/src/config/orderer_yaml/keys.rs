@@ -249,6 +249,7 @@ const KEYS: &[(&str, Use)] = &[
     ("BFT.StageTimesExact", Read),
     ("BFT.ConnectionsMax", Read),
     ("BFT.Channels", Read),
+    ("BFT.AddressOverrides", Read),
     ("BFT.Audit.Dir", Read),
     ("BFT.Audit.MaxSize", Read),
     ("BFT.Ordering.RequestTimeout", Read),

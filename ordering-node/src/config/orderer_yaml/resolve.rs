@@ -1,5 +1,6 @@
 //! From settings to what they mean.
 
+use std::collections::BTreeMap;
 use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};
 
@@ -69,6 +70,7 @@ pub(super) fn resolve(
         mesh_client_identity: Some(client),
         token,
         journal_dir,
+        addresses: address_overrides(settings)?,
         admin: admin(settings, notices)?,
         operations: http_listener(settings, "Operations")?,
         metrics: metrics(settings, notices)?,
@@ -81,6 +83,19 @@ pub(super) fn resolve(
         log_format: environment.value("FABRIC_LOGGING_FORMAT").unwrap_or_default().to_owned(),
         ..common
     })
+}
+
+fn address_overrides(settings: &Settings) -> Resolving<BTreeMap<String, String>> {
+    let key = "BFT.AddressOverrides";
+    let pair = |item: &String| {
+        let is_address = |text: &&str| !text.starts_with(':') && text.parse::<ListenAddress>().is_ok();
+        let addresses: Vec<_> = value::unquoted(item).split('=').map(str::trim).collect();
+        match addresses[..] {
+            [named, dialled] if addresses.iter().all(is_address) => Ok((named.to_owned(), dialled.to_owned())),
+            _ => Err(settings.wrong(key, format!("= {item:?} is not like orderer2.example.com:7050=10.0.0.2:7050"))),
+        }
+    };
+    settings.items(key).iter().map(pair).collect()
 }
 
 /// A node that begins with a system channel is of the time before v2.3. Fabric v3 refuses it too.

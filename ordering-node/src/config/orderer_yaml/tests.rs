@@ -140,6 +140,7 @@ BFT:
   StageTimes: false
   StageTimesExact: true
   Channels: [c1.block]
+  AddressOverrides: [o2:7050=10.0.0.2:1, 'o3:7050 = [::1]:2']
   Audit: {Dir: audit, MaxSize: 20 MB}
   Ordering:
     {RequestTimeout: 1s, RequestTimeoutMax: 1m, CheckpointInterval: 7, BatchRequestsMax: 9, FaultModel: byzantine, Delta: 1,
@@ -149,6 +150,7 @@ BFT:
     let config = config(text);
     assert_eq!(config.listen_address.to_string(), "orderer.example.com:7051");
     assert!(!config.stage_times && config.stage_times_exact);
+    assert_eq!([&config.addresses["o2:7050"], &config.addresses["o3:7050"]], ["10.0.0.2:1", "[::1]:2"]);
     let (settings, _) = super::collect(text, Path::new("/etc/fabric/orderer.yaml"), &environment(&[])).unwrap();
     let audit = super::resolve::audit(&settings).unwrap().unwrap();
     assert_eq!((audit.dir.as_path(), audit.bytes_max), (Path::new("/etc/fabric/audit"), 20 << 20));

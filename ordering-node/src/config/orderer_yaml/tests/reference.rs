@@ -144,11 +144,7 @@ fn toml_names(key: &str) -> Vec<String> {
 fn only_in_toml(toml: &mut [BTreeSet<String>; 2]) -> String {
     let node = include_str!("../../../../../configs/node.toml");
     let frontend = include_str!("../../../../../configs/frontend.toml");
-    let settings: [(&[&str], _, _); 3] = [
-        (&["log"], node, "log ="),
-        (&["node.name", "node.address"], node, "#[[node]]"),
-        (&["listen.mode"], frontend, "#mode ="),
-    ];
+    let settings: [(&[&str], _, _); 2] = [(&["log"], node, "log ="), (&["listen.mode"], frontend, "#mode =")];
     let rows = settings.map(|(names, sample, start)| {
         let above: Vec<_> = sample.lines().take_while(|line| !line.starts_with(start)).collect();
         assert!(above.len() < sample.lines().count(), "the sample has no line {start}");
@@ -217,6 +213,7 @@ const TOML_NAMES: &[(&str, &str)] = &[
     ("Admin.TLS.PrivateKey", "admin.key"),
     ("Admin.TLS.ClientRootCAs", "admin.client_root_cas"),
     ("BFT.Channels", "channels channel.genesis"),
+    ("BFT.AddressOverrides", "node.name node.address"),
     ("BFT.Audit.MaxSize", "audit.bytes_max"),
     ("BFT.Ordering.LedgerMiBMax", "ordering.ledger_mib_max ledger_mib_max"),
     ("BFT.Ordering.ScrubMiBPerSecond", "ordering.scrub_mib_per_second scrub_mib_per_second"),

@@ -33,6 +33,11 @@ fn impossible_values_are_refused_with_their_line_or_variable() {
         ("GENERAL_BCCSP_SW_SECURITY", "512", "General.BCCSP.SW.Security must be 256 or 384"),
         ("GENERAL_BCCSP_DEFAULT", "HSM", "General.BCCSP.Default = \"HSM\" is not SW or PKCS11"),
         ("BFT_AUDIT_MAXSIZE", "1 MB", "BFT.Audit.MaxSize must be at least 10 MiB (10485760)"),
+        (
+            "BFT_ADDRESSOVERRIDES",
+            "a:1=b",
+            "BFT.AddressOverrides = \"a:1=b\" is not like orderer2.example.com:7050=10.0.0.2:7050",
+        ),
         ("BFT_DURABILITY", "some", "BFT.Durability = \"some\" is not full or none"),
         ("BFT_ORDERING_REQUESTTIMEOUT", "1ns", "BFT.Ordering.RequestTimeout must be at least a millisecond"),
         ("BFT_ORDERING_BATCHREQUESTSMAX", "4097", "BFT.Ordering.BatchRequestsMax must be from 1 to 4096"),
