@@ -84,6 +84,7 @@ pub struct BlockCatchUp {
 #[derive(Debug)]
 struct Running {
     ledger: Arc<Ledger>,
+    taken_up_at: u64,
     is_starved: Arc<AtomicBool>,
     stop: CancellationToken,
 }
@@ -190,7 +191,7 @@ impl BlockCatchUp {
             let fetching = ChannelCatchUp::new(&self.shared, channel.clone(), Arc::clone(&ledger), style, taken_up_at);
             let is_starved = Arc::clone(&fetching.is_starved);
             spawn(run(fetching, refuse, channel.clone(), Arc::clone(&self.running), stop.clone()));
-            running.insert(channel.clone(), Running { ledger, is_starved, stop });
+            running.insert(channel.clone(), Running { ledger, taken_up_at, is_starved, stop });
         }
         Ok(true)
     }
@@ -200,6 +201,11 @@ impl BlockCatchUp {
     pub(crate) fn is_starved(&self, channel: &ChannelId) -> bool {
         let running = self.running.lock().unwrap_or_else(PoisonError::into_inner);
         running.get(channel).is_some_and(|running| running.is_starved.load(Ordering::Relaxed))
+    }
+
+    /// The last block that was made before the group took a channel over, while blocks of it are being fetched.
+    pub(crate) fn taken_up_at(&self, channel: &ChannelId) -> Option<u64> {
+        self.running.lock().unwrap_or_else(PoisonError::into_inner).get(channel).map(|running| running.taken_up_at)
     }
 
     /// Stops fetching for a channel.

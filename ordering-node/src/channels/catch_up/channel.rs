@@ -126,14 +126,15 @@ impl ChannelCatchUp {
         Ok(())
     }
 
+    /// Ends early if the ledger has got blocks in another way.
     async fn fetch_missing(&mut self, missing: Missing) -> Result<(), Fault> {
         let Missing { from, tip } = missing;
         tracing::info!(channel = %self.channel, from, to = tip.number, "fetching the blocks that are missing here");
-        let (lowest, tops) = self.survey(missing).await?;
+        let Some((lowest, tops)) = self.survey(missing).await? else { return Ok(()) };
         let mut from = lowest.top() + 1;
         self.fetch(&lowest).await?;
         for top in tops.into_iter().rev() {
-            let section = self.link(from, top).await?;
+            let Some(section) = self.link(from, top).await? else { return Ok(()) };
             self.fetch(&section).await?;
             from = top.number + 1;
         }
@@ -150,14 +151,14 @@ impl ChannelCatchUp {
 
     /// Follows the links from the tip down to the ledger. Returns the lowest section, and the last blocks of those
     /// above.
-    async fn survey(&mut self, missing: Missing) -> Result<(Section, Vec<Tip>), Fault> {
+    async fn survey(&mut self, missing: Missing) -> Result<Option<(Section, Vec<Tip>)>, Fault> {
         let (mut top, mut tops) = (missing.tip, Vec::new());
         loop {
             let from = missing.from.max((top.number + 1).saturating_sub(SECTION_BLOCKS));
-            let section = self.link(from, top).await?;
+            let Some(section) = self.link(from, top).await? else { return Ok(None) };
             if from == missing.from {
                 self.check_ground(section.lowest())?;
-                return Ok((section, tops));
+                return Ok(Some((section, tops)));
             }
             tops.push(top);
             top = section.lowest();
@@ -173,15 +174,19 @@ impl ChannelCatchUp {
         Ok(())
     }
 
-    /// The hashes of the blocks from `from` to `top`.
-    async fn link(&mut self, from: u64, top: Tip) -> Result<Section, Fault> {
+    /// The hashes of the blocks from `from` to `top`. None if a source fails and the first of them is here by now: the
+    /// sources may have pruned only what is no longer needed.
+    async fn link(&mut self, from: u64, top: Tip) -> Result<Option<Section>, Fault> {
         let mut section = Section::new(from, top);
         while section.wanted().is_some() {
             if let Err(failure) = self.ask_links(&mut section).await {
                 self.leave(failure)?;
+                if self.ledger.height() > from {
+                    return Ok(None);
+                }
             }
         }
-        Ok(section)
+        Ok(Some(section))
     }
 
     async fn ask_links(&mut self, section: &mut Section) -> Result<(), Failure> {

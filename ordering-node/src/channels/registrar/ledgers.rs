@@ -12,6 +12,7 @@ pub(super) mod repair;
 pub(super) mod statement;
 mod upkeep;
 
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -33,7 +34,7 @@ use crate::tasks::spawn_blocking;
 /// What a change of a ledger's files affects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Change {
-    /// Only blocks that no join or move reads, so those go on meanwhile.
+    /// Only blocks that no join or move reads, or that a catch-up might store as well. Joins and moves go on meanwhile.
     OldBlocks,
     /// The blocks that decide this node's role in the channel.
     NewestBlocks,
@@ -140,7 +141,7 @@ impl Inner {
         if !presence::exists(&self.ledger_dir(id))? {
             return Ok(());
         }
-        delete_later(self.move_ledger(id, REMOVED)?);
+        delete_later(vec![self.move_ledger(id, REMOVED)?]);
         Ok(())
     }
 
@@ -173,19 +174,25 @@ impl Inner {
 
 /// Begins to delete what a stop has left of ledgers that were thrown away.
 pub(crate) fn empty_removed(data_dir: &Path) {
-    let left = std::fs::read_dir(data_dir.join(REMOVED)).into_iter().flatten().flatten();
-    left.for_each(|entry| delete_later(entry.path()));
+    let folder = data_dir.join(REMOVED);
+    match std::fs::read_dir(&folder).and_then(|left| left.map(|entry| Ok(entry?.path())).collect()) {
+        Ok(left) => delete_later(left),
+        Err(error) if error.kind() == ErrorKind::NotFound => {}
+        Err(error) => tracing::warn!(%error, "cannot empty {}, which is no longer needed", folder.display()),
+    }
 }
 
 /// A large ledger takes minutes, for which neither other channels nor a stop shall wait.
-fn delete_later(folder: PathBuf) {
-    let delete = move || match std::fs::remove_dir_all(&folder) {
-        Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
+fn delete_later(folders: Vec<PathBuf>) {
+    let delete = |folder: PathBuf| match std::fs::remove_dir_all(&folder) {
+        Err(error) if error.kind() != ErrorKind::NotFound => {
             tracing::warn!(%error, "cannot delete {}, which is no longer needed", folder.display());
         }
         _ => {}
     };
-    if let Err(error) = std::thread::Builder::new().name("delete".to_owned()).spawn(delete) {
+    if let Err(error) =
+        std::thread::Builder::new().name("delete".to_owned()).spawn(move || folders.into_iter().for_each(delete))
+    {
         tracing::warn!(%error, "the blocks of a removed channel stay until the next start");
     }
 }

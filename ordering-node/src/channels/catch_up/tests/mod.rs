@@ -152,6 +152,20 @@ async fn pruned_sources_starve_a_ledger_only_if_no_other_has_the_blocks() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn pruned_sources_give_the_rest_once_an_endpoint_has_given_what_they_lack() {
+    let world = World::new();
+    let (whole, pruned) = (world.ledger(), world.ledger());
+    [&whole, &pruned].into_iter().for_each(|ledger| world.grow(ledger, 30, 30));
+    pruned.prune(20, b"").unwrap();
+    let node = world.node(world.ledger(), vec![world.source(1, &pruned, Manners::Honest)]);
+    assert!(node.catch_up.start(&channel(), &node.ledger, style(0), (4, whole.tip().unwrap())).unwrap());
+    until("the source lacks the old blocks", || node.catch_up.is_starved(&channel())).await;
+    assert_eq!(node.catch_up.taken_up_at(&channel()), Some(4));
+    (1..22).for_each(|number| node.ledger.append(number, encoded(&whole, number)).unwrap());
+    node.has_all(30).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn sources_that_are_merely_down_do_not_starve_a_ledger() {
     let world = World::new();
     let truth = world.ledger();

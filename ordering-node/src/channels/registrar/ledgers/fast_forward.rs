@@ -39,6 +39,8 @@ pub(super) struct Want {
     config: Arc<ChannelConfig>,
     /// None at a follower.
     group: Option<Arc<OrderingGroup>>,
+    /// The last block before the group took the channel over. None unless a consenter lacks blocks.
+    taken_up_at: Option<u64>,
     was_asked_for: bool,
 }
 
@@ -83,7 +85,7 @@ impl Inner {
         };
         let next = if collects { ledger.certified_height() } else { ledger.height() };
         let Some((group, channel)) = group else {
-            return Some(Want { ledger, next, config, group: None, was_asked_for: true });
+            return Some(Want { ledger, next, config, group: None, taken_up_at: None, was_asked_for: true });
         };
         let hosted = self.hosting.find(group)?;
         let lack = match ledger.missing() {
@@ -93,7 +95,9 @@ impl Inner {
         };
         let was_asked_for = lack.was_asked_for(hosted.has_quorum());
         let group = Some(Arc::clone(&hosted.group.sessions.group));
-        lack.may_be_pruned(self.is_at_work(&channel)).then_some(Want { ledger, next, config, group, was_asked_for })
+        let want =
+            Want { ledger, next, config, group, taken_up_at: hosted.group.catch_up.taken_up_at(id), was_asked_for };
+        lack.may_be_pruned(self.is_at_work(&channel)).then_some(want)
     }
 
     /// Does nothing unless a source has kept the block, or says that it has pruned it.
@@ -108,7 +112,7 @@ impl Inner {
         let keepers = answers.iter().filter(|(_, first)| first.is_some_and(|first| first <= want.next));
         let keepers: Vec<_> = keepers.map(|(source, _)| source).collect();
         // A follower asks them by itself.
-        if let Some(group) = want.group.as_ref().filter(|_| want.was_asked_for)
+        if let Some(group) = want.group.as_ref().zip(want.taken_up_at).filter(|_| want.was_asked_for)
             && self.pull_missing((id, &want.ledger), group, &keepers).await
         {
             return Ok(());
@@ -143,7 +147,10 @@ impl Inner {
                 ensure!(!answers.iter().any(Result::is_ok), "another one still has it");
             }
             let is_long = keeps_own && want.ledger.bytes() > SMALL_LEDGER_BYTES;
-            let _turn = if is_long { &ONE_ARCHIVE_AT_A_TIME } else { &ONE_AT_A_TIME }.acquire().await?;
+            // After a wait for another archive, the answers would be hours old.
+            let turn =
+                if is_long { ONE_ARCHIVE_AT_A_TIME.try_acquire().ok() } else { ONE_AT_A_TIME.acquire().await.ok() };
+            let _turn = turn.context("another channel is being archived first")?;
             let known = self.known_config(id, want).await?;
             let source = sources.iter().find(|source| source.name() == name).context("no such source")?;
             let fetched = limit.run(fetch(source, id, first, known)).await;

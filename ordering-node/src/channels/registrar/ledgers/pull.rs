@@ -5,6 +5,7 @@
 //! group's state, and a source without the true ones fails at its first section.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use block_store::certificate::{CertificateVerifier, Verdict};
@@ -34,13 +35,14 @@ impl Inner {
     pub(super) async fn pull_missing(
         &self,
         channel @ (id, ledger): (&ChannelId, &Arc<Ledger>),
-        group: &Arc<OrderingGroup>,
+        (group, taken_up_at): (&Arc<OrderingGroup>, u64),
         sources: &[&Source],
     ) -> bool {
         let Some(missing @ Missing { from, .. }) = ledger.missing() else { return false };
         let mut pulls = FuturesUnordered::new();
         for &source in sources {
-            pulls.push(self.pull_from(channel, group, missing, source).map(|end| (source.name(), end)));
+            tracing::info!(channel = %id, from, source = source.name(), "asking an endpoint for the blocks that the consenters lack");
+            pulls.push(self.pull_from(channel, (group, taken_up_at), missing, source).map(|end| (source.name(), end)));
         }
         while let Some((source, end)) = pulls.next().await {
             let Err(error) = end else {
@@ -56,26 +58,27 @@ impl Inner {
     async fn pull_from(
         &self,
         channel @ (id, ledger): (&ChannelId, &Arc<Ledger>),
-        group: &Arc<OrderingGroup>,
+        (group, taken_up_at): (&Arc<OrderingGroup>, u64),
         Missing { from, tip }: Missing,
         source: &Source,
     ) -> anyhow::Result<()> {
         let (mut lowest, mut tops, mut section) = (tip, vec![tip], SECTION_BLOCKS_MIN);
         while lowest.number >= from + section {
             let number = lowest.number - section;
-            let (hash, _) = hashes_of(source, number + 1, lowest).await?;
+            let time_max = ANSWER_TIMEOUT + HEADER_TIME_MAX * u32::try_from(section)?;
+            let hashes = timeout(time_max, hashes_of(source, number + 1, lowest)).await;
+            let (hash, _) = hashes.context("its headers come too slowly")??;
             lowest = Tip { number, header_hash: hash[..].try_into()? };
             tops.push(lowest);
             section = SECTION_BLOCKS_MAX.min(2 * section);
         }
-        let taken_up = self.channels.find(id.as_str()).context("the channel has left")?.heights().taken_up;
         let (id, read, group) = (id.clone(), Arc::clone(ledger), Arc::clone(group));
         let beginning = move || {
             VerifiedChain::below(&read, from).map(|chain| Checks {
                 id,
                 ledger: read,
                 group,
-                taken_up,
+                taken_up_at,
                 chain,
                 verifier: None,
             })
@@ -94,7 +97,7 @@ impl Inner {
                     ledger.append(number, encoded)?;
                     Ok(ledger.certify(number, certificate)?)
                 };
-                self.change_ledger(channel, Change::NewestBlocks, store).await?;
+                self.change_ledger(channel, Change::OldBlocks, store).await?;
             }
         }
         Ok(())
@@ -106,8 +109,8 @@ struct Checks {
     id: ChannelId,
     ledger: Arc<Ledger>,
     group: Arc<OrderingGroup>,
-    /// The first block that the group has made. For earlier ones it is enough that a peer would take them.
-    taken_up: u64,
+    /// The group has made the blocks after this one. For the others it is enough that a peer would take them.
+    taken_up_at: u64,
     chain: VerifiedChain,
     /// Kept until the next config block.
     verifier: Option<CertificateVerifier>,
@@ -120,7 +123,7 @@ impl Checks {
         let encoded = verify(&mut self.chain, &self.id, block, hash)?;
         let Block { header, metadata, .. } = Block::decode(encoded.clone())?;
         let (header, metadata) = header.zip(metadata).context("no such block")?;
-        if number >= self.taken_up {
+        if number > self.taken_up_at {
             let after = || CertificateVerifier::after(&self.ledger, number - 1, &self.group);
             let verifier = self.verifier.take().map_or_else(after, Ok)?;
             let verdict = verifier.verify(&header, &parse_signatures_slot(&metadata)?);
@@ -133,6 +136,10 @@ impl Checks {
 
 /// Sections grow, so that a source can spend time only on about as many false headers as it has given true ones.
 const SECTION_BLOCKS_MIN: u64 = 8;
+
+/// Any source has the newest headers. One that only claims to have the old blocks could give those drop by drop, and the
+/// fast-forward waits meanwhile.
+const HEADER_TIME_MAX: Duration = Duration::from_millis(50);
 
 /// Bounds the hashes in memory.
 const SECTION_BLOCKS_MAX: u64 = 65_536;
@@ -156,7 +163,7 @@ mod tests {
         let passes = |block: Block| {
             let (chain, group) = (VerifiedChain::below(&ledger, 1).unwrap(), Arc::clone(&world.group));
             let ledger = Arc::clone(&ledger);
-            Checks { id: channel(), ledger, group, taken_up: 1, chain, verifier: None }.verify(&block, hash).is_ok()
+            Checks { id: channel(), ledger, group, taken_up_at: 0, chain, verifier: None }.verify(&block, hash).is_ok()
         };
         assert_eq!(
             [theirs(10, &[1, 2, 3]), theirs(10, &[1]), theirs(20, &[1, 2, 3])].map(passes),
