@@ -5,8 +5,9 @@
 //! durably ([`frontend_client::in_flight`]).
 //!
 //! Unacknowledged envelopes are bounded in bytes. Past the bound, or with too few nodes reachable, a client is refused
-//! at once. A client that gives up does not withdraw its envelope: once sent, it stays until it is acknowledged. Only
-//! when a chain may have left the group are such requests dropped, because they would block those of other channels.
+//! at once. A client that gives up does not withdraw its envelope: once sent, it stays for a while. Then the
+//! request is dropped, because one that the nodes never take would block those of all channels. That happens at once when
+//! a chain may have left the group.
 //!
 //! One task owns the table; clients reach it through a queue that the byte bound keeps short, nodes through one that
 //! makes their links wait.
@@ -104,6 +105,8 @@ pub(crate) struct RelayTask {
     hand_off: HandOff,
     /// When to look for abandoned requests next, and until when.
     sweep: Option<(Instant, Instant)>,
+    /// When to look for requests that were abandoned long ago, whatever the reason.
+    expiry: Option<Instant>,
     counters: Arc<RelayCounters>,
 }
 
@@ -162,6 +165,7 @@ pub(crate) fn relay(
         sealing: FuturesOrdered::new(),
         hand_off,
         sweep: None,
+        expiry: None,
         counters,
     };
     (relay, link_sender, task)
@@ -323,9 +327,8 @@ impl RelayTask {
         let mut arrived = Vec::new();
         let mut events = Vec::new();
         loop {
-            let timers =
-                [self.table.deadline(), self.batches_until, self.sessions.due(), self.sweep.map(|(due, _)| due)];
-            let deadline = timers.into_iter().flatten().min();
+            self.plan_expiry(Instant::now());
+            let deadline = [self.table.deadline(), self.batches_until, self.renumbering()].into_iter().flatten().min();
             tokio::select! {
                 () = stop.cancelled() => return,
                 count = self.waiting.recv_many(&mut arrived, TAKEN_AT_ONCE) => {
@@ -349,17 +352,22 @@ impl RelayTask {
                 () = self.chains.is_doubted() => self.sweep = Some((Instant::now(), Instant::now() + SWEEP_FOR)),
             }
             let now = Instant::now();
-            // Both may begin a session, which numbers anew what was sent.
-            if [self.sessions.due(), self.sweep.map(|(due, _)| due)].into_iter().flatten().any(|due| due <= now) {
+            if self.renumbering().is_some_and(|due| due <= now) {
                 while let Some(sealed) = self.sealing.next().await {
                     let Ok(ready) = sealed else { return };
                     self.send(ready);
                 }
                 self.sweep_if_due(now);
+                self.expire_if_due(now);
                 self.begin_session_if_due(now);
             }
             self.send_batches();
         }
+    }
+
+    /// When a session may begin next, which numbers anew what was sent.
+    fn renumbering(&self) -> Option<Instant> {
+        [self.sessions.due(), self.sweep.map(|(due, _)| due), self.expiry].into_iter().flatten().min()
     }
 
     fn on_link_event(&mut self, event: LinkEvent) {
@@ -397,10 +405,29 @@ impl RelayTask {
     fn sweep_if_due(&mut self, now: Instant) {
         let Some((_, until)) = self.sweep.filter(|(due, _)| *due <= now) else { return };
         self.sweep = (now < until).then_some((now + SESSIONS_APART, until));
-        let has_gone = |waiter: &Waiter| waiter.deadline <= now;
-        if !self.table.is_in_last_session() && self.table.give_up(has_gone) {
+        self.give_up(Duration::ZERO, now);
+    }
+
+    fn plan_expiry(&mut self, now: Instant) {
+        if self.expiry.is_none() && self.table.unheld().len() > 0 {
+            self.expiry = Some(now + ABANDONED_KEPT);
+        }
+    }
+
+    fn expire_if_due(&mut self, now: Instant) {
+        if self.expiry.take_if(|due| *due <= now).is_some() && self.give_up(ABANDONED_KEPT, now) {
+            tracing::warn!("too few nodes have taken some requests, whose clients have timed out: they are dropped");
+        }
+    }
+
+    /// Drops the requests whose clients have been gone for so long. Returns whether there were any.
+    fn give_up(&mut self, gone_for: Duration, now: Instant) -> bool {
+        let has_gone = |waiter: &Waiter| waiter.deadline + gone_for <= now;
+        let has_dropped = !self.table.is_in_last_session() && self.table.give_up(has_gone);
+        if has_dropped {
             self.table.begin_session(session_of_now(), now);
         }
+        has_dropped
     }
 
     fn on_held(&self, waiters: Vec<Waiter>) {
@@ -480,6 +507,10 @@ const TAKEN_AT_ONCE: usize = 4 * BATCH_ENVELOPES_MAX;
 /// By then every client that waited when a chain came into doubt has been answered.
 const SWEEP_FOR: Duration = SUBMIT_TIMEOUT_MAX.saturating_add(SESSIONS_APART);
 
+/// How long a request outlasts its clients, and the time between two looks for such. A new session sends all others again,
+/// so on a slow link it must be rare.
+const ABANDONED_KEPT: Duration = Duration::from_secs(15);
+
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
@@ -525,6 +556,24 @@ mod tests {
         assert!(task.sessions.due().is_some(), "the task wakes for it");
         assert!(refuse(&mut task, now + SESSIONS_APART) > second);
         assert!(!task.is_shut_out);
+    }
+
+    #[test]
+    fn a_request_that_no_node_takes_is_dropped_long_after_its_client_and_the_others_go_on() {
+        let (mut task, now) = (task(1), Instant::now());
+        let quota = Arc::new(Semaphore::new(2));
+        for (body, waits) in [("refused", 7), ("recent", 25)] {
+            let (deadline, _permit) = (now + Duration::from_secs(waits), quota.clone().try_acquire_owned().unwrap());
+            task.table.submit(body.into(), vec![Waiter { done: None, deadline, _permit }], now);
+        }
+        let mut left_after = |seconds| {
+            task.plan_expiry(now + Duration::from_secs(seconds - 15));
+            task.expire_if_due(now + Duration::from_secs(seconds));
+            task.table.unheld().map(|request| request.value().body.clone()).collect::<Vec<_>>()
+        };
+        assert_eq!(left_after(15), ["refused", "recent"]);
+        assert_eq!(left_after(30), ["recent"]);
+        assert_eq!((asked(&task).sequence.0, quota.available_permits()), (1, 1));
     }
 
     #[test]
