@@ -1,8 +1,10 @@
 //! The command `recover` of both programs (docs/disaster-recovery.md).
 
 use anyhow::ensure;
+use fabric_proto::ChannelId;
 use ordering_frontend::audit::{Answer, AuditLog, Entry, Standing, Text, Way};
 use ordering_frontend::extras::Extras;
+use ordering_frontend::process::status::fetch;
 use ordering_frontend::release::Stamp;
 use tokio::runtime::{Builder, Runtime};
 
@@ -11,8 +13,9 @@ use crate::channels::registrar::recovery::{
 };
 use crate::config::Resolved;
 use crate::node::journal_folder;
-use crate::operations::socket::status_socket;
 use crate::operations::socket::waiting::tell;
+use crate::operations::socket::{ShortPath, status_socket};
+use crate::operations::status::ServiceReport;
 
 /// The arguments of the command.
 #[derive(Clone, Debug, clap::Args)]
@@ -44,10 +47,10 @@ pub fn run(config: Resolved, extras: &Extras, arguments: RecoverArgs) -> anyhow:
 }
 
 fn guide(config: &Resolved, extras: &Extras, request: &Request, runtime: &Runtime) -> anyhow::Result<()> {
-    let (admin, socket) = (request.guide.administrator(config)?, status_socket(config));
+    let (admin, socket) = (request.guide.administrator(config)?, || status_socket(config));
     let owner = AsOwner::of(&config.data_dir)?.announced();
     let channels = match StoppedNode::open(config.clone(), request.clone()) {
-        Err(error) if is_busy(&error) => runtime.block_on(recovered_channels(request, &socket))?,
+        Err(error) if is_busy(&error) => runtime.block_on(recovered_channels(request, &socket()))?,
         node => {
             let channels =
                 work(node?, (config, extras), None, |node, done| runtime.block_on(node.guide(admin.as_ref(), done)))?;
@@ -58,7 +61,18 @@ fn guide(config: &Resolved, extras: &Extras, request: &Request, runtime: &Runtim
             channels
         }
     };
-    runtime.block_on(request.guide.then.wait().until_ready(&socket, &channels))?;
+    runtime.block_on(request.guide.then.wait().until_ready(socket, &channels))?;
+    let services =
+        ServiceReport::all_in(&runtime.block_on(fetch(ShortPath::to(&socket()).path()))?).unwrap_or_default();
+    let is_followed =
+        |id: &&ChannelId| services.iter().any(|it| it.channel == id.as_str() && it.is_of_plain_follower());
+    if let Some(id) = channels.iter().find(is_followed) {
+        // A follower is ready without a quorum, and the consenters may still need the folder.
+        tell(format!(
+            "this node runs, and only follows channel {id}. The command of a consenter ends when that orders again"
+        ));
+        return Ok(());
+    }
     AsOwner::of(&config.data_dir).map(|_owner| note_finished(request))?;
     tell("the channels order again, and this node serves them. Go on with docs/disaster-recovery.md#afterwards");
     Ok(())

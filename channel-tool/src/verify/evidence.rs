@@ -15,12 +15,13 @@ use crate::display::{Report, line};
 use crate::failure::usage;
 use crate::files;
 
-/// Does the file begin as evidence does? No block does.
+/// Does the file begin as evidence does, which no block does? Or is it named so: a block must not pass for a proof.
 pub(super) fn is_evidence(path: &Path) -> bool {
     let mut beginning = [0; Evidence::MAGIC.len()];
     path.is_file()
-        && File::open(path).and_then(|mut file| file.read_exact(&mut beginning)).is_ok()
-        && beginning == Evidence::MAGIC
+        && (path.extension().is_some_and(|it| it == "evidence")
+            || File::open(path).and_then(|mut file| file.read_exact(&mut beginning)).is_ok()
+                && beginning == Evidence::MAGIC)
 }
 
 /// Names the culprit of each file, up to the first file that convicts nobody.

@@ -50,3 +50,18 @@ async fn a_hand_over_succeeds_only_if_the_node_leads_no_longer() {
     }
     panic!("no hand-over was in vain");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
+async fn the_lead_is_not_handed_to_a_node_that_is_down() {
+    let mut orderers = Orderers::prepare_with_spare_keys(5).await;
+    orderers.start_and_join(&[1, 2, 3, 4]).await;
+    orderers.check_chain(&orderers.order(1, 5).await).await;
+    let leader = orderers.section(1, "ordering").await[0]["leader"].as_u64().unwrap() as u16 + 1;
+    let successor = leader % 4 + 1;
+    orderers.kill(successor);
+    let is_missed = async || Ok(orderers.command(leader, &["status"]).is_ok_and(|text| text.contains("NOT LINKED")));
+    integration::site::wait_until("the leader misses the node", is_missed).await.unwrap();
+    let why = orderers.command(leader, &["hand-over", "--to", &successor.to_string()]).unwrap_err();
+    assert!(why.contains("is not linked: name another one") || why.contains("does not lead"), "{why}");
+}

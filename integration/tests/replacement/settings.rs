@@ -10,7 +10,7 @@ use integration::site::{PATIENCE, wait_until};
 use tokio::net::UdpSocket;
 
 use crate::admin::{get, join};
-use crate::orderers::Orderers;
+use crate::orderers::{CHANNEL, Orderers};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn bounds_on_clients_and_a_statsd_server_are_taken_from_the_environment() {
@@ -133,6 +133,8 @@ async fn a_node_warns_of_a_block_that_it_may_not_send_and_of_checkpoints_that_no
     orderers.order_from(&orderers.user, 1, (1, 30_000)).await;
     let is_refused = async || Ok(orderers.blocks(1).await.is_none() && warns("raise General.MaxSendMsgSize").await);
     wait_until("it warns of the block", is_refused).await.unwrap();
+    orderers.wait_for_page(1, "/metrics", "ordering_ready{component=\"deliver\"} 0").await;
+    assert!(orderers.command(1, &["check", "--channel", CHANNEL]).unwrap_err().contains("MaxSendMsgSize"));
     let is_stalled = async || {
         orderers.order(1, 1).await;
         Ok(warns("no checkpoint has become stable").await)

@@ -74,7 +74,7 @@ impl RenewArgs {
         }
         ensure!(failed == 0, "{failed} of the updates could not be made");
         if !ordered.is_empty() {
-            Wait::of(Some(SERVES_WITHIN)).until_ready(socket, &ordered).await?;
+            Wait::of(Some(SERVES_WITHIN)).until_ready(|| socket.to_owned(), &ordered).await?;
             tell("the node serves each channel that it orders");
         }
         if updates > 0 {

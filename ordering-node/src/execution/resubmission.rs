@@ -70,7 +70,7 @@ pub trait Destinations: Send + Sync {
     /// Waits until the channel is ordered by another group than this one. None if it has gone there without this node.
     fn after(&self, channel: &ChannelId, group: GroupId) -> impl Future<Output = Option<Arc<dyn Submit>>> + Send;
 
-    /// For how long this node has not ordered the channel. None if it does.
+    /// For how long this node has not ordered the channel. None if it does, or will once a failure is mended.
     fn absent_for(&self, channel: &ChannelId) -> Option<Duration>;
 
     /// Leaves out what the channel has ordered around its move from this group, as far as that may be forgotten there.
@@ -156,6 +156,11 @@ impl Resubmissions {
     #[must_use]
     pub fn taken(&self) -> u64 {
         *self.taken.borrow()
+    }
+
+    /// Has the bound been passed, so that nothing is resubmitted before a restart?
+    pub(crate) fn has_overflowed(&self) -> bool {
+        self.quota.is_closed()
     }
 
     /// Was something taken that is neither passed on nor on the disk?
@@ -254,9 +259,16 @@ async fn resubmit_spooled(group: GroupId, destinations: &impl Destinations, spoo
         };
         let is_passed_on = attempt.pass_on(spool.after, group, destinations).await;
         if !is_passed_on && destinations.absent_for(&channel).is_none_or(|absent| absent < UNWANTED_AFTER) {
-            begun.insert(number, attempt);
+            // The others may pass them on before the next attempt.
+            begun.insert(number, Attempt::new(attempt.what, true));
             stuck.insert(channel);
-        } else if let Err(error) = on_disk(spool, move |spool| spool.remove(number)).await {
+            continue;
+        }
+        if !is_passed_on {
+            tracing::warn!(%channel, envelopes = attempt.what.envelopes.len(),
+                "this node has not ordered the channel for an hour, and drops what it has left over: other consenters pass that on");
+        }
+        if let Err(error) = on_disk(spool, move |spool| spool.remove(number)).await {
             tracing::error!(%channel, %error, "cannot delete what the channel has left over, and has taken");
             stuck.insert(channel);
         }

@@ -82,8 +82,9 @@ fn check(data_dir: &Path, journal_dir: Option<&Path>) -> anyhow::Result<Seen> {
         bail!(
             "the journals of this node were in {was} at its last start, and {} holds other journals. With older ones \
              the node could vote twice. Mount the right volume, or correct Consensus.WALDir. If the node has run \
-             without these journals, delete them: it then returns as after a lost disk. Only if you have just moved \
-             them there, delete {}",
+             without these journals, delete them: it then returns as after a lost disk. Keep them only if you have just \
+             moved them there, or if too many nodes lack theirs and this one has not voted since \
+             (docs/backup-and-recovery.md#recover-the-original-disks). Then delete {}",
             folder.display(),
             record.display()
         );

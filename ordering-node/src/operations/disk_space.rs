@@ -49,11 +49,11 @@ impl Disks {
                     }
                     room.close(Lack { reason, is_urgent: self.lack(SHUT_AT).is_some() });
                 }
-                (None, Some(_)) => {
+                (None, Some(_)) if self.0.iter().all(|dir| DiskSpace::of(existing(dir)).is_some()) => {
                     room.open();
                     tracing::info!("there is space on the disk again: this node takes envelopes");
                 }
-                (None, None) => {}
+                (None, _) => {}
             }
             tokio::time::sleep(WATCH_INTERVAL).await;
         }

@@ -3,8 +3,8 @@
 //! It arrives on the Unix socket, is ordered like any request, and takes effect in the synchronization phase
 //! (docs/internals/leader-change.md#hand-over).
 //!
-//! `POST /hand-over/ID` names a consenter. It answers 200 with a line for each running group once the node has given
-//! the lead away, and otherwise 409 with the reasons: only the node that leads can ask.
+//! `POST /hand-over/ID` names a consenter. It answers 200 with a line for each running group once that
+//! consenter leads, and otherwise 409 with the reasons: only the node that leads can ask.
 
 use std::time::Duration;
 
@@ -12,11 +12,12 @@ use axum::Router;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::routing::post;
+use channel_life::serving::Presence;
 use futures::future::join_all;
 use mod_smart::{Regency, ReplicaId};
 use ordering_frontend::channels::Channels;
 use tokio::sync::oneshot;
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::channels::registrar::{HostedGroup, Registrar};
 use crate::execution::hosted::Control;
@@ -61,43 +62,92 @@ async fn on_hand_over(
 /// What has become of the command in one group.
 struct Outcome {
     group: String,
-    /// The regency that was to end.
-    asked: Result<Regency, Refusal>,
+    end: End,
     still_leads: bool,
 }
 
+#[derive(PartialEq, Eq)]
+enum End {
+    /// The group is not this node's to give away, or not to that consenter.
+    Refused(Refusal),
+    /// The successor leads after this regency.
+    Done(Regency),
+    Failed(String),
+}
+
 async fn hand_over(hosted: &HostedGroup, channels: &Channels, to: u32) -> Outcome {
-    let (report, mut status) = (OrderingReport::of(hosted, channels), hosted.group.replica.status.clone());
-    let asked = match report.members.iter().find(|member| member.id == to) {
-        None => Err(Refusal::NoMember(to)),
-        Some(member) if member.replica == report.leader => Err(Refusal::LeadsAlready(to)),
-        Some(member) => ask(hosted, ReplicaId(member.replica), &report).await,
+    let report = OrderingReport::of(hosted, channels);
+    let end = match report.members.iter().find(|member| member.id == to) {
+        None => End::Refused(Refusal::NoMember(to)),
+        Some(member) if member.replica == report.leader => End::Refused(Refusal::LeadsAlready(to)),
+        Some(_) if report.leader != hosted.me.0 => {
+            End::Refused(Refusal::NotLeading { leader: id_of(&report, report.leader), regency: report.regency })
+        }
+        Some(member) => {
+            let passing = timeout(OBEYED_WITHIN, pass_on(hosted, ReplicaId(member.replica), &report)).await;
+            let still_leads = hosted.group.replica.status.borrow().leader == hosted.me;
+            passing.unwrap_or_else(|_| End::Failed(if still_leads { NOT_OBEYED } else { NOT_BEGUN }.to_owned()))
+        }
     };
-    if asked.is_ok() {
-        drop(timeout(OBEYED_WITHIN, status.wait_for(|status| status.leader != hosted.me)).await);
+    let still_leads = hosted.group.replica.status.borrow().leader == hosted.me;
+    Outcome { group: report.group, end, still_leads }
+}
+
+/// Waits until a later regency has begun.
+async fn pass_on(hosted: &HostedGroup, to: ReplicaId, report: &OrderingReport) -> End {
+    let (began, successor) = (Instant::now(), id_of(report, to.0));
+    while let Some(why) = hosted.presences().get(to.index()).and_then(|(_, presence)| unfitness(presence)) {
+        if began.elapsed() > REPORTED_WITHIN {
+            return End::Failed(format!(
+                "this node still leads, because consenter {successor} {why}: name another one"
+            ));
+        }
+        sleep(REPORTED_WITHIN / 20).await;
     }
-    let still_leads = status.borrow().leader == hosted.me;
-    Outcome { group: report.group, asked, still_leads }
+    let regency = match ask(hosted, to, report).await {
+        Ok(regency) => regency,
+        Err(refusal) => return End::Refused(refusal),
+    };
+    let mut status = hosted.group.replica.status.clone();
+    let leader = status.wait_for(|status| status.regency > regency && status.is_synced).await.map(|it| it.leader);
+    match leader {
+        Ok(leader) if leader == to => End::Done(regency),
+        Ok(leader) => End::Failed(format!("consenter {} leads now, not {successor}", id_of(report, leader.0))),
+        Err(_) => End::Failed(Refusal::Ended.to_string()),
+    }
+}
+
+/// The group would have to replace such a leader.
+fn unfitness(presence: &Presence) -> Option<&'static str> {
+    match presence {
+        Presence::Away(_) => Some("is not linked"),
+        Presence::Reporting(report) if !report.votes => Some("does not vote"),
+        Presence::Reporting(_) | Presence::Linked => None,
+    }
+}
+
+fn id_of(report: &OrderingReport, replica: u16) -> u32 {
+    report.member(replica).map_or(0, |member| member.id)
 }
 
 /// A node may lead any of its groups, so the others are no reason to fail.
 fn sum_up(outcomes: &[Outcome], to: u32) -> (StatusCode, String) {
-    let line = |Outcome { group, asked, still_leads }: &Outcome| match asked {
-        Ok(_) if *still_leads => format!(
-            "group {group}: this node still leads. The others obey a leader only once a minute, and need a quorum for it"
-        ),
-        Ok(regency) => format!("group {group}: consenter {to} is asked to lead after regency {regency}"),
-        Err(Refusal::NoMember(_)) if *still_leads => {
+    let line = |Outcome { group, end, still_leads }: &Outcome| match end {
+        End::Failed(why) => format!("group {group}: {why}"),
+        End::Done(regency) => {
+            format!("group {group}: consenter {to} is asked to lead after regency {regency}, and does")
+        }
+        End::Refused(Refusal::NoMember(_)) if *still_leads => {
             format!("group {group}: this node still leads, because the group has no consenter {to}")
         }
-        Err(Refusal::NoMember(_)) => format!("group {group}: it has no consenter {to}"),
-        Err(refusal) => format!("group {group}: {refusal}"),
+        End::Refused(Refusal::NoMember(_)) => format!("group {group}: it has no consenter {to}"),
+        End::Refused(refusal) => format!("group {group}: {refusal}"),
     };
-    if outcomes.iter().all(|it| it.asked == Err(Refusal::NoMember(to))) {
+    if outcomes.iter().all(|it| it.end == End::Refused(Refusal::NoMember(to))) {
         return (StatusCode::CONFLICT, Refusal::NoMember(to).to_string());
     }
-    let asked = || outcomes.iter().filter(|it| it.asked.is_ok());
-    let is_done = asked().next().is_some() && asked().all(|it| !it.still_leads);
+    let asked = || outcomes.iter().filter(|it| !matches!(it.end, End::Refused(_)));
+    let is_done = asked().next().is_some() && asked().all(|it| matches!(it.end, End::Done(_)));
     let lines: Vec<_> = outcomes.iter().map(line).collect();
     (if is_done { StatusCode::OK } else { StatusCode::CONFLICT }, lines.join("\n"))
 }
@@ -107,15 +157,18 @@ async fn ask(hosted: &HostedGroup, to: ReplicaId, report: &OrderingReport) -> Re
     hosted.group.replica.control.send(Control::HandOver { to, done }).await.map_err(|_| Refusal::Ended)?;
     match answer.await {
         Ok(Ok(regency)) => Ok(regency),
-        Ok(Err((leader, regency))) => {
-            let leader = report.member(leader.0).map_or(0, |member| member.id);
-            Err(Refusal::NotLeading { leader, regency: regency.0 })
-        }
+        Ok(Err((leader, regency))) => Err(Refusal::NotLeading { leader: id_of(report, leader.0), regency: regency.0 }),
         Err(_) => Err(Refusal::Ended),
     }
 }
 
 const OBEYED_WITHIN: Duration = Duration::from_secs(15);
+
+/// A successor that has just started may be ready before its report is here.
+const REPORTED_WITHIN: Duration = Duration::from_secs(2);
+
+const NOT_OBEYED: &str = "this node still leads. The others obey a leader only once a minute, and need a quorum for it";
+const NOT_BEGUN: &str = "this node has given up the lead, and no successor has begun yet: see `status`";
 
 #[cfg(test)]
 mod tests {
@@ -123,14 +176,14 @@ mod tests {
 
     #[test]
     fn a_hand_over_succeeds_if_some_group_was_asked_and_each_such_has_obeyed() {
-        let outcome = |asked, still_leads| Outcome { group: "g".to_owned(), asked, still_leads };
+        let outcome = |end, still_leads| Outcome { group: "g".to_owned(), end, still_leads };
         let led = Refusal::NotLeading { leader: 3, regency: 7 };
-        let mut outcomes = vec![outcome(Err(Refusal::NoMember(2)), true), outcome(Err(led), false)];
+        let mut outcomes = vec![outcome(End::Refused(Refusal::NoMember(2)), true), outcome(End::Refused(led), false)];
         let (code, text) = sum_up(&outcomes, 2);
         assert!(code == StatusCode::CONFLICT && text.contains("still leads") && text.contains("3 does"), "{text}");
-        outcomes.push(outcome(Ok(Regency(1)), false));
+        outcomes.push(outcome(End::Done(Regency(1)), false));
         assert_eq!(sum_up(&outcomes, 2).0, StatusCode::OK);
-        outcomes.push(outcome(Ok(Regency(1)), true));
+        outcomes.push(outcome(End::Failed(NOT_BEGUN.to_owned()), false));
         assert_eq!(sum_up(&outcomes, 2).0, StatusCode::CONFLICT);
     }
 }

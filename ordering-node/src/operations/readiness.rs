@@ -11,13 +11,13 @@ use serde::{Deserialize, Serialize};
 
 use super::Snapshot;
 use super::health::short;
-use super::status::{GroupReport, HUNG_DISK, OMISSIONS, OrderingReport, REJOINING, ServiceReport};
+use super::status::{GroupReport, HUNG_DISK, OMISSIONS, OrderingReport, REJOINING, ServiceReport, UNSENT_BLOCK};
 use crate::channels::participation::{ChannelStatus, ConsensusRelation};
 
 /// The readiness of one part of the node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Component {
-    /// Which part: `disk`, `token ...`, `group ...` or `channel ...`.
+    /// Which part: `disk`, `deliver`, `token ...`, `group ...` or `channel ...`.
     pub component: String,
     /// Is it ready?
     pub ready: bool,
@@ -139,6 +139,8 @@ pub(super) fn full_readiness(snapshot: &Snapshot) -> Vec<Component> {
 
 /// They keep no client away, but an operator from the next node.
 fn add_omissions(parts: &mut Vec<Component>, snapshot: &Snapshot) {
+    let unsent = snapshot.node.client_side.sections.get(UNSENT_BLOCK).and_then(|it| String::deserialize(it).ok());
+    parts.extend(unsent.map(|why| Component::new("deliver".to_owned(), vec![why])));
     for (channel, omission) in omissions(snapshot) {
         let part = Component::new(format!("channel {channel}"), vec![omission]);
         match parts.iter_mut().find(|known| known.component == part.component) {

@@ -108,6 +108,9 @@ impl NodeStatus {
         if let Some(hang) = hung_disk() {
             section(&mut client_side.sections, HUNG_DISK, &hang);
         }
+        if let Some(unsent) = self.unsent_block() {
+            section(&mut client_side.sections, UNSENT_BLOCK, &unsent);
+        }
         if !warnings.is_empty() {
             section(&mut client_side.sections, warnings::SECTION, &warnings);
         }
@@ -158,6 +161,9 @@ impl GroupReport {
 
 /// The section that names a file for which the process has waited too long, or a folder that it cannot look at.
 pub(crate) const HUNG_DISK: &str = "hung_disk";
+
+/// The section that tells of a block beyond what the node may send.
+pub(crate) const UNSENT_BLOCK: &str = "unsent_block";
 
 /// The section that says, by channel, what an operator has still to do.
 pub(super) const OMISSIONS: &str = "omissions";

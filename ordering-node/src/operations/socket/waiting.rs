@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 use std::io::Write as _;
-use std::path::Path;
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
@@ -76,12 +76,17 @@ impl Wait {
         Ok(())
     }
 
-    /// Until the node at this socket does its work for these channels, or for all if none is named.
-    pub(crate) async fn until_ready(mut self, socket: &Path, channels: &[impl Display]) -> anyhow::Result<()> {
+    /// Until the node at this socket does its work for these channels, or for all if none is named. A node that starts
+    /// with a new data folder has yet to note where its socket is.
+    pub(crate) async fn until_ready(
+        mut self,
+        socket: impl Fn() -> PathBuf,
+        channels: &[impl Display],
+    ) -> anyhow::Result<()> {
         let named: Vec<_> = channels.iter().map(|channel| format!("channel={channel}")).collect();
         let route = format!("/readyz?{}", if named.is_empty() { "all".to_owned() } else { named.join("&") });
         loop {
-            match query(ShortPath::to(socket).path(), &route).await {
+            match query(ShortPath::to(&socket()).path(), &route).await {
                 Ok(Ok(_)) => return Ok(()),
                 Ok(Err(reasons)) => self.pause(&reasons).await?,
                 Err(error) => {

@@ -22,16 +22,21 @@ impl NodeStatus {
             let replica = &hosted.group.replica;
             let delivered = replica.status.borrow().delivered.0;
             let decisions = delivered.saturating_sub(replica.checkpoints.stable_instance().unwrap_or_default().0);
-            let warning = stalled_checkpoints(decisions, self.registrar.hosting().checkpoint_interval(hosted))?;
+            let hosting = self.registrar.hosting();
+            let warning = hosting.has_overflowed(hosted).then(|| OVERFLOWED.to_owned());
+            let warning = warning.or_else(|| stalled_checkpoints(decisions, hosting.checkpoint_interval(hosted)))?;
             Some(format!("group {}: {warning}", short(&hosted.id().to_string())))
         };
-        let unsent = self.counters.longest_unsent_block().map(|bytes| {
+        self.registrar.warnings().into_iter().chain(groups.filter_map(of_group)).chain(self.unsent_block()).collect()
+    }
+
+    pub(super) fn unsent_block(&self) -> Option<String> {
+        self.counters.longest_unsent_block().map(|bytes| {
             format!(
                 "a block of {bytes} bytes was not sent, and no peer gets past it here: raise General.MaxSendMsgSize above \
                  the AbsoluteMaxBytes of every channel, and restart this node"
             )
-        });
-        self.registrar.warnings().into_iter().chain(groups.filter_map(of_group)).chain(unsent).collect()
+        })
     }
 }
 
@@ -43,6 +48,9 @@ fn stalled_checkpoints(decisions: u64, interval: u64) -> Option<String> {
         )
     })
 }
+
+const OVERFLOWED: &str = "the backlog of a channel that has moved was too large, and this node does not pass on the rest of \
+                          it: restart this node";
 
 /// Twice as many as replicas leave between two checkpoints when they back off.
 const INTERVALS_MAX: u64 = 64;

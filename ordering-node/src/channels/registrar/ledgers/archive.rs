@@ -26,7 +26,21 @@ pub(super) fn check_place(dir: &Path, ledgers: &Path) -> anyhow::Result<()> {
         "the archive must lie below {}, or outside the node's folders",
         own.display()
     );
+    // Only Linux has that file, and systemd.
+    ensure!(
+        !is_private(&dir, &fs::read_to_string("/proc/self/mountinfo").unwrap_or_default()),
+        "systemd hides {} from you, and deletes it when the node stops (PrivateTmp): name a folder below {}",
+        dir.display(),
+        own.display()
+    );
     Ok(())
+}
+
+/// Does the folder lie in a service's own `/tmp` or `/var/tmp`? `mounts` has the form of `mountinfo` in proc(5).
+fn is_private(dir: &Path, mounts: &str) -> bool {
+    let mounts = mounts.lines().filter_map(|line| line.split(' ').nth(3).zip(line.split(' ').nth(4)));
+    let nearest = mounts.filter(|(_, point)| dir.starts_with(point)).max_by_key(|(_, point)| point.len());
+    nearest.is_some_and(|(root, _)| root.contains("/systemd-private-"))
 }
 
 /// An absolute path without links. Its end need not exist.
@@ -185,6 +199,15 @@ const FILE_UNIT_BYTES: u64 = 4096;
 mod tests {
     use super::*;
     use crate::channels::catch_up::tests::world::World;
+
+    #[test]
+    fn a_folder_that_systemd_deletes_is_known() {
+        let mounts = "1 0 8:1 / / ro - ext4 /dev/sda1 rw\n\
+                      2 1 8:1 /scratch/systemd-private-0f-orderer.service-x/tmp /scratch rw - ext4 /dev/sda1 rw\n\
+                      3 2 8:2 / /scratch/disk rw - ext4 /dev/sdb1 rw";
+        let places = ["/scratch/a", "/scratchfiles", "/scratch/disk/a", "/srv"];
+        assert_eq!(places.map(|dir| is_private(Path::new(dir), mounts)), [true, false, false, false]);
+    }
 
     #[test]
     fn an_archive_lies_in_no_folder_of_the_node_however_it_is_named() {

@@ -86,6 +86,7 @@ pub fn export(config: &Resolved, extras: &Extras, arguments: &ExportArgs) -> any
         // The updates that are to do only add blocks.
         if arguments.ahead { Ok(()) } else { obstacles.check() }
     })?;
+    check_not_outdated(data_dir, &chains)?;
     let unfinished = open_target(&arguments.to, &joins.joined, &chains)?;
     for chain in &chains {
         let written = chain.write(&unfinished.join(chain.id.as_str()));
@@ -105,6 +106,25 @@ pub(in crate::channels::registrar) fn check_not_exported(data_dir: &Path) -> any
         fs::read_to_string(&note).unwrap_or_default().trim(),
         note.display()
     );
+    Ok(())
+}
+
+/// Fabric's orderer may have gone on with an earlier export.
+fn check_not_outdated(data_dir: &Path, ours: &[Chain<'_>]) -> anyhow::Result<()> {
+    let note = data_dir.join(EXPORTED);
+    if !presence::exists(&note)? {
+        return Ok(());
+    }
+    let earlier = fs::read_to_string(&note).with_context(|| format!("cannot read {}", note.display()))?;
+    let earlier = Path::new(earlier.trim_end_matches('\n'));
+    for Chain { id, ledger, .. } in ours {
+        ensure!(
+            block_at(&earlier.join(CHAINS).join(id.as_str()), ledger.certified_height())?.is_none(),
+            "{} has more blocks of channel {id} than this node, and is left as it is. Go on with that folder: a new export \
+             would be out of date",
+            earlier.display()
+        );
+    }
     Ok(())
 }
 

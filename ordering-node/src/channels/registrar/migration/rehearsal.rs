@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::io::ErrorKind;
 use std::path::Path;
 use std::time::SystemTime;
 
@@ -46,7 +47,7 @@ pub fn rehearse(config: &Resolved, extras: &Extras) -> anyhow::Result<()> {
         "{location} has been taken over already. If you have rolled back, do step 2 of docs/migrate-from-fabric.md#roll-back"
     );
     LoadedKeys::with(config, |loaded| {
-        let (used, obstacles, now) = (rolled_back(&config.data_dir), Obstacles::default(), SystemTime::now());
+        let (used, obstacles, now) = (rolled_back(&config.data_dir)?, Obstacles::default(), SystemTime::now());
         let (mut rehearsal, mut read) = (Rehearsal { config, loaded, used, obstacles, now }, Vec::new());
         for (id, found) in &found {
             match rehearsal.read(id, found) {
@@ -65,11 +66,20 @@ pub fn rehearse(config: &Resolved, extras: &Extras) -> anyhow::Result<()> {
 }
 
 /// The groups of earlier takeovers that were rolled back. No block shows that they have begun.
-fn rolled_back(data_dir: &Path) -> BTreeSet<GroupId> {
-    let entries = |dir: &Path| fs::read_dir(dir).into_iter().flatten().flatten();
-    let set_aside = entries(data_dir).filter(|entry| entry.file_name().to_string_lossy().starts_with("rolled-back"));
-    let groups = set_aside.flat_map(|entry| entries(&entry.path().join("groups")));
-    groups.filter_map(|group| hex::decode(group.file_name().to_str()?).ok()?.try_into().ok().map(GroupId)).collect()
+fn rolled_back(data_dir: &Path) -> anyhow::Result<BTreeSet<GroupId>> {
+    let names = |dir: &Path| -> anyhow::Result<Vec<String>> {
+        let listed = match fs::read_dir(dir) {
+            Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => Ok(Vec::new()),
+            all => all.and_then(|all| all.map(|it| Ok(it?.file_name().to_string_lossy().into_owned())).collect()),
+        };
+        listed.with_context(|| format!("cannot read {}: let the node's user read it", dir.display()))
+    };
+    let mut groups = BTreeSet::new();
+    for folder in names(data_dir)?.iter().filter(|name| name.starts_with("rolled-back")) {
+        let ids = names(&data_dir.join(folder).join("groups"))?;
+        groups.extend(ids.iter().filter_map(|id| hex::decode(id).ok()?.try_into().ok().map(GroupId)));
+    }
+    Ok(groups)
 }
 
 struct Rehearsal<'a> {

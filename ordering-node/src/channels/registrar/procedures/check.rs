@@ -57,7 +57,7 @@ impl CheckArgs {
         let joined = fetch(short.path()).await?.sections.remove("participation").unwrap_or_default();
         let is_joined = joined.as_array().is_some_and(|all| all.iter().any(|it| it["name"] == id.as_str()));
         ensure!(is_joined, "channel {id}: it is not joined here; `orderer status` lists those that are");
-        Wait::of(Some(limit)).until_ready(&socket, &[id]).await?;
+        Wait::of(Some(limit)).until_ready(|| socket.clone(), &[id]).await?;
         let config = config_in_force(short.path(), id.as_str()).await?;
         let channels = fetch(short.path()).await?.channels;
         let channel = channels.iter().find(|it| it.id == id.as_str()).context("it was removed")?;
@@ -94,12 +94,17 @@ impl CheckArgs {
 /// What the node knows to be wrong with a channel, which no endpoint need show.
 fn findings(report: &StatusReport, id: &ChannelId) -> Vec<String> {
     let section = |name| report.sections.get(name).unwrap_or(&serde_json::Value::Null);
-    let (warnings, prefix) = (warnings::all_in(report), format!("channel {id}: "));
-    let warnings = warnings.iter().filter_map(|it| Some(it.strip_prefix(&prefix)?.to_owned()));
-    let groups = Vec::<OrderingReport>::deserialize(section("ordering")).unwrap_or_default();
-    let members =
-        groups.iter().filter(|it| it.channels.iter().any(|name| name == id.as_str())).flat_map(|it| &it.members);
-    let away = members.filter(|it| !it.is_us && !it.is_linked);
+    let mut groups = Vec::<OrderingReport>::deserialize(section("ordering")).unwrap_or_default();
+    groups.retain(|it| it.channels.iter().any(|name| name == id.as_str()));
+    let warnings = warnings::all_in(report).into_iter().filter_map(|warning| {
+        let (subject, what) = warning.split_once(": ").unwrap_or_default();
+        match subject.split_once(' ').filter(|(_, name)| !name.contains(' ')) {
+            Some(("channel", name)) => (name == id.as_str()).then(|| what.to_owned()),
+            Some(("group", digits)) => groups.iter().any(|it| it.group.starts_with(digits)).then(|| warning.clone()),
+            _ => Some(warning.clone()),
+        }
+    });
+    let away = groups.iter().flat_map(|it| &it.members).filter(|it| !it.is_us && !it.is_linked);
     let away = away.map(|it| format!("consenter {} at {} has no link with this node", it.id, it.address));
     let damage = report.channels.iter().filter(|it| it.id == id.as_str()).filter_map(|it| it.damage.clone());
     let hang = section(HUNG_DISK).as_str().map(str::to_owned);

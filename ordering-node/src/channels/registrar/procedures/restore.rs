@@ -74,7 +74,7 @@ pub fn restore(config: &Resolved, arguments: &RestoreArgs) -> anyhow::Result<()>
     if was_stopped && !arguments.then.start()? {
         return Ok(());
     }
-    runtime.block_on(arguments.then.wait().until_ready(&status_socket(config), &[] as &[&str]))?;
+    runtime.block_on(arguments.then.wait().until_ready(|| status_socket(config), &[] as &[&str]))?;
     tell("the node votes in all its groups, and serves its channels: you may work on the next one");
     Ok(())
 }

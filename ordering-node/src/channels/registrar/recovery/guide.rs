@@ -295,7 +295,10 @@ impl Seen {
             Awaited::Authorisation => {
                 format!("administrators to sign {}: {}", chain.exchange.update_path().display(), self.refusal)
             }
-            Awaited::Proposal(_) => format!("the proposal of {}, whose operator must run this command", proposer()),
+            Awaited::Proposal(_) => format!(
+                "the proposal of {}, whose operator must run this command. If that cannot be, one other operator runs `recover propose`",
+                proposer()
+            ),
             Awaited::Signatures(ids) => {
                 format!("more signatures. Signed: {}. Not yet: {}", named(&self.progress.signed), named(&ids))
             }
