@@ -173,7 +173,13 @@ impl Turns {
         match end {
             End::Over => return Next::Turn(Duration::ZERO),
             End::OtherJoinBlock => return self.misled_by(source),
-            End::Silent => _ = self.wait.forbidding.remove(source),
+            End::Silent => {
+                self.wait.forbidding.remove(source);
+                // Behind this address is also an orderer that has nothing against our chain.
+                if self.wait.contradicting.contains(source) {
+                    self.wait.refusals = 0;
+                }
+            }
             End::Forbidden => _ = self.wait.forbidding.insert(source.to_owned()),
             End::Lacks => self.wait.is_lacked = true,
             End::Unfit | End::Contradicts if next <= self.join.number => {
@@ -338,6 +344,14 @@ mod tests {
         assert_eq!(last_round(7, &[("a", End::Contradicts)]), Some(REFUSALS_MAX));
         assert_eq!(last_round(2, &[("a", End::Failed), ("b", End::Unfit)]), None, "the correct one may be down");
         assert_eq!(last_round(7, &[("a", End::Lacks), ("b", End::Contradicts)]), None);
+    }
+
+    #[test]
+    fn one_orderer_behind_the_only_endpoint_does_not_make_the_follower_of_an_idle_channel_give_up() {
+        let mut turns = turns(7);
+        for end in [End::Contradicts, End::Silent].repeat(2 * REFUSALS_MAX) {
+            assert!(matches!(turns.on_end(("a", 1), 7, end), Next::Turn(_)));
+        }
     }
 
     #[test]

@@ -241,8 +241,7 @@ impl Judge {
                 let was_well = self.verdict == Verdict::Following;
                 let is_slow = matches!(follower.sources, Sources::Have(newest)
                     if self.lag.is_below(now, newest.saturating_add(1), self.height));
-                let keeps_up = !is_slow && now.saturating_sub(self.advanced_at) <= OVERDUE;
-                of_follower(follower, self.height, was_well, keeps_up)
+                of_follower(follower, self.height, was_well, !is_slow)
             }
             Role::Relay(relay) => self.pace.obstacle(now, (self.height, now.saturating_sub(self.advanced_at)), relay),
             Role::Changing => Some(Reason::Moving.into()),

@@ -370,6 +370,16 @@ fn a_follower_that_gains_blocks_more_slowly_than_its_sources_is_behind() {
 }
 
 #[test]
+fn a_follower_of_an_idle_channel_gets_the_usual_time_for_a_new_block() {
+    let mut judge = Judge::resumed(Duration::ZERO);
+    let first_behind = (0..200).find(|second| {
+        let follower = Follower { sources: Sources::Have(if *second < 100 { 9 } else { 10 }), ..Follower::default() };
+        !judge.judge(Duration::from_secs(*second), &Evidence { height: 10, role: Role::Follower(follower) }).is_well()
+    });
+    assert_eq!(first_behind, Some(115));
+}
+
+#[test]
 fn a_follower_may_stop_unless_it_is_a_consenter_by_a_block_that_it_lacks() {
     for (votes, need) in [(false, None), (true, Some(&Need::Unknown))] {
         let (mut judge, role) =
