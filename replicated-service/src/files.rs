@@ -30,9 +30,11 @@ pub fn write_membership(path: impl AsRef<Path>, membership: &Membership) -> Resu
         // It may be a pipe or a terminal.
         if file.metadata()?.is_file() {
             file.sync_all()?;
-            // A folder that may only be written cannot be synced.
-            let folder = std::path::absolute(path)?.parent().and_then(|folder| File::open(folder).ok());
-            folder.map_or(Ok(()), |folder| folder.sync_all())?;
+            match File::open(std::path::absolute(path)?.with_file_name(".")) {
+                // A folder that may only be written cannot be synced.
+                Err(error) if error.kind() == std::io::ErrorKind::PermissionDenied => {}
+                folder => folder?.sync_all()?,
+            }
         }
         std::io::Result::Ok(())
     };

@@ -54,6 +54,10 @@ impl NamedSettings {
     /// What every mark of settings begins with.
     pub const PREFIX: &'static str = "MOD_SMART_SETTINGS_";
 
+    /// The longest checkpoint interval that a mark may name.
+    #[doc(hidden)]
+    pub const LONGEST_INTERVAL: u64 = CHECKPOINT_INTERVAL_MAX;
+
     /// # Errors
     /// No mark can name these.
     pub fn new(written: WrittenSettings, checkpoint_interval: u64) -> Result<Self, SettingsMarkError> {

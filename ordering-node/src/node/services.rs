@@ -72,7 +72,7 @@ pub(super) fn warn_of_long_waits(limits: &Limits) {
             limits.request_timeout_max.as_secs()
         );
     }
-    if limits.checkpoint_interval > LONG_INTERVAL {
+    if limits.checkpoint_interval > fabric_channel::NamedSettings::LONGEST_INTERVAL {
         tracing::warn!(
             "by BFT.Ordering.CheckpointInterval, journals grow for {} decisions, and a restored node may wait as long \
              before it votes",
@@ -82,9 +82,6 @@ pub(super) fn warn_of_long_waits(limits: &Limits) {
 }
 
 const LONG_WAIT: Duration = Duration::from_secs(120);
-
-/// The most that a channel may name.
-const LONG_INTERVAL: u64 = 100_000;
 
 /// Bounds what clients may send and receive, and how fast, as the configuration says.
 pub(super) fn bounded(service: Service, config: &Resolved) -> Service {
