@@ -20,7 +20,7 @@ use std::time::Duration;
 use fabric_proto::ChannelId;
 
 use self::channel::{Channel, Phase, Turn, finish_removal};
-pub use self::departures::Departures;
+pub use self::departures::{Departures, needs_those_who_leave};
 use self::groups::Groups;
 pub use self::input::{Event, Failure, Found, GroupState, Input, NameState};
 pub use self::step::{Arrival, ChannelStep, GroupStep, Occasion, Opening, Refusal, Step, Stint, Why};

@@ -17,7 +17,9 @@ pub struct Destinations<D> {
     here: BTreeMap<ChannelId, (GroupId, D)>,
     /// Channels that have gone to groups without this node. Any other one may be ordered here soon.
     elsewhere: BTreeSet<ChannelId>,
-    /// When a channel was ordered here last.
+    /// Channels that wait for their operator. No other node may have their backlog.
+    failed: BTreeSet<ChannelId>,
+    /// When a channel was ordered here last, or stopped being failed.
     absent_since: BTreeMap<ChannelId, Duration>,
 }
 
@@ -34,7 +36,12 @@ pub enum Onward<D> {
 
 impl<D> Default for Destinations<D> {
     fn default() -> Self {
-        Self { here: BTreeMap::new(), elsewhere: BTreeSet::new(), absent_since: BTreeMap::new() }
+        Self {
+            here: BTreeMap::new(),
+            elsewhere: BTreeSet::new(),
+            failed: BTreeSet::new(),
+            absent_since: BTreeMap::new(),
+        }
     }
 }
 
@@ -42,6 +49,7 @@ impl<D> Destinations<D> {
     /// This group orders the channel now.
     pub fn set(&mut self, channel: ChannelId, group: GroupId, destination: D) {
         self.elsewhere.remove(&channel);
+        self.failed.remove(&channel);
         self.absent_since.remove(&channel);
         self.here.insert(channel, (group, destination));
     }
@@ -51,9 +59,14 @@ impl<D> Destinations<D> {
         self.elsewhere.insert(channel.clone());
     }
 
+    /// The channel has failed here.
+    pub fn set_failed(&mut self, channel: &ChannelId) {
+        self.failed.insert(channel.clone());
+    }
+
     /// No group orders it here any more.
     pub fn remove(&mut self, channel: &ChannelId, now: Duration) {
-        if self.here.remove(channel).is_some() {
+        if self.here.remove(channel).is_some() | self.failed.remove(channel) {
             self.absent_since.insert(channel.clone(), now);
         }
     }
@@ -74,11 +87,11 @@ impl<D> Destinations<D> {
         }
     }
 
-    /// For how long this node has not ordered the channel. None if it does.
+    /// For how long this node has not ordered the channel. None if it does, or if the channel has failed.
     #[must_use]
     pub fn absent_for(&self, channel: &ChannelId, now: Duration) -> Option<Duration> {
         let since = self.absent_since.get(channel).copied().unwrap_or_default();
-        (!self.here.contains_key(channel)).then(|| now.saturating_sub(since))
+        (!self.here.contains_key(channel) && !self.failed.contains(channel)).then(|| now.saturating_sub(since))
     }
 }
 
@@ -156,6 +169,16 @@ mod tests {
     fn a_former_group_takes_envelopes_only_while_the_new_one_cannot_have_forgotten_the_move() {
         let takes = |height| Search { last: 3, height, per_block: 2, memory: 6 }.covers_new_envelopes();
         assert_eq!([0, 4, 7, 8].map(takes), [true, true, true, false]);
+    }
+
+    #[test]
+    fn a_failed_channel_counts_as_absent_only_from_its_removal() {
+        let (mut known, hours) = (Destinations::<()>::default(), |count: u64| Duration::from_secs(3600 * count));
+        let id = ChannelId::new("one").expect("a name");
+        known.set_failed(&id);
+        assert_eq!(known.absent_for(&id, hours(9)), None);
+        known.remove(&id, hours(9));
+        assert_eq!(known.absent_for(&id, hours(10)), Some(hours(1)));
     }
 
     #[test]

@@ -208,25 +208,7 @@ impl Channels {
     /// # Errors
     /// [`ChannelsError`].
     pub fn add(&self, config: ChannelConfig, ledger: Arc<Ledger>) -> Result<Arc<Channel>, ChannelsError> {
-        let channel = Arc::new(Channel {
-            id: config.channel_id().clone(),
-            sequence: watch::Sender::new(config.sequence()),
-            config: ArcSwap::from_pointee(config),
-            ledger,
-            state: watch::Sender::new(ChannelState::Opening),
-            outages: Outages::default(),
-            service: Service::default(),
-            signers: ArcSwap::default(),
-            governed: Governed::default(),
-            level: ChannelLevel::default(),
-            settings: ArcSwapOption::empty(),
-            tentative: TentativeBlocks::default(),
-            traffic: ChannelTraffic::default(),
-            revision: self.registry.revision.clone(),
-            room: self.registry.room.clone(),
-            known: self.registry.known.clone(),
-            tracer: self.recorders().tracer.clone(),
-        });
+        let channel = self.unlisted(config, ledger);
         let _change = self.registry.change.lock().unwrap_or_else(PoisonError::into_inner);
         let mut by_id = BTreeMap::clone(&self.registry.by_id.load());
         if by_id.contains_key(&channel.id) {
@@ -245,6 +227,31 @@ impl Channels {
             trace_trail::start(&channel, tracer);
         }
         Ok(channel)
+    }
+
+    /// A channel that no client finds. Its owner closes it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn unlisted(&self, config: ChannelConfig, ledger: Arc<Ledger>) -> Arc<Channel> {
+        Arc::new(Channel {
+            id: config.channel_id().clone(),
+            sequence: watch::Sender::new(config.sequence()),
+            config: ArcSwap::from_pointee(config),
+            ledger,
+            state: watch::Sender::new(ChannelState::Opening),
+            outages: Outages::default(),
+            service: Service::default(),
+            signers: ArcSwap::default(),
+            governed: Governed::default(),
+            level: ChannelLevel::default(),
+            settings: ArcSwapOption::empty(),
+            tentative: TentativeBlocks::default(),
+            traffic: ChannelTraffic::default(),
+            revision: self.registry.revision.clone(),
+            room: self.registry.room.clone(),
+            known: self.registry.known.clone(),
+            tracer: self.recorders().tracer.clone(),
+        })
     }
 
     /// Takes a channel out and ends its streams. Its files stay.

@@ -19,7 +19,7 @@ use super::input::{Event, Failure, NameState};
 use super::step::{Arrival, ChannelStep as Do, GroupStep, Occasion, Opening, Refusal, Step, Stint, Why};
 use super::survey::{Role, Survey};
 use crate::name_reuse::{self, Next, Sight};
-use crate::notes::{Note, Parting};
+use crate::notes::{Mark, Note, Parting};
 
 /// What a node remembers of a channel that is joined.
 #[derive(Debug)]
@@ -207,6 +207,7 @@ impl Turn<'_> {
         if survey.spans[span].has_begun && opening != Opening::Takeover {
             self.note(survey, Note::Begun(group));
         }
+        self.take((Mark::is_asking(survey.mark) && opening != Opening::Takeover).then_some(Do::EndTakeover));
         self.take([Do::Order { span, group, opening, arrival, stint }]);
         // After a move they have the channel already.
         if arrival == Arrival::Here {
@@ -217,12 +218,19 @@ impl Turn<'_> {
     /// With a span, clients are served through its group.
     fn follow(&mut self, survey: &Survey, why: Why, relay: Option<usize>) {
         self.note(survey, Note::TakenUp(self.id.clone()));
+        let has_left = self.channel.occasion == Occasion::Move && matches!(self.channel.phase, Phase::Ordering(_));
         self.take(self.channel.group().map(|_| Do::Leave));
+        // The mark would keep the ledger from being pruned. Before a group has gone on, this may be a consenter with a
+        // wrong key, which has yet to vote.
+        let has_gone_on = why == Why::NoMember && survey.spans.last().is_some_and(|span| span.has_begun);
+        self.take((Mark::is_asking(survey.mark) && has_gone_on).then_some(Do::EndTakeover));
         let phase = relay.map_or(Phase::Following, |span| Phase::Relaying(survey.spans[span].configured));
         let (attempt, stint) = (self.channel.attempt, self.enter(phase));
         self.take([Do::Follow { why, next: survey.next, attempt, relay, stint }]);
         if self.channel.occasion == Occasion::Start {
             self.assist(survey, survey.present().map_or(0, |present| present + 1));
+        } else if has_left && let Some((last, former)) = survey.former().split_last() {
+            self.take(survey.assists(last).then_some(Do::Assist(former.len())));
         }
     }
 

@@ -122,10 +122,7 @@ impl Collector {
     pub(crate) async fn run(mut self, stop: CancellationToken) {
         tokio::select! {
             () = stop.cancelled() => {}
-            error = self.collect() => {
-                if let CollectorError::PushVerifier(VerifierError::Moved(number)) = error {
-                    return self.end_at(number);
-                }
+            ended = self.collect() => if let Err(error) = ended {
                 tracing::error!("channel {}: no more blocks are collected: {error}", self.channel.id());
                 self.channel.enter_state(ChannelState::Errored);
                 // The first reason is the one that counts.
@@ -134,19 +131,37 @@ impl Collector {
         }
     }
 
-    async fn collect(&mut self) -> CollectorError {
+    /// Ends when the channel moves.
+    async fn collect(&mut self) -> Result<(), CollectorError> {
         let mut heights = self.channel.ledger().watch();
-        loop {
+        let last = loop {
             match self.step().await {
                 Ok(Step::Advanced) => self.inbox.extend_credit(),
                 Ok(Step::Wait) => self.wait(&mut heights).await,
-                Err(error) if error.may_pass() => {
-                    tracing::error!("channel {}: {error}; trying again", self.channel.id());
-                    tokio::time::sleep(LEDGER_RETRY_AFTER).await;
-                }
-                Err(error) => return error,
+                Err(CollectorError::PushVerifier(VerifierError::Moved(number))) => break number,
+                Err(error) => self.outlast(error).await?,
             }
+        };
+        tracing::info!("channel {}: other nodes order it after block {last}", self.channel.id());
+        // The channel's host learns that from the new configuration alone.
+        let config = loop {
+            match config_of(self.channel.ledger(), last) {
+                Ok(config) => break config,
+                Err(error) => self.outlast(error.into()).await?,
+            }
+        };
+        on_config(&self.channel, self.bodies, config);
+        Ok(())
+    }
+
+    /// Pauses after an error that may pass, and returns any other.
+    async fn outlast(&mut self, error: CollectorError) -> Result<(), CollectorError> {
+        if !error.may_pass() {
+            return Err(error);
         }
+        tracing::error!("channel {}: {error}; trying again", self.channel.id());
+        tokio::time::sleep(LEDGER_RETRY_AFTER).await;
+        Ok(())
     }
 
     async fn wait(&mut self, heights: &mut watch::Receiver<Heights>) {
@@ -330,15 +345,6 @@ impl Collector {
         self.verifier = verifier;
         on_config(&self.channel, self.bodies, config);
         Ok(())
-    }
-
-    /// Other nodes order the channel after this block. The channel's host learns that from the new configuration.
-    fn end_at(&self, number: u64) {
-        tracing::info!("channel {}: other nodes order it after block {number}", self.channel.id());
-        match config_of(self.channel.ledger(), number) {
-            Ok(config) => on_config(&self.channel, self.bodies, config),
-            Err(error) => tracing::error!("channel {}: {error}", self.channel.id()),
-        }
     }
 
     fn window_blocks(&self) -> u64 {

@@ -56,7 +56,7 @@ impl SessionHost {
             }?;
             let rules = validator.rules();
             let passes_on = |id: &ChannelId| {
-                let moved = channels.get(id).zip(rules.stretch(id));
+                let moved = channels.get(id).filter(|_| !departures.is_followed(id)).zip(rules.stretch(id));
                 moved.is_some_and(|(channel, stretch)| channel.search_after(stretch.tip.number).covers_new_envelopes())
             };
             if !commands.iter().all(|command| rules.can_carry(command, |id| departures.has(id, group), passes_on)) {
@@ -94,7 +94,7 @@ impl SessionHost {
         }
     }
 
-    pub(super) fn has_disk_space(&self) -> bool {
+    pub(crate) fn has_disk_space(&self) -> bool {
         let has_space = |channel: &Arc<JoinedChannel>| !channel.served.room().lack().is_some_and(|lack| lack.is_urgent);
         self.channels.list().values().all(has_space)
     }

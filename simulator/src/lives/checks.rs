@@ -107,7 +107,7 @@ impl World {
         if self.late == Some((place, id.clone())) || self.is_faulty(place) {
             return true;
         }
-        let (Some(peer), Some(ledger)) = (self.peers.get(id), self.served(place, id)) else { return false };
+        let (Some(peer), Some(ledger)) = (self.peers.get(id), self.kept_up(place, id)) else { return false };
         let (newest, era) = (&peer.newest, &peer.newest.era);
         let orders = || self.route(place, id).is_some_and(|route| self.standing((place, route.era.group.id())).votes);
         let is_back = |era: &Rc<Era>| {

@@ -82,8 +82,9 @@ impl World {
             return;
         };
         let is_deserted = !hosted.channels.is_empty() && hosted.channels.values().all(|channel| channel.has_moved);
+        let is_followed = |id: &ChannelId| self.process(seat.0).is_some_and(|it| it.life.departures().is_followed(id));
         let passes_on = |id: &ChannelId| {
-            let last = state.tip(id).filter(|_| hosted.channels.contains_key(id));
+            let last = state.tip(id).filter(|_| hosted.channels.contains_key(id) && !is_followed(id));
             last.is_some_and(|last| self.ledger(seat.0, id).search_after(last.number).covers_new_envelopes())
         };
         let has_left = |id: &ChannelId| self.process(seat.0).is_some_and(|it| it.life.departures().has(id, seat.1));

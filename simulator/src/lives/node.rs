@@ -110,8 +110,13 @@ impl World {
         self.nodes[place].disk.ledgers.get(id).cloned().unwrap_or_default()
     }
 
-    /// The ledger from which the node serves readers.
+    /// The ledger from which the node serves readers. A plain follower serves none.
     pub(super) fn served(&self, place: Place, id: &ChannelId) -> Option<Ledger> {
+        self.kept_up(place, id).filter(|_| !matches!(self.role(place, id), Some(Role::Following { .. })))
+    }
+
+    /// The ledger of a channel that the node orders or follows.
+    pub(super) fn kept_up(&self, place: Place, id: &ChannelId) -> Option<Ledger> {
         matches!(self.role(place, id)?, Role::Ordering { .. } | Role::Following { .. } | Role::Relaying { .. })
             .then(|| self.ledger(place, id))
     }

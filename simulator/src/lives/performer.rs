@@ -5,7 +5,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use blockcutter::Level;
-use channel_life::life::{ChannelStep, Failure, GroupStep, Input, NameState, Opening, Refusal, Step, Why};
+use channel_life::life::{
+    ChannelStep, Failure, GroupStep, Input, NameState, Opening, Refusal, Step, Why, needs_those_who_leave,
+};
 use channel_life::missed_move::Searches;
 use channel_life::name_reuse::{Holders, Occupant};
 use channel_life::notes::{Mark, Note};
@@ -129,9 +131,19 @@ impl World {
                 self.process_mut(place).into_iter().for_each(|it| it.destinations.set(id.clone(), group, ()));
             }
             ChannelStep::Assist(span) => {
-                let (era, is_ordered) =
-                    (self.span(place, id, span)?, matches!(self.role(place, id), Some(Role::Ordering { .. })));
-                drop(self.attach(place, &era, is_ordered.then(|| Attached::new(&era, None, true))));
+                let era = self.span(place, id, span)?;
+                let is_onboarded =
+                    self.nodes[place].disk.joined.get(id).is_some_and(|join| self.ledger(place, id).has(join.tip));
+                let is_kept = match self.role(place, id) {
+                    Some(Role::Ordering { .. }) => true,
+                    Some(Role::Following { .. } | Role::Relaying { .. }) => {
+                        is_onboarded
+                            && needs_those_who_leave(era.group.view())
+                            && self.span(place, id, span + 1).is_ok()
+                    }
+                    _ => false,
+                };
+                drop(self.attach(place, &era, is_kept.then(|| Attached::new(&era, None, true))));
             }
             ChannelStep::StartGroup(span) => self.attach(place, &self.span(place, id, span)?, None)?,
             ChannelStep::Remember(span) => {
@@ -175,7 +187,10 @@ impl World {
             | ChannelStep::ShowFailed(..)
             | ChannelStep::ShowNotTakenOver(_)
             | ChannelStep::ShowNotRemoved(_)
-            | ChannelStep::ShowShortfall => self.set_role(place, id, Role::Failed),
+            | ChannelStep::ShowShortfall => {
+                self.process_mut(place).into_iter().for_each(|process| process.destinations.set_failed(id));
+                self.set_role(place, id, Role::Failed);
+            }
             ChannelStep::Forget => {
                 if let Some(process) = self.process_mut(place) {
                     process.roles.remove(id);

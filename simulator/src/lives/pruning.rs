@@ -21,7 +21,7 @@ pub(super) struct Search {
 impl World {
     /// As far as the node allows.
     pub(super) fn prune(&mut self, place: Place, id: &ChannelId) -> Option<()> {
-        let (ledger, disk) = (self.served(place, id)?, &self.nodes[place].disk);
+        let (ledger, disk) = (self.kept_up(place, id)?, &self.nodes[place].disk);
         let passes_on =
             |group| self.run_of((place, group)).is_some_and(|run| run.backlog.iter().any(|it| it.channel == *id));
         let spans = ledger.spans();

@@ -43,7 +43,7 @@ impl World {
                     Standing { has_begun: true, votes: is_well, holds_channel: is_well, is_on_call: is_well }
                 }
                 None => {
-                    Standing { holds_channel: self.served(place, id).is_some(), ..self.standing((place, group.id())) }
+                    Standing { holds_channel: self.kept_up(place, id).is_some(), ..self.standing((place, group.id())) }
                 }
             };
             self.process(place).map_or(Reply::None, |_| Reply::Standing(standing))
@@ -81,7 +81,7 @@ impl World {
         census.check_move(&current.config, next, self.date())?;
         let founders = census.may_be_new().then(|| trial::founders(&current.config, next));
         let mut begin = |place: Place| {
-            let (seat, process) = ((place, group.id()), self.served(place, id).and(self.process(place))?.number);
+            let (seat, process) = ((place, group.id()), self.kept_up(place, id).and(self.process(place))?.number);
             (!self.nodes[place].disk.fenced.contains(&group.plain_id())).then_some(())?;
             self.host(place, &group)?;
             self.start_replica(seat, founders);

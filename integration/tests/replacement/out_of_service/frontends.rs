@@ -18,7 +18,7 @@ use tokio::net::{TcpListener, UnixStream};
 use super::{UNAVAILABLE, end_of};
 use crate::admin::{delete, get, join, try_get};
 use crate::channels::renewal::expire_tls;
-use crate::orderers::{CHANNEL, Orderers};
+use crate::orderers::{CHANNEL, EMBEDDED_FRONTEND, Orderers};
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long tier: slow"]
@@ -205,6 +205,29 @@ async fn a_follower_serves_clients_before_and_after_it_is_a_consenter() {
         orderers.wait_for_relation(5, relation, "active").await;
         sent.extend(orderers.order(5, 1).await);
         orderers.check_chain_at(&[1, 5], &sent).await;
+    }
+}
+
+/// No node collects certificates here, so a frontend that comes late needs the signatures of both.
+#[tokio::test(flavor = "multi_thread")]
+async fn one_of_two_consenters_gives_its_signatures_after_its_removal_and_after_a_restart() {
+    let mut orderers = Orderers::prepare_with_spare_keys(1).await;
+    orderers.genesis = orderers.bft_genesis(&[1, 2]);
+    orderers.set(1..=2, EMBEDDED_FRONTEND, "false");
+    orderers.start_and_join(&[1, 2]).await;
+    let first = frontend_of(&orderers, &orderers.genesis);
+    order_through(&first, &orderers).await;
+    let removal = orderers.update(&orderers.genesis, &["consenter", "remove", "--id", "2"]);
+    let is_taken = async || Ok(first.height().await > 2 || broadcast(&socket(&first), [removal.clone()]).await.is_ok());
+    wait_until("it takes the update", is_taken).await.unwrap();
+    orderers.wait_for_log(2, "the channel has new consenters").await;
+    drop(first);
+    for is_restarted in [false, true] {
+        if is_restarted {
+            orderers.crash(2).await;
+        }
+        let late = frontend_of(&orderers, &orderers.genesis);
+        wait_until("it has the removal", async || Ok(late.height().await > 2)).await.unwrap();
     }
 }
 

@@ -83,6 +83,10 @@ impl ChannelDestinations {
         self.known.send_modify(|known| known.set_elsewhere(channel));
     }
 
+    pub(super) fn set_failed(&self, channel: &ChannelId) {
+        self.known.send_modify(|known| known.set_failed(channel));
+    }
+
     pub(super) fn remove(&self, channel: &ChannelId) {
         self.known.send_modify(|known| known.remove(channel, self.began.elapsed()));
     }
@@ -114,9 +118,14 @@ impl std::fmt::Debug for ChannelDestinations {
 impl Destinations for ChannelDestinations {
     async fn after(&self, channel: &ChannelId, group: GroupId) -> Option<Arc<dyn Submit>> {
         let mut changes = self.known.subscribe();
-        let known = changes.wait_for(|known| !matches!(known.after(channel, group), Onward::Unknown)).await.ok()?;
-        let Onward::To(now) = known.after(channel, group) else { return None };
-        now.submitter.clone()
+        let (submitter, joined) = {
+            let known = changes.wait_for(|known| !matches!(known.after(channel, group), Onward::Unknown)).await.ok()?;
+            let Onward::To(now) = known.after(channel, group) else { return None };
+            (now.submitter.clone()?, Arc::clone(&now.history.channel))
+        };
+        // Until then the members drop its requests, which would fill the frontend's window for all channels of the group.
+        drop(joined.open.subscribe().wait_for(|is_open| *is_open).await);
+        Some(submitter)
     }
 
     fn absent_for(&self, channel: &ChannelId) -> Option<Duration> {
@@ -161,4 +170,36 @@ impl Destinations for ChannelDestinations {
 fn envelopes_of(ledger: &Ledger, number: u64) -> anyhow::Result<Option<Vec<Bytes>>> {
     let Some(block) = ledger.read(number)? else { return Ok(None) };
     Ok(Some(read_body(&block.data()).map_err(anyhow::Error::msg)?.data))
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use futures::FutureExt as _;
+    use futures::future::BoxFuture;
+    use ordering_frontend::admission::order::{Order, SubmitError};
+
+    use super::*;
+    use crate::channels::catch_up::tests::world::{World, channel};
+
+    struct Closed;
+
+    impl Submit for Closed {
+        fn submit(&self, _: &ChannelId, _: Order) -> BoxFuture<'static, Result<(), SubmitError>> {
+            Box::pin(std::future::ready(Err(SubmitError::NotOpen)))
+        }
+    }
+
+    #[tokio::test]
+    async fn a_backlog_waits_until_its_channel_is_open_in_the_new_group() {
+        let (world, id) = (World::new(), channel());
+        let joined = world.joined(0, &world.ledger(), world.config.clone());
+        joined.open.send_replace(false);
+        let destinations = ChannelDestinations::new(GroupSettings::default(), PathBuf::new());
+        destinations.set(id.clone(), world.group.id(), Destination::new(Some(Arc::new(Closed)), Arc::clone(&joined)));
+        let mut after = Box::pin(destinations.after(&id, GroupId([7; 32])));
+        assert!(after.as_mut().now_or_never().is_none());
+        joined.open.send_replace(true);
+        assert!(after.await.is_some());
+    }
 }

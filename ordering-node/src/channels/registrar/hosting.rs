@@ -23,6 +23,7 @@ use fabric_channel::{ChannelConfig, NamedSettings};
 use fabric_proto::ChannelId;
 use mod_smart::quorum::Voters;
 use mod_smart::{GroupId, Limits};
+use ordering_frontend::channels::ChannelState;
 use ordering_frontend::channels::settings::FileSettings;
 use ordering_frontend::identity::signing::SigningIdentity;
 use ordering_frontend::links::router::Router;
@@ -311,6 +312,11 @@ impl Hosting {
         self.destinations.set_elsewhere(channel);
     }
 
+    /// A channel has failed here. Its backlog waits until it is mended or removed.
+    pub(super) fn set_failed(&self, channel: &ChannelId) {
+        self.destinations.set_failed(channel);
+    }
+
     /// The envelopes of a channel that moves to another group wait from now on, and no more of its blocks are collected
     /// in its old one. Other members may still read them there.
     pub(super) fn let_move(&self, group: GroupId, channel: &ChannelId) {
@@ -341,6 +347,10 @@ impl Hosting {
         for hosted in self.list() {
             if let Some(frontend) = &hosted.frontend {
                 frontend.remove_channel(channel);
+            }
+            // That ends the pushers of a channel that is only kept in a former group.
+            if let Some(joined) = hosted.group.sessions.channels.get(channel) {
+                joined.served.enter_state(ChannelState::Closed);
             }
             hosted.leave(channel).await;
         }

@@ -124,7 +124,9 @@ impl Inner {
         let first = match needs.limit() {
             pruning::Limit::Onboarding => return nothing("the node has not reached its join block yet"),
             pruning::Limit::Takeover => {
-                return nothing("the node is still taking the channel over from Fabric's orderers");
+                return nothing(
+                    "the node is still taking the channel over from Fabric's orderers. Restart a follower once the consenters have ordered a block",
+                );
             }
             pruning::Limit::Backlog(group, last) => {
                 let doing = if self.hosting.is_unstarted(group) {

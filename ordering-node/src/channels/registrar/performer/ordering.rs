@@ -9,7 +9,7 @@ use block_store::consenter_history::{ConsenterSpan, settings_named_in};
 use block_store::group::OrderingGroup;
 use block_store::ledger::Ledger;
 use blockcutter::Command;
-use channel_life::life::{Arrival, Event, Opening};
+use channel_life::life::{Arrival, Event, Opening, needs_those_who_leave};
 use channel_life::serving::Verdict;
 use fabric_channel::ChannelConfig;
 use fabric_proto::ChannelId;
@@ -65,11 +65,17 @@ impl Performer<'_> {
         let span = self.span(id, at)?;
         let mut joining = self.inner.joining(span, self.inner.hosting.former_group(span)?)?;
         joining.left_by.insert(id.clone());
-        if let Some(now) = self.inner.ordered(id) {
+        let ordered = self.inner.ordered(id).map(|now| (Arc::clone(&now.served), now.is_taken_over));
+        let left_behind = || {
+            let next = self.span(id, at + 1).ok().filter(|_| needs_those_who_leave(joining.group.view()))?;
+            let ledger = self.inner.followed(id)?;
+            Some((self.inner.channels.unlisted(next.config.clone(), ledger), false))
+        };
+        if let Some((served, is_taken_over)) = ordered.or_else(left_behind) {
             let former = JoinedChannel {
-                is_taken_over: now.is_taken_over,
+                is_taken_over,
                 moved: watch::Sender::new(Some(self.span(id, at + 1)?.founded_at)),
-                ..in_group(&joining, span, Arc::clone(&now.ledger), Arc::clone(&now.served))
+                ..in_group(&joining, span, Arc::clone(served.ledger()), served)
             };
             joining.former.push((id.clone(), Arc::new(former)));
         }
@@ -141,6 +147,16 @@ impl Inner {
     pub(in crate::channels::registrar) fn ordered(&self, id: &ChannelId) -> Option<Arc<JoinedChannel>> {
         match self.entries().get(id)? {
             Entry::Consenter { channel, .. } => Some(Arc::clone(channel)),
+            _ => None,
+        }
+    }
+
+    /// The ledger of a follower that has reached its join block. Before that it may be replaced.
+    fn followed(&self, id: &ChannelId) -> Option<Arc<Ledger>> {
+        match self.entries().get(id)? {
+            Entry::Follower { following, .. } if following.ledger.height() > following.join_number => {
+                Some(Arc::clone(&following.ledger))
+            }
             _ => None,
         }
     }

@@ -42,9 +42,11 @@ impl Round<'_> {
     pub(super) fn report_to_frontends(&self, hosted: &HostedGroup) {
         let host = &hosted.group.sessions;
         let joined = host.channels.list();
+        let (drops_requests, departures) = (!host.has_disk_space(), host.departures.load());
         let unserved = joined.iter().filter(|(id, channel)| {
             let is_here = *channel.open.borrow() && channel.moved.borrow().is_none();
-            is_here && self.judges.get(*id).is_some_and(Judge::warns_frontends)
+            departures.is_followed(id)
+                || is_here && (drops_requests || self.judges.get(*id).is_some_and(Judge::warns_frontends))
         });
         host.keyring.reports().set_for_frontends(FrontendReport {
             signer: self.inner.keys.serialised(),
