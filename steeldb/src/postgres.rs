@@ -48,6 +48,7 @@ log_checkpoints = off
 steeldb.now = 0
 steeldb.seed = ''
 steeldb.changes = 0
+steeldb.catalogs = '{}'
 steeldb.hints = ''
 steeldb.schema = ''
 steeldb.session = '{}'

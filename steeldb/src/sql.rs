@@ -90,6 +90,7 @@ pub fn kind(sql: &str) -> Result<Kind, Report> {
         | ["show" | "do" | "call" | "execute", ..] => Kind::Query,
         // It would make a table without telling the event triggers.
         ["explain", ..] if !has("create") && (!has("into") || has("insert") || has("merge")) => Kind::Query,
+        ["explain", ..] => return Err(refusal(&["explain of a statement that makes a table"])),
         ["copy", ..] if has("from") => Kind::CopyFrom,
         ["copy", ..] => Kind::Query,
         ["prepare", _, "as" | "(", ..] => Kind::Prepare,

@@ -302,7 +302,7 @@ impl Run {
     /// Checks the deferred constraints, and gives the encoded effects.
     pub async fn endorse(&mut self) -> Result<(Endorsement, Bytes)> {
         // All replicas do this at once, so the draws of deferred triggers can have no hints.
-        let deferred = "SET LOCAL steeldb.hints = 'none'; SET CONSTRAINTS ALL IMMEDIATE;";
+        let deferred = "SET LOCAL steeldb.hints = 'none'; SELECT steeldb.run_deferred();";
         let locked =
             if self.has_locked || self.has_changed_schema { "SELECT steeldb.report_locked_and_renamed();" } else { "" };
         self.connection.queue_query(&format!("{deferred} {locked} SELECT * FROM steeldb.finish()"));
@@ -409,7 +409,7 @@ fn surroundings(step: &Step, kind: &Kind, catalog: &Catalog) -> (String, String)
         Kind::Replicated(scope) => {
             _ = write!(
                 before,
-                "SET LOCAL steeldb.schema = '{}'",
+                "SELECT steeldb.refuse_unreported(); SET LOCAL steeldb.schema = '{}'",
                 if *scope == Scope::TableAs { "query" } else { "statement" }
             );
             let calls = sql::evaluated_calls(&step.statement.sql);

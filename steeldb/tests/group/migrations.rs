@@ -11,6 +11,19 @@ pub fn migrations_commit_what_postgres_would(group: &Group) {
     an_index_may_be_asked_for_concurrently(group);
     the_statements_of_generated_migrations_run(group);
     what_a_copy_would_not_repeat_is_refused(group);
+    a_constraint_that_a_deferred_trigger_defers_still_holds(group);
+}
+
+fn a_constraint_that_a_deferred_trigger_defers_still_holds(group: &Group) {
+    let mut psql = group.connect();
+    psql.ok("CREATE TABLE job (k int PRIMARY KEY); CREATE TABLE after_job (k int REFERENCES job DEFERRABLE)");
+    let body = "BEGIN SET CONSTRAINTS ALL DEFERRED; INSERT INTO after_job VALUES (abs(new.k)); RETURN NULL; END";
+    psql.ok(&format!("CREATE FUNCTION on_job() RETURNS trigger LANGUAGE plpgsql AS '{body}'"));
+    psql.ok(
+        "CREATE CONSTRAINT TRIGGER j AFTER INSERT ON job INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION on_job()",
+    );
+    assert_eq!([-1, 1].map(|k| psql.code(&format!("INSERT INTO job VALUES ({k})"))), ["23503", "00000"]);
+    psql.ok("DROP TABLE after_job, job; DROP FUNCTION on_job");
 }
 
 fn what_a_copy_would_not_repeat_is_refused(group: &Group) {
@@ -18,10 +31,12 @@ fn what_a_copy_would_not_repeat_is_refused(group: &Group) {
     psql.ok(
         "CREATE TYPE shade AS ENUM ('ok'); CREATE TABLE c (b bytea, at timestamptz, due text DEFAULT 'today'::text)",
     );
-    psql.ok("CREATE TABLE own (b bytea CHECK (b::text !~ 'x'))");
+    psql.ok("CREATE TABLE own (b bytea CHECK (b::text !~ 'x')); CREATE TABLE ev (id int GENERATED ALWAYS AS IDENTITY)");
     let codes = [
         "DO $$ BEGIN EXECUTE format('ALTER DATABASE %I SET work_mem = 999', current_database()); END $$",
         "DO $$ BEGIN ALTER ROLE CURRENT_USER SET search_path = app; END $$",
+        "DO $$ BEGIN EXECUTE 'EXPLAIN ANALYZE CREATE TABLE unseen AS TABLE c'; END $$",
+        "CREATE RULE r AS ON INSERT TO ev DO INSTEAD INSERT INTO own VALUES (new.id::text::bytea)",
         "CREATE FUNCTION f(at timestamptz DEFAULT 'now') RETURNS timestamptz RETURN at",
         "CREATE DOMAIN d AS timestamptz DEFAULT E'now'",
         "CREATE UNIQUE INDEX ON c (b) WHERE at > E'now'",
@@ -30,8 +45,8 @@ fn what_a_copy_would_not_repeat_is_refused(group: &Group) {
         "INSERT INTO own VALUES ('a')",
     ]
     .map(|statement| psql.code(statement));
-    assert_eq!(codes, ["0A000"; 8]);
-    psql.ok("RESET ALL; DROP TABLE c, own; DROP TYPE shade");
+    assert_eq!(codes, ["0A000"; 10]);
+    psql.ok("RESET ALL; DROP TABLE c, own, ev; DROP TYPE shade");
 }
 
 fn the_statements_of_generated_migrations_run(group: &Group) {

@@ -59,14 +59,56 @@ CREATE FUNCTION steeldb.is_own(writer xid, own int8) RETURNS bool RETURN CASE
     ELSE false
 END;
 
+-- A hash of the rows that this transaction has written, for each catalog that has some. The counters also show earlier
+-- transactions and what was rolled back, so they only say where to look.
+DO $do$ BEGIN EXECUTE format($function$
+CREATE FUNCTION steeldb.written_catalogs() RETURNS jsonb LANGUAGE plpgsql SECURITY DEFINER
+SET search_path = pg_catalog SET quote_all_identifiers = off AS $$
+DECLARE
+    own int8 := txid_current_if_assigned();
+    catalog regclass;
+    hash int8;
+    written jsonb := '{}';
+BEGIN
+    IF own IS NULL THEN
+        RETURN written;
+    END IF;
+    FOR catalog IN SELECT c FROM unnest(%L::oid[]) c WHERE pg_stat_get_xact_tuples_inserted(c) + pg_stat_get_xact_tuples_updated(c) > 0 LOOP
+        EXECUTE 'SELECT sum(hashtid(ctid)) FROM ' || catalog::text || ' WHERE steeldb.is_own(xmin, $1)' INTO hash USING own;
+        written := written || jsonb_strip_nulls(jsonb_build_object(catalog::text, hash));
+    END LOOP;
+    RETURN written;
+END $$ $function$, ARRAY(
+    SELECT oid FROM pg_class
+    WHERE relkind = 'r' AND relnamespace = 'pg_catalog'::regnamespace AND relname NOT IN ('pg_statistic', 'pg_statistic_ext_data')
+)); END $do$;
+
+-- No event trigger tells of a change to a database or a role, or of a table that EXPLAIN makes. It would be lost.
+CREATE FUNCTION steeldb.refuse_unreported() RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+    IF steeldb.written_catalogs() <> pg_catalog.current_setting('steeldb.catalogs')::jsonb THEN
+        PERFORM steeldb.refuse('an earlier function, DO or EXPLAIN of this transaction has changed the catalogs',
+            'Look there for SELECT INTO, CLUSTER, REINDEX, or a change to the database or a role. CREATE TABLE AS works as a statement.');
+    END IF;
+END $$;
+
+-- A deferred trigger may defer again, and a commit would run that too.
+CREATE FUNCTION steeldb.run_deferred() RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    before text;
+BEGIN
+    LOOP
+        before := pg_catalog.current_setting('steeldb.changes');
+        SET CONSTRAINTS ALL IMMEDIATE;
+        EXIT WHEN before = pg_catalog.current_setting('steeldb.changes');
+    END LOOP;
+END $$;
+
 -- The count of the changes that stand, and the settings that outlast the transaction.
 CREATE FUNCTION steeldb.finish(OUT changes text, OUT session text) BEGIN ATOMIC
     SELECT steeldb.refuse('RESET ALL is not supported within a function', 'Send it as a statement of its own.')
     WHERE current_setting('steeldb.seed') = '';
-    -- No event trigger tells of these. The setup's own row is passed over first, since a read shall take no transaction number.
-    SELECT steeldb.refuse('ALTER DATABASE and ALTER ROLE are not supported', 'Set it in each session, or in the startup message.')
-    FROM pg_catalog.pg_db_role_setting
-    WHERE CASE WHEN setrole <> to_regrole('applier') THEN steeldb.is_own(xmin, steeldb.own_transaction()) END;
+    SELECT steeldb.refuse_unreported();
     SELECT current_setting('steeldb.changes'), current_setting('steeldb.session');
 END;
 

@@ -309,6 +309,12 @@ BEGIN
     THEN
         PERFORM steeldb.refuse('ENABLE ALWAYS and ENABLE REPLICA are not supported', 'Use a plain ENABLE.');
     ELSIF EXISTS (
+        -- It would draw values that no trigger reports.
+        SELECT FROM pg_rewrite JOIN pg_attribute ON attrelid = ev_class WHERE ev_class >= 16384 AND ev_type IN ('2', '3') AND attidentity <> ''
+            AND NOT attisdropped
+    ) THEN
+        PERFORM steeldb.refuse('a table with an identity column cannot have a rule for INSERT or UPDATE', 'Use a trigger, or serial.');
+    ELSIF EXISTS (
         SELECT FROM pg_class t JOIN steeldb.objects ON local = oid WHERE relkind = 'r' AND relnamespace <> 'steeldb'::regnamespace
             AND 2 > (SELECT count(*) FROM pg_trigger WHERE tgrelid = t.oid AND tgisinternal AND tgname ~ '^ steeldb (rows|trunc)')
     ) THEN
@@ -398,6 +404,9 @@ BEGIN
             lc_monetary, lc_numeric, lc_time, default_toast_compression, quote_all_identifiers}'::text[]) name
     );
     PERFORM steeldb.report_rows(relation) FROM pg_catalog.unnest(filled) relation;
+    -- No replicated statement writes these four.
+    PERFORM pg_catalog.local_set_config('steeldb.catalogs',
+        (steeldb.written_catalogs() - '{pg_database,pg_authid,pg_db_role_setting,pg_parameter_acl}'::text[])::text, true);
 END $$;
 
 GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA steeldb TO client;
