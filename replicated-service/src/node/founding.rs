@@ -25,7 +25,7 @@ use crate::link::Link;
 /// Tries until it has the state.
 ///
 /// # Errors
-/// This release cannot read it.
+/// This release cannot read it, or it is of another membership with that number.
 pub(super) async fn fetch(
     lineage: Lineage,
     helpers: Vec<Member>,
@@ -52,7 +52,13 @@ pub(super) async fn fetch(
     // A helper's task ends only when nothing is missing.
     helpers.iter().map(&from).collect::<FuturesUnordered<_>>().next().await;
     let chunks = download.into_inner().unwrap_or_else(PoisonError::into_inner).chunks;
-    image_of(chunks.into_values().collect())
+    let image = image_of(chunks.into_values().collect())?;
+    if image.membership() != lineage.newest() {
+        return Err(Error::config(format_args!(
+            "membership {number} is another one here than the members have ordered: start this node with their file"
+        )));
+    }
+    Ok(image)
 }
 
 async fn believed_manifest<'a>(lineage: &Lineage, helpers: &'a [Member], key: &SecretKey) -> Manifest {

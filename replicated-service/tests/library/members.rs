@@ -73,6 +73,12 @@ async fn a_change_to_members_that_do_not_run_is_refused_and_a_lost_disk_is_fille
     for expected in 2..=20 {
         assert_eq!(number(&client.invoke("x").await.unwrap()), expected);
     }
+    let draft = world.group.membership().next().checkpoint_interval(7).build().unwrap();
+    let key = SecretKey::load(world.group.data_dir(3).with_extension("key")).unwrap();
+    let mistaken = Node::start(NodeConfig::new(draft, key, world.group.data_dir(3)), Log::default()).await.unwrap();
+    let why = tokio::time::timeout(Duration::from_secs(60), mistaken.failed()).await.unwrap().to_string();
+    assert!(why.contains("another one here than the members have ordered"), "{why}");
+    mistaken.stop().await;
     world.start(3).await;
     until("it serves again", || world.nodes[&3].membership().number() == 1 && world.nodes[&3].is_serving()).await;
 
