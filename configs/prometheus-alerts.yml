@@ -31,8 +31,8 @@ groups:
         annotations:
           summary: "{{ $labels.component }} of {{ $labels.instance }} is not ready; /readyz?all says why"
           description: >-
-            A disk, the token, a group or a channel has not been ready for five minutes, or the node has no channel.
-            `/readyz?all` gives the reason. With one such node the service goes on.
+            A disk, the token, a group or a channel has not been ready for five minutes, the node has no channel, or a
+            block was too large to be sent. `/readyz?all` gives the reason. With one such node the service goes on.
           manual: docs/monitoring.md#serving
       - alert: OrdererWarns
         expr: ordering_warnings > 0

@@ -7,15 +7,17 @@ use ordering_frontend::identity::token::{Cause, TokenError};
 
 use crate::standalone::config::SettingsError;
 
-/// A refused PIN ends a program as wrong arguments do. A supervisor must not try it again, or the token locks.
+/// A supervisor must not try a refused PIN again, or the token locks. So it can ask for the status of wrong arguments
+/// then. Other scripts expect 1.
 #[must_use]
 pub fn after(error: &anyhow::Error) -> ExitCode {
     let of_frontend = || match error.downcast_ref() {
         Some(SettingsError::Msp(error)) => Some(error),
         _ => None,
     };
+    let is_asked_for = std::env::var_os("BFT_ORDERER_PIN_STATUS").is_some_and(|status| status == "2");
     match error.downcast_ref().or_else(of_frontend) {
-        Some(KeyError::Token(TokenError { cause: Cause::Pin(_), .. })) => ExitCode::from(2),
+        Some(KeyError::Token(TokenError { cause: Cause::Pin(_), .. })) if is_asked_for => ExitCode::from(2),
         _ => ExitCode::FAILURE,
     }
 }

@@ -36,7 +36,8 @@ type Variables = Vec<(String, String)>;
 /// effect, and none is for another program.
 fn understood(variables: &Variables) -> Loaded {
     for (name, _) in variables {
-        let is_ours = name.starts_with("ORDERER_") || OF_FABRIC.contains(&name.as_str());
+        let is_ours =
+            name.starts_with("ORDERER_") || name == "BFT_ORDERER_PIN_STATUS" || OF_FABRIC.contains(&name.as_str());
         assert!(is_ours, "{name} is no variable of this program");
     }
     let environment: Environment = variables.iter().cloned().collect();

@@ -155,9 +155,12 @@ async fn a_token_that_cannot_sign_ends_the_start_with_the_cause() {
         token.configure(&mut orderers);
         orderers.set(1..=1, &format!("ORDERER_GENERAL_{name}"), value);
         orderers.launch(1, Command::new(binary::orderer().unwrap()));
-        // systemd starts the node again after 1, and not after 2.
-        assert_eq!(orderers.wait_for_end(1).await.code(), Some(if name.ends_with("PIN") { 2 } else { 1 }));
+        assert_eq!(orderers.wait_for_end(1).await.code(), Some(1));
         assert!(orderers.said(1).contains(cause), "{}", orderers.said(1));
+        // systemd starts the node again after 1, and not after 2.
+        let mut as_unit = Command::new(binary::orderer().unwrap());
+        as_unit.env_clear().envs(orderers.environment(1)).env("BFT_ORDERER_PIN_STATUS", "2");
+        assert_eq!(as_unit.output().unwrap().status.code(), Some(if name.ends_with("PIN") { 2 } else { 1 }));
     }
 }
 
