@@ -86,7 +86,8 @@ pub fn run(
             let outcome = open_ledger(&dir).and_then(|(opened, torn_bytes)| {
                 chains.extend(chain_of(&opened, &groups));
                 heights.insert(name.clone(), opened.height());
-                ledger(&opened, torn_bytes)
+                let intact = ledger(&opened, torn_bytes)?;
+                check_join_block_is_in(&opened, &joined.join(format!("{name}.block"))).map(|()| intact)
             });
             tell(&format_args!("ledger of channel {name}"), outcome);
         }
@@ -114,7 +115,7 @@ pub fn run(
         let Some(id) = hex::decode(&name).ok().and_then(|id| id.try_into().ok()).map(GroupId) else { continue };
         let journal = journal_dir.as_ref().map_or_else(|| dir.join("journal"), |all| all.join(&name));
         let disks = (open(&dir.join("checkpoints"))?, open(&journal)?);
-        tell(&format_args!("group {id}"), group(id, disks, &journal, &chains));
+        tell(&format_args!("group {id}"), group((&groups, id), disks, &journal, &chains));
         if let Some(damage) = CredentialStore::damage(&*open(&dir.join(FRONTENDS))?, id)? {
             tell(&format_args!("frontends of group {id}"), Err(anyhow::Error::msg(damage)));
         }
@@ -169,6 +170,20 @@ fn ledger(ledger: &Ledger, torn_bytes: u64) -> anyhow::Result<String> {
     Ok(format!("intact, height {}, first block {}{torn}{remark}", ledger.height(), ledger.first()))
 }
 
+/// A start fails a channel whose join block is of another chain. A file that cannot be read is reported by itself.
+fn check_join_block_is_in(ledger: &Ledger, file: &Path) -> anyhow::Result<()> {
+    let Some(header) = std::fs::read(file).ok().and_then(|bytes| Block::decode(&bytes[..]).ok()?.header) else {
+        return Ok(());
+    };
+    ensure!(
+        ledger.read(header.number)?.is_none_or(|stored| stored.header == header),
+        "its block {} is not {}: copy that file from a backup of this chain",
+        header.number,
+        file.display()
+    );
+    Ok(())
+}
+
 /// `height` is that of the channel's ledger, if the folder keeps ledgers.
 fn join_block(file: &Path, height: Option<u64>, has_folder: bool) -> anyhow::Result<String> {
     let bytes = std::fs::read(file).with_context(|| format!("cannot read {}", file.display()))?;
@@ -188,7 +203,7 @@ fn join_block(file: &Path, height: Option<u64>, has_folder: bool) -> anyhow::Res
 }
 
 fn group(
-    id: GroupId,
+    (groups, id): (&Path, GroupId),
     (states, journal): (Arc<dyn Disk>, Arc<dyn Disk>),
     place: &Path,
     chains: &[Chain],
@@ -204,6 +219,9 @@ fn group(
         Err(Unusable::Damaged(what)) => findings.push(what),
         Err(Unusable::Empty) if opened.newest.is_some() => {
             findings.push(format!("it has a checkpoint, and no journal in {}", place.display()));
+        }
+        Err(Unusable::Empty) if stored_settings::has_decided(groups, id)? => {
+            findings.push(format!("it has decided, and has no journal in {}", place.display()));
         }
         Err(Unusable::Empty) => remark = "; it has no journal yet",
     }

@@ -80,12 +80,21 @@ async fn verify_passes_no_folder_that_it_has_not_checked_or_that_cannot_be_resto
     let mut orderers = Orderers::prepare_with_spare_keys(5).await;
     orderers.genesis = orderers.bft_genesis(&[1]);
     orderers.start_and_join(&[1]).await;
+    let groups = || fs::read_dir(orderers.data(1).join("groups")).unwrap().map(|group| group.unwrap().path());
+    let has_decided = async || Ok(groups().all(|group| !group.join("undecided").exists()));
+    wait_until("the group has noted its first decision", has_decided).await.unwrap();
     orderers.back_up(1).await;
     orderers.kill(1);
     let verify = |dir: &Path| orderers.command(1, &["verify", dir.to_str().unwrap()]);
     assert!(verify(&orderers.data(1)).unwrap_err().contains("--journal-dir"));
     let backup = orderers.backup(1);
     verify(&backup).unwrap();
+    fs::write(backup.join("joined").join(format!("{CHANNEL}.block")), orderers.bft_genesis(&[2])).unwrap();
+    assert!(verify(&backup).unwrap_err().contains("its block 0 is not"));
+    let (data, elsewhere) = (orderers.data(1).display().to_string(), orderers.file("no-journals"));
+    assert!(
+        orderers.command(1, &["verify", &data, "--journal-dir", &elsewhere]).unwrap_err().contains("has no journal")
+    );
     fs::write(backup.join("joined/FENCED"), "half").unwrap();
     assert!(verify(&backup).unwrap_err().contains("joined/FENCED"));
     fs::remove_dir_all(backup.join("joined")).unwrap();

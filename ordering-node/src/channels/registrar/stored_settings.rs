@@ -51,7 +51,7 @@ pub(super) fn note_decided(groups: &Path, group: GroupId) -> anyhow::Result<()> 
 }
 
 /// Does the folder of a group hold a decision? Those of earlier releases count as holding one.
-pub(super) fn has_decided(groups: &Path, group: GroupId) -> anyhow::Result<bool> {
+pub(crate) fn has_decided(groups: &Path, group: GroupId) -> anyhow::Result<bool> {
     let folder = groups.join(hex::encode(group.0));
     let listed = std::fs::read_dir(&folder).and_then(|all| all.map(|entry| Ok(entry?.file_name())).collect());
     let mut names: Vec<_> = match listed {
