@@ -230,7 +230,8 @@ impl Rules {
         let (slot0, is_certified) = if let Some(verifier) = self.verifier_of_others(header.number) {
             let metadata = BlockMetadata { metadata: vec![given.clone()] };
             if verifier.verify_signatures(header, &metadata).is_err() {
-                return Ok(Signatures::Unknown);
+                // The members can still certify it, if all sign the value that its makers signed.
+                return Ok(Signatures::Few);
             }
             let slot0 = good_signatures(verifier, header, decode()?);
             // Orderers before 1.4.1 signed no value.

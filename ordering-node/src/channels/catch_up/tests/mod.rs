@@ -596,6 +596,17 @@ async fn what_others_made_before_the_group_took_the_channel_up_is_certified_if_a
     assert_eq!(node.catch_up.report().sources[0].wrong_signatures, 0);
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn what_others_made_is_signed_over_their_value_although_it_comes_with_false_signatures() {
+    let world = World::new();
+    let (truth, ledger) = (world.ledger(), world.ledger());
+    world.grow(&truth, 4, 4);
+    let node = world.node(Arc::clone(&ledger), vec![world.source(1, &truth, Manners::OtherSignature)]);
+    assert!(node.catch_up.start(&channel(), &ledger, style(0), (3, truth.tip().unwrap())).unwrap());
+    node.has_all(4).await;
+    assert_eq!(value(&ledger, 2), value(&truth, 2));
+}
+
 /// A returning node must sign the same value as the others, or no later block is certified while one member is silent.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_block_without_a_certificate_is_signed_over_what_its_makers_signed_whoever_lies_about_it() {
