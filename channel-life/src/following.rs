@@ -148,6 +148,11 @@ impl Turns {
         }
     }
 
+    /// So many sources may be malicious under the newest configuration.
+    pub const fn on_faults(&mut self, faults: usize) {
+        self.faults = faults;
+    }
+
     /// The ledger begins at this later block now.
     pub fn on_fast_forward(&mut self, first: u64) {
         *self = Self { taken: self.taken, ..Self::new(self.join, self.faults, self.attempt, first) };
@@ -274,6 +279,9 @@ mod tests {
         assert!(turns.is_forbidden(["a"].into_iter()), "there is no other source");
         turns.on_end(("b", 4), 1, End::Forbidden);
         assert!(turns.is_forbidden(all()));
+        let mut grown = turns.clone();
+        grown.on_faults(2);
+        assert!(!grown.is_forbidden(all()));
         turns.on_end(("b", 4), 1, End::Silent);
         assert!(!turns.is_forbidden(all()));
     }

@@ -264,6 +264,7 @@ impl Follower {
             }
             let sources = self.sources(&mut position, uncounted.as_deref()).await?;
             turns.on_sources(self.progress.sources());
+            turns.on_faults(faults(&self.progress.config.borrow()));
             let Some((source, last)) = turns.source(&sources) else {
                 anyhow::bail!("the configuration of the channel names no orderer that blocks could be had from");
             };
