@@ -64,10 +64,10 @@ impl Retreat {
     }
 
     /// How long the replica waits, sending nothing, before it exits. By then it has the STATUS of the replicas with
-    /// lower ids.
+    /// lower ids. The first one waits too, or it would decide before it has heard anybody.
     #[must_use]
     pub fn pause(&self) -> Duration {
-        STEP * u32::from(self.me.0).min(STEPS_MAX)
+        STEP * (1 + u32::from(self.me.0)).min(STEPS_MAX)
     }
 
     /// How many other replicas are non-voting.

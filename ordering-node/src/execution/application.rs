@@ -246,6 +246,8 @@ impl Application {
     /// A block contradicts one that this node has stored, or the group goes on with a level or a command that is
     /// unknown here.
     pub async fn deliver(&mut self, decision: Decision) -> Result<(), Fault> {
+        // Nobody has taken one that the journal replayed.
+        self.hand_over = None;
         self.counts.decisions += 1;
         self.counts.requests += decision.requests.len() as u64;
         self.counts.requests_skipped += decision.skipped as u64;
