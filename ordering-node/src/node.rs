@@ -119,6 +119,9 @@ impl Node {
         log_verification_mode(config.verification);
         services::warn_of_ignored_settings(config);
         services::warn_of_long_waits(&config.limits);
+        for (named, dialled) in &config.addresses {
+            tracing::info!("where a channel names {named}, this node dials {dialled}");
+        }
         let listener = Listener::bind(config.listen_address.resolve().await?).await?;
         let cluster = match &config.cluster {
             Some(cluster) => Some(Listener::bind(cluster.listen_address.resolve().await?).await?),

@@ -214,8 +214,8 @@ impl Reason {
                  docs/backup-and-recovery.md#how-many-disks-may-be-lost"
             }
             Self::JournalsLost => {
-                "Do not remove the channel. Bring back the disk of one of these nodes, or recover it \
-                 (docs/disaster-recovery.md)"
+                "Do not remove the channel. Bring back the disks of these nodes \
+                 (docs/backup-and-recovery.md#recover-the-original-disks), or recover it (docs/disaster-recovery.md)"
             }
             Self::NameInUse => {
                 "Remove the channel from all its consenters, and join them all again with this block, at level 5 \

@@ -57,11 +57,12 @@ async fn the_lead_is_not_handed_to_a_node_that_is_down() {
     let mut orderers = Orderers::prepare_with_spare_keys(5).await;
     orderers.start_and_join(&[1, 2, 3, 4]).await;
     orderers.check_chain(&orderers.order(1, 5).await).await;
-    let leader = orderers.section(1, "ordering").await[0]["leader"].as_u64().unwrap() as u16 + 1;
-    let successor = leader % 4 + 1;
-    orderers.kill(successor);
-    let is_missed = async || Ok(orderers.command(leader, &["status"]).is_ok_and(|text| text.contains("NOT LINKED")));
-    integration::site::wait_until("the leader misses the node", is_missed).await.unwrap();
-    let why = orderers.command(leader, &["hand-over", "--to", &successor.to_string()]).unwrap_err();
-    assert!(why.contains("is not linked: name another one") || why.contains("does not lead"), "{why}");
+    orderers.kill(4);
+    // Only the leader answers so, whichever node that is by now.
+    let is_refused = async || {
+        let misses_it = |id: &u16| orderers.command(*id, &["status"]).is_ok_and(|text| text.contains("NOT LINKED"));
+        let mut answers = (1..=3).filter(misses_it).map(|id| orderers.command(id, &["hand-over", "--to", "4"]));
+        Ok(answers.any(|answer| answer.unwrap_err().contains("consenter 4 is not linked: name another one")))
+    };
+    integration::site::wait_until("the leader refuses", is_refused).await.unwrap();
 }

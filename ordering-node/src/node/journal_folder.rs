@@ -81,10 +81,10 @@ fn check(data_dir: &Path, journal_dir: Option<&Path>) -> anyhow::Result<Seen> {
     {
         bail!(
             "the journals of this node were in {was} at its last start, and {} holds other journals. With older ones \
-             the node could vote twice. Mount the right volume, or correct Consensus.WALDir. If the node has run \
-             without these journals, delete them: it then returns as after a lost disk. Keep them only if you have just \
-             moved them there, or if too many nodes lack theirs and this one has not voted since \
-             (docs/backup-and-recovery.md#recover-the-original-disks). Then delete {}",
+             the node could vote twice. If this is the wrong volume, mount the right one, or correct Consensus.WALDir. \
+             Delete {} to go on with these journals if you have just moved them there, or if too many nodes started \
+             without theirs and this one has been SILENT in all its groups since (docs/backup-and-recovery.md#recover-the-original-disks). \
+             Otherwise move them aside: the node then returns as after a lost disk",
             folder.display(),
             record.display()
         );

@@ -397,7 +397,7 @@ impl Hosting {
             .then(|| embedded::Prepared::new(me, ordering.clone(), &tls, &directory));
         let frontend = frontend.transpose().context("embedded frontend")?;
         if view.f() == 0 {
-            tracing::warn!(replicas = view.n(), "this ordering group tolerates no fault: fewer than four replicas");
+            tracing::warn!(group = %id, replicas = view.n(), "this ordering group tolerates no fault: fewer than four replicas");
         }
         if let Some(misfit) = ordering.misfit() {
             tracing::warn!(group = %id, "this ordering group has no weights: {misfit}");
