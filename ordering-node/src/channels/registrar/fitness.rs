@@ -224,7 +224,10 @@ pub(super) async fn watch_follower(registrar: Weak<Inner>, following: Following)
             if let Some(seat) = keys.find_seat(others).await.map(Arc::new) {
                 tracing::warn!(channel = %config.channel_id(), "{seat}");
                 following.seat.store(Some(Arc::clone(&seat)));
-                if let Some(address) = registrar.upgrade().map(|inner| inner.hosting.dialled(seat.address())) {
+                let found = registrar.upgrade().map(|it| (it.hosting.dialled(seat.address()), Arc::clone(&it.life)));
+                if let Some((address, life)) = found {
+                    // Until the step that has begun this task ends, this node would not know its own probe.
+                    drop(life.lock().await);
                     keys.find_holder(&seat, &address, config.channel_id()).await;
                 }
             }
