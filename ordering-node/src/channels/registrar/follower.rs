@@ -355,9 +355,6 @@ impl Follower {
             sources.retain(|source| uncounted.contains(source.name()));
             sources.extend(self.puller.consenters(config));
         }
-        // Several organisations may list one load balancer.
-        let mut names = BTreeSet::new();
-        sources.retain(|source| names.insert(source.name().to_owned()));
         Ok(sources.into_iter().map(|source| (source, None)).collect())
     }
 

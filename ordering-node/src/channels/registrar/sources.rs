@@ -111,16 +111,20 @@ impl Puller {
         addresses.map(|address| self.source(&address, config, |msp_id| config.is_orderer_msp(msp_id))).collect()
     }
 
-    /// Every address that a configuration names for clients, with the TLS authorities of the organisation behind it.
+    /// Every address that a configuration names for clients, with the TLS authorities of the organisations that list it.
+    /// Several may list one load balancer, which is still one source.
     pub(super) fn endpoints(&self, config: &ChannelConfig) -> Vec<Source> {
-        let mut sources = Vec::new();
-        for organization in config.orderer_organizations().values() {
-            let is_theirs = |msp_id: &str| msp_id == organization.msp_id;
-            sources.extend(organization.endpoints.iter().map(|address| self.source(address, config, is_theirs)));
-        }
-        let is_any = |msp_id: &str| config.is_orderer_msp(msp_id);
-        sources.extend(config.orderer_addresses().iter().map(|address| self.source(address, config, is_any)));
-        if self.identity.is_some() { sources } else { Vec::new() }
+        let organizations = || config.orderer_organizations().values();
+        let source = |address: &String| {
+            let is_trusted = |msp_id: &str| {
+                config.orderer_addresses().contains(address) && config.is_orderer_msp(msp_id)
+                    || organizations().any(|it| it.msp_id == msp_id && it.endpoints.contains(address))
+            };
+            self.source(address, config, is_trusted)
+        };
+        let (listed, mut seen) = (organizations().flat_map(|it| &it.endpoints), BTreeSet::new());
+        let addresses = listed.chain(config.orderer_addresses()).filter(|address| seen.insert(*address));
+        if self.identity.is_some() { addresses.map(source).collect() } else { Vec::new() }
     }
 
     /// One address, whose TLS certificate is of an organisation with a trusted MSP ID.
