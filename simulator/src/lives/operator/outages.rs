@@ -21,7 +21,19 @@ impl World {
         [one, other].into_iter().try_for_each(|place| self.remove(place, id))?;
         self.check_serving(AT_ONCE)?;
         self.check_others_are_served(id)?;
-        [one, other].into_iter().try_for_each(|place| self.join_existing(place, id))
+        let holders: Vec<_> = (0..NODES).filter_map(|place| self.served(place, id)).collect();
+        [one, other].into_iter().try_for_each(|place| self.join_existing(place, id))?;
+        // One pruned ledger is too few to be believed, so he copies it, as docs/pruning.md says.
+        if let [only] = &holders[..]
+            && only.first > 0
+        {
+            for place in [one, other] {
+                self.stop(place);
+                self.nodes[place].disk.ledgers.insert(id.clone(), only.clone());
+                self.start(place);
+            }
+        }
+        Ok(())
     }
 
     /// He restores one ledger from a rehearsal of the same channel, sees that it is not served, and joins it again.
