@@ -46,8 +46,10 @@ impl World {
             follower.next = first;
             follower.turns.on_fast_forward(first);
         }
+        let faults = self.faults_known_to(place, &follower);
         let tips = sources.iter().filter_map(|source| self.served(*source, id)?.next.checked_sub(1));
-        follower.turns.on_sources(Sources::of(tips.collect(), follower.join.era.group.view().f()));
+        follower.turns.on_sources(Sources::of(tips.collect(), faults));
+        follower.turns.on_faults(faults);
         let source = *follower.turns.source(&sources)?;
         if let Some(end) = self.pull(place, source, &mut follower) {
             self.note(|| format!("{place} {id}: the turn of {source} ends before block {}: {end:?}", follower.next));
@@ -64,6 +66,13 @@ impl World {
         }
         self.process_mut(place)?.followers.insert(id.clone(), follower);
         Some(())
+    }
+
+    /// Before the join block has matched, a configuration in the ledger may be a source's forgery.
+    fn faults_known_to(&self, place: Place, follower: &Follower) -> usize {
+        let (ledger, join) = (self.ledger(place, follower.join.era.channel()), &follower.join);
+        let newest = ledger.at(follower.next.saturating_sub(1)).filter(|it| it.tip.number > join.tip.number);
+        newest.unwrap_or(join).era.group.view().f()
     }
 
     fn sources(&self, place: Place, id: &ChannelId) -> Vec<Place> {
