@@ -1,10 +1,10 @@
 //! The operator stops, wipes, starves and adds standalone frontends across his other procedures.
 
-use std::rc::Rc;
 use std::time::Duration;
 
-use channel_life::serving::Verdict;
+use channel_life::serving::{Reason, Verdict};
 use fabric_proto::ChannelId;
+use fabric_proto::block::Tip;
 
 use super::Done;
 use crate::checkers::Violation;
@@ -65,12 +65,7 @@ impl World {
         self.note(|| format!("== frontend {place} is mended"));
         (self.nodes[place].cut_off_from, self.nodes[place].is_full) = Default::default();
         self.start(place);
-        for (id, join) in self.nodes[place].disk.joined.clone() {
-            let newest = self.peers.get(&id).map(|peer| Rc::clone(&peer.newest));
-            if !newest.is_some_and(|newest| newest.follows(join.tip) && self.ledger(place, &id).leads_to(&newest)) {
-                self.remove(place, &id)?;
-            }
-        }
+        self.remove_former_chains(place)?;
         let ids: Vec<_> = self.peers.keys().cloned().collect();
         ids.iter().try_for_each(|id| self.join_existing(place, id))?;
         let serves = |world: &mut Self| {
@@ -79,7 +74,22 @@ impl World {
                 has_all && world.verdict(place, id) == Some(&Verdict::Serving)
             })
         };
-        self.wait_for("liveness", "a frontend serves its channels", serves)?;
+        let has_failed = |world: &mut Self| {
+            ids.iter().any(|id| world.verdict(place, id).and_then(Verdict::reason) == Some(Reason::Failed))
+        };
+        self.wait_for("liveness", "a frontend serves its channels", |world| serves(world) || has_failed(world))?;
+        // A forgotten frontend may have given it a removed chain with the same genesis block
+        // (docs/channels.md#use-a-name-again).
+        if !serves(self) {
+            let is_forgotten = |other: &Place| *other != place && !self.former_chains(*other).is_empty();
+            if let Some(other) = FRONTENDS.clone().find(is_forgotten) {
+                self.count("frontends misled by a forgotten one");
+                self.start(other);
+                self.remove_former_chains(other)?;
+                return self.mend_frontend(place);
+            }
+            self.wait_for("liveness", "a frontend serves its channels", serves)?;
+        }
         if let Some(route) = self.random.choice(&ids).and_then(|id| self.relayed_route(place, id)) {
             let sent = self.send_envelope(&route, true);
             self.wait_for("serving", "a frontend acknowledges", |world| world.is_acknowledged(sent) == Some(true))?;
@@ -87,6 +97,20 @@ impl World {
         self.wait_until_nothing_is_owed()?;
         self.wait_for("liveness", "a frontend has the block of its envelope", serves)?;
         self.wait_until_ready()
+    }
+
+    /// The channels of which the frontend has another chain than the one that exists.
+    fn former_chains(&self, place: Place) -> Vec<ChannelId> {
+        let is_present = |id: &ChannelId, join: Tip| {
+            let newest = self.peers.get(id).map(|peer| &peer.newest);
+            newest.is_some_and(|newest| newest.follows(join) && self.ledger(place, id).leads_to(newest))
+        };
+        let joined = self.nodes[place].disk.joined.iter();
+        joined.filter(|(id, join)| !is_present(id, join.tip)).map(|(id, _)| id.clone()).collect()
+    }
+
+    fn remove_former_chains(&mut self, place: Place) -> Done {
+        self.former_chains(place).iter().try_for_each(|id| self.remove(place, id))
     }
 }
 
