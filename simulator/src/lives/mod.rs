@@ -72,6 +72,7 @@ fn run(seed: u64, tells_story: bool) -> Outcome {
         nodes: Default::default(),
         blocks: BTreeMap::new(),
         histories: BTreeMap::new(),
+        forgotten_at: BTreeMap::new(),
         peers: BTreeMap::new(),
         late: None,
         faulty: None,
@@ -112,6 +113,8 @@ struct World {
     /// Every block that was ever made, by its hash.
     blocks: BTreeMap<[u8; 32], Rc<Block>>,
     histories: BTreeMap<GroupId, History>,
+    /// The nodes that have lost their disks while no chain named the group.
+    forgotten_at: BTreeMap<GroupId, Vec<Place>>,
     /// One for each channel that exists.
     peers: BTreeMap<ChannelId, Peer>,
     /// A node that the operator has not joined to this channel yet.

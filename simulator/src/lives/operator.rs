@@ -13,11 +13,13 @@ use std::num::NonZeroU32;
 use std::rc::Rc;
 use std::time::Duration;
 
+use block_store::group::OrderingGroup;
 use channel_life::incarnation;
 use channel_life::life::{Input, Refusal};
 use channel_life::notes::Notes;
 use channel_life::serving::Verdict;
 use fabric_proto::ChannelId;
+use mod_smart::GroupId;
 
 use super::chain::{Block, MEMORY, Route};
 use super::checks::Peer;
@@ -167,7 +169,7 @@ impl World {
         // nodes of the group any more: a quorum that has lost all memory of it cannot refuse
         // (docs/internals/disaster-recovery.md#what-remains).
         let tells = |peer: &Peer| peer.newest.at(0).is_some_and(|it| it.era.group.id() == block.era.group.id());
-        if drawer.has_recovered && !self.peers.values().any(tells) {
+        if drawer.has_recovered && !self.peers.values().any(tells) || self.is_forgotten(&block.era.group) {
             self.count("channels marked without a refusal");
             block = self.genesis(id, incarnation::unused(&block.era.config, self.date()))?;
         }
@@ -289,12 +291,27 @@ impl World {
         drawer.removed_at_restore = drawer.removed.len();
         self.stop(place);
         self.nodes[place].disk = if self.random.bool() { drawer.backups[place].clone() } else { Disk::default() };
+        let named: Vec<_> = self.named_groups().collect();
+        for group in self.histories.keys().filter(|group| !named.contains(group)) {
+            self.forgotten_at.entry(*group).or_default().push(place);
+        }
+    }
+
+    /// The groups that a restored node learns of from the chains.
+    fn named_groups(&self) -> impl Iterator<Item = GroupId> {
+        self.peers.values().flat_map(|peer| peer.newest.chain().map(|block| block.era.group.id()))
+    }
+
+    /// Then no refusal may come, and the manual has him take an incarnation unasked (docs/consenters.md#former-groups).
+    fn is_forgotten(&self, group: &OrderingGroup) -> bool {
+        let places = self.forgotten_at.get(&group.id()).into_iter().flatten();
+        self.named_groups().all(|named| named != group.id())
+            && group.view().is_quorum(places.filter_map(|place| group.replica_of(*place as u32 + 1)).collect())
     }
 
     /// The manuals of earlier releases allowed it, and those kept no notes.
     fn delete_former_group(&mut self, drawer: &mut Drawer) -> Done {
-        let spans = |peer: &Peer| peer.newest.chain().map(|block| block.era.group.id()).collect::<Vec<_>>();
-        let mut groups: Vec<_> = self.peers.values().flat_map(spans).collect();
+        let mut groups: Vec<_> = self.named_groups().collect();
         groups.retain(|group| self.peers.values().all(|peer| peer.newest.era.group.id() != *group));
         let Some(group) = self.random.choice(groups) else { return Ok(()) };
         self.count("former groups deleted");

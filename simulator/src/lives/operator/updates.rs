@@ -7,8 +7,8 @@ use std::sync::Arc;
 use anyhow::Context as _;
 use blockcutter::Command;
 use bytes::Bytes;
-use channel_life::Signers;
 use channel_life::guard::{self, Known};
+use channel_life::{Signers, incarnation};
 use fabric_channel::authoring::UpdateDraft;
 use fabric_channel::authoring::edit::{self, BatchEdit, ConsenterEdit, ConsenterSelector, NewConsenter};
 use fabric_channel::config_tree::ConfigTree;
@@ -138,6 +138,11 @@ impl World {
             return Ok(Err(refusal.to_string()));
         }
         let moves = !consenter_set::is_same(&era.config, &next);
+        if moves && era.group.coming(&next).is_ok_and(|group| self.is_forgotten(&group)) {
+            self.count("moves marked without a refusal");
+            let to = incarnation::unused(&next, self.date()).unwrap_or(NonZeroU32::MAX);
+            return Ok(Err(format!("the manual advises `channel update incarnation --to {to}` first")));
+        }
         let processes = |world: &Self| (0..NODES).map(|it| Some(world.process(it)?.number)).collect::<Option<Vec<_>>>();
         let (before, is_new) =
             (processes(self), era.group.coming(&next).is_ok_and(|it| !self.histories.contains_key(&it.id())));
