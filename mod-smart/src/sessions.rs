@@ -133,10 +133,12 @@ impl Sessions {
     }
 
     /// The number under which this client should begin a session. The next eviction may end one that is just above the
-    /// floor. One above all others lasts until a client that comes later is evicted.
+    /// floor. One above all others lasts until a client that comes later is evicted. But a faulty client can take
+    /// the highest number in reach, and a client that followed it there could never begin another session.
     pub(crate) fn next_session(&self, client: Client) -> SessionId {
         let may_be_evicted = self.floor.0 > 0 && !self.clients.contains_key(&client);
-        let lasting = if may_be_evicted { self.highest.next().min(self.reach()) } else { SessionId(0) };
+        let ceiling = SessionId(self.reach().0 - SESSIONS_SPARE);
+        let lasting = if may_be_evicted { self.highest.next().min(ceiling) } else { SessionId(0) };
         lasting.max(self.lowest_session(client))
     }
 
@@ -258,6 +260,9 @@ fn ascending<T: Ord>(members: impl Iterator<Item = T>) -> Result<(), CodecError>
     if members.is_sorted_by(|before, after| before < after) { Ok(()) } else { Err(CodecError::Order) }
 }
 
+/// The numbers in reach above the one that an evicted client is told. At a session a second they last almost a year.
+const SESSIONS_SPARE: u64 = SESSION_STEP_MAX / 2;
+
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
@@ -359,6 +364,20 @@ mod tests {
         let renewed = RequestId { session: sessions.next_session(client(0).client), ..client(0) };
         assert!((9..17).all(|n| sessions.order(client(n), InstanceId(n.into()))));
         assert_eq!(sessions.state_of(renewed), RequestState::Fresh);
+    }
+
+    #[test]
+    fn further_sessions_can_follow_the_one_that_an_evicted_client_is_told() {
+        let mut sessions = Sessions::with_capacity(4, 2);
+        let client = |n: u16, session| RequestId { client: Client::Replica(ReplicaId(n)), ..id(session, 1) };
+        for (n, session) in [(0, 5), (1, 6), (2, sessions.reach().0)] {
+            assert!(sessions.order(client(n, session), InstanceId(n.into())));
+        }
+        let told = sessions.next_session(Client::Replica(ReplicaId(0))).0;
+        for session in [told, told + 1, told + 1_000_000] {
+            let next = client(0, session);
+            assert!(sessions.reaches(next) && sessions.order(next, InstanceId(3)), "{session}");
+        }
     }
 
     /// Orphans must be collected exactly when a session ends.
