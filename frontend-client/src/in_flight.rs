@@ -6,6 +6,9 @@
 //! is *owed* to it and sent later. Nothing is dropped silently. A single node's answer affects only what is sent to
 //! that node; ending a session takes `f + 1` nodes, and so does raising the next session's number.
 //!
+//! Nodes do not answer a request that they refuse, and it would in the end block all others. So the table
+//! gives up requests whose clients have timed out.
+//!
 //! The table has no clock or task. The relay passes the time, and so does the simulator.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -94,6 +97,7 @@ struct Outstanding<W> {
     request_at: usize,
     held: Voters,
     is_settled: bool,
+    first_sent_at: Instant,
     sent_at: Instant,
     waiters: Vec<W>,
 }
@@ -218,8 +222,16 @@ impl<W, K: Signer, L: Link> InFlight<W, K, L> {
         self.sealing -= 1;
         let request_at = frame.len() - sealed.bytes().len();
         let digest = sealed.digest();
-        let request =
-            Outstanding { digest, frame, request_at, held: Voters::NONE, is_settled: false, sent_at: now, waiters };
+        let request = Outstanding {
+            digest,
+            frame,
+            request_at,
+            held: Voters::NONE,
+            is_settled: false,
+            first_sent_at: now,
+            sent_at: now,
+            waiters,
+        };
         for ((node, state), replica) in self.nodes.iter().zip(&mut self.states).zip(self.view.replicas()) {
             if state.is_connected && !node.send(abridge(replica).unwrap_or_else(|| request.frame.clone())) {
                 state.owe(sequence, now);
@@ -314,18 +326,39 @@ impl<W, K: Signer, L: Link> InFlight<W, K, L> {
         self.count();
     }
 
-    /// Forgets the requests that are not held and whose waiters have all gone. Returns whether there were any: a new
-    /// session must begin then, because the nodes wait for their numbers.
+    /// When to call [`Self::give_up`] next. `deadline` tells when the client of a waiter times out.
+    ///
+    /// A new session sends all other requests again, which a slow link cannot afford. So it waits until nobody waits
+    /// for any request, unless the nodes hold a later one than the oldest, which shows that the link is not the cause.
+    /// A full table is given up as a whole, because what is sent again would fill it for another while.
+    #[doc(hidden)]
+    pub fn gives_up_at(&self, deadline: impl Fn(&W) -> Instant, now: Instant) -> Option<Instant> {
+        let oldest = self.unheld.first().filter(|_| !self.is_in_last_session())?;
+        let is_overtaken = self.next.0 - self.sealing - oldest.0 > self.unheld.len() as u64;
+        let awaited = if is_overtaken && !self.is_full() { 1 } else { self.unheld.len() };
+        // From the newest, so that the search usually ends at its first step.
+        let requests = self.unheld.iter().take(awaited).rev().map(|sequence| &self.requests[sequence]);
+        let deadline = &deadline;
+        let mut ends =
+            requests.flat_map(|it| it.waiters.iter().rev().map(deadline).chain([it.first_sent_at + UNANSWERED_MIN]));
+        Some(ends.find(|end| *end > now).unwrap_or(now))
+    }
+
+    /// If that is due, forgets the requests that are not held and whose clients have all timed out, and
+    /// [begins a session](Self::begin_session), because the nodes wait for their numbers. Returns whether it was due.
     #[doc(hidden)]
     #[must_use]
-    pub fn give_up(&mut self, has_gone: impl Fn(&W) -> bool) -> bool {
-        let is_abandoned = |sequence: &Sequence| self.requests[sequence].waiters.iter().all(&has_gone);
-        let abandoned: Vec<Sequence> = self.unheld.iter().copied().filter(is_abandoned).collect();
-        for sequence in &abandoned {
-            self.unheld.remove(sequence);
-            self.requests.remove(sequence);
+    pub fn give_up(&mut self, deadline: impl Fn(&W) -> Instant, wanted: SessionId, now: Instant) -> bool {
+        if self.gives_up_at(&deadline, now).is_none_or(|due| due > now) {
+            return false;
         }
-        !abandoned.is_empty()
+        self.requests.retain(|_, request| request.waiters.iter().any(|waiter| deadline(waiter) > now));
+        self.begin_session(wanted, now);
+        true
+    }
+
+    fn is_full(&self) -> bool {
+        self.unheld.len() >= REQUESTS_UNHELD_MAX
     }
 
     /// True if no session number is left above the present one.
@@ -491,6 +524,9 @@ impl NodeState {
         }
     }
 }
+
+/// The time that nodes get for a request, even if its clients had less left. It also keeps new sessions so far apart.
+const UNANSWERED_MIN: Duration = Duration::from_secs(5);
 
 #[cfg(test)]
 mod tests;

@@ -106,6 +106,13 @@ impl World {
         }
     }
 
+    /// Gives up what is due after this time. Only the client of the body "awaited" has not timed out.
+    fn gives_up_after(&mut self, time: Duration) -> bool {
+        self.now += time;
+        let now = self.now;
+        self.table.give_up(|body| if *body == "awaited" { now + RESEND_AFTER } else { now }, SessionId(0), now)
+    }
+
     fn pass(&mut self, time: Duration) {
         self.now += time;
         self.table.on_wake(self.now);
@@ -330,4 +337,38 @@ fn the_full_requests_in_flight_follow_the_round_trip_and_not_a_queue() {
         std::iter::from_fn(|| world.table.has_room_for_full().then(|| world.table.number(world.now))).count()
     };
     assert_eq!([&[][..], &[1], &[150], &[2000], &[1, 6000, 6000, 6000]].map(room_after), [16, 16, 60, 64, 16]);
+}
+
+#[test]
+fn a_request_that_the_nodes_pass_over_is_given_up_and_a_slow_one_is_not() {
+    let mut world = world(1);
+    for body in ["refused", "taken", "awaited"] {
+        world.submit(body);
+    }
+    assert!(!world.gives_up_after(UNANSWERED_MIN * 10), "the link may be slow");
+    world.answer(0, 2, Answer::Held);
+    world.sent(0);
+    assert!(world.gives_up_after(Duration::ZERO));
+    let [again] = &world.sent(0)[..] else { panic!("one is awaited") };
+    let Request { id, body } = again.value();
+    assert_eq!((id.session.0, id.sequence.0, &body[..]), (101, 1, &b"awaited"[..]));
+}
+
+#[test]
+fn requests_that_nobody_waits_for_are_given_up_once_the_nodes_have_had_time() {
+    let mut world = world(1);
+    while world.table.has_room() {
+        world.submit("refused");
+    }
+    assert!(!world.gives_up_after(UNANSWERED_MIN / 2));
+    assert!(world.gives_up_after(UNANSWERED_MIN / 2));
+    assert!(world.table.has_room() && world.table.requests.is_empty());
+}
+
+#[test]
+fn nothing_is_given_up_in_the_last_session() {
+    let mut world = world(1);
+    world.table.session = SessionId(u64::MAX);
+    world.submit("refused");
+    assert!(!world.gives_up_after(UNANSWERED_MIN));
 }

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use arc_swap::ArcSwap;
 use fabric_proto::ChannelId;
-use tokio::sync::Notify;
 
 use crate::admission::order::Order;
 
@@ -13,7 +12,6 @@ use crate::admission::order::Order;
 pub(crate) struct Chains {
     /// What requests add to the config sequences of each name, where that is not 0.
     bases: ArcSwap<BTreeMap<ChannelId, u64>>,
-    doubt: Notify,
 }
 
 impl Chains {
@@ -34,17 +32,7 @@ impl Chains {
                     .chain([(channel.clone(), base)])
                     .collect::<BTreeMap<_, _>>()
             });
-            self.doubt();
         }
-    }
-
-    /// A chain may have left the group, so the nodes may never acknowledge what was sent for it.
-    pub(crate) fn doubt(&self) {
-        self.doubt.notify_one();
-    }
-
-    pub(crate) async fn is_doubted(&self) {
-        self.doubt.notified().await;
     }
 
     fn base(&self, channel: &ChannelId) -> u64 {

@@ -314,8 +314,6 @@ impl FrontendHandle {
             collector.stop.cancel();
         }
         self.0.subscriptions.remove(id);
-        // A request for it that stays unanswered would in the end stop those for the other channels.
-        self.0.relay.queue().chains().doubt();
     }
 
     /// Signals that a node is up, which a node in this process may know first. A link that waits to redial it dials at

@@ -5,9 +5,8 @@
 //! durably ([`frontend_client::in_flight`]).
 //!
 //! Unacknowledged envelopes are bounded in bytes. Past the bound, or with too few nodes reachable, a client is refused
-//! at once. A client that gives up does not withdraw its envelope: once sent, it stays for a while. Then the
-//! request is dropped, because one that the nodes never take would block those of all channels. That happens at once when
-//! a chain may have left the group.
+//! at once. A client that gives up does not withdraw its envelope: once sent, it stays until the table
+//! [gives it up](InFlight::give_up).
 //!
 //! One task owns the table; clients reach it through a queue that the byte bound keeps short, nodes through one that
 //! makes their links wait.
@@ -15,15 +14,14 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use blockcutter::RequestBatchBuilder;
 use fabric_proto::ChannelId;
 use frontend_client::dispatch::{Envelope, EnvelopeDigest};
 use frontend_client::in_flight::{Answered, InFlight, RequestCounters, RequestSender};
 use frontend_client::limits::{
-    ANSWERS_WAITING_MAX, BATCH_BYTES_MAX, BATCH_ENVELOPES_MAX, ENVELOPE_OVERHEAD_BYTES, SESSIONS_APART,
-    SUBMIT_TIMEOUT_MAX, SUBMITTED_BYTES_MAX,
+    ANSWERS_WAITING_MAX, BATCH_BYTES_MAX, BATCH_ENVELOPES_MAX, ENVELOPE_OVERHEAD_BYTES, SUBMITTED_BYTES_MAX,
 };
 use frontend_client::message::RequestAnswer;
 use frontend_client::session_pace::SessionPace;
@@ -98,15 +96,10 @@ pub(crate) struct RelayTask {
     sessions: SessionPace,
     /// Has the last session that there can be ended?
     is_shut_out: bool,
-    chains: Arc<Chains>,
     sealer: Sealer,
     /// The requests that have a number and are not sent yet.
     sealing: FuturesOrdered<JoinHandle<Ready<Vec<Waiter>>>>,
     hand_off: HandOff,
-    /// When to look for abandoned requests next, and until when.
-    sweep: Option<(Instant, Instant)>,
-    /// When to look for requests that were abandoned long ago, whatever the reason.
-    expiry: Option<Instant>,
     counters: Arc<RelayCounters>,
 }
 
@@ -133,7 +126,7 @@ pub(crate) fn relay(
     origin: RequestSender<FrontendKey>,
     nodes: Vec<Arc<NodeHandle>>,
 ) -> (Relay, mpsc::Sender<LinkEvent>, RelayTask) {
-    let (counters, chains) = (Arc::<RelayCounters>::default(), Arc::<Chains>::default());
+    let counters = Arc::<RelayCounters>::default();
     let (digests, hand_off) = (RequestDigests::default(), HandOff::default());
     let (waiting_sender, waiting) = mpsc::unbounded_channel();
     let (link_sender, links) = mpsc::channel(ANSWERS_WAITING_MAX);
@@ -143,7 +136,7 @@ pub(crate) fn relay(
         queue: Queue {
             waiting: waiting_sender,
             counters: counters.clone(),
-            chains: chains.clone(),
+            chains: Arc::default(),
             digests: digests.clone(),
             hand_off: hand_off.clone(),
         },
@@ -160,12 +153,9 @@ pub(crate) fn relay(
         table,
         sessions: SessionPace::default(),
         is_shut_out: false,
-        chains,
         sealer,
         sealing: FuturesOrdered::new(),
         hand_off,
-        sweep: None,
-        expiry: None,
         counters,
     };
     (relay, link_sender, task)
@@ -203,6 +193,10 @@ impl Waiting {
 }
 
 impl Waiter {
+    const fn deadline(&self) -> Instant {
+        self.deadline
+    }
+
     fn acknowledge(self, counters: &RelayCounters) -> bool {
         let Some(done) = self.done else { return false };
         counters.held.fetch_add(1, Ordering::Relaxed);
@@ -327,8 +321,9 @@ impl RelayTask {
         let mut arrived = Vec::new();
         let mut events = Vec::new();
         loop {
-            self.plan_expiry(Instant::now());
-            let deadline = [self.table.deadline(), self.batches_until, self.renumbering()].into_iter().flatten().min();
+            let now = Instant::now();
+            let timers = [self.table.deadline(), self.batches_until, self.renumbering(now)];
+            let deadline = timers.into_iter().flatten().min();
             tokio::select! {
                 () = stop.cancelled() => return,
                 count = self.waiting.recv_many(&mut arrived, TAKEN_AT_ONCE) => {
@@ -349,16 +344,14 @@ impl RelayTask {
                     Err(_) => return,
                 },
                 () = sleep_until(deadline), if deadline.is_some() => self.table.on_wake(Instant::now()),
-                () = self.chains.is_doubted() => self.sweep = Some((Instant::now(), Instant::now() + SWEEP_FOR)),
             }
             let now = Instant::now();
-            if self.renumbering().is_some_and(|due| due <= now) {
+            if self.renumbering(now).is_some_and(|due| due <= now) {
                 while let Some(sealed) = self.sealing.next().await {
                     let Ok(ready) = sealed else { return };
                     self.send(ready);
                 }
-                self.sweep_if_due(now);
-                self.expire_if_due(now);
+                self.give_up_if_due(now);
                 self.begin_session_if_due(now);
             }
             self.send_batches();
@@ -366,8 +359,8 @@ impl RelayTask {
     }
 
     /// When a session may begin next, which numbers anew what was sent.
-    fn renumbering(&self) -> Option<Instant> {
-        [self.sessions.due(), self.sweep.map(|(due, _)| due), self.expiry].into_iter().flatten().min()
+    fn renumbering(&self, now: Instant) -> Option<Instant> {
+        self.sessions.due().into_iter().chain(self.table.gives_up_at(Waiter::deadline, now)).min()
     }
 
     fn on_link_event(&mut self, event: LinkEvent) {
@@ -402,32 +395,10 @@ impl RelayTask {
         }
     }
 
-    fn sweep_if_due(&mut self, now: Instant) {
-        let Some((_, until)) = self.sweep.filter(|(due, _)| *due <= now) else { return };
-        self.sweep = (now < until).then_some((now + SESSIONS_APART, until));
-        self.give_up(Duration::ZERO, now);
-    }
-
-    fn plan_expiry(&mut self, now: Instant) {
-        if self.expiry.is_none() && self.table.unheld().len() > 0 {
-            self.expiry = Some(now + ABANDONED_KEPT);
-        }
-    }
-
-    fn expire_if_due(&mut self, now: Instant) {
-        if self.expiry.take_if(|due| *due <= now).is_some() && self.give_up(ABANDONED_KEPT, now) {
+    fn give_up_if_due(&mut self, now: Instant) {
+        if self.table.give_up(Waiter::deadline, session_of_now(), now) {
             tracing::warn!("too few nodes have taken some requests, whose clients have timed out: they are dropped");
         }
-    }
-
-    /// Drops the requests whose clients have been gone for so long. Returns whether there were any.
-    fn give_up(&mut self, gone_for: Duration, now: Instant) -> bool {
-        let has_gone = |waiter: &Waiter| waiter.deadline + gone_for <= now;
-        let has_dropped = !self.table.is_in_last_session() && self.table.give_up(has_gone);
-        if has_dropped {
-            self.table.begin_session(session_of_now(), now);
-        }
-        has_dropped
     }
 
     fn on_held(&self, waiters: Vec<Waiter>) {
@@ -504,13 +475,6 @@ async fn sleep_until(deadline: Option<Instant>) {
 /// Envelopes, or answers, taken from their queue in one turn.
 const TAKEN_AT_ONCE: usize = 4 * BATCH_ENVELOPES_MAX;
 
-/// By then every client that waited when a chain came into doubt has been answered.
-const SWEEP_FOR: Duration = SUBMIT_TIMEOUT_MAX.saturating_add(SESSIONS_APART);
-
-/// How long a request outlasts its clients, and the time between two looks for such. A new session sends all others again,
-/// so on a slow link it must be rare.
-const ABANDONED_KEPT: Duration = Duration::from_secs(15);
-
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
@@ -556,24 +520,6 @@ mod tests {
         assert!(task.sessions.due().is_some(), "the task wakes for it");
         assert!(refuse(&mut task, now + SESSIONS_APART) > second);
         assert!(!task.is_shut_out);
-    }
-
-    #[test]
-    fn a_request_that_no_node_takes_is_dropped_long_after_its_client_and_the_others_go_on() {
-        let (mut task, now) = (task(1), Instant::now());
-        let quota = Arc::new(Semaphore::new(2));
-        for (body, waits) in [("refused", 7), ("recent", 25)] {
-            let (deadline, _permit) = (now + Duration::from_secs(waits), quota.clone().try_acquire_owned().unwrap());
-            task.table.submit(body.into(), vec![Waiter { done: None, deadline, _permit }], now);
-        }
-        let mut left_after = |seconds| {
-            task.plan_expiry(now + Duration::from_secs(seconds - 15));
-            task.expire_if_due(now + Duration::from_secs(seconds));
-            task.table.unheld().map(|request| request.value().body.clone()).collect::<Vec<_>>()
-        };
-        assert_eq!(left_after(15), ["refused", "recent"]);
-        assert_eq!(left_after(30), ["recent"]);
-        assert_eq!((asked(&task).sequence.0, quota.available_permits()), (1, 1));
     }
 
     #[test]

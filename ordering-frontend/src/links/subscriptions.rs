@@ -207,7 +207,6 @@ impl Subscriptions {
             let is_unserved = is_unserved(view, serves);
             if channel.set_outage(Outage::Unserved, is_unserved) && is_unserved {
                 tracing::warn!("channel {id}: too few of its nodes serve it; envelopes are refused");
-                chains.doubt();
             }
         }
         if self.is_said_to_be_open(state, inbox) {

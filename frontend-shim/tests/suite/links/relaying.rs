@@ -208,8 +208,13 @@ async fn requests_for_a_channel_that_the_nodes_no_longer_have_do_not_block_later
         if request.value().id.session > first.value().id.session {
             break request;
         }
+        if request.value().id != first.value().id {
+            for node in &mut nodes[..2] {
+                node.answer(&request, Answer::Held).await;
+            }
+        }
     };
-    assert_eq!(envelopes(&later), ["later"]);
+    assert!(envelopes(&later).iter().all(|envelope| *envelope == "later"));
 }
 
 /// A frontend whose four sessions are established.
