@@ -11,6 +11,8 @@
 //!
 //! The table has no clock or task. The relay passes the time, and so does the simulator.
 
+mod jam;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -23,6 +25,7 @@ use mod_smart::{
     Voters,
 };
 
+use self::jam::Jam;
 use crate::batching_delay::BatchingDelay;
 use crate::limits::{
     BATCH_BYTES_MAX, REQUESTS_UNHELD_MAX, RESEND_AFTER, RETRY_AFTER_MAX, RETRY_AFTER_MIN, RETRY_BYTES_MAX,
@@ -55,6 +58,7 @@ pub struct InFlight<W, K, L> {
     /// The lowest session that each node has last reported as open.
     lowest_open: Vec<SessionId>,
     resend_due: Option<Instant>,
+    jam: Jam,
     delay: BatchingDelay,
     counters: Arc<RequestCounters>,
 }
@@ -136,6 +140,7 @@ impl<W, K: Signer, L: Link> InFlight<W, K, L> {
             stale: Voters::NONE,
             lowest_open,
             resend_due: None,
+            jam: Jam::default(),
             delay: BatchingDelay::default(),
             counters,
         }
@@ -250,6 +255,7 @@ impl<W, K: Signer, L: Link> InFlight<W, K, L> {
         self.forget_acknowledgements_of(replica);
         let Some(state) = self.states.get_mut(replica.index()) else { return };
         *state = NodeState { is_connected: true, owed: self.requests.keys().copied().collect(), ..NodeState::new() };
+        self.jam.on_returned(&self.view, replica);
         self.send_owed(replica, now);
     }
 
@@ -279,6 +285,9 @@ impl<W, K: Signer, L: Link> InFlight<W, K, L> {
             return Answered::Nothing;
         }
         if answer.session != self.session {
+            if answer.answer == Answer::Held {
+                self.jam.on_returned(&self.view, replica);
+            }
             return Answered::Nothing;
         }
         let Some(request) = self.requests.get(&answer.sequence) else {
@@ -295,6 +304,7 @@ impl<W, K: Signer, L: Link> InFlight<W, K, L> {
             Answer::Held => self.on_held(replica, answer.sequence, now),
             Answer::Overloaded | Answer::Window => {
                 self.nodes[replica.index()].observe(Observation::Overloaded);
+                self.jam.on_returned(&self.view, replica);
                 if !request.held.contains(replica) {
                     self.states[replica.index()].owe(answer.sequence, now);
                 }
@@ -352,9 +362,18 @@ impl<W, K: Signer, L: Link> InFlight<W, K, L> {
         if self.gives_up_at(&deadline, now).is_none_or(|due| due > now) {
             return false;
         }
+        if self.is_full() {
+            self.jam.on_given_up(now);
+        }
         self.requests.retain(|_, request| request.waiters.iter().any(|waiter| deadline(waiter) > now));
         self.begin_session(wanted, now);
         true
+    }
+
+    /// Until when the frontend counts as blocked, if it does now: requests that no node takes keep filling the table.
+    #[doc(hidden)]
+    pub fn blocked_until(&self, now: Instant) -> Option<Instant> {
+        self.jam.blocks_until().filter(|until| *until > now)
     }
 
     fn is_full(&self) -> bool {

@@ -161,6 +161,8 @@ pub struct Relay {
     pub has_moved: bool,
     /// Do too few members say that they serve the channel ([`is_unserved`](crate::report::is_unserved))?
     pub is_unserved: bool,
+    /// Do requests that no member takes, of any channel of the group, keep the others from going out?
+    pub is_blocked: bool,
     /// Have storing or collecting its blocks ended?
     pub has_storage_failed: bool,
     /// Why no envelopes are taken for lack of space.

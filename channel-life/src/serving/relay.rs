@@ -78,7 +78,10 @@ impl Pace {
         };
         let is_hindered = obstacle.as_ref().is_some_and(|it| it.reason != Reason::Storage);
         self.hindered_since = is_hindered.then(|| self.hindered_since.unwrap_or(now));
-        obstacle.or_else(|| relay.space_fault.as_ref().map(|fault| Obstacle::new(Reason::NoSpace, fault)))
+        let blocked = || relay.is_blocked.then(|| Obstacle::new(Reason::Unserved, BLOCKED));
+        obstacle
+            .or_else(blocked)
+            .or_else(|| relay.space_fault.as_ref().map(|fault| Obstacle::new(Reason::NoSpace, fault)))
     }
 
     fn of_group(&self, now: Duration, (height, is_settled): (u64, bool), relay: &Relay) -> Option<Obstacle> {
@@ -140,6 +143,8 @@ impl Claim {
         }
     }
 }
+
+const BLOCKED: &str = "its nodes do not take the requests of this frontend, for this channel or another of its group";
 
 const PULLED_AFTER: Duration = Duration::from_secs(1);
 

@@ -372,3 +372,38 @@ fn nothing_is_given_up_in_the_last_session() {
     world.submit("refused");
     assert!(!world.gives_up_after(UNANSWERED_MIN));
 }
+
+/// Fills the table with requests that no node answers, until it gives them up. Returns whether it is blocked then.
+fn is_blocked_after_jam(world: &mut World) -> bool {
+    world.table.session_window = 4096;
+    while world.table.has_room() {
+        world.submit("refused");
+    }
+    assert!(world.gives_up_after(UNANSWERED_MIN));
+    world.table.blocked_until(world.now).is_some()
+}
+
+#[test]
+fn a_table_that_jams_again_is_blocked_for_a_while() {
+    let mut world = world(4);
+    assert!(!is_blocked_after_jam(&mut world), "a chain may have left");
+    assert!(is_blocked_after_jam(&mut world));
+    world.pass(jam::BLOCKED_FOR);
+    assert_eq!(world.table.blocked_until(world.now), None);
+    assert!(is_blocked_after_jam(&mut world), "the next try fails too");
+    world.pass(jam::BLOCKED_FOR * 10);
+    assert!(!is_blocked_after_jam(&mut world));
+}
+
+#[test]
+fn nodes_that_were_only_slow_or_away_end_a_blockage_at_once() {
+    let mut world = world(4);
+    assert!(!is_blocked_after_jam(&mut world));
+    assert!(is_blocked_after_jam(&mut world));
+    world.table.on_connected(ReplicaId(0), world.now);
+    assert!(world.table.blocked_until(world.now).is_some(), "one may lie");
+    let (session, digest) = (SessionId(100), Digest([0; 32]));
+    let late = RequestAnswer { session, sequence: Sequence(1), digest, answer: Answer::Held };
+    world.table.on_answer(ReplicaId(1), &late, world.now);
+    assert_eq!(world.table.blocked_until(world.now), None);
+}

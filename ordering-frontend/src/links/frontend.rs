@@ -358,6 +358,13 @@ impl FrontendHandle {
         nodes.map(|(consenter, node)| (consenter.id, self.0.subscriptions.claim(node, id))).collect()
     }
 
+    /// Do requests that no node takes keep those of all its channels from going out?
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_blocked(&self) -> bool {
+        self.0.relay.is_blocked()
+    }
+
     /// Notes the TLS client key that a member has reported to the node in this process.
     #[doc(hidden)]
     pub fn note_client_key(&self, member: ReplicaId, key: &bytes::Bytes) {

@@ -13,7 +13,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Instant;
 
 use blockcutter::RequestBatchBuilder;
@@ -48,6 +48,7 @@ pub(crate) struct Relay {
     nodes: Vec<Arc<NodeHandle>>,
     queue: Queue,
     quota: Arc<Semaphore>,
+    is_blocked: Arc<AtomicBool>,
 }
 
 /// The path to the relay's task, for envelopes that have their quota.
@@ -96,6 +97,7 @@ pub(crate) struct RelayTask {
     sessions: SessionPace,
     /// Has the last session that there can be ended?
     is_shut_out: bool,
+    is_blocked: Arc<AtomicBool>,
     sealer: Sealer,
     /// The requests that have a number and are not sent yet.
     sealing: FuturesOrdered<JoinHandle<Ready<Vec<Waiter>>>>,
@@ -141,6 +143,7 @@ pub(crate) fn relay(
             hand_off: hand_off.clone(),
         },
         quota: Arc::new(Semaphore::new(SUBMITTED_BYTES_MAX)),
+        is_blocked: Arc::default(),
     };
     let sealer = Sealer { group: origin.view.group(), key: Arc::clone(&origin.key), digests };
     let table = InFlight::new(origin, nodes, counters.requests.clone());
@@ -153,6 +156,7 @@ pub(crate) fn relay(
         table,
         sessions: SessionPace::default(),
         is_shut_out: false,
+        is_blocked: Arc::clone(&relay.is_blocked),
         sealer,
         sealing: FuturesOrdered::new(),
         hand_off,
@@ -271,6 +275,11 @@ impl Relay {
         self.view.is_any_correct(connected.map(|node| node.replica).collect())
     }
 
+    /// See [`InFlight::blocked_until`].
+    pub(crate) fn is_blocked(&self) -> bool {
+        self.is_blocked.load(Ordering::Relaxed)
+    }
+
     /// Gives an envelope its quota and passes it to `route`, which must get it to the queue or acknowledge it.
     pub(crate) fn submit_by(
         &self,
@@ -322,7 +331,9 @@ impl RelayTask {
         let mut events = Vec::new();
         loop {
             let now = Instant::now();
-            let timers = [self.table.deadline(), self.batches_until, self.renumbering(now)];
+            let blocked_until = self.table.blocked_until(now);
+            self.is_blocked.store(blocked_until.is_some(), Ordering::Relaxed);
+            let timers = [self.table.deadline(), self.batches_until, self.renumbering(now), blocked_until];
             let deadline = timers.into_iter().flatten().min();
             tokio::select! {
                 () = stop.cancelled() => return,

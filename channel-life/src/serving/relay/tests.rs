@@ -11,11 +11,12 @@ struct Frontend {
     judge: Judge,
     now: Duration,
     group: u8,
+    is_blocked: bool,
 }
 
 impl Frontend {
     fn new() -> Self {
-        Self { judge: Judge::joined(Duration::ZERO), now: Duration::ZERO, group: 1 }
+        Self { judge: Judge::joined(Duration::ZERO), now: Duration::ZERO, group: 1, is_blocked: false }
     }
 
     fn serving() -> Self {
@@ -31,6 +32,7 @@ impl Frontend {
             claims: (1..).zip(claims).collect(),
             has_moved: false,
             is_unserved: false,
+            is_blocked: self.is_blocked,
             has_storage_failed: false,
             space_fault: None,
             pull_fault: None,
@@ -142,4 +144,13 @@ fn moves_that_it_learns_of_late_do_not_postpone_the_deadline() {
     assert_eq!(frontend.after(2, 6, [Away; 4]), "moving, pulls");
     frontend.group = 3;
     assert_eq!(frontend.after(3, 7, [Away; 4]), "cut_off, pulls");
+}
+
+#[test]
+fn it_does_not_serve_while_its_requests_are_blocked() {
+    let mut frontend = Frontend::serving();
+    frontend.is_blocked = true;
+    assert_eq!(frontend.after(15, 5, [Has(5); 4]), "unserved");
+    frontend.is_blocked = false;
+    assert_eq!(frontend.after(1, 5, [Has(5); 4]), "serving");
 }

@@ -57,6 +57,7 @@ impl World {
         Some(Relay {
             view: view.clone(),
             is_unserved: is_unserved(view, serves),
+            is_blocked: false,
             claims: claims.into_iter().map(|(member, claim)| (member as u32 + 1, claim)).collect(),
             has_moved: self.ledger(place, id).certified()?.era.group.id() != era.group.id(),
             has_storage_failed: false,
