@@ -19,6 +19,7 @@ use service_protocol::message::ToClient;
 use tokio::time::Instant;
 
 use super::execution::{Execution, Job};
+use super::filling::Saved;
 use super::peers::Peers;
 use crate::error::Error;
 use crate::key::{SecretKey, random};
@@ -45,23 +46,24 @@ pub(super) struct Hosted {
     /// The state that was just restored, or that for the checkpoint that is due. There is none after a change of
     /// the membership, or while the service waits for a later state.
     pub(super) snapshot: Option<Snapshot>,
+    pub(super) saved: Saved,
     pub(super) reading_due: Instant,
 }
 
 impl Hosted {
-    /// Goes on from a checkpoint, whose pieces become the pages of the service.
-    pub(super) fn load(&mut self, pieces: Vec<Bytes>) -> Result<(), Fault> {
+    /// Goes on from a checkpoint, whose pieces become the pages of the service. See [`Job::Restore`].
+    pub(super) fn load(&mut self, pieces: Vec<Bytes>, saving: Option<Saved>) -> Result<(), Fault> {
         let image = Image::decode(pieces).map_err(|cause| Error::node(format_args!("checkpoint: {cause}")))?;
-        self.go_on_from(image);
+        self.go_on_from(image, saving);
         // The state may include the reading that this member waits for, and others need its clock to begin serving.
         self.reading_due = self.reading_due.min(Instant::now() + READING_INTERVAL);
         Ok(())
     }
 
     /// Replaces the state of the service.
-    pub(super) fn go_on_from(&mut self, image: Image) {
+    pub(super) fn go_on_from(&mut self, image: Image, saving: Option<Saved>) {
         self.snapshot = Some(image.encode());
-        self.execution.send(Job::Restore(image));
+        self.execution.send(Job::Restore(image, saving));
     }
 }
 
@@ -78,7 +80,8 @@ impl Application for Hosted {
         self.execution.deliver(number, decision).await?;
         // The host asks for the snapshot in a method that cannot wait for the thread.
         if instance.0.is_multiple_of(self.membership.limits().checkpoint_interval) {
-            let image = self.execution.ask(|answer| Job::Checkpoint { membership: number, answer }).await?;
+            let saved = self.saved.clone();
+            let image = self.execution.ask(|answer| Job::Checkpoint { membership: number, saved, answer }).await?;
             self.snapshot = image.as_ref().map(Image::encode);
         }
         Ok(())
@@ -101,11 +104,11 @@ impl Application for Hosted {
     }
 
     fn restore(&mut self, snapshot: Bytes) -> Result<(), Fault> {
-        self.load(vec![snapshot])
+        self.load(vec![snapshot], Some(self.saved.clone()))
     }
 
     fn restore_pieces(&mut self, pieces: &[Bytes]) -> Option<Result<(), Fault>> {
-        Some(self.load(pieces.to_vec()))
+        Some(self.load(pieces.to_vec(), Some(self.saved.clone())))
     }
 
     fn deadline(&self) -> Option<Instant> {

@@ -16,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::exchange::Export;
 use super::exports::{Exports, Opened};
-use super::filling::{Fill, Filler};
+use super::filling::{Fill, Filler, Saved};
 use super::peers::Peers;
 use crate::error::Error;
 
@@ -28,7 +28,8 @@ pub(super) enum Job {
         _permit: OwnedSemaphorePermit,
     },
     Reads(Vec<(Read, ClientRoom)>),
-    Restore(Image),
+    /// With the checkpoints among which it is being saved, unless it is durable already.
+    Restore(Image, Option<Saved>),
     Recovered {
         membership: u64,
     },
@@ -37,6 +38,7 @@ pub(super) enum Job {
     /// Asks for the state after the last decision of this membership.
     Checkpoint {
         membership: u64,
+        saved: Saved,
         answer: oneshot::Sender<Option<Image>>,
     },
     /// Is answered when the jobs before it are done.
@@ -267,24 +269,29 @@ fn perform<S: Service>(server: &mut Server<S>, job: Job, around: &mut Surroundin
                 }
             }
         }
-        Job::Restore(image) => restore(server, image, around)?,
+        Job::Restore(image, saving) => restore(server, image, saving.as_ref(), around)?,
         Job::Export(export, answer) => around.exports.ask(export, answer),
         Job::Recovered { membership } => server.on_recovered(membership),
         Job::Image(answer) => drop(answer.send(server.image())),
-        Job::Checkpoint { membership, answer } => checkpoint(server, membership, answer, around)?,
+        Job::Checkpoint { membership, saved, answer } => checkpoint(server, membership, &saved, answer, around)?,
         Job::Flush(answer) => _ = answer.send(()),
     }
     Ok(false)
 }
 
 /// Goes on from an image, once the storage is filled for it, or else waits for a later one.
-fn restore<S: Service>(server: &mut Server<S>, image: Image, around: &mut Surroundings) -> Result<(), BadState> {
+fn restore<S: Service>(
+    server: &mut Server<S>,
+    image: Image,
+    saving: Option<&Saved>,
+    around: &mut Surroundings,
+) -> Result<(), BadState> {
     if !server.needs(&image) {
         return Ok(());
     }
     if let Some(storage) = server.storage() {
         around.progress.is_filling.store(true, Ordering::Relaxed);
-        if around.filler.fill(storage, &image)? == Fill::Outdated {
+        if around.filler.fill(storage, &image, saving)? == Fill::Outdated {
             server.forgo(image, &mut around.peers);
             return Ok(());
         }
@@ -298,6 +305,7 @@ fn restore<S: Service>(server: &mut Server<S>, image: Image, around: &mut Surrou
 fn checkpoint<S: Service>(
     server: &mut Server<S>,
     membership: u64,
+    saved: &Saved,
     answer: oneshot::Sender<Option<Image>>,
     around: &mut Surroundings,
 ) -> Result<(), BadState> {
@@ -307,9 +315,9 @@ fn checkpoint<S: Service>(
     }
     let fetch = |instance| around.filler.fetch_checkpoint(server.membership(), instance);
     let image = server.lacks_state_after(membership).and_then(fetch);
-    // As after a state transfer, the replica saves it while the storage is filled.
+    // The replica saves it, for which the fill waits.
     drop(answer.send(image.clone()));
-    image.map_or(Ok(()), |image| restore(server, image, around))
+    image.map_or(Ok(()), |image| restore(server, image, Some(saved), around))
 }
 
 /// The present state, which other members may then ask for.

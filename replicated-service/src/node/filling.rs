@@ -6,10 +6,12 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, Read};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use bytes::{Buf as _, Bytes};
 use mod_smart::InstanceId;
+use replica_host::checkpoint::CheckpointStore;
 use service_protocol::executor::Image;
 use service_protocol::identity::PublicKey;
 use service_protocol::membership::{Member, Membership};
@@ -37,8 +39,33 @@ pub(super) struct Filler {
 #[derive(PartialEq, Eq)]
 pub(super) enum Fill {
     Done,
-    /// The others do not serve this state, and have a later one.
+    /// A later state must take the place of this one: the others no longer serve it, or the replica has not saved it.
     Outdated,
+}
+
+/// The checkpoints on the disk of a replica, once that has started. Weak, because the store locks its folder.
+#[derive(Clone, Default)]
+pub(super) struct Saved(Arc<OnceLock<Weak<CheckpointStore>>>);
+
+impl Saved {
+    pub(super) fn on_started(&self, checkpoints: &Arc<CheckpointStore>) {
+        self.0.get_or_init(|| Arc::downgrade(checkpoints));
+    }
+
+    /// Blocks until no start would go back before this instance. False if that has not come about.
+    fn wait_for(&self, instance: InstanceId, time_limit: Duration, stop: &CancellationToken) -> bool {
+        let deadline = Instant::now() + time_limit;
+        loop {
+            match self.0.get().map(Weak::upgrade) {
+                Some(Some(store)) if store.instances().last() >= Some(&instance) => return true,
+                // The replica has ended.
+                Some(None) => return false,
+                _ if stop.is_cancelled() || Instant::now() >= deadline => return false,
+                _ => {}
+            }
+            std::thread::sleep(SAVE_LOOK_PAUSE);
+        }
+    }
 }
 
 /// What a download is for.
@@ -63,8 +90,22 @@ enum Part {
 
 impl Filler {
     /// Blocks until the storage has the version that the image needs, or the image has turned out to be too old.
-    pub(super) fn fill(&self, storage: &mut dyn Storage, image: &Image) -> Result<Fill, BadState> {
+    ///
+    /// `saving` is where the image will appear, unless it is durable already. The storage is not touched before that:
+    /// a start from an earlier state would execute operations whose results a copy lacks.
+    pub(super) fn fill(
+        &self,
+        storage: &mut dyn Storage,
+        image: &Image,
+        saving: Option<&Saved>,
+    ) -> Result<Fill, BadState> {
         let (needed, position) = (storage.version_of(image.state()), position_of(image));
+        if storage.version() < needed
+            && saving.is_some_and(|it| !it.wait_for(image.delivered(), SAVE_TIMEOUT, &self.stop))
+        {
+            tracing::info!(needed, "the checkpoint is not saved: the storage will be filled for a later one");
+            return Ok(Fill::Outdated);
+        }
         let mut breaks = 0;
         while storage.version() < needed {
             let (from, (sender, parts)) = (storage.version(), mpsc::channel(1));
@@ -360,6 +401,10 @@ const CHUNK_TIMEOUT: Duration = Duration::from_secs(1800);
 /// How long the others may take to reach a checkpoint. The member's replica waits meanwhile.
 const CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// A replica may leave a checkpoint out, and does not tell the service.
+const SAVE_TIMEOUT: Duration = Duration::from_secs(300);
+const SAVE_LOOK_PAUSE: Duration = Duration::from_millis(10);
+
 /// A checkpoint is in memory.
 const CHECKPOINT_CHUNK_TIMEOUT: Duration = Duration::from_secs(15);
 
@@ -369,3 +414,35 @@ const BREAKS_MAX: u32 = 2;
 
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
 const WARNING_PAUSE: Duration = Duration::from_secs(20);
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use mod_smart::GroupId;
+    use replica_host::checkpoint::SharedCheckpoint;
+    use replica_host::disk::MemDisk;
+
+    use super::*;
+
+    #[test]
+    fn a_fill_waits_until_its_checkpoint_is_durable_or_the_replica_has_ended() {
+        let (saved, stop) = (Saved::default(), CancellationToken::new());
+        let may_begin = |time_limit| saved.wait_for(InstanceId(20), time_limit, &stop);
+        assert!(!may_begin(Duration::ZERO));
+        let store = Arc::new(CheckpointStore::open_shared(Arc::new(MemDisk::default()), GroupId([4; 32])).unwrap().0);
+        let save = |instance| {
+            let application = Bytes::from_static(b"state").into();
+            let checkpoint = SharedCheckpoint { instance: InstanceId(instance), sessions: Bytes::new(), application };
+            store.save_shared(&checkpoint).unwrap();
+        };
+        saved.on_started(&store);
+        save(10);
+        assert!(!may_begin(Duration::ZERO));
+        std::thread::scope(|scope| {
+            scope.spawn(|| save(20));
+            assert!(may_begin(SAVE_TIMEOUT));
+        });
+        drop(store);
+        assert!(!may_begin(SAVE_TIMEOUT));
+    }
+}

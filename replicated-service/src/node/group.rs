@@ -27,6 +27,7 @@ use tokio::time::Instant;
 use super::application::{Answers, Fault, Hosted, Rules};
 use super::divergence::{Divergence, Excused, unconfirmed};
 use super::execution::Execution;
+use super::filling::Saved;
 use super::peers::Peers;
 use super::store::{Beginning, JOURNAL};
 use crate::error::Error;
@@ -146,19 +147,21 @@ impl Replica {
             execution: Arc::clone(&host.execution),
             accepted: Arc::default(),
             snapshot: None,
+            saved: Saved::default(),
             reading_due: Instant::now(),
         };
         let make = |checkpoint: Option<Vec<Bytes>>| {
             let mut hosted = hosted.clone();
             match (checkpoint, &founding) {
-                (Some(pieces), _) => hosted.load(pieces)?,
-                (None, Some(founding)) => hosted.go_on_from(founding.image()?),
+                (Some(pieces), _) => hosted.load(pieces, None)?,
+                (None, Some(founding)) => hosted.go_on_from(founding.image()?, None),
                 (None, None) => {}
             }
             Ok::<_, Fault>(hosted)
         };
         let handle = ReplicaBuilder::new(setup).start_from_pieces(make).await.map_err(Error::node)?;
         let (checkpoints, misbehaviour) = (handle.checkpoints, handle.misbehaviour);
+        hosted.saved.on_started(&checkpoints);
         let group = Arc::new(Group {
             membership: membership.clone(),
             keyring,

@@ -199,7 +199,7 @@ impl Parts {
             }
             Step::Restore(founding) => {
                 let beginning = self.beginning(founding)?;
-                shared.host.execution.send(Job::Restore(store.blocking(move |_| beginning.image()).await?));
+                shared.host.execution.send(Job::Restore(store.blocking(move |_| beginning.image()).await?, None));
             }
             Step::Stop(membership) => {
                 if let Some(replica) = self.replicas.remove(&membership) {
