@@ -131,8 +131,9 @@ impl Node {
     /// Recovers from the data folder, and begins to serve. Must be called inside a tokio runtime.
     ///
     /// `service` must be in its initial state, which is the same at every member and every start. A node that lags or
-    /// has lost its disk catches up in the background. Only one that has stored a state, but has lost the
-    /// [`Storage`](crate::Storage) of its service, may wait here until the others have filled that.
+    /// has lost its disk catches up in the background. Only one whose [`Storage`](crate::Storage) is behind its stored
+    /// state, because that was lost or a fill was cut short, waits here until the others have filled it. It listens
+    /// meanwhile, but may not vote.
     ///
     /// # Errors
     /// The address or the folder is in use, the folder belongs to another service, the service refuses its state, or

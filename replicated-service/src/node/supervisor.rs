@@ -73,12 +73,19 @@ impl Running {
             let founding = parts.load_founding(&lineage).await?;
             let has_previous_group =
                 lineage.previous().is_some_and(|it| presence::may_exist(&parts.store.group_dir(it.number())));
-            let (supervisor, steps) = Supervisor::recover(me, Found { lineage, folder, founding, has_previous_group })
-                .map_err(|stranded| Error::node(format_args!("{}: {stranded}", data_dir.display())))?;
+            let (supervisor, mut steps) =
+                Supervisor::recover(me, Found { lineage, folder, founding, has_previous_group })
+                    .map_err(|stranded| Error::node(format_args!("{}: {stranded}", data_dir.display())))?;
+            // It listens before a replica replays its journal, because that may wait for a long fill.
+            let first_start = steps.iter().position(|step| matches!(step, Step::Start(..)));
+            let later = steps.split_off(first_start.unwrap_or(steps.len()));
             parts.perform_all(steps).await?;
-            // Before the service has recovered, because a fill can take long.
             let listening = Listening::start(listener, &parts.shared)?;
-            match parts.shared.host.execution.ask(Job::Flush).await {
+            let replayed = async {
+                parts.perform_all(later).await?;
+                parts.shared.host.execution.ask(Job::Flush).await
+            };
+            match replayed.await {
                 Ok(()) => Ok((supervisor, listening)),
                 Err(error) => {
                     listening.stop().await;

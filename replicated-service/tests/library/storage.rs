@@ -289,6 +289,44 @@ async fn a_lost_disk_is_filled_for_a_later_checkpoint_when_a_byzantine_member_sp
     fill_lost_disk(Twist::FalseOffer).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_listens_while_the_replay_of_its_journal_waits_for_a_fill() {
+    const INTERVAL: u64 = 100;
+    let (mut world, mut disks) = (World::unstarted(4, |it| it.checkpoint_interval(INTERVAL)), Vec::new());
+    for id in 1..=4 {
+        disks.push(start_like(&mut world, id, Appender::on(&Disk::default())).await);
+    }
+    let client = world.client().await;
+    client.invoke([1].to_vec()).await.unwrap();
+    until("all are well", || world.nodes.values().all(|node| node.status().trouble().is_none())).await;
+    // More decisions follow its checkpoint than may wait for a service.
+    let decisions = (world.nodes[&4].status().decisions + 1).next_multiple_of(INTERVAL) + INTERVAL + 70;
+    while world.nodes[&4].status().decisions < decisions {
+        client.invoke(Vec::new()).await.unwrap();
+    }
+    // One source is too few for a fill.
+    for id in [4, 3, 2] {
+        world.stop(id).await;
+    }
+
+    let disk = Disk::default();
+    let starting = Node::start(world.group.node(4).unwrap(), Appender::on(&disk));
+    let meanwhile = async {
+        // The refusal names the members that do not tell their status.
+        let next = client.membership().next().any_client().build().unwrap();
+        while client.change_members(next.clone()).await.unwrap_err().to_string().contains("member 4 at") {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+        assert_eq!(disk.0.lock().unwrap().0.len(), 0);
+        start_like(&mut world, 2, Appender::on(&disks[1])).await;
+    };
+    let both = tokio::time::timeout(TIMEOUT, futures::future::join(starting, meanwhile));
+    let (node, ()) = Box::pin(both).await.expect("it does not listen, or is not filled");
+    world.nodes.insert(4, node.unwrap());
+    assert_eq!(disk.0.lock().unwrap().0.len(), 1);
+    world.end().await;
+}
+
 #[test]
 fn a_sound_service_passes_a_trial_with_and_without_its_changes() {
     for keeps_changes in [false, true] {
