@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
 use clap::Parser;
-use replicated_service::{Client, LocalGroup, Node};
+use replicated_service::{Client, Error, LocalGroup, Node};
 use steeldb::{Masters, Proxy, Replica, Server};
 use tokio::net::{TcpListener, UnixListener, UnixStream};
 use tokio::signal::unix::{SignalKind, signal};
@@ -143,14 +143,20 @@ async fn replica(folder: &Path, member: u32, listen: Option<SocketAddr>, metrics
     let has_past = past.try_exists().with_context(|| format!("cannot look for {}", past.display()))? && !is_empty;
     let server = if has_past { Server::start(&cluster).await? } else { Server::start_anew(&cluster).await? };
     let (server_stopped, replica) = (server.stopped(), Replica::new(server)?);
+    let needs_copy = replica.needs_copy();
+    let with_repair =
+        |error: Error| anyhow!("{error}: delete this replica's folder {}, and start it again", past.display());
     let node = tokio::select! {
-        node = Node::start(config.direct(replica.master()), replica) => node.map_err(|error| with_folder(&error, &past))?,
+        node = Node::start(config.direct(replica.master()), replica) => match node {
+            Err(error) if needs_copy() => return Err(with_repair(error)),
+            node => node?,
+        },
         () = &mut stopped => return Ok(()),
     };
     tracing::info!("member {member} is ready");
     let result = tokio::select! {
-        error = node.failed() => Err(match error.to_string().contains(ITS_FOLDER) {
-            true => with_folder(&error, &past),
+        error = node.failed() => Err(match needs_copy() {
+            true => with_repair(error),
             false => anyhow!(
                 "{error}. Correct the cause, which is logged above, and start it again. If its disk is sound, has space and can be written, its tables may be damaged: delete {}, at this replica only",
                 past.display()
@@ -162,13 +168,6 @@ async fn replica(folder: &Path, member: u32, listen: Option<SocketAddr>, metrics
     };
     node.stop().await;
     result
-}
-
-/// How the service, which does not know the path, names the member's folder in a remedy.
-const ITS_FOLDER: &str = "member-N";
-
-fn with_folder(error: &replicated_service::Error, folder: &Path) -> anyhow::Error {
-    anyhow!(error.to_string().replace(ITS_FOLDER, &folder.display().to_string()))
 }
 
 async fn proxy(

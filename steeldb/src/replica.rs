@@ -16,6 +16,7 @@ mod register;
 mod run;
 mod runs;
 mod transactions;
+mod unfit;
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -27,12 +28,13 @@ use books::Books;
 use bytes::Bytes;
 use copy::{Export, Import, Record, read_record};
 use database::{Database, Rivals};
-use engine::{Engine, Ordered, REPAIR};
+use engine::{Engine, Ordered};
 pub use master::Master;
 use prost::Message;
 use register::Register;
 use replicated_service::{At, BadState, Service, State, Storage};
 use transactions::Transactions;
+use unfit::{Diagnosis, Unfit};
 
 use crate::effects::Effects;
 use crate::messages::{self, IsFresh, Outcome};
@@ -60,6 +62,7 @@ struct Core {
     /// Opened on the service's thread, when it is first needed.
     database: Option<Database>,
     server: Server,
+    diagnosis: Diagnosis,
 }
 
 enum Stage {
@@ -73,13 +76,27 @@ impl Replica {
     /// The service, on a server that nothing else uses.
     pub fn new(server: Server) -> Result<Self> {
         let master = Master::new(server.socket());
-        let core = Core { master: master.clone(), stage: Stage::Initial, counted: None, database: None, server };
+        let core = Core {
+            master: master.clone(),
+            stage: Stage::Initial,
+            counted: None,
+            database: None,
+            server,
+            diagnosis: Diagnosis::default(),
+        };
         Ok(Self { master, inner: Mutex::new(Inner { core, runtime: Blocking::new()? }) })
     }
 
     /// The handler that the same node needs.
     pub fn master(&self) -> Master {
         self.master.clone()
+    }
+
+    /// Tells, once its node has failed, whether only a copy of the others' tables mends the cause.
+    #[doc(hidden)]
+    pub fn needs_copy(&self) -> impl Fn() -> bool + use<> {
+        let diagnosis = self.inner().core.diagnosis.clone();
+        move || diagnosis.is_unfit()
     }
 
     fn inner(&self) -> MutexGuard<'_, Inner> {
@@ -99,7 +116,8 @@ fn or_stop<T>(result: Result<T>) -> T {
 impl Service for Replica {
     fn execute(&mut self, operation: Bytes, at: &At<'_>) -> Bytes {
         let Inner { core, runtime } = &mut *self.inner();
-        or_stop(runtime.run(core.execute(operation, at))).encode_to_vec().into()
+        let outcome = runtime.run(core.execute(operation, at));
+        or_stop(outcome.inspect_err(|error| core.diagnosis.note(error))).encode_to_vec().into()
     }
 
     fn query(&self, query: Bytes) -> Bytes {
@@ -130,7 +148,8 @@ impl Service for Replica {
 
     fn restore(&mut self, state: State) -> Result<(), BadState> {
         let Inner { core, runtime } = &mut *self.inner();
-        runtime.run(core.restore(state)).map_err(|error| BadState::new(format!("{error:#}")))
+        let restored = runtime.run(core.restore(state));
+        restored.inspect_err(|error| core.diagnosis.note(error)).map_err(|error| BadState::new(format!("{error:#}")))
     }
 
     fn storage(&mut self) -> Option<&mut dyn Storage> {
@@ -188,7 +207,7 @@ impl Core {
             Stage::Former(former) => register = former.register,
             _ if is_done => {}
             _ => {
-                ensure!(database.version == 0, "the database is another group's: {REPAIR}");
+                ensure!(database.version == 0, Unfit::Foreign);
                 database.commit(&entry, &Effects::default(), Rivals::None).await?;
             }
         }
@@ -243,7 +262,7 @@ impl Core {
                 File::create(&mark)?.sync_all()?;
             }
         }
-        ensure!(!mark.try_exists()?, "its tables have other commits than the group's: {REPAIR}");
+        ensure!(!mark.try_exists()?, Unfit::OtherCommits);
         Ok(())
     }
 }
@@ -265,7 +284,7 @@ impl Inner {
         let filled = runtime
             .run(open(&mut core.database, &core.server))
             .and_then(|database| fill(runtime, &mut transactions, database));
-        filled.map_err(|error| io::Error::other(format!("{error:#}")))
+        filled.inspect_err(|error| core.diagnosis.note(error)).map_err(|error| io::Error::other(format!("{error:#}")))
     }
 
     fn pruned(&self) -> u64 {
@@ -320,7 +339,7 @@ impl Storage for Inner {
             while let Record::Entry(entry) = read_record(changes)? {
                 let effects = Effects::decode(entry.effects.clone().context("an entry lacks its effects")?)?;
                 if let Some(why) = runtime.run(engine::apply(transactions, database, &entry, &effects, Rivals::None))? {
-                    bail!("its tables differ from the others', for {why}: {REPAIR}");
+                    bail!(Unfit::OtherRows(why.to_string()));
                 }
             }
             tracing::info!("the database has caught up with the others' commits");

@@ -16,6 +16,7 @@ use super::register::{Open, Register, micros, owner};
 use super::run::{Beginning, Dialect, Run};
 use super::runs::{Applying, Rank};
 use super::transactions::Transactions;
+use super::unfit::Unfit;
 use crate::effects::Effects;
 use crate::limits::former::AGE_MAX_MS;
 use crate::limits::{LEASE_MS, SPARES};
@@ -23,9 +24,6 @@ use crate::messages::{self, Finish, Outcome, Verdict};
 use crate::postgres::{Connection, DATABASE, Role};
 use crate::protocol::{Action, LockRefusal, Operation, Part, Report, Session};
 use crate::sql::Scope;
-
-/// How an operator has a replica filled from the others.
-pub const REPAIR: &str = "delete this replica's folder member-N, and start it again";
 
 pub struct Engine {
     pub books: Books,
@@ -43,9 +41,9 @@ pub enum Ordered {
 impl Engine {
     /// The database must have all that the books name.
     pub async fn restore(books: Books, mut transactions: Transactions, database: &mut Database) -> Result<Self> {
-        ensure!(database.version >= books.stored, "the database is behind the checkpoint: {REPAIR}");
+        ensure!(database.version >= books.stored, Unfit::Behind);
         let last = database.recall(books.stored).await?;
-        ensure!(last.is_none_or(|entry| entry.stamp == books.stamp), "the database is another group's: {REPAIR}");
+        ensure!(last.is_none_or(|entry| entry.stamp == books.stamp), Unfit::Foreign);
         for (transaction, open) in &books.register.open {
             let is_present = database.version == books.stored && open.snapshot == books.register.commits;
             transactions.admit(*transaction, open.clone(), is_present).await?;
@@ -204,10 +202,7 @@ impl Engine {
             }
             Ok(script) => {
                 let refusal = if at.position() <= database.version {
-                    recall(database, at)
-                        .await?
-                        .with_context(|| format!("the database is another group's: {REPAIR}"))?
-                        .outcome
+                    recall(database, at).await?.context(Unfit::Foreign)?.outcome
                 } else {
                     self.judge_and_store(database, open, &script, at).await?
                 };
@@ -308,8 +303,8 @@ fn stamp(at: &At<'_>) -> Bytes {
 
 /// What the database, which is ahead, has stored for this operation.
 async fn recall(database: &mut Database, at: &At<'_>) -> Result<Option<Entry>> {
-    ensure!(at.position() > database.pruned, "the database is too far ahead of the checkpoint: {REPAIR}");
+    ensure!(at.position() > database.pruned, Unfit::Ahead);
     let entry = database.recall(at.position()).await?;
-    ensure!(entry.as_ref().is_none_or(|entry| entry.stamp == stamp(at)), "the database is another group's: {REPAIR}");
+    ensure!(entry.as_ref().is_none_or(|entry| entry.stamp == stamp(at)), Unfit::Foreign);
     Ok(entry)
 }
