@@ -273,3 +273,77 @@ impl Block {
         self.doom.take().map_or(Ok(self.transaction.take()), Err)
     }
 }
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use std::time::{Duration, Instant};
+
+    use bytes::Bytes;
+    use prost::Message;
+    use replicated_service::{
+        At, BadState, BoxFuture, Caller, Client, Direct, LocalGroup, Node, PublicKey, Service, State,
+    };
+
+    use super::*;
+    use crate::messages::{self, Outcome, Verdict};
+    use crate::protocol::{Reply, Request, Script, Status, unmarked};
+    use crate::proxy::masters::Masters;
+
+    /// The only member of a group. It has no database, and fails each RELEASE with this code.
+    struct Failing(&'static str);
+
+    impl Service for Failing {
+        fn execute(&mut self, _: Bytes, _: &At<'_>) -> Bytes {
+            Outcome { transaction: 1, master: 1, ..Outcome::of(Verdict::Done) }.encode_to_vec().into()
+        }
+
+        fn query(&self, _: Bytes) -> Bytes {
+            Bytes::new()
+        }
+
+        fn snapshot(&self) -> State {
+            Bytes::new().into()
+        }
+
+        fn restore(&mut self, _: State) -> Result<(), BadState> {
+            Ok(())
+        }
+    }
+
+    impl Direct for Failing {
+        fn answer(&self, _: PublicKey, _: Caller, question: Bytes) -> BoxFuture<'static, Bytes> {
+            let script = Script::decode(Request::decode(unmarked(&question).unwrap()).unwrap().script).unwrap();
+            let is_release = script.steps.iter().any(|step| step.statement.sql.starts_with("RELEASE"));
+            let answer = Answer { error: is_release.then(|| Report::new(self.0, "made up")), ..Answer::default() };
+            let reply = Reply { answer: Some(answer), ..Reply::from(Status::Done) };
+            Box::pin(std::future::ready(Bytes::from(reply.encode_to_vec())))
+        }
+    }
+
+    #[tokio::test]
+    async fn a_master_that_fails_the_end_of_a_savepoint_is_counted_against_once() {
+        const TIMEOUT: Duration = Duration::from_secs(120);
+        let step = |sql: &str| Step { statement: messages::Step::run(sql), ..Step::default() };
+        // The second is circumstantial, which is counted for any statement.
+        for (code, told) in [("22012", "40001"), ("53200", "53200")] {
+            let folder = tempfile::tempdir().unwrap();
+            let local = LocalGroup::create(&folder, 1).unwrap();
+            let node = Node::start(local.node(1).unwrap().direct(Failing(code)), Failing(code)).await.unwrap();
+            let client = Client::connect(local.client().unwrap().timeout(TIMEOUT)).await.unwrap();
+            let group = Arc::new(Group::new(client, TIMEOUT, Masters::One, TIMEOUT));
+            let mut block = Block::new(Arc::clone(&group), Arc::new(Cancellation::new(Arc::clone(&group))));
+            block.begin();
+            block.run(step("SAVEPOINT s")).await.unwrap();
+            assert_eq!(block.run(step("RELEASE s")).await.unwrap().tag, "RELEASE");
+            assert_eq!(block.commit().await.unwrap_err().code, told);
+
+            let failures_left = |member| {
+                let later = |count: u32| Instant::now() + TIMEOUT * count;
+                (1..1000).find(|count| group.records().is_starving(member, TIMEOUT, later(*count))).unwrap()
+            };
+            assert_eq!(failures_left(1) + 1, failures_left(2), "{code}");
+            node.stop().await;
+        }
+    }
+}
