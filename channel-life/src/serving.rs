@@ -5,6 +5,7 @@
 //! 1. It votes in the channel's present group, and has caught up with it.
 //! 2. The linked members that vote are a quorum, and those that sign blocks of its own chain can certify one.
 //! 3. Nothing is overdue.
+//! 4. Its own frontend, if it has one, has sessions with enough members to acknowledge an envelope.
 //!
 //! The second rests on what members [report](crate::report). A false report of `f` members cannot take a working
 //! channel out of service, because the others suffice. If it keeps a stopped one in service, the third condition ends

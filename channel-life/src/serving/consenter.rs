@@ -67,6 +67,7 @@ impl Progress {
             .or_else(|| missing(Reason::Fetching))
             .or_else(|| when(group.is_transferring || is_behind || is_ledger_behind, Reason::Behind))
             .or_else(|| when(is_ledger_ahead && consenter.has_blocks_of_group, Reason::LedgerAhead))
+            .or_else(|| cut_off(group))
             .or_else(|| when(!consenter.is_open || is_ledger_ahead, Reason::NotOpen))
             .or_else(|| self.not_signing(group, consenter))
             .or_else(|| when(is_still, Reason::Standstill))
@@ -117,6 +118,13 @@ fn unlinked(group: &Group, consenter: &Consenter<'_>) -> Option<Obstacle> {
     });
     let all: Vec<String> = [what].into_iter().chain(consenter.link_fault.clone()).chain(refusals).collect();
     Some(Obstacle::new(Reason::NoQuorum, all.join("; ")))
+}
+
+/// Envelopes travel by sessions, which are connections of their own and can fail while the links stand.
+fn cut_off(group: &Group) -> Option<Obstacle> {
+    let sessions = group.sessions.filter(|sessions| !group.view.is_any_correct(*sessions))?;
+    let what = format!("{}: no session with {}", Reason::CutOff.cause(), group.names_outside(sessions));
+    Some(Obstacle::new(Reason::CutOff, what))
 }
 
 /// A member that is away may have our chain.

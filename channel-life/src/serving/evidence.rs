@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use fabric_channel::ChannelConfig;
 use fabric_proto::block::Tip;
-use mod_smart::{GroupId, InstanceId, ReplicaId, View};
+use mod_smart::{GroupId, InstanceId, ReplicaId, View, Voters};
 
 use crate::report::MemberReport;
 use crate::{Signers, forks};
@@ -107,6 +107,8 @@ pub struct Group {
     pub executed: InstanceId,
     /// Does its replica hold requests that are not ordered yet?
     pub has_pending: bool,
+    /// The members with which the node's own frontend has a session. None at a node that serves no clients.
+    pub sessions: Option<Voters>,
 }
 
 /// A member of a group.

@@ -55,7 +55,7 @@ pub enum Reason {
     Pulling,
     /// A follower does not know how far the channel is.
     NoSource,
-    /// A frontend has sessions with too few members to certify a block.
+    /// A frontend has sessions with too few members to acknowledge an envelope or, if it has no vote, to certify a block.
     CutOff,
     /// Too few members tell a frontend that they serve the channel.
     Unserved,

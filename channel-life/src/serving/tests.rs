@@ -41,6 +41,7 @@ impl World {
             believed: delivered,
             executed: delivered,
             has_pending: false,
+            sessions: None,
         };
         let heights = Heights { taken_up: 10, cut: 10, stored: 10, certified: 10 };
         let now = Duration::ZERO;
@@ -210,6 +211,17 @@ fn a_cause_that_can_be_computed_ends_the_service_at_once_and_names_the_members()
         assert_eq!(world.after(0), expected);
         assert!(world.judge.verdict().to_string().contains("node 3, node 4"), "{}", world.judge.verdict());
     }
+}
+
+#[test]
+fn a_linked_node_serves_only_while_its_frontend_has_sessions_for_an_acknowledgement() {
+    let mut world = World::serving();
+    world.group.sessions = Some([ReplicaId(0)].into_iter().collect());
+    assert_eq!(world.after(0), "waiting cut_off");
+    let verdict = world.judge.verdict().to_string();
+    assert!(verdict.contains("no session with node 2, node 3, node 4"), "{verdict}");
+    world.group.sessions = Some([ReplicaId(0), ReplicaId(2)].into_iter().collect());
+    assert_eq!(world.after(0), "serving");
 }
 
 #[test]

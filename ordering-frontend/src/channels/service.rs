@@ -43,7 +43,7 @@ impl Channel {
         }
     }
 
-    /// Have enough nodes told its frontend that it is open?
+    /// Have enough nodes told its frontend, at any time, that it is open?
     #[must_use]
     pub fn is_said_to_be_open(&self) -> bool {
         self.service.is_said_to_be_open.load(Ordering::Relaxed)

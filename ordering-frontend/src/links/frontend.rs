@@ -350,6 +350,13 @@ impl FrontendHandle {
         }
     }
 
+    /// The nodes with which it has a session.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn sessions(&self) -> Voters {
+        self.0.nodes.iter().filter(|node| node.is_connected()).map(|node| node.replica).collect()
+    }
+
     /// What each node says of a channel, with its consenter id.
     #[doc(hidden)]
     #[must_use]

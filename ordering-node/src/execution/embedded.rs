@@ -155,6 +155,11 @@ impl EmbeddedFrontend {
         self.0.set_resting(is_quiescent);
     }
 
+    /// See [`FrontendHandle::sessions`].
+    pub(crate) fn sessions(&self) -> Voters {
+        self.0.sessions()
+    }
+
     /// See [`FrontendHandle::note_client_key`].
     pub(crate) fn note_client_key(&self, member: ReplicaId, key: &bytes::Bytes) {
         self.0.note_client_key(member, key);

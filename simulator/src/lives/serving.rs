@@ -162,6 +162,7 @@ impl World {
             believed: run.replica.highest_believed(),
             executed: run.replica.delivered(),
             has_pending: run.replica.pending().0 > 0,
+            sessions: None,
         })
     }
 

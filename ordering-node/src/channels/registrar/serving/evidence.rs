@@ -11,6 +11,7 @@ use ordering_frontend::channels::{Channel, ChannelState, Outage};
 
 use crate::channels::registrar::performer::awaited;
 use crate::channels::registrar::{Entry, Following, HostedGroup, Inner};
+use crate::execution::embedded::EmbeddedFrontend;
 use crate::execution::joined::JoinedChannel;
 
 /// An entry, as it can be looked at without the lock of all entries.
@@ -157,6 +158,7 @@ fn group_evidence(hosted: &HostedGroup, has_begun: bool) -> Group {
         believed: hosted.group.replica.protocol.highest_believed(),
         executed: host.keyring.reports().executed(status.delivered),
         has_pending: status.pending_requests > 0,
+        sessions: hosted.frontend.as_ref().map(EmbeddedFrontend::sessions),
     }
 }
 
