@@ -9,6 +9,9 @@
 //! everything else                maintenance 503, then the filters: size 400, expiry 400, Writers 403
 //! ```
 //!
+//! Unlike Fabric's orderer, a process that does not serve a channel gives no 400 or 403 for it. Its configuration may be
+//! outdated, and clients try no other orderer after these.
+//!
 //! An admitted envelope carries the config sequence under which it was validated, so the nodes know what the verdict
 //! rests on. An empty envelope is one without a header, as in Fabric.
 
@@ -209,8 +212,23 @@ impl Validation {
             check_ready(&channel, matches!(what, Admissible::Update(_)))?;
             Ok(Admitted { channel, what })
         };
-        Judged { channel: self.channel, header_type: self.header_type, verdict: self.contents.and_then(admit) }
+        let verdict = self.contents.and_then(admit).map_err(|refusal| match &self.channel {
+            Some(channel) => final_only_if_served(channel, refusal),
+            None => refusal,
+        });
+        Judged { channel: self.channel, header_type: self.header_type, verdict }
     }
+}
+
+/// Anybody may get this answer, so it does not say why the channel is not served.
+fn final_only_if_served(channel: &Channel, refusal: Refusal) -> Refusal {
+    let is_final = matches!(refusal.status, Status::BadRequest | Status::Forbidden);
+    // A node that only lacks space takes updates, and has the newest configuration.
+    if !is_final || channel.verdict().is_none_or(|verdict| verdict.takes_updates()) {
+        return refusal;
+    }
+    let why = format!("its configuration here may be outdated, and refuses the envelope: {}", refusal.info);
+    reject_here(channel.id().as_str(), &why)
 }
 
 fn examine(channel: &Channel, envelope: &Envelope, rules: Rules<'_>) -> Result<Contents, Refusal> {
@@ -293,4 +311,43 @@ pub(crate) fn check_ready(channel: &Channel, is_update: bool) -> Result<(), Refu
     }
     let info = format!("channel {} does not take envelopes now: not connected to enough nodes", channel.id());
     Err(Refusal::new(Status::ServiceUnavailable, info))
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use std::time::SystemTime;
+
+    use block_store::ledger::Ledger;
+    use channel_life::serving::{Reason, Verdict};
+    use fabric_proto::common::{self, Block, ChannelHeader, Header, Payload};
+    use prost::Message as _;
+
+    use super::*;
+
+    fn unsigned(channel: &Channel) -> Bytes {
+        let (header_type, channel_id) = (HeaderType::EndorserTransaction, channel.id().to_string());
+        let channel_header = ChannelHeader { r#type: header_type.into(), channel_id, ..ChannelHeader::default() };
+        let header = Header { channel_header: channel_header.encode_to_vec().into(), signature_header: Bytes::new() };
+        let payload = Payload { header: Some(header), data: Bytes::from_static(b"data") };
+        common::Envelope { payload: payload.encode_to_vec().into(), signature: Bytes::new() }.encode_to_vec().into()
+    }
+
+    #[tokio::test]
+    async fn a_node_that_lags_sends_those_whom_its_configuration_refuses_to_another_orderer() {
+        let genesis = include_bytes!("../../fabric-channel/tests/data/bft/genesis.block");
+        let config = ChannelConfig::from_block(&Block::decode(&genesis[..]).unwrap()).unwrap();
+        let (folder, channels) = (tempfile::tempdir().unwrap(), Channels::new().unwrap());
+        let ledger = Ledger::open(folder.path()).unwrap();
+        ledger.append(0, Bytes::from_static(genesis)).unwrap();
+        let channel = channels.add(config, Arc::new(ledger)).unwrap();
+        let refusal = |verdict: Verdict| {
+            channel.set_verdict(&verdict);
+            let rules = Rules { signer: None, moment: Moment::at(SystemTime::now()) };
+            judge_all(&channels, vec![unsigned(&channel)], rules).remove(0).verdict.unwrap_err()
+        };
+        let (served, lagging) = (refusal(Verdict::Serving), refusal(Verdict::Waiting(Reason::Behind.into())));
+        assert_eq!((served.status, lagging.status), (Status::Forbidden, Status::ServiceUnavailable));
+        assert!(lagging.info.ends_with(&served.info), "{}", lagging.info);
+    }
 }
