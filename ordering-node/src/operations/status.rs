@@ -18,6 +18,7 @@
 //! | `resting_groups`, `ended_groups` | groups without a channel of this node, and those of them that have ended |
 //! | `left_over`, `block_catch_up` | envelopes of moved channels that wait, and blocks that are being fetched |
 //! | `mesh`, `mesh_door`, `listeners` | links to each node, refused links, and handshakes |
+//! | `address_overrides` | what is dialled in place of addresses that channels name, if anything is |
 //! | `journal`, `disk`, `pruned` | commits and syncs, free space, and the latest statement of each pruning |
 //! | `frontends` | pushes and faults by node, and certified blocks by channel |
 //! | `readiness`, `warnings`, `certificates` | the content of `/readyz`, the warnings, and the expiry of certificates |
@@ -122,6 +123,10 @@ impl NodeStatus {
         if !damage.is_empty() {
             section(&mut client_side.sections, DiskDamage::SECTION, &damage);
         }
+        let overrides = self.registrar.hosting().address_overrides();
+        if !overrides.is_empty() {
+            section(&mut client_side.sections, ADDRESS_OVERRIDES, overrides);
+        }
         let round_trips: Vec<_> = working.iter().filter_map(|group| RoundTripReport::of(group)).collect();
         section(&mut client_side.sections, RoundTripReport::SECTION, &round_trips);
         let hashed_bytes = fabric_proto::hashed::bytes() + mod_smart::request::hashed_bytes();
@@ -161,6 +166,9 @@ impl GroupReport {
 
 /// The section that names a file for which the process has waited too long, or a folder that it cannot look at.
 pub(crate) const HUNG_DISK: &str = "hung_disk";
+
+/// The section that maps addresses in channels to those that are dialled.
+const ADDRESS_OVERRIDES: &str = "address_overrides";
 
 /// The section that tells of a block beyond what the node may send.
 pub(crate) const UNSENT_BLOCK: &str = "unsent_block";

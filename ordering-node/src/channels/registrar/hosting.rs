@@ -277,6 +277,11 @@ impl Hosting {
         self.groups().get(&group).map(|running| Arc::clone(&running.hosted))
     }
 
+    /// See [`HostingSetup::addresses`].
+    pub(crate) fn address_overrides(&self) -> &BTreeMap<String, String> {
+        &self.site.addresses
+    }
+
     /// What is dialled for an address of a channel's configuration.
     pub(super) fn dialled(&self, address: String) -> String {
         self.site.addresses.get(&address).cloned().unwrap_or(address)

@@ -76,7 +76,7 @@ pub struct MemberReport {
     pub replica: u16,
     /// Its consenter id in the channel configuration.
     pub id: u32,
-    /// Where it is dialled.
+    /// Its address in the channel configuration, whatever override there is.
     pub address: String,
     /// Is it this node?
     pub is_us: bool,

@@ -1,5 +1,6 @@
 //! The status report as text for a terminal.
 
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use ordering_frontend::channels::settings::ChannelSettings;
@@ -127,6 +128,11 @@ fn show_surroundings(out: &mut String, report: &StatusReport) {
         let gib = |bytes: u64| bytes as f64 / f64::from(1 << 30);
         line(out, format_args!("disk: {:.1} of {:.1} GiB free", gib(disk.free_bytes), gib(disk.total_bytes)));
     }
+    let overrides = report.sections.get(super::ADDRESS_OVERRIDES);
+    let overrides = overrides.and_then(|overrides| BTreeMap::<String, String>::deserialize(overrides).ok());
+    for (named, dialled) in overrides.unwrap_or_default() {
+        line(out, format_args!("address override: {named} is dialled at {dialled}"));
+    }
 }
 
 fn show_channels(out: &mut String, report: &StatusReport) {
@@ -201,11 +207,15 @@ fn show_group(out: &mut String, group: &OrderingReport) {
     }
 }
 
+/// A process has one for each group.
 fn show_frontend(out: &mut String, frontend: &FrontendCounters) {
+    let channels: Vec<&str> = frontend.channels.iter().map(|it| it.channel.as_str()).collect();
+    let label =
+        if channels.is_empty() { "without channels".to_owned() } else { format!("for {}", channels.join(", ")) };
     line(
         out,
         format_args!(
-            "frontend: {} bytes not acknowledged yet, {} acknowledged, {} refused under load, {} timed out",
+            "frontend {label}: {} bytes not acknowledged yet, {} acknowledged, {} refused under load, {} timed out",
             frontend.submitted_bytes,
             frontend.envelopes_held,
             frontend.envelopes_overloaded,
@@ -286,7 +296,7 @@ fn line(out: &mut String, text: std::fmt::Arguments<'_>) {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
-    use ordering_frontend::links::counters::NodeCounters;
+    use ordering_frontend::links::counters::{ChannelCounters, NodeCounters};
     use serde_json::json;
 
     use super::*;
@@ -325,7 +335,8 @@ mod tests {
                 ],
                 "disk": { "free_bytes": 5_u64 << 30, "total_bytes": 10_u64 << 30 },
                 "block_catch_up": [{ "channels": [{ "channel": "a", "from": 7, "to": 8 }] }],
-                "frontends": [frontend()],
+                "frontends": [frontend(), FrontendCounters::default()],
+                "address_overrides": { "n3:7050": "10.0.0.3:7050" },
             },
         }))
         .unwrap()
@@ -336,7 +347,8 @@ mod tests {
         let byzantine = NodeCounters { wrong_signatures: 3, wrong_headers: 2, ..node("node 3 at n3:7050") };
         let late = NodeCounters { lagging: true, ..node("node 2 at n2:7050") };
         let nodes = vec![node("node 1 at n1:7050"), late, byzantine];
-        FrontendCounters { nodes, envelopes_held: 5, ..FrontendCounters::default() }
+        let channels = vec![ChannelCounters { channel: "a".to_owned(), ..ChannelCounters::default() }];
+        FrontendCounters { nodes, channels, envelopes_held: 5, ..FrontendCounters::default() }
     }
 
     #[test]
@@ -361,7 +373,9 @@ mod tests {
             "  node 3 at n3:7050: NOT LINKED",
             "  FAULT: node 3 at n3:7050: voted twice (8 times)",
             "channel a: blocks 7 to 8 are being fetched",
-            "frontend: 0 bytes not acknowledged yet, 5 acknowledged, 0 refused under load, 0 timed out",
+            "frontend for a: 0 bytes not acknowledged yet, 5 acknowledged, 0 refused under load, 0 timed out",
+            "frontend without channels: 0 bytes not acknowledged yet, 0 acknowledged, 0 refused under load, 0 timed out",
+            "address override: n3:7050 is dialled at 10.0.0.3:7050",
             "  node 2 at n2:7050: late",
             "  node 3 at n3:7050: in session, 3 bad signatures, 2 mismatching blocks",
             "clients: 2 connections, 3 Deliver streams; envelopes answered: 5 SUCCESS; blocks sent: 12",
