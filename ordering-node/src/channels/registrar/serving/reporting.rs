@@ -1,13 +1,17 @@
 //! Tells the other members and the standalone frontends which work this node can do.
 
+use std::collections::BTreeSet;
+
 use channel_life::report::{FrontendReport, MemberReport};
 use channel_life::serving::{Judge, Presence, Verdict};
+use fabric_proto::ChannelId;
 use ordering_frontend::channels::{ChannelState, Outage};
 
 use super::Round;
 use crate::channels::registrar::{HostedGroup, Inner};
 use crate::execution::joined::JoinedChannel;
 use crate::operations::status::hung_disk;
+use crate::sessions::SessionHost;
 
 impl Inner {
     /// A channel that has moved stays in it, for the members that have not seen the move yet.
@@ -41,20 +45,24 @@ impl Inner {
 impl Round<'_> {
     pub(super) fn report_to_frontends(&self, hosted: &HostedGroup) {
         let host = &hosted.group.sessions;
-        let joined = host.channels.list();
-        let (drops_requests, departures) = (!host.has_disk_space(), host.departures.load());
-        let unserved = joined.iter().filter(|(id, channel)| {
-            let is_here = *channel.open.borrow() && channel.moved.borrow().is_none();
-            departures.is_followed(id)
-                || is_here && (drops_requests || self.judges.get(*id).is_some_and(Judge::warns_frontends))
-        });
         host.keyring.reports().set_for_frontends(FrontendReport {
             signer: self.inner.keys.serialised(),
             client_key: self.inner.tls_keys.load().client_key(),
-            unserved: unserved.map(|(id, _)| id.clone()).collect(),
+            unserved: unserved_for_frontends(host, |id| self.judges.get(id).is_some_and(Judge::warns_frontends)),
             ..FrontendReport::default()
         });
     }
+}
+
+/// No verdict tells whether a disk is so full that the requests of frontends are dropped.
+fn unserved_for_frontends(host: &SessionHost, judge_warns: impl Fn(&ChannelId) -> bool) -> BTreeSet<ChannelId> {
+    let joined = host.channels.list();
+    let (drops_requests, departures) = (!host.has_disk_space(), host.departures.load());
+    let unserved = joined.iter().filter(|(id, channel)| {
+        let is_here = *channel.open.borrow() && channel.moved.borrow().is_none();
+        departures.is_followed(id) || is_here && (drops_requests || judge_warns(id))
+    });
+    unserved.map(|(id, _)| id.clone()).collect()
 }
 
 fn would_sign(channel: &JoinedChannel) -> bool {
@@ -62,4 +70,26 @@ fn would_sign(channel: &JoinedChannel) -> bool {
     heights.stored >= heights.taken_up
         && !served.has_outage(Outage::RejectedIdentity)
         && served.state() != ChannelState::Errored
+}
+
+#[cfg(test)]
+mod tests {
+    use ordering_frontend::channels::room::Lack;
+
+    use super::*;
+    use crate::channels::catch_up::tests::world::{World, channel};
+
+    #[tokio::test]
+    async fn frontends_hear_of_a_full_disk_for_as_long_as_their_requests_are_dropped() {
+        let world = World::new();
+        let host = world.host(0, &world.ledger());
+        let room = host.channels.list()[&channel()].served.room().clone();
+        let is_told = || unserved_for_frontends(&host, |_| false).contains(&channel());
+        for is_urgent in [false, true] {
+            room.close(Lack { reason: "full".to_owned(), is_urgent });
+            assert_eq!(is_told(), is_urgent);
+        }
+        room.open();
+        assert!(!is_told());
+    }
 }
