@@ -10,7 +10,7 @@
 mod spool;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -24,6 +24,7 @@ use replica_host::disk::DiskError;
 use replica_host::replica::task::ReplicaStatus;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio::time::{Instant, timeout, timeout_at};
+use tokio_util::sync::CancellationToken;
 
 use crate::tasks::spawn_blocking;
 
@@ -38,6 +39,8 @@ pub struct Resubmissions {
     passed_on: watch::Receiver<u64>,
     /// Of the replica, once it has replayed its journal.
     status: Arc<OnceLock<watch::Receiver<ReplicaStatus>>>,
+    /// For each channel, what discards the envelopes that have been taken so far.
+    discards: Arc<Mutex<BTreeMap<ChannelId, CancellationToken>>>,
     /// The envelopes up to this instance were resubmitted before the group last ended.
     pub(crate) settled: InstanceId,
 }
@@ -62,6 +65,7 @@ struct Resubmission {
     what: Envelopes,
     /// Does it come from the journal, or from the history that a restored node catches up with?
     is_replay: bool,
+    discarded: CancellationToken,
     _permit: OwnedSemaphorePermit,
 }
 
@@ -110,6 +114,7 @@ pub fn resubmissions() -> (Resubmissions, ResubmissionQueue) {
             taken: watch::Sender::new(0),
             passed_on,
             status: Arc::default(),
+            discards: Arc::default(),
             settled: InstanceId(0),
         },
         ResubmissionQueue { waiting, passed_on: sender },
@@ -134,9 +139,10 @@ impl Resubmissions {
         self.taken.send_modify(|taken| *taken += 1);
         match Arc::clone(&self.quota).try_acquire_many_owned(charge(&envelopes)) {
             Ok(permit) => {
+                let discarded = self.discards().entry(channel.clone()).or_default().clone();
                 let what = Envelopes { channel, sequence, envelopes };
                 let is_replay = self.status.get().is_none_or(|status| status.borrow().is_silent);
-                drop(self.queue.send(Resubmission { what, is_replay, _permit: permit }));
+                drop(self.queue.send(Resubmission { what, is_replay, discarded, _permit: permit }));
             }
             Err(_) => {
                 // Later envelopes must not be counted in place of these.
@@ -145,6 +151,19 @@ impl Resubmissions {
                     "too much was left over by a channel that moved: this node does not pass it on before it starts again");
             }
         }
+    }
+
+    /// Drops the backlog of a chain that is closed, in memory and in the group's spool. Does file I/O.
+    pub(crate) fn discard(&self, channel: &ChannelId, spool: &Spool) -> Result<(), DiskError> {
+        // First, so that nothing enters the spool afterwards.
+        if let Some(discarded) = self.discards().remove(channel) {
+            discarded.cancel();
+        }
+        spool.discard(channel)
+    }
+
+    fn discards(&self) -> MutexGuard<'_, BTreeMap<ChannelId, CancellationToken>> {
+        self.discards.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The replica has recovered, and tells there whether it votes.
@@ -210,17 +229,18 @@ async fn resubmit_or_spool(
     destinations: &impl Destinations,
     spool: &Arc<Spool>,
 ) {
-    let Resubmission { what, is_replay, _permit } = resubmission;
+    let Resubmission { what, is_replay, discarded, _permit } = resubmission;
     let mut attempt = Attempt::new(what, is_replay);
     let mut limit = time_in_memory(spool.after, spool.waiting().contains_key(&attempt.what.channel));
     loop {
-        if !limit.is_zero() && attempt.pass_on(limit, group, destinations).await {
+        if !limit.is_zero() && or_discarded(attempt.pass_on(limit, group, destinations), &discarded).await {
             return;
         }
         limit = spool.after;
-        let (on_disk, keeping) = (Arc::clone(spool), attempt.what.clone());
+        let (on_disk, keeping, unless) = (Arc::clone(spool), attempt.what.clone(), discarded.clone());
         let Envelopes { channel, envelopes, .. } = &attempt.what;
-        match spawn_blocking(move || on_disk.keep(&keeping)).await {
+        match spawn_blocking(move || on_disk.keep(&keeping, &unless)).await {
+            _ if discarded.is_cancelled() => return,
             Ok(Ok(true)) => {
                 tracing::info!(%channel, envelopes = envelopes.len(), "left over by a channel that moved, and its new ordering group does not take it: kept on the disk until it does");
                 return;
@@ -237,7 +257,7 @@ async fn resubmit_spooled(group: GroupId, destinations: &impl Destinations, spoo
     // For each stuck channel, the rest of its first file. The other channels must not wait for it.
     let (mut stuck, mut begun) = (BTreeSet::new(), BTreeMap::new());
     loop {
-        let Some((number, channel)) = spool.oldest(&stuck) else {
+        let Some((number, channel, discarded)) = spool.oldest(&stuck) else {
             tokio::time::sleep(spool.after).await;
             stuck.clear();
             continue;
@@ -257,7 +277,7 @@ async fn resubmit_spooled(group: GroupId, destinations: &impl Destinations, spoo
                 }
             },
         };
-        let is_passed_on = attempt.pass_on(spool.after, group, destinations).await;
+        let is_passed_on = or_discarded(attempt.pass_on(spool.after, group, destinations), &discarded).await;
         if !is_passed_on && destinations.absent_for(&channel).is_none_or(|absent| absent < UNWANTED_AFTER) {
             // The others may pass them on before the next attempt.
             begun.insert(number, Attempt::new(attempt.what, true));
@@ -272,6 +292,15 @@ async fn resubmit_spooled(group: GroupId, destinations: &impl Destinations, spoo
             tracing::error!(%channel, %error, "cannot delete what the channel has left over, and has taken");
             stuck.insert(channel);
         }
+    }
+}
+
+/// Envelopes that are discarded count as passed on, and their attempt goes no further.
+async fn or_discarded(attempt: impl Future<Output = bool>, discarded: &CancellationToken) -> bool {
+    tokio::select! {
+        biased;
+        () = discarded.cancelled() => true,
+        is_passed_on = attempt => is_passed_on,
     }
 }
 
@@ -378,8 +407,6 @@ const UNWANTED_AFTER: Duration = Duration::from_secs(3600);
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
-    use std::sync::Mutex;
-
     use futures::future::BoxFuture;
     use replica_host::disk::MemDisk;
 
@@ -495,6 +522,26 @@ mod tests {
         timeout(2 * KEPT_AFTER, resubmissions.are_passed_on(2)).await.unwrap();
         assert_eq!(elsewhere.0.lock().unwrap().1, ["ch"]);
         assert!(spool.waiting().contains_key(&ChannelId::new("with-gap").unwrap()));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_discarded_backlog_reaches_no_later_chain_of_its_name() {
+        // In memory, and in the spool during an attempt and between two.
+        for age in [SOON, KEPT_AFTER * 3 / 2, KEPT_AFTER * 5 / 2] {
+            let ((resubmissions, queue), elsewhere) = (resubmissions(), Elsewhere::default());
+            let (has_moved, channel) = (watch::Sender::new(false), ChannelId::new("ch").unwrap());
+            let spool = spool(&MemDisk::default(), KEPT_AFTER);
+            let map = Arc::new(Map(elsewhere.clone(), has_moved.subscribe()));
+            tokio::spawn(pass_on(queue, GroupId([1; 32]), map, Arc::clone(&spool)));
+            resubmissions.take(channel.clone(), 0, vec![Bytes::from_static(b"old")]);
+            tokio::time::sleep(age).await;
+            resubmissions.discard(&channel, &spool).unwrap();
+            resubmissions.take(channel, 0, vec![Bytes::from_static(b"new")]);
+            has_moved.send_replace(true);
+            tokio::time::sleep(5 * KEPT_AFTER).await;
+            assert_eq!(elsewhere.0.lock().unwrap().1, ["new"], "after {age:?}");
+            assert!(!resubmissions.is_in_progress() && spool.waiting().is_empty());
+        }
     }
 
     #[tokio::test(start_paused = true)]

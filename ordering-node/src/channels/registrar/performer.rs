@@ -181,9 +181,7 @@ impl<'a> Performer<'a> {
             ChannelStep::LetMove(group) => self.let_move(id, group),
             ChannelStep::Leave => self.leave(id).await,
             ChannelStep::LookAtName(group) => return Ok(self.look_at_name(id, group)),
-            ChannelStep::DropBacklog(group) => {
-                inner.hosting.find(group).map_or(Ok(()), |hosted| hosted.spool.discard(id))?;
-            }
+            ChannelStep::DropBacklog(group) => inner.hosting.drop_backlog(group, id)?,
             ChannelStep::HoldBack(group, readable) => self.hold_back(id, group, readable)?,
             ChannelStep::ShowRefused => self.show_failed(id, ConsensusRelation::Consenter, names::REFUSED.to_owned()),
             ChannelStep::AwaitToken(stint) => self.await_token(self.reporter(id, stint)),

@@ -14,6 +14,7 @@ use fabric_proto::ChannelId;
 use mod_smart::codec::{Reader, Writer};
 use replica_host::disk::{Disk, DiskError};
 use sha2::{Digest as _, Sha256};
+use tokio_util::sync::CancellationToken;
 
 use super::Envelopes;
 
@@ -34,6 +35,8 @@ struct File {
     bytes: u64,
     /// Of the whole file, because a restart replays the same envelopes.
     digest: [u8; 32],
+    /// Ends an attempt that has read the file already.
+    discarded: CancellationToken,
 }
 
 impl Spool {
@@ -71,14 +74,14 @@ impl Spool {
         waiting
     }
 
-    /// Makes envelopes durable. Returns false if the spool is full.
-    pub(super) fn keep(&self, envelopes: &Envelopes) -> Result<bool, DiskError> {
+    /// Makes envelopes durable, unless they are discarded. Returns false if the spool is full.
+    pub(super) fn keep(&self, envelopes: &Envelopes, discarded: &CancellationToken) -> Result<bool, DiskError> {
         let encoded = encode(envelopes);
         let new = File::new(envelopes.channel.clone(), &encoded);
         let mut next = self.next.lock().unwrap_or_else(PoisonError::into_inner);
         {
             let files = self.files();
-            if files.values().any(|file| file.digest == new.digest) {
+            if discarded.is_cancelled() || files.values().any(|file| file.digest == new.digest) {
                 return Ok(true);
             }
             if files.values().map(|file| file.bytes).sum::<u64>() + new.bytes > SPOOL_BYTES_MAX {
@@ -92,12 +95,12 @@ impl Spool {
     }
 
     /// The oldest file of a channel outside these, with that channel.
-    pub(super) fn oldest(&self, but: &BTreeSet<ChannelId>) -> Option<(u64, ChannelId)> {
+    pub(super) fn oldest(&self, but: &BTreeSet<ChannelId>) -> Option<(u64, ChannelId, CancellationToken)> {
         let files = self.files();
         files
             .iter()
             .find(|(_, file)| !but.contains(&file.channel))
-            .map(|(number, file)| (*number, file.channel.clone()))
+            .map(|(number, file)| (*number, file.channel.clone(), file.discarded.clone()))
     }
 
     /// What is in a file.
@@ -114,9 +117,14 @@ impl Spool {
     }
 
     /// Forgets the files of a channel whose chain is closed.
-    pub(crate) fn discard(&self, channel: &ChannelId) -> Result<(), DiskError> {
-        let numbers: Vec<u64> =
-            self.files().iter().filter(|(_, it)| it.channel == *channel).map(|(at, _)| *at).collect();
+    pub(super) fn discard(&self, channel: &ChannelId) -> Result<(), DiskError> {
+        // A file that is being written may be one of them.
+        let _writing = self.next.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut numbers = Vec::new();
+        for (number, file) in self.files().iter().filter(|(_, file)| file.channel == *channel) {
+            file.discarded.cancel();
+            numbers.push(*number);
+        }
         numbers.into_iter().try_for_each(|number| self.remove(number))
     }
 
@@ -128,7 +136,7 @@ impl Spool {
 impl File {
     fn new(channel: ChannelId, encoded: &[u8]) -> Self {
         let digest = Sha256::digest(encoded).into();
-        Self { channel, bytes: encoded.len() as u64, digest }
+        Self { channel, bytes: encoded.len() as u64, digest, discarded: CancellationToken::new() }
     }
 }
 

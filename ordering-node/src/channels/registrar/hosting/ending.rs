@@ -80,6 +80,13 @@ impl Hosting {
         self.is_resubmitting(hosted) || hosted.spool.waiting().contains_key(id)
     }
 
+    /// Drops what this group has still to pass on of a chain that is closed. Does file I/O.
+    pub(in crate::channels::registrar) fn drop_backlog(&self, group: GroupId, id: &ChannelId) -> anyhow::Result<()> {
+        let found = self.groups().get(&group).map(|running| (running.resubmissions.clone(), running.hosted.clone()));
+        let Some((resubmissions, hosted)) = found else { return Ok(()) };
+        Ok(resubmissions.discard(id, &hosted.spool)?)
+    }
+
     /// Does this group resubmit nothing any more?
     pub(crate) fn has_overflowed(&self, hosted: &HostedGroup) -> bool {
         self.groups().get(&hosted.id()).is_some_and(|running| running.resubmissions.has_overflowed())
