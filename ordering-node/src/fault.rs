@@ -5,6 +5,7 @@ use std::io;
 use std::sync::Arc;
 
 use block_store::ledger::LedgerError;
+use channel_life::isolation::Cause;
 use fabric_proto::ChannelId;
 use mod_smart::InstanceId;
 use mod_smart::replica::RecoveryError;
@@ -89,6 +90,17 @@ impl Fault {
             cause = found.source();
         }
         false
+    }
+
+    /// Whether it lies with one channel's chain or with the node.
+    pub(crate) const fn isolation(&self) -> Cause {
+        match self {
+            Self::OtherGenesis { .. } => Cause::OtherGenesis,
+            Self::Diverged { .. } | Self::Ledger(LedgerError::Fork { .. } | LedgerError::WrongTip { .. }) => {
+                Cause::OtherHistory
+            }
+            _ => Cause::Node,
+        }
     }
 
     /// Logs why this node stops and what its operator can do.

@@ -3,12 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use block_store::ledger::{LedgerError, Tip};
+use block_store::ledger::Tip;
 use blockcutter::closing::Closings;
 use blockcutter::command::CommandError;
 use blockcutter::{Ahead, Command, CutBlock, CutTimers, Level, Ordering, Output, SkipReason, Stretch};
 use bytes::Bytes;
-use channel_life::isolation::Cause;
 use channel_life::takeover;
 use fabric_channel::ChannelConfig;
 use fabric_proto::ChannelId;
@@ -495,14 +494,7 @@ const SIGNING_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// Takes no part in a channel whose chain is another one here. Any other fault is given back.
 fn refuse_other_chain(id: &ChannelId, channel: &JoinedChannel, fault: Fault) -> Result<(), Fault> {
-    let cause = match fault {
-        Fault::OtherGenesis { .. } => Cause::OtherGenesis,
-        Fault::Diverged { .. } | Fault::Ledger(LedgerError::Fork { .. } | LedgerError::WrongTip { .. }) => {
-            Cause::OtherHistory
-        }
-        _ => Cause::Node,
-    };
-    if !cause.spares_other_channels() {
+    if !fault.isolation().spares_other_channels() {
         return Err(fault);
     }
     let what = match fault {

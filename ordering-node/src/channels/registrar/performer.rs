@@ -298,8 +298,8 @@ fn ends_start(error: &anyhow::Error) -> bool {
 
 fn failure(error: &anyhow::Error) -> Failure {
     let (why, mut of_token) = (format!("{error:#}"), error.chain().filter_map(|it| it.downcast_ref::<TokenError>()));
-    match error.downcast_ref() {
-        Some(Fault::OtherGenesis { .. }) => Failure::OtherChain(why),
+    match error.downcast_ref::<Fault>() {
+        Some(fault) if fault.isolation().spares_other_channels() => Failure::OtherChain(why),
         _ if of_token.any(|error| error.cause.is_transient()) => Failure::Token(why),
         _ if error.chain().any(is_of_system) => Failure::System(why),
         _ => Failure::Other(why),
@@ -324,6 +324,14 @@ mod tests {
         let unread = FrontendError::Channel { channel: channel.clone(), reason: "too many open files".to_owned() };
         assert!(matches!(failure(&unread.into()), Failure::System(_)));
         assert!(matches!(failure(&FrontendError::Exists(channel).into()), Failure::Other(_)));
+    }
+
+    #[test]
+    fn a_ledger_with_another_history_than_its_group_is_another_chain() {
+        let of = |error: LedgerError| failure(&Fault::Ledger(error).into());
+        assert!(matches!(of(LedgerError::Fork { number: 3 }), Failure::OtherChain(_)));
+        assert!(matches!(of(LedgerError::WrongTip { number: 3 }), Failure::OtherChain(_)));
+        assert!(matches!(of(LedgerError::NotStored { number: 0, height: 0 }), Failure::Other(_)));
     }
 
     #[test]
