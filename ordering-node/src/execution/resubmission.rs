@@ -133,8 +133,7 @@ impl Resubmissions {
         }
     }
 
-    /// Queues envelopes in order. Beyond the bound, this node resubmits them only after a restart; the others do it
-    /// meanwhile.
+    /// Queues envelopes in order. Beyond the bound, this node resubmits them only after a restart.
     pub fn take(&self, channel: ChannelId, sequence: u64, envelopes: Vec<Bytes>) {
         self.taken.send_modify(|taken| *taken += 1);
         match Arc::clone(&self.quota).try_acquire_many_owned(charge(&envelopes)) {
@@ -286,7 +285,7 @@ async fn resubmit_spooled(group: GroupId, destinations: &impl Destinations, spoo
         }
         if !is_passed_on {
             tracing::warn!(%channel, envelopes = attempt.what.envelopes.len(),
-                "this node has not ordered the channel for an hour, and drops what it has left over: other consenters pass that on");
+                "this node has not ordered the channel for an hour, and drops what it has left over: these envelopes are lost unless another consenter has passed them on, so have clients check their transactions");
         }
         if let Err(error) = on_disk(spool, move |spool| spool.remove(number)).await {
             tracing::error!(%channel, %error, "cannot delete what the channel has left over, and has taken");
@@ -400,8 +399,7 @@ const AGAIN_AFTER: Duration = Duration::from_millis(200);
 /// How long a new group may take before envelopes are spooled, and the interval of retries from the spool.
 pub const KEPT_AFTER: Duration = Duration::from_secs(10);
 
-/// How long the spool keeps envelopes of a channel that this node does not order. It may order the channel again, and
-/// the others resubmit them meanwhile.
+/// How long the spool keeps envelopes of a channel that this node does not order. It may order the channel again.
 const UNWANTED_AFTER: Duration = Duration::from_secs(3600);
 
 #[cfg(test)]
