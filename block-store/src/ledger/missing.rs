@@ -141,7 +141,9 @@ impl Ledger {
         let mut bytes = 0;
         for _ in 0..LEDGER_BACKLOG_BLOCKS_MAX {
             let number = state.index.height();
-            state.backlog.take_if(|backlog| backlog.newest.number < number);
+            if state.backlog.take_if(|backlog| backlog.newest.number < number).is_some() {
+                self.flaws().shortfall = None;
+            }
             let Some(backlog) = &mut state.backlog else { return Ok(false) };
             let Some(next) = backlog.waiting(number, &state.spool) else { return Ok(false) };
             // So it is fetched, if it cannot be read.

@@ -91,12 +91,12 @@ impl Ledger {
         !self.flaws().files.is_empty()
     }
 
-    /// Reports that the ledger has lost its newest blocks for good, with cause and remedy.
+    /// Reports that the ledger has lost its newest blocks, with cause and remedy, until it has all that it expects.
     pub fn note_shortfall(&self, why: String) {
         self.flaws().shortfall = Some(why);
     }
 
-    /// Has [`Ledger::note_shortfall`] been called?
+    /// Does the report of [`Ledger::note_shortfall`] stand?
     #[must_use]
     pub fn has_shortfall(&self) -> bool {
         self.flaws().shortfall.is_some()

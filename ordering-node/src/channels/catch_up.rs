@@ -197,10 +197,12 @@ impl BlockCatchUp {
     }
 
     /// Has every source failed to give this channel what it lacks since the last one gave something, and has one said
-    /// that it lacks that too?
+    /// that it lacks that too? A lone consenter has no source, and so is starved at once.
     pub(crate) fn is_starved(&self, channel: &ChannelId) -> bool {
         let running = self.running.lock().unwrap_or_else(PoisonError::into_inner);
-        running.get(channel).is_some_and(|running| running.is_starved.load(Ordering::Relaxed))
+        running
+            .get(channel)
+            .is_some_and(|running| self.shared.sources.is_empty() || running.is_starved.load(Ordering::Relaxed))
     }
 
     /// The last block that was made before the group took a channel over, while blocks of it are being fetched.

@@ -223,15 +223,15 @@ pub(crate) fn empty_state(group: &OrderingGroup) -> Ordering {
     }
 }
 
-/// Reports each ledger that ends before the state, in a group with nobody to fetch blocks from. Its channel stays in
-/// the group and is stuck, so that the blocks in the journal reach its backlog.
+/// Reports each ledger that ends before the state, in a group with no other member. Its channel stays in the group,
+/// so that the blocks in the journal reach its backlog, and is stuck unless an endpoint gives the missing ones.
 fn report_short_ledgers(application: &Application) {
     for (channel, height) in application.ledgers() {
         let (id, held) = (channel.served.id(), channel.ledger.height());
         if held < height {
             let why = format!(
-                "its ledger holds {held} blocks, this node has ordered {height}, and there is no other node to fetch \
-                 them from; {LOST_END_REMEDY}"
+                "its ledger holds {held} blocks, this node has ordered {height}, and there is no other consenter; \
+                 unless an endpoint of the channel gives them, {LOST_END_REMEDY}"
             );
             tracing::error!(channel = %id, "the channel cannot go on: {why}");
             channel.ledger.note_shortfall(why);

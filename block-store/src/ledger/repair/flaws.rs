@@ -29,7 +29,7 @@ pub(in crate::ledger) struct Flaws {
     /// The height of a ledger whose damage lies behind its last intact block, so that nobody knows what it has cost.
     pub cut_at: Option<u64>,
     pub obstacle: Option<String>,
-    /// Why the ledger will never reach the height that it once had.
+    /// Why the ledger may never reach the height that it once had.
     pub shortfall: Option<String>,
     pub repairs: u64,
     /// See [`super::Ledger::note_begun_anew`].

@@ -166,6 +166,23 @@ async fn pruned_sources_give_the_rest_once_an_endpoint_has_given_what_they_lack(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_lone_consenter_is_starved_and_damaged_only_until_an_endpoint_has_given_its_blocks() {
+    let world = World::new();
+    let whole = world.ledger();
+    world.grow(&whole, 4, 4);
+    let node = world.node(world.ledger(), Vec::new());
+    assert!(node.start(whole.tip().unwrap()));
+    node.ledger.note_shortfall("its end is lost".to_owned());
+    for number in 1..4 {
+        assert!(node.catch_up.is_starved(&channel()) && node.ledger.has_shortfall());
+        node.ledger.append(number, encoded(&whole, number)).unwrap();
+    }
+    assert_eq!(node.ledger.damage_report().damage, None);
+    node.has_all(4).await;
+    assert!(!node.catch_up.is_starved(&channel()));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn sources_that_are_merely_down_do_not_starve_a_ledger() {
     let world = World::new();
     let truth = world.ledger();

@@ -91,10 +91,8 @@ impl Inner {
         if !collects {
             heights.certified = heights.stored;
         }
-        let is_starved = heights.stored < heights.cut
-            && hosted.is_some_and(|hosted| {
-                hosted.group.catch_up.is_starved(served.id()) || hosted.group.sessions.view.n() == 1
-            });
+        let is_starved =
+            heights.stored < heights.cut && hosted.is_some_and(|hosted| hosted.group.catch_up.is_starved(served.id()));
         let has_moved = channel.moved.borrow().is_some()
             || hosted.is_some_and(|hosted| !hosted.group.sessions.group.is_of(&config));
         // Links outlast a change of keys, and any channel of the group may name the new ones.
