@@ -32,7 +32,7 @@ pub(super) use self::on_demand::Certificates;
 use super::Inner;
 use super::join_block::{JoinBlock, OurKeys, group_of};
 use super::serving::Headers;
-use super::sources::{OpenError, Puller, Source, witnesses};
+use super::sources::{OpenError, Puller, Source, better_answers, witnesses};
 use crate::client::{ClientError, Content, Position, Seek};
 use crate::operations::disk_space::is_full;
 use crate::tasks::spawn_blocking;
@@ -126,21 +126,16 @@ impl Progress {
         }
     }
 
-    /// Chooses between the endpoints and the consenters, and returns the newest block of each that answers. With both,
-    /// a faulty orderer would count twice.
+    /// Chooses between the endpoints and the consenters, and returns the newest block of each that answers.
     pub(super) async fn find_sources(&self, puller: &Puller, config: &ChannelConfig) -> BTreeMap<String, Tip> {
-        let suffice = |tips: &BTreeMap<String, Tip>| {
-            witnesses(config).is_ok_and(|witnesses| witnesses.include_correct(tips.keys().map(String::as_str)))
-        };
         let (asked, consenters) = (puller.sources(config), puller.consenters(config));
         let are_others = consenters.iter().any(|consenter| asked.iter().all(|it| it.name() != consenter.name()));
         let usual = tips_of(asked).await;
-        let goes_on = usual.is_empty() || are_others && !suffice(&usual);
-        let direct = tips_of(if goes_on { consenters } else { Vec::new() }).await;
-        if direct.is_empty() || !usual.is_empty() && !suffice(&direct) {
+        let direct = tips_of(if are_others || usual.is_empty() { consenters } else { Vec::new() });
+        let Some(direct) = better_answers(config, &usual, direct, |tips| tips.keys().cloned().collect()).await else {
             self.uncounted_endpoints.store(None);
             return usual;
-        }
+        };
         let uncounted = usual.into_keys().filter(|name| config.consenters().iter().all(|it| it.address() != *name));
         self.uncounted_endpoints.store(Some(Arc::new(uncounted.collect())));
         direct

@@ -233,6 +233,43 @@ pub(super) fn has_status(error: &anyhow::Error, name: &str) -> bool {
     matches!(error.downcast_ref(), Some(ClientError::Status { status, .. }) if status == name)
 }
 
+/// The answers at the consenters' own addresses, if they are to replace the `usual` ones: the endpoints may be for
+/// clients alone. With both, a faulty orderer would count twice. `answering` names those who have answered.
+pub(super) async fn better_answers<A>(
+    config: &ChannelConfig,
+    usual: &A,
+    direct: impl Future<Output = A>,
+    answering: impl Fn(&A) -> Vec<String>,
+) -> Option<A> {
+    let so_far = Heard::of(config, &answering(usual));
+    if so_far == Heard::Enough {
+        return None;
+    }
+    let direct = direct.await;
+    (Heard::of(config, &answering(&direct)) > so_far).then_some(direct)
+}
+
+/// How many orderers have answered.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Heard {
+    Nobody,
+    TooFew,
+    /// A correct one is among them.
+    Enough,
+}
+
+impl Heard {
+    fn of(config: &ChannelConfig, addresses: &[String]) -> Self {
+        if addresses.is_empty() {
+            Self::Nobody
+        } else if witnesses(config).is_ok_and(|it| it.include_correct(addresses.iter().map(String::as_str))) {
+            Self::Enough
+        } else {
+            Self::TooFew
+        }
+    }
+}
+
 /// Which consenters stand behind which sources.
 pub(super) fn witnesses(config: &ChannelConfig) -> anyhow::Result<Witnesses> {
     let group = group_of(config).map_err(anyhow::Error::msg)?;
@@ -258,7 +295,7 @@ mod tests {
     use tokio::net::TcpListener;
 
     use super::*;
-    use crate::channels::catch_up::tests::world::channel;
+    use crate::channels::catch_up::tests::world::{World, channel};
     use crate::keys::test_token::{failing_once, in_file};
 
     const TIMEOUT: Duration = Duration::from_secs(60);
@@ -284,6 +321,16 @@ mod tests {
         let error = error_of(vec![first_route, second_route], in_file(), Duration::from_secs(2)).await;
         assert!(matches!(error, OpenError::Silent(_)));
         assert!(timeout(Duration::from_millis(10), second.accept()).await.is_err());
+    }
+
+    #[tokio::test]
+    async fn the_consenters_replace_the_endpoints_only_if_their_answers_count_for_more() {
+        let config = World::new().config.clone();
+        let some = |count: usize| config.consenters().iter().take(count).map(Consenter::address).collect::<Vec<_>>();
+        for (usual, direct, replaces) in [(0, 0, false), (0, 1, true), (1, 1, false), (1, 2, true), (2, 4, false)] {
+            let better = better_answers(&config, &some(usual), std::future::ready(some(direct)), Clone::clone).await;
+            assert_eq!(better.is_some(), replaces, "{usual} and {direct} of four");
+        }
     }
 
     #[tokio::test]

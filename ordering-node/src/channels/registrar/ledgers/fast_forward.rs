@@ -26,7 +26,7 @@ use crate::channels::growing_timeout::GrowingTimeout;
 use crate::channels::registrar::follower::newest_of;
 use crate::channels::registrar::join_block::{JoinBlock, group_of};
 use crate::channels::registrar::move_detection::the_one;
-use crate::channels::registrar::sources::{Source, witnesses};
+use crate::channels::registrar::sources::{Source, better_answers, witnesses};
 use crate::channels::registrar::{Entry, Inner};
 use crate::client::{Content, Position, Seek};
 use crate::tasks::spawn_blocking;
@@ -118,21 +118,19 @@ impl Inner {
             return Ok(());
         }
         let witnesses = witnesses(&want.config)?;
-        let suffice = |answers: &[(Source, Option<u64>)]| {
-            witnesses.include_correct(answers.iter().filter(|(_, first)| first.is_some()).map(|(it, _)| it.name()))
-        };
-        // The endpoints may be for clients alone. Beside the consenters they are only waited for, or a faulty orderer
-        // would count twice.
-        if !suffice(&answers) && self.has_other_addresses(&want.config) {
-            let mut direct = ask_first_blocks(self.other_consenters(&want.config), want.next).await;
-            if suffice(&direct) {
-                answers.retain(|(source, first)| {
-                    first.is_none_or(|first| first <= want.next)
-                        && direct.iter().all(|(it, _)| it.name() != source.name())
-                });
-                direct.extend(answers.into_iter().map(|(source, _)| (source, None)));
-                answers = direct;
-            }
+        let consenters =
+            if self.has_other_addresses(&want.config) { self.other_consenters(&want.config) } else { Vec::new() };
+        let better = better_answers(&want.config, &answers, ask_first_blocks(consenters, want.next), |all| {
+            all.iter().filter(|(_, first)| first.is_some()).map(|(source, _)| source.name().to_owned()).collect()
+        })
+        .await;
+        if let Some(mut direct) = better {
+            // Beside the consenters, the endpoints are only waited for.
+            answers.retain(|(source, first)| {
+                first.is_none_or(|first| first <= want.next) && direct.iter().all(|(it, _)| it.name() != source.name())
+            });
+            direct.extend(answers.into_iter().map(|(source, _)| (source, None)));
+            answers = direct;
         }
         let (sources, firsts): (Vec<_>, Vec<_>) = answers.into_iter().unzip();
         let claims: Vec<_> = sources.iter().map(Source::name).zip(firsts).collect();
