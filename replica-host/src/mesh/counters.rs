@@ -49,7 +49,7 @@ pub struct PeerCounters {
     pub write_time: Distribution,
     /// What was not accepted from it, by reason.
     pub rejects: BTreeMap<&'static str, u64>,
-    /// Why it last refused a link, if none has come up since.
+    /// Why it refused the latest attempt to dial it, if it did.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub refused: Option<String>,
 }
@@ -96,12 +96,9 @@ impl Meter {
         self.round_trips.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn on_dial_failed(&self) {
+    pub(super) fn on_dial_failed(&self, refusal: Option<String>) {
+        *self.refused.lock().unwrap_or_else(PoisonError::into_inner) = refusal;
         add(&self.dials_failed, 1);
-    }
-
-    pub(super) fn on_refused(&self, why: &str) {
-        *self.refused.lock().unwrap_or_else(PoisonError::into_inner) = Some(why.to_owned());
     }
 
     /// Links are replaced before the older one has ended, so they are counted.

@@ -70,10 +70,7 @@ async fn run_once(
     let (mut reader, writer, control) = match dial(shared, peer).await {
         Ok(link) => link,
         Err(end) => {
-            peer.meter.on_dial_failed();
-            if let LinkEnd::Refused(why) = &end {
-                peer.meter.on_refused(why);
-            }
+            peer.meter.on_dial_failed(end.refusal());
             return (end, None);
         }
     };
@@ -287,4 +284,14 @@ enum LinkEnd {
     /// The receiver of the mesh's events is gone.
     #[error("the node is stopping")]
     Unheard,
+}
+
+impl LinkEnd {
+    /// The reason, if the peer runs and has turned us away.
+    fn refusal(&self) -> Option<String> {
+        match self {
+            Self::Refused(why) => Some(why.clone()),
+            _ => None,
+        }
+    }
 }

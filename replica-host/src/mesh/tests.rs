@@ -129,6 +129,15 @@ async fn while_a_peer_is_heard_and_cannot_be_reached_yet_the_waits_stay_short() 
 }
 
 #[tokio::test]
+async fn a_peer_that_has_refused_the_link_and_is_down_now_refuses_nothing() {
+    let world = World::new(2);
+    let (node, peer) = (world.start(0).await, world.start_with(world.setup_in(GroupId([8; 32]), 1)).await);
+    until(|| node.counters(1).refused.is_some_and(|why| why.contains("is not served here"))).await;
+    drop(peer);
+    until(|| node.counters(1).refused.is_none()).await;
+}
+
+#[tokio::test]
 async fn what_waited_for_too_long_is_not_sent() {
     let mut world = World::new(2);
     world.limits.outdated_after = Duration::from_millis(50);
