@@ -291,6 +291,8 @@ impl LinkEnd {
     fn refusal(&self) -> Option<String> {
         match self {
             Self::Refused(why) => Some(why.clone()),
+            // It has proved its key, and gives a stranger no reason.
+            Self::Unanswered => Some(self.to_string()),
             _ => None,
         }
     }

@@ -138,6 +138,14 @@ async fn a_peer_that_has_refused_the_link_and_is_down_now_refuses_nothing() {
 }
 
 #[tokio::test]
+async fn a_peer_that_does_not_know_our_key_refuses_the_link() {
+    let mut world = World::new(2);
+    world.renew(0);
+    let (node, _peer) = (world.start(0).await, world.start(1).await);
+    until(|| node.counters(1).refused.is_some_and(|why| why.contains("expects another TLS key"))).await;
+}
+
+#[tokio::test]
 async fn what_waited_for_too_long_is_not_sent() {
     let mut world = World::new(2);
     world.limits.outdated_after = Duration::from_millis(50);
