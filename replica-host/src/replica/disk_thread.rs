@@ -209,9 +209,11 @@ impl<T> Worker<T> {
             if batches.is_empty() {
                 continue;
             }
-            batches.iter().flat_map(|batch| &batch.records).try_for_each(|record| self.journal.append(record))?;
+            // Appending waits for the disk too, when it begins a segment or has filled its buffer.
             self.clock.commit_begins();
-            let commit = self.journal.commit();
+            let mut records = batches.iter().flat_map(|batch| &batch.records);
+            let appended = records.try_for_each(|record| self.journal.append(record));
+            let commit = appended.and_then(|()| self.journal.commit());
             self.clock.commit_ends();
             self.metrics.on_commit(commit?);
             self.metrics.count_segments(&self.journal);
@@ -407,6 +409,27 @@ mod tests {
             journalled(&disk.disk),
             (1..=500).flat_map(|number| [vote(number), vote(number)]).collect::<Vec<_>>()
         );
+    }
+
+    #[tokio::test]
+    async fn the_clock_pauses_while_a_slow_disk_begins_a_segment() {
+        let (disk, clock) = (GatedDisk::default(), Clock::start());
+        let options = JournalOptions { segment_bytes: 1, ..JournalOptions::default() };
+        let (journal, _) = Journal::open(Arc::new(disk.clone()), GroupId([1; 32]), options, InstanceId(0)).unwrap();
+        let (output, mut durable) = mpsc::channel(1);
+        let (_thread, batches) = DiskThread::start(journal, 1, output, clock.clone()).unwrap();
+        disk.is_shut.store(true, Ordering::SeqCst);
+        batches.send(batch(1)).await.unwrap();
+        while disk.disk.content("journal-000001.log").is_none() {
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+        // Longer than a usual commit.
+        tokio::time::sleep(Duration::from_millis(100)).await;
+        let paused_at = clock.now();
+        tokio::time::sleep(Duration::from_millis(5)).await;
+        assert_eq!(clock.now(), paused_at);
+        disk.is_shut.store(false, Ordering::SeqCst);
+        assert_eq!(next(&mut durable).await, Some(1));
     }
 
     #[test]
