@@ -47,40 +47,30 @@ impl AuditTrail {
                 _ = states.wait_for(|state| *state == ChannelState::Closed) => return,
             }
             let (in_force, trail) = (self.channel.config().sequence(), self.clone());
-            match tokio::task::spawn_blocking(move || trail.record_up_to(in_force)).await {
-                Ok(true) => self.recorded = in_force,
-                Ok(false) => tokio::time::sleep(LEDGER_CHECKED_AFTER).await,
-                Err(_) => return,
+            let Ok(reached) = tokio::task::spawn_blocking(move || trail.record_up_to(in_force)).await else { return };
+            self.recorded = reached;
+            if reached < in_force {
+                tokio::time::sleep(LEDGER_CHECKED_AFTER).await;
             }
         }
     }
 
-    /// False if the ledger does not hold the block of this sequence yet, and still may.
-    fn record_up_to(&self, in_force: u64) -> bool {
+    /// Returns the sequence that it has come to, which is lower while the ledger lacks blocks that it may still get.
+    fn record_up_to(&self, in_force: u64) -> u64 {
         let is_closed = self.channel.state() == ChannelState::Closed;
-        match self.new_blocks(in_force) {
-            Some(Found::Blocks(blocks)) => {
-                for (number, sequence) in blocks.into_iter().rev() {
-                    let mut entry = self.entry(sequence);
-                    entry.block = Some(number);
-                    describe(self.channel.ledger(), number, &mut entry);
-                    self.log.record(Standing::Administrator, &entry);
-                }
-            }
-            Some(Found::NotYet) if !is_closed => return false,
-            Some(Found::NotYet) | None => self.log.record(Standing::Administrator, &self.entry(in_force)),
-        }
-        true
+        self.record_stored(in_force).filter(|reached| *reached == in_force || !is_closed).unwrap_or_else(|| {
+            self.log.record(Standing::Administrator, &self.entry(in_force));
+            in_force
+        })
     }
 
-    /// `None` if the ledger cannot be read.
-    fn new_blocks(&self, in_force: u64) -> Option<Found> {
+    /// Does not wait for the newest block, because the next start takes every stored one for recorded. `None` if the
+    /// ledger cannot be read.
+    fn record_stored(&self, in_force: u64) -> Option<u64> {
         let ledger = self.channel.ledger();
         let mut number = last_config(ledger, ledger.height().checked_sub(1)?).ok()?;
         let mut sequence = config_of(ledger, number).ok()?.sequence();
-        if sequence < in_force {
-            return Some(Found::NotYet);
-        }
+        let reached = sequence.min(in_force).max(self.recorded);
         let mut blocks = Vec::new();
         // Each config block raises the sequence by one.
         while number >= self.first && sequence > self.recorded {
@@ -90,7 +80,13 @@ impl AuditTrail {
             let Some(before) = number.checked_sub(1).and_then(|last| last_config(ledger, last).ok()) else { break };
             (number, sequence) = (before, sequence - 1);
         }
-        Some(Found::Blocks(blocks))
+        for (number, sequence) in blocks.into_iter().rev() {
+            let mut entry = self.entry(sequence);
+            entry.block = Some(number);
+            describe(ledger, number, &mut entry);
+            self.log.record(Standing::Administrator, &entry);
+        }
+        Some(reached)
     }
 
     fn entry(&self, sequence: u64) -> Entry {
@@ -99,12 +95,6 @@ impl AuditTrail {
         entry.sequence = Some(sequence);
         entry
     }
-}
-
-enum Found {
-    /// The numbers and sequences of the config blocks that need an entry, newest first.
-    Blocks(Vec<(u64, u64)>),
-    NotYet,
 }
 
 /// Adds as much as can be read of a config block and of the configuration before it.
@@ -123,3 +113,65 @@ fn describe(ledger: &Ledger, number: u64, entry: &mut Entry) -> Option<()> {
 }
 
 const LEDGER_CHECKED_AFTER: Duration = Duration::from_millis(100);
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use bytes::Bytes;
+    use fabric_proto::block::data_hash;
+    use fabric_proto::common::{BlockData, BlockHeader, Payload};
+    use fabric_proto::metadata::{metadata_value, signatures_slot};
+
+    use super::*;
+    use crate::audit::AuditSettings;
+    use crate::channels::Channels;
+
+    /// The config block that follows this one.
+    fn next_config(block: &Block) -> Block {
+        let envelope = Envelope::decode(block.entries()[0].clone()).unwrap();
+        let mut content = ConfigContent::decode(envelope.data()).unwrap();
+        content.config.as_mut().unwrap().sequence += 1;
+        let mut payload = Payload::decode(envelope.payload().clone()).unwrap();
+        payload.data = content.encode().into();
+        let data = vec![canonical::encode(&payload.encode_to_vec(), b"signature")];
+        let before = block.header.as_ref().unwrap();
+        let header = BlockHeader {
+            number: before.number + 1,
+            previous_hash: Bytes::copy_from_slice(&before.hash()),
+            data_hash: Bytes::copy_from_slice(&data_hash(&data)),
+        };
+        let mut metadata = block.metadata.clone().unwrap();
+        metadata.metadata[0] = signatures_slot(metadata_value(header.number, Bytes::new()), Vec::new());
+        Block { header: Some(header), data: Some(BlockData { data }), metadata: Some(metadata) }
+    }
+
+    #[tokio::test]
+    async fn a_ledger_that_catches_up_has_each_configuration_recorded_as_it_arrives() {
+        let genesis = Block::decode(&include_bytes!("../../../fabric-channel/tests/data/bft-chain/0.block")[..]);
+        let blocks: Vec<Block> = std::iter::successors(genesis.ok(), |it| Some(next_config(it))).take(4).collect();
+        let config = |number: usize| ChannelConfig::from_block(&blocks[number]).unwrap();
+        let dir = tempfile::tempdir().unwrap();
+        let ledger = Arc::new(Ledger::open(&dir.path().join("ledger")).unwrap());
+        let store = |number: usize| ledger.append(number as u64, blocks[number].encode_to_vec().into()).unwrap();
+        store(0);
+        let settings = AuditSettings { dir: dir.path().join("audit"), bytes_max: AuditSettings::BYTES_MAX };
+        let (log, _guard) = AuditLog::open(&settings).unwrap();
+        let channel = Channels::new().unwrap().unlisted(config(0), Arc::clone(&ledger));
+        AuditTrail::start(&channel, &log);
+        // As after a state transfer.
+        channel.install_config(config(3));
+        for number in 1..=3 {
+            store(number);
+            let recorded = async {
+                // The first entry is the start.
+                while log.report()[0].written <= number as u64 {
+                    tokio::time::sleep(Duration::from_millis(5)).await;
+                }
+            };
+            tokio::time::timeout(Duration::from_secs(60), recorded).await.unwrap();
+        }
+        let text = std::fs::read_to_string(settings.dir.join("administrators.log")).unwrap();
+        let block_of = |line: &str| serde_json::from_str::<serde_json::Value>(line).unwrap()["block"].as_u64();
+        assert_eq!(text.lines().map(block_of).collect::<Vec<_>>(), [None, Some(1), Some(2), Some(3)]);
+    }
+}
