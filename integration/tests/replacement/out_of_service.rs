@@ -129,8 +129,13 @@ impl Orderers {
     }
 
     pub fn bft_genesis(&self, consenters: &[u16]) -> Bytes {
+        self.bft_genesis_of(CHANNEL, consenters)
+    }
+
+    /// The same for any channel.
+    pub fn bft_genesis_of(&self, channel: &str, consenters: &[u16]) -> Bytes {
         let port = self.address(1).rsplit_once(':').unwrap().1.parse().unwrap();
-        let profile = material::profile_with(self.keys.path(), CHANNEL, port, &Cutting::default(), consenters);
+        let profile = material::profile_with(self.keys.path(), channel, port, &Cutting::default(), consenters);
         material::genesis_block(&profile.unwrap()).unwrap()
     }
 

@@ -149,3 +149,24 @@ async fn a_consenter_whose_join_block_does_not_name_it_is_not_restored_without_a
     orderers.kill(1);
     assert!(restore(&orderers).unwrap_err().contains("whether it has become one"));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_channel_of_one_consenter_is_left_out_and_the_others_are_restored() {
+    let mut orderers = Orderers::prepare_with_spare_keys(5).await;
+    orderers.start_and_join(&[1, 2, 3, 4]).await;
+    let alone = orderers.bft_genesis_of("alone", &[2]);
+    fs::write(orderers.file("alone.block"), &alone).unwrap();
+    assert_eq!(join(orderers.admin(2), &alone).await.status, 201);
+    let sent = orderers.order(1, 5).await;
+    orderers.check_chain(&sent).await;
+    orderers.back_up(2).await;
+    orderers.kill(2);
+    orderers.wipe(2);
+    Running::start(&orderers, RESTORE, 2, "").fails(&mut orderers, "with --leave-out").await;
+    let contradiction = joining(orderers.file("alone.block")) + "--leave-out alone";
+    Running::start(&orderers, RESTORE, 2, &contradiction).fails(&mut orderers, "with channel alone all the same").await;
+    let printed = Running::start(&orderers, RESTORE, 2, "--leave-out alone").succeeds(&mut orderers).await;
+    assert!(printed.contains("alone: it is left out"), "{printed}");
+    assert!(["joined/alone.block", "ledger/alone"].iter().all(|it| !orderers.data(2).join(it).exists()));
+    orderers.check_chain(&sent).await;
+}

@@ -43,6 +43,9 @@ pub struct RestoreArgs {
     /// The newest config block of a channel that the backup lacks, or that has other consenters by now.
     #[arg(long, value_name = "FILE")]
     join: Vec<PathBuf>,
+    /// A channel of the backup whose group has lost too many disks. The node starts without it, so that it can be recovered.
+    #[arg(long, value_name = "NAME", requires = "from")]
+    leave_out: Vec<ChannelId>,
     /// Move the groups and journals that are here aside, because they came from a snapshot or are damaged.
     #[arg(long)]
     set_aside: bool,
@@ -60,6 +63,7 @@ pub fn restore(config: &Resolved, arguments: &RestoreArgs) -> anyhow::Result<()>
     let given: Vec<_> = given.collect::<anyhow::Result<_>>()?;
     let owner = AsOwner::of(&config.data_dir)?.announced();
     let backup = arguments.from.as_deref().map(|dir| Backup::open(dir, &config.data_dir)).transpose()?;
+    let backup = backup.map(|it| it.without(&arguments.leave_out));
     let was_stopped = match lock(&config.data_dir) {
         Err(error) if is_busy(&error) => arguments.check_restored(config, backup.as_ref(), &given).map(|()| false),
         Ok((store, _)) => LoadedKeys::with(config, |keys| {
@@ -75,6 +79,9 @@ pub fn restore(config: &Resolved, arguments: &RestoreArgs) -> anyhow::Result<()>
         return Ok(());
     }
     runtime.block_on(arguments.then.wait().until_ready(|| status_socket(config), &[] as &[&str]))?;
+    for id in &arguments.leave_out {
+        say(id, "it is left out. Unless its group orders, do not join it, but recover it (docs/disaster-recovery.md)");
+    }
     tell("the node votes in all its groups, and serves its channels: you may work on the next one");
     Ok(())
 }
@@ -126,9 +133,15 @@ impl RestoreArgs {
             }
             channels.insert(id, config);
         }
+        if let Some(id) = self.leave_out.iter().find(|id| channels.contains_key(*id)) {
+            bail!(
+                "the node would start with channel {id} all the same: move joined/{id}.block and ledger/{id} out of the data \
+                 folder, and give no block of it with --join or in the settings"
+            );
+        }
         ensure!(
             !channels.is_empty(),
-            "name a backup with --from, or the newest config block of each channel with --join"
+            "there is no channel to restore: name a backup with --from, or the newest config block of each channel with --join"
         );
         for (id, channel) in &channels {
             let checking = async {
@@ -202,8 +215,9 @@ async fn check_others(channel: &ChannelConfig, config: &Resolved, keys: &LoadedK
     ensure!(
         may_be_restored(group.view(), there, me),
         "the other consenters that run are no quorum: an answer comes from {}, and none from {}. Start those that have \
-         their disks. If too many are lost, start no empty node (docs/disaster-recovery.md). If the channel has other \
-         consenters by now, give its newest config block with --join",
+         their disks. If too many are lost, start no empty node in this group: restore any other channels with \
+         --leave-out, and recover this one (docs/disaster-recovery.md). If the channel has other consenters by now, give \
+         its newest config block with --join",
         others(true),
         others(false)
     );

@@ -11,6 +11,7 @@ use anyhow::{Context as _, ensure};
 use block_store::consenter_history::{config_of, last_config};
 use block_store::ledger::{Ledger, LedgerOptions};
 use fabric_channel::ChannelConfig;
+use fabric_proto::ChannelId;
 use replica_host::disk::{OverlayDisk, presence};
 
 use crate::channels::registrar::JOINED;
@@ -48,6 +49,16 @@ impl Backup {
     pub(super) fn of_stopped_node(dir: &Path) -> anyhow::Result<Self> {
         let files = entries(&dir.join(JOINED))?.into_iter().filter(|file| is_join_block(file));
         Ok(Self { dir: dir.to_owned(), joins: files.map(|file| read_join_block(&file)).collect::<Result<_, _>>()? })
+    }
+
+    /// Neither the join blocks nor the ledgers of these channels are copied.
+    pub(super) fn without(mut self, channels: &[ChannelId]) -> Self {
+        self.joins.retain(|join| !channels.contains(join.config.channel_id()));
+        self
+    }
+
+    fn has_channel_of(&self, file: &Path) -> bool {
+        file.file_stem().is_some_and(|name| self.joins.iter().any(|join| name == join.config.channel_id().as_str()))
     }
 
     fn is_at(&self, dir: &Path) -> bool {
@@ -89,6 +100,7 @@ impl Backup {
             }
         }
         let mut notes = files(&self.dir.join(JOINED))?;
+        notes.retain(|file| !is_join_block(file) || self.has_channel_of(file));
         notes.sort_by_key(|file| is_join_block(file));
         for file in notes {
             let to = data_dir.join(JOINED).join(file.file_name().unwrap_or_default());
