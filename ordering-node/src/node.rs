@@ -178,6 +178,7 @@ impl Node {
             let others = others.merge(crate::operations::settings::routes(self.channels.clone()));
             let others = others.merge(renew::routes(registrar.clone()));
             let others = audit::http::commands(others, self.audit.clone());
+            let others = others.merge(crate::channels::registrar::recovery::routes(registrar.clone()));
             spawn(shutdown.clone().run_until_cancelled_owned(Arc::clone(&observer).serve_status(socket, others)));
         }
         spawn(report_unsynced(self.channels.clone(), faults));

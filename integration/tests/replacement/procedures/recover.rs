@@ -4,7 +4,7 @@ use std::fs;
 use std::time::Duration;
 
 use bytes::Bytes;
-use fabric_proto::common::BlockData;
+use fabric_proto::common::{Block, BlockData};
 use integration::client::broadcast;
 use integration::folder;
 use prost::Message as _;
@@ -43,6 +43,15 @@ async fn one_command_at_each_node_brings_two_channels_back_though_all_are_killed
     orderers.check_chain(&sent).await;
     let printed = Running::start(&orderers, RECOVER, 3, &options).succeeds(&mut orderers).await;
     assert!(printed.contains("the channels order again"), "{printed}");
+    // Another proposal for the same number.
+    let (other, file) = (orderers.file("other"), orderers.file(&format!("other/{CHANNEL}/proposal")));
+    folder::copy(orderers.file("early").as_ref(), other.as_ref()).unwrap();
+    let mut blocks = BlockData::decode(&fs::read(&file).unwrap()[..]).unwrap();
+    let mut block = Block::decode(blocks.data.pop().unwrap()).unwrap();
+    block.header.as_mut().unwrap().data_hash = Bytes::from_static(&[7; 32]);
+    blocks.data.push(block.encode_to_vec().into());
+    fs::write(&file, blocks.encode_to_vec()).unwrap();
+    assert!(orderers.command(3, &["recover", "--folder", &other]).unwrap_err().contains("runs with another block"));
 
     (1..=4).for_each(|id| orderers.kill(id));
     orderers.wipe(1);

@@ -13,7 +13,7 @@ use block_store::ledger::Ledger;
 use bytes::Bytes;
 use fabric_channel::recovery::Proposal;
 use fabric_proto::ChannelId;
-use fabric_proto::common::{Block, BlockData, MetadataSignature};
+use fabric_proto::common::{Block, BlockData, BlockHeader, MetadataSignature};
 use prost::Message;
 use replica_host::disk::{DirDisk, Disk as _, presence};
 use sha2::{Digest as _, Sha256};
@@ -53,10 +53,10 @@ impl Exchange {
         files.filter_map(stamp).collect()
     }
 
-    /// The number of a channel's recovery block. It takes no lock.
-    pub(super) fn proposed(folder: &Path, channel: &ChannelId) -> Option<u64> {
+    /// The header of a channel's recovery block. It takes no lock.
+    pub(super) fn proposed(folder: &Path, channel: &ChannelId) -> Option<BlockHeader> {
         let blocks = BlockData::decode(read_file(&folder.join(channel.as_str()).join(PROPOSAL)).ok()?).ok()?;
-        Some(Block::decode(blocks.data.last()?.clone()).ok()?.header?.number)
+        Block::decode(blocks.data.last()?.clone()).ok()?.header
     }
 
     pub(super) fn open(folder: &Path, channel: &ChannelId) -> anyhow::Result<Self> {

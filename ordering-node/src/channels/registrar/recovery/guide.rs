@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 use std::io::IsTerminal as _;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail, ensure};
@@ -15,7 +15,6 @@ use fabric_channel::name_consenters;
 use fabric_proto::ChannelId;
 use ordering_frontend::identity::local_msp::LocalMsp;
 use ordering_frontend::identity::signing::SigningIdentity;
-use ordering_frontend::process::status::fetch;
 use replica_host::disk::presence;
 
 use super::chain::{Chain, tip_of};
@@ -29,7 +28,6 @@ use super::{Done, Request, Step, StoppedNode, is_busy};
 use crate::channels::registrar::join_block::group_of;
 use crate::channels::registrar::stopped::running;
 use crate::config::Resolved;
-use crate::operations::socket::ShortPath;
 use crate::operations::socket::waiting::{StartArgs, Wait, tell};
 
 /// The flags that only a recovery without a step has.
@@ -305,23 +303,6 @@ impl Seen {
         };
         Some(format!("{}: for {what}\n", chain.id()))
     }
-}
-
-/// The channels of a recovery that the running node at this socket has stored.
-pub(crate) async fn recovered_channels(request: &Request, socket: &Path) -> anyhow::Result<Vec<ChannelId>> {
-    let mut channels = request.channel.clone();
-    if channels.is_empty() {
-        channels.extend(Exchange::channels(&request.folder)?);
-    }
-    let mut report =
-        fetch(ShortPath::to(socket).path()).await.context("the node runs or starts: stop it first, or wait")?;
-    let joined = report.sections.remove("participation").unwrap_or_default();
-    let height = |id: &ChannelId| joined.as_array()?.iter().find(|it| it["name"] == id.as_str())?["height"].as_u64();
-    let has_block = |id| Exchange::proposed(&request.folder, id).is_some_and(|number| height(id) > Some(number));
-    if channels.is_empty() || !channels.iter().all(has_block) {
-        bail!("the node runs, and has not stored the recovery blocks: stop the node first");
-    }
-    Ok(channels)
 }
 
 /// Marks the folder as used. It may have been passed on by now.

@@ -16,6 +16,7 @@ mod naming;
 mod origins;
 mod peer_heights;
 mod proposing;
+mod running;
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -30,8 +31,9 @@ use replica_host::tls::identity::TlsIdentity;
 
 use self::chain::Chain;
 use self::exchange::Exchange;
-pub(crate) use self::guide::{GuideArgs, note_finished, recovered_channels};
+pub(crate) use self::guide::{GuideArgs, note_finished};
 use self::naming::ConsenterName;
+pub(crate) use self::running::{recovered_channels, routes};
 use super::join_block::{JoinBlock, OurKeys};
 use super::sources::Puller;
 pub(crate) use super::stopped::is_busy;
