@@ -64,16 +64,16 @@ fn guide(config: &Resolved, extras: &Extras, request: &Request, runtime: &Runtim
     runtime.block_on(request.guide.then.wait().until_ready(socket, &channels))?;
     let services =
         ServiceReport::all_in(&runtime.block_on(fetch(ShortPath::to(&socket()).path()))?).unwrap_or_default();
-    let is_followed =
-        |id: &&ChannelId| services.iter().any(|it| it.channel == id.as_str() && it.is_of_plain_follower());
-    if let Some(id) = channels.iter().find(is_followed) {
-        // A follower is ready without a quorum, and the consenters may still need the folder.
+    let is_followed = |id: &ChannelId| services.iter().any(|it| it.channel == id.as_str() && it.is_of_plain_follower());
+    // A follower is ready without a quorum, and that channel's consenters may still need the folder.
+    let (followed, served): (Vec<_>, Vec<_>) = channels.into_iter().partition(is_followed);
+    AsOwner::of(&config.data_dir).map(|_owner| note_finished(request, &served))?;
+    if let Some(id) = followed.first() {
         tell(format!(
             "this node runs, and only follows channel {id}. The command of a consenter ends when that orders again"
         ));
         return Ok(());
     }
-    AsOwner::of(&config.data_dir).map(|_owner| note_finished(request))?;
     tell("the channels order again, and this node serves them. Go on with docs/disaster-recovery.md#afterwards");
     Ok(())
 }

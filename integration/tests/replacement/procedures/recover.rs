@@ -38,7 +38,9 @@ async fn one_command_at_each_node_brings_two_channels_back_though_all_are_killed
     );
     // A copy that does not show that the recovery was finished.
     folder::copy(orderers.file("recovery").as_ref(), orderers.file("early").as_ref()).unwrap();
-    fs::remove_file(orderers.file("early/finished")).unwrap();
+    for channel in [CHANNEL, "second"] {
+        fs::remove_file(orderers.file(&format!("early/{channel}/finished"))).unwrap();
+    }
     sent.extend(orderers.order(1, 5).await);
     orderers.check_chain(&sent).await;
     let printed = Running::start(&orderers, RECOVER, 3, &options).succeeds(&mut orderers).await;
@@ -97,6 +99,28 @@ async fn a_folder_is_passed_round_and_nothing_is_signed_unasked_or_with_a_foreig
     // The fourth comes when the others order.
     Running::start(&orderers, RECOVER, 4, &options).succeeds(&mut orderers).await;
     orderers.check_chain(&sent).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_channel_is_marked_as_finished_by_a_node_that_serves_it_and_by_no_follower() {
+    let mut orderers = Orderers::prepare_with_spare_keys(5).await;
+    orderers.genesis = orderers.bft_genesis(&[1]);
+    orderers.start_and_join(&[1, 2]).await;
+    let second = orderers.bft_genesis_of("second", &[2]);
+    for id in [1, 2] {
+        assert_eq!(crate::admin::join(orderers.admin(id), &second).await.status, 201);
+    }
+    for id in [1, 2] {
+        orderers.wait_until_ready(id).await;
+    }
+    (1..=2).for_each(|id| orderers.kill(id));
+    let both = (1..=2).map(|id| Running::start(&orderers, RECOVER, id, "--yes")).collect();
+    let printed = all_succeed(&mut orderers, both).await;
+    assert!(printed[0].contains("only follows channel second"), "{}", printed[0]);
+    let marks = [CHANNEL, "second"].map(|channel| orderers.file(&format!("recovery/{channel}/finished")));
+    marks.iter().for_each(|mark| fs::remove_file(mark).unwrap());
+    Running::start(&orderers, RECOVER, 1, "").succeeds(&mut orderers).await;
+    assert_eq!(marks.map(|mark| fs::exists(mark).unwrap()), [true, false]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

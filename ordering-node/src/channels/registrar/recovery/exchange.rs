@@ -59,10 +59,22 @@ impl Exchange {
         Block::decode(blocks.data.last()?.clone()).ok()?.header
     }
 
+    /// Notes that the channel orders again. It takes no lock, and the folder may have been passed on by now.
+    pub(super) fn note_finished(folder: &Path, channel: &ChannelId) {
+        let dir = folder.join(channel.as_str());
+        if check_plain(&dir).is_ok() {
+            drop(fs::File::create_new(dir.join(FINISHED)));
+        }
+    }
+
     pub(super) fn open(folder: &Path, channel: &ChannelId) -> anyhow::Result<Self> {
         let dir = folder.join(channel.as_str());
         check_plain(&dir)?;
         Ok(Self(DirDisk::open(dir).context("cannot use the operators' folder")?))
+    }
+
+    pub(super) fn is_finished(&self) -> anyhow::Result<bool> {
+        Ok(presence::exists(&self.0.root().join(FINISHED))?)
     }
 
     /// The highest certified chain that an operator has found so far.
@@ -235,4 +247,5 @@ const LEVEL: &str = "level-";
 const PEER: &str = "peer-";
 const UPDATE: &str = "update.pb";
 const PROPOSAL: &str = "proposal";
+const FINISHED: &str = "finished";
 const NEW: &str = "NEW";

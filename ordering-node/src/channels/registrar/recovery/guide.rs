@@ -15,7 +15,6 @@ use fabric_channel::name_consenters;
 use fabric_proto::ChannelId;
 use ordering_frontend::identity::local_msp::LocalMsp;
 use ordering_frontend::identity::signing::SigningIdentity;
-use replica_host::disk::presence;
 
 use super::chain::{Chain, tip_of};
 use super::consent::certify_all;
@@ -196,7 +195,7 @@ impl StoppedNode {
     /// Empty nodes that start from the folder of an earlier recovery would begin its group a second time.
     async fn check_not_outdated(&self, chain: &Chain, recovery: Tip) -> anyhow::Result<()> {
         let height = chain.ledger.certified_height();
-        let is_finished = height > recovery.number + 1 || presence::exists(&self.request.folder.join(FINISHED))?;
+        let is_finished = height > recovery.number + 1 || chain.exchange.is_finished()?;
         if !is_finished && self.store.signed()?.values().any(|hash| *hash == recovery.header_hash) {
             return Ok(());
         }
@@ -305,9 +304,11 @@ impl Seen {
     }
 }
 
-/// Marks the folder as used. It may have been passed on by now.
-pub(crate) fn note_finished(request: &Request) {
-    drop(std::fs::File::create_new(request.folder.join(FINISHED)));
+/// Marks the folder as used for these channels.
+pub(crate) fn note_finished(request: &Request, channels: &[ChannelId]) {
+    for id in channels {
+        Exchange::note_finished(&request.folder, id);
+    }
 }
 
 const PLAN: &str = "This command gathers the blocks of this node, and waits until the other operators have done so and the \
@@ -316,6 +317,3 @@ const PLAN: &str = "This command gathers the blocks of this node, and waits unti
 
 const RETRY_AFTER: Duration = Duration::from_millis(100);
 const LOOK_TIME_MAX: Duration = Duration::from_secs(5);
-
-/// In the operators' folder, once the channels have ordered again.
-const FINISHED: &str = "finished";
