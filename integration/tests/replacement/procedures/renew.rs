@@ -130,6 +130,9 @@ async fn on_etcdraft_blocks_are_signed_with_the_new_certificates_and_what_would_
         orderers.wait_for_page(4, "/readyz?all", "authority of this node's TLS certificate has expired").await,
         503
     );
+    // Only the file leads from the certificate in use to an authority of the channel.
+    misissue_tls(&orderers.keys, 4);
+    wait_for_warning(&orderers, 4, "does not have its TLS authority").await;
     orderers.kill(4);
     renew_tls_for(&orderers.keys, 4, vec![rcgen::ExtendedKeyUsagePurpose::ClientAuth]);
     orderers.start_again(4).await;

@@ -207,7 +207,8 @@ impl Inner {
 
     fn take(&self, credential: &Credential, Renewed { certificate, tls }: &Renewed) -> Result<(), String> {
         let old = credential.certificate().map_err(|error| error.to_string())?;
-        self.vet(credential, (&old, certificate), SystemTime::now())?;
+        let new_file = tls.as_ref().map(|(next, _)| file_of(next)).unwrap_or_default();
+        self.vet(credential, (&old, certificate), &new_file, SystemTime::now())?;
         match (credential, tls) {
             (Credential::Enrolment(msp), _) => msp.identity().renew(certificate.clone()),
             (Credential::Tls(_, identity), Some((next, key))) => {
@@ -310,6 +311,11 @@ pub(super) async fn watch(registrar: Weak<Inner>) {
         let Some(inner) = registrar.upgrade() else { return };
         drop(spawn_blocking(move || inner.renew()).await);
     }
+}
+
+/// The certificate, and what follows it in its file.
+fn file_of(identity: &TlsIdentity) -> Vec<Certificate> {
+    identity.current().chain().iter().map_while(|der| Certificate::from_der(der).ok()).collect()
 }
 
 fn stamp(file: &Path) -> Option<Stamp> {

@@ -15,6 +15,15 @@ pub(super) fn refused_from(config: &ChannelConfig, shown: &[Certificate]) -> Opt
     end_of_trust(shown, &authorities_of(config))
 }
 
+/// The certificate of a file, and then its issuers in that file, which a channel may lack. A root in it proves nothing,
+/// nor does a leftover.
+pub(super) fn path_in(file: &[Certificate]) -> impl Iterator<Item = &Certificate> {
+    let intermediates = intermediates_of(file);
+    let issuer =
+        move |child: &&Certificate| intermediates.iter().copied().find(|it| it.subject_text() == child.issuer_text());
+    std::iter::successors(file.first(), issuer).take(file.len())
+}
+
 fn authorities_of(config: &ChannelConfig) -> Vec<&Certificate> {
     let organisations = config.msps().iter().filter(|msp| config.is_orderer_msp(msp.id()));
     organisations.flat_map(|msp| msp.tls_roots().iter().chain(msp.tls_intermediates())).collect()

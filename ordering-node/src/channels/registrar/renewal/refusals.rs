@@ -10,14 +10,13 @@ use fabric_proto::ChannelId;
 use ordering_frontend::channels::Channel;
 
 use super::vetting::{date_fault, is_valid_for, time, unix_s};
-use super::{Audience, authorities};
+use super::{Audience, authorities, file_of};
 use crate::channels::registrar::Inner;
 
 impl Inner {
     /// The certificate, and what follows it in its file.
     pub(super) fn chain_for_peers(&self) -> Vec<Certificate> {
-        let Some((_, shown)) = self.renewals.shown_to_peers.get() else { return Vec::new() };
-        shown.current().chain().iter().map_while(|der| Certificate::from_der(der).ok()).collect()
+        self.renewals.shown_to_peers.get().map(|(_, shown)| file_of(shown)).unwrap_or_default()
     }
 
     /// The channels whose peers refuse it because its authority has expired.
@@ -77,12 +76,8 @@ impl Inner {
         if !config.endpoints().any(is_ours) {
             return None;
         }
-        // The file may have an intermediate that the channel lacks. A root in it proves nothing, nor does a leftover.
-        let intermediates = || file.iter().skip(1).filter(|it| it.issuer_text() != it.subject_text());
-        let issuer = |child: &&Certificate| intermediates().find(|it| it.subject_text() == child.issuer_text());
-        let mut chain = std::iter::successors(file.first(), issuer).take(file.len());
         let organisations = || config.msps().iter().filter(|msp| config.is_orderer_msp(msp.id()));
-        if !chain.any(|certificate| organisations().any(|msp| msp.has_issued_tls(certificate))) {
+        if !authorities::path_in(&file).any(|certificate| organisations().any(|msp| msp.has_issued_tls(certificate))) {
             return Some(format!(
                 "no orderer organisation has the authority of this node's TLS certificate, so peers refuse it: {CORRECT}, \
                  or add that authority to the channel"

@@ -10,7 +10,8 @@ use rustls::client::verify_server_name;
 use rustls::server::ParsedCertificate;
 use rustls_pki_types::{CertificateDer, ServerName};
 
-use super::{Audience, Credential};
+use super::authorities::path_in;
+use super::{Audience, Credential, file_of};
 use crate::channels::registrar::join_block::OurKeys;
 use crate::channels::registrar::{Entry, Inner};
 
@@ -25,8 +26,15 @@ struct Joined {
 }
 
 impl Inner {
-    /// The error says why the new certificate has to wait, and for what.
-    pub(super) fn vet(&self, credential: &Credential, change: Change<'_>, now: SystemTime) -> Result<(), String> {
+    /// The error says why the new certificate has to wait, and for what. `new_file` has a TLS certificate with what
+    /// follows it.
+    pub(super) fn vet(
+        &self,
+        credential: &Credential,
+        change: Change<'_>,
+        new_file: &[Certificate],
+        now: SystemTime,
+    ) -> Result<(), String> {
         check_dates(change, now)?;
         let (has_new_key, new) = (change.0.spki_der() != change.1.spki_der(), change.1);
         if has_new_key && credential.audience().is_none() {
@@ -51,10 +59,10 @@ impl Inner {
                     OurKeys::check_renewal((&old, &new), config, level.is_some())
                 }
                 Credential::Tls(Audience::Http(_), _) => Ok(()),
-                Credential::Tls(audience, _) => {
+                Credential::Tls(audience, identity) => {
                     let is_delegated = self.hosting.mesh_identity().delegated().is_some();
                     let links_depend_on_it = has_new_key && *audience != Audience::Clients;
-                    check_authority(change, config)
+                    check_authority(&file_of(identity), new_file, config)
                         .and_then(
                             |()| if *audience == Audience::Dialled { Ok(()) } else { check_names(change, config) },
                         )
@@ -132,12 +140,20 @@ fn check_usage((old, new): Change<'_>, audience: Audience) -> Result<(), String>
     Ok(())
 }
 
-fn check_authority((old, new): Change<'_>, config: &ChannelConfig) -> Result<(), String> {
+/// For the certificates in the old file and in the new one.
+fn check_authority(old: &[Certificate], new: &[Certificate], config: &ChannelConfig) -> Result<(), String> {
+    let (Some(old_leaf), Some(new_leaf)) = (old.first(), new.first()) else { return Ok(()) };
+    let organisations = || config.msps().iter().filter(|msp| config.is_orderer_msp(msp.id()));
+    // Config updates and the admission of frontends see no intermediate of a file, so none may become necessary.
+    let length = if organisations().any(|msp| msp.has_issued_tls(old_leaf)) { 1 } else { usize::MAX };
     // Peers trust an endpoint by the authorities of its own organisation.
     let owners: Vec<_> =
-        config.msps().iter().filter(|msp| config.is_orderer_msp(msp.id()) && msp.has_issued_tls(old)).collect();
-    match owners.first().filter(|_| !owners.iter().any(|msp| msp.has_issued_tls(new))) {
-        Some(msp) => Err(format!("{} does not have its TLS authority {}: add that first", msp.id(), new.issuer_text())),
+        organisations().filter(|msp| path_in(old).take(length).any(|it| msp.has_issued_tls(it))).collect();
+    let is_vouched_for = owners.iter().any(|msp| path_in(new).take(length).any(|it| msp.has_issued_tls(it)));
+    match owners.first().filter(|_| !is_vouched_for) {
+        Some(msp) => {
+            Err(format!("{} does not have its TLS authority {}: add that first", msp.id(), new_leaf.issuer_text()))
+        }
         None => Ok(()),
     }
 }
