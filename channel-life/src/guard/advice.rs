@@ -38,12 +38,6 @@ pub fn weak_policy_warning(config: &ChannelConfig, known: Known<'_>) -> Option<S
 }
 
 impl WeakPolicy {
-    /// Is this line of a status report the warning of one?
-    #[must_use]
-    pub fn is_told_by(warning: &str) -> bool {
-        warning.contains(BELIEF)
-    }
-
     /// What to do about it. A policy is named only if the real signers satisfy it, in the words of `configtxgen`.
     #[must_use]
     pub fn advice(&self, config: &ChannelConfig, signers: &Signers) -> String {
@@ -77,12 +71,10 @@ impl fmt::Display for WeakPolicy {
         let Self { consenters, enough } = self;
         write!(
             formatter,
-            "{BELIEF} {enough} of its {consenters} orderers, so as many that lie can \
-             give them false ones"
+            "peers of this channel believe blocks signed by {enough} of its {consenters} orderers, so as many that lie \
+             can give them false ones"
         )
     }
 }
-
-const BELIEF: &str = "peers of this channel believe blocks signed by";
 
 const POLICY: &str = "the policy /Channel/Orderer/BlockValidation";

@@ -66,6 +66,7 @@ use self::store::JoinStore;
 use crate::channels::participation::{ChannelInfo, ConsensusRelation, JOIN_LATER, JoinError, RemoveError};
 use crate::config::GroupLife;
 use crate::execution::joined::JoinedChannel;
+use crate::operations::status::warnings::Warning;
 use crate::tasks::spawn;
 
 /// What a registrar begins with.
@@ -224,13 +225,14 @@ impl Registrar {
     }
 
     /// What is wrong with this node on its channels, although it does its work. May read files.
-    pub(crate) fn warnings(&self) -> Vec<String> {
-        let of_channel = |id: ChannelId| {
-            let warnings = self.0.warnings(&id).into_iter().chain(self.0.guard_warnings(&id));
-            warnings.map(move |warning| format!("channel {id}: {warning}"))
-        };
-        let of_channels = self.list().into_iter().flat_map(of_channel);
-        self.0.held_back().into_iter().chain(of_channels).chain(self.0.idle_consenters()).collect()
+    pub(crate) fn warnings(&self) -> Vec<Warning> {
+        let mut warnings: Vec<_> = self.0.held_back().into_iter().map(Warning::of_node).collect();
+        for id in self.list() {
+            warnings.extend(self.0.warnings(&id).into_iter().map(|text| Warning::of_channel(&id, text)));
+            warnings.extend(self.0.guard_warnings(&id));
+        }
+        warnings.extend(self.0.idle_consenters());
+        warnings
     }
 
     /// Joins the channel of this config block.

@@ -22,6 +22,7 @@
 //! | `journal`, `disk`, `pruned` | commits and syncs, free space, and the latest statement of each pruning |
 //! | `frontends` | pushes and faults by node, and certified blocks by channel |
 //! | `readiness`, `warnings`, `certificates` | the content of `/readyz`, the warnings, and the expiry of certificates |
+//! | `warning_details` | each warning with its subject: the node, a group, a channel, or a weak policy |
 //! | `token`, `audit`, `traces` | whether the token, the audit log and the export of traces work |
 //! | `stages`, `hashed_bytes` | processor time by stage, and the bytes of envelopes, requests and blocks that were hashed |
 
@@ -56,6 +57,7 @@ pub use self::round_trips::RoundTripReport;
 pub(crate) use self::service::ServiceReport;
 pub(crate) use self::text::levels_text;
 pub use self::text::text;
+use self::warnings::Warning;
 use crate::channels::registrar::{HostedGroup, Registrar};
 use crate::execution::embedded::EmbeddedFrontend;
 
@@ -99,10 +101,10 @@ impl NodeStatus {
                 .filter_map(|it| Some(format!("channel {}: {}", it.id, it.damage.as_ref()?)));
             client_side.complaints.extend(unserved.chain(damage));
         }
-        let omissions: BTreeMap<_, _> =
-            self.registrar.omissions().into_iter().map(|(id, it)| (id.to_string(), it)).collect();
+        let omissions = self.registrar.omissions();
         let mut warnings = self.warnings(working.iter().map(|group| &***group));
-        warnings.extend(omissions.iter().map(|(id, omission)| format!("channel {id}: {omission}")));
+        warnings.extend(omissions.iter().map(|(id, omission)| Warning::of_channel(id, omission.clone())));
+        let omissions: BTreeMap<_, _> = omissions.into_iter().map(|(id, it)| (id.to_string(), it)).collect();
         if !omissions.is_empty() {
             section(&mut client_side.sections, OMISSIONS, &omissions);
         }
@@ -112,9 +114,7 @@ impl NodeStatus {
         if let Some(unsent) = self.unsent_block() {
             section(&mut client_side.sections, UNSENT_BLOCK, &unsent);
         }
-        if !warnings.is_empty() {
-            section(&mut client_side.sections, warnings::SECTION, &warnings);
-        }
+        warnings::add_to(&mut client_side.sections, &warnings);
         let pruned: Vec<_> = self.registrar.pruned().into_iter().map(PrunedReport::of).collect();
         if !pruned.is_empty() {
             section(&mut client_side.sections, "pruned", &pruned);

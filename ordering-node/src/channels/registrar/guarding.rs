@@ -17,6 +17,7 @@ use replica_host::disk::presence;
 
 use super::join_block::{JoinBlock, group_of};
 use super::{Entry, Inner};
+use crate::operations::status::warnings::{Subject, Warning};
 use crate::tasks::spawn_blocking;
 
 impl Inner {
@@ -46,7 +47,7 @@ impl Inner {
     }
 
     /// What the guard finds in a channel that this node orders.
-    pub(super) fn guard_warnings(&self, id: &ChannelId) -> Vec<String> {
+    pub(super) fn guard_warnings(&self, id: &ChannelId) -> Vec<Warning> {
         let served = match self.entries().get(id) {
             Some(Entry::Consenter { channel, .. }) => Arc::clone(&channel.served),
             _ => return Vec::new(),
@@ -97,7 +98,7 @@ struct Log {
     settings: GroupSettings,
     /// The config sequence and the signers that `said` is about.
     judged: Option<(u64, Arc<Signers>)>,
-    said: Vec<String>,
+    said: Vec<Warning>,
 }
 
 impl Log {
@@ -110,15 +111,18 @@ impl Log {
         }
         let found = findings(&config, Known { signers: &signers, settings: &self.settings });
         let new = found.iter().filter(|finding| !self.said.contains(finding));
-        let count = new.inspect(|finding| tracing::warn!(channel = %self.channel.id(), "{finding}")).count();
+        let count = new.inspect(|finding| tracing::warn!(channel = %self.channel.id(), "{}", finding.text)).count();
         (self.judged, self.said) = (judged, found);
         count > 0
     }
 }
 
-fn findings(config: &ChannelConfig, known: Known<'_>) -> Vec<String> {
-    let weak_policy = guard::weak_policy_warning(config, known);
-    guard::flaws(config, known).into_iter().chain(guard::warnings(config, known)).chain(weak_policy).collect()
+fn findings(config: &ChannelConfig, known: Known<'_>) -> Vec<Warning> {
+    let id = config.channel_id();
+    let of_policy = |text| Warning { subject: Subject::WeakPolicy(id.to_string()), text };
+    let others = guard::flaws(config, known).into_iter().chain(guard::warnings(config, known));
+    let others = others.map(|text| Warning::of_channel(id, text));
+    others.chain(guard::weak_policy_warning(config, known).map(of_policy)).collect()
 }
 
 const PAUSE_MIN: Duration = Duration::from_secs(1);

@@ -2,11 +2,9 @@
 
 use std::time::UNIX_EPOCH;
 
-use channel_life::guard::WeakPolicy;
-
 use super::families::{Families, Sample};
 use crate::operations::readiness::full_readiness;
-use crate::operations::status::warnings;
+use crate::operations::status::warnings::{self, Subject};
 use crate::operations::{DiskSpace, Snapshot, health};
 
 pub(super) fn render(families: &mut Families, snapshot: &Snapshot) {
@@ -48,7 +46,9 @@ pub(super) fn render(families: &mut Families, snapshot: &Snapshot) {
     families.gauge("go_mem_gc_completed_count", never, [Sample::new(0)]);
     families.gauge("ordering_healthy", "1 if /healthz answers 200.", [Sample::holds(health(snapshot).is_empty())]);
     // Fabric's usual policy on etcdraft is weak, and an alert that never ends would hide all others.
-    let warnings = warnings::all_in(&snapshot.node.client_side).into_iter().filter(|it| !WeakPolicy::is_told_by(it));
+    let warnings = warnings::all_in(&snapshot.node.client_side)
+        .into_iter()
+        .filter(|it| !matches!(it.subject, Subject::WeakPolicy(_)));
     families.gauge(
         "ordering_warnings",
         "Lines of `status` that begin with WARNING, except those of a weak BlockValidation policy.",

@@ -1,23 +1,77 @@
 //! What an operator should correct, although the channels are served.
 
+use std::collections::BTreeMap;
+use std::fmt;
+
+use fabric_proto::ChannelId;
 use ordering_frontend::process::status::StatusReport;
-use serde::Deserialize as _;
+use serde::{Deserialize, Serialize};
 
 use super::NodeStatus;
+use super::node_report::section;
 use crate::channels::registrar::HostedGroup;
 use crate::operations::health::short;
 
-/// The section of the status report. It is absent while it is empty.
-pub(super) const SECTION: &str = "warnings";
+/// It is displayed as its line in the status.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Warning {
+    pub(crate) subject: Subject,
+    pub(crate) text: String,
+}
 
-/// Those of a report.
-pub(crate) fn all_in(report: &StatusReport) -> Vec<String> {
-    report.sections.get(SECTION).and_then(|section| Vec::deserialize(section).ok()).unwrap_or_default()
+/// What a warning is about.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Subject {
+    Node,
+    /// By the first digits of its id.
+    Group(String),
+    Channel(String),
+    /// The BlockValidation policy of this channel.
+    WeakPolicy(String),
+}
+
+impl Warning {
+    pub(crate) const fn of_node(text: String) -> Self {
+        Self { subject: Subject::Node, text }
+    }
+
+    pub(crate) fn of_channel(id: &ChannelId, text: String) -> Self {
+        Self { subject: Subject::Channel(id.to_string()), text }
+    }
+}
+
+impl fmt::Display for Warning {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let text = &self.text;
+        match &self.subject {
+            Subject::Node => f.write_str(text),
+            Subject::Group(digits) => write!(f, "group {digits}: {text}"),
+            Subject::Channel(id) | Subject::WeakPolicy(id) => write!(f, "channel {id}: {text}"),
+        }
+    }
+}
+
+/// Those of a report. Another release may give only lines, which then count for the whole node.
+pub(crate) fn all_in(report: &StatusReport) -> Vec<Warning> {
+    let details = report.sections.get(DETAILS).and_then(|it| Vec::<Warning>::deserialize(it).ok());
+    details.unwrap_or_else(|| {
+        let lines = report.sections.get(LINES).and_then(|it| Vec::<String>::deserialize(it).ok());
+        lines.into_iter().flatten().map(Warning::of_node).collect()
+    })
+}
+
+/// The sections are absent while they are empty.
+pub(super) fn add_to(sections: &mut BTreeMap<String, serde_json::Value>, warnings: &[Warning]) {
+    if !warnings.is_empty() {
+        section(sections, LINES, &warnings.iter().map(ToString::to_string).collect::<Vec<_>>());
+        section(sections, DETAILS, &warnings);
+    }
 }
 
 impl NodeStatus {
     /// May read files.
-    pub(super) fn warnings<'a>(&self, groups: impl Iterator<Item = &'a HostedGroup>) -> Vec<String> {
+    pub(super) fn warnings<'a>(&self, groups: impl Iterator<Item = &'a HostedGroup>) -> Vec<Warning> {
         let of_group = |hosted: &HostedGroup| {
             let replica = &hosted.group.replica;
             let delivered = replica.status.borrow().delivered.0;
@@ -25,9 +79,10 @@ impl NodeStatus {
             let hosting = self.registrar.hosting();
             let warning = hosting.has_overflowed(hosted).then(|| OVERFLOWED.to_owned());
             let warning = warning.or_else(|| stalled_checkpoints(decisions, hosting.checkpoint_interval(hosted)))?;
-            Some(format!("group {}: {warning}", short(&hosted.id().to_string())))
+            Some(Warning { subject: Subject::Group(short(&hosted.id().to_string()).to_owned()), text: warning })
         };
-        self.registrar.warnings().into_iter().chain(groups.filter_map(of_group)).chain(self.unsent_block()).collect()
+        let unsent = self.unsent_block().map(Warning::of_node);
+        self.registrar.warnings().into_iter().chain(groups.filter_map(of_group)).chain(unsent).collect()
     }
 
     pub(super) fn unsent_block(&self) -> Option<String> {
@@ -49,6 +104,9 @@ fn stalled_checkpoints(decisions: u64, interval: u64) -> Option<String> {
     })
 }
 
+const LINES: &str = "warnings";
+const DETAILS: &str = "warning_details";
+
 const OVERFLOWED: &str = "the backlog of a channel that has moved was too large, and this node does not pass on the rest of \
                           it: restart this node";
 
@@ -60,7 +118,27 @@ const DECISIONS_MAX: u64 = 1_000_000;
 
 #[cfg(test)]
 mod tests {
+    use ordering_frontend::process::status::CountersReport;
+
     use super::*;
+
+    #[test]
+    fn a_report_keeps_the_subject_of_a_warning_whatever_its_text_and_loses_none_without_it() {
+        let of_policy = Warning { subject: Subject::WeakPolicy("a".to_owned()), text: "weak".to_owned() };
+        let warnings = [Warning::of_node("channel b: no subject".to_owned()), of_policy];
+        let mut report = StatusReport {
+            version: String::new(),
+            complaints: Vec::new(),
+            channels: Vec::new(),
+            counters: CountersReport::default(),
+            sections: BTreeMap::new(),
+        };
+        add_to(&mut report.sections, &warnings);
+        assert_eq!(all_in(&report), warnings);
+        report.sections.remove(DETAILS);
+        let lines = ["channel b: no subject", "channel a: weak"];
+        assert_eq!(all_in(&report), lines.map(|line| Warning::of_node(line.to_owned())));
+    }
 
     #[test]
     fn checkpoints_count_as_stalled_beyond_a_back_off_and_at_an_interval_that_never_ends() {

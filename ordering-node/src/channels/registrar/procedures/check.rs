@@ -25,7 +25,8 @@ use crate::config::Resolved;
 use crate::operations::settings::config_in_force;
 use crate::operations::socket::waiting::Wait;
 use crate::operations::socket::{ShortPath, status_socket};
-use crate::operations::status::{HUNG_DISK, OrderingReport, ServiceReport, warnings};
+use crate::operations::status::warnings::{self, Subject};
+use crate::operations::status::{HUNG_DISK, OrderingReport, ServiceReport};
 
 /// The arguments of the command.
 #[derive(Clone, Debug, clap::Args)]
@@ -96,13 +97,12 @@ fn findings(report: &StatusReport, id: &ChannelId) -> Vec<String> {
     let section = |name| report.sections.get(name).unwrap_or(&serde_json::Value::Null);
     let mut groups = Vec::<OrderingReport>::deserialize(section("ordering")).unwrap_or_default();
     groups.retain(|it| it.channels.iter().any(|name| name == id.as_str()));
-    let warnings = warnings::all_in(report).into_iter().filter_map(|warning| {
-        let (subject, what) = warning.split_once(": ").unwrap_or_default();
-        match subject.split_once(' ').filter(|(_, name)| !name.contains(' ')) {
-            Some(("channel", name)) => (name == id.as_str()).then(|| what.to_owned()),
-            Some(("group", digits)) => groups.iter().any(|it| it.group.starts_with(digits)).then(|| warning.clone()),
-            _ => Some(warning.clone()),
+    let warnings = warnings::all_in(report).into_iter().filter_map(|warning| match &warning.subject {
+        Subject::Node => Some(warning.to_string()),
+        Subject::Group(digits) => {
+            groups.iter().any(|it| it.group.starts_with(digits.as_str())).then(|| warning.to_string())
         }
+        Subject::Channel(name) | Subject::WeakPolicy(name) => (name == id.as_str()).then(|| warning.text.clone()),
     });
     let away = groups.iter().flat_map(|it| &it.members).filter(|it| !it.is_us && !it.is_linked);
     let away = away.map(|it| format!("consenter {} at {} has no link with this node", it.id, it.address));

@@ -13,6 +13,7 @@ use fabric_proto::ChannelId;
 
 use crate::channels::registrar::{HostedGroup, Inner, Registrar};
 use crate::operations::status::REJOINING;
+use crate::operations::status::warnings::Warning;
 
 impl Registrar {
     /// What is still to be done for each channel, with the remedy.
@@ -33,7 +34,7 @@ impl Registrar {
 
 impl Inner {
     /// Warns of members that are linked and do no work for a channel that is open here. Only their own status says why.
-    pub(in crate::channels::registrar) fn idle_consenters(&self) -> Vec<String> {
+    pub(in crate::channels::registrar) fn idle_consenters(&self) -> Vec<Warning> {
         let mut warnings = Vec::new();
         for hosted in self.hosting.list() {
             let (host, presences) = (&hosted.group.sessions, hosted.presences());
@@ -48,7 +49,10 @@ impl Inner {
                         _ => continue,
                     };
                     warnings.extend(host.group.consenter(*member).map(|it| {
-                        format!("channel {id}: consenter {} at {} {what}: see its status", it.id, it.address())
+                        Warning::of_channel(
+                            id,
+                            format!("consenter {} at {} {what}: see its status", it.id, it.address()),
+                        )
                     }));
                 }
             }
