@@ -74,6 +74,8 @@ fn the_tool_convicts_by_a_double_vote_and_by_nothing_else() {
         let refusal = verify(&false_file, &genesis).unwrap_err();
         assert!(refusal.contains("convicts nobody") && refusal.contains(why), "{refusal}");
     }
+    let refusal = verify(&genesis, &genesis).unwrap_err();
+    assert!(refusal.contains("convicts nobody"), "a valid block that is named as evidence: {refusal}");
     let of_three = material::genesis_of(CHANNEL, 7050, &Cutting::default(), &[1, 2, 3]).unwrap();
     let refusal = verify(&genuine, &of_three).unwrap_err();
     assert!(refusal.contains("which the consenters of this configuration do not form"), "{refusal}");

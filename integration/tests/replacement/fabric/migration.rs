@@ -41,6 +41,12 @@ async fn a_rehearsal_names_what_is_wrong_and_the_takeover_copies_only_the_rest()
     }
     says(&orderers.command(1, &["rehearse"]).unwrap_err(), "so it needs a new group");
 
+    // Root reads a folder whatever its rights, but not through a loop.
+    let unreadable = orderers.data(2).join("rolled-back-1");
+    std::os::unix::fs::symlink(&unreadable, &unreadable).unwrap();
+    says(&orderers.command(2, &["rehearse"]).unwrap_err(), "rolled-back-1/groups: let the node's user read it");
+    fs::remove_file(unreadable).unwrap();
+
     // The chain is restored from a backup after the rehearsal.
     orderers.command(2, &["rehearse"]).unwrap();
     fs::write(second, &whole[..whole.len() / 2]).unwrap();
@@ -116,7 +122,8 @@ async fn an_export_is_whole_or_says_what_it_lacks_and_its_node_stays_down() {
     let broken = orderers.data(4).join("chains/broken");
     fs::create_dir_all(&broken).unwrap();
     fs::write(broken.join("blockfile_000000"), [3, 0, 0, 9]).unwrap();
-    let backlog = encode(&[Command::Envelopes { channel: CHANNEL.parse().unwrap(), sequence: 0, envelopes: sent }]);
+    let backlog =
+        encode(&[Command::Envelopes { channel: CHANNEL.parse().unwrap(), sequence: 0, envelopes: sent.clone() }]);
     let spooled = first_group.join(format!("left-over/{:020}.left-over", 0));
     fs::write(&spooled, [&crc32c::crc32c(&backlog).to_be_bytes()[..], &backlog].concat()).unwrap();
     let said = export(&orderers, &[]).unwrap_err();
@@ -138,6 +145,14 @@ async fn an_export_is_whole_or_says_what_it_lacks_and_its_node_stays_down() {
         says(&export(&orderers, &["--ahead"]).unwrap_err(), "exported already");
         assert!(FabricBlocks::open(&chain).map(|block| block.unwrap().encode_to_vec()).eq(blocks.clone()));
     }
+    // The export of a node that has gone on stands in for one on which Fabric's orderer has.
+    sent.extend(orderers.order(1, 1).await);
+    orderers.check_chain_at(&[1, 2, 3], &sent).await;
+    orderers.stop(3, Signal::SIGTERM).await;
+    let longer = orderers.file("longer");
+    orderers.command(3, &["export", "--to", &longer, "--abandon-waiting"]).unwrap();
+    fs::write(orderers.data(4).join("exported"), longer + "\n").unwrap();
+    says(&export(&orderers, &["--abandon-waiting"]).unwrap_err(), "a new export would be out of date");
     does_not_start(&mut orderers, 4, "this data folder would fork them").await;
     orderers.set(4..=4, "ORDERER_FILELEDGER_LOCATION", &to);
     says(&orderers.command(4, &["rehearse"]).unwrap_err(), "it needs a new group");
