@@ -5,7 +5,7 @@ pub mod directory;
 pub mod framing;
 pub mod listener;
 pub mod outbox;
-mod resolver;
+pub(crate) mod resolver;
 #[doc(hidden)]
 pub mod tcp;
 #[cfg(test)]

@@ -11,6 +11,7 @@
 //! process-wide default.
 
 mod delegation;
+mod dialling;
 mod error;
 pub mod identity;
 mod spki;
@@ -33,9 +34,11 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 
 use self::delegation::ALPN_DELEGATE;
+use self::dialling::Dialling;
 pub use self::error::TlsError;
 pub use self::spki::Spki;
 use self::verifiers::{ClientVerifier, PinnedServer};
+use crate::net::resolver::resolve;
 use crate::tls::identity::{Resolver, TlsIdentity};
 pub use crate::tls::trusted_clients::TrustedClients;
 
@@ -142,7 +145,7 @@ pub(crate) fn client_config_for_delegate(
     Ok(config)
 }
 
-/// Connects to `host:port` and completes the handshake within [`HANDSHAKE_TIMEOUT`].
+/// Connects to the first address of `host:port` that completes the handshake, within [`HANDSHAKE_TIMEOUT`].
 ///
 /// # Errors
 /// The address is invalid, the server does not answer, or it fails authentication.
@@ -161,11 +164,9 @@ pub async fn dial_via(
     config: Arc<ClientConfig>,
 ) -> Result<tokio_rustls::client::TlsStream<TcpStream>, TlsError> {
     let name = server_name(address)?;
-    let connecting = async {
-        let stream = crate::net::tcp::connect(dialled).await?;
-        tokio_rustls::TlsConnector::from(config).connect(name, stream).await.map_err(told_apart)
-    };
-    tokio::time::timeout(HANDSHAKE_TIMEOUT, connecting).await.map_err(|_| TlsError::TimedOut)?
+    let deadline = tokio::time::Instant::now() + HANDSHAKE_TIMEOUT;
+    let addresses = tokio::time::timeout_at(deadline, resolve(dialled)).await.map_err(|_| TlsError::TimedOut)??;
+    Dialling::new(name, config).first_among(addresses, deadline).await
 }
 
 /// Completes the handshake with a client within [`HANDSHAKE_TIMEOUT`].

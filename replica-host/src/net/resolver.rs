@@ -12,7 +12,7 @@ use std::time::Duration;
 use futures::future::{BoxFuture, FutureExt as _, Shared};
 
 /// The caller bounds the time.
-pub(super) async fn resolve(address: &str) -> io::Result<Vec<SocketAddr>> {
+pub(crate) async fn resolve(address: &str) -> io::Result<Vec<SocketAddr>> {
     static NAMES: Names = Names(Mutex::new(BTreeMap::new()));
     if let Ok(number) = address.parse() {
         return Ok(vec![number]);

@@ -58,7 +58,9 @@ pub async fn connect(address: &str) -> io::Result<TcpStream> {
 }
 
 /// Each attempt begins when the one before has failed, or has had a head start (RFC 8305).
-async fn first_to_answer<T>(mut attempts: impl Iterator<Item: Future<Output = io::Result<T>>>) -> io::Result<T> {
+pub(crate) async fn first_to_answer<T>(
+    mut attempts: impl Iterator<Item: Future<Output = io::Result<T>>>,
+) -> io::Result<T> {
     let (mut running, mut first_error) = (FuturesUnordered::new(), None);
     loop {
         running.extend(attempts.next());
@@ -72,7 +74,7 @@ async fn first_to_answer<T>(mut attempts: impl Iterator<Item: Future<Output = io
 }
 
 /// The protocols above do their own coalescing. Keepalive finds a dead peer, and keeps an idle flow known to a NAT.
-fn prepared(stream: TcpStream) -> TcpStream {
+pub(crate) fn prepared(stream: TcpStream) -> TcpStream {
     if let Err(error) = stream.set_nodelay(true).and_then(|()| SockRef::from(&stream).set_tcp_keepalive(&KEEPALIVE)) {
         tracing::debug!(%error, "cannot set the options of a connection");
     }

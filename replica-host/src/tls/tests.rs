@@ -174,3 +174,34 @@ fn addresses_have_a_host_and_a_port() {
         assert!(matches!(server_name(bad), Err(TlsError::Address(_))), "{bad}");
     }
 }
+
+#[tokio::test]
+async fn an_address_that_leads_to_another_server_or_a_silent_one_hides_no_other() {
+    let bind = || tokio::net::TcpListener::bind("127.0.0.1:0");
+    let serve = |listener: tokio::net::TcpListener, identity: &TlsIdentity| {
+        let (address, config) =
+            (listener.local_addr().unwrap(), server_config(identity, &ALL, ClientAuth::Requested).unwrap());
+        tokio::spawn(async move {
+            while let Ok((stream, _)) = listener.accept().await {
+                drop(accept(stream, Arc::clone(&config)).await);
+            }
+        });
+        address
+    };
+    let (member, silent) = (made().identity, bind().await.unwrap());
+    let right = serve(bind().await.unwrap(), &member);
+    let stale = serve(bind().await.unwrap(), &made().identity);
+    let dial_among = |addresses: Vec<std::net::SocketAddr>| {
+        let config = client_config(None, ALPN_MESH, ServerTrust::Pinned(member.spki().unwrap())).unwrap();
+        let deadline = tokio::time::Instant::now() + Duration::from_secs(100);
+        Dialling::new(ServerName::try_from("localhost").unwrap(), config).first_among(addresses, deadline)
+    };
+    let stream = dial_among(vec![stale, silent.local_addr().unwrap(), right]).await.unwrap();
+    assert_eq!(stream.get_ref().0.peer_addr().unwrap(), right);
+
+    // A socket that is bound and does not listen refuses.
+    let dead = tokio::net::TcpSocket::new_v4().unwrap();
+    dead.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+    let error = dial_among(vec![dead.local_addr().unwrap(), stale]).await.unwrap_err();
+    assert!(error.is_other_key(), "{error}");
+}

@@ -1,0 +1,78 @@
+//! Finds a server among the addresses of its name.
+//!
+//! A stale record may lead to another server, so an address counts only when its handshake has succeeded.
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use rustls::ClientConfig;
+use rustls_pki_types::ServerName;
+use tokio::net::TcpStream;
+use tokio::time::{Instant, sleep, timeout_at};
+use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
+use tokio_util::sync::CancellationToken;
+
+use super::{TlsError, told_apart};
+use crate::net::tcp;
+
+/// What the attempts of one dial share.
+pub(super) struct Dialling {
+    name: ServerName<'static>,
+    connector: TlsConnector,
+    /// The most telling error of a handshake.
+    failure: Mutex<Option<TlsError>>,
+    has_failure: CancellationToken,
+}
+
+impl Dialling {
+    pub(super) fn new(name: ServerName<'static>, config: Arc<ClientConfig>) -> Self {
+        Self { name, connector: config.into(), failure: Mutex::new(None), has_failure: CancellationToken::new() }
+    }
+
+    /// The first connection whose server proves itself. A failed handshake says more than an address that is dead.
+    pub(super) async fn first_among(
+        self,
+        addresses: Vec<SocketAddr>,
+        deadline: Instant,
+    ) -> Result<TlsStream<TcpStream>, TlsError> {
+        let attempts = addresses.into_iter().map(|address| self.attempt(address));
+        let error = match timeout_at(deadline, tcp::first_to_answer(attempts)).await {
+            Ok(Ok(stream)) => return Ok(stream),
+            Ok(Err(error)) => TlsError::Io(error),
+            Err(_) => TlsError::TimedOut,
+        };
+        Err(self.failure.into_inner().unwrap_or_else(PoisonError::into_inner).unwrap_or(error))
+    }
+
+    async fn attempt(&self, address: SocketAddr) -> io::Result<TlsStream<TcpStream>> {
+        let given_up = async {
+            self.has_failure.cancelled().await;
+            sleep(SILENCE_AFTER_FAILURE_MAX).await;
+        };
+        let stream = tokio::select! {
+            biased;
+            stream = TcpStream::connect(address) => tcp::prepared(stream?),
+            () = given_up => return Err(io::ErrorKind::TimedOut.into()),
+        };
+        self.connector.connect(self.name.clone(), stream).await.map_err(|error| {
+            let kind = error.kind();
+            self.note(told_apart(error));
+            io::Error::from(kind)
+        })
+    }
+
+    /// Another key comes first, because the caller then asks for a delegate.
+    fn note(&self, error: TlsError) {
+        self.has_failure.cancel();
+        let mut failure = self.failure.lock().unwrap_or_else(PoisonError::into_inner);
+        if failure.is_none() || error.is_other_key() {
+            *failure = Some(error);
+        }
+    }
+}
+
+/// Once a handshake has failed, an address that drops packets must leave the caller time to ask for a delegate.
+const SILENCE_AFTER_FAILURE_MAX: Duration = Duration::from_secs(1);
