@@ -17,7 +17,7 @@ use crate::journal::frame::Position;
 use crate::journal::index::{Found, Index};
 use crate::journal::limits::{LOCATED_MAX, SEGMENTS_OPEN_MAX};
 use crate::journal::scan::{Scan, Step};
-use crate::journal::segment::Segment;
+use crate::journal::segment::{NOT_FOLLOWED, Segment};
 use crate::journal::start::Start;
 
 /// Reads decisions of a [`crate::journal::Journal`]. Clones share what they know; any thread may use one.
@@ -58,13 +58,17 @@ impl JournalReader {
         let (number, (last, committed)) = (index.first().saturating_add(nth), index.committed);
         drop(index);
         let verify = || {
-            Start::read(&**disk, *group)?;
+            self.shared.verify_start()?;
             // Opened anew, because its head or its name may be what is damaged.
             let segment = Arc::new(Segment::open(&**disk, number, *group)?);
             let end = if number == last { committed } else { segment.len()? };
             let mut scan = Scan::new(Arc::clone(&segment), end);
             loop {
                 match scan.step()? {
+                    // A segment that was cut between two frames is whole in itself.
+                    Step::End if number < last && Segment::open(&**disk, number + 1, *group)?.chain != scan.chain() => {
+                        return Err(segment.damaged(end, NOT_FOLLOWED));
+                    }
                     Step::End => return Ok(end.into()),
                     Step::Bad(bad) => return Err(segment.damaged(bad.offset, bad.reason)),
                     Step::Frame(..) => {}
@@ -182,6 +186,16 @@ impl Shared {
             // It may have just been truncated, which is more informative than a missing file.
             Err(error) => Err(self.check_kept(number).err().unwrap_or(error)),
         }
+    }
+
+    /// Would the next start begin with the first segment?
+    fn verify_start(&self) -> Result<(), JournalError> {
+        let _no_truncation = lock(&self.truncating);
+        let first = self.index().first();
+        if Start::read(&*self.disk, self.group)?.first < first {
+            return Err(JournalError::StartDamaged { reason: "it is missing, or older than the journal".to_owned() });
+        }
+        Ok(())
     }
 
     fn check_kept(&self, number: u32) -> Result<(), JournalError> {

@@ -240,4 +240,7 @@ fn random_mark() -> [u8; 4] {
 /// Bytes before the first frame.
 pub(crate) const SEGMENT_HEAD_BYTES: usize = 60;
 
+/// What is wrong with a segment whose last frame is not the `chain` of the next.
+pub(crate) const NOT_FOLLOWED: &str = "the next segment does not follow the last record of this one";
+
 const MAGIC: &[u8; 8] = b"bftjrnl\n";

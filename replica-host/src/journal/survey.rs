@@ -112,8 +112,7 @@ impl Survey {
     /// Goes on to the next segment, which must follow the one before.
     fn enter(&mut self, next: End) -> Result<(), JournalError> {
         if next.chain != self.end.chain {
-            let reason = "the next segment does not follow the last record of this one";
-            return Err(self.end.segment.damaged(self.end.offset, reason));
+            return Err(self.end.segment.damaged(self.end.offset, segment::NOT_FOLLOWED));
         }
         self.end = next;
         self.summary.segments += 1;

@@ -201,3 +201,29 @@ fn marks_and_regencies_are_shown_wherever_they_stand() {
     let [stopped, entered, mark] = said;
     assert_eq!(shown, [stopped, decided(1, &[1]), entered, decided(2, &[2]), mark, voted(3)]);
 }
+
+fn scrubbed(journal: &Journal) -> Result<u64, JournalError> {
+    let reader = journal.reader();
+    (0..u32::MAX).map_while(|nth| reader.verify(nth)).sum()
+}
+
+#[test]
+fn a_scrub_finds_that_the_start_file_is_gone() {
+    let (disk, journal) = written(10);
+    assert!(journal.truncator().truncate(InstanceId(6)).unwrap() > 0);
+    scrubbed(&journal).unwrap();
+    disk.remove("journal.start").unwrap();
+    assert!(matches!(scrubbed(&journal), Err(JournalError::StartDamaged { .. })));
+}
+
+#[test]
+fn a_scrub_finds_an_older_segment_that_is_cut_at_any_byte() {
+    let (disk, journal) = written(6);
+    scrubbed(&journal).unwrap();
+    let whole = content(&disk, 0);
+    let file = disk.open(&segment::name(0)).unwrap();
+    for length in (0..whole.len() as u64).rev() {
+        file.truncate(length).unwrap();
+        assert!(matches!(scrubbed(&journal), Err(JournalError::Damaged { segment: 0, .. })), "{length}");
+    }
+}
