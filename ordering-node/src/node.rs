@@ -147,10 +147,10 @@ impl Node {
             Some(_) => Acceptors { grpc, mesh: None, frontend: None },
             None => Acceptors { grpc, ..private.clone() },
         };
-        let binds = config.tls.as_ref().is_some_and(|tls| tls.client_auth_required);
+        let trusted = self.trusted_clients(config, &mesh_acceptor)?;
         let address = listener.address();
         let limits = ListenerLimits { handshake_time_max: config.grpc.connection_timeout, ..ListenerLimits::default() };
-        let mut listeners = vec![listener.start(self.security(config)?, acceptors, limits)];
+        let mut listeners = vec![listener.start(self.security(trusted.clone())?, acceptors, limits)];
         if let Some(cluster) = cluster {
             let protocols = [tls::ALPN_MESH_2, tls::ALPN_MESH, tls::ALPN_FRONTEND_2, tls::ALPN_FRONTEND];
             let security = Security::Tls(tls::server_config(&self.mesh_identity, &protocols, ClientAuth::Requested)?);
@@ -158,7 +158,7 @@ impl Node {
         }
         spawn(mesh_acceptor.clone().run(accepted_mesh));
         spawn(serve_frontends(accepted_frontends, registrar.clone()));
-        spawn(serve_clients(accepted_grpc, service.clone(), binds, shutdown.clone()));
+        spawn(serve_clients(accepted_grpc, service.clone(), trusted, shutdown.clone()));
         if let Some(path) = &config.sockets.broadcast {
             let (socket, service, shutdown) = (bind_unix(path)?, service.clone(), shutdown.clone());
             spawn(async move { service.serve_unix(socket, shutdown).await });
@@ -262,19 +262,18 @@ impl Node {
         Ok(watched)
     }
 
-    fn security(&self, config: &Resolved) -> anyhow::Result<Security> {
-        let (Some(identity), Some(files)) = (&self.tls, &config.tls) else { return Ok(Security::Plain) };
-        let client_auth = if files.client_auth_required {
-            // The clients of every organisation of every channel, those of the operator's authorities, and the
-            // consenters.
-            let authorities = services::authorities(&files.client_root_cas)?;
-            let trusted = TrustedClients::following(self.channels.clone(), authorities)?;
-            ClientAuth::Required(Arc::new(
-                trusted.looking_back(files.time_shift).verifying_with(client_chains::as_fabric),
-            ))
-        } else {
-            ClientAuth::Requested
-        };
+    /// Who may connect, if certificates are required: the clients of every organisation of every channel, those of the
+    /// operator's authorities, and the consenters. A removed consenter may still be needed in its former group.
+    fn trusted_clients(&self, config: &Resolved, groups: &MeshAcceptor) -> anyhow::Result<Option<Arc<TrustedClients>>> {
+        let Some(files) = config.tls.as_ref().filter(|tls| tls.client_auth_required) else { return Ok(None) };
+        let authorities = services::authorities(&files.client_root_cas)?;
+        let trusted = TrustedClients::following(self.channels.clone(), authorities)?.admitting(groups.clone());
+        Ok(Some(Arc::new(trusted.looking_back(files.time_shift).verifying_with(client_chains::as_fabric))))
+    }
+
+    fn security(&self, trusted: Option<Arc<TrustedClients>>) -> anyhow::Result<Security> {
+        let Some(identity) = &self.tls else { return Ok(Security::Plain) };
+        let client_auth = trusted.map_or(ClientAuth::Requested, ClientAuth::Required);
         let protocols = [tls::ALPN_GRPC, tls::ALPN_MESH_2, tls::ALPN_MESH, tls::ALPN_FRONTEND_2, tls::ALPN_FRONTEND];
         Ok(Security::Tls(tls::server_config(identity, &protocols, client_auth)?))
     }

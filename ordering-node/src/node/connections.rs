@@ -12,6 +12,7 @@ use ordering_frontend::api::tls_clients::{CertificateBinding, caller_showing, cl
 use replica_host::log::pace::LogPace;
 use replica_host::net::listener::{Accepted, Acceptor, FRONTEND_PLACES, Priority, classifying_acceptor};
 use replica_host::stages::Stage;
+use replica_host::tls::TrustedClients;
 use rustls_pki_types::CertificateDer;
 use tokio::net::UnixListener;
 use tokio::sync::mpsc;
@@ -27,15 +28,20 @@ use crate::tasks::spawn;
 pub(super) async fn serve_clients(
     mut accepted: mpsc::Receiver<Accepted>,
     service: Service,
-    binds: bool,
+    trusted: Option<Arc<TrustedClients>>,
     shutdown: CancellationToken,
 ) {
-    let binding = if binds { CertificateBinding::Required } else { CertificateBinding::NotRequired };
+    let binding = if trusted.is_some() { CertificateBinding::Required } else { CertificateBinding::NotRequired };
     while let Some(Accepted { socket, peer, certificates, .. }) = accepted.recv().await {
         let client = client_showing(peer.to_string(), &certificates, binding);
         let service = service.clone().called_by(|| caller_showing(&client.address, &certificates, binding));
-        let shutdown = shutdown.clone();
-        spawn(async move { service.serve_connection(socket, client, shutdown).await });
+        let (shutdown, trusted) = (shutdown.clone(), trusted.clone());
+        spawn(async move {
+            // A removed consenter passes the handshake for the sake of its former group.
+            if trusted.is_none_or(|trusted| trusted.is_client(&certificates)) {
+                service.serve_connection(socket, client, shutdown).await;
+            }
+        });
     }
 }
 

@@ -24,6 +24,7 @@ use crate::net::framing::{FrameReader, FrameWriter, HELLO_FRAME_BYTES_MAX};
 use crate::net::listener::{Accepted, Socket};
 use crate::stages::Stage;
 use crate::tls::Spki;
+use crate::tls::trusted_clients::MemberKeys;
 
 /// Routes accepted links to the mesh of the group they name. Clones are the same acceptor.
 #[derive(Clone, Debug, Default)]
@@ -131,6 +132,12 @@ impl MeshAcceptor {
     }
 }
 
+impl MemberKeys for MeshAcceptor {
+    fn has_member(&self, key: &Spki) -> bool {
+        self.inner.is_known(key)
+    }
+}
+
 type Reader = FrameReader<tokio::io::ReadHalf<Socket>>;
 type Writer = FrameWriter<tokio::io::WriteHalf<Socket>>;
 
@@ -139,15 +146,16 @@ impl Inner {
         self.meshes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    fn is_known(&self, key: &Spki) -> bool {
+        let knows =
+            |mesh: &Arc<Shared>| mesh.peers.values().any(|peer| peer.directory.is_client_key(peer.replica, key));
+        self.meshes().values().any(knows)
+    }
+
     /// The peer's key, if any group names it as a client key.
     fn known_key(&self, connection: &Accepted) -> Option<Spki> {
         let shown = connection.certificates.first().and_then(|certificate| Spki::of_owner(certificate).ok());
-        let is_known = |key: &Spki| {
-            let knows =
-                |mesh: &Arc<Shared>| mesh.peers.values().any(|peer| peer.directory.is_client_key(peer.replica, key));
-            self.meshes().values().any(knows)
-        };
-        let known = shown.clone().filter(is_known);
+        let known = shown.clone().filter(|key| self.is_known(key));
         if known.is_none() {
             self.tally.strangers.fetch_add(1, Ordering::Relaxed);
             if let Some(held_back) = self.pace.due() {

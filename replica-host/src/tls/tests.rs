@@ -205,3 +205,27 @@ async fn an_address_that_leads_to_another_server_or_a_silent_one_hides_no_other(
     let error = dial_among(vec![dead.local_addr().unwrap(), stale]).await.unwrap_err();
     assert!(error.is_other_key(), "{error}");
 }
+
+#[tokio::test]
+async fn a_member_that_no_configuration_names_passes_the_handshake_but_is_no_client() {
+    #[derive(Debug)]
+    struct Former(Spki);
+
+    impl trusted_clients::MemberKeys for Former {
+        fn has_member(&self, key: &Spki) -> bool {
+            self.0 == *key
+        }
+    }
+
+    let (server, client, former, stranger) = (made(), made(), made(), made());
+    let trusted = TrustedClients::new(std::slice::from_ref(&client.authority), Vec::new()).unwrap();
+    let trusted = Arc::new(trusted.admitting(Former(former.identity.spki().unwrap())));
+    let serving = server_config(&server.identity, &ALL, ClientAuth::Required(Arc::clone(&trusted))).unwrap();
+    for (caller, expected) in [(client, Some(true)), (former, Some(false)), (stranger, None)] {
+        let pin = ServerTrust::Pinned(server.identity.spki().unwrap());
+        let dialling = client_config(Some(&caller.identity), ALPN_MESH, pin).unwrap();
+        let (accepted, _) = handshake(Arc::clone(&serving), dialling).await;
+        let is_client = accepted.ok().map(|it| trusted.is_client(it.get_ref().1.peer_certificates().unwrap()));
+        assert_eq!(is_client, expected);
+    }
+}

@@ -26,6 +26,7 @@ use crate::tls::{Spki, TlsError, presented_owner, provider};
 pub struct TrustedClients {
     current: ArcSwap<Trusted>,
     source: Option<Source>,
+    members: Option<Box<dyn MemberKeys>>,
     /// A certificate that was valid this long ago is accepted.
     time_shift: Duration,
     rules: ChainRules,
@@ -58,6 +59,13 @@ pub trait TrustSource: std::fmt::Debug + Send + Sync + 'static {
 
     /// What the configurations name now.
     fn trust(&self) -> Trust;
+}
+
+/// The members of groups, which may outlive the configurations that named them.
+#[doc(hidden)]
+pub trait MemberKeys: std::fmt::Debug + Send + Sync + 'static {
+    /// Does a member dial with this key, or with a delegate of it?
+    fn has_member(&self, key: &Spki) -> bool;
 }
 
 /// What a [`TrustSource`] names.
@@ -113,6 +121,7 @@ impl TrustedClients {
         Self {
             current,
             source,
+            members: None,
             time_shift: Duration::ZERO,
             rules: WebPki::of,
             refusals: LogPace::default(),
@@ -126,6 +135,22 @@ impl TrustedClients {
     pub const fn advising(mut self, advice: &'static str) -> Self {
         self.advice = advice;
         self
+    }
+
+    /// Lets these members pass the handshake too, which cannot tell their protocols from those of clients. So the
+    /// server of clients must ask [`Self::is_client`].
+    #[doc(hidden)]
+    #[must_use]
+    pub fn admitting(mut self, members: impl MemberKeys) -> Self {
+        self.members = Some(Box::new(members));
+        self
+    }
+
+    /// Is the chain of an accepted connection trusted apart from [`Self::admitting`]?
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_client(&self, chain: &[CertificateDer<'_>]) -> bool {
+        chain.split_first().is_some_and(|(own, others)| self.verify_client(own, others, UnixTime::now()).is_ok())
     }
 
     /// Verifies chains by the application's rules instead of those of the Web PKI.
@@ -145,6 +170,20 @@ impl TrustedClients {
 
     /// Verifies a certificate that was presented with these intermediates.
     pub(crate) fn verify(
+        &self,
+        end_entity: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<ClientCertVerified, rustls::Error> {
+        if let Some(members) = &self.members
+            && members.has_member(&presented_owner(end_entity)?)
+        {
+            return Ok(ClientCertVerified::assertion());
+        }
+        self.verify_client(end_entity, intermediates, now)
+    }
+
+    fn verify_client(
         &self,
         end_entity: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
