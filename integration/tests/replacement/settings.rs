@@ -131,7 +131,8 @@ async fn a_node_warns_of_a_block_that_it_may_not_send_and_of_checkpoints_that_no
     let warns = async |words: &str| orderers.section(1, "warnings").await.to_string().contains(words);
 
     orderers.order_from(&orderers.user, 1, (1, 30_000)).await;
-    let is_refused = async || Ok(orderers.blocks(1).await.is_none() && warns("raise General.MaxSendMsgSize").await);
+    let remedy = "raise General.MaxSendMsgSize above that";
+    let is_refused = async || Ok(orderers.blocks(1).await.is_none() && warns(remedy).await);
     wait_until("it warns of the block", is_refused).await.unwrap();
     orderers.wait_for_page(1, "/metrics", "ordering_ready{component=\"deliver\"} 0").await;
     assert!(orderers.command(1, &["check", "--channel", CHANNEL]).unwrap_err().contains("MaxSendMsgSize"));

@@ -89,7 +89,7 @@ impl NodeStatus {
         self.counters.longest_unsent_block().map(|bytes| {
             format!(
                 "a block of {bytes} bytes was not sent, and no peer gets past it here: raise General.MaxSendMsgSize above \
-                 the AbsoluteMaxBytes of every channel, and restart this node"
+                 that, and restart this node. A block can be larger than the AbsoluteMaxBytes of its channel"
             )
         })
     }
