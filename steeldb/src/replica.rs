@@ -20,6 +20,7 @@ mod unfit;
 
 use std::fs::File;
 use std::io::{self, Read};
+use std::path::Path;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use anyhow::{Context, Result, bail, ensure};
@@ -271,8 +272,15 @@ async fn open<'a>(database: &'a mut Option<Database>, server: &Server) -> Result
     if let Some(database) = database {
         return Ok(database);
     }
-    copy::drop_remains(&mut Connection::open(&server.socket(), Role::Owner, "postgres").await?).await?;
+    copy::drop_remains(&server.socket()).await?;
     Ok(database.insert(Database::open(&server.socket(), DATABASE).await?))
+}
+
+/// The database that has taken the place of the present one.
+fn load(runtime: &Blocking, socket: &Path, copy: &mut dyn Read) -> Result<Database> {
+    let mut import = runtime.run(Import::begin(socket))?;
+    while runtime.run(import.add(read_record(copy)?))? {}
+    runtime.run(import.finish(socket))
 }
 
 impl Inner {
@@ -311,9 +319,12 @@ impl Storage for Inner {
     fn replace(&mut self, copy: &mut dyn Read) -> io::Result<()> {
         self.fill(|runtime, transactions, database| {
             let socket = transactions.runs.socket();
-            let mut import = runtime.run(Import::begin(socket))?;
-            while runtime.run(import.add(read_record(copy)?))? {}
-            *database = runtime.run(import.finish(socket))?;
+            // The next copy may be hours away, and a full disk may be what has ended this one.
+            *database = load(runtime, socket, copy).inspect_err(|_| {
+                if let Err(error) = runtime.run(copy::drop_remains(socket)) {
+                    tracing::warn!("a part of a copy stays on the disk until the next copy or start: {error:#}");
+                }
+            })?;
             tracing::info!("the database is replaced by a copy of the others'");
             Ok(())
         })?;

@@ -239,8 +239,9 @@ impl Import {
     }
 }
 
-/// Drops what a replica that was stopped in the middle has left.
-pub async fn drop_remains(owner: &mut Connection) -> Result<()> {
-    drop_database(owner, NEW).await?;
-    drop_database(owner, OLD).await
+/// Drops what an import that has ended in the middle has left.
+pub async fn drop_remains(socket: &Path) -> Result<()> {
+    let mut owner = Connection::open(socket, Role::Owner, "postgres").await?;
+    drop_database(&mut owner, NEW).await?;
+    drop_database(&mut owner, OLD).await
 }

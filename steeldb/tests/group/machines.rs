@@ -4,6 +4,8 @@ use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
 
 use nix::sys::signal::{Signal, kill};
+use replicated_service::Service as _;
+use steeldb::{Replica, Server};
 
 use crate::support::Group;
 
@@ -22,6 +24,15 @@ fn a_replica_outlasts_the_troubles_of_its_machine() {
     a_replica_that_is_slow_to_stop_is_not_healthy(&mut group);
     a_lock_that_names_another_process_prevents_no_start(&mut group);
     a_replica_whose_identifiers_have_wrapped_stops_and_gets_new_tables(&mut group);
+    a_copy_that_breaks_off_leaves_nothing_on_the_disk(&group);
+}
+
+fn a_copy_that_breaks_off_leaves_nothing_on_the_disk(group: &Group) {
+    let (outsider, runtime) = (9, tokio::runtime::Runtime::new().unwrap());
+    let mut replica = Replica::new(runtime.block_on(Server::start(&group.postgres(outsider))).unwrap()).unwrap();
+    replica.storage().unwrap().replace(&mut std::io::empty()).unwrap_err();
+    let databases = group.behind_the_protocol(outsider, "SELECT datname FROM pg_database WHERE datname ~ 'steeldb'");
+    assert_eq!(databases.unwrap(), "steeldb\n");
 }
 
 fn a_folder_that_cannot_be_written_is_no_conflict(group: &mut Group, member: u32, key: u32) {
