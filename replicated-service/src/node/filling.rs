@@ -24,6 +24,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use super::exchange::{CHUNK_BYTES, Export, Position, Question, position_of, version_in};
+use super::offers::LEASE;
 use crate::key::SecretKey;
 use crate::link::Link;
 
@@ -197,7 +198,7 @@ impl Read for Download {
 /// The other members. Each has a task that puts the newest question to it, so that a slow one holds up no other.
 struct Sources {
     memberships: Vec<Membership>,
-    count: usize,
+    keys: Vec<PublicKey>,
     question: watch::Sender<Question>,
     answers: mpsc::Receiver<(PublicKey, Question, Option<Bytes>)>,
     _tasks: JoinSet<()>,
@@ -208,10 +209,10 @@ impl Sources {
         let all = memberships.iter().rev().flat_map(|membership| membership.members());
         let others: BTreeMap<_, _> = all.filter(|it| it.key != key.public()).map(|it| (it.key, it.clone())).collect();
         let (question, (sender, answers)) = (watch::Sender::new(Question::Close), mpsc::channel(1));
-        let count = others.len();
+        let keys = others.keys().copied().collect();
         let tasks =
             others.into_values().map(|it| consult(it, key.clone(), question.subscribe(), sender.clone())).collect();
-        Self { memberships, count, question, answers, _tasks: tasks }
+        Self { memberships, keys, question, answers, _tasks: tasks }
     }
 
     async fn download(&mut self, wanted: Wanted, parts: &mpsc::Sender<Part>) -> Option<()> {
@@ -324,8 +325,8 @@ impl Sources {
         is_valid: impl Fn(&Bytes) -> bool,
     ) -> Result<Bytes, BTreeMap<PublicKey, Option<Bytes>>> {
         self.question.send_replace(question);
-        let (deadline, mut answers) = (Instant::now() + time_limit, BTreeMap::new());
-        while answers.len() < self.count
+        let (mut deadline, mut answers) = (Instant::now() + time_limit, BTreeMap::new());
+        while answers.len() < self.keys.len()
             && let Ok(Some((member, asked, answer))) = timeout_at(deadline, self.answers.recv()).await
         {
             if asked != question {
@@ -336,17 +337,41 @@ impl Sources {
             {
                 return Ok(answer);
             }
+            if matches!(question, Question::Chunk(..)) {
+                deadline = deadline.min(Instant::now() + self.patience(&answers, &is_valid));
+            }
         }
         Err(answers)
     }
 
+    /// How long the missing answers can still be of use to a download. A member may say "not ready" for ever.
+    fn patience(&self, answers: &BTreeMap<PublicKey, Option<Bytes>>, is_valid: impl Fn(&Bytes) -> bool) -> Duration {
+        let awaited: Vec<_> = self.keys.iter().copied().filter(|key| !answers.contains_key(key)).collect();
+        let may_win =
+            |chunk: &Bytes| self.suffice(&[agreeing(answers, |other| other == chunk), awaited.clone()].concat());
+        if self.suffice(&awaited) {
+            CHUNK_TIMEOUT
+        } else if answers.values().flatten().any(|chunk| is_valid(chunk) && may_win(chunk)) {
+            // Those that have answered are needed for the next chunk too, and drop their exports after this time.
+            LEASE
+        } else {
+            Duration::ZERO
+        }
+    }
+
     fn is_believable(&self, answers: &BTreeMap<PublicKey, Option<Bytes>>, agrees: impl Fn(&Bytes) -> bool) -> bool {
-        let agreeing: Vec<_> =
-            answers.iter().filter(|(_, it)| it.as_ref().is_some_and(&agrees)).map(|it| *it.0).collect();
+        self.suffice(&agreeing(answers, agrees))
+    }
+
+    fn suffice(&self, members: &[PublicKey]) -> bool {
         self.memberships.iter().any(|membership| {
-            membership.view().is_believable(agreeing.iter().filter_map(|key| membership.replica_of(*key)).collect())
+            membership.view().is_believable(members.iter().filter_map(|key| membership.replica_of(*key)).collect())
         })
     }
+}
+
+fn agreeing(answers: &BTreeMap<PublicKey, Option<Bytes>>, agrees: impl Fn(&Bytes) -> bool) -> Vec<PublicKey> {
+    answers.iter().filter(|(_, it)| it.as_ref().is_some_and(&agrees)).map(|it| *it.0).collect()
 }
 
 async fn consult(
@@ -423,6 +448,37 @@ mod tests {
     use replica_host::disk::MemDisk;
 
     use super::*;
+
+    /// How long one of four members waits for a chunk if the others give these answers, and then no more.
+    async fn time_to_give_up(given: &[Option<Bytes>]) -> Duration {
+        let keys: Vec<_> = (0..4).map(|_| SecretKey::generate().unwrap().public()).collect();
+        let mut builder = Membership::builder("test");
+        for (id, key) in (1..).zip(&keys) {
+            builder = builder.member(id, format!("127.0.0.1:{id}"), *key);
+        }
+        let (memberships, keys) = (vec![builder.build().unwrap()], keys[1..].to_vec());
+        let (question, (sender, answers)) = (watch::Sender::new(Question::Close), mpsc::channel(keys.len()));
+        for (key, answer) in keys.iter().zip(given) {
+            sender.try_send((*key, Question::Chunk(1, 0), answer.clone())).unwrap();
+        }
+        let (mut sources, start) =
+            (Sources { memberships, keys, question, answers, _tasks: JoinSet::new() }, Instant::now());
+        assert_eq!(sources.chunk((1, 7), 0, CHUNK_TIMEOUT).await, None);
+        start.elapsed()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_chunk_is_awaited_only_while_the_download_can_go_on() {
+        let chunk = |version: u64| Some(Bytes::copy_from_slice(&version.to_be_bytes()));
+        for (given, time) in [
+            (vec![None, None], Duration::ZERO),
+            (vec![None, chunk(8)], Duration::ZERO),
+            (vec![None, chunk(7)], LEASE),
+            (vec![chunk(7)], CHUNK_TIMEOUT),
+        ] {
+            assert_eq!(time_to_give_up(&given).await.as_secs(), time.as_secs(), "{given:?}");
+        }
+    }
 
     #[test]
     fn a_fill_waits_until_its_checkpoint_is_durable_or_the_replica_has_ended() {

@@ -125,4 +125,4 @@ fn read_chunks(Opened { version, mut reader }: Opened, chunks: &mpsc::Sender<Byt
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The asker is silent while its own disk takes in what it has got.
-const LEASE: Duration = Duration::from_secs(600);
+pub(super) const LEASE: Duration = Duration::from_secs(600);
