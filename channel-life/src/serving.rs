@@ -132,8 +132,8 @@ impl Judge {
             self.moving_since = None;
         }
         self.unserved_since = self.unserved_since.or(Some(now)).filter(|_| !self.verdict.takes_updates());
-        let is_lasting =
-            now.saturating_sub(self.reason_since) >= BRIEF && self.verdict.reason() != Some(Reason::NotOpen);
+        let concerns_frontends = !matches!(self.verdict.reason(), Some(Reason::NotOpen | Reason::CutOff));
+        let is_lasting = now.saturating_sub(self.reason_since) >= BRIEF && concerns_frontends;
         self.warns_frontends = self.unserved_since.is_some() && (self.warns_frontends || is_lasting);
         self.has_other_chain |= self.verdict.reason() == Some(Reason::OtherChain);
         self.has_other_chain &= !self.verdict.takes_updates();
@@ -174,7 +174,8 @@ impl Judge {
     }
 
     /// Are standalone frontends told that the node does not serve the channel? They hear of the end of an obstacle a
-    /// little late, so one that may be about to end is kept from them. They learn of an opening in another way.
+    /// little late, so one that may be about to end is kept from them. They learn of an opening in another way, and
+    /// have sessions of their own.
     #[must_use]
     pub const fn warns_frontends(&self) -> bool {
         self.warns_frontends

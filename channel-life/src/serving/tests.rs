@@ -220,6 +220,8 @@ fn a_linked_node_serves_only_while_its_frontend_has_sessions_for_an_acknowledgem
     assert_eq!(world.after(0), "waiting cut_off");
     let verdict = world.judge.verdict().to_string();
     assert!(verdict.contains("no session with node 2, node 3, node 4"), "{verdict}");
+    assert_eq!(world.after(2), "waiting cut_off");
+    assert!(!world.judge.warns_frontends());
     world.group.sessions = Some([ReplicaId(0), ReplicaId(2)].into_iter().collect());
     assert_eq!(world.after(0), "serving");
 }

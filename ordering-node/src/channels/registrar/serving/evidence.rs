@@ -51,7 +51,9 @@ impl Inner {
                 let group = groups
                     .entry(*id)
                     .or_insert_with(|| {
-                        hosted.as_deref().map(|it| group_evidence(it, self.store.notes().has_begun(*id)))
+                        hosted
+                            .as_deref()
+                            .map(|it| group_evidence(it, self.store.notes().has_begun(*id), self.hosting.collects()))
                     })
                     .as_ref();
                 if let Some((hosted, group)) = hosted.as_deref().zip(group) {
@@ -143,7 +145,7 @@ impl Inner {
     }
 }
 
-fn group_evidence(hosted: &HostedGroup, has_begun: bool) -> Group {
+fn group_evidence(hosted: &HostedGroup, has_begun: bool, serves_clients: bool) -> Group {
     let (host, status) = (&hosted.group.sessions, *hosted.group.replica.status.borrow());
     let members = hosted.presences().into_iter().zip(host.group.consenters());
     Group {
@@ -156,7 +158,7 @@ fn group_evidence(hosted: &HostedGroup, has_begun: bool) -> Group {
         believed: hosted.group.replica.protocol.highest_believed(),
         executed: host.keyring.reports().executed(status.delivered),
         has_pending: status.pending_requests > 0,
-        sessions: hosted.frontend.as_ref().map(EmbeddedFrontend::sessions),
+        sessions: hosted.frontend.as_ref().filter(|_| serves_clients).map(EmbeddedFrontend::sessions),
     }
 }
 
