@@ -166,10 +166,14 @@ impl Judge {
     }
 
     /// For how long readers have waited here for blocks that another orderer may have. A lost quorum is left out: for
-    /// that, the frontend follows Fabric's own rule.
+    /// that, the frontend follows Fabric's own rule. So are blocked requests, beside which blocks still come.
     #[must_use]
     pub fn keeps_readers_waiting_for(&self, now: Duration) -> Option<Duration> {
-        let since = self.unserved_since.filter(|_| self.verdict.reason() != Some(Reason::NoQuorum))?;
+        let since = self.unserved_since.filter(|_| match self.verdict.reason() {
+            Some(Reason::NoQuorum) => false,
+            Some(Reason::Unserved) => self.pace.is_hindered(),
+            _ => true,
+        })?;
         Some(now.saturating_sub(since))
     }
 

@@ -362,8 +362,8 @@ impl<W, K: Signer, L: Link> InFlight<W, K, L> {
         if self.gives_up_at(&deadline, now).is_none_or(|due| due > now) {
             return false;
         }
-        if self.is_full() {
-            self.jam.on_given_up(now);
+        if let Some(oldest) = self.unheld.first().filter(|_| self.is_full()) {
+            self.jam.on_given_up(self.requests[oldest].first_sent_at, now);
         }
         self.requests.retain(|_, request| request.waiters.iter().any(|waiter| deadline(waiter) > now));
         self.begin_session(wanted, now);

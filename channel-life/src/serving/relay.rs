@@ -84,6 +84,11 @@ impl Pace {
             .or_else(|| relay.space_fault.as_ref().map(|fault| Obstacle::new(Reason::NoSpace, fault)))
     }
 
+    /// Did anything keep blocks from coming, as of the last verdict?
+    pub(super) const fn is_hindered(&self) -> bool {
+        self.hindered_since.is_some()
+    }
+
     fn of_group(&self, now: Duration, (height, is_settled): (u64, bool), relay: &Relay) -> Option<Obstacle> {
         let shorter = relay.who(|claim| matches!(claim, Claim::Has(theirs) if theirs < height));
         let is_ahead = is_settled && relay.view.is_quorum(shorter);

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use mod_smart::{ReplicaId, View, Voters};
 
-use crate::limits::SUBMIT_TIMEOUT_MAX;
+use super::UNANSWERED_MIN;
 
 /// What is remembered of the last time that a full table was given up.
 #[derive(Debug, Default)]
@@ -18,8 +18,9 @@ pub(super) struct Jam {
 }
 
 impl Jam {
-    pub(super) fn on_given_up(&mut self, now: Instant) {
-        let is_repeated = self.at.is_some_and(|at| now <= at + BLOCKED_FOR + SUBMIT_TIMEOUT_MAX);
+    /// The oldest request of the table was sent at `began`.
+    pub(super) fn on_given_up(&mut self, began: Instant, now: Instant) {
+        let is_repeated = self.blocks_until().or(self.at).is_some_and(|freed| began <= freed + UNANSWERED_MIN);
         *self = Self { at: Some(now), is_repeated, returned: Voters::NONE };
     }
 

@@ -393,6 +393,8 @@ fn a_table_that_jams_again_is_blocked_for_a_while() {
     assert!(is_blocked_after_jam(&mut world), "the next try fails too");
     world.pass(jam::BLOCKED_FOR * 10);
     assert!(!is_blocked_after_jam(&mut world));
+    world.pass(UNANSWERED_MIN * 2);
+    assert!(!is_blocked_after_jam(&mut world), "another chain may have left");
 }
 
 #[test]

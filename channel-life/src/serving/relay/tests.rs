@@ -151,6 +151,7 @@ fn it_does_not_serve_while_its_requests_are_blocked() {
     let mut frontend = Frontend::serving();
     frontend.is_blocked = true;
     assert_eq!(frontend.after(15, 5, [Has(5); 4]), "unserved");
+    assert_eq!(frontend.judge.keeps_readers_waiting_for(frontend.now), None);
     frontend.is_blocked = false;
     assert_eq!(frontend.after(1, 5, [Has(5); 4]), "serving");
 }
