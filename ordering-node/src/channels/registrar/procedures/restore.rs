@@ -93,6 +93,9 @@ impl RestoreArgs {
             !self.set_aside,
             "the node runs: stop it first. To wait for a node that is restored, leave out --set-aside"
         );
+        if let Some(id) = self.leave_out.iter().find(|id| JoinStore::has(&config.data_dir.join(JOINED), id)) {
+            bail!("the node runs with channel {id}, which was to be left out: stop it (docs/disaster-recovery.md)");
+        }
         let mut wanted = backup.iter().flat_map(|it| &it.joins).chain(given).map(|join| join.config.channel_id());
         match wanted.find(|id| !JoinStore::has(&config.data_dir.join(JOINED), id)) {
             Some(id) => bail!("the node runs without channel {id}: stop it first, or join the channel with `osnadmin`"),

@@ -48,7 +48,14 @@ impl Backup {
 
     pub(super) fn of_stopped_node(dir: &Path) -> anyhow::Result<Self> {
         let files = entries(&dir.join(JOINED))?.into_iter().filter(|file| is_join_block(file));
-        Ok(Self { dir: dir.to_owned(), joins: files.map(|file| read_join_block(&file)).collect::<Result<_, _>>()? })
+        let read = |file: PathBuf| {
+            let join = read_join_block(&file)?;
+            let id = join.config.channel_id();
+            let is_named = file.file_stem().is_some_and(|name| name == id.as_str());
+            ensure!(is_named, "{} is a block of channel {id}: rename it to {id}.block", file.display());
+            Ok(join)
+        };
+        Ok(Self { dir: dir.to_owned(), joins: files.map(read).collect::<anyhow::Result<_>>()? })
     }
 
     /// Neither the join blocks nor the ledgers of these channels are copied.
