@@ -66,7 +66,7 @@ use self::store::JoinStore;
 use crate::channels::participation::{ChannelInfo, ConsensusRelation, JOIN_LATER, JoinError, RemoveError};
 use crate::config::GroupLife;
 use crate::execution::joined::JoinedChannel;
-use crate::operations::status::warnings::Warning;
+use crate::operations::status::subject::Warning;
 use crate::tasks::spawn;
 
 /// What a registrar begins with.

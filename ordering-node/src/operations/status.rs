@@ -34,6 +34,7 @@ mod node_report;
 mod ordering;
 mod round_trips;
 mod service;
+pub(crate) mod subject;
 mod text;
 pub(crate) mod warnings;
 
@@ -55,9 +56,9 @@ use self::node_report::{PrunedReport, section};
 pub use self::ordering::{MemberReport, MisbehaviourReport, OrderingReport, RegencyChangeReport};
 pub use self::round_trips::RoundTripReport;
 pub(crate) use self::service::ServiceReport;
+use self::subject::Warning;
 pub(crate) use self::text::levels_text;
 pub use self::text::text;
-use self::warnings::Warning;
 use crate::channels::registrar::{HostedGroup, Registrar};
 use crate::execution::embedded::EmbeddedFrontend;
 

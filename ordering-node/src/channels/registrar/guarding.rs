@@ -17,7 +17,7 @@ use replica_host::disk::presence;
 
 use super::join_block::{JoinBlock, group_of};
 use super::{Entry, Inner};
-use crate::operations::status::warnings::{Subject, Warning};
+use crate::operations::status::subject::{Subject, Warning};
 use crate::tasks::spawn_blocking;
 
 impl Inner {

@@ -4,7 +4,8 @@ use std::time::UNIX_EPOCH;
 
 use super::families::{Families, Sample};
 use crate::operations::readiness::full_readiness;
-use crate::operations::status::warnings::{self, Subject};
+use crate::operations::status::subject::Subject;
+use crate::operations::status::warnings;
 use crate::operations::{DiskSpace, Snapshot, health};
 
 pub(super) fn render(families: &mut Families, snapshot: &Snapshot) {

@@ -25,7 +25,8 @@ use crate::config::Resolved;
 use crate::operations::settings::config_in_force;
 use crate::operations::socket::waiting::Wait;
 use crate::operations::socket::{ShortPath, status_socket};
-use crate::operations::status::warnings::{self, Subject};
+use crate::operations::status::subject::Subject;
+use crate::operations::status::warnings;
 use crate::operations::status::{HUNG_DISK, OrderingReport, ServiceReport};
 
 /// The arguments of the command.

@@ -13,7 +13,7 @@ use fabric_proto::ChannelId;
 
 use crate::channels::registrar::{HostedGroup, Inner, Registrar};
 use crate::operations::status::REJOINING;
-use crate::operations::status::warnings::Warning;
+use crate::operations::status::subject::Warning;
 
 impl Registrar {
     /// What is still to be done for each channel, with the remedy.

@@ -1,0 +1,46 @@
+//! A warning with what it is about, so that nobody has to tell that from its text.
+
+use std::fmt;
+
+use fabric_proto::ChannelId;
+use serde::{Deserialize, Serialize};
+
+/// It is displayed as its line in the status.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Warning {
+    pub(crate) subject: Subject,
+    pub(crate) text: String,
+}
+
+/// What a warning is about.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Subject {
+    Node,
+    /// By the first digits of its id.
+    Group(String),
+    Channel(String),
+    /// The BlockValidation policy of this channel.
+    WeakPolicy(String),
+}
+
+impl Warning {
+    pub(crate) const fn of_node(text: String) -> Self {
+        Self { subject: Subject::Node, text }
+    }
+
+    pub(crate) fn of_channel(id: &ChannelId, text: String) -> Self {
+        Self { subject: Subject::Channel(id.to_string()), text }
+    }
+}
+
+impl fmt::Display for Warning {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let text = &self.text;
+        match &self.subject {
+            Subject::Node => f.write_str(text),
+            Subject::Group(digits) => write!(f, "group {digits}: {text}"),
+            Subject::Channel(id) | Subject::WeakPolicy(id) => write!(f, "channel {id}: {text}"),
+        }
+    }
+}
