@@ -142,28 +142,30 @@ async fn replica(folder: &Path, member: u32, listen: Option<SocketAddr>, metrics
     let is_empty = std::fs::read_dir(&past).is_ok_and(|mut entries| entries.all(is_of_file_system));
     let has_past = past.try_exists().with_context(|| format!("cannot look for {}", past.display()))? && !is_empty;
     let server = if has_past { Server::start(&cluster).await? } else { Server::start_anew(&cluster).await? };
+    let (missing_history, other_history) = (server.missing_history(), server.other_history());
     let (server_stopped, replica) = (server.stopped(), Replica::new(server)?);
     let needs_copy = replica.needs_copy();
-    let with_repair =
-        |error: Error| anyhow!("{error}: delete this replica's folder {}, and start it again", past.display());
+    let repair = |error: &Error| match other_history() {
+        Some(cause) => Some(anyhow!("{error}: {cause}")),
+        None => needs_copy()
+            .then(|| anyhow!("{error}: delete this replica's folder {}, and start it again", past.display())),
+    };
     let node = tokio::select! {
-        node = Node::start(config.direct(replica.master()), replica) => match node {
-            Err(error) if needs_copy() => return Err(with_repair(error)),
-            node => node?,
-        },
+        node = Node::start(config.direct(replica.master()), replica) => {
+            node.map_err(|error| repair(&error).unwrap_or_else(|| error.into()))?
+        }
         () = &mut stopped => return Ok(()),
     };
     tracing::info!("member {member} is ready");
     let result = tokio::select! {
-        error = node.failed() => Err(match needs_copy() {
-            true => with_repair(error),
-            false => anyhow!(
+        error = node.failed() => Err(repair(&error).unwrap_or_else(|| {
+            anyhow!(
                 "{error}. Correct the cause, which is logged above, and start it again. If its disk is sound, has space and can be written, its tables may be damaged: delete {}, at this replica only",
                 past.display()
-            ),
-        }),
+            )
+        })),
         error = server_stopped => Err(error),
-        never = monitor.watch(&node) => match never {},
+        never = monitor.watch(&node, missing_history) => match never {},
         () = stopped => Ok(()),
     };
     node.stop().await;

@@ -9,8 +9,8 @@ use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
@@ -83,6 +83,10 @@ const REPLACED: &str = "data.replaced-";
 /// The file that names the history of which these tables are. It outlasts a cluster that is replaced.
 const HISTORY_FILE: &str = "history";
 
+const BEGUN_ANEW: &str = "the group has begun anew, and this replica's folder postgres-MEMBER has tables of the earlier \
+                          one. Dump them as steeldb's README says, or give them up by deleting that folder while the \
+                          replica is stopped";
+
 /// How long the PostgreSQL of a replica that was killed may take to stop.
 const STOP_TIME_MAX: Duration = Duration::from_secs(10);
 
@@ -99,6 +103,8 @@ pub struct Server {
     /// The cluster that this start has set aside.
     replaced: Option<PathBuf>,
     is_dropped: Arc<AtomicBool>,
+    /// Whether the group has the history of these tables, once it has shown one.
+    is_same_history: Arc<OnceLock<bool>>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -175,17 +181,32 @@ impl Server {
     pub(crate) fn check_history(&self, history: &[u8]) -> Result<()> {
         let path = self.folder.join(HISTORY_FILE);
         match fs::read(&path) {
-            Ok(known) if !known.is_empty() => ensure!(
-                known == history,
-                "the group has begun anew, and {} has tables of the earlier one. Dump them as steeldb's README says, or delete that folder",
-                self.folder.display()
-            ),
+            Ok(known) if !known.is_empty() => {
+                self.is_same_history.get_or_init(|| known == history);
+                ensure!(known == history, "{BEGUN_ANEW}");
+            }
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
                 return Err(error).with_context(|| format!("cannot read {}", path.display()));
             }
             _ => write_atomically(&path, history)?,
         }
         Ok(())
+    }
+
+    /// Gives the trouble while the group has not shown the history of these tables. That holds only for a replica that
+    /// keeps up: its group then has no history yet, and the first operation will stop it.
+    #[doc(hidden)]
+    pub fn missing_history(&self) -> impl Fn() -> Option<&'static str> + use<> {
+        let has_history = fs::metadata(self.folder.join(HISTORY_FILE)).is_ok_and(|file| file.len() > 0);
+        let is_same = Arc::clone(&self.is_same_history);
+        move || (has_history && is_same.get() != Some(&true)).then_some(BEGUN_ANEW)
+    }
+
+    /// Gives the cause and the remedy once the group has shown another history than that of these tables.
+    #[doc(hidden)]
+    pub fn other_history(&self) -> impl Fn() -> Option<&'static str> + use<> {
+        let is_same = Arc::clone(&self.is_same_history);
+        move || (is_same.get() == Some(&false)).then_some(BEGUN_ANEW)
     }
 
     pub(crate) fn socket(&self) -> PathBuf {
@@ -207,8 +228,16 @@ impl Server {
             ensure!(Instant::now() < deadline, "another replica uses {}; stop it first", folder.display());
             std::thread::sleep(Duration::from_millis(50));
         }
-        let mut server =
-            Self { folder, programs, user, lock, watcher: None, replaced: None, is_dropped: Arc::default() };
+        let mut server = Self {
+            folder,
+            programs,
+            user,
+            lock,
+            watcher: None,
+            replaced: None,
+            is_dropped: Arc::default(),
+            is_same_history: Arc::default(),
+        };
         let (folder, data) = (&server.folder, server.folder.join("data"));
         ensure!(server.socket().as_os_str().len() < 104, "{} is too long for a socket: move it", folder.display());
         server.stop();

@@ -34,6 +34,7 @@ pub struct NodeStatus {
     is_too_large: bool,
     has_replica: bool,
     has_failed: bool,
+    service_trouble: Option<&'static str>,
 }
 
 impl NodeStatus {
@@ -57,7 +58,16 @@ impl NodeStatus {
             since_decision: replica.and_then(|replica| replica.progressed).map(|at| at.elapsed()),
             has_replica: replica.is_some(),
             has_failed: progress.has_ended(),
+            service_trouble: None,
         }
+    }
+
+    /// Adds a trouble that only the service knows of. It counts while the node itself is well.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn with_service_trouble(mut self, trouble: Option<&'static str>) -> Self {
+        self.service_trouble = trouble;
+        self
     }
 
     /// What is wrong, with what to do about it. `None` says that the group orders, and this member votes and keeps up.
@@ -86,7 +96,7 @@ impl NodeStatus {
             "its clock is over a minute from the agreed time; correct the clocks, and change the members if one was far \
              ahead. If all are right, the agreed time stands still until it is reached"
         } else {
-            return None;
+            return self.service_trouble;
         })
     }
 
@@ -148,6 +158,7 @@ mod tests {
             is_too_large: false,
             has_replica: true,
             has_failed: false,
+            service_trouble: None,
         };
         assert_eq!(with_offset(59).trouble(), None);
         assert!(with_offset(61).trouble().is_some_and(|trouble| trouble.contains("agreed time")));

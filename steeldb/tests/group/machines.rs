@@ -7,7 +7,7 @@ use nix::sys::signal::{Signal, kill};
 use replicated_service::Service as _;
 use steeldb::{Replica, Server};
 
-use crate::support::Group;
+use crate::support::{Group, PROXY, PROXY_TO_ALL};
 
 #[test]
 #[ignore = "long tier: slow"]
@@ -25,6 +25,33 @@ fn a_replica_outlasts_the_troubles_of_its_machine() {
     a_lock_that_names_another_process_prevents_no_start(&mut group);
     a_replica_whose_identifiers_have_wrapped_stops_and_gets_new_tables(&mut group);
     a_copy_that_breaks_off_leaves_nothing_on_the_disk(&group);
+}
+
+#[test]
+#[ignore = "long tier: slow"]
+fn a_group_that_has_begun_anew_is_not_healthy_and_names_the_remedy() {
+    let Some(mut group) = Group::start() else {
+        return skips::missing("steeldb: PostgreSQL 15 or later is not installed");
+    };
+    let start_without = |group: &mut Group, folder: &str| {
+        for member in 1..=4 {
+            group.wipe(member, folder);
+            group.start_replica(member);
+        }
+    };
+    group.connect().ok("CREATE TABLE t (k int)");
+    group.await_equal("SELECT count(*) FROM t");
+    for process in [PROXY, PROXY_TO_ALL, 1, 2, 3, 4] {
+        group.end(process, Signal::SIGTERM);
+    }
+    start_without(&mut group, "member");
+    for member in 1..=4 {
+        group.await_that("it says so", || group.http(member, "/healthz").is_some_and(|it| it.contains("begun anew")));
+    }
+    assert!(group.http(1, "/metrics").unwrap().contains("\nreplicated_service_healthy 0\n"));
+    (1..=4).for_each(|member| group.end(member, Signal::SIGTERM));
+    start_without(&mut group, "postgres");
+    group.await_health();
 }
 
 fn a_copy_that_breaks_off_leaves_nothing_on_the_disk(group: &Group) {
