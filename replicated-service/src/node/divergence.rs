@@ -93,7 +93,9 @@ pub(super) fn unconfirmed(checkpoints: &CheckpointStore, membership: &Membership
 const CAUSE: &str = "the service is not deterministic, or is not the same at all members";
 const LATENESS: &str = "start the members that are down, and raise the checkpoint interval if one needs longer to save a \
                         snapshot. Otherwise ";
-const REMEDY: &str = "Mend that, and start every member once with `NodeConfig::drop_unconfirmed_checkpoints`";
+const REMEDY: &str = "Mend that, and start every member once with `NodeConfig::drop_unconfirmed_checkpoints`. \
+                      If the program does not offer that, or the members' storages differ, move the data of a trusted \
+                      member to a new group";
 
 /// A member that catches up passes a few checkpoints before it learns their certificates.
 pub(super) const UNCONFIRMED_MAX: u64 = 4;
