@@ -383,18 +383,26 @@ async fn consult(
     let mut link = None;
     while questions.changed().await.is_ok() {
         let question = *questions.borrow_and_update();
+        let mut failed_at: Option<Instant> = None;
         let answer = loop {
             let had_link = link.is_some();
             match ask(&member, &key, &mut link, question).await {
-                Ok(Some(answer))
-                    if answer.is_empty() && *questions.borrow() == question && question != Question::Close => {}
+                Ok(Some(answer)) if answer.is_empty() && question != Question::Close => failed_at = None,
                 Ok(answer) => break answer,
                 // A member closes a connection that was silent for long.
-                Err(_) if had_link => {}
+                Err(_) if had_link => continue,
                 Err(error) => {
                     tracing::debug!(member = member.id, "no answer about its storage: {error:#}");
-                    break None;
+                    let has_lasted = failed_at.is_some_and(|at| at.elapsed() >= REDIAL_TIMEOUT);
+                    if has_lasted || !matches!(question, Question::Chunk(..)) {
+                        break None;
+                    }
+                    failed_at = failed_at.or_else(|| Some(Instant::now()));
                 }
+            }
+            sleep(RETRY_PAUSE).await;
+            if *questions.borrow() != question {
+                break None;
             }
         };
         if answers.send((member.key, question, answer)).await.is_err() {
@@ -422,6 +430,9 @@ const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A member may sort a large table before its next chunk.
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(1800);
+
+/// A member keeps its export through a break of the connection, and a missing chunk can cost the whole download.
+const REDIAL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How long the others may take to reach a checkpoint. The member's replica waits meanwhile.
 const CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(60);
@@ -478,6 +489,22 @@ mod tests {
         ] {
             assert_eq!(time_to_give_up(&given).await.as_secs(), time.as_secs(), "{given:?}");
         }
+    }
+
+    #[tokio::test]
+    async fn a_failed_dial_does_not_decline_a_chunk() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let (address, key) = (listener.local_addr().unwrap().to_string(), SecretKey::generate().unwrap().public());
+        let membership = Membership::builder("test").member(1, address, key).build().unwrap();
+        let mut sources = Sources::new(vec![membership], &SecretKey::generate().unwrap());
+        sources.question.send_replace(Question::Chunk(1, 0));
+        drop(listener.accept().await.unwrap());
+        let dials_again = tokio::select! {
+            biased;
+            dialled = listener.accept() => dialled.is_ok(),
+            _ = sources.answers.recv() => false,
+        };
+        assert!(dials_again);
     }
 
     #[test]
