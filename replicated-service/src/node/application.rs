@@ -77,12 +77,14 @@ impl Application for Hosted {
             self.reading_due = self.reading_due.min(Instant::now() + READING_INTERVAL);
         }
         self.snapshot = None;
+        self.saved.on_decision();
         self.execution.deliver(number, decision).await?;
         // The host asks for the snapshot in a method that cannot wait for the thread.
         if instance.0.is_multiple_of(self.membership.limits().checkpoint_interval) {
             let saved = self.saved.clone();
             let image = self.execution.ask(|answer| Job::Checkpoint { membership: number, saved, answer }).await?;
             self.snapshot = image.as_ref().map(Image::encode);
+            self.saved.on_offered(instance);
         }
         Ok(())
     }
@@ -100,6 +102,7 @@ impl Application for Hosted {
     }
 
     fn shared_snapshot(&self) -> Option<Snapshot> {
+        self.saved.on_taken();
         self.snapshot.clone()
     }
 

@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, Read};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
@@ -44,24 +45,45 @@ pub(super) enum Fill {
     Outdated,
 }
 
-/// The checkpoints on the disk of a replica, once that has started. Weak, because the store locks its folder.
+/// What becomes of the checkpoints of a replica.
 #[derive(Clone, Default)]
-pub(super) struct Saved(Arc<OnceLock<Weak<CheckpointStore>>>);
+pub(super) struct Saved {
+    /// Once the replica has started. Weak, because the store locks its folder.
+    store: Arc<OnceLock<Weak<CheckpointStore>>>,
+    /// The instance of the state that the replica has yet to take for a checkpoint, or 0.
+    offered: Arc<AtomicU64>,
+    /// The last such instance that it has passed without taking the state, or 0.
+    left_out: Arc<AtomicU64>,
+}
 
 impl Saved {
     pub(super) fn on_started(&self, checkpoints: &Arc<CheckpointStore>) {
-        self.0.get_or_init(|| Arc::downgrade(checkpoints));
+        self.store.get_or_init(|| Arc::downgrade(checkpoints));
+    }
+
+    pub(super) fn on_offered(&self, instance: InstanceId) {
+        self.offered.store(instance.0, Ordering::SeqCst);
+    }
+
+    pub(super) fn on_taken(&self) {
+        self.offered.store(0, Ordering::SeqCst);
+    }
+
+    /// A replica takes a state before the next decision, or never.
+    pub(super) fn on_decision(&self) {
+        self.left_out.fetch_max(self.offered.swap(0, Ordering::SeqCst), Ordering::SeqCst);
     }
 
     /// Blocks until no start would go back before this instance. False if that has not come about.
     fn wait_for(&self, instance: InstanceId, time_limit: Duration, stop: &CancellationToken) -> bool {
         let deadline = Instant::now() + time_limit;
         loop {
-            match self.0.get().map(Weak::upgrade) {
+            let is_left_out = instance.0 > 0 && self.left_out.load(Ordering::SeqCst) == instance.0;
+            match self.store.get().map(Weak::upgrade) {
                 Some(Some(store)) if store.instances().last() >= Some(&instance) => return true,
                 // The replica has ended.
                 Some(None) => return false,
-                _ if stop.is_cancelled() || Instant::now() >= deadline => return false,
+                _ if is_left_out || stop.is_cancelled() || Instant::now() >= deadline => return false,
                 _ => {}
             }
             std::thread::sleep(SAVE_LOOK_PAUSE);
@@ -437,7 +459,7 @@ const REDIAL_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long the others may take to reach a checkpoint. The member's replica waits meanwhile.
 const CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A replica may leave a checkpoint out, and does not tell the service.
+/// A replica may take a state and find it too large to save, and does not tell the service.
 const SAVE_TIMEOUT: Duration = Duration::from_secs(300);
 const SAVE_LOOK_PAUSE: Duration = Duration::from_millis(10);
 
@@ -505,6 +527,19 @@ mod tests {
             _ = sources.answers.recv() => false,
         };
         assert!(dials_again);
+    }
+
+    #[test]
+    fn a_fill_does_not_wait_for_a_checkpoint_that_was_left_out() {
+        let (saved, start) = (Saved::default(), Instant::now());
+        saved.on_offered(InstanceId(10));
+        saved.on_decision();
+        saved.on_offered(InstanceId(20));
+        saved.on_taken();
+        saved.on_decision();
+        assert_eq!(saved.left_out.load(Ordering::SeqCst), 10);
+        assert!(!saved.wait_for(InstanceId(10), SAVE_TIMEOUT, &CancellationToken::new()));
+        assert!(start.elapsed() < SAVE_TIMEOUT);
     }
 
     #[test]
