@@ -269,8 +269,8 @@ impl Reason {
             Self::BlocksUnavailable => {
                 "No other node gives them, or the links are too slow for them. If the others have pruned them, this node goes \
                  on at their start within two minutes, or its log says why not (docs/pruning.md#a-node-that-is-stuck). \
-                 Otherwise restore the ledger of one node from a backup; if the channel was removed everywhere, \
-                 see docs/channels.md#use-a-name-again"
+                 Otherwise join the consenters that lack the channel, or restore the ledger of one node from a backup; \
+                 if the channel was removed everywhere, see docs/channels.md#use-a-name-again"
             }
             Self::LedgerAhead => {
                 "The group has lost its journals. Do not remove the channel, but recover it (docs/disaster-recovery.md)"

@@ -86,6 +86,7 @@ struct Running {
     ledger: Arc<Ledger>,
     taken_up_at: u64,
     is_starved: Arc<AtomicBool>,
+    is_refused: Arc<AtomicBool>,
     stop: CancellationToken,
 }
 
@@ -189,9 +190,9 @@ impl BlockCatchUp {
         if !running.contains_key(channel) {
             let (ledger, stop) = (Arc::clone(ledger), self.stop.child_token());
             let fetching = ChannelCatchUp::new(&self.shared, channel.clone(), Arc::clone(&ledger), style, taken_up_at);
-            let is_starved = Arc::clone(&fetching.is_starved);
+            let (is_starved, is_refused) = (Arc::clone(&fetching.is_starved), Arc::clone(&fetching.is_refused));
             spawn(run(fetching, refuse, channel.clone(), Arc::clone(&self.running), stop.clone()));
-            running.insert(channel.clone(), Running { ledger, taken_up_at, is_starved, stop });
+            running.insert(channel.clone(), Running { ledger, taken_up_at, is_starved, is_refused, stop });
         }
         Ok(true)
     }
@@ -203,6 +204,13 @@ impl BlockCatchUp {
         running
             .get(channel)
             .is_some_and(|running| self.shared.sources.is_empty() || running.is_starved.load(Ordering::Relaxed))
+    }
+
+    /// Has every source failed to give this channel what it lacks, long after one first refused? That does not show that
+    /// they lack the blocks, so it is no ground for a fast-forward.
+    pub(crate) fn is_refused(&self, channel: &ChannelId) -> bool {
+        let running = self.running.lock().unwrap_or_else(PoisonError::into_inner);
+        running.get(channel).is_some_and(|running| running.is_refused.load(Ordering::Relaxed))
     }
 
     /// The last block that was made before the group took a channel over, while blocks of it are being fetched.

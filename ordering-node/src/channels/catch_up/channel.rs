@@ -51,6 +51,10 @@ pub(super) struct ChannelCatchUp {
     is_lacked: bool,
     /// Have all failed, and one of them for that reason?
     pub(super) is_starved: Arc<AtomicBool>,
+    /// When the first of them refused.
+    refused_at: Option<Instant>,
+    /// Have all failed, and has a refusal been waited out for as long as any answer?
+    pub(super) is_refused: Arc<AtomicBool>,
 }
 
 impl ChannelCatchUp {
@@ -86,6 +90,8 @@ impl ChannelCatchUp {
             failed: BTreeSet::new(),
             is_lacked: false,
             is_starved: Arc::default(),
+            refused_at: None,
+            is_refused: Arc::default(),
         }
     }
 
@@ -147,6 +153,8 @@ impl ChannelCatchUp {
         self.failed.clear();
         self.is_lacked = false;
         self.is_starved.store(false, Ordering::Relaxed);
+        self.refused_at = None;
+        self.is_refused.store(false, Ordering::Relaxed);
     }
 
     /// Follows the links from the tip down to the ledger. Returns the lowest section, and the last blocks of those
@@ -263,6 +271,7 @@ impl ChannelCatchUp {
             }
             Failure::Away(ReadingError::Refused(reason)) => {
                 self.complain(Misbehaviour::Refused, &reason);
+                self.refused_at.get_or_insert_with(Instant::now);
                 limits.silent_avoided
             }
             Failure::Away(error) => {
@@ -281,7 +290,11 @@ impl ChannelCatchUp {
         };
         if !is_ours {
             self.failed.insert(self.source);
-            self.is_starved.store(self.is_lacked && self.failed.len() == shared.sources.len(), Ordering::Relaxed);
+            let have_all_failed = self.failed.len() == shared.sources.len();
+            self.is_starved.store(have_all_failed && self.is_lacked, Ordering::Relaxed);
+            // A member that is starting, or is about to be joined, refuses too.
+            let is_lasting = self.refused_at.is_some_and(|since| since.elapsed() >= limits.patience_max);
+            self.is_refused.store(have_all_failed && is_lasting, Ordering::Relaxed);
         }
         // Whatever the failed source still sends would match no request.
         self.hang_up();

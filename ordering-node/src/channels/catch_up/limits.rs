@@ -7,7 +7,7 @@ use std::time::Duration;
 pub struct CatchUpLimits {
     /// The initial timeout of one answer. It doubles when it expires, because blocks may be large, and shrinks again.
     pub patience_min: Duration,
-    /// The longest timeout of one answer.
+    /// The longest timeout of one answer, and how long refusals may last before the blocks count as unavailable.
     pub patience_max: Duration,
     /// The backoff after misbehaviour: a faulty source is not asked for this long.
     pub liar_avoided: Duration,

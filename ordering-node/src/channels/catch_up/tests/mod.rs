@@ -197,6 +197,21 @@ async fn sources_that_are_merely_down_do_not_starve_a_ledger() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn sources_that_have_not_joined_count_only_after_a_long_time_and_never_starve_a_ledger() {
+    let world = World::new();
+    let (truth, other) = (world.ledger(), fabric_proto::ChannelId::new("other").unwrap());
+    world.grow(&truth, 3, 3);
+    for (replica, patience_max) in [(1, NEVER), (2, Duration::ZERO)] {
+        let limits = CatchUpLimits { patience_max, ..long_timeouts() };
+        let node = world.node_with(world.ledger(), vec![world.source(replica, &truth, Manners::Honest)], limits);
+        assert!(node.catch_up.start(&other, &node.ledger, style(0), (0, truth.tip().unwrap())).unwrap());
+        until("it has been refused twice", || node.catch_up.report().retries > 1).await;
+        assert_eq!(node.catch_up.is_refused(&other), patience_max.is_zero());
+        assert!(!node.catch_up.is_starved(&other));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn connections_are_closed_in_good_order() {
     let world = World::new();
     let (truth, ledger) = (world.ledger(), world.ledger());

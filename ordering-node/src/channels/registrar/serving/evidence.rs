@@ -93,8 +93,9 @@ impl Inner {
         if !collects {
             heights.certified = heights.stored;
         }
-        let is_starved =
-            heights.stored < heights.cut && hosted.is_some_and(|hosted| hosted.group.catch_up.is_starved(served.id()));
+        let catch_up = hosted.map(|hosted| &hosted.group.catch_up);
+        let is_starved = heights.stored < heights.cut
+            && catch_up.is_some_and(|it| it.is_starved(served.id()) || it.is_refused(served.id()));
         let has_moved = channel.moved.borrow().is_some()
             || hosted.is_some_and(|hosted| !hosted.group.sessions.group.is_of(&config));
         // Links outlast a change of keys, and any channel of the group may name the new ones.
