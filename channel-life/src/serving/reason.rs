@@ -218,7 +218,8 @@ impl Reason {
                  (docs/backup-and-recovery.md#recover-the-original-disks), or recover it (docs/disaster-recovery.md)"
             }
             Self::NameInUse => {
-                "Remove the channel from all its consenters, and join them all again with this block, at level 5 \
+                "First look at `status` on any node that is named, which may be restoring the earlier chain. To give that \
+                 chain up, remove the channel from all its consenters, and join them all again with this block, at level 5 \
                  (docs/channels.md#use-a-name-again)"
             }
             Self::NotVoting => "Wait until the others have admitted it, and keep them running",
