@@ -263,3 +263,18 @@ async fn a_step_with_the_wrong_journal_folder_or_join_block_does_no_harm() {
     fs::remove_dir_all(orderers.data(1).join("ledger").join(CHANNEL)).unwrap();
     gather(&orderers, 1, &right).unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_channel_that_is_left_out_is_named_only_if_the_fence_stops_it() {
+    let mut orderers = Orderers::prepare_with_spare_keys(5).await;
+    orderers.genesis = orderers.bft_genesis(&[1]);
+    orderers.start_and_join(&[1]).await;
+    for genesis in [orderers.bft_genesis_of("second", &[1]), orderers.bft_genesis_of("apart", &[1, 2])] {
+        assert_eq!(crate::admin::join(orderers.admin(1), &genesis).await.status, 201);
+    }
+    orderers.order(1, 1).await;
+    orderers.kill(1);
+    let folder = orderers.file("recovery");
+    let said = orderers.command(1, &["recover", "gather", "--folder", &folder, "--channel", CHANNEL]).unwrap();
+    assert!(said.contains("second: WARNING: signing stops") && !said.contains("apart: WARNING: signing"), "{said}");
+}

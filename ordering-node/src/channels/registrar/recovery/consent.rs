@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, bail, ensure};
 use block_store::certificate::CertificateVerifier;
+use block_store::consenter_history::consenter_spans;
 use block_store::group::OrderingGroup;
-use block_store::ledger::Tip;
+use block_store::ledger::{Ledger, LedgerOptions, Tip};
 use block_store::verified_chain::good_signatures;
 use blockcutter::Level;
 use bytes::Bytes;
@@ -13,15 +14,18 @@ use channel_life::notes::Note;
 use channel_life::recovery::{Fence, may_be_alive};
 use fabric_channel::BlockVerifier;
 use fabric_channel::recovery::{Memory, Proposal, Proposed};
+use fabric_proto::ChannelId;
 use fabric_proto::common::{Block, Metadata, MetadataSignature};
 use fabric_proto::metadata::{parse_signatures_slot, signatures_slot};
+use mod_smart::GroupId;
 use prost::Message as _;
+use replica_host::disk::OverlayDisk;
 
 use super::StoppedNode;
 use super::chain::{Chain, tip_of};
 use super::copying::{Fork, check_anchor};
 use crate::channels::registrar::join_block::signature_style;
-use crate::channels::registrar::stopped::{check_not_running, running};
+use crate::channels::registrar::stopped::{check_not_running, running, say};
 use crate::execution::signer::BlockSigner;
 
 impl StoppedNode {
@@ -138,6 +142,42 @@ impl StoppedNode {
             running.join(", ")
         );
         Ok(())
+    }
+
+    /// Names the joined channels that are not recovered, and that the fence stops all the same.
+    pub(super) fn warn_of_fence(&self, chains: &[Chain]) {
+        let left_out: Vec<_> = self.joined.iter().filter(|id| chains.iter().all(|it| it.id() != *id)).collect();
+        if left_out.is_empty() {
+            return;
+        }
+        let given_up: Vec<_> = chains.iter().flat_map(|chain| self.groups_to_fence(chain)).collect();
+        for id in left_out {
+            let cause = match self.group_of_left_out(id) {
+                Some(group) if given_up.contains(&group) => "signing stops it here, because its group is given up",
+                Some(_) => continue,
+                None => "its ledger does not show its group, so signing may stop it here",
+            };
+            say(id, format!("WARNING: {cause}. To recover it too, gather it: name it with --channel"));
+        }
+    }
+
+    /// Plain ids. Until there is a proposal, the newest group in the ledger is the best guess.
+    fn groups_to_fence(&self, chain: &Chain) -> Vec<GroupId> {
+        match chain.proposal().and_then(|proposal| fence_of(chain, &proposal)) {
+            Ok(fence) => fence.members().collect(),
+            Err(_) => self.newest_group(&chain.ledger).into_iter().collect(),
+        }
+    }
+
+    /// Changes nothing in the ledger, which is no part of this recovery.
+    fn group_of_left_out(&self, id: &ChannelId) -> Option<GroupId> {
+        let dir = self.config.data_dir.join("ledger").join(id.as_str());
+        let disk = Arc::new(OverlayDisk::open(&dir).ok()?);
+        self.newest_group(&Ledger::open_mending_on(disk, &dir, LedgerOptions::default()).ok()?)
+    }
+
+    fn newest_group(&self, ledger: &Ledger) -> Option<GroupId> {
+        Some(consenter_spans(ledger).ok()?.last()?.group(&self.config.group_settings).ok()?.plain_id())
     }
 
     /// Durably gives up the groups that the proposal ends.

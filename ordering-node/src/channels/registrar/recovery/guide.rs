@@ -172,11 +172,15 @@ impl StoppedNode {
             recovery::Step::Sign => Step::Sign,
             recovery::Step::Apply => Step::Apply,
         };
+        let is_confirmed = |tip: Tip| self.confirmed.as_ref().is_some_and(|hashes| hashes.contains(&tip.header_hash));
+        if !seen.iter().filter_map(|it| it.block).all(is_confirmed) {
+            self.warn_of_fence(&chains);
+        }
         let (due, seen): (Vec<_>, Vec<_>) =
             chains.into_iter().zip(seen).filter(|(_, it)| it.progress.due() == Ok(next)).unzip();
         let mut unconfirmed = BTreeSet::new();
         for (chain, tip) in due.iter().zip(&seen).filter_map(|(chain, seen)| Some((chain, seen.block?))) {
-            if self.confirmed.as_ref().is_some_and(|hashes| hashes.contains(&tip.header_hash)) {
+            if is_confirmed(tip) {
                 continue;
             }
             chain.say(format!("the recovery block is number {} ({})", tip.number, hex::encode(tip.header_hash)));

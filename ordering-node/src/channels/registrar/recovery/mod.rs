@@ -157,6 +157,7 @@ impl StoppedNode {
     pub(crate) async fn take_step(&mut self, step: Step, done: &mut dyn FnMut(Done)) -> anyhow::Result<()> {
         let chains = self.open_chains(step)?;
         self.warn_of_left_out(&chains);
+        self.warn_of_fence(&chains);
         self.take(step, &chains, done).await
     }
 
