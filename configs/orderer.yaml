@@ -36,8 +36,8 @@ General:
   # Time in which a connection must have finished its handshake. TLS never gets more than 5 s.
   ConnectionTimeout: 5s
 
-  # Bytes in one gRPC message. Blocks and envelopes of the largest allowed size must fit. More than the default has
-  # no effect.
+  # Bytes in one gRPC message. Blocks and envelopes of the largest allowed size must fit. A client never gets to send
+  # more than the default.
   MaxRecvMsgSize: 104857600
   MaxSendMsgSize: 104857600
 

@@ -26,12 +26,11 @@ use crate::tasks::spawn;
 
 /// Warns of settings that cannot be honoured.
 pub(super) fn warn_of_ignored_settings(config: &Resolved) {
-    let sizes = [
-        ("General.MaxRecvMsgSize", config.grpc.max_recv_message_size),
-        ("General.MaxSendMsgSize", config.grpc.max_send_message_size),
-    ];
-    for (setting, _) in sizes.iter().filter(|(_, bytes)| *bytes > MESSAGE_BYTES_MAX) {
-        tracing::warn!(setting, "no message has more than {MESSAGE_BYTES_MAX} bytes, whatever is allowed");
+    if config.grpc.max_recv_message_size > MESSAGE_BYTES_MAX {
+        tracing::warn!(
+            setting = "General.MaxRecvMsgSize",
+            "no message from a client may have more than {MESSAGE_BYTES_MAX} bytes, whatever is allowed"
+        );
     }
     let (wanted, possible) = (config.connections_max, descriptors::connections(config.connections_max));
     if possible < wanted && wanted != CONNECTIONS_MAX {
