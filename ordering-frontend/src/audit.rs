@@ -8,9 +8,10 @@
 //! what administrators did. Recording never waits: an entry that finds its queue full is lost, and counted.
 //!
 //! `administrators.log` has eight files and `others.log` two, each with a tenth of the bound. The first gets calls of
-//! `osnadmin` that come with a certificate or whose change succeeded, commands on the status socket, configurations
-//! that come into force, and the process's own events. It gets a Broadcast update only if the answer is SUCCESS or this
-//! is the first submission of a valid update since the start, because anybody can replay the rest.
+//! `osnadmin` that come with a certificate or whose change succeeded, commands of root and the process's user on the
+//! status socket, configurations that come into force, and the process's own events. It gets a Broadcast update only if
+//! the answer is SUCCESS or this is the first submission of a valid update since the start, because anybody can replay
+//! the rest.
 //!
 //! Nothing is recorded of an update that is refused unread, or whose stream ends before it is validated. A node records
 //! `in-force` only for blocks that it orders. A `start` without a `stop` before it marks a crash.
@@ -148,7 +149,7 @@ impl AuditLog {
     /// Begins the entry of a call that is not answered yet.
     #[must_use]
     pub fn begin(&self, standing: Standing, entry: Entry) -> Call {
-        Call { log: self.clone(), standing, entry }
+        Call { log: self.clone(), standing, is_caller_known: false, entry }
     }
 
     /// Begins the entry of an update from Broadcast. Anybody who has seen an update can send it again, and a valid one
@@ -176,15 +177,17 @@ pub struct Call {
     log: AuditLog,
     /// Which log takes it.
     pub standing: Standing,
+    /// Has the system said who calls? Then the answer does not change the standing.
+    is_caller_known: bool,
     /// What is known so far.
     pub entry: Entry,
 }
 
 impl Call {
-    /// Notes the answer. A change that has succeeded is an administrator's, whoever asked for it.
+    /// Notes the answer. A change that has succeeded is an administrator's, unless the caller is known.
     pub(crate) fn answered(&mut self, answer: Answer, has_changed: bool) {
         self.entry.answer = Some(answer);
-        if has_changed {
+        if has_changed && !self.is_caller_known {
             self.standing = Standing::Administrator;
         }
     }

@@ -13,6 +13,7 @@ use axum::serve::IncomingStream;
 use tokio::net::UnixListener;
 
 use super::{Answer, AuditLog, Call, Caller, Entry, Standing, Text, Way};
+use crate::process::status::PeerUser;
 
 /// The entry of an audited request. A handler finds it among the request's extensions, and adds what only it knows.
 #[derive(Clone, Debug)]
@@ -62,8 +63,12 @@ async fn on_command(
     let channel = parameters.iter().flatten().find(|(name, _)| *name == "channel");
     entry.channel = channel.map(|(_, channel)| Text::name(channel));
     entry.caller = request.extensions().get::<ConnectInfo<Caller>>().map(|caller| Arc::new(caller.0.clone()));
-    // The permissions of the socket admit only operators.
-    answer(log.begin(Standing::Administrator, entry), request, next).await
+    // The socket may be open to monitoring, whose commands must not displace an administrator's.
+    let user = request.extensions().get::<PeerUser>().copied();
+    let is_owner = user.is_some_and(PeerUser::is_owner_or_root);
+    let mut call = log.begin(if is_owner { Standing::Administrator } else { Standing::Other }, entry);
+    call.is_caller_known = user.is_some();
+    answer(call, request, next).await
 }
 
 impl Connected<IncomingStream<'_, UnixListener>> for Caller {

@@ -4,12 +4,17 @@
 use std::collections::VecDeque;
 use std::fs;
 
+use axum::http::StatusCode;
+use axum::routing::post;
+use axum::{Extension, Router};
 use fabric_proto::common::{ChannelHeader, ConfigUpdateEnvelope, Header, Payload};
 use fabric_proto::{Envelope, canonical};
 use prost::Message as _;
 use serde_json::Value;
+use tokio::net::UnixListener;
 
 use super::*;
+use crate::process::status::{PeerUser, order, serve_with};
 
 fn open(dir: &Path) -> (AuditLog, AuditGuard) {
     AuditLog::open(&AuditSettings { dir: dir.to_owned(), bytes_max: BYTES_MIN }).unwrap()
@@ -118,6 +123,25 @@ fn a_call_that_ends_without_an_answer_is_recorded() {
     drop(log.begin(Standing::Administrator, Entry::new(Way::Osnadmin, "remove")));
     until(|| log.report()[0].written == 2);
     assert_eq!(read(dir.path(), "administrators.log")[1]["answer"]["status"], "NONE");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn commands_of_another_user_stay_out_of_the_administrators_log_whatever_the_answer() {
+    let dir = tempfile::tempdir().unwrap();
+    let (log, _guard) = open(dir.path());
+    let audited = |path, code: StatusCode| {
+        http::commands(Router::new().route(path, post(move || std::future::ready(code))), Some(log.clone()))
+    };
+    let of_another = audited("/refused", StatusCode::CONFLICT).merge(audited("/done", StatusCode::OK));
+    let of_another = of_another.route_layer(Extension(PeerUser(Some(u32::MAX - 7))));
+    let (routes, socket) = (of_another.merge(audited("/own", StatusCode::CONFLICT)), dir.path().join("status.sock"));
+    tokio::spawn(serve_with(UnixListener::bind(&socket).unwrap(), Arc::new(|| unreachable!()), routes));
+    for route in ["/refused", "/done", "/own"] {
+        assert_eq!(order(&socket, route).await.unwrap().is_ok(), route == "/done");
+    }
+    until(|| log.report()[0].written + log.report()[1].written == 4);
+    assert_eq!(actions(&read(dir.path(), "administrators.log")), ["start", "own"]);
+    assert_eq!(actions(&read(dir.path(), "others.log")), ["refused", "done"]);
 }
 
 /// The entry of an update with this content, in an envelope that differs by `tx_id`.
