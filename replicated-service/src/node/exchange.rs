@@ -3,6 +3,8 @@
 //! A question travels as a [`ToMember::Ask`] with an id that no client uses. A member of release 23865a62 declines it,
 //! or gives it to its [`Direct`](super::Direct) handler if the asker is a client there.
 
+use std::time::Duration;
+
 use anyhow::bail;
 use bytes::Bytes;
 use mod_smart::InstanceId;
@@ -16,6 +18,9 @@ pub(super) const EXCHANGE_ID: u64 = u64::MAX;
 
 /// An export is cut into chunks of this length. A shorter one is the last.
 pub(super) const CHUNK_BYTES: usize = 2 << 20;
+
+/// How long a member keeps its export for an asker, which is silent while its own disk takes in what it has got.
+pub(super) const LEASE: Duration = Duration::from_secs(600);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Question {

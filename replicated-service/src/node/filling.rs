@@ -24,8 +24,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::sync::CancellationToken;
 
-use super::exchange::{CHUNK_BYTES, Export, Position, Question, position_of, version_in};
-use super::offers::LEASE;
+use super::exchange::{CHUNK_BYTES, Export, LEASE, Position, Question, position_of, version_in};
 use crate::key::SecretKey;
 use crate::link::Link;
 

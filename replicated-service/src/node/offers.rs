@@ -12,7 +12,7 @@ use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::exchange::{CHUNK_BYTES, Export, Question};
+use super::exchange::{CHUNK_BYTES, Export, LEASE, Question};
 use super::execution::{Execution, Job};
 use super::exports::Opened;
 use super::group::Group;
@@ -123,6 +123,3 @@ fn read_chunks(Opened { version, mut reader }: Opened, chunks: &mpsc::Sender<Byt
 }
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// The asker is silent while its own disk takes in what it has got.
-pub(super) const LEASE: Duration = Duration::from_secs(600);
