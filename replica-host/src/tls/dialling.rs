@@ -52,11 +52,15 @@ impl Dialling {
             self.has_failure.cancelled().await;
             sleep(SILENCE_AFTER_FAILURE_MAX).await;
         };
-        let stream = tokio::select! {
+        tokio::select! {
             biased;
-            stream = TcpStream::connect(address) => tcp::prepared(stream?),
-            () = given_up => return Err(io::ErrorKind::TimedOut.into()),
-        };
+            stream = self.connect(address) => stream,
+            () = given_up => Err(io::ErrorKind::TimedOut.into()),
+        }
+    }
+
+    async fn connect(&self, address: SocketAddr) -> io::Result<TlsStream<TcpStream>> {
+        let stream = tcp::prepared(TcpStream::connect(address).await?);
         self.connector.connect(self.name.clone(), stream).await.map_err(|error| {
             let kind = error.kind();
             self.note(told_apart(error));
@@ -74,5 +78,5 @@ impl Dialling {
     }
 }
 
-/// Once a handshake has failed, an address that drops packets must leave the caller time to ask for a delegate.
+/// Once a handshake has failed, a silent address must leave the caller time to ask for a delegate.
 const SILENCE_AFTER_FAILURE_MAX: Duration = Duration::from_secs(1);
