@@ -150,7 +150,8 @@ impl TrustedClients {
     #[doc(hidden)]
     #[must_use]
     pub fn is_client(&self, chain: &[CertificateDer<'_>]) -> bool {
-        chain.split_first().is_some_and(|(own, others)| self.verify_client(own, others, UnixTime::now()).is_ok())
+        let Some((own, others)) = chain.split_first() else { return false };
+        self.verify_client(own, others, UnixTime::now()).inspect_err(|error| self.log_refusal(own, error)).is_ok()
     }
 
     /// Verifies chains by the application's rules instead of those of the Web PKI.
@@ -175,12 +176,17 @@ impl TrustedClients {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, rustls::Error> {
+        let Err(error) = self.verify_client(end_entity, intermediates, now) else {
+            return Ok(ClientCertVerified::assertion());
+        };
+        // Last, because it looks through all groups.
         if let Some(members) = &self.members
             && members.has_member(&presented_owner(end_entity)?)
         {
             return Ok(ClientCertVerified::assertion());
         }
-        self.verify_client(end_entity, intermediates, now)
+        self.log_refusal(end_entity, &error);
+        Err(error)
     }
 
     fn verify_client(
@@ -188,18 +194,17 @@ impl TrustedClients {
         end_entity: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
-    ) -> Result<ClientCertVerified, rustls::Error> {
+    ) -> Result<(), rustls::Error> {
         let trusted = self.current();
         if trusted.pins.contains(&presented_owner(end_entity)?) {
-            return Ok(ClientCertVerified::assertion());
+            return Ok(());
         }
         let chains = trusted.chains.get_or_init(|| (self.rules)(&trusted.authorities));
-        let verified = chains.verify(end_entity, intermediates, now).or_else(|error| {
+        chains.verify(end_entity, intermediates, now).or_else(|error| {
             let before = Duration::from_secs(now.as_secs()).saturating_sub(self.time_shift);
             let again = || chains.verify(end_entity, intermediates, UnixTime::since_unix_epoch(before));
             if self.time_shift.is_zero() { Err(error) } else { again() }
-        });
-        verified.map(|()| ClientCertVerified::assertion()).inspect_err(|error| self.log_refusal(end_entity, error))
+        })
     }
 
     /// The client learns no more than an alert, so the operator must find the reason here.
