@@ -2,7 +2,7 @@
 
 mod blocks;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -51,8 +51,8 @@ pub(super) struct ChannelCatchUp {
     is_lacked: bool,
     /// Have all failed, and one of them for that reason?
     pub(super) is_starved: Arc<AtomicBool>,
-    /// When the first of them refused.
-    refused_at: Option<Instant>,
+    /// Since when each of them has done nothing but refuse.
+    refusing: BTreeMap<usize, Instant>,
     /// Have all failed, and has a refusal been waited out for as long as any answer?
     pub(super) is_refused: Arc<AtomicBool>,
 }
@@ -90,7 +90,7 @@ impl ChannelCatchUp {
             failed: BTreeSet::new(),
             is_lacked: false,
             is_starved: Arc::default(),
-            refused_at: None,
+            refusing: BTreeMap::new(),
             is_refused: Arc::default(),
         }
     }
@@ -153,7 +153,7 @@ impl ChannelCatchUp {
         self.failed.clear();
         self.is_lacked = false;
         self.is_starved.store(false, Ordering::Relaxed);
-        self.refused_at = None;
+        self.refusing.clear();
         self.is_refused.store(false, Ordering::Relaxed);
     }
 
@@ -251,6 +251,11 @@ impl ChannelCatchUp {
     fn leave(&mut self, failure: Failure) -> Result<(), Fault> {
         let shared = Arc::clone(&self.shared);
         let (limits, is_ours) = (&shared.limits, matches!(failure, Failure::Ours(_)));
+        if matches!(failure, Failure::Away(ReadingError::Refused(_))) {
+            self.refusing.entry(self.source).or_insert_with(Instant::now);
+        } else if !is_ours {
+            self.refusing.remove(&self.source);
+        }
         let avoided = match failure {
             // No fault of the source, but the pause before the next attempt is made by avoiding it.
             Failure::Ours(Fault::Token(_)) => limits.lacking_avoided,
@@ -271,7 +276,6 @@ impl ChannelCatchUp {
             }
             Failure::Away(ReadingError::Refused(reason)) => {
                 self.complain(Misbehaviour::Refused, &reason);
-                self.refused_at.get_or_insert_with(Instant::now);
                 limits.silent_avoided
             }
             Failure::Away(error) => {
@@ -293,7 +297,7 @@ impl ChannelCatchUp {
             let have_all_failed = self.failed.len() == shared.sources.len();
             self.is_starved.store(have_all_failed && self.is_lacked, Ordering::Relaxed);
             // A member that is starting, or is about to be joined, refuses too.
-            let is_lasting = self.refused_at.is_some_and(|since| since.elapsed() >= limits.patience_max);
+            let is_lasting = self.refusing.values().any(|since| since.elapsed() >= limits.patience_max);
             self.is_refused.store(have_all_failed && is_lasting, Ordering::Relaxed);
         }
         // Whatever the failed source still sends would match no request.
