@@ -159,6 +159,7 @@ async fn a_channel_of_one_consenter_is_left_out_and_the_others_are_restored() {
     assert_eq!(join(orderers.admin(2), &alone).await.status, 201);
     let sent = orderers.order(1, 5).await;
     orderers.check_chain(&sent).await;
+    fs::write(orderers.data(2).join("joined/alone_old.block"), &alone).unwrap();
     orderers.back_up(2).await;
     orderers.kill(2);
     orderers.wipe(2);

@@ -48,14 +48,23 @@ impl Backup {
 
     pub(super) fn of_stopped_node(dir: &Path) -> anyhow::Result<Self> {
         let files = entries(&dir.join(JOINED))?.into_iter().filter(|file| is_join_block(file));
-        let read = |file: PathBuf| {
+        let mut joins = Vec::new();
+        for file in files {
             let join = read_join_block(&file)?;
             let id = join.config.channel_id();
-            let is_named = file.file_stem().is_some_and(|name| name == id.as_str());
-            ensure!(is_named, "{} is a block of channel {id}: rename it to {id}.block", file.display());
-            Ok(join)
-        };
-        Ok(Self { dir: dir.to_owned(), joins: files.map(read).collect::<anyhow::Result<_>>()? })
+            let own = file.with_file_name(format!("{id}.block"));
+            if file == own {
+                joins.push(join);
+            } else {
+                ensure!(
+                    presence::exists(&own)?,
+                    "{} is a block of channel {id}: rename it to {id}.block",
+                    file.display()
+                );
+                say(id, format!("{} is ignored, beside {id}.block", file.display()));
+            }
+        }
+        Ok(Self { dir: dir.to_owned(), joins })
     }
 
     /// Neither the join blocks nor the ledgers of these channels are copied.
