@@ -146,7 +146,7 @@ async fn replica(folder: &Path, member: u32, listen: Option<SocketAddr>, metrics
     let (server_stopped, replica) = (server.stopped(), Replica::new(server)?);
     let needs_copy = replica.needs_copy();
     let repair = |error: &Error| match other_history() {
-        Some(cause) => Some(anyhow!("{error}: {cause}")),
+        Some(cause) => Some(anyhow!("{cause}. That folder is {}", cluster.display())),
         None => needs_copy()
             .then(|| anyhow!("{error}: delete this replica's folder {}, and start it again", past.display())),
     };
