@@ -96,21 +96,22 @@ impl Census<'_> {
         }
         Err(format!(
             "the ordering group of these consenters has worked before, and too few of those that run have a journal of it. \
-             Try again once the others run and vote. {}",
+             Try again once the others run and vote. If the journals are lost, do not join a channel that exists, but \
+             recover it (docs/disaster-recovery.md). {}",
             advice_for_genesis(config, now)
         ))
     }
 
     /// May a node that knows the group to have begun give it a new channel? If it `votes` there, only the others' word
     /// that they do not stands against that. Else it needs a quorum's word that they do, where an earlier release
-    /// counts as such.
+    /// counts as such. A lone member is no exception: the block may be that of a chain which its peers still have.
     fn may_take_channel(&self, votes: bool) -> bool {
         if votes {
             return !self.lacks_journals();
         }
         let keeps = |reply: &Reply| matches!(reply, Reply::Older | Reply::Standing(Standing { votes: true, .. }));
         let keepers = self.view.replicas().zip(self.replies).filter(|(_, reply)| keeps(reply));
-        self.view.n() == 1 || self.view.is_quorum(keepers.map(|(member, _)| member).collect())
+        self.view.is_quorum(keepers.map(|(member, _)| member).collect())
     }
 
     /// Does no member know of a decision of the group?
@@ -236,7 +237,7 @@ pub fn check_outcomes(
 fn advice_for_genesis(config: &ChannelConfig, now: SystemTime) -> String {
     format!(
         "For a new channel, add {} to Orderer.Capabilities in configtx.yaml, in the place of any earlier incarnation, and \
-         give all nodes the one block that you make of that. Join an existing channel with its newest config block",
+         give all nodes the one block that you make of that. Join a channel that still orders with its newest config block",
         OrdererCapabilities::incarnation_mark(advised(config, now))
     )
 }
@@ -329,6 +330,13 @@ mod tests {
     fn a_node_that_has_lost_a_group_gives_it_a_channel_only_beside_a_quorum_that_may_have_kept_it() {
         let takes = |last| Census { view: &view(4), replies: &[LOST, KEEPS, KEEPS, last] }.may_take_channel(false);
         assert_eq!([KEEPS, Reply::Older, Reply::None, LOST].map(takes), [true, true, false, false]);
+    }
+
+    #[test]
+    fn a_lone_member_that_has_lost_its_journal_begins_no_chain_again() {
+        let join = |reply, votes| Census { view: &view(1), replies: &[reply] }.check_join(&config(), votes, now());
+        assert!(join(LOST, false).unwrap_err().contains("recover it"));
+        assert_eq!(join(KEEPS, true), Ok(()));
     }
 
     #[test]

@@ -170,6 +170,8 @@ async fn a_channel_of_one_consenter_is_left_out_and_the_others_are_restored() {
     assert!(printed.contains("alone: it is left out"), "{printed}");
     assert!(["joined/alone.block", "ledger/alone"].iter().all(|it| !orderers.data(2).join(it).exists()));
     orderers.check_chain(&sent).await;
-    assert_eq!(join(orderers.admin(2), &alone).await.status, 201);
-    Running::start(&orderers, RESTORE, 2, "--leave-out alone").fails(&mut orderers, "was to be left out").await;
+    assert_eq!(join(orderers.admin(2), &alone).await.status, 400, "it would begin a second chain");
+    Running::start(&orderers, RESTORE, 2, "").fails(&mut orderers, "name it with --leave-out").await;
+    let wrong = format!("--leave-out alone --leave-out {CHANNEL}");
+    Running::start(&orderers, RESTORE, 2, &wrong).fails(&mut orderers, "was to be left out").await;
 }

@@ -98,7 +98,10 @@ impl RestoreArgs {
         }
         let mut wanted = backup.iter().flat_map(|it| &it.joins).chain(given).map(|join| join.config.channel_id());
         match wanted.find(|id| !JoinStore::has(&config.data_dir.join(JOINED), id)) {
-            Some(id) => bail!("the node runs without channel {id}: stop it first, or join the channel with `osnadmin`"),
+            Some(id) => bail!(
+                "the node runs without channel {id}. If that is to be recovered, name it with --leave-out. Otherwise stop \
+                 the node first"
+            ),
             None => Ok(()),
         }
     }
