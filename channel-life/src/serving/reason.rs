@@ -260,7 +260,9 @@ impl Reason {
                 "If the channel was made anew, remove it here and join it again (docs/frontends.md#channels), and \
                  then reset its peers. Otherwise keep these blocks for a recovery"
             }
-            Self::Fenced => "Finish the recovery (docs/disaster-recovery.md)",
+            Self::Fenced => {
+                "Finish the recovery, or begin one in a new folder if this channel was left out (docs/disaster-recovery.md)"
+            }
             Self::Failed => "See docs/troubleshooting.md#a-channel-is-stuck",
         }
     }

@@ -75,13 +75,13 @@ pub fn restore(config: &Resolved, arguments: &RestoreArgs) -> anyhow::Result<()>
     if !was_stopped {
         tell("the node runs already, so nothing is copied");
     }
+    for id in &arguments.leave_out {
+        say(id, "it is left out. Unless its group orders, do not join it, but recover it (docs/disaster-recovery.md)");
+    }
     if was_stopped && !arguments.then.start()? {
         return Ok(());
     }
     runtime.block_on(arguments.then.wait().until_ready(|| status_socket(config), &[] as &[&str]))?;
-    for id in &arguments.leave_out {
-        say(id, "it is left out. Unless its group orders, do not join it, but recover it (docs/disaster-recovery.md)");
-    }
     tell("the node votes in all its groups, and serves its channels: you may work on the next one");
     Ok(())
 }
@@ -145,6 +145,10 @@ impl RestoreArgs {
                  folder, and give no block of it with --join or in the settings"
             );
         }
+        ensure!(
+            !channels.is_empty() || self.leave_out.is_empty(),
+            "all channels are left out, so there is nothing to restore: recover them (docs/disaster-recovery.md)"
+        );
         ensure!(
             !channels.is_empty(),
             "there is no channel to restore: name a backup with --from, or the newest config block of each channel with --join"
@@ -214,6 +218,12 @@ async fn check_others(channel: &ChannelConfig, config: &Resolved, keys: &LoadedK
     };
     let there = running(&group, config, &keys.client_tls).await;
     check_not_running(&group, Some(me), there)?;
+    ensure!(
+        group.view().n() > 1 || may_be_restored(group.view(), there, me),
+        "this node is its only consenter, so nobody can take it back: restore any other channels with --leave-out, and \
+         recover this one (docs/disaster-recovery.md). If it has other consenters by now, give its newest config block \
+         with --join"
+    );
     let others = |runs: bool| {
         let members = group.view().replicas().filter(|member| *member != me && there.contains(*member) == runs);
         name_consenters(&members.filter_map(|member| Some(group.consenter(member)?.id)).collect::<Vec<_>>())
