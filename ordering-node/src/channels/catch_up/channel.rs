@@ -334,7 +334,7 @@ impl ChannelCatchUp {
                 return;
             }
             self.place = None;
-            if now - self.progress > STUCK_LOG_INTERVAL {
+            if now - self.progress > STUCK_LOG_INTERVAL && self.is_missing_blocks() {
                 self.progress = now;
                 let height = self.ledger.height();
                 tracing::warn!(channel = %self.channel, height,
