@@ -219,7 +219,7 @@ async fn check_others(channel: &ChannelConfig, config: &Resolved, keys: &LoadedK
     let there = running(&group, config, &keys.client_tls).await;
     check_not_running(&group, Some(me), there)?;
     ensure!(
-        group.view().n() > 1 || may_be_restored(group.view(), there, me),
+        group.view().n() > 1,
         "this node is its only consenter, so nobody can take it back: restore any other channels with --leave-out, and \
          recover this one (docs/disaster-recovery.md). If it has other consenters by now, give its newest config block \
          with --join"
