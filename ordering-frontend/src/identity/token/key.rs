@@ -3,7 +3,11 @@
 //! Calls run on the token's own threads, and a caller waits for a bounded time. After a failed signature all callers
 //! get that failure at once, and only a probe asks the token, until it signs again. The probe also asks an idle token,
 //! so that readiness is true before the next block needs a signature.
+//!
+//! A vendor's library cleans up when the process exits, and may crash if another thread calls it then, or ends after
+//! having called it. The exit status would be lost, and with it the word that a PIN must not be tried again.
 
+use std::mem::ManuallyDrop;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak, mpsc};
 use std::thread;
@@ -19,12 +23,17 @@ use super::pkcs11::Pkcs11Key;
 use super::settings::TokenSettings;
 
 /// A private key in a token. Its methods block the thread, but never for long.
-pub struct TokenKey(Arc<Shared>);
+pub struct TokenKey {
+    shared: Arc<Shared>,
+    /// So that its sessions are closed by the thread that drops the key.
+    _device: Arc<dyn Device>,
+}
 
 struct Shared {
     label: String,
-    device: Arc<dyn Device>,
-    threads: WorkThreads,
+    device: Weak<dyn Device>,
+    /// They never end.
+    threads: ManuallyDrop<WorkThreads>,
     times: Times,
     /// Calls that have not returned, including those that nobody waits for any more.
     calls: Arc<AtomicUsize>,
@@ -58,9 +67,11 @@ impl TokenKey {
     pub fn open(settings: &TokenSettings, public: &PublicKey) -> Result<Self, TokenError> {
         let ((done, result), given) = (mpsc::channel(), (settings.clone(), public.clone()));
         let opening = thread::Builder::new().spawn(move || drop(done.send(Pkcs11Key::open(given.0, given.1))));
-        let opened = opening
-            .map_err(no_thread)
-            .and_then(|_| result.recv_timeout(OPEN_TIME_MAX).unwrap_or(Err(Cause::Silent(OPEN_TIME_MAX))));
+        let opened = opening.map_err(no_thread).and_then(|thread| {
+            let opened = result.recv_timeout(OPEN_TIME_MAX).map_err(|_| Cause::Silent(OPEN_TIME_MAX))?;
+            drop(thread.join());
+            opened
+        });
         let device = opened.map_err(|cause| TokenError { label: settings.label.clone(), cause })?;
         Self::over(&settings.label, device)
     }
@@ -77,8 +88,8 @@ impl TokenKey {
         let failed = |error| TokenError { label: label.to_owned(), cause: no_thread(error) };
         let shared = Arc::new(Shared {
             label: label.to_owned(),
-            threads: WorkThreads::start("token", device.sessions()).map_err(failed)?,
-            device,
+            threads: ManuallyDrop::new(WorkThreads::start("token", device.sessions()).map_err(failed)?),
+            device: Arc::downgrade(&device),
             times,
             calls: Arc::default(),
             ongoing: Arc::default(),
@@ -87,41 +98,37 @@ impl TokenKey {
         });
         let probed = Arc::downgrade(&shared);
         thread::Builder::new().name("token-probe".to_owned()).spawn(move || probe(&probed, times)).map_err(failed)?;
-        Ok(Self(shared))
+        Ok(Self { shared, _device: device })
     }
 
     /// The label of the token.
     #[must_use]
     pub fn label(&self) -> &str {
-        &self.0.label
+        &self.shared.label
     }
 
     /// How many signatures it makes at the same time.
     #[must_use]
     pub fn sessions(&self) -> usize {
-        self.0.threads.count()
+        self.shared.threads.count()
     }
 
     /// Why the token does not sign at present. Does not block.
     #[must_use]
     pub fn failure(&self) -> Option<TokenError> {
-        self.0.health().failure.clone().map(|cause| self.0.named(cause))
+        self.shared.health().failure.clone().map(|cause| self.shared.named(cause))
     }
 
     /// Does it fail while a call hangs? Only a restart ends that call, and the library cannot be initialised again before.
     pub(crate) fn hangs(&self) -> bool {
-        self.failure().is_some() && self.0.ongoing.oldest().is_some_and(|((), lasted)| lasted >= self.0.times.hang)
+        self.failure().is_some()
+            && self.shared.ongoing.oldest().is_some_and(|((), lasted)| lasted >= self.shared.times.hang)
     }
 
-    /// Refuses further calls, and waits briefly for those in progress. A vendor's library may crash if the process
-    /// exits during a call.
+    /// Refuses further calls, and waits briefly for those in progress. Dropping it does that too.
     pub fn close(&self) {
-        self.0.is_closed.store(true, Ordering::SeqCst);
-        let since = Instant::now();
-        while self.0.calls.load(Ordering::SeqCst) > 0 && since.elapsed() < CLOSE_TIME_MAX {
-            thread::sleep(Duration::from_millis(1));
-        }
-        tracing::info!(token = self.0.label, "the PKCS#11 token is closed");
+        self.shared.close();
+        tracing::info!(token = self.shared.label, "the PKCS#11 token is closed");
     }
 
     /// Tries whether the token would store a secret, and leaves nothing behind.
@@ -131,16 +138,16 @@ impl TokenKey {
     #[doc(hidden)]
     pub fn probe_storage(&self) -> Result<(), TokenError> {
         let probe = |device: &dyn Device| device.probe_storage();
-        self.0.call(probe).map_err(|cause| self.0.named(cause))
+        self.shared.call(probe).map_err(|cause| self.shared.named(cause))
     }
 
     pub(in crate::identity) fn sign(&self, message: &[u8]) -> Result<Vec<u8>, TokenError> {
-        self.failure().map_or_else(|| self.0.sign(message), Err)
+        self.failure().map_or_else(|| self.shared.sign(message), Err)
     }
 
     pub(in crate::identity) fn secret(&self, label: &[u8]) -> Result<Secret, TokenError> {
         let label = label.to_vec();
-        self.0.call(move |device| device.secret(&label)).map_err(|cause| self.0.named(cause))
+        self.shared.call(move |device| device.secret(&label)).map_err(|cause| self.shared.named(cause))
     }
 
     /// A derived secret is stored too if the token allows that, because it may stop deriving.
@@ -149,14 +156,30 @@ impl TokenKey {
             return Ok(());
         }
         let (label, value) = (label.to_vec(), secret.value);
-        match self.0.call(move |device| device.store_secret(&label, value)) {
+        match self.shared.call(move |device| device.store_secret(&label, value)) {
             Err(Cause::NotKept { .. } | Cause::NoDataObjects(_)) if secret.origin == SecretSource::Derived => Ok(()),
-            stored => stored.map_err(|cause| self.0.named(cause)),
+            stored => stored.map_err(|cause| self.shared.named(cause)),
         }
     }
 }
 
+impl Drop for TokenKey {
+    fn drop(&mut self) {
+        self.shared.close();
+    }
+}
+
 impl Shared {
+    fn close(&self) {
+        if self.is_closed.swap(true, Ordering::SeqCst) {
+            return;
+        }
+        let since = Instant::now();
+        while self.calls.load(Ordering::SeqCst) > 0 && since.elapsed() < CLOSE_TIME_MAX {
+            thread::sleep(Duration::from_millis(1));
+        }
+    }
+
     fn sign(&self, message: &[u8]) -> Result<Vec<u8>, TokenError> {
         let message = message.to_vec();
         let signed = self.call(move |device| device.sign(&message));
@@ -188,11 +211,11 @@ impl Shared {
         if self.calls.load(Ordering::SeqCst) > CALLS_MAX {
             return Err(silent);
         }
-        let ((done, result), device) = (mpsc::channel(), Arc::clone(&self.device));
+        let ((done, result), device) = (mpsc::channel(), Weak::clone(&self.device));
         let (deadline, ongoing) = (Instant::now() + self.times.call_max, Arc::clone(&self.ongoing));
         self.threads.spawn(move || {
             let _counted = counted;
-            if Instant::now() < deadline {
+            if let Some(device) = device.upgrade().filter(|_| Instant::now() < deadline) {
                 drop(done.send(ongoing.during((), || work(&*device))));
             }
         });

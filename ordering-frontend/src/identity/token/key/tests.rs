@@ -131,3 +131,24 @@ fn a_key_that_moves_from_a_file_into_a_token_keeps_its_secret() {
     *device.stored.lock().unwrap() = Some([2; 32]);
     assert_eq!(value(both), [2; 32], "a file that turns up later changes nothing");
 }
+
+#[test]
+fn a_key_that_is_dropped_leaves_no_thread_to_call_the_device_or_to_end() {
+    struct Ending;
+    impl Drop for Ending {
+        fn drop(&mut self) {
+            HAS_ENDED.store(true, Ordering::SeqCst);
+        }
+    }
+    static HAS_ENDED: AtomicBool = AtomicBool::new(false);
+    thread_local!(static ENDING: Ending = const { Ending });
+
+    let device = Arc::new(Fake::default());
+    let key = key_of(&device, Times { call_max: NEVER, ..TIMES });
+    key.shared.call(|_| ENDING.with(|_| Ok(()))).unwrap();
+    until(|| key.shared.calls.load(Ordering::SeqCst) == 0);
+    drop(key);
+    assert_eq!(Arc::strong_count(&device), 1);
+    thread::sleep(20 * SOON);
+    assert!(!HAS_ENDED.load(Ordering::SeqCst));
+}
