@@ -113,11 +113,11 @@ impl Notes {
         self.removed.contains(channel)
     }
 
-    /// What the replica of this group is told at its start. A lone member may begin again: nobody else has its history.
+    /// What the replica of this group is told at its start. Not even a lone member begins again: peers have its chains.
     #[must_use]
     pub fn founding(&self, view: &View, founders: Option<Voters>) -> Founding {
         match founders {
-            _ if self.has_begun(view.group()) && view.n() > 1 => Founding::Past,
+            _ if self.has_begun(view.group()) => Founding::Past,
             Some(founders) => Founding::By(founders),
             None => Founding::Unknown,
         }
@@ -175,11 +175,11 @@ mod tests {
     }
 
     #[test]
-    fn only_a_lone_member_founds_a_group_again() {
+    fn not_even_a_lone_member_founds_a_group_again() {
         let (mut notes, founders) = (Notes::default(), Voters::from_bits(3));
         let founding = |notes: &Notes, n| notes.founding(&View::flat(GROUP, n).unwrap(), Some(founders));
         assert_eq!(founding(&notes, 3), Founding::By(founders));
         notes.add(Note::Begun(GROUP));
-        assert_eq!([3, 1].map(|n| founding(&notes, n)), [Founding::Past, Founding::By(founders)]);
+        assert_eq!([3, 1].map(|n| founding(&notes, n)), [Founding::Past; 2]);
     }
 }

@@ -76,8 +76,7 @@ impl Census<'_> {
 
     fn lacks_journals(&self) -> bool {
         let without_votes = self.those(|standing| !standing.votes);
-        self.view.n() > 1
-            && !self.view.is_quorum(self.view.replicas().filter(|member| !without_votes.contains(*member)).collect())
+        !self.view.is_quorum(self.view.replicas().filter(|member| !without_votes.contains(*member)).collect())
     }
 
     /// Could these members readmit one that has lost its journal?

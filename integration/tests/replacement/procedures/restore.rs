@@ -175,3 +175,22 @@ async fn a_channel_of_one_consenter_is_left_out_and_the_others_are_restored() {
     let wrong = format!("--leave-out alone --leave-out {CHANNEL}");
     Running::start(&orderers, RESTORE, 2, &wrong).fails(&mut orderers, "was to be left out").await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lone_consenter_that_is_started_on_its_join_blocks_begins_no_second_chain() {
+    let mut orderers = Orderers::prepare_with_spare_keys(5).await;
+    orderers.genesis = orderers.bft_genesis(&[1]);
+    orderers.start_and_join(&[1]).await;
+    let sent = orderers.order(1, 2).await;
+    orderers.check_chain_at(&[1], &sent).await;
+    let notes = orderers.data(1).join("joined/NOTES");
+    let is_noted = async || Ok(fs::read_to_string(&notes).is_ok_and(|it| it.contains("begun")));
+    integration::wait::wait_until("it notes that its group has begun", is_noted).await.unwrap();
+    orderers.back_up(1).await;
+    orderers.kill(1);
+    orderers.wipe(1);
+    integration::folder::copy(&orderers.backup(1).join("joined"), &orderers.data(1).join("joined")).unwrap();
+    orderers.start_again(1).await;
+    assert_eq!(orderers.wait_for_page(1, "/readyz?all", "no journal of its group").await, 503);
+    assert_eq!(join(orderers.admin(1), &orderers.bft_genesis_of("second", &[1])).await.status, 400);
+}
