@@ -194,3 +194,20 @@ async fn a_lone_consenter_that_is_started_on_its_join_blocks_begins_no_second_ch
     assert_eq!(orderers.wait_for_page(1, "/readyz?all", "no journal of its group").await, 503);
     assert_eq!(join(orderers.admin(1), &orderers.bft_genesis_of("second", &[1])).await.status, 400);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_whose_fellow_consenters_have_left_since_the_backup_is_not_restored() {
+    let mut orderers = Orderers::prepare_with_spare_keys(5).await;
+    orderers.genesis = orderers.bft_genesis(&[1, 2, 3]);
+    orderers.start_and_join(&[1, 2, 3]).await;
+    orderers.back_up(1).await;
+    for id in 1..=3 {
+        orderers.wait_until_ready(id).await;
+    }
+    orderers.change(1, &["consenter", "remove", "--id", "3"]).await;
+    let sent = orderers.order(1, 1).await;
+    orderers.check_chain_at(&[1, 2], &sent).await;
+    orderers.kill(1);
+    orderers.wipe(1);
+    Running::start(&orderers, RESTORE, 1, "").fails(&mut orderers, "are no quorum").await;
+}

@@ -43,8 +43,8 @@ pub struct RestoreArgs {
     /// The newest config block of a channel that the backup lacks, or that has other consenters by now.
     #[arg(long, value_name = "FILE")]
     join: Vec<PathBuf>,
-    /// A channel of the backup whose group has lost too many disks. The node starts without it, so that it can be recovered.
-    #[arg(long, value_name = "NAME", requires = "from")]
+    /// A channel whose group has lost too many disks. The node starts without it, so that it can be recovered.
+    #[arg(long, value_name = "NAME")]
     leave_out: Vec<ChannelId>,
     /// Move the groups and journals that are here aside, because they came from a snapshot or are damaged.
     #[arg(long)]
@@ -155,10 +155,10 @@ impl RestoreArgs {
         );
         for (id, channel) in &channels {
             let checking = async {
-                // A node joins before it becomes a consenter, so its join block seldom names it.
-                let is_settled = names(channel, keys) || are_newest.contains(id);
-                let later = if is_settled { Vec::new() } else { naming_configs(channel, config, keys).await? };
-                for channel in later.iter().chain(later.is_empty().then_some(channel)) {
+                // The node may have become a consenter since the backup, and others may have left.
+                let later =
+                    if are_newest.contains(id) { Vec::new() } else { naming_configs(channel, config, keys).await? };
+                for channel in later.iter().chain((later.is_empty() || names(channel, keys)).then_some(channel)) {
                     check_others(channel, config, keys).await?;
                 }
                 anyhow::Ok(())
@@ -190,7 +190,8 @@ async fn naming_configs(
     let sources = keys.puller().with_detours(config.addresses.clone()).endpoints_and_consenters(known);
     let answers = join_all(sources.into_iter().map(ask)).await;
     ensure!(
-        answers.iter().any(|answer| answer.as_ref().err().is_none_or(|error| has_status(error, "FORBIDDEN"))),
+        names(known, keys)
+            || answers.iter().any(|answer| answer.as_ref().err().is_none_or(|error| has_status(error, "FORBIDDEN"))),
         "the backup does not name this node as a consenter, and no orderer says whether it has become one. Start those \
          that have their disks, or give the newest config block with --join. If it is certainly no consenter, give the \
          backup's joined/{}.block",
