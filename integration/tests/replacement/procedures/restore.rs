@@ -4,6 +4,7 @@ use std::fs;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::process::Command;
 
+use integration::site::wait_until;
 use integration::skip::say_skipped;
 use nix::sys::signal::Signal;
 
@@ -185,7 +186,7 @@ async fn a_lone_consenter_that_is_started_on_its_join_blocks_begins_no_second_ch
     orderers.check_chain_at(&[1], &sent).await;
     let notes = orderers.data(1).join("joined/NOTES");
     let is_noted = async || Ok(fs::read_to_string(&notes).is_ok_and(|it| it.contains("begun")));
-    integration::wait::wait_until("it notes that its group has begun", is_noted).await.unwrap();
+    wait_until("it notes that its group has begun", is_noted).await.unwrap();
     orderers.back_up(1).await;
     orderers.kill(1);
     orderers.wipe(1);

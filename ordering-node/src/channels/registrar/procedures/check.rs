@@ -170,7 +170,7 @@ impl Probe<'_> {
             };
             let last = timeout(limit, reading).await;
             let why = if is_behind {
-                "it is behind, or has not joined the channel,"
+                "it is behind, has not joined the channel, or has another chain,"
             } else {
                 "not all envelopes were in a block"
             };
