@@ -15,6 +15,9 @@ use tokio::sync::watch;
 
 const LOOK_PAUSE: Duration = Duration::from_millis(250);
 
+const STARTING: &str =
+    "it is starting; if its tables were lost, they are first filled from the other members, so keep those running";
+
 /// The log leaves out a trouble that ends within so many looks, as those of a start do.
 const LOOKS_MIN: u32 = 40;
 
@@ -57,7 +60,7 @@ impl Monitor {
 }
 
 async fn health(State(shown): State<Shown>) -> (StatusCode, String) {
-    let trouble = shown.borrow().as_ref().map_or(Some("it is starting"), NodeStatus::trouble);
+    let trouble = shown.borrow().as_ref().map_or(Some(STARTING), NodeStatus::trouble);
     match if is_stopping(&shown) { Some("it is stopping") } else { trouble } {
         None => (StatusCode::OK, "ok\n".to_owned()),
         Some(trouble) => (StatusCode::SERVICE_UNAVAILABLE, format!("{trouble}\n")),
