@@ -35,7 +35,7 @@ async fn it_ends_only_when_the_node_votes_in_all_its_channels_and_refuses_what_w
 
     orderers.wipe(2);
     orderers.start_again(2).await;
-    Running::start(&orderers, RESTORE, 2, "").fails(&mut orderers, "stop it first").await;
+    Running::start(&orderers, RESTORE, 2, "").fails(&mut orderers, "stop the node first").await;
     orderers.kill(2);
     orderers.stop(3, Signal::SIGTERM).await;
     Running::start(&orderers, RESTORE, 2, "").fails(&mut orderers, "none from consenter 3").await;

@@ -16,6 +16,7 @@ use fabric_channel::{ChannelConfig, consenter_set, name_consenters};
 use fabric_proto::ChannelId;
 use fabric_proto::metadata::last_config_index;
 use futures::future::join_all;
+use futures::{StreamExt as _, TryStreamExt as _};
 use ordering_frontend::release::Stamp;
 
 use self::files::{Backup, Groups};
@@ -99,8 +100,8 @@ impl RestoreArgs {
         let mut wanted = backup.iter().flat_map(|it| &it.joins).chain(given).map(|join| join.config.channel_id());
         match wanted.find(|id| !JoinStore::has(&config.data_dir.join(JOINED), id)) {
             Some(id) => bail!(
-                "the node runs without channel {id}. If that is to be recovered, name it with --leave-out. Otherwise stop \
-                 the node first"
+                "the node runs without channel {id}. If the channel is to be recovered, name it with --leave-out. Otherwise \
+                 stop the node first"
             ),
             None => Ok(()),
         }
@@ -153,24 +154,38 @@ impl RestoreArgs {
             !channels.is_empty(),
             "there is no channel to restore: name a backup with --from, or the newest config block of each channel with --join"
         );
-        for (id, channel) in &channels {
-            let checking = async {
-                // The node may have become a consenter since the backup, and others may have left.
-                let later =
-                    if are_newest.contains(id) { Vec::new() } else { naming_configs(channel, config, keys).await? };
-                for channel in later.iter().chain((later.is_empty() || names(channel, keys)).then_some(channel)) {
-                    check_others(channel, config, keys).await?;
-                }
-                anyhow::Ok(())
-            };
-            checking.await.with_context(|| format!("channel {id}"))?;
-        }
+        let checks = channels.iter().map(async |(id, channel)| {
+            check_channel(channel, are_newest.contains(id), config, keys).await.with_context(|| format!("channel {id}"))
+        });
+        futures::stream::iter(checks).buffered(CHECKED_AT_ONCE).try_collect::<()>().await?;
         groups.set_aside()?;
         backup.map_or(Ok(()), |backup| backup.copy_to(&config.data_dir, store))?;
         joins.iter().try_for_each(|(id, block)| store.keep(id, block))?;
         tell(format!("{} is ready. The node fetches the rest from the others", config.data_dir.display()));
         Ok(())
     }
+}
+
+/// The node may have become a consenter since the backup, and others may have left.
+async fn check_channel(
+    known: &ChannelConfig,
+    is_newest: bool,
+    config: &Resolved,
+    keys: &LoadedKeys,
+) -> anyhow::Result<()> {
+    let later = if is_newest { Vec::new() } else { naming_configs(known, config, keys).await? };
+    if later.is_empty() || names(known, keys) {
+        check_others(known, config, keys).await?;
+    }
+    for channel in later.iter().filter(|it| !consenter_set::is_same(known, it)) {
+        check_others(channel, config, keys).await.with_context(|| {
+            format!(
+                "an orderer shows config sequence {} (if that is not the newest, give the newest config block with --join)",
+                channel.sequence()
+            )
+        })?;
+    }
+    Ok(())
 }
 
 /// The later configurations in which orderers show this node as a consenter. They are not verified, so the node must pass
@@ -243,3 +258,6 @@ async fn check_others(channel: &ChannelConfig, config: &Resolved, keys: &LoadedK
 }
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// An orderer that is down costs each channel some seconds.
+const CHECKED_AT_ONCE: usize = 16;
