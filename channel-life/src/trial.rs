@@ -93,10 +93,11 @@ impl Census<'_> {
         if self.may_take_channel(votes) {
             return Ok(());
         }
+        let wait = if self.view.n() > 1 { "Try again once the others run and vote. " } else { "" };
         Err(format!(
             "the ordering group of these consenters has worked before, and too few of those that run have a journal of it. \
-             Try again once the others run and vote. If the journals are lost, do not join a channel that exists, but \
-             recover it (docs/disaster-recovery.md). {}",
+             {wait}If the journals are lost, do not join a channel that exists, but recover it \
+             (docs/disaster-recovery.md). {}",
             advice_for_genesis(config, now)
         ))
     }

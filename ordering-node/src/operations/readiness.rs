@@ -185,7 +185,8 @@ fn group_reasons(group: &GroupReport) -> Vec<String> {
         let refusals = group.mesh.iter().filter_map(|peer| Some((&peer.address, peer.refused.as_ref()?)));
         reasons.extend(refusals.map(|(address, why)| format!("the node at {address} refuses the link: {why}")));
     }
-    if ordering.is_silent {
+    // Nobody can readmit a lone member, or needs it for a channel that has left. Its other channels say so themselves.
+    if ordering.is_silent && ordering.replicas > 1 {
         reasons.push("it does not vote yet: it is new to the group, or has no journal of it".to_owned());
     }
     if ordering.is_transferring {

@@ -212,3 +212,21 @@ async fn a_node_whose_fellow_consenters_have_left_since_the_backup_is_not_restor
     orderers.wipe(1);
     Running::start(&orderers, RESTORE, 1, "").fails(&mut orderers, "are no quorum").await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lone_consenter_without_channels_that_has_lost_its_journal_folder_refuses_a_join_that_would_be_stuck() {
+    let mut orderers = Orderers::prepare_with_spare_keys(5).await;
+    orderers.genesis = orderers.bft_genesis(&[1]);
+    orderers.start_and_join(&[1]).await;
+    orderers.order(1, 1).await;
+    let notes = orderers.data(1).join("joined/NOTES");
+    let is_noted = async || Ok(fs::read_to_string(&notes).is_ok_and(|it| it.contains("begun")));
+    wait_until("it notes that its group has begun", is_noted).await.unwrap();
+    assert_eq!(crate::admin::delete(orderers.admin(1), CHANNEL).await.status, 204);
+    orderers.stop(1, Signal::SIGTERM).await;
+    let wal = orderers.environment(1)["ORDERER_CONSENSUS_WALDIR"].clone();
+    fs::read_dir(wal).unwrap().for_each(|group| drop(fs::remove_dir_all(group.unwrap().path())));
+    orderers.start_again(1).await;
+    let answer = join(orderers.admin(1), &orderers.bft_genesis_of("second", &[1])).await;
+    assert!(answer.status == 400 && answer.text().contains("MOD_SMART_INCARNATION_"), "{}", answer.text());
+}

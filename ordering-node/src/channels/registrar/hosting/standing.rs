@@ -13,7 +13,7 @@ impl Hosting {
         let status = self.find(group).map(|hosted| *hosted.group.replica.status.borrow());
         let has_begun = self.store.notes().has_begun(group) || status.is_some_and(|status| status.delivered.0 > 0);
         let votes = status.map_or_else(
-            || stored_settings::has_decided(self.dir(), group).unwrap_or(false),
+            || stored_settings::has_decided(self.dir(), group).unwrap_or(false) && self.has_journal(group),
             |status| !status.is_silent,
         );
         Standing {
@@ -22,6 +22,13 @@ impl Hosting {
             holds_channel: false,
             is_on_call: status.is_some() || self.on_call(group).is_some(),
         }
+    }
+
+    /// One that an earlier release has left may still be in the group's own folder.
+    fn has_journal(&self, group: GroupId) -> bool {
+        let (dir, journal) = self.folders(group);
+        let mut files = [journal, dir.join("journal")].into_iter().flat_map(std::fs::read_dir).flatten().flatten();
+        files.any(|file| file.path().extension().is_some_and(|it| it == "log"))
     }
 
     /// Has it been noted since this group started that it has decided, and that this node votes there?
