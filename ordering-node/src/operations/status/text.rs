@@ -215,7 +215,7 @@ fn show_frontend(out: &mut String, frontend: &FrontendCounters) {
     line(
         out,
         format_args!(
-            "frontend {label}: {} bytes not acknowledged yet, {} acknowledged, {} refused under load, {} timed out",
+            "frontend: {} bytes not acknowledged yet, {} acknowledged, {} refused under load, {} timed out ({label})",
             frontend.submitted_bytes,
             frontend.envelopes_held,
             frontend.envelopes_overloaded,
@@ -373,8 +373,8 @@ mod tests {
             "  node 3 at n3:7050: NOT LINKED",
             "  FAULT: node 3 at n3:7050: voted twice (8 times)",
             "channel a: blocks 7 to 8 are being fetched",
-            "frontend for a: 0 bytes not acknowledged yet, 5 acknowledged, 0 refused under load, 0 timed out",
-            "frontend without channels: 0 bytes not acknowledged yet, 0 acknowledged, 0 refused under load, 0 timed out",
+            "frontend: 0 bytes not acknowledged yet, 5 acknowledged, 0 refused under load, 0 timed out (for a)",
+            "frontend: 0 bytes not acknowledged yet, 0 acknowledged, 0 refused under load, 0 timed out (without channels)",
             "address override: n3:7050 is dialled at 10.0.0.3:7050",
             "  node 2 at n2:7050: late",
             "  node 3 at n3:7050: in session, 3 bad signatures, 2 mismatching blocks",
