@@ -25,11 +25,19 @@ pub(super) struct Dialling {
     /// The most telling error of a handshake.
     failure: Mutex<Option<TlsError>>,
     has_failure: CancellationToken,
+    /// How long the other addresses have from then on.
+    pub(super) silence_max: Duration,
 }
 
 impl Dialling {
     pub(super) fn new(name: ServerName<'static>, config: Arc<ClientConfig>) -> Self {
-        Self { name, connector: config.into(), failure: Mutex::new(None), has_failure: CancellationToken::new() }
+        Self {
+            name,
+            connector: config.into(),
+            failure: Mutex::new(None),
+            has_failure: CancellationToken::new(),
+            silence_max: SILENCE_AFTER_FAILURE_MAX,
+        }
     }
 
     /// The first connection whose server proves itself. A failed handshake says more than an address that is dead.
@@ -50,7 +58,7 @@ impl Dialling {
     async fn attempt(&self, address: SocketAddr) -> io::Result<TlsStream<TcpStream>> {
         let given_up = async {
             self.has_failure.cancelled().await;
-            sleep(SILENCE_AFTER_FAILURE_MAX).await;
+            sleep(self.silence_max).await;
         };
         tokio::select! {
             biased;

@@ -560,6 +560,7 @@ mod tests {
             assert!(may_begin(SAVE_TIMEOUT));
         });
         drop(store);
-        assert!(!may_begin(SAVE_TIMEOUT));
+        let start = Instant::now();
+        assert!(!may_begin(SAVE_TIMEOUT) && start.elapsed() < SAVE_TIMEOUT);
     }
 }

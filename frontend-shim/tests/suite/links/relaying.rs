@@ -200,7 +200,9 @@ async fn requests_for_a_channel_that_the_nodes_no_longer_have_do_not_block_later
     }
     eventually("envelopes are refused", || local.channel.has_outage(Outage::Unserved)).await;
     abandoned.abort();
+    let began = std::time::Instant::now();
     let later = loop {
+        assert!(began.elapsed().as_secs() < 120, "no new session begins");
         tokio::time::sleep(Duration::from_millis(200)).await;
         let submitted = submit(&frontend, b"later");
         let request = nodes[0].next_request().await;

@@ -160,6 +160,7 @@ async fn a_channel_of_one_consenter_is_left_out_and_the_others_are_restored() {
     assert_eq!(join(orderers.admin(2), &alone).await.status, 201);
     let sent = orderers.order(1, 5).await;
     orderers.check_chain(&sent).await;
+    wait_until_begun(&orderers, 2, 2).await;
     fs::write(orderers.data(2).join("joined/alone_old.block"), &alone).unwrap();
     orderers.back_up(2).await;
     orderers.kill(2);
@@ -184,9 +185,7 @@ async fn a_lone_consenter_that_is_started_on_its_join_blocks_begins_no_second_ch
     orderers.start_and_join(&[1]).await;
     let sent = orderers.order(1, 2).await;
     orderers.check_chain_at(&[1], &sent).await;
-    let notes = orderers.data(1).join("joined/NOTES");
-    let is_noted = async || Ok(fs::read_to_string(&notes).is_ok_and(|it| it.contains("begun")));
-    wait_until("it notes that its group has begun", is_noted).await.unwrap();
+    wait_until_begun(&orderers, 1, 1).await;
     orderers.back_up(1).await;
     orderers.kill(1);
     orderers.wipe(1);
@@ -219,9 +218,7 @@ async fn a_lone_consenter_without_channels_that_has_lost_its_journal_folder_refu
     orderers.genesis = orderers.bft_genesis(&[1]);
     orderers.start_and_join(&[1]).await;
     orderers.order(1, 1).await;
-    let notes = orderers.data(1).join("joined/NOTES");
-    let is_noted = async || Ok(fs::read_to_string(&notes).is_ok_and(|it| it.contains("begun")));
-    wait_until("it notes that its group has begun", is_noted).await.unwrap();
+    wait_until_begun(&orderers, 1, 1).await;
     assert_eq!(crate::admin::delete(orderers.admin(1), CHANNEL).await.status, 204);
     orderers.stop(1, Signal::SIGTERM).await;
     let wal = orderers.environment(1)["ORDERER_CONSENSUS_WALDIR"].clone();
@@ -229,4 +226,10 @@ async fn a_lone_consenter_without_channels_that_has_lost_its_journal_folder_refu
     orderers.start_again(1).await;
     let answer = join(orderers.admin(1), &orderers.bft_genesis_of("second", &[1])).await;
     assert!(answer.status == 400 && answer.text().contains("MOD_SMART_INCARNATION_"), "{}", answer.text());
+}
+
+async fn wait_until_begun(orderers: &Orderers, id: u16, groups: usize) {
+    let notes = orderers.data(id).join("joined/NOTES");
+    let is_noted = async || Ok(fs::read_to_string(&notes).is_ok_and(|it| it.matches("begun").count() >= groups));
+    wait_until("it notes that its groups have begun", is_noted).await.unwrap();
 }
