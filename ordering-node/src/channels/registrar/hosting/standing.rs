@@ -28,7 +28,7 @@ impl Hosting {
     fn has_journal(&self, group: GroupId) -> bool {
         let (dir, journal) = self.folders(group);
         let mut files = [journal, dir.join("journal")].into_iter().flat_map(std::fs::read_dir).flatten().flatten();
-        files.any(|file| file.path().extension().is_some_and(|it| it == "log"))
+        files.any(|file| file.file_name().as_encoded_bytes().starts_with(b"journal-"))
     }
 
     /// Has it been noted since this group started that it has decided, and that this node votes there?
