@@ -13,8 +13,8 @@
 //! the answer is SUCCESS or this is the first submission of a valid update since the start, because anybody can replay
 //! the rest.
 //!
-//! Nothing is recorded of an update that is refused unread, or whose stream ends before it is validated. A node records
-//! `in-force` only for blocks that it orders. A `start` without a `stop` before it marks a crash.
+//! Nothing is recorded of an update that is refused unread, or whose stream ends before it is validated. A process records
+//! `in-force` only for channels that it orders or serves. A `start` without a `stop` before it marks a crash.
 
 mod entry;
 mod files;

@@ -57,7 +57,7 @@ pub enum Reason {
     NoSource,
     /// A frontend has sessions with too few members to acknowledge an envelope or, if it has no vote, to certify a block.
     CutOff,
-    /// Too few members tell a frontend that they serve the channel.
+    /// Too few members tell a frontend that they serve the channel, or requests that they do not take block it.
     Unserved,
     /// A frontend lacks blocks that the members have.
     CatchingUp,
