@@ -184,6 +184,7 @@ async fn an_export_does_not_wait_for_what_a_recovery_without_its_node_has_abando
 
 async fn killed_with_envelopes_that_wait() -> Orderers {
     let mut orderers = Orderers::prepare_with_spare_keys(100).await;
+    orderers.keep_quiet_between_steps();
     let (port, timeout) = (orderers.port_of(1), Duration::from_secs(3600));
     let cutting = Cutting { timeout, ..Cutting::default() };
     let mut profile = material::profile_with(orderers.keys.path(), CHANNEL, port, &cutting, &[1, 2, 3, 4]).unwrap();
