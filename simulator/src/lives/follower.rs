@@ -83,8 +83,9 @@ impl World {
     fn pull(&mut self, place: Place, source: Place, follower: &mut Follower) -> Option<End> {
         let (join, now) = (Rc::clone(&follower.join), self.now);
         let id = join.era.channel();
-        let [lies, drips] =
-            [Deed::Mislead, Deed::Withhold].map(|it| join.era.group.view().f() > 0 && self.would(source, it));
+        let present = self.peers.get(id).map_or(&join.era, |peer| &peer.newest.era);
+        let tolerates_a_fault = [&join.era, present].iter().all(|era| era.group.view().f() > 0);
+        let [lies, drips] = [Deed::Mislead, Deed::Withhold].map(|it| tolerates_a_fault && self.would(source, it));
         // One that alone has the old blocks could delay by the length of the chain
         // (docs/internals/pruning.md#fast-forward).
         if drips && self.correct_holder(id, follower.next).is_none() {
