@@ -39,11 +39,10 @@ fn replicas_that_have_all_lost_their_folders_serve_no_empty_database(group: &mut
     (1..=4).for_each(|member| group.kill(member));
     (1..=4).for_each(|member| group.wipe(member, "member"));
     (1..=4).for_each(|member| group.start_replica(member));
-    group.await_health();
     let mut psql = group.connect();
     psql.send("SELECT 1");
-    group
-        .await_that("all refuse", || (1..=4).all(|member| group.log(member).contains("has tables of the earlier one")));
+    let refusal = "cannot go on with its PostgreSQL: the group has begun anew";
+    group.await_that("all refuse", || (1..=4).all(|member| group.log(member).contains(refusal)));
 }
 
 /// It comes first, while the second proxy still spreads its transactions.
