@@ -19,6 +19,7 @@ mod consenter;
 mod evidence;
 mod lag;
 mod need;
+mod peer_ahead;
 mod reason;
 mod relay;
 mod signatures;
@@ -37,6 +38,8 @@ pub use self::evidence::{
 use self::lag::Lag;
 pub use self::need::Need;
 use self::need::Others;
+use self::peer_ahead::{Part, PeerWatch};
+pub use self::peer_ahead::{PeerAhead, PeerRequest};
 pub use self::reason::Reason;
 use self::relay::Pace;
 pub use self::verdict::{Obstacle, Verdict};
@@ -71,6 +74,7 @@ pub struct Judge {
     unserved_since: Option<Duration>,
     warns_frontends: bool,
     has_other_chain: bool,
+    peers: PeerWatch,
     verdict: Verdict,
 }
 
@@ -94,6 +98,7 @@ impl Judge {
             unserved_since: Some(now),
             warns_frontends: false,
             has_other_chain: false,
+            peers: PeerWatch::default(),
             verdict: Verdict::starting(),
         }
     }
@@ -141,6 +146,34 @@ impl Judge {
         self.is_returning &= !self.verdict.is_well();
         self.note_need(now, &evidence.role);
         &self.verdict
+    }
+
+    /// Compares the `furthest` request of any peer with the evidence of the last verdict. Returns a finding once.
+    pub fn look_at_peers(
+        &mut self,
+        now: Duration,
+        evidence: &Evidence<'_>,
+        furthest: Option<&PeerRequest>,
+    ) -> Option<&PeerAhead> {
+        let (is_alone, height) = match &evidence.role {
+            // A standalone frontend may serve a block before it is certified here.
+            Role::Consenter(it) => {
+                (it.group.is_some_and(|group| group.view.n() == 1), it.heights.cut.max(it.heights.stored))
+            }
+            _ => (false, evidence.height),
+        };
+        let part = match self.verdict {
+            Verdict::Serving if is_alone => Part::OnlyConsenter,
+            Verdict::Serving => Part::OneOfSeveral,
+            _ => Part::NotServing,
+        };
+        self.peers.look(now, (part, height), furthest)
+    }
+
+    /// What [`Self::look_at_peers`] has found, at any time.
+    #[must_use]
+    pub const fn peer_ahead(&self) -> Option<&PeerAhead> {
+        self.peers.found()
     }
 
     /// Why the channel may stop if the node does, as of the last verdict.

@@ -117,6 +117,13 @@ impl Identity {
         (roles.orderer || roles.client || roles.peer || roles.admin).then_some(roles.orderer)
     }
 
+    /// Has it the role of a peer, or no role at all?
+    #[doc(hidden)]
+    #[must_use]
+    pub fn may_be_peer(&self) -> bool {
+        self.roles().peer || self.is_orderer().is_none()
+    }
+
     pub(crate) fn roles(&self) -> Roles {
         self.0.roles
     }

@@ -88,6 +88,15 @@ tests:
       - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
         eval_time: 15m
         exp_samples: [{labels: '{alertname="OrderingChannelDegraded",instance="ill"}', value: 1}]
+  - name: OrderingPeerAhead
+    interval: 1m
+    input_series:
+      - {series: 'ordering_channel_peer_ahead{instance="well",channel="a"}', values: 0x30}
+      - {series: 'ordering_channel_peer_ahead{instance="ill",channel="a"}', values: 0x14 1x15}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples: [{labels: '{alertname="OrderingPeerAhead",instance="ill"}', value: 1}]
   - name: OrderingStandstill
     interval: 1m
     input_series:

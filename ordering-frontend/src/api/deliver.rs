@@ -11,6 +11,7 @@
 //! served, so a client may close its side at once and is still served to the stop block.
 
 mod access;
+mod beyond;
 mod in_flight;
 mod in_force;
 mod range;
@@ -138,6 +139,7 @@ impl DeliverHandler {
         let (seek, tolerance) = request::seek(&envelope, &channel)?;
         let mut access = Access::new(envelope, self.pool.clone(), self.timing.clone());
         access.check(&channel).await?;
+        beyond::note(&channel, &seek, access.request(), &client.address);
         BlockRange::resolve(channel, (&seek, tolerance), access, counted).map_err(RequestReject::Position)
     }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use arc_swap::ArcSwapOption;
 use block_store::ledger::LedgerError;
 use bytes::Bytes;
-use channel_life::serving::{Heights, Verdict};
+use channel_life::serving::{Heights, PeerRequest, Verdict};
 use fabric_channel::{ConsensusType, Consenter, go_duration};
 
 use super::{Channel, ChannelState};
@@ -21,6 +21,7 @@ pub(super) struct Service {
     taken_up: AtomicU64,
     cut: AtomicU64,
     genesis_hash: OnceLock<[u8; 32]>,
+    furthest_request: ArcSwapOption<PeerRequest>,
 }
 
 #[doc(hidden)]
@@ -95,6 +96,19 @@ impl Channel {
         });
         let timeout = configured.filter(|timeout| !timeout.is_zero()).unwrap_or(ELECTION_TIMEOUT_DEFAULT);
         Some(timeout.max(ELECTION_TIMEOUT_MIN))
+    }
+
+    /// Of the peers' requests that began beyond the next block, the one that began furthest.
+    #[must_use]
+    pub fn furthest_request(&self) -> Option<Arc<PeerRequest>> {
+        self.service.furthest_request.load_full()
+    }
+
+    pub(crate) fn on_request_beyond(&self, request: PeerRequest) {
+        let request = Arc::new(request);
+        self.service.furthest_request.rcu(|known| {
+            Some(Arc::clone(known.as_ref().filter(|known| known.block >= request.block).unwrap_or(&request)))
+        });
     }
 
     /// Why an envelope is refused, with the remedy, if the verdict refuses it.

@@ -56,7 +56,7 @@ use self::node_report::{PrunedReport, section};
 pub use self::ordering::{MemberReport, MisbehaviourReport, OrderingReport, RegencyChangeReport};
 pub use self::round_trips::RoundTripReport;
 pub(crate) use self::service::ServiceReport;
-use self::subject::Warning;
+use self::subject::{Subject, Warning};
 pub(crate) use self::text::levels_text;
 pub use self::text::text;
 use crate::channels::registrar::{HostedGroup, Registrar};
@@ -105,6 +105,11 @@ impl NodeStatus {
         let omissions = self.registrar.omissions();
         let mut warnings = self.warnings(working.iter().map(|group| &***group));
         warnings.extend(omissions.iter().map(|(id, omission)| Warning::of_channel(id, omission.clone())));
+        warnings.extend(
+            services
+                .into_iter()
+                .filter_map(|it| Some(Warning { subject: Subject::Channel(it.channel), text: it.peer_ahead? })),
+        );
         let omissions: BTreeMap<_, _> = omissions.into_iter().map(|(id, it)| (id.to_string(), it)).collect();
         if !omissions.is_empty() {
             section(&mut client_side.sections, OMISSIONS, &omissions);

@@ -4,14 +4,16 @@ use std::fs;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::process::Command;
 
+use integration::crypto_folder::PEER_MSP_ID;
 use integration::site::wait_until;
 use integration::skip::say_skipped;
 use nix::sys::signal::Signal;
+use orderer_node::client::{DeliverClient, Seek};
 
 use super::Running;
 use crate::admin::join;
 use crate::faults::operators::joining;
-use crate::orderers::{CHANNEL, Orderers};
+use crate::orderers::{CHANNEL, Orderers, user_of};
 
 const RESTORE: (&str, &str) = ("backup-and-recovery.md", "restore");
 
@@ -193,6 +195,37 @@ async fn a_lone_consenter_that_is_started_on_its_join_blocks_begins_no_second_ch
     orderers.start_again(1).await;
     assert_eq!(orderers.wait_for_page(1, "/readyz?all", "no journal of its group").await, 503);
     assert_eq!(join(orderers.admin(1), &orderers.bft_genesis_of("second", &[1])).await.status, 400);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lone_consenter_that_has_begun_a_second_chain_warns_of_a_peer_that_is_ahead_and_goes_on() {
+    let mut orderers = Orderers::prepare_with_spare_keys(5).await;
+    orderers.genesis = orderers.bft_genesis(&[1]);
+    orderers.start_and_join(&[1]).await;
+    let height = orderers.check_chain_at(&[1], &orderers.order(1, 10).await).await;
+    orderers.kill(1);
+    orderers.wipe(1);
+    orderers.start_and_join(&[1]).await;
+    orderers.wait_until_ready(1).await;
+
+    let peer = user_of(&(orderers.keys.peer().join("msp"), PEER_MSP_ID));
+    let connection = orderers.endpoint(1).connect().await.unwrap();
+    // The warning would name one of the first two if it counted.
+    let (of_client, of_one_block) = ((&orderers.user, Seek::from(900)), (&peer, Seek::range(800, 800)));
+    for (reader, seek) in [of_client, of_one_block, (&peer, Seek::from(height))] {
+        assert!(DeliverClient::open(&connection, reader, seek).await.unwrap().next().await.is_err());
+    }
+    let metric = format!("ordering_channel_peer_ahead{{channel=\"{CHANNEL}\"}} 1");
+    orderers.wait_for_page(1, "/metrics", &metric).await;
+
+    while orderers.check_chain_at(&[1], &orderers.order(1, 5).await).await <= height {}
+    orderers.wait_until_ready(1).await;
+    let words = format!("asked for the blocks from {height} on, while the height here was 1.");
+    let status = orderers.command(1, &["status"]).unwrap();
+    let warning = status.lines().find(|line| line.contains(&words));
+    assert!(warning.is_some_and(|line| line.starts_with("WARNING") && line.contains("peer0")), "{status}");
+    orderers.wait_for_log(1, &words).await;
+    assert_eq!(orderers.said(1).matches("a peer is ahead").count(), 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -31,6 +31,10 @@ impl Access {
         Self { request, pool, timing, granted: None }
     }
 
+    pub const fn request(&self) -> &Envelope {
+        &self.request
+    }
+
     /// Looks at the clock, and evaluates the policy if the configuration is another one than the last time.
     pub async fn check(&mut self, channel: &Channel) -> Result<(), RequestReject> {
         let config = channel.config();

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
-use channel_life::serving::{Group, Judge, Need, Reason, Verdict};
+use channel_life::serving::{Group, Judge, Need, PeerAhead, Reason, Verdict};
 use fabric_proto::ChannelId;
 use mod_smart::GroupId;
 use ordering_frontend::channels::{Channel, Outage};
@@ -42,6 +42,8 @@ pub(crate) struct Service {
     pub(crate) is_returning: bool,
     /// See [`Judge::need`].
     pub(crate) need: Option<Need>,
+    /// See [`Judge::peer_ahead`].
+    pub(crate) peer_ahead: Option<PeerAhead>,
 }
 
 /// One look at some channels, which asks each of their groups once.
@@ -130,6 +132,10 @@ impl<'a> Round<'a> {
         let judge = self.judges.entry(id.clone()).or_insert_with(|| Judge::joined(now));
         let (before, verdict) = (judge.verdict().clone(), judge.judge(now, &evidence).clone());
         log(id, &before, &verdict);
+        let furthest = inner.channels.find(id.as_str()).and_then(|served| served.furthest_request());
+        if let Some(found) = judge.look_at_peers(now, &evidence, furthest.as_deref()) {
+            tracing::warn!(channel = %id, "{found}");
+        }
         match &standing {
             Standing::Consenter { channel, .. } => enforce(&channel.served, judge, now, None),
             Standing::HeldBack(_) => {
@@ -143,7 +149,8 @@ impl<'a> Round<'a> {
             Standing::Follower(_) | Standing::Other(_) => {}
         }
         info.status = info::status(judge, &evidence, &standing);
-        Some(Service { info, verdict, is_returning: judge.is_returning(now), need: judge.need().cloned() })
+        let (need, peer_ahead) = (judge.need().cloned(), judge.peer_ahead().cloned());
+        Some(Service { info, verdict, is_returning: judge.is_returning(now), need, peer_ahead })
     }
 }
 

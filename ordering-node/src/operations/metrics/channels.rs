@@ -48,6 +48,11 @@ pub(super) fn render(families: &mut Families, snapshot: &Snapshot) {
         "1 if the channel may stop without this node, only because other consenters do no work for it.",
         services.iter().map(|service| Sample::holds(service.lacks_others).label("channel", &service.channel)),
     );
+    families.gauge(
+        "ordering_channel_peer_ahead",
+        "1 once a peer has claimed blocks that the consenters lack, until a restart. The chain may have forked.",
+        services.iter().map(|service| Sample::holds(service.peer_ahead.is_some()).label("channel", &service.channel)),
+    );
     let refusing: BTreeSet<_> = services.iter().filter(|it| !it.takes_envelopes()).map(|it| &it.channel).collect();
     families.gauge(
         "ordering_channel_open",

@@ -28,12 +28,15 @@ pub(crate) struct ServiceReport {
     pub(crate) lacks_others: bool,
     /// Would it pause even then?
     pub(crate) is_always_needed: bool,
+    /// The warning that a peer claims blocks which the consenters lack.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) peer_ahead: Option<String>,
 }
 
 impl ServiceReport {
     pub(crate) const SECTION: &str = "service";
 
-    pub(super) fn of(Service { info, verdict, is_returning, need }: &Service) -> Self {
+    pub(super) fn of(Service { info, verdict, is_returning, need, peer_ahead }: &Service) -> Self {
         Self {
             channel: info.id.to_string(),
             state: verdict.state().to_owned(),
@@ -44,6 +47,7 @@ impl ServiceReport {
             need: need.as_ref().map(ToString::to_string),
             lacks_others: matches!(need, Some(Need::Without(_))),
             is_always_needed: *need == Some(Need::Always),
+            peer_ahead: peer_ahead.as_ref().map(ToString::to_string),
         }
     }
 
