@@ -5,7 +5,7 @@
 //! may crash between any two steps, and one may lie. Every fourth world has two standalone frontends too. Ledgers,
 //! journals, certificates and sessions are models (docs/internals/testing.md#worlds-of-channels).
 //!
-//! These worlds also leave out the following. Only in the last procedure are several nodes no consenters. The faulty member gives blocks slowly
+//! These worlds also leave out the following. Only in the last procedures are several nodes no consenters. The faulty member gives blocks slowly
 //! only if a correct node has them too, and never claims a block to hold back a fast-forward. The fetching of
 //! certificates, the proof of a move and the folder of a recovery are models. Between procedures the operator waits for
 //! checks that look inside the nodes. The operator uses no genesis block again where the manual rules that out. After a

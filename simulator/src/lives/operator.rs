@@ -74,8 +74,13 @@ impl World {
             self.take_a_procedure(&mut drawer, has_frontends, procedures_per_update)?;
         }
         self.stop_the_next_node(&mut drawer)?;
+        let id = ChannelId::new("a").map_err(mishap)?;
         if !self.is_below_guard() && self.random.u8(..4) == 0 {
-            self.shrink_to_one(&ChannelId::new("a").map_err(mishap)?)?;
+            self.shrink_and_grow(&id)?;
+        }
+        if !self.is_below_guard() && self.random.u8(..4) == 0 {
+            self.shrink_to_one(&id)?;
+            self.lose_the_only_journal(&id)?;
         }
         Ok(())
     }

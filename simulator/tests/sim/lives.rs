@@ -26,6 +26,7 @@ fn channels_go_on_whatever_their_operator_does_by_the_manual() {
         "fast-forwards of frontends",
         "levels raised",
         "links cut",
+        "lone consenters that lost their journal",
         "moves that frontends followed",
         "moves that others had to prove",
         "nodes started behind their fence",

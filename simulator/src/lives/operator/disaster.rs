@@ -1,4 +1,4 @@
-//! More disks are lost than the groups tolerate, and the operators recover all channels by the manual.
+//! More disks are lost than the groups tolerate, and the operators recover their channels by the manual.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -7,12 +7,16 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use channel_life::incarnation;
 use channel_life::recovery::{Fence, Progress, Step, next_step};
+use channel_life::serving::{Reason, Verdict};
 use fabric_channel::recovery::{ChainEnd, Memory, Proposal};
+use fabric_proto::ChannelId;
 use fabric_proto::metadata::ordered_by;
 
+use super::outages::PROMISED;
 use super::updates::Change;
 use super::{Done, Drawer, mishap};
-use crate::lives::chain::Block;
+use crate::checkers::Violation;
+use crate::lives::chain::{Block, Route};
 use crate::lives::{NODES, World};
 use crate::queue::Place;
 
@@ -32,7 +36,7 @@ impl World {
         let may_lack_one = self.peers.values().all(|peer| peer.newest.era.members().count() == NODES);
         let (order, absent) = (self.in_some_order(), usize::from(may_lack_one && self.random.bool()));
         let (absent, signers) = order.split_at(absent);
-        let recoveries = self.take_steps(signers).map_err(mishap)?;
+        let recoveries = self.take_steps(&ids, signers).map_err(mishap)?;
         if self.random.bool() {
             self.start_before_apply(signers)?;
         }
@@ -55,10 +59,50 @@ impl World {
         absent.iter().try_for_each(|place| ids.iter().try_for_each(|id| self.join_with_config(*place, id)))
     }
 
+    /// A channel's only consenter loses its journal, and is started on its notes and a copy of its ledger, which may
+    /// be as old as its group. The operator sees that it is not served, and recovers it.
+    pub(super) fn lose_the_only_journal(&mut self, id: &ChannelId) -> Done {
+        let Some(newest) = self.peers.get(id).map(|peer| Rc::clone(&peer.newest)) else { return Ok(()) };
+        let &[place] = newest.era.members().collect::<Vec<_>>().as_slice() else { return Ok(()) };
+        self.announce("lone consenters that lost their journal");
+        self.stop(place);
+        let last = self.random.u64(newest.era.founded_at.number..=newest.tip.number);
+        let disk = &mut self.nodes[place].disk;
+        disk.groups.remove(&newest.era.group.id());
+        if let Some(ledger) = disk.ledgers.get_mut(id) {
+            (ledger.newest, ledger.next) = (newest.at(last).cloned(), ledger.next.min(last + 1));
+        }
+        self.start(place);
+        self.check_stays_down(place, &Route { era: Rc::clone(&newest.era), base: 0 })?;
+        self.stop(place);
+        for (certified, block) in self.take_steps(std::slice::from_ref(id), &[place]).map_err(mishap)? {
+            self.apply(&certified, &block, &[place]);
+        }
+        self.start(place);
+        self.settle()
+    }
+
+    /// The node neither votes nor serves, acknowledges nothing to a frontend that still has this route, and says why.
+    fn check_stays_down(&mut self, place: Place, route: &Route) -> Done {
+        let (id, sent) = (route.era.channel(), self.send_envelope(route, true));
+        let has_begun_again = self.run_until(PROMISED, |world| {
+            world.standing((place, route.era.group.id())).votes
+                || world.verdict(place, id).is_some_and(Verdict::takes_envelopes)
+                || world.is_acknowledged(sent) == Some(true)
+        });
+        if has_begun_again {
+            let what = format!("node {place} has lost the only journal of {id}, and begins again");
+            return Err(Violation { property: "one chain", what });
+        }
+        self.wait_for("serving", "the node says that its journal is lost", |world| {
+            world.verdict(place, id).and_then(Verdict::reason) == Some(Reason::JournalsLost)
+        })
+    }
+
     /// The operators have gathered, and each takes the step that `orderer recover` would, until only `apply` is left.
     /// Returns the newest certified block of each channel, with its recovery block.
-    fn take_steps(&mut self, signers: &[Place]) -> anyhow::Result<Vec<(Rc<Block>, Rc<Block>)>> {
-        let chains: Vec<_> = self.peers.values().map(|peer| Rc::clone(&peer.newest)).collect();
+    fn take_steps(&mut self, ids: &[ChannelId], signers: &[Place]) -> anyhow::Result<Vec<(Rc<Block>, Rc<Block>)>> {
+        let chains: Vec<_> = ids.iter().filter_map(|id| self.peers.get(id)).map(|it| Rc::clone(&it.newest)).collect();
         let gathered = signers.iter().map(|place| *place as u32).collect();
         let (mut folder, mut blocks) = (Progress { gathered, is_authorised: true, ..Progress::default() }, Vec::new());
         while !folder.is_certified {

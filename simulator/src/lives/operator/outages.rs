@@ -107,4 +107,4 @@ impl World {
 const AT_ONCE: Duration = Duration::from_secs(1);
 
 /// Any other shows within the time that the manual names.
-const PROMISED: Duration = Duration::from_secs(15);
+pub(super) const PROMISED: Duration = Duration::from_secs(15);

@@ -90,17 +90,22 @@ impl World {
     }
 
     /// He removes consenters until one is left, and adds them again.
-    pub(super) fn shrink_to_one(&mut self, id: &ChannelId) -> Done {
-        let Some(era) = self.peers.get(id).map(|peer| Rc::clone(&peer.newest.era)) else { return Ok(()) };
+    pub(super) fn shrink_and_grow(&mut self, id: &ChannelId) -> Done {
+        self.shrink_to_one(id)?
+            .into_iter()
+            .try_for_each(|place| self.reconfigure(id, Change::Consenters { leaves: None, comes: Some(place) }))
+    }
+
+    /// Returns those that he has asked to leave.
+    pub(super) fn shrink_to_one(&mut self, id: &ChannelId) -> Result<Vec<Place>, Violation> {
+        let Some(era) = self.peers.get(id).map(|peer| Rc::clone(&peer.newest.era)) else { return Ok(Vec::new()) };
         let members = self.in_some_order().into_iter().filter(|place| era.replica_at(*place).is_some());
         let leaving: Vec<Place> = members.skip(1).collect();
         self.announce("channels shrunk to one consenter");
         for &place in &leaving {
             self.reconfigure(id, Change::Consenters { leaves: Some(place), comes: None })?;
         }
-        leaving
-            .into_iter()
-            .try_for_each(|place| self.reconfigure(id, Change::Consenters { leaves: None, comes: Some(place) }))
+        Ok(leaving)
     }
 
     fn reconfigure(&mut self, id: &ChannelId, wanted: Change) -> Done {
