@@ -69,6 +69,11 @@ impl World {
         self.queue.after(self.now, Duration::from_secs(1), Happening::Resend(number));
     }
 
+    /// Whether a node's own frontend has made this submission, and cannot reach this member.
+    pub(super) fn lacks_session(&self, number: u64, member: Place) -> bool {
+        self.submissions.get(&number).and_then(|it| it.frontend_at).is_some_and(|place| !self.reaches(place, member))
+    }
+
     pub(super) fn take_request(&mut self, seat: Seat, number: u64) {
         self.knock(seat);
         let (Some(submission), Some(hosted), Some(state)) =

@@ -184,6 +184,7 @@ impl World {
             Happening::Message { to, .. } | Happening::Request(to, _) if self.hanging == Some(to.0) => {}
             Happening::Message { to, from, .. } if self.is_cut(from, to.0) => {}
             Happening::Message { to, from, bytes } => self.take_message(to, from, bytes),
+            Happening::Request(to, number) if self.lacks_session(number, to.0) => {}
             Happening::Request(seat, number) => self.take_request(seat, number),
             Happening::Forward(seat, from, envelope) => self.take_forwarded(seat, from, envelope),
             Happening::Broadcast(id, envelope) => self.broadcast(&id, &envelope),

@@ -31,7 +31,7 @@ pub(super) struct Node {
     pub fuse: Option<u32>,
     /// After so many more steps that need the disk one fails, and the process lives on.
     pub refusal_after: Option<u32>,
-    /// The nodes that a frontend cannot reach.
+    /// The nodes that its frontend cannot reach.
     pub cut_off_from: Vec<Place>,
     /// Is the disk of a frontend full?
     pub is_full: bool,
@@ -100,6 +100,11 @@ impl World {
 
     pub(super) fn hosted_mut(&mut self, (place, group): Seat) -> Option<&mut Hosted> {
         self.process_mut(place)?.groups.get_mut(&group)
+    }
+
+    /// Whether the frontend here, standalone or the node's own, can have a session with the other.
+    pub(super) fn reaches(&self, place: Place, other: Place) -> bool {
+        !self.nodes[place].cut_off_from.contains(&other)
     }
 
     pub(super) fn role(&self, place: Place, id: &ChannelId) -> Option<&Role> {

@@ -82,6 +82,9 @@ impl World {
             self.shrink_to_one(&id)?;
             self.lose_the_only_journal(&id)?;
         }
+        if self.random.bool() {
+            self.cut_sessions()?;
+        }
         Ok(())
     }
 

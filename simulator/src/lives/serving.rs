@@ -152,6 +152,8 @@ impl World {
             let report = self.report_of(seat, *other).cloned();
             Member { id: *other as u32 + 1, presence: report.map_or(Presence::Away(None), Presence::Reporting) }
         };
+        let members = hosted.members.iter().zip(hosted.group.view().replicas());
+        let sessions = members.filter(|(other, _)| self.reaches(place, **other)).map(|(_, replica)| replica).collect();
         Some(Group {
             view: hosted.group.view().clone(),
             me: run.me,
@@ -162,7 +164,7 @@ impl World {
             believed: run.replica.highest_believed(),
             executed: run.replica.delivered(),
             has_pending: run.replica.pending().0 > 0,
-            sessions: None,
+            sessions: Some(sessions),
         })
     }
 

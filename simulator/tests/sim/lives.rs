@@ -14,6 +14,7 @@ fn channels_go_on_whatever_their_operator_does_by_the_manual() {
         "channels taken over",
         "channels that no node claimed to serve",
         "consenters replaced in a group of three",
+        "consenters that were cut off",
         "crashes between two steps",
         "disasters recovered from",
         "envelopes in a backlog",

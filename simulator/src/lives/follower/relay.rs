@@ -89,10 +89,6 @@ impl World {
         self.ledger(place, id).spans().get(span).cloned()
     }
 
-    fn reaches(&self, place: Place, other: Place) -> bool {
-        !self.nodes[place].cut_off_from.contains(&other)
-    }
-
     fn claim(&self, place: Place, member: Place, era: &Era) -> Claim {
         let seat = (member, era.group.id());
         let Some(hosted) = self.hosted(seat).filter(|it| it.run.is_some() && self.reaches(place, member)) else {

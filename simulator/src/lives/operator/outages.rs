@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use channel_life::notes::Notes;
-use channel_life::serving::Verdict;
+use channel_life::serving::{Reason, Verdict};
 use fabric_proto::ChannelId;
 
 use super::Done;
@@ -62,6 +62,40 @@ impl World {
         self.check_serving(PROMISED)?;
         self.hanging = None;
         Ok(())
+    }
+
+    /// A node's own frontend loses its sessions with some members, while the links stand.
+    pub(super) fn cut_sessions(&mut self) -> Done {
+        self.announce("nodes that lost sessions");
+        let (place, lost) = (self.random.usize(..NODES), self.random.usize(1..=NODES));
+        self.nodes[place].cut_off_from = self.in_some_order()[..lost].to_vec();
+        self.run_until(AT_ONCE, |_| false);
+        let ordered = self.peers.iter().filter(|(_, peer)| peer.newest.era.replica_at(place).is_some());
+        for id in ordered.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
+            let mut sent = None;
+            self.wait_for("serving", "a node gets an envelope acknowledged, or says that it is cut off", |world| {
+                if world.verdict(place, &id).and_then(Verdict::reason) == Some(Reason::CutOff) {
+                    world.count("consenters that were cut off");
+                    return true;
+                }
+                match sent.map(|number| world.is_acknowledged(number)) {
+                    Some(Some(true)) => return true,
+                    Some(None) => {}
+                    None | Some(Some(false)) => sent = world.send_from(place, &id),
+                }
+                false
+            })?;
+        }
+        self.nodes[place].cut_off_from.clear();
+        self.settle()
+    }
+
+    /// A new envelope, in a request of this node's own frontend.
+    fn send_from(&mut self, place: Place, id: &ChannelId) -> Option<u64> {
+        let route = self.route(place, id)?;
+        let number = self.send_envelope(&route, true);
+        self.submissions.get_mut(&number)?.frontend_at = Some(place);
+        Some(number)
     }
 
     /// Perhaps ends a world with a mistake that no procedure here undoes.
