@@ -8,6 +8,7 @@
 //! replicas vote for it (`docs/internals/membership.md`, `docs/internals/protocol.md#cuts-by-time`).
 
 mod closing;
+mod executed;
 mod execution;
 pub(crate) mod forgetting;
 
@@ -19,6 +20,8 @@ use fabric_proto::ChannelId;
 use fabric_proto::block::Tip;
 use mod_smart::{Client, InstanceId, ReplicaId, View};
 
+#[doc(hidden)]
+pub use self::executed::{Executed, Noted};
 #[doc(hidden)]
 pub use self::execution::Execution;
 use crate::admission::{Configurations, Rules, admit_config, admit_envelope};

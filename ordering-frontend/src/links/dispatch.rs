@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use blockcutter::command::{self, Command};
+use blockcutter::ordering::Executed;
 use bytes::Bytes;
 use fabric_proto::{ChannelId, Envelope};
 use frontend_client::dispatch::{Amount, Dispatcher, EnvelopeDigest, Leader, OpenBlock, Outlet, Source};
@@ -113,6 +114,12 @@ impl Dispatch {
         changed: impl IntoIterator<Item = (ChannelId, Option<OpenBlock>)>,
     ) {
         self.with(|dispatcher, now, outlet| dispatcher.on_decision((requests, ordered), changed, now, outlet));
+    }
+
+    /// See [`Executed::tell`].
+    #[doc(hidden)]
+    pub fn on_executed(&self, executed: Executed<'_>) {
+        self.with(|dispatcher, now, outlet| executed.tell(dispatcher, now, outlet));
     }
 
     /// Takes an envelope that a member has forwarded. Our node must have validated it under this config sequence.

@@ -1,13 +1,12 @@
 //! Tells the node's own frontend what is requested and ordered, so that it can answer the clients of those envelopes.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use blockcutter::closing::Closings;
-use blockcutter::config_block::cut_timeout;
-use blockcutter::{Chain, Command, Ordering, Output};
+use blockcutter::ordering::{Executed, Noted};
+use blockcutter::{Command, Ordering, Output};
 use fabric_proto::ChannelId;
-use frontend_client::dispatch::{Amount, EnvelopeDigest, OpenBlock};
+use frontend_client::dispatch::EnvelopeDigest;
 use mod_smart::{Decision, Request, Sealed};
 use ordering_frontend::links::digests::RequestDigests;
 use ordering_frontend::links::dispatch::Dispatch;
@@ -47,7 +46,7 @@ impl Observer {
         digests
     }
 
-    /// The group's state has these bases.
+    /// The group's state has these bases. A frontend needs them after a restore too, and while it has no clients.
     pub(super) fn on_closings(&self, closings: &Closings) {
         if let Some(dispatch) = &self.dispatch {
             closings.bases().for_each(|(channel, base)| dispatch.on_base(channel, base));
@@ -68,13 +67,10 @@ pub(super) async fn execute(
     observer: &Observer,
 ) {
     let dispatch = observer.active();
-    let (mut ordered, mut changed) = (Vec::new(), BTreeSet::new());
+    let mut noted = Noted::default();
     let mut note = |channel: &ChannelId, digest| {
         if dispatch.is_some() {
-            ordered.push(digest);
-            if !changed.contains(channel) {
-                changed.insert(channel.clone());
-            }
+            noted.add(channel, digest);
         }
     };
     let mut execution = ordering.execute(decision.instance, outputs);
@@ -84,30 +80,7 @@ pub(super) async fn execute(
     }
     let hashes = block_hashes::start(&execution).await;
     execution.finish(&hashes);
-    let Some(dispatch) = dispatch else { return };
-    changed.extend(outputs.iter().filter_map(|output| match output {
-        Output::Block(block) => Some(block.channel.clone()),
-        _ => None,
-    }));
-    let changed = changed.into_iter().map(|channel| {
-        let open = ordering.chain(&channel).filter(|chain| !chain.is_moved()).map(open_block);
-        (channel, open)
-    });
-    dispatch.on_decision((decision.requests.iter().map(Sealed::digest), &ordered), changed);
-    // The leader takes no forwards that name the old configuration, and nothing more is ordered here after a move.
-    let outdated = outputs.iter().filter_map(|output| match output {
-        Output::Configured { channel, .. } | Output::LeftOver { channel, .. } => Some(channel),
-        _ => None,
-    });
-    outdated.collect::<BTreeSet<_>>().into_iter().for_each(|channel| dispatch.flush_channel(channel));
-}
-
-fn open_block(chain: &Chain) -> OpenBlock {
-    let size = chain.config().batch_size();
-    let content = chain.open_cut().map(|cut| Amount { envelopes: cut.envelopes, bytes: cut.bytes as usize });
-    OpenBlock {
-        content: content.unwrap_or_default(),
-        capacity: Amount { envelopes: size.max_message_count as usize, bytes: size.preferred_max_bytes as usize },
-        timeout: cut_timeout(chain.config()),
+    if let Some(dispatch) = dispatch {
+        dispatch.on_executed(Executed { decision, noted: &noted, outputs, ordering });
     }
 }

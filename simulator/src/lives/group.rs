@@ -9,6 +9,7 @@ use std::time::Duration;
 use anyhow::Context as _;
 use block_store::group::OrderingGroup;
 use blockcutter::Output;
+use blockcutter::ordering::{Executed, Noted};
 use channel_life::isolation::Cause;
 use channel_life::life::{Event, Failure, Input};
 use channel_life::takeover;
@@ -60,10 +61,8 @@ impl World {
         let is_replay = run.since == now || run.replica.is_silent();
         run.backlog.extend(backlog.map(|it| BacklogEntry { is_replay, ..it.clone() }));
         let ids: Vec<_> = channels.keys().cloned().collect();
-        self.dispatch(seat, |dispatcher, now, exits| {
-            state.rules.closings().bases().for_each(|(id, base)| dispatcher.on_base(id, base));
-            dispatcher.on_decision((state.requests.iter().copied(), &state.ordered), [], now, exits);
-        });
+        let executed = Executed { decision, noted: &state.noted, outputs: &state.outputs, ordering: &state.ordering };
+        self.dispatch(seat, |dispatcher, now, exits| executed.tell(dispatcher, now, exits));
         for id in ids {
             let base = state.rules.closings().base(&id);
             let is_closed = base > before.rules.closings().base(&id) && base > notes.base(group, &id);
@@ -159,15 +158,15 @@ impl World {
             }
             return Some(known);
         }
-        let (mut ordering, mut outputs, mut ordered) = (before.ordering.clone(), Vec::new(), Vec::new());
+        let (mut ordering, mut outputs, mut noted) = (before.ordering.clone(), Vec::new(), Noted::default());
         for request in decision.requests.iter().map(Sealed::value) {
-            ordering.apply_noting(at, (request.id.client, &request.body), &mut outputs, &mut |_, digest| {
-                ordered.push(digest)
+            ordering.apply_noting(at, (request.id.client, &request.body), &mut outputs, &mut |channel, digest| {
+                noted.add(channel, digest);
             });
         }
-        let mut state =
-            State { requests, rules: ordering.rules(), ordering, ordered, blocks: Vec::new(), backlog: Vec::new() };
-        if let Err(error) = self.take_outputs(&mut state, &outputs) {
+        let (rules, blocks, backlog) = (ordering.rules(), Vec::new(), Vec::new());
+        let mut state = State { requests, ordering, rules, blocks, noted, outputs, backlog };
+        if let Err(error) = self.take_outputs(&mut state) {
             self.violate("one chain", format!("group {group}, instance {at}: {error:#}"));
         }
         if state.has_closed_since(&before) {
@@ -178,11 +177,11 @@ impl World {
         Some(state)
     }
 
-    fn take_outputs(&mut self, state: &mut State, outputs: &[Output]) -> anyhow::Result<()> {
-        for (at, output) in outputs.iter().enumerate() {
+    fn take_outputs(&mut self, state: &mut State) -> anyhow::Result<()> {
+        for (at, output) in state.outputs.iter().enumerate() {
             match output {
                 Output::Block(cut) => {
-                    let config = match outputs.get(at + 1) {
+                    let config = match state.outputs.get(at + 1) {
                         Some(Output::Configured { config, .. }) => Some(config.clone()),
                         _ => None,
                     };

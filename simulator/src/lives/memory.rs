@@ -5,14 +5,15 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use block_store::group::OrderingGroup;
-use blockcutter::{Command, Ordering, Rules, Tip};
+use blockcutter::ordering::Noted;
+use blockcutter::{Command, Ordering, Output, Rules, Tip};
 use bytes::Bytes;
 use channel_life::life::Stint;
 use channel_life::missed_move::Searches;
 use channel_life::report::MemberReport;
 use channel_life::takeover::Wait;
 use fabric_proto::ChannelId;
-use frontend_client::dispatch::{Dispatcher, EnvelopeDigest};
+use frontend_client::dispatch::Dispatcher;
 use mod_smart::{Digest, GroupId, InstanceId, Replica, ReplicaId, Time};
 use replica_host::replica::own_requests::OwnRequests;
 
@@ -60,7 +61,8 @@ pub(super) struct State {
     pub ordering: Ordering,
     pub rules: Rules,
     pub blocks: Vec<Rc<Block>>,
-    pub ordered: Vec<EnvelopeDigest>,
+    pub noted: Noted,
+    pub outputs: Vec<Output>,
     pub backlog: Vec<BacklogEntry>,
 }
 
@@ -79,7 +81,8 @@ impl State {
             rules: ordering.rules(),
             ordering,
             blocks: Vec::new(),
-            ordered: Vec::new(),
+            noted: Noted::default(),
+            outputs: Vec::new(),
             backlog: Vec::new(),
         })
     }

@@ -1,0 +1,78 @@
+//! What a member's own frontend is told after each decision. Nothing here changes the replicated state.
+
+use std::collections::BTreeSet;
+use std::time::Instant;
+
+use fabric_proto::ChannelId;
+use frontend_client::dispatch::{Amount, Dispatcher, Envelope, OpenBlock, Outlet};
+use mod_smart::{Decision, Sealed};
+
+use super::Ordering;
+use crate::chain::Chain;
+use crate::config_block::cut_timeout;
+use crate::ordered::EnvelopeDigest;
+use crate::output::Output;
+
+/// A decision, with all that came of it.
+#[derive(Clone, Copy, Debug)]
+pub struct Executed<'a> {
+    /// What was executed.
+    pub decision: &'a Decision,
+    /// The envelopes that it has ordered.
+    pub noted: &'a Noted,
+    /// Its results.
+    pub outputs: &'a [Output],
+    /// The state after it.
+    pub ordering: &'a Ordering,
+}
+
+/// What the execution of one decision has given to its [`Note`](super::Note).
+#[derive(Debug, Default)]
+pub struct Noted {
+    digests: Vec<EnvelopeDigest>,
+    channels: BTreeSet<ChannelId>,
+}
+
+impl Executed<'_> {
+    /// Has the dispatcher answer the clients of what was ordered, and submit what would wait in vain.
+    pub fn tell<E: Envelope>(&self, dispatcher: &mut Dispatcher<E>, now: Instant, outlet: &mut impl Outlet<E>) {
+        let (mut changed, mut outdated) = (self.noted.channels.iter().collect::<BTreeSet<_>>(), BTreeSet::new());
+        for output in self.outputs {
+            match output {
+                Output::Block(block) => _ = changed.insert(&block.channel),
+                // The leader takes no forwards that name the old configuration, and nothing more is ordered here
+                // after a move.
+                Output::Configured { channel, .. } | Output::LeftOver { channel, .. } => _ = outdated.insert(channel),
+                _ => {}
+            }
+        }
+        let changed = changed.into_iter().map(|channel| {
+            (channel.clone(), self.ordering.chain(channel).filter(|chain| !chain.is_moved()).map(open_block))
+        });
+        let requests = self.decision.requests.iter().map(Sealed::digest);
+        dispatcher.on_decision((requests, &self.noted.digests), changed, now, outlet);
+        outdated.into_iter().for_each(|channel| dispatcher.flush_channel(channel, now, outlet));
+        // Last, because this decision may have ordered envelopes in the chain that it closes.
+        self.ordering.closings().bases().for_each(|(channel, base)| dispatcher.on_base(channel, base));
+    }
+}
+
+impl Noted {
+    /// Takes the channel and the digest of an envelope.
+    pub fn add(&mut self, channel: &ChannelId, digest: EnvelopeDigest) {
+        self.digests.push(digest);
+        if !self.channels.contains(channel) {
+            self.channels.insert(channel.clone());
+        }
+    }
+}
+
+fn open_block(chain: &Chain) -> OpenBlock {
+    let size = chain.config().batch_size();
+    let content = chain.open_cut().map(|cut| Amount { envelopes: cut.envelopes, bytes: cut.bytes as usize });
+    OpenBlock {
+        content: content.unwrap_or_default(),
+        capacity: Amount { envelopes: size.max_message_count as usize, bytes: size.preferred_max_bytes as usize },
+        timeout: cut_timeout(chain.config()),
+    }
+}
