@@ -7,6 +7,7 @@
 //! The supervisor starts a replica for each membership that names this node, and retires the one before.
 
 mod application;
+mod census;
 mod divergence;
 mod exchange;
 mod execution;

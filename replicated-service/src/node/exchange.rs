@@ -33,6 +33,8 @@ pub(super) enum Question {
     Close,
     /// Asks for the instance and the digest of each checkpoint that no quorum is known to have signed.
     Unconfirmed,
+    /// Asks for the member's [`Standing`](super::census::Standing).
+    Standing,
 }
 
 /// What is to be read of a service with a [`Storage`](crate::Storage).
@@ -70,6 +72,7 @@ impl Question {
             Self::Close => (4, [0; 3]),
             Self::Unconfirmed => (5, [0; 3]),
             Self::Open(number, Export::Checkpoint((membership, instance))) => (6, [number, membership, instance.0]),
+            Self::Standing => (7, [0; 3]),
         };
         let mut writer = Writer::with_capacity(25);
         writer.u8(tag);
@@ -91,6 +94,7 @@ impl Question {
             (6, number, membership, instance) => {
                 Self::Open(number, Export::Checkpoint((membership, InstanceId(instance))))
             }
+            (7, ..) => Self::Standing,
             (tag, ..) => return Err(CodecError::Tag(tag)),
         };
         reader.finish().map(|()| question)

@@ -64,6 +64,8 @@ impl Offers {
                 }
                 Question::Close => offer.take().map(|_| Bytes::new()),
                 Question::Unconfirmed => return Some(camps::encode(&group?.checkpoints()?.unconfirmed())),
+                // The session answers it, so that it waits behind no chunk.
+                Question::Standing => return None,
             };
             if let Some(offer) = &mut *offer {
                 offer._lease = Some(AbortOnDropHandle::new(tokio::spawn(expire(Arc::downgrade(&asker)))));

@@ -32,6 +32,7 @@ use super::execution::{Job, Read};
 use super::peers::Connection;
 use super::questions::{Question, Questions};
 use super::shared::Shared;
+use super::status::NodeStatus;
 use super::store::StoredFounding;
 use crate::key::key_in;
 use crate::link::SILENCE_MAX;
@@ -240,6 +241,11 @@ impl Session<'_> {
 
     fn on_exchange(&mut self, question: Bytes, permit: ClientRoom) -> anyhow::Result<()> {
         let (bytes, question) = (question.len(), exchange::Question::decode(question)?);
+        if question == exchange::Question::Standing {
+            let result = Some(NodeStatus::of(self.shared).standing().encode());
+            self.send(&ToClient::Answer { id: EXCHANGE_ID, result });
+            return Ok(());
+        }
         let parts = (Arc::clone(&self.shared.host.execution), self.shared.group.borrow().clone());
         let answering = Box::pin(self.shared.offers.answer(self.peer.client, question, parts));
         self.questions.begin(Question { id: EXCHANGE_ID, bytes, answering, permit }, Arc::clone(self.connection));

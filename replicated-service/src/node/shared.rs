@@ -8,6 +8,7 @@ use service_protocol::succession::Lineage;
 use tokio::sync::watch;
 
 use super::Direct;
+use super::census::Census;
 use super::group::{Group, Host};
 use super::offers::Offers;
 use super::store::StoredFounding;
@@ -16,6 +17,7 @@ pub(super) struct Shared {
     pub(super) host: Host,
     pub(super) direct: Option<Arc<dyn Direct>>,
     pub(super) offers: Offers,
+    pub(super) census: Census,
     /// Durable before it is shown here.
     pub(super) lineage: watch::Sender<Lineage>,
     /// The replica of the newest membership, once it runs.

@@ -4,10 +4,11 @@ use std::fmt::Write as _;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, SystemTime};
 
+use super::census::{Pace, Shortages, Standing};
 use super::divergence::UNCONFIRMED_MAX;
 use super::shared::Shared;
 
-/// The state of a node at one moment. It rests on what the node has seen, not on what others claim.
+/// The state of a node at one moment. What others claim can add a trouble, and hides none that the node has seen.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct NodeStatus {
@@ -34,6 +35,7 @@ pub struct NodeStatus {
     is_too_large: bool,
     has_replica: bool,
     has_failed: bool,
+    shortages: Shortages,
     service_trouble: Option<&'static str>,
 }
 
@@ -44,7 +46,7 @@ impl NodeStatus {
         let group = shared.group(membership.number());
         let replica = group.as_ref().map(|group| *group.status.borrow());
         let read = Some(progress.reading.load(Ordering::Relaxed)).filter(|micros| *micros > 0);
-        Self {
+        let own = Self {
             member,
             membership: membership.number(),
             is_voting: replica.is_some_and(|replica| !replica.is_silent),
@@ -58,8 +60,22 @@ impl NodeStatus {
             since_decision: replica.and_then(|replica| replica.progressed).map(|at| at.elapsed()),
             has_replica: replica.is_some(),
             has_failed: progress.has_ended(),
+            shortages: Shortages::default(),
             service_trouble: None,
-        }
+        };
+        Self { shortages: shared.census.shortages(&membership, shared.host.key.public(), own.standing()), ..own }
+    }
+
+    /// What it tells the other members.
+    pub(super) fn standing(&self) -> Standing {
+        let pace = if self.is_filling {
+            Pace::Fills
+        } else if self.has_failed || !self.has_replica || is_late(self.lag) {
+            Pace::Lags
+        } else {
+            Pace::KeepsUp
+        };
+        Standing { membership: self.membership, pace }
     }
 
     /// Adds a trouble that only the service knows of. It counts while the node itself is well.
@@ -70,10 +86,10 @@ impl NodeStatus {
         self
     }
 
-    /// What is wrong, with what to do about it. `None` says that the group orders, and this member votes and keeps up.
+    /// What is wrong, with what to do about it. `None` says that the group orders and executes, and this member votes
+    /// and keeps up.
     #[must_use]
     pub fn trouble(&self) -> Option<&'static str> {
-        let is_late = |time: Option<Duration>| time.is_none_or(|time| time > LATE);
         Some(if self.has_failed {
             "it has stopped; its log says why"
         } else if self.member.is_none() {
@@ -95,6 +111,9 @@ impl NodeStatus {
         } else if self.clock_offset > CLOCK_OFFSET_MAX {
             "its clock is over a minute from the agreed time; correct the clocks, and change the members if one was far \
              ahead. If all are right, the agreed time stands still until it is reached"
+        } else if self.shortages.services {
+            "too few members say that their services keep up, so calls may get no result; start those that are down, \
+             and see what troubles the others"
         } else {
             return self.service_trouble;
         })
@@ -127,7 +146,11 @@ impl NodeStatus {
 }
 
 /// A group decides several times a second even when it is idle.
-const LATE: Duration = Duration::from_secs(5);
+pub(super) const LATE: Duration = Duration::from_secs(5);
+
+fn is_late(time: Option<Duration>) -> bool {
+    time.is_none_or(|time| time > LATE)
+}
 
 /// A reading that was far ahead counts until the members change, and `f + 1` such stop the agreed time.
 const CLOCK_OFFSET_MAX: Duration = Duration::from_secs(60);
@@ -142,9 +165,8 @@ fn distance(reading_micros: u64, now: SystemTime) -> Duration {
 mod tests {
     use super::*;
 
-    #[test]
-    fn a_clock_far_from_the_agreed_time_is_a_trouble() {
-        let with_offset = |seconds| NodeStatus {
+    fn well() -> NodeStatus {
+        NodeStatus {
             member: Some(1),
             membership: 0,
             is_voting: true,
@@ -154,12 +176,32 @@ mod tests {
             unconfirmed_checkpoints: 0,
             is_filling: false,
             since_decision: Some(Duration::ZERO),
-            clock_offset: Duration::from_secs(seconds),
+            clock_offset: Duration::ZERO,
             is_too_large: false,
             has_replica: true,
             has_failed: false,
+            shortages: Shortages::default(),
             service_trouble: None,
-        };
+        }
+    }
+
+    fn says(status: &NodeStatus, words: &str) -> bool {
+        status.trouble().is_some_and(|trouble| trouble.contains(words))
+    }
+
+    #[test]
+    fn a_group_that_orders_and_does_not_execute_is_a_trouble() {
+        let mut status = well();
+        assert_eq!(status.standing().pace, Pace::KeepsUp);
+        status.shortages.services = true;
+        assert!(says(&status, "too few members"));
+        assert_eq!(NodeStatus { is_filling: true, ..well() }.standing().pace, Pace::Fills);
+        assert_eq!(NodeStatus { lag: Some(2 * LATE), ..well() }.standing().pace, Pace::Lags);
+    }
+
+    #[test]
+    fn a_clock_far_from_the_agreed_time_is_a_trouble() {
+        let with_offset = |seconds| NodeStatus { clock_offset: Duration::from_secs(seconds), ..well() };
         assert_eq!(with_offset(59).trouble(), None);
         assert!(with_offset(61).trouble().is_some_and(|trouble| trouble.contains("agreed time")));
     }

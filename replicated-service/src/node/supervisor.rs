@@ -15,6 +15,7 @@ use service_protocol::supervisor::{Found, Founding, Step, Supervisor};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
+use super::census::Census;
 use super::execution::{Execution, Job};
 use super::filling::Filler;
 use super::group::{Host, Replica, wait_until_released};
@@ -67,7 +68,8 @@ impl Running {
         let rewound = drops_unconfirmed.then_some(lineage.newest().number());
         let host =
             Host { key, folder: folder.id, execution, peers, client_pool, member_pool, meshes, durability, rewound };
-        let shared = Arc::new(Shared { host, direct, offers: Offers::default(), lineage: shown, group, founding });
+        let (offers, census) = (Offers::default(), Census::default());
+        let shared = Arc::new(Shared { host, direct, offers, census, lineage: shown, group, founding });
         let mut parts = Parts { shared, store, replicas: BTreeMap::new() };
         let recovered = async {
             let founding = parts.load_founding(&lineage).await?;

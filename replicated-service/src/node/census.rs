@@ -1,0 +1,181 @@
+//! Keeps asking the other members how they are. Only a node's status goes by the answers.
+//!
+//! The order shows that a quorum votes, and not that it executes: a replica votes on while its service is filled, waits
+//! for a later state, or hangs.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use bytes::Bytes;
+use mod_smart::Voters;
+use service_protocol::identity::PublicKey;
+use service_protocol::membership::{Member, Membership};
+use service_protocol::message::{ToClient, ToMember};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::exchange::Question;
+use super::shared::Shared;
+use super::status::LATE;
+use crate::link::Link;
+
+/// What a member says of itself.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Standing {
+    /// The number of the newest that it knows.
+    pub(super) membership: u64,
+    pub(super) pace: Pace,
+}
+
+/// How a member's service follows the order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Pace {
+    KeepsUp = 0,
+    Lags = 1,
+    Fills = 2,
+}
+
+impl Standing {
+    pub(super) fn encode(self) -> Bytes {
+        [&self.membership.to_be_bytes()[..], &[self.pace as u8]].concat().into()
+    }
+
+    fn decode(bytes: &[u8]) -> Option<Self> {
+        let (membership, &[pace]) = bytes.split_first_chunk::<8>()? else { return None };
+        let pace = [Pace::KeepsUp, Pace::Lags, Pace::Fills].into_iter().find(|it| *it as u8 == pace)?;
+        Some(Self { membership: u64::from_be_bytes(*membership), pace })
+    }
+}
+
+/// What the group has too few of.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Shortages {
+    /// No quorum is known to keep up.
+    pub(super) services: bool,
+}
+
+/// The last answer of each other member, and when it came.
+#[derive(Default)]
+pub(super) struct Census(Mutex<BTreeMap<PublicKey, (Instant, Standing)>>);
+
+impl Census {
+    pub(super) fn shortages(&self, membership: &Membership, me: PublicKey, own: Standing) -> Shortages {
+        let (answers, view) = (self.lock(), membership.view());
+        let standing = |key: PublicKey| {
+            let fresh = answers.get(&key).filter(|(at, _)| at.elapsed() <= LATE).map(|(_, it)| *it);
+            if key == me { Some(own) } else { fresh.filter(|it| it.membership == membership.number()) }
+        };
+        let those = |holds: fn(Option<Standing>) -> bool| -> Voters {
+            membership.places().filter(|(_, member)| holds(standing(member.key))).map(|(replica, _)| replica).collect()
+        };
+        let services = !view.is_quorum(those(|said| said.is_some_and(|it| it.pace == Pace::KeepsUp)));
+        Shortages { services }
+    }
+
+    fn note(&self, member: PublicKey, standing: Standing) {
+        self.lock().insert(member, (Instant::now(), standing));
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<PublicKey, (Instant, Standing)>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Asks each other member of the newest membership in a task, which ends with this future.
+pub(super) async fn take(shared: Arc<Shared>) {
+    let mut lineage = shared.lineage.subscribe();
+    loop {
+        let membership = lineage.borrow_and_update().newest().clone();
+        shared.census.lock().clear();
+        let _tasks = follow_all(&shared, &membership);
+        if lineage.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+fn follow_all(shared: &Arc<Shared>, membership: &Membership) -> JoinSet<()> {
+    let me = shared.host.key.public();
+    let is_member = membership.replica_of(me).is_some();
+    let others = membership.members().iter().filter(|it| is_member && it.key != me);
+    others.map(|it| follow(Arc::clone(shared), membership.number(), it.clone())).collect()
+}
+
+async fn follow(shared: Arc<Shared>, membership: u64, member: Member) {
+    loop {
+        if let Err(error) = converse(&shared, membership, &member).await {
+            tracing::trace!(member = member.id, "it does not say how it is: {error:#}");
+            shared.census.lock().remove(&member.key);
+        }
+        sleep(PAUSE).await;
+    }
+}
+
+/// Ends when a new connection is due.
+async fn converse(shared: &Shared, membership: u64, member: &Member) -> anyhow::Result<()> {
+    let mut link = Link::visit(member, &shared.host.key).await?;
+    while let Ok(answer) = timeout(LATE, Question::Standing.ask(&mut link)).await {
+        let Some(standing) = answer?.as_deref().and_then(Standing::decode) else { break };
+        shared.census.note(member.key, standing);
+        sleep(PAUSE).await;
+    }
+    // A member of release 23865a62 tells only whether it serves, and may pass each question to its `Direct` handler.
+    for _ in 0..PINGS_MAX {
+        match link.ask(&ToMember::Ping { membership, awaited: None }).await? {
+            ToClient::Status(status) => {
+                let pace = if status.is_serving { Pace::KeepsUp } else { Pace::Lags };
+                shared.census.note(member.key, Standing { membership, pace });
+            }
+            // It knows the question, and was only slow.
+            ToClient::Answer { result: Some(late), .. } if Standing::decode(&late).is_some() => break,
+            _ => {}
+        }
+        sleep(PAUSE).await;
+    }
+    Ok(())
+}
+
+const PAUSE: Duration = Duration::from_millis(500);
+
+/// Then it asks again, since a member also declines until it has learnt that the asker is one.
+const PINGS_MAX: u32 = 120;
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+    use crate::key::SecretKey;
+
+    const WELL: Standing = Standing { membership: 0, pace: Pace::KeepsUp };
+    const FILLING: Standing = Standing { pace: Pace::Fills, ..WELL };
+
+    /// What one of four members, which is well, makes of these answers after this time.
+    async fn shortages(answers: &[Standing], age: Duration) -> Shortages {
+        let keys: Vec<_> = (0..4).map(|_| SecretKey::generate().unwrap().public()).collect();
+        let (mut builder, census) = (Membership::builder("test"), Census::default());
+        for (id, key) in (1..).zip(&keys) {
+            builder = builder.member(id, format!("127.0.0.1:{id}"), *key);
+        }
+        for (key, answer) in keys[1..].iter().zip(answers) {
+            census.note(*key, Standing::decode(&answer.encode()).unwrap());
+        }
+        tokio::time::advance(age).await;
+        census.shortages(&builder.build().unwrap(), keys[0], WELL)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_quorum_must_have_said_lately_that_it_keeps_up() {
+        for (answers, age, is_short) in [
+            (vec![WELL, WELL], LATE, false),
+            (vec![WELL, WELL, FILLING], LATE, false),
+            (vec![WELL, WELL], LATE + PAUSE, true),
+            (vec![WELL], LATE, true),
+            (vec![FILLING; 3], LATE, true),
+            (vec![WELL, Standing { pace: Pace::Lags, ..WELL }], LATE, true),
+            (vec![WELL, Standing { membership: 1, ..WELL }], LATE, true),
+        ] {
+            assert_eq!(shortages(&answers, age).await.services, is_short, "{answers:?} after {age:?}");
+        }
+    }
+}
