@@ -26,6 +26,8 @@ pub(super) struct Standing {
     /// The number of the newest that it knows.
     pub(super) membership: u64,
     pub(super) pace: Pace,
+    /// Whether its replica runs, and waits to be readmitted.
+    pub(super) is_silent: bool,
 }
 
 /// How a member's service follows the order.
@@ -38,13 +40,13 @@ pub(super) enum Pace {
 
 impl Standing {
     pub(super) fn encode(self) -> Bytes {
-        [&self.membership.to_be_bytes()[..], &[self.pace as u8]].concat().into()
+        [&self.membership.to_be_bytes()[..], &[self.pace as u8, u8::from(self.is_silent)]].concat().into()
     }
 
     fn decode(bytes: &[u8]) -> Option<Self> {
-        let (membership, &[pace]) = bytes.split_first_chunk::<8>()? else { return None };
+        let (membership, &[pace, silence @ 0..=1]) = bytes.split_first_chunk::<8>()? else { return None };
         let pace = [Pace::KeepsUp, Pace::Lags, Pace::Fills].into_iter().find(|it| *it as u8 == pace)?;
-        Some(Self { membership: u64::from_be_bytes(*membership), pace })
+        Some(Self { membership: u64::from_be_bytes(*membership), pace, is_silent: silence == 1 })
     }
 }
 
@@ -53,6 +55,10 @@ impl Standing {
 pub(super) struct Shortages {
     /// No quorum is known to keep up.
     pub(super) services: bool,
+    /// So many say that they wait to be readmitted that the rest are no quorum, even with those that do not answer.
+    pub(super) voters: bool,
+    /// So many say that they are being filled that the rest would not be believed.
+    pub(super) sources: bool,
 }
 
 /// The last answer of each other member, and when it came.
@@ -70,7 +76,9 @@ impl Census {
             membership.places().filter(|(_, member)| holds(standing(member.key))).map(|(replica, _)| replica).collect()
         };
         let services = !view.is_quorum(those(|said| said.is_some_and(|it| it.pace == Pace::KeepsUp)));
-        Shortages { services }
+        let voters = !view.is_quorum(those(|said| said.is_none_or(|it| !it.is_silent)));
+        let sources = !view.is_believable(those(|said| said.is_none_or(|it| it.pace != Pace::Fills)));
+        Shortages { services, voters, sources }
     }
 
     fn note(&self, member: PublicKey, standing: Standing) {
@@ -125,7 +133,7 @@ async fn converse(shared: &Shared, membership: u64, member: &Member) -> anyhow::
         match link.ask(&ToMember::Ping { membership, awaited: None }).await? {
             ToClient::Status(status) => {
                 let pace = if status.is_serving { Pace::KeepsUp } else { Pace::Lags };
-                shared.census.note(member.key, Standing { membership, pace });
+                shared.census.note(member.key, Standing { membership, pace, is_silent: false });
             }
             // It knows the question, and was only slow.
             ToClient::Answer { result: Some(late), .. } if Standing::decode(&late).is_some() => break,
@@ -147,7 +155,7 @@ mod tests {
     use super::*;
     use crate::key::SecretKey;
 
-    const WELL: Standing = Standing { membership: 0, pace: Pace::KeepsUp };
+    const WELL: Standing = Standing { membership: 0, pace: Pace::KeepsUp, is_silent: false };
     const FILLING: Standing = Standing { pace: Pace::Fills, ..WELL };
 
     /// What one of four members, which is well, makes of these answers after this time.
@@ -176,6 +184,21 @@ mod tests {
             (vec![WELL, Standing { membership: 1, ..WELL }], LATE, true),
         ] {
             assert_eq!(shortages(&answers, age).await.services, is_short, "{answers:?} after {age:?}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_members_that_say_so_count_as_lost() {
+        let silent = Standing { is_silent: true, ..WELL };
+        for (answers, expected) in [
+            (vec![], (false, false)),
+            (vec![silent], (false, false)),
+            (vec![silent; 2], (true, false)),
+            (vec![FILLING; 2], (false, false)),
+            (vec![FILLING; 3], (false, true)),
+        ] {
+            let Shortages { voters, sources, .. } = shortages(&answers, Duration::ZERO).await;
+            assert_eq!((voters, sources), expected, "{answers:?}");
         }
     }
 }

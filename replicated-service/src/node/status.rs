@@ -75,7 +75,7 @@ impl NodeStatus {
         } else {
             Pace::KeepsUp
         };
-        Standing { membership: self.membership, pace }
+        Standing { membership: self.membership, pace, is_silent: self.has_replica && !self.is_voting }
     }
 
     /// Adds a trouble that only the service knows of. It counts while the node itself is well.
@@ -94,6 +94,13 @@ impl NodeStatus {
             "it has stopped; its log says why"
         } else if self.member.is_none() {
             "it is no member; an administrator adds it"
+        } else if self.shortages.voters && self.decisions > 0 && is_late(self.since_decision) {
+            // Before its first decision, the members of a new group do not vote either.
+            "too many members say that they have lost their data, and the rest are no quorum to readmit them. If this \
+             lasts a minute, waiting does not help: see \"Too many lost disks\" in the README"
+        } else if self.shortages.sources {
+            "too many members say that their storage must be filled, and the rest are too few to fill it. Unless the \
+             members have just been changed, waiting does not help: see \"Too many lost disks\" in the README"
         } else if self.is_filling {
             "its storage is being filled from the other members; keep those running"
         } else if !self.has_replica {
@@ -197,6 +204,15 @@ mod tests {
         assert!(says(&status, "too few members"));
         assert_eq!(NodeStatus { is_filling: true, ..well() }.standing().pace, Pace::Fills);
         assert_eq!(NodeStatus { lag: Some(2 * LATE), ..well() }.standing().pace, Pace::Lags);
+    }
+
+    #[test]
+    fn members_that_do_not_vote_are_lost_only_in_a_group_that_has_begun_and_stalls() {
+        let shortages = Shortages { voters: true, ..Shortages::default() };
+        let stalled = NodeStatus { is_voting: false, since_decision: None, shortages, ..well() };
+        assert!(says(&stalled, "Too many lost disks"));
+        assert!(says(&NodeStatus { decisions: 0, ..stalled.clone() }, "does not vote until"));
+        assert!(says(&NodeStatus { since_decision: Some(Duration::ZERO), ..stalled }, "does not vote until"));
     }
 
     #[test]

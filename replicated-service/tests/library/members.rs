@@ -153,3 +153,19 @@ async fn a_start_with_a_membership_that_was_not_ordered_loses_nothing_and_the_ol
     world.start(1).await;
     world.end().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn all_members_say_that_waiting_does_not_help_when_too_many_have_lost_their_disks() {
+    let mut world = World::of(4, |membership| membership).await;
+    world.until_all_serve().await;
+    for id in [1, 2] {
+        world.stop(id).await;
+        std::fs::remove_dir_all(world.group.data_dir(id)).unwrap();
+    }
+    for id in [1, 2] {
+        world.start(id).await;
+    }
+    let says_so = |node: &Node| node.status().trouble().is_some_and(|it| it.contains("Too many lost disks"));
+    until("all name the remedy", || world.nodes.values().all(says_so)).await;
+    world.end().await;
+}
