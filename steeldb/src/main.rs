@@ -160,7 +160,7 @@ async fn replica(folder: &Path, member: u32, listen: Option<SocketAddr>, metrics
     let result = tokio::select! {
         error = node.failed() => Err(repair(&error).unwrap_or_else(|| {
             anyhow!(
-                "{error}. Correct the cause, which is logged above, and start it again. If its disk is sound, has space and can be written, its tables may be damaged: delete {}, at this replica only",
+                "{error}. Correct the cause, and start it again. If its disk is sound, has space and can be written, its tables may be damaged: delete {}, at this replica only",
                 past.display()
             )
         })),

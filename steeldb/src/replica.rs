@@ -20,6 +20,7 @@ mod unfit;
 
 use std::fs::File;
 use std::io::{self, Read};
+use std::panic::resume_unwind;
 use std::path::Path;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -33,7 +34,7 @@ use engine::{Engine, Ordered};
 pub use master::Master;
 use prost::Message;
 use register::Register;
-use replicated_service::{At, BadState, Service, State, Storage};
+use replicated_service::{At, BadState, Error, Service, State, Storage};
 use transactions::Transactions;
 use unfit::{Diagnosis, Unfit};
 
@@ -42,7 +43,7 @@ use crate::messages::{self, IsFresh, Outcome};
 use crate::postgres::{Connection, DATABASE, FORMER_DATABASE, Role, Server, drop_database};
 use crate::protocol::{Operation, unmarked};
 
-/// The service of one member. It panics, which stops its node, if its PostgreSQL fails.
+/// The service of one member. If its PostgreSQL fails, it unwinds as in a panic, and its node stops with the cause.
 pub struct Replica {
     master: Master,
     /// A snapshot must write to the disk.
@@ -110,8 +111,11 @@ impl Drop for Replica {
     fn drop(&mut self) {}
 }
 
+/// A panic would be printed with a backtrace, as if the program were at fault.
 fn or_stop<T>(result: Result<T>) -> T {
-    result.unwrap_or_else(|error| panic!("the replica cannot go on with its PostgreSQL: {error:#}"))
+    result.unwrap_or_else(|error| {
+        resume_unwind(Box::new(Error::Node(format!("the replica cannot go on with its PostgreSQL: {error:#}"))))
+    })
 }
 
 impl Service for Replica {

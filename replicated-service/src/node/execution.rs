@@ -137,7 +137,10 @@ impl Execution {
             let why = match catch_unwind(AssertUnwindSafe(run)) {
                 Ok(Ok(())) => "the node has stopped".to_owned(),
                 Ok(Err(cause)) => format!("the service cannot restore its state: {cause}"),
-                Err(_) => "the service has panicked".to_owned(),
+                // A service whose machine fails it has no other way to stop with a cause.
+                Err(payload) => payload
+                    .downcast_ref::<Error>()
+                    .map_or_else(|| "the service has panicked".to_owned(), Error::to_string),
             };
             shown.serving.send_replace(None);
             shown.ended.send_replace(Some(Error::Node(why)));

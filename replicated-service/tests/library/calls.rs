@@ -206,3 +206,13 @@ async fn only_quick_queries_leave_the_thread_of_the_service_and_their_panic_stop
         node.stop().await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_service_that_unwinds_with_an_error_stops_its_node_with_that_cause() {
+    let world = World::of(1, |membership| membership).await;
+    let client = world.client().await;
+    tokio::select! {
+        result = client.invoke("fail") => panic!("{result:?}"),
+        failure = world.nodes[&1].failed() => assert_eq!(failure.to_string(), "its disk is full"),
+    }
+}

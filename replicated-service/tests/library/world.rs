@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
-use replicated_service::{At, BadState, Bytes, Client, LocalGroup, MembershipBuilder, Node, Service, State};
+use replicated_service::{At, BadState, Bytes, Client, Error, LocalGroup, MembershipBuilder, Node, Service, State};
 use tempfile::TempDir;
 
 /// Appends each operation as a page, and answers with their number. Some words ask for other things.
@@ -18,6 +18,7 @@ impl Service for Log {
             b"client" => at.client().to_string().into(),
             b"large" => vec![7; 600 << 10].into(),
             b"panic" => panic!("as the test has asked"),
+            b"fail" => std::panic::resume_unwind(Box::new(Error::Node("its disk is full".to_owned()))),
             _ => {
                 self.0.push(operation);
                 self.query(Bytes::new())
