@@ -64,6 +64,15 @@ impl Client {
     /// # Errors
     /// Too few members serve in time, or the membership does not admit the key.
     pub async fn connect(config: ClientConfig) -> Result<Self, Error> {
+        Self::connect_telling(config, drop).await
+    }
+
+    /// The same, and tells twice a second meanwhile which members do not serve, and why.
+    ///
+    /// # Errors
+    /// As for [`Self::connect`].
+    #[doc(hidden)]
+    pub async fn connect_telling(config: ClientConfig, mut tell: impl FnMut(String)) -> Result<Self, Error> {
         let ClientConfig { membership, key, timeout } = config;
         let sealing = FrontendKey::generate().map_err(Error::config)?;
         let peer = Peer { caller: Caller(sealing.id().0), client: key.public() };
@@ -72,7 +81,16 @@ impl Client {
         let driver = Arc::new(Driver::new(membership, key, credentials));
         let running = Arc::new(AbortOnDropHandle::new(tokio::spawn(Arc::clone(&driver).run())));
         let client = Self { driver, timeout, _running: running };
-        client.wait_until_served(0).await.map_err(Error::Unreachable)?;
+        let telling = async {
+            loop {
+                tell(client.driver.describe_members());
+                tokio::time::sleep(Duration::from_millis(500)).await;
+            }
+        };
+        tokio::select! {
+            served = client.wait_until_served(0) => served.map_err(Error::Unreachable)?,
+            () = telling => {}
+        }
         if client.membership().admits(peer.client) { Ok(client) } else { Err(Failure::NotAdmitted.into()) }
     }
 

@@ -4,6 +4,7 @@ mod connections;
 mod members;
 mod monitoring;
 
+use std::cell::RefCell;
 use std::fs;
 use std::fs::DirEntry;
 use std::io::IsTerminal;
@@ -11,11 +12,11 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::os::unix::fs::{FileTypeExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, ensure};
 use clap::Parser;
-use replicated_service::{Client, Error, LocalGroup, Node};
+use replicated_service::{Client, ClientConfig, Error, LocalGroup, Node};
 use steeldb::{Masters, Proxy, Replica, Server};
 use tokio::net::{TcpListener, UnixListener, UnixStream};
 use tokio::signal::unix::{SignalKind, signal};
@@ -26,6 +27,10 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// How long the proxy waits for the replicas, which may be applying a large commit.
 const TIMEOUT: Duration = Duration::from_secs(180);
+
+/// When a proxy that waits for a quorum first logs why, and how often then.
+const WARNING_DELAY: Duration = Duration::from_secs(5);
+const WARNING_PAUSE: Duration = Duration::from_secs(30);
 
 /// PostgreSQL replicated against Byzantine faults.
 #[derive(Parser)]
@@ -179,15 +184,18 @@ async fn proxy(
     start: impl AsyncFnOnce(Client) -> Proxy,
 ) -> Result<()> {
     let stopped = stop_signal()?;
-    let client = Client::connect(LocalGroup::open(folder)?.client()?.timeout(TIMEOUT)).await?;
-    let proxy = start(client).await;
+    let (config, delay) = (LocalGroup::open(folder)?.client()?.timeout(TIMEOUT), RefCell::new(String::new()));
+    let starting = async {
+        let client = connect(config, &delay).await?;
+        delay.replace("the proxy has a quorum, and waits a moment for the other replicas".to_owned());
+        anyhow::Ok(start(client).await)
+    };
+    let starting = (starting, || delay.borrow().clone());
     let Some(sockets) = sockets else {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).await;
         let listener = listener.with_context(|| format!("cannot listen on port {port}; choose another with --port"))?;
-        tracing::info!("the proxy is ready on {}", listener.local_addr()?);
         let accept = async || listener.accept().await.and_then(|(stream, _)| stream.set_nodelay(true).map(|()| stream));
-        connections::serve(proxy, accept, stopped).await;
-        return Ok(());
+        return connections::serve(starting, (listener.local_addr()?, accept), stopped).await;
     };
     let path = sockets.join(format!(".s.PGSQL.{port}"));
     if fs::symlink_metadata(&path).is_ok_and(|found| found.file_type().is_socket()) {
@@ -196,9 +204,25 @@ async fn proxy(
     }
     let listener = UnixListener::bind(&path).with_context(|| format!("cannot listen on {}", path.display()))?;
     fs::set_permissions(&path, fs::Permissions::from_mode(0o660))?;
-    tracing::info!("the proxy is ready on {}", path.display());
-    connections::serve(proxy, async || listener.accept().await.map(|(stream, _)| stream), stopped).await;
-    Ok(fs::remove_file(&path)?)
+    let accept = async || listener.accept().await.map(|(stream, _)| stream);
+    let (served, removed) =
+        (connections::serve(starting, (path.display(), accept), stopped).await, fs::remove_file(&path));
+    served?;
+    Ok(removed?)
+}
+
+/// Keeps in `delay` why no quorum serves yet.
+async fn connect(config: ClientConfig, delay: &RefCell<String>) -> Result<Client, Error> {
+    let mut warning_due = Instant::now() + WARNING_DELAY;
+    let tell = move |members: String| {
+        let why = format!("the proxy waits for a quorum of the replicas, whose logs or /healthz say more; {members}");
+        if Instant::now() >= warning_due {
+            warning_due = Instant::now() + WARNING_PAUSE;
+            tracing::warn!("{why}");
+        }
+        delay.replace(why);
+    };
+    Client::connect_telling(config, tell).await
 }
 
 fn stop_signal() -> Result<impl Future<Output = ()>> {

@@ -1,9 +1,31 @@
-//! Cancellations at moments when no statement runs, and the bound on a proxy's connections.
+//! Cancellations at moments when no statement runs, and the connections that a proxy refuses.
 
-use nix::sys::signal::Signal;
+use std::os::unix::net::UnixStream;
+use std::process::{Command, Stdio};
+
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use replicated_service::LocalGroup;
 
 use crate::driver::Driver;
-use crate::support::Group;
+use crate::support::{Group, STEELDB, await_that};
+
+#[test]
+fn a_proxy_without_a_quorum_tells_its_clients_why_and_can_be_stopped() {
+    // TMPDIR may be too long for a socket.
+    let work = tempfile::tempdir_in("/tmp").unwrap();
+    let (folder, socket) = (work.path().join("group"), work.path().join(".s.PGSQL.5432"));
+    LocalGroup::create_with(&folder, 4, |membership| membership).unwrap();
+    let mut command = Command::new(STEELDB);
+    let mut proxy =
+        command.arg("proxy").arg(&folder).arg("--socket").arg(work.path()).stderr(Stdio::null()).spawn().unwrap();
+    await_that("it listens", || UnixStream::connect(&socket).is_ok());
+    let driver = Driver::connect(&socket, "");
+    kill(Pid::from_raw(proxy.id() as i32), Signal::SIGTERM).unwrap();
+    assert!(proxy.wait().unwrap().success() && !socket.exists());
+    assert_eq!(driver.greeting, "57P03");
+    assert!(driver.error.starts_with("SFATAL") && driver.error.contains("member 4 at"), "{}", driver.error);
+}
 
 pub fn connections_can_be_cancelled_and_are_bounded(group: &Group) {
     group.connect().ok("CREATE TABLE cancelled (k int)");
