@@ -31,7 +31,6 @@ mod layout;
 mod loading;
 mod retention;
 
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
@@ -90,8 +89,8 @@ pub struct CheckpointStore {
     hashed: Mutex<Option<ChunkedState>>,
     /// See [`Self::begin_with`].
     initial: Mutex<Option<Snapshot>>,
-    /// See [`Self::is_outgrown`].
-    is_outgrown: AtomicBool,
+    /// See [`Self::outgrown_at`].
+    outgrown: Mutex<Option<InstanceId>>,
 }
 
 /// A state whose content was verified once.
@@ -194,7 +193,7 @@ impl CheckpointStore {
         loading: Loading,
     ) -> Result<(Self, Opened, Vec<Bytes>), CheckpointError> {
         let (changing, kept, hashed, initial) = Default::default();
-        let store = Self { disk, group, changing, kept, hashed, initial, is_outgrown: AtomicBool::new(false) };
+        let store = Self { disk, group, changing, kept, hashed, initial, outgrown: Mutex::new(None) };
         let (mut opened, mut pieces) = (Opened::default(), Vec::new());
         for instance in store.on_disk(Kind::Certificate)?.into_iter().rev() {
             match store.classify(Kind::Certificate, instance, store.load_certificate(instance))? {
@@ -368,13 +367,20 @@ impl CheckpointStore {
     #[doc(hidden)]
     #[must_use]
     pub fn is_outgrown(&self) -> bool {
-        self.is_outgrown.load(Ordering::Relaxed)
+        self.outgrown_at().is_some()
+    }
+
+    /// The instance of the last state, if that was too large to be saved.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn outgrown_at(&self) -> Option<InstanceId> {
+        *lock(&self.outgrown)
     }
 
     fn cut(&self, checkpoint: &SharedCheckpoint) -> Result<ChunkedState, CheckpointError> {
         let (SharedCheckpoint { sessions, application, .. }, mut hashed) = (checkpoint, lock(&self.hashed));
         let state = ChunkedState::new(sessions, application, hashed.as_ref());
-        self.is_outgrown.store(state.is_err(), Ordering::Relaxed);
+        *lock(&self.outgrown) = state.is_err().then_some(checkpoint.instance);
         let state = state.map_err(|_| CheckpointError::TooLarge { bytes: sessions.len() + application.bytes() })?;
         *hashed = (state.chunking() == Chunking::ByPiece).then(|| state.clone());
         *lock(&self.initial) = None;

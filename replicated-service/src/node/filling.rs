@@ -80,6 +80,10 @@ impl Saved {
             let is_left_out = instance.0 > 0 && self.left_out.load(Ordering::SeqCst) == instance.0;
             match self.store.get().map(Weak::upgrade) {
                 Some(Some(store)) if store.instances().last() >= Some(&instance) => return true,
+                Some(Some(store)) if store.outgrown_at() >= Some(instance) => {
+                    tracing::error!(%instance, "the state is too large for the checkpoint that a fill needs: shrink it");
+                    return false;
+                }
                 // The replica has ended.
                 Some(None) => return false,
                 _ if is_left_out || stop.is_cancelled() || Instant::now() >= deadline => return false,
@@ -458,7 +462,7 @@ const REDIAL_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long the others may take to reach a checkpoint. The member's replica waits meanwhile.
 const CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A replica may take a state and find it too large to save, and does not tell the service.
+/// A replica does not tell the service of a saving that hangs.
 const SAVE_TIMEOUT: Duration = Duration::from_secs(300);
 const SAVE_LOOK_PAUSE: Duration = Duration::from_millis(10);
 
@@ -476,6 +480,7 @@ const WARNING_PAUSE: Duration = Duration::from_secs(20);
 #[allow(clippy::unwrap_used)]
 mod tests {
     use mod_smart::GroupId;
+    use mod_smart::checkpoint::{Chunking, Snapshot};
     use replica_host::checkpoint::SharedCheckpoint;
     use replica_host::disk::MemDisk;
 
@@ -537,6 +542,19 @@ mod tests {
         saved.on_taken();
         saved.on_decision();
         assert_eq!(saved.left_out.load(Ordering::SeqCst), 10);
+        assert!(!saved.wait_for(InstanceId(10), SAVE_TIMEOUT, &CancellationToken::new()));
+        assert!(start.elapsed() < SAVE_TIMEOUT);
+    }
+
+    #[test]
+    fn a_fill_does_not_wait_for_a_checkpoint_that_is_too_large() {
+        let store = Arc::new(CheckpointStore::open_shared(Arc::new(MemDisk::default()), GroupId([4; 32])).unwrap().0);
+        let saved = Saved::default();
+        saved.on_started(&store);
+        let application = Snapshot { pieces: vec![vec![0; 1 << 20].into(); 4097], chunking: Chunking::ByPiece };
+        let checkpoint = SharedCheckpoint { instance: InstanceId(10), sessions: Bytes::new(), application };
+        assert!(store.save_shared(&checkpoint).is_err());
+        let start = Instant::now();
         assert!(!saved.wait_for(InstanceId(10), SAVE_TIMEOUT, &CancellationToken::new()));
         assert!(start.elapsed() < SAVE_TIMEOUT);
     }

@@ -101,12 +101,12 @@ impl NodeStatus {
         } else if self.shortages.sources {
             "too many members say that their storage must be filled, and the rest are too few to fill it. Unless the \
              members have just been changed, waiting does not help: see \"Too many lost disks\" in the README"
+        } else if self.is_too_large {
+            "its state is too large for a checkpoint, so its journal grows; shrink the state, and change no member before"
         } else if self.is_filling {
             "its storage is being filled from the other members; keep those running"
         } else if !self.has_replica {
             "it lacks the state with which its membership begins; keep the members of the last one running, or start them"
-        } else if self.is_too_large {
-            "its state is too large for a checkpoint, so its journal grows; shrink the state, and change no member before"
         } else if !self.is_voting {
             "it does not vote until a quorum of the others has readmitted it; stop no other member meanwhile"
         } else if is_late(self.since_decision) && is_late(self.lag) {
@@ -213,6 +213,11 @@ mod tests {
         assert!(says(&stalled, "Too many lost disks"));
         assert!(says(&NodeStatus { decisions: 0, ..stalled.clone() }, "does not vote until"));
         assert!(says(&NodeStatus { since_decision: Some(Duration::ZERO), ..stalled }, "does not vote until"));
+    }
+
+    #[test]
+    fn a_fill_does_not_hide_that_the_state_is_too_large_for_it() {
+        assert!(says(&NodeStatus { is_filling: true, is_too_large: true, ..well() }, "too large"));
     }
 
     #[test]
