@@ -7,11 +7,12 @@
 //! that node; ending a session takes `f + 1` nodes, and so does raising the next session's number.
 //!
 //! Nodes do not answer a request that they refuse, and it would in the end block all others. So the table
-//! gives up requests whose clients have timed out.
+//! gives up requests whose clients have timed out, and [`lanes`] keeps their channels out of the way of the others.
 //!
 //! The table has no clock or task. The relay passes the time, and so does the simulator.
 
-mod jam;
+#[doc(hidden)]
+pub mod lanes;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -25,11 +26,10 @@ use mod_smart::{
     Voters,
 };
 
-use self::jam::Jam;
 use crate::batching_delay::BatchingDelay;
 use crate::limits::{
     BATCH_BYTES_MAX, REQUESTS_UNHELD_MAX, RESEND_AFTER, RETRY_AFTER_MAX, RETRY_AFTER_MIN, RETRY_BYTES_MAX,
-    ROUND_TRIP_PER_REQUEST, SETTLED_BYTES_MAX, SETTLED_KEPT, SUBMITTED_BYTES_MAX,
+    ROUND_TRIP_PER_REQUEST, SESSIONS_APART, SETTLED_BYTES_MAX, SETTLED_KEPT, SUBMITTED_BYTES_MAX,
 };
 use crate::link::{Link, Observation};
 use crate::message::RequestAnswer;
@@ -58,7 +58,8 @@ pub struct InFlight<W, K, L> {
     /// The lowest session that each node has last reported as open.
     lowest_open: Vec<SessionId>,
     resend_due: Option<Instant>,
-    jam: Jam,
+    /// When the session began, unless it is the first.
+    renumbered_at: Option<Instant>,
     delay: BatchingDelay,
     counters: Arc<RequestCounters>,
 }
@@ -100,7 +101,10 @@ struct Outstanding<W> {
     /// Where the sealed request begins in the frame.
     request_at: usize,
     held: Voters,
+    /// The nodes that had no room for it, and so do not refuse it.
+    busy: Voters,
     is_settled: bool,
+    /// In any session.
     first_sent_at: Instant,
     sent_at: Instant,
     waiters: Vec<W>,
@@ -140,7 +144,7 @@ impl<W, K: Signer, L: Link> InFlight<W, K, L> {
             stale: Voters::NONE,
             lowest_open,
             resend_due: None,
-            jam: Jam::default(),
+            renumbered_at: None,
             delay: BatchingDelay::default(),
             counters,
         }
@@ -153,22 +157,24 @@ impl<W, K: Signer, L: Link> InFlight<W, K, L> {
     }
 
     /// The same for a full request. So many bytes may be in flight that a long round trip does not bound the rate,
-    /// while the links to a quorum take them.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn has_room_for_full(&self) -> bool {
+    /// while the links to a quorum take them. `aside` requests do not count.
+    fn has_room_for_full(&self, aside: usize) -> bool {
         let by_distance = self.delay.round_trip().as_micros() / ROUND_TRIP_PER_REQUEST.as_micros();
         let nodes = self.view.replicas().zip(&self.states);
         let prompt = nodes.filter(|(_, state)| state.is_connected && state.owed.is_empty()).map(|(node, _)| node);
         self.view.is_quorum(prompt.collect())
             && self.has_room_among(
-                (by_distance as usize).clamp(REQUESTS_UNHELD_MAX, SUBMITTED_BYTES_MAX / BATCH_BYTES_MAX),
+                (by_distance as usize).clamp(REQUESTS_UNHELD_MAX, SUBMITTED_BYTES_MAX / BATCH_BYTES_MAX) + aside,
             )
     }
 
     fn has_room_among(&self, requests_max: usize) -> bool {
+        self.unheld.len() + (self.sealing as usize) < requests_max && self.is_window_open()
+    }
+
+    fn is_window_open(&self) -> bool {
         let lowest = self.unheld.first().map_or(self.next.0 - self.sealing, |lowest| lowest.0);
-        self.unheld.len() + (self.sealing as usize) < requests_max && self.next.0 - lowest < self.session_window
+        self.next.0 - lowest < self.session_window
     }
 
     /// Until when a batch that is not full, whose first envelope came at `first`, should wait for more, if it should.
@@ -207,9 +213,13 @@ impl<W, K: Signer, L: Link> InFlight<W, K, L> {
     /// another session begins.
     #[doc(hidden)]
     pub fn number(&mut self, now: Instant) -> RequestId {
+        self.delay.on_sent(now);
+        self.next_id()
+    }
+
+    fn next_id(&mut self) -> RequestId {
         let sequence = self.next;
         (self.next, self.sealing) = (sequence.next(), self.sealing + 1);
-        self.delay.on_sent(now);
         RequestId { client: self.client, session: self.session, sequence }
     }
 
@@ -232,6 +242,7 @@ impl<W, K: Signer, L: Link> InFlight<W, K, L> {
             frame,
             request_at,
             held: Voters::NONE,
+            busy: Voters::NONE,
             is_settled: false,
             first_sent_at: now,
             sent_at: now,
@@ -255,7 +266,6 @@ impl<W, K: Signer, L: Link> InFlight<W, K, L> {
         self.forget_acknowledgements_of(replica);
         let Some(state) = self.states.get_mut(replica.index()) else { return };
         *state = NodeState { is_connected: true, owed: self.requests.keys().copied().collect(), ..NodeState::new() };
-        self.jam.on_returned(&self.view, replica);
         self.send_owed(replica, now);
     }
 
@@ -285,12 +295,9 @@ impl<W, K: Signer, L: Link> InFlight<W, K, L> {
             return Answered::Nothing;
         }
         if answer.session != self.session {
-            if answer.answer == Answer::Held {
-                self.jam.on_returned(&self.view, replica);
-            }
             return Answered::Nothing;
         }
-        let Some(request) = self.requests.get(&answer.sequence) else {
+        let Some(request) = self.requests.get_mut(&answer.sequence) else {
             if answer.sequence >= self.next {
                 self.report(replica, "an answer to a request that was never made");
             }
@@ -304,7 +311,7 @@ impl<W, K: Signer, L: Link> InFlight<W, K, L> {
             Answer::Held => self.on_held(replica, answer.sequence, now),
             Answer::Overloaded | Answer::Window => {
                 self.nodes[replica.index()].observe(Observation::Overloaded);
-                self.jam.on_returned(&self.view, replica);
+                request.busy.insert(replica);
                 if !request.held.contains(replica) {
                     self.states[replica.index()].owe(answer.sequence, now);
                 }
@@ -321,6 +328,7 @@ impl<W, K: Signer, L: Link> InFlight<W, K, L> {
     /// numbered and sent anew. The nodes leave out what was ordered under the old number after all.
     pub fn begin_session(&mut self, wanted: SessionId, now: Instant) {
         self.session = wanted.max(self.session.next()).max(self.lowest_open());
+        self.renumbered_at = Some(now);
         self.next = Sequence(1);
         self.stale = Voters::NONE;
         self.settled.clear();
@@ -332,6 +340,9 @@ impl<W, K: Signer, L: Link> InFlight<W, K, L> {
         }
         for request in std::mem::take(&mut self.requests).into_values().filter(|request| !request.is_settled) {
             self.submit(request.sealed().value().body.clone(), request.waiters, now);
+            if let Some(again) = self.requests.values_mut().next_back() {
+                again.first_sent_at = request.first_sent_at;
+            }
         }
         self.count();
     }
@@ -340,44 +351,49 @@ impl<W, K: Signer, L: Link> InFlight<W, K, L> {
     ///
     /// A new session sends all other requests again, which a slow link cannot afford. So it waits until nobody waits
     /// for any request, unless the nodes hold a later one than the oldest, which shows that the link is not the cause.
-    /// A full table is given up as a whole, because what is sent again would fill it for another while.
+    /// If those later ones have used up the session's window, the oldest needs a new number although it is awaited.
     #[doc(hidden)]
     pub fn gives_up_at(&self, deadline: impl Fn(&W) -> Instant, now: Instant) -> Option<Instant> {
         let oldest = self.unheld.first().filter(|_| !self.is_in_last_session())?;
         let is_overtaken = self.next.0 - self.sealing - oldest.0 > self.unheld.len() as u64;
-        let awaited = if is_overtaken && !self.is_full() { 1 } else { self.unheld.len() };
+        let session_has_lasted = |time: Duration| self.renumbered_at.map_or(now, |began| now.max(began + time));
+        if is_overtaken && !self.is_window_open() {
+            return Some(session_has_lasted(SESSIONS_APART));
+        }
+        let awaited = if is_overtaken { 1 } else { self.unheld.len() };
         // From the newest, so that the search usually ends at its first step.
-        let requests = self.unheld.iter().take(awaited).rev().map(|sequence| &self.requests[sequence]);
-        let deadline = &deadline;
-        let mut ends =
-            requests.flat_map(|it| it.waiters.iter().rev().map(deadline).chain([it.first_sent_at + UNANSWERED_MIN]));
-        Some(ends.find(|end| *end > now).unwrap_or(now))
+        let mut requests = self.unheld.iter().take(awaited).rev().map(|sequence| &self.requests[sequence]);
+        let end = requests.find_map(|request| request.awaited_until(&deadline, now));
+        Some(end.unwrap_or_else(|| session_has_lasted(UNANSWERED_MIN)))
     }
 
-    /// If that is due, forgets the requests that are not held and whose clients have all timed out, and
-    /// [begins a session](Self::begin_session), because the nodes wait for their numbers. Returns whether it was due.
+    /// If that is due, drops the requests that are not held and no longer awaited, and
+    /// [begins a session](Self::begin_session), because the nodes wait for their numbers. `None` if it was not due.
     #[doc(hidden)]
     #[must_use]
-    pub fn give_up(&mut self, deadline: impl Fn(&W) -> Instant, wanted: SessionId, now: Instant) -> bool {
-        if self.gives_up_at(&deadline, now).is_none_or(|due| due > now) {
-            return false;
+    pub fn give_up(
+        &mut self,
+        deadline: impl Fn(&W) -> Instant,
+        wanted: SessionId,
+        now: Instant,
+    ) -> Option<Vec<Dropped<W>>> {
+        if self.gives_up_at(&deadline, now)? > now {
+            return None;
         }
-        if let Some(oldest) = self.unheld.first().filter(|_| self.is_full()) {
-            self.jam.on_given_up(self.requests[oldest].first_sent_at, now);
+        let mut dropped = Vec::new();
+        for (sequence, request) in std::mem::take(&mut self.requests) {
+            if request.is_settled || request.awaited_until(&deadline, now).is_some() {
+                self.requests.insert(sequence, request);
+                continue;
+            }
+            let is_silent = |node: &ReplicaId| {
+                self.states[node.index()].is_connected && !request.held.contains(*node) && !request.busy.contains(*node)
+            };
+            let is_ignored = self.view.is_any_correct(self.view.replicas().filter(is_silent).collect());
+            dropped.push(Dropped { waiters: request.waiters, is_ignored });
         }
-        self.requests.retain(|_, request| request.waiters.iter().any(|waiter| deadline(waiter) > now));
         self.begin_session(wanted, now);
-        true
-    }
-
-    /// Until when the frontend counts as blocked, if it does now: requests that no node takes keep filling the table.
-    #[doc(hidden)]
-    pub fn blocked_until(&self, now: Instant) -> Option<Instant> {
-        self.jam.blocks_until().filter(|until| *until > now)
-    }
-
-    fn is_full(&self) -> bool {
-        self.unheld.len() >= REQUESTS_UNHELD_MAX
+        Some(dropped)
     }
 
     /// True if no session number is left above the present one.
@@ -524,7 +540,22 @@ pub enum Answered<W> {
     SessionEnded,
 }
 
+/// A request that the table has given up.
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct Dropped<W> {
+    /// All of them have timed out.
+    pub waiters: Vec<W>,
+    /// Has a correct node that is in reach left it without an answer?
+    pub is_ignored: bool,
+}
+
 impl<W> Outstanding<W> {
+    /// A time after `now` until which it is awaited at least, if there is one.
+    fn awaited_until(&self, deadline: &impl Fn(&W) -> Instant, now: Instant) -> Option<Instant> {
+        self.waiters.iter().rev().map(deadline).chain([self.first_sent_at + UNANSWERED_MIN]).find(|end| *end > now)
+    }
+
     fn sealed(&self) -> Sealed<Request> {
         Sealed::trusted(self.frame.slice(self.request_at..)).expect("a frame of our own holds a request")
     }
@@ -544,7 +575,7 @@ impl NodeState {
     }
 }
 
-/// The time that nodes get for a request, even if its clients had less left. It also keeps new sessions so far apart.
+/// The time that nodes get for a request, even if its clients had less left. Only a used-up window ends a session sooner.
 const UNANSWERED_MIN: Duration = Duration::from_secs(5);
 
 #[cfg(test)]

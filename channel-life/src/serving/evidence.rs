@@ -163,7 +163,7 @@ pub struct Relay {
     pub has_moved: bool,
     /// Do too few members say that they serve the channel ([`is_unserved`](crate::report::is_unserved))?
     pub is_unserved: bool,
-    /// Do requests that no member takes, of any channel of the group, keep the others from going out?
+    /// Do the members keep ignoring the frontend's requests for the channel?
     pub is_blocked: bool,
     /// Have storing or collecting its blocks ended?
     pub has_storage_failed: bool,

@@ -14,7 +14,7 @@ use super::OVERDUE;
 use super::evidence::{Claim, Relay};
 use super::lag::Lag;
 use super::reason::Reason;
-use super::verdict::Obstacle;
+use super::verdict::{BLOCKED, Obstacle};
 
 /// What is remembered of a relayed channel from one judgement to the next.
 #[derive(Debug, Default)]
@@ -78,10 +78,11 @@ impl Pace {
         };
         let is_hindered = obstacle.as_ref().is_some_and(|it| it.reason != Reason::Storage);
         self.hindered_since = is_hindered.then(|| self.hindered_since.unwrap_or(now));
+        // It comes last, because probes get past it.
         let blocked = || relay.is_blocked.then(|| Obstacle::new(Reason::Unserved, BLOCKED));
         obstacle
-            .or_else(blocked)
             .or_else(|| relay.space_fault.as_ref().map(|fault| Obstacle::new(Reason::NoSpace, fault)))
+            .or_else(blocked)
     }
 
     /// Did anything keep blocks from coming, as of the last verdict?
@@ -148,8 +149,6 @@ impl Claim {
         }
     }
 }
-
-const BLOCKED: &str = "its nodes do not take the requests of this frontend, for this channel or another of its group";
 
 const PULLED_AFTER: Duration = Duration::from_secs(1);
 

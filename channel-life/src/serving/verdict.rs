@@ -87,6 +87,14 @@ impl Verdict {
         self.takes_envelopes() || matches!(self.reason(), Some(Reason::NoSpace))
     }
 
+    /// Does Broadcast pass envelopes to the relay all the same? Only one that the nodes take can show that they do so
+    /// again. The relay lets one request at a time out, and refuses the rest.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn takes_probes(&self) -> bool {
+        matches!(self, Self::Waiting(obstacle) if obstacle.cause == BLOCKED)
+    }
+
     /// What is the matter, if anything is.
     #[must_use]
     pub fn cause(&self) -> Option<&str> {
@@ -103,6 +111,9 @@ impl Verdict {
         Some(if matches!(self, Self::Stuck(_)) { reason.remedy_when_stuck() } else { reason.remedy() })
     }
 }
+
+/// The cause if nothing is amiss but that the nodes ignore the channel's requests.
+pub(super) const BLOCKED: &str = "its nodes do not take the requests of this frontend";
 
 /// The cause with its remedy, or else the state.
 impl fmt::Display for Verdict {

@@ -1,6 +1,8 @@
 //! The table of requests, over links whose queues the tests inspect.
 #![allow(clippy::unwrap_used, clippy::disallowed_methods)]
 
+mod channels;
+
 use std::cell::RefCell;
 use std::rc::Rc;
 
@@ -110,7 +112,9 @@ impl World {
     fn gives_up_after(&mut self, time: Duration) -> bool {
         self.now += time;
         let now = self.now;
-        self.table.give_up(|body| if *body == "awaited" { now + RESEND_AFTER } else { now }, SessionId(0), now)
+        self.table
+            .give_up(|body| if *body == "awaited" { now + RESEND_AFTER } else { now }, SessionId(0), now)
+            .is_some()
     }
 
     fn pass(&mut self, time: Duration) {
@@ -334,7 +338,7 @@ fn the_full_requests_in_flight_follow_the_round_trip_and_not_a_queue() {
             world.now += Duration::from_millis(*ms);
             (0..4).for_each(|node| drop(world.answer(node, sequence, Answer::Held)));
         }
-        std::iter::from_fn(|| world.table.has_room_for_full().then(|| world.table.number(world.now))).count()
+        std::iter::from_fn(|| world.table.has_room_for_full(0).then(|| world.table.number(world.now))).count()
     };
     assert_eq!([&[][..], &[1], &[150], &[2000], &[1, 6000, 6000, 6000]].map(room_after), [16, 16, 60, 64, 16]);
 }
@@ -371,41 +375,4 @@ fn nothing_is_given_up_in_the_last_session() {
     world.table.session = SessionId(u64::MAX);
     world.submit("refused");
     assert!(!world.gives_up_after(UNANSWERED_MIN));
-}
-
-/// Fills the table with requests that no node answers, until it gives them up. Returns whether it is blocked then.
-fn is_blocked_after_jam(world: &mut World) -> bool {
-    world.table.session_window = 4096;
-    while world.table.has_room() {
-        world.submit("refused");
-    }
-    assert!(world.gives_up_after(UNANSWERED_MIN));
-    world.table.blocked_until(world.now).is_some()
-}
-
-#[test]
-fn a_table_that_jams_again_is_blocked_for_a_while() {
-    let mut world = world(4);
-    assert!(!is_blocked_after_jam(&mut world), "a chain may have left");
-    assert!(is_blocked_after_jam(&mut world));
-    world.pass(jam::BLOCKED_FOR);
-    assert_eq!(world.table.blocked_until(world.now), None);
-    assert!(is_blocked_after_jam(&mut world), "the next try fails too");
-    world.pass(jam::BLOCKED_FOR * 10);
-    assert!(!is_blocked_after_jam(&mut world));
-    world.pass(UNANSWERED_MIN * 2);
-    assert!(!is_blocked_after_jam(&mut world), "another chain may have left");
-}
-
-#[test]
-fn nodes_that_were_only_slow_or_away_end_a_blockage_at_once() {
-    let mut world = world(4);
-    assert!(!is_blocked_after_jam(&mut world));
-    assert!(is_blocked_after_jam(&mut world));
-    world.table.on_connected(ReplicaId(0), world.now);
-    assert!(world.table.blocked_until(world.now).is_some(), "one may lie");
-    let (session, digest) = (SessionId(100), Digest([0; 32]));
-    let late = RequestAnswer { session, sequence: Sequence(1), digest, answer: Answer::Held };
-    world.table.on_answer(ReplicaId(1), &late, world.now);
-    assert_eq!(world.table.blocked_until(world.now), None);
 }

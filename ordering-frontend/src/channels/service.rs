@@ -115,7 +115,7 @@ impl Channel {
     pub(crate) fn refusal(&self, is_update: bool) -> Option<String> {
         let verdict = self.service.verdict.load();
         let takes = |verdict: &Verdict| if is_update { verdict.takes_updates() } else { verdict.takes_envelopes() };
-        verdict.as_deref().filter(|verdict| !takes(verdict)).map(Verdict::to_string)
+        verdict.as_deref().filter(|verdict| !takes(verdict) && !verdict.takes_probes()).map(Verdict::to_string)
     }
 
     pub(crate) fn on_said_to_be_open(&self) {

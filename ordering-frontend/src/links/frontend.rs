@@ -365,11 +365,11 @@ impl FrontendHandle {
         nodes.map(|(consenter, node)| (consenter.id, self.0.subscriptions.claim(node, id))).collect()
     }
 
-    /// Do requests that no node takes keep those of all its channels from going out?
+    /// Do the nodes keep ignoring its requests for this channel?
     #[doc(hidden)]
     #[must_use]
-    pub fn is_blocked(&self) -> bool {
-        self.0.relay.is_blocked()
+    pub fn is_blocked(&self, id: &ChannelId) -> bool {
+        self.0.relay.is_blocked(id)
     }
 
     /// Notes the TLS client key that a member has reported to the node in this process.

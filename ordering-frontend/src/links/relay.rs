@@ -1,7 +1,7 @@
 //! Carries envelopes to the nodes: the frontend as a client of Mod-SMaRt.
 //!
-//! Waiting envelopes are batched into one request; configurations get commands of their own. A partial batch waits only
-//! as long as `frontend-client`'s batching delay says. A client's future completes when `f + 1` nodes hold its request
+//! Waiting envelopes are batched into one request; configurations get commands of their own. [`Lanes`] says which
+//! envelopes go together, and when. A client's future completes when `f + 1` nodes hold its request
 //! durably ([`frontend_client::in_flight`]).
 //!
 //! Unacknowledged envelopes are bounded in bytes. Past the bound, or with too few nodes reachable, a client is refused
@@ -11,15 +11,17 @@
 //! One task owns the table; clients reach it through a queue that the byte bound keeps short, nodes through one that
 //! makes their links wait.
 
-use std::collections::VecDeque;
+use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
+use arc_swap::ArcSwap;
 use blockcutter::RequestBatchBuilder;
 use fabric_proto::ChannelId;
 use frontend_client::dispatch::{Envelope, EnvelopeDigest};
-use frontend_client::in_flight::{Answered, InFlight, RequestCounters, RequestSender};
+use frontend_client::in_flight::lanes::{Batch, Lanes, Queued, Ticket};
+use frontend_client::in_flight::{Answered, Dropped, InFlight, RequestCounters, RequestSender};
 use frontend_client::limits::{
     ANSWERS_WAITING_MAX, BATCH_BYTES_MAX, BATCH_ENVELOPES_MAX, ENVELOPE_OVERHEAD_BYTES, SUBMITTED_BYTES_MAX,
 };
@@ -48,7 +50,7 @@ pub(crate) struct Relay {
     nodes: Vec<Arc<NodeHandle>>,
     queue: Queue,
     quota: Arc<Semaphore>,
-    is_blocked: Arc<AtomicBool>,
+    blocked: Arc<ArcSwap<BTreeSet<ChannelId>>>,
 }
 
 /// The path to the relay's task, for envelopes that have their quota.
@@ -89,15 +91,13 @@ pub(crate) enum LinkEvent {
 pub(crate) struct RelayTask {
     waiting: mpsc::UnboundedReceiver<Vec<Waiting>>,
     links: mpsc::Receiver<LinkEvent>,
-    queue: VecDeque<Waiting>,
-    queued_bytes: usize,
-    /// Until when the queue waits to become a larger batch.
-    batches_until: Option<Instant>,
+    lanes: Lanes<Waiting>,
     table: InFlight<Waiter, FrontendKey, Arc<NodeHandle>>,
     sessions: SessionPace,
     /// Has the last session that there can be ended?
     is_shut_out: bool,
-    is_blocked: Arc<AtomicBool>,
+    /// A copy of [`Lanes::blocked`] for the verdicts.
+    blocked: Arc<ArcSwap<BTreeSet<ChannelId>>>,
     sealer: Sealer,
     /// The requests that have a number and are not sent yet.
     sealing: FuturesOrdered<JoinHandle<Ready<Vec<Waiter>>>>,
@@ -117,11 +117,16 @@ pub(crate) struct Waiting {
 #[derive(Debug)]
 pub(crate) struct Waiter {
     /// `None` for a forwarded envelope, whose client waits at another frontend.
-    done: Option<oneshot::Sender<()>>,
+    done: Option<oneshot::Sender<Result<(), SubmitError>>>,
+    /// That of its request, once it is in one.
+    ticket: Option<Ticket>,
     /// When its client, wherever it waits, has been told that it has timed out.
     deadline: Instant,
     _permit: OwnedSemaphorePermit,
 }
+
+/// Where a client learns whether its envelope is held.
+type Outcome = oneshot::Receiver<Result<(), SubmitError>>;
 
 /// Makes a relay to these nodes: the clients' side, the links' side, and the task between them.
 pub(crate) fn relay(
@@ -143,20 +148,18 @@ pub(crate) fn relay(
             hand_off: hand_off.clone(),
         },
         quota: Arc::new(Semaphore::new(SUBMITTED_BYTES_MAX)),
-        is_blocked: Arc::default(),
+        blocked: Arc::default(),
     };
     let sealer = Sealer { group: origin.view.group(), key: Arc::clone(&origin.key), digests };
     let table = InFlight::new(origin, nodes, counters.requests.clone());
     let task = RelayTask {
         waiting,
         links,
-        queue: VecDeque::new(),
-        queued_bytes: 0,
-        batches_until: None,
+        lanes: Lanes::default(),
         table,
         sessions: SessionPace::default(),
         is_shut_out: false,
-        is_blocked: Arc::clone(&relay.is_blocked),
+        blocked: Arc::clone(&relay.blocked),
         sealer,
         sealing: FuturesOrdered::new(),
         hand_off,
@@ -168,7 +171,7 @@ pub(crate) fn relay(
 impl Waiting {
     /// An envelope that another member has forwarded, with its part of that member's quota.
     pub(crate) fn forwarded(channel: ChannelId, order: Order, permit: OwnedSemaphorePermit) -> Self {
-        let waiter = Waiter { done: None, deadline: order.deadline().into(), _permit: permit };
+        let waiter = Waiter { done: None, ticket: None, deadline: order.deadline().into(), _permit: permit };
         Self::new(channel, order, waiter)
     }
 
@@ -205,8 +208,14 @@ impl Waiter {
         let Some(done) = self.done else { return false };
         counters.held.fetch_add(1, Ordering::Relaxed);
         // The client may have gone.
-        let _ = done.send(());
+        drop(done.send(Ok(())));
         true
+    }
+
+    fn turn_away(self, error: SubmitError) {
+        if let Some(done) = self.done {
+            drop(done.send(Err(error)));
+        }
     }
 }
 
@@ -259,6 +268,20 @@ impl Envelope for Waiting {
     }
 }
 
+impl Queued for Waiting {
+    fn since(&self) -> Instant {
+        self.since
+    }
+
+    fn deadline(&self) -> Instant {
+        self.waiter.deadline
+    }
+
+    fn is_gathered(&self) -> bool {
+        self.entry.gathered.is_some()
+    }
+}
+
 impl Relay {
     pub(crate) const fn queue(&self) -> &Queue {
         &self.queue
@@ -275,9 +298,9 @@ impl Relay {
         self.view.is_any_correct(connected.map(|node| node.replica).collect())
     }
 
-    /// See [`InFlight::blocked_until`].
-    pub(crate) fn is_blocked(&self) -> bool {
-        self.is_blocked.load(Ordering::Relaxed)
+    /// See [`Lanes::blocked`].
+    pub(crate) fn is_blocked(&self, channel: &ChannelId) -> bool {
+        self.blocked.load().contains(channel)
     }
 
     /// Gives an envelope its quota and passes it to `route`, which must get it to the queue or acknowledge it.
@@ -298,16 +321,11 @@ impl Relay {
                 counters.timed_out.fetch_add(1, Ordering::Relaxed);
                 return Err(SubmitError::TimedOut);
             };
-            held.map_err(|_| SubmitError::Closed)
+            held.unwrap_or(Err(SubmitError::Closed))
         })
     }
 
-    fn take(
-        &self,
-        channel: &ChannelId,
-        order: Order,
-        deadline: Instant,
-    ) -> Result<(Waiting, oneshot::Receiver<()>), SubmitError> {
+    fn take(&self, channel: &ChannelId, order: Order, deadline: Instant) -> Result<(Waiting, Outcome), SubmitError> {
         // Too few nodes to hold it: the client does better with another orderer than with waiting for this one.
         if !self.is_in_reach() {
             return Err(SubmitError::NotOpen);
@@ -319,7 +337,7 @@ impl Relay {
             return Err(SubmitError::Overloaded);
         };
         let (done, held) = oneshot::channel();
-        let waiter = Waiter { done: Some(done), deadline, _permit: permit };
+        let waiter = Waiter { done: Some(done), ticket: None, deadline, _permit: permit };
         Ok((Waiting::new(channel.clone(), order, waiter), held))
     }
 }
@@ -330,10 +348,7 @@ impl RelayTask {
         let mut arrived = Vec::new();
         let mut events = Vec::new();
         loop {
-            let now = Instant::now();
-            let blocked_until = self.table.blocked_until(now);
-            self.is_blocked.store(blocked_until.is_some(), Ordering::Relaxed);
-            let timers = [self.table.deadline(), self.batches_until, self.renumbering(now), blocked_until];
+            let timers = [self.table.deadline(), self.lanes.deadline(), self.renumbering(Instant::now())];
             let deadline = timers.into_iter().flatten().min();
             tokio::select! {
                 () = stop.cancelled() => return,
@@ -341,8 +356,7 @@ impl RelayTask {
                     if count == 0 {
                         return;
                     }
-                    self.queued_bytes += arrived.iter().flatten().map(Waiting::bytes).sum::<usize>();
-                    self.queue.extend(arrived.drain(..).flatten());
+                    arrived.drain(..).flatten().for_each(|waiting| self.lanes.push(waiting));
                 }
                 _ = self.links.recv_many(&mut events, TAKEN_AT_ONCE), if !self.links.is_closed() => {
                     for event in events.drain(..) {
@@ -366,6 +380,8 @@ impl RelayTask {
                 self.begin_session_if_due(now);
             }
             self.send_batches();
+            self.publish_blocked();
+            self.turn_away();
         }
     }
 
@@ -407,12 +423,22 @@ impl RelayTask {
     }
 
     fn give_up_if_due(&mut self, now: Instant) {
-        if self.table.give_up(Waiter::deadline, session_of_now(), now) {
+        let Some(dropped) = self.table.give_up(Waiter::deadline, session_of_now(), now) else { return };
+        // A blocked channel loses a probe every few seconds, and its verdict has said so.
+        if !dropped.is_empty() && self.blocked.load().is_empty() {
             tracing::warn!("too few nodes have taken some requests, whose clients have timed out: they are dropped");
+        }
+        for Dropped { waiters, is_ignored } in dropped {
+            if let Some(ticket) = ticket_of(&waiters) {
+                self.lanes.on_dropped(ticket, is_ignored, now);
+            }
         }
     }
 
-    fn on_held(&self, waiters: Vec<Waiter>) {
+    fn on_held(&mut self, waiters: Vec<Waiter>) {
+        if let Some(ticket) = ticket_of(&waiters) {
+            self.lanes.on_held(ticket);
+        }
         for waiter in waiters {
             waiter.acknowledge(&self.counters);
         }
@@ -420,31 +446,45 @@ impl RelayTask {
 
     fn send_batches(&mut self) {
         let now = Instant::now();
-        self.forget_given_up(now);
-        self.batches_until = None;
-        while let Some((first, last)) = self.queue.front().zip(self.queue.back()) {
-            let is_full = self.queue.len() >= BATCH_ENVELOPES_MAX || self.queued_bytes >= BATCH_BYTES_MAX;
-            if !(self.table.has_room() || is_full && self.table.has_room_for_full()) {
-                return;
-            }
-            let waits_until = match last.entry.gathered {
-                Some(_) => self.table.gathered_waits_until(now),
-                None => self.table.waits_until(first.since, now),
+        self.lanes.expire(now);
+        loop {
+            let mut batch = RequestBatchBuilder::new();
+            let add = |next: &Waiting| {
+                let is_added = fits(&batch, &next.entry);
+                if is_added {
+                    next.entry.add_to(&mut batch);
+                }
+                is_added
             };
-            if !is_full && let Some(until) = waits_until {
-                self.batches_until = Some(until);
-                return;
+            let Some(Batch { id, ticket, envelopes }) = self.lanes.take(&mut self.table, add, now) else { return };
+            let (entries, waiters): (Vec<Entry>, Vec<Waiter>) =
+                envelopes.into_iter().map(|it| (it.entry, Waiter { ticket: Some(ticket), ..it.waiter })).unzip();
+            self.sealing.push_back(self.sealer.start(id, (batch, entries), waiters));
+        }
+    }
+
+    fn publish_blocked(&self) {
+        let published = self.blocked.load();
+        if self.lanes.blocked().eq(published.iter()) {
+            return;
+        }
+        for channel in self.lanes.blocked().filter(|channel| !published.contains(*channel)) {
+            tracing::warn!(
+                "channel {channel}: its nodes do not take the requests of this frontend, so envelopes are refused \
+                 (docs/frontends.md#a-frontend-is-stuck)"
+            );
+        }
+        self.blocked.store(Arc::new(self.lanes.blocked().cloned().collect()));
+    }
+
+    fn turn_away(&mut self) {
+        for Waiting { entry, waiter, .. } in self.lanes.turn_away() {
+            if self.blocked.load().contains(&entry.channel) {
+                waiter.turn_away(SubmitError::NotOpen);
+            } else {
+                self.counters.overloaded.fetch_add(1, Ordering::Relaxed);
+                waiter.turn_away(SubmitError::Overloaded);
             }
-            let (mut batch, mut entries, mut waiters) = (RequestBatchBuilder::new(), Vec::new(), Vec::new());
-            while self.queue.front().is_some_and(|next| fits(&batch, &next.entry))
-                && let Some(next) = self.queue.pop_front()
-            {
-                self.queued_bytes -= next.bytes();
-                next.entry.add_to(&mut batch);
-                entries.push(next.entry);
-                waiters.push(next.waiter);
-            }
-            self.sealing.push_back(self.sealer.start(self.table.number(now), (batch, entries), waiters));
         }
     }
 
@@ -452,13 +492,10 @@ impl RelayTask {
         let shorter = |node| self.hand_off.put(node, &request).or_else(|| abridged.remove(&node));
         self.table.send_sealed((frame, &request), waiters, Instant::now(), shorter);
     }
+}
 
-    /// Drops unsent envelopes whose clients have timed out, which frees their quota.
-    fn forget_given_up(&mut self, now: Instant) {
-        while self.queue.front().is_some_and(|oldest| oldest.waiter.deadline <= now) {
-            self.queued_bytes -= self.queue.pop_front().map_or(0, |oldest| oldest.bytes());
-        }
-    }
+fn ticket_of(waiters: &[Waiter]) -> Option<Ticket> {
+    waiters.first()?.ticket
 }
 
 /// The first envelope always fits: admission keeps it within the bounds of a request's body.

@@ -155,3 +155,13 @@ fn it_does_not_serve_while_its_requests_are_blocked() {
     frontend.is_blocked = false;
     assert_eq!(frontend.after(1, 5, [Has(5); 4]), "serving");
 }
+
+#[test]
+fn probes_get_past_a_blockage_and_past_no_other_obstacle() {
+    let mut frontend = Frontend::serving();
+    frontend.is_blocked = true;
+    assert_eq!(frontend.after(15, 5, [Has(5); 4]), "unserved");
+    assert!(frontend.judge.verdict().takes_probes() && !frontend.judge.verdict().takes_envelopes());
+    assert_eq!(frontend.after(15, 5, [Lacks; 4]), "unserved, pulls");
+    assert!(!frontend.judge.verdict().takes_probes());
+}

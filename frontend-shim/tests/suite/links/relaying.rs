@@ -219,6 +219,38 @@ async fn requests_for_a_channel_that_the_nodes_no_longer_have_do_not_block_later
     assert!(envelopes(&later).iter().all(|envelope| *envelope == "later"));
 }
 
+#[tokio::test]
+async fn a_channel_whose_request_was_ignored_shares_no_request_with_another() {
+    let network = Network::new(&FOUR);
+    let (frontend, mut nodes) = connected(&network).await;
+    let troubled = fabric_proto::ChannelId::new("troubled").unwrap();
+    let refused = || tokio::spawn(frontend.submit(&troubled, order(Bytes::from_static(b"refused"))));
+    let ignored = refused();
+    let first = nodes[0].next_request().await;
+    assert!(ignored.await.unwrap().is_err());
+    eventually("it is given up", || frontend.counters().requests_in_flight == 0).await;
+    let (_probe, healthy) = (refused(), submit(&frontend, b"healthy"));
+    let probe = next_in_later_session(&mut nodes[0], &first).await;
+    let commands = decode(probe.value().body.clone()).unwrap();
+    assert!(matches!(&commands[..], [Command::Envelopes { channel, .. }] if *channel == troubled), "{commands:?}");
+    let request = nodes[0].next_request().await;
+    assert_eq!(envelopes(&request), ["healthy"]);
+    for node in &mut nodes[..2] {
+        node.answer(&request, Answer::Held).await;
+    }
+    assert_eq!(healthy.await.unwrap(), Ok(()));
+}
+
+/// Passes over what was sent again in the session of `earlier`.
+async fn next_in_later_session(node: &mut FakeNode<DuplexStream>, earlier: &Sealed<Request>) -> Sealed<Request> {
+    loop {
+        let request = node.next_request().await;
+        if request.value().id.session > earlier.value().id.session {
+            return request;
+        }
+    }
+}
+
 /// A frontend whose four sessions are established.
 async fn connected(network: &Network) -> (FrontendHandle, Vec<FakeNode<DuplexStream>>) {
     let (frontend, nodes) = network.welcomed(Bodies::Pushed).await;

@@ -67,7 +67,7 @@ impl Inner {
                 claims: relayed.frontend.claims(channel),
                 has_moved: !relayed.group.is_of(&relayed.channel.config()),
                 is_unserved: relayed.channel.has_outage(Outage::Unserved),
-                is_blocked: relayed.frontend.is_blocked(),
+                is_blocked: relayed.frontend.is_blocked(channel),
                 has_storage_failed: relayed.channel.state() == ChannelState::Errored,
                 space_fault: relayed.channel.room().lack().map(|lack| lack.reason.clone()),
                 pull_fault: progress.fault.load().as_deref().cloned(),
