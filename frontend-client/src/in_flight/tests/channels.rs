@@ -272,3 +272,53 @@ fn a_refused_request_does_not_keep_the_window_shut() {
     frontend.stream(&["good"], seconds(15));
     assert!(frontend.has_relayed(from, 5 * STEP));
 }
+
+/// A channel of a seeded world.
+struct Source {
+    name: String,
+    /// Steps from one envelope to the next.
+    period: u32,
+    /// The nodes refuse one in so many of its envelopes.
+    refused_one_in: Option<u32>,
+}
+
+/// In every world, [`Frontend`] also checks that correct nodes hold what is acknowledged, that no client is answered
+/// twice, and that no request is dropped while a client waits for it.
+#[test]
+fn healthy_channels_are_relayed_within_a_bound_whatever_the_nodes_do_with_others() {
+    for seed in 0..16 {
+        let mut rng = fastrand::Rng::with_seed(seed);
+        let mut frontend = Frontend::new(if rng.bool() { 128 } else { 4096 }, STEP * rng.u32(1..=5));
+        let good = rng.u32(1..=3);
+        let sources: Vec<_> = (0..good + rng.u32(1..=3))
+            .map(|number| Source {
+                name: format!("{}{number}", if number < good { "good" } else { "bad" }),
+                period: rng.u32(1..=10),
+                refused_one_in: (number >= good).then_some(if rng.bool() { 1 } else { 5 }),
+            })
+            .collect();
+        // Each troubled channel may take a round of timeouts to show, and two more to be blocked.
+        let (settled_at, repaired_at) = (frontend.now + seconds(90), frontend.now + seconds(170));
+        let mut steps = 0_u32;
+        while frontend.now < repaired_at + seconds(15) {
+            steps += 1;
+            for Source { name, period, refused_one_in } in sources.iter().filter(|it| steps.is_multiple_of(it.period)) {
+                frontend.submit(name, 100, refused_one_in.is_some_and(|every| (steps / *period).is_multiple_of(every)));
+            }
+            frontend.is_repaired = frontend.now >= repaired_at;
+            frontend.step();
+            for Source { name, refused_one_in, .. } in &sources {
+                let is_blocked = frontend.blocked().contains(&name.as_str());
+                match refused_one_in {
+                    None => assert!(!is_blocked, "seed {seed}: {name} is blocked"),
+                    Some(1) if (settled_at..repaired_at).contains(&frontend.now) => {
+                        assert!(is_blocked, "seed {seed}: {name} counts as served");
+                    }
+                    Some(_) => {}
+                }
+            }
+        }
+        assert!(frontend.has_relayed(settled_at, 2 * SESSIONS_APART), "seed {seed}");
+        assert!(frontend.blocked().is_empty(), "seed {seed}: blocked after the repair");
+    }
+}
