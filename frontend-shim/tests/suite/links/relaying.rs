@@ -200,23 +200,11 @@ async fn requests_for_a_channel_that_the_nodes_no_longer_have_do_not_block_later
     }
     eventually("envelopes are refused", || local.channel.has_outage(Outage::Unserved)).await;
     abandoned.abort();
-    let began = std::time::Instant::now();
-    let later = loop {
-        assert!(began.elapsed().as_secs() < 120, "no new session begins");
-        tokio::time::sleep(Duration::from_millis(200)).await;
-        let submitted = submit(&frontend, b"later");
-        let request = nodes[0].next_request().await;
-        submitted.abort();
-        if request.value().id.session > first.value().id.session {
-            break request;
-        }
-        if request.value().id != first.value().id {
-            for node in &mut nodes[..2] {
-                node.answer(&request, Answer::Held).await;
-            }
-        }
-    };
-    assert!(envelopes(&later).iter().all(|envelope| *envelope == "later"));
+    eventually("it is given up", || frontend.counters().requests_in_flight == 0).await;
+    let _submitted = submit(&frontend, b"later");
+    let later = next_in_later_session(&mut nodes[0], &first).await;
+    assert_eq!(envelopes(&later), ["later"]);
+    assert_eq!(later.value().id.sequence.0, 1, "the nodes wait for no number before it");
 }
 
 #[tokio::test]
