@@ -48,7 +48,8 @@ pub struct FrontendReport {
     /// What requests must add to the config sequences of channels whose names have been used before, with the hash of
     /// the genesis block that it has.
     pub bases: BTreeMap<ChannelId, (Genesis, u64)>,
-    /// Its newest block of each channel, also of one that has left the group.
+    /// Its newest block of each channel, also of one that has left the group. A channel whose ledger it still fetches is
+    /// in `unserved` instead.
     pub tips: BTreeMap<ChannelId, Tip>,
 }
 

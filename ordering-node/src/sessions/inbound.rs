@@ -255,6 +255,7 @@ async fn send_reports(host: Arc<SessionHost>, caller: Arc<Reader>, answers: mpsc
         told.extend(report.tips.keys().cloned());
         report.unserved.retain(|id| told.contains(id));
         report.unserved.extend(told.iter().filter(|id| !joined.contains_key(*id)).cloned());
+        withhold_short_tips(&mut report, &joined);
         let rules = host.validator.rules();
         let of_chain = |(id, base): (&ChannelId, u64)| {
             let genesis = opened(id, joined.get(id).filter(|_| told.contains(id))?)?.genesis;
@@ -273,6 +274,17 @@ async fn send_reports(host: Arc<SessionHost>, caller: Arc<Reader>, answers: mpsc
             _ = reports.changed() => {}
             () = tokio::time::sleep(TIPS_INTERVAL) => {}
             _ = changes.changed() => {}
+        }
+    }
+}
+
+/// A ledger that lacks blocks of the group's state does not show where the chain ends. A frontend would take a quorum of
+/// such tips for another chain, so it is told only that the channel is not served.
+fn withhold_short_tips(report: &mut FrontendReport, joined: &BTreeMap<ChannelId, Arc<JoinedChannel>>) {
+    for (id, channel) in joined.iter().filter(|(_, channel)| channel.moved.borrow().is_none()) {
+        if report.tips.get(id).is_some_and(|tip| tip.number + 1 < channel.served.heights().taken_up) {
+            report.tips.remove(id);
+            report.unserved.insert(id.clone());
         }
     }
 }
@@ -310,3 +322,27 @@ const REPORT_WAITS_BEHIND_MAX: usize = 8;
 
 /// How often a frontend is told how far the channels are.
 const TIPS_INTERVAL: Duration = Duration::from_secs(1);
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+    use crate::channels::catch_up::tests::world::{World, channel};
+
+    #[tokio::test]
+    async fn frontends_hear_no_tip_of_a_ledger_that_is_still_being_fetched() {
+        let world = World::new();
+        let ledger = world.ledger();
+        let joined = world.host(0, &ledger).channels.list();
+        joined[&channel()].served.note_taken_up(3);
+        let told = || {
+            let tips = BTreeMap::from([(channel(), ledger.tip().unwrap())]);
+            let mut report = FrontendReport { tips, ..FrontendReport::default() };
+            withhold_short_tips(&mut report, &joined);
+            (report.tips.contains_key(&channel()), report.unserved.contains(&channel()))
+        };
+        assert_eq!(told(), (false, true));
+        world.grow(&ledger, 3, 3);
+        assert_eq!(told(), (true, false));
+    }
+}
