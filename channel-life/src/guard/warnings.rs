@@ -94,6 +94,7 @@ pub(super) fn of_update(now: &Roll<'_>, then: &Roll<'_>) -> Vec<String> {
             "unless the new consenter has joined the channel already, nothing is ordered until it has".to_owned(),
         );
     }
+    warnings.extend(needed_leavers(now, then));
     warnings.extend(stale_policy(now, then));
     warnings.extend(peers::stale_endpoints(now.config, then.config));
     let had_issuer = |it: &Consenter| !now.has(it) || has_tls_issuer(now.config, it);
@@ -105,6 +106,22 @@ pub(super) fn of_update(now: &Roll<'_>, then: &Roll<'_>) -> Vec<String> {
     let frozen = changing::frozen(then.config, Some(now.config), Scope::Organization);
     warnings.extend(frozen.map(|why| format!("{why}; else it changes only if its organisation is removed")));
     warnings
+}
+
+/// The present consenters certify the block of a move. One that leaves keeps its links for that, but not its right to
+/// Deliver, by which a node comes back that has lost the channel.
+fn needed_leavers(now: &Roll<'_>, then: &Roll<'_>) -> Option<String> {
+    let has_left = |msp_id: &str| now.config.is_orderer_msp(msp_id) && !then.config.is_orderer_msp(msp_id);
+    let is_shut_out = |it: &Consenter| !then.has(it) && it.msp_id.as_deref().is_some_and(has_left);
+    let leavers: Vec<String> = now.config.consenters().iter().filter(|it| is_shut_out(it)).map(name).collect();
+    (!leavers.is_empty() && !now.only(|it| !is_shut_out(it)).can_certify()).then(|| {
+        format!(
+            "the block of this update needs the signature of {}, whose organisation it removes too. If such a node \
+             loses the channel before it has signed, the others may refuse it the blocks, and the channel stops: remove \
+             the organisation in a later update",
+            leavers.join(" or ")
+        )
+    })
 }
 
 /// On type etcdraft the configuration does not show who signs, so without the nodes the margin cannot be told.

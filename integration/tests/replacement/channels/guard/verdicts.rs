@@ -5,7 +5,7 @@ use channel_life::Signers;
 use channel_life::guard::{self, Authors, Known, Refusal};
 use channel_life::trial::{Census, Reply, Standing};
 use fabric_channel::authoring::edit::{
-    BatchEdit, ConsenterEdit, ConsenterSelector, replace_consenter, set_endpoints, set_group_mark,
+    BatchEdit, ConsenterEdit, ConsenterSelector, remove_consenter, replace_consenter, set_endpoints, set_group_mark,
 };
 use fabric_channel::config_transaction::EnvelopeSigner as _;
 use fabric_channel::config_tree::{ConfigTree, Group};
@@ -46,6 +46,29 @@ fn a_policy_that_needs_all_of_three_consenters_gets_a_warning() {
     for signers in [model.all_signers(), Signers::default()] {
         let warnings = model.judge(&three, &signers).unwrap().join("\n");
         assert!(warnings.contains("the signature of consenters 1, 2 and 3 (127.0.0.1:7001, "), "{warnings}");
+    }
+}
+
+#[test]
+fn a_consenter_that_leaves_with_its_organisation_gets_a_warning_if_the_move_needs_its_signature() {
+    let remove = |tree: &mut ConfigTree, id| remove_consenter(tree, &ConsenterSelector::Id(id)).unwrap();
+    for (count, with_organisation, warns) in [(2, true, true), (2, false, false), (4, true, false)] {
+        let mut model = Model::new(Kind::Bft);
+        let identity_pem = Some(model.authorities[3].enrol("orderer").pem);
+        let edit = ConsenterEdit { msp_id: Some(SECOND.to_owned()), identity_pem, ..ConsenterEdit::default() };
+        model.config = model.edited(|tree| {
+            add_organization(tree, SECOND, &model.authorities[3].pem);
+            replace_consenter(tree, &ConsenterSelector::Id(2), &edit).unwrap();
+            (count + 1..=4).for_each(|id| remove(tree, id));
+        });
+        let next = model.edited(|tree| {
+            remove(tree, 2);
+            if with_organisation {
+                group(tree, &["Orderer"]).groups.remove(SECOND);
+            }
+        });
+        let warnings = model.judge(&next, &Signers::default()).unwrap().join("\n");
+        assert_eq!(warnings.contains("consenter 2 at 127.0.0.1:7002, whose organisation"), warns, "{warnings}");
     }
 }
 
