@@ -130,10 +130,10 @@ impl Judge {
             None if matches!(evidence.role, Role::Follower(_)) => Verdict::Following,
             None => Verdict::Serving,
             Some(obstacle) if self.is_stuck(now, obstacle.reason) => Verdict::Stuck(obstacle),
-            Some(_) if is_moving => Verdict::Moving,
+            Some(obstacle) if is_moving => Verdict::moving(obstacle),
             Some(obstacle) => Verdict::Waiting(obstacle),
         };
-        if self.verdict != Verdict::Moving {
+        if !matches!(self.verdict, Verdict::Moving(_)) {
             self.moving_since = None;
         }
         self.unserved_since = self.unserved_since.or(Some(now)).filter(|_| !self.verdict.takes_updates());

@@ -72,8 +72,8 @@ impl Progress {
             .or_else(|| when(is_still, Reason::Standstill))
             .or_else(|| cut_off(group))
             .or_else(|| when(is_uncertified && quiet_for <= OVERDUE, Reason::Behind))
-            .or_else(|| when(is_uncertified, Reason::NotCertified))
-            .or_else(|| when(consenter.has_moved, Reason::Moving))
+            .or_else(|| is_uncertified.then(|| naming_absent(Reason::NotCertified, group, consenter)))
+            .or_else(|| consenter.has_moved.then(|| naming_absent(Reason::Moving, group, consenter)))
             .or_else(|| given(Reason::NoSpace, &consenter.space_fault))
     }
 
@@ -118,6 +118,15 @@ fn unlinked(group: &Group, consenter: &Consenter<'_>) -> Option<Obstacle> {
     });
     let all: Vec<String> = [what].into_iter().chain(consenter.link_fault.clone()).chain(refusals).collect();
     Some(Obstacle::new(Reason::NoQuorum, all.join("; ")))
+}
+
+/// The last block of a group may need the signature of a member that leaves, although the others are a quorum.
+fn naming_absent(reason: Reason, group: &Group, consenter: &Consenter<'_>) -> Obstacle {
+    let absent = group.names_outside(group.those(|report| group.signs(report, consenter.config.channel_id())));
+    if absent.is_empty() || consenter.heights.certified >= consenter.heights.stored {
+        return reason.into();
+    }
+    Obstacle::new(reason, format!("{} (away, or without this chain: {absent})", reason.cause()))
 }
 
 /// Envelopes travel by sessions, which are connections of their own and can fail while the links stand.

@@ -325,6 +325,22 @@ fn envelopes_wait_during_a_move_but_not_for_a_group_that_does_not_begin() {
 }
 
 #[test]
+fn a_move_names_the_members_that_it_waits_for() {
+    let mut world = World::serving();
+    world.change = |it| it.has_moved = true;
+    world.heights = Heights { cut: 11, stored: 11, ..world.heights };
+    let said = |world: &mut World| format!("{}: {}", world.after(1), world.judge.verdict());
+    assert_eq!(said(&mut world), "moving: it is moving to another ordering group. Wait");
+    world.leaves(4);
+    let text = said(&mut world);
+    assert!(text.starts_with("moving: ") && text.contains("this chain: node 4)"), "{text}");
+    world.leaves(3);
+    let text = said(&mut world);
+    assert!(text.starts_with("moving: ") && text.contains("node 3, node 4). Start the missing nodes"), "{text}");
+    assert_eq!(world.judge.verdict().reason(), Some(Reason::Moving));
+}
+
+#[test]
 fn a_full_disk_leaves_updates_and_readers_alone() {
     let mut world = World::serving();
     world.change = |it| it.space_fault = Some("full".to_owned());

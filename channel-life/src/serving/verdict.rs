@@ -9,8 +9,8 @@ use super::reason::Reason;
 pub enum Verdict {
     /// An envelope that it acknowledges now will be in a certified block.
     Serving,
-    /// It has served the channel until it moved, a moment ago. Envelopes wait for the new group.
-    Moving,
+    /// It has served the channel until it moved, a moment ago. Envelopes wait for the new group, and that for this.
+    Moving(Obstacle),
     /// It is no consenter, and has caught up.
     Following,
     /// It does not do its work. That may pass by itself, or when other nodes return.
@@ -47,12 +47,23 @@ impl Verdict {
         Self::Waiting(Reason::Starting.into())
     }
 
+    /// Most obstacles are steps of every move, and no news. Those that name members tell whom it waits for.
+    pub(super) fn moving(obstacle: Obstacle) -> Self {
+        Self::Moving(match obstacle.reason {
+            Reason::Moving => obstacle,
+            Reason::NoQuorum | Reason::TooFewVote | Reason::TooFewSign | Reason::CutOff => {
+                Obstacle::new(obstacle.reason, format!("{}, and {}", Reason::Moving.cause(), obstacle.cause))
+            }
+            _ => Reason::Moving.into(),
+        })
+    }
+
     /// The word for reports and labels.
     #[must_use]
     pub const fn state(&self) -> &'static str {
         match self {
             Self::Serving => "serving",
-            Self::Moving => "moving",
+            Self::Moving(_) => "moving",
             Self::Following => "following",
             Self::Waiting(_) => "waiting",
             Self::Stuck(_) => "stuck",
@@ -64,7 +75,7 @@ impl Verdict {
     pub const fn reason(&self) -> Option<Reason> {
         match self {
             Self::Serving | Self::Following => None,
-            Self::Moving => Some(Reason::Moving),
+            Self::Moving(_) => Some(Reason::Moving),
             Self::Waiting(obstacle) | Self::Stuck(obstacle) => Some(obstacle.reason),
         }
     }
@@ -78,7 +89,7 @@ impl Verdict {
     /// Does Broadcast take ordinary envelopes?
     #[must_use]
     pub const fn takes_envelopes(&self) -> bool {
-        matches!(self, Self::Serving | Self::Moving)
+        matches!(self, Self::Serving | Self::Moving(_))
     }
 
     /// Does Broadcast take configuration updates? One may be what makes space on the disk.
@@ -99,16 +110,19 @@ impl Verdict {
     #[must_use]
     pub fn cause(&self) -> Option<&str> {
         match self {
-            Self::Waiting(obstacle) | Self::Stuck(obstacle) => Some(&obstacle.cause),
-            _ => self.reason().map(Reason::cause),
+            Self::Serving | Self::Following => None,
+            Self::Moving(obstacle) | Self::Waiting(obstacle) | Self::Stuck(obstacle) => Some(&obstacle.cause),
         }
     }
 
     /// What the operator does about it.
     #[must_use]
     pub fn remedy(&self) -> Option<&'static str> {
-        let reason = self.reason()?;
-        Some(if matches!(self, Self::Stuck(_)) { reason.remedy_when_stuck() } else { reason.remedy() })
+        match self {
+            Self::Serving | Self::Following => None,
+            Self::Moving(obstacle) | Self::Waiting(obstacle) => Some(obstacle.reason.remedy()),
+            Self::Stuck(obstacle) => Some(obstacle.reason.remedy_when_stuck()),
+        }
     }
 }
 

@@ -178,7 +178,7 @@ fn log(id: &ChannelId, before: &Verdict, now: &Verdict) {
         Verdict::Waiting(_) => tracing::info!(channel = %id, reason, "this node does not serve the channel: {now}"),
         Verdict::Serving => tracing::info!(channel = %id, "this node serves the channel"),
         Verdict::Following => tracing::info!(channel = %id, "this node follows the channel, and keeps up"),
-        Verdict::Moving => {}
+        Verdict::Moving(_) => {}
     }
 }
 

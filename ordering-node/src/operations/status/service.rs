@@ -66,7 +66,7 @@ impl ServiceReport {
     }
 
     pub(crate) fn takes_envelopes(&self) -> bool {
-        self.is_serving() || self.state == Verdict::Moving.state()
+        self.is_serving() || self.state == Verdict::Moving(Reason::Moving.into()).state()
     }
 
     /// Do clients miss nothing here, because the node only follows the channel?

@@ -56,6 +56,6 @@ pub(super) fn status(judge: &Judge, evidence: &Evidence<'_>, standing: &Standing
         Verdict::Stuck(_) => ChannelStatus::Failed,
         Verdict::Waiting(obstacle) if obstacle.reason == Reason::Removing => ChannelStatus::Inactive,
         Verdict::Waiting(_) if is_new || is_taken_over || follows => ChannelStatus::Active,
-        Verdict::Waiting(_) | Verdict::Moving => ChannelStatus::Onboarding,
+        Verdict::Waiting(_) | Verdict::Moving(_) => ChannelStatus::Onboarding,
     }
 }
