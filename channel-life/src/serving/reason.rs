@@ -247,7 +247,10 @@ impl Reason {
             Self::Token => "Repair the token or the connection to it (docs/keys.md#when-the-token-fails)",
             Self::Storage => "Keep the log, and restart the node",
             Self::Onboarding => "Wait. If the height does not grow, check that the channel's orderers are in reach",
-            Self::NoSource => "Check that the channel's orderers are in reach, or remove a channel that has ended",
+            Self::NoSource => {
+                "If this node's organisation was removed from the channel, or the channel has ended, remove the channel \
+                 here. Otherwise check that its orderers are in reach"
+            }
             Self::CutOff => {
                 "Start the nodes or repair the network; the log says why each session fails. If they were replaced or have \
                  new TLS keys, see docs/frontends.md#a-frontend-is-stuck"

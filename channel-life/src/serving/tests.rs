@@ -384,6 +384,13 @@ fn a_follower_is_well_only_with_all_that_its_sources_had_and_without_a_seat() {
 }
 
 #[test]
+fn a_follower_that_no_orderer_answers_is_told_that_it_may_have_been_removed() {
+    let role = Role::Follower(Follower { sources: Sources::Silent, ..Follower::default() });
+    let said = Judge::resumed(Duration::ZERO).judge(Duration::ZERO, &Evidence { height: 10, role }).to_string();
+    assert!(said.contains("organisation was removed from the channel"), "{said}");
+}
+
+#[test]
 fn a_follower_that_gains_blocks_more_slowly_than_its_sources_is_behind() {
     // It asks them twice a minute, and they gain a hundred blocks a second.
     let seconds_behind = |height_at: fn(u64) -> u64| {

@@ -174,8 +174,10 @@ const LOCKED_OUT: &str = "the channel's orderers refuse to send it blocks (FORBI
                           /Channel/Readers of the newest configuration, and must not have expired. If it has left for \
                           good, remove the channel here";
 
-const CUT_OFF: &str = "none of the channel's orderers answers, so its newest blocks may be missing here: start them, or \
-                       check their addresses, the firewall and the clock of this machine";
+const CUT_OFF: &str = "none of the channel's orderers answers, so its newest blocks may be missing here. If this node's \
+                       organisation was removed from the channel, they may refuse its TLS certificate: then remove the \
+                       channel here. Otherwise start them, or check their addresses, the firewall and the clock of this \
+                       machine";
 
 /// Does the seat fail only `/readyz?all`? The verdict shows no guess, and that of a relay is about its clients.
 fn is_omission(seat: &Seat, following: &Following) -> bool {
