@@ -277,4 +277,21 @@ async fn a_channel_that_is_left_out_is_named_only_if_the_fence_stops_it() {
     let folder = orderers.file("recovery");
     let said = orderers.command(1, &["recover", "gather", "--folder", &folder, "--channel", CHANNEL]).unwrap();
     assert!(said.contains("second: WARNING: signing stops") && !said.contains("apart: WARNING: signing"), "{said}");
+    assert!(!said.contains("cannot know"), "{said}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_has_lost_its_disk_says_what_it_cannot_know_before_it_signs() {
+    let mut orderers = Orderers::prepare_with_spare_keys(5).await;
+    orderers.genesis = orderers.bft_genesis(&[1]);
+    orderers.start_and_join(&[1]).await;
+    orderers.order(1, 1).await;
+    orderers.kill(1);
+    let (blocks, folder) = (orderers.file("blocks"), orderers.file("recovery"));
+    folder::copy(&orderers.data(1).join("ledger"), blocks.as_ref()).unwrap();
+    orderers.wipe(1);
+    let options = joining(orderers.file("genesis.block")) + &format!("--ledgers {blocks}");
+    Running::start(&orderers, RECOVER, 1, &options).fails(&mut orderers, "cannot know whether a channel").await;
+    assert!(fs::exists(format!("{folder}/{CHANNEL}/proposal")).unwrap());
+    assert!(!orderers.data(1).join("joined/FENCED").exists());
 }

@@ -27,6 +27,7 @@ use super::copying::{Fork, check_anchor};
 use crate::channels::registrar::join_block::signature_style;
 use crate::channels::registrar::stopped::{check_not_running, running, say};
 use crate::execution::signer::BlockSigner;
+use crate::operations::socket::waiting::tell;
 
 impl StoppedNode {
     /// Looks for every reason not to sign.
@@ -146,6 +147,14 @@ impl StoppedNode {
 
     /// Names the joined channels that are not recovered, and that the fence stops all the same.
     pub(super) fn warn_of_fence(&self, chains: &[Chain]) {
+        // The other consenters are stopped, so they cannot be asked.
+        if !std::fs::read_dir(self.config.data_dir.join("groups")).is_ok_and(|mut groups| groups.next().is_some()) {
+            tell(
+                "WARNING: this node has no ordering group on its disk. If it has lost that disk, it cannot know whether a \
+                 channel is left out, which signing would stop too. See what this command says at a node with an intact \
+                 disk, the folder `joined` of the newest backup, and `peer channel list` in each organisation",
+            );
+        }
         let left_out: Vec<_> = self.joined.iter().filter(|id| chains.iter().all(|it| it.id() != *id)).collect();
         if left_out.is_empty() {
             return;
