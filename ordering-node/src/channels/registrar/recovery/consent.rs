@@ -101,13 +101,7 @@ impl StoppedNode {
 
     /// Members announce the level of a channel that moves. Here too few of them may remember it.
     fn carry_level(&self, chain: &Chain, new: &OrderingGroup) -> anyhow::Result<()> {
-        let Some(level) = chain.exchange.level()?.map(|level| level.min(Level::HIGHEST.0)) else {
-            chain.say(
-                "WARNING: no journal has told the channel's level. It goes on at level 1, unless all nodes set \
-                 BFT.Ordering.Level (docs/versions.md#levels)",
-            );
-            return Ok(());
-        };
+        let Some(level) = chain.exchange.level()?.map(|level| level.min(Level::HIGHEST.0)) else { return Ok(()) };
         self.store.note([Note::Level(new.id(), level)]).context("cannot note the channel's level")
     }
 
@@ -198,6 +192,17 @@ impl StoppedNode {
         fence.add_to(&mut left);
         self.store.note_left(chain.id(), &left).context("cannot fence this node")
     }
+}
+
+/// Belongs before the signing, while an operator who has a journal can still gather.
+pub(super) fn warn_of_level(chain: &Chain) -> anyhow::Result<()> {
+    if chain.exchange.level()?.is_none() {
+        chain.say(
+            "WARNING: no journal has told the channel's level. It goes on at level 1, unless all nodes set \
+             BFT.Ordering.Level (docs/versions.md#levels)",
+        );
+    }
+    Ok(())
 }
 
 /// A proposal may begin far back in the certified chain. The groups that the channel has left there may still order
