@@ -18,7 +18,6 @@ use super::{Channel, ChannelState};
 use crate::audit::{AuditLog, Entry, Scrutiny, Standing, Text, Update, Way};
 
 /// What the log has of one channel.
-#[derive(Clone)]
 pub(super) struct AuditTrail {
     channel: Arc<Channel>,
     log: AuditLog,
@@ -26,13 +25,15 @@ pub(super) struct AuditTrail {
     first: u64,
     /// The newest config sequence that needs no entry any more.
     recorded: u64,
+    /// The number and the sequence of the ledger's newest config block at the last look. Parsing one is expensive.
+    parsed: Option<(u64, u64)>,
 }
 
 impl AuditTrail {
     /// Follows a channel that has just been added, until it is removed or the log is closed.
     pub(super) fn start(channel: &Arc<Channel>, log: &AuditLog) {
         let (first, recorded) = (channel.ledger().height(), channel.config().sequence());
-        let trail = Self { channel: Arc::clone(channel), log: log.clone(), first, recorded };
+        let trail = Self { channel: Arc::clone(channel), log: log.clone(), first, recorded, parsed: None };
         tokio::spawn(log.closed().clone().run_until_cancelled_owned(trail.follow()));
     }
 
@@ -46,9 +47,10 @@ impl AuditTrail {
                 _ = sequences.wait_for(|sequence| *sequence > recorded) => {}
                 _ = states.wait_for(|state| *state == ChannelState::Closed) => return,
             }
-            let (in_force, trail) = (self.channel.config().sequence(), self.clone());
-            let Ok(reached) = tokio::task::spawn_blocking(move || trail.record_up_to(in_force)).await else { return };
-            self.recorded = reached;
+            let in_force = self.channel.config().sequence();
+            let recording = tokio::task::spawn_blocking(move || (self.record_up_to(in_force), self));
+            let Ok((reached, trail)) = recording.await else { return };
+            self = Self { recorded: reached, ..trail };
             if reached < in_force {
                 tokio::time::sleep(LEDGER_CHECKED_AFTER).await;
             }
@@ -56,7 +58,7 @@ impl AuditTrail {
     }
 
     /// Returns the sequence that it has come to, which is lower while the ledger lacks blocks that it may still get.
-    fn record_up_to(&self, in_force: u64) -> u64 {
+    fn record_up_to(&mut self, in_force: u64) -> u64 {
         let is_closed = self.channel.state() == ChannelState::Closed;
         self.record_stored(in_force).filter(|reached| *reached == in_force || !is_closed).unwrap_or_else(|| {
             self.log.record(Standing::Administrator, &self.entry(in_force));
@@ -66,10 +68,14 @@ impl AuditTrail {
 
     /// Does not wait for the newest block, because the next start takes every stored one for recorded. `None` if the
     /// ledger cannot be read.
-    fn record_stored(&self, in_force: u64) -> Option<u64> {
+    fn record_stored(&mut self, in_force: u64) -> Option<u64> {
         let ledger = self.channel.ledger();
         let mut number = last_config(ledger, ledger.height().checked_sub(1)?).ok()?;
-        let mut sequence = config_of(ledger, number).ok()?.sequence();
+        let mut sequence = match self.parsed {
+            Some((parsed, sequence)) if parsed == number => sequence,
+            _ => config_of(ledger, number).ok()?.sequence(),
+        };
+        self.parsed = Some((number, sequence));
         let reached = sequence.min(in_force).max(self.recorded);
         let mut blocks = Vec::new();
         // Each config block raises the sequence by one.
@@ -173,5 +179,23 @@ mod tests {
         let text = std::fs::read_to_string(settings.dir.join("administrators.log")).unwrap();
         let block_of = |line: &str| serde_json::from_str::<serde_json::Value>(line).unwrap()["block"].as_u64();
         assert_eq!(text.lines().map(block_of).collect::<Vec<_>>(), [None, Some(1), Some(2), Some(3)]);
+    }
+
+    #[tokio::test]
+    async fn a_configuration_is_parsed_only_when_the_ledger_has_a_new_one() {
+        let genesis = Block::decode(&include_bytes!("../../../fabric-channel/tests/data/bft-chain/0.block")[..]);
+        let (genesis, dir) = (genesis.unwrap(), tempfile::tempdir().unwrap());
+        let ledger = Arc::new(Ledger::open(&dir.path().join("ledger")).unwrap());
+        ledger.append(0, genesis.encode_to_vec().into()).unwrap();
+        let settings = AuditSettings { dir: dir.path().join("audit"), bytes_max: AuditSettings::BYTES_MAX };
+        let (log, _guard) = AuditLog::open(&settings).unwrap();
+        let config = ChannelConfig::from_block(&genesis).unwrap();
+        let channel = Channels::new().unwrap().unlisted(config, Arc::clone(&ledger));
+        // Parsing block 0 again would replace this sequence with the true one.
+        let mut trail = AuditTrail { channel, log, first: 1, recorded: 0, parsed: Some((0, 7)) };
+        trail.record_up_to(9);
+        assert_eq!(trail.parsed, Some((0, 7)));
+        ledger.append(1, next_config(&genesis).encode_to_vec().into()).unwrap();
+        assert_eq!((trail.record_up_to(9), trail.parsed), (1, Some((1, 1))));
     }
 }
