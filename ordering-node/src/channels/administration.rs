@@ -12,12 +12,13 @@ use futures::future::BoxFuture;
 use ordering_frontend::api::service::Service;
 use ordering_frontend::channels::Channels;
 use prost::Message as _;
+use tokio::time::Instant;
 
 use crate::channels::participation::{
     BlockChoice, ChannelInfo, ChannelStatus, ConsensusRelation, FetchError, JoinBlock, JoinError, RemoveError,
     UpdateError,
 };
-use crate::channels::registrar::Registrar;
+use crate::channels::registrar::{Patience, Registrar};
 use crate::tasks::spawn_blocking;
 
 /// What an administrator of this node can do.
@@ -73,11 +74,11 @@ impl crate::channels::participation::Registrar for Administration {
     }
 
     fn join(&self, block: JoinBlock) -> BoxFuture<'_, Result<ChannelInfo, JoinError>> {
-        Box::pin(self.registrar.join(block.bytes))
+        Box::pin(self.registrar.join_within(block.bytes, Patience::Since(Instant::now())))
     }
 
     fn remove(&self, id: ChannelId) -> BoxFuture<'_, Result<(), RemoveError>> {
-        Box::pin(async move { self.registrar.remove(&id).await })
+        Box::pin(async move { self.registrar.remove_within(&id, Patience::Since(Instant::now())).await })
     }
 
     fn update(&self, id: ChannelId, envelope: Bytes) -> BoxFuture<'_, Result<ChannelInfo, UpdateError>> {

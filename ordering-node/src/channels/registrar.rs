@@ -55,6 +55,7 @@ pub use self::hosting::{HostedGroup, Hosting, HostingSetup};
 use self::join_block::{JoinBlock, OurKeys, check_type};
 pub(crate) use self::ledgers::empty_removed;
 use self::ledgers::{ChannelLocks, OpenLedgers};
+pub(crate) use self::performer::Patience;
 use self::performer::{Performer, Remembered};
 use self::relays::Relayed;
 use self::renewal::Renewals;
@@ -240,13 +241,18 @@ impl Registrar {
     /// # Errors
     /// [`JoinError`]; nothing has changed then.
     pub async fn join(&self, block: Bytes) -> Result<ChannelInfo, JoinError> {
-        // In a task, so that a caller that goes away leaves nothing half done.
-        let registrar = self.clone();
-        let joining = spawn(async move { registrar.join_in_turn(block).await });
-        joining.await.unwrap_or_else(|error| Err(JoinError::Refused(error.to_string())))
+        self.join_within(block, Patience::Unlimited).await
     }
 
-    async fn join_in_turn(&self, block: Bytes) -> Result<ChannelInfo, JoinError> {
+    /// The same for a caller that may give up. The error then says whether the join goes on.
+    pub(crate) async fn join_within(&self, block: Bytes, patience: Patience) -> Result<ChannelInfo, JoinError> {
+        // In a task, so that a caller that goes away leaves nothing half done.
+        let registrar = self.clone();
+        let joining = spawn(async move { registrar.join_in_turn(block, patience).await });
+        patience.outcome(joining).await.map_err(JoinError::Refused)?
+    }
+
+    async fn join_in_turn(&self, block: Bytes, patience: Patience) -> Result<ChannelInfo, JoinError> {
         let inner = &self.0;
         let join = JoinBlock::decode(block).map_err(JoinError::Refused)?;
         check_type(&join.config, JOIN_LATER).map_err(JoinError::Refused)?;
@@ -256,10 +262,10 @@ impl Registrar {
             Refusal::Failed(why) => JoinError::Refused(why),
             Refusal::Exists | Refusal::NotFound => JoinError::AlreadyExists,
         };
-        inner.life.lock().await.may_join(&id).map_err(refused)?;
+        patience.lock(&inner.life).await.map_err(JoinError::Refused)?.may_join(&id).map_err(refused)?;
         // A member that does not answer must not hold up the other channels' moves.
         let first_group = inner.check_first_group(&join).await;
-        let mut life = inner.life.lock().await;
+        let mut life = patience.lock(&inner.life).await.map_err(JoinError::Refused)?;
         life.may_join(&id).map_err(refused)?;
         inner.check_join(&join).map_err(JoinError::Refused)?;
         inner.check_genesis(&join).map_err(JoinError::Refused)?;
@@ -273,13 +279,18 @@ impl Registrar {
     /// # Errors
     /// [`RemoveError`]. After a disk error it can be called again.
     pub async fn remove(&self, id: &ChannelId) -> Result<(), RemoveError> {
-        let (registrar, id) = (self.clone(), id.clone());
-        let removing = spawn(async move { registrar.remove_in_turn(&id).await });
-        removing.await.unwrap_or_else(|error| Err(RemoveError::Failed(error.to_string())))
+        self.remove_within(id, Patience::Unlimited).await
     }
 
-    async fn remove_in_turn(&self, id: &ChannelId) -> Result<(), RemoveError> {
-        let mut life = self.0.life.lock().await;
+    /// The same for a caller that may give up. The error then says whether the removal goes on.
+    pub(crate) async fn remove_within(&self, id: &ChannelId, patience: Patience) -> Result<(), RemoveError> {
+        let (registrar, id) = (self.clone(), id.clone());
+        let removing = spawn(async move { registrar.remove_in_turn(&id, patience).await });
+        patience.outcome(removing).await.map_err(RemoveError::Failed)?
+    }
+
+    async fn remove_in_turn(&self, id: &ChannelId, patience: Patience) -> Result<(), RemoveError> {
+        let mut life = patience.lock(&self.0.life).await.map_err(RemoveError::Failed)?;
         Performer::new(&self.0, &mut life).answer(Input::Remove(id.clone())).await.map_err(|refusal| match refusal {
             Refusal::Removing => RemoveError::PendingRemoval,
             Refusal::Failed(why) => RemoveError::Failed(why),

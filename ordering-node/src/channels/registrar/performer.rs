@@ -6,6 +6,7 @@ mod following;
 mod groups;
 mod names;
 mod ordering;
+mod patience;
 mod startup;
 mod survey;
 
@@ -26,6 +27,7 @@ use replica_host::disk::presence;
 
 pub(super) use self::groups::{Remembered, tick};
 pub(super) use self::names::awaited;
+pub(crate) use self::patience::Patience;
 use self::survey::Material;
 use super::hosting::Joining;
 use super::join_block::JoinBlock;
