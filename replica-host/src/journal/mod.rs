@@ -58,6 +58,8 @@ pub use error::JournalError;
 pub use reader::{JournalReader, Truncator};
 pub use replay::Replay;
 pub use segment::Format;
+#[doc(hidden)]
+pub use segment_name::exists_in;
 pub use start::set_aside;
 
 /// The writer of a journal.

@@ -261,6 +261,32 @@ async fn a_lone_consenter_without_channels_that_has_lost_its_journal_folder_refu
     assert!(answer.status == 400 && answer.text().contains("MOD_SMART_INCARNATION_"), "{}", answer.text());
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_journal_folder_that_cannot_be_read_is_not_taken_for_a_lost_journal() {
+    let mut orderers = Orderers::prepare_with_spare_keys(5).await;
+    orderers.genesis = orderers.bft_genesis(&[1]);
+    orderers.start_and_join(&[1]).await;
+    orderers.order(1, 1).await;
+    let group = fs::read_dir(orderers.data(1).join("groups")).unwrap().next().unwrap().unwrap();
+    let has_decided = async || Ok(!group.path().join("undecided").exists());
+    wait_until("the group has noted its first decision", has_decided).await.unwrap();
+    assert_eq!(crate::admin::delete(orderers.admin(1), CHANNEL).await.status, 204);
+    orderers.stop(1, Signal::SIGTERM).await;
+    orderers.start_again(1).await;
+    let wal = orderers.environment(1)["ORDERER_CONSENSUS_WALDIR"].clone();
+    let journal = std::path::Path::new(&wal).join(group.file_name());
+    let aside = journal.with_extension("aside");
+    fs::rename(&journal, &aside).unwrap();
+    // Root reads a folder whatever its permissions.
+    std::os::unix::fs::symlink(&journal, &journal).unwrap();
+    let second = orderers.bft_genesis_of("second", &[1]);
+    let refusal = join(orderers.admin(1), &second).await.text();
+    assert!(refusal.contains("let its user read that folder") && !refusal.contains("recover"), "{refusal}");
+    fs::remove_file(&journal).unwrap();
+    fs::rename(&aside, &journal).unwrap();
+    assert_eq!(join(orderers.admin(1), &second).await.status, 201);
+}
+
 async fn wait_until_begun(orderers: &Orderers, id: u16, groups: usize) {
     let notes = orderers.data(id).join("joined/NOTES");
     let is_noted = async || Ok(fs::read_to_string(&notes).is_ok_and(|it| it.matches("begun").count() >= groups));

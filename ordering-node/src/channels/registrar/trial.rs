@@ -66,7 +66,12 @@ impl Registrar {
         let inquiry = Inquiry::decode(first.payload).ok_or_else(garbage)?;
         self.0.on_inquiry(&inquiry);
         let right = self.0.held(&inquiry.channel).and_then(|(config, _)| rights::right_of(caller, &config));
-        let standing = aside(async { self.0.standing(inquiry.group, inquiry.members) }).await;
+        let standing = aside(async { self.0.standing_to_tell(inquiry.group, inquiry.members) }).await;
+        let Some(standing) = standing else {
+            // An empty answer counts as none. Closing without one would pass for an earlier release with its journal.
+            writer.write_frame(encode_frame(Inquiry::KIND, &[])).await?;
+            return Ok(writer.flush().await?);
+        };
         let standing = Standing { holds_channel: right.is_some(), ..standing };
         writer.write_frame(encode_frame(Inquiry::KIND, &[&standing.encode()])).await?;
         writer.flush().await?;
@@ -102,7 +107,7 @@ impl Inner {
         let identity = Directory::of_group(group).shown(&identity);
         let ask = async |(member, consenter)| {
             if me == Some(member) {
-                return Reply::Standing(self.standing(group.id(), group.plain_id()));
+                return self.standing_to_tell(group.id(), group.plain_id()).map_or(Reply::None, Reply::Standing);
             }
             let mut contact = contact_of(consenter);
             contact.address = self.hosting.dialled(contact.address);
@@ -115,14 +120,15 @@ impl Inner {
     pub(super) async fn check_first_group(&self, join: &JoinBlock) -> anyhow::Result<()> {
         // A configuration that names no group is refused later, with its reason.
         let Ok(group) = ordering_group_after(&join.config, 0, self.hosting.settings()) else { return Ok(()) };
-        let (id, ours, now) =
-            (join.config.channel_id(), self.standing(group.id(), group.plain_id()), SystemTime::now());
+        let (id, now) = (join.config.channel_id(), SystemTime::now());
         let is_fenced = self.store.fenced()?.contains(&group.plain_id());
-        let first = FirstGroup { ours, is_fenced, has_left: self.store.left(id)?.has_chain(join.header_hash) };
-        if join.number > 0
-            || !self.keys.may_vote
-            || !first.needs_census(&join.config, now).map_err(anyhow::Error::msg)?
-        {
+        let has_left = self.store.left(id)?.has_chain(join.header_hash);
+        if join.number > 0 || !self.keys.may_vote {
+            return Ok(());
+        }
+        let ours = self.standing(group.id(), group.plain_id())?;
+        let first = FirstGroup { ours, is_fenced, has_left };
+        if !first.needs_census(&join.config, now).map_err(anyhow::Error::msg)? {
             return Ok(());
         }
         let census = Census { view: group.view(), replies: &self.census(&group, id).await };
@@ -134,11 +140,16 @@ impl Inner {
         self.store.fenced().map_or(true, |fenced| fenced.contains(&members))
     }
 
-    fn standing(&self, group: GroupId, members: GroupId) -> Standing {
+    fn standing(&self, group: GroupId, members: GroupId) -> anyhow::Result<Standing> {
         match self.is_fenced(members) {
-            true => Standing::FENCED,
+            true => Ok(Standing::FENCED),
             false => self.hosting.standing(group),
         }
+    }
+
+    /// A node that cannot tell counts as out of reach, so that nobody takes its journal for lost, or for kept.
+    fn standing_to_tell(&self, group: GroupId, members: GroupId) -> Option<Standing> {
+        self.standing(group, members).inspect_err(|error| tracing::error!(%error, "an inquiry gets no answer")).ok()
     }
 
     /// The newest configuration known of a channel that is ordered or followed here, and its ledger.

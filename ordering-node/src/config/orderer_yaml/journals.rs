@@ -7,6 +7,8 @@ use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
+use replica_host::journal::exists_in;
+
 use super::keys::WAL_DIR;
 use super::notice::Notice;
 
@@ -71,7 +73,7 @@ fn journals(folder: &Path, below: &str) -> Result<Vec<PathBuf>, String> {
     let mut found = Vec::new();
     for group in names(folder)?.iter().filter(is_group) {
         let journal = folder.join(group).join(below);
-        if names(&journal)?.iter().any(|file| file.starts_with("journal-")) {
+        if exists_in(&journal).map_err(|error| unsearchable(&journal, &error.source))? {
             found.push(journal.canonicalize().unwrap_or(journal));
         }
     }
@@ -84,8 +86,12 @@ fn names(folder: &Path) -> Result<Vec<String>, String> {
     };
     list().or_else(|error| match error.kind() {
         ErrorKind::NotFound | ErrorKind::NotADirectory => Ok(Vec::new()),
-        _ => Err(format!("is set, and {} cannot be searched for journals: {error}", folder.display())),
+        _ => Err(unsearchable(folder, &error)),
     })
+}
+
+fn unsearchable(folder: &Path, error: &std::io::Error) -> String {
+    format!("is set, and {} cannot be searched for journals: {error}", folder.display())
 }
 
 /// Both etcdraft and SmartBFT write files that end so, in a folder for each channel.

@@ -1,34 +1,43 @@
 //! What this node has of a group, and the notes that outlive the group's folder.
 
+use anyhow::anyhow;
 use channel_life::notes::Note;
 use channel_life::trial::Standing;
 use mod_smart::GroupId;
+use replica_host::journal::exists_in;
 
 use super::{Hosting, stored_settings};
+use crate::error_text::describe;
 use crate::tasks::spawn_blocking;
 
 impl Hosting {
     /// Looks at the folder of a group that does not run.
-    pub(in crate::channels::registrar) fn standing(&self, group: GroupId) -> Standing {
+    ///
+    /// # Errors
+    /// A folder cannot be read. That is no lost journal: the text names the cause and the remedy.
+    pub(in crate::channels::registrar) fn standing(&self, group: GroupId) -> anyhow::Result<Standing> {
         let status = self.find(group).map(|hosted| *hosted.group.replica.status.borrow());
         let has_begun = self.store.notes().has_begun(group) || status.is_some_and(|status| status.delivered.0 > 0);
-        let votes = status.map_or_else(
-            || stored_settings::has_decided(self.dir(), group).unwrap_or(false) && self.has_journal(group),
-            |status| !status.is_silent,
-        );
-        Standing {
+        let votes = status.map_or_else(|| self.would_vote(group), |status| Ok(!status.is_silent)).map_err(|error| {
+            anyhow!(
+                "this node cannot tell whether it has a journal of group {group} ({}): let its user read that folder, \
+                 or check the disk",
+                describe(&error)
+            )
+        })?;
+        Ok(Standing {
             has_begun,
             votes,
             holds_channel: false,
             is_on_call: status.is_some() || self.on_call(group).is_some(),
-        }
+        })
     }
 
-    /// One that an earlier release has left may still be in the group's own folder.
-    fn has_journal(&self, group: GroupId) -> bool {
+    /// A journal that an earlier release has left may still be in the group's own folder.
+    fn would_vote(&self, group: GroupId) -> anyhow::Result<bool> {
         let (dir, journal) = self.folders(group);
-        let mut files = [journal, dir.join("journal")].into_iter().flat_map(std::fs::read_dir).flatten().flatten();
-        files.any(|file| file.file_name().as_encoded_bytes().starts_with(b"journal-"))
+        Ok(stored_settings::has_decided(self.dir(), group)?
+            && (exists_in(&journal)? || exists_in(&dir.join("journal"))?))
     }
 
     /// Has it been noted since this group started that it has decided, and that this node votes there?
@@ -39,7 +48,7 @@ impl Hosting {
     /// Notes that a group has made its first decision.
     pub(in crate::channels::registrar) async fn note_begun(&self, group: GroupId) {
         let (store, groups) = (self.store.clone(), self.dir().to_owned());
-        let votes = self.standing(group).votes;
+        let votes = self.standing(group).is_ok_and(|it| it.votes);
         let noting = spawn_blocking(move || {
             store.note([Note::Begun(group)])?;
             if votes { stored_settings::note_decided(&groups, group) } else { Ok(()) }

@@ -81,7 +81,7 @@ pub(in crate::channels::registrar) async fn tick(registrar: Weak<Inner>, quiesce
         // A group that falls asleep waits until nobody holds it.
         let states: Vec<_> = running.into_iter().map(|hosted| inner.state_of(&hosted)).collect();
         for state in &states {
-            if inner.remembered.follow(state) && !inner.hosting.standing(state.id).votes {
+            if inner.remembered.follow(state) && inner.hosting.standing(state.id).is_ok_and(|it| !it.votes) {
                 spawn(Arc::clone(&inner).can_readmit(state.id));
             }
         }

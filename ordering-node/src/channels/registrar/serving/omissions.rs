@@ -20,8 +20,11 @@ impl Registrar {
     pub(crate) fn omissions(&self) -> BTreeMap<ChannelId, String> {
         let inner = &self.0;
         let rejoining =
-            inner.remembered.expected().into_iter().filter(|(group, _)| !inner.hosting.standing(*group).votes);
-        let rejoining = rejoining.map(|(group, id)| (id, format!("{REJOINING} in the former group {group}: wait")));
+            inner.remembered.expected().into_iter().filter_map(|(group, id)| match inner.hosting.standing(group) {
+                Ok(standing) if standing.votes => None,
+                Ok(_) => Some((id, format!("{REJOINING} in the former group {group}: wait"))),
+                Err(error) => Some((id, error.to_string())),
+            });
         let hosted = inner.hosting.list().into_iter().flat_map(|hosted| inner.omissions_in(&hosted));
         let served = |why: String| inner.channels.list().into_iter().map(move |it| (it.id().clone(), why.clone()));
         let refused =
