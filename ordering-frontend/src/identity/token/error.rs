@@ -49,7 +49,7 @@ pub enum Cause {
         why: String,
     },
     /// A call has not returned in this time.
-    #[error("no answer within {0:?}")]
+    #[error("no answer within {0:?}; check the device, the connection to it and the log of its library")]
     Silent(Duration),
     /// Any other failure.
     #[error("{0}")]

@@ -60,18 +60,14 @@ struct Times {
 }
 
 impl TokenKey {
-    /// Logs in to the token, finds the private key of `public`, and verifies one signature of it.
+    /// Logs in to the token, finds the private key of `public`, and verifies one signature of it. Its threads last as
+    /// long as the process, so open a token once.
     ///
     /// # Errors
     /// See [`Cause`].
     pub fn open(settings: &TokenSettings, public: &PublicKey) -> Result<Self, TokenError> {
-        let ((done, result), given) = (mpsc::channel(), (settings.clone(), public.clone()));
-        let opening = thread::Builder::new().spawn(move || drop(done.send(Pkcs11Key::open(given.0, given.1))));
-        let opened = opening.map_err(no_thread).and_then(|thread| {
-            let opened = result.recv_timeout(OPEN_TIME_MAX).map_err(|_| Cause::Silent(OPEN_TIME_MAX))?;
-            drop(thread.join());
-            opened
-        });
+        let given = (settings.clone(), public.clone());
+        let opened = on_lasting_thread(OPEN_TIME_MAX, move || Pkcs11Key::open(given.0, given.1));
         let device = opened.map_err(|cause| TokenError { label: settings.label.clone(), cause })?;
         Self::over(&settings.label, device)
     }
@@ -245,6 +241,23 @@ impl Drop for Counted {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Ordering::SeqCst);
     }
+}
+
+/// Does `work` once, and waits for it no longer than `time_max`. The thread never ends, because that would run the
+/// library's cleanup for it, which may hang or meet the exit of the process.
+fn on_lasting_thread<T: Send + 'static>(
+    time_max: Duration,
+    work: impl FnOnce() -> Result<T, Cause> + Send + 'static,
+) -> Result<T, Cause> {
+    let (done, result) = mpsc::channel();
+    let lasting = move || {
+        drop(done.send(work()));
+        loop {
+            thread::park();
+        }
+    };
+    thread::Builder::new().name("token-open".to_owned()).spawn(lasting).map_err(no_thread)?;
+    result.recv_timeout(time_max).unwrap_or(Err(Cause::Silent(time_max)))
 }
 
 /// Runs until the key is dropped.
