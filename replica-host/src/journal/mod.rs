@@ -15,7 +15,8 @@
 //! - A body precedes every record that refers to it. A decision carries the positions of its bodies.
 //! - A packed body names only certificates that precede it in its own segment.
 //! - After a failed write or sync nothing more is taken: what the disk holds is unknown until it is read again.
-//! - Memory is bounded by [`limits`], whatever the length of the journal.
+//! - Memory is bounded by [`limits`], whatever the length of the journal. Only the opening holds more: a position for
+//!   each body that is undecided or precedes the checkpoint without being settled by it, until the replay ends.
 //!
 //! One thing cannot be told apart from the files: damage to the very last commit looks like a commit that was torn by a
 //! loss of power.

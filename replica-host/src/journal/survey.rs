@@ -198,6 +198,7 @@ impl Survey {
                         None => self.forgotten.push((instance, digest, position)),
                     }
                 }
+                // An undecided body may have been acknowledged, and is replayed only if its position is kept.
                 self.bodies.bound(usize::MAX, self.options.bodies_recent_max);
             }
             Record::Mark(instance) => self.index.on_mark(instance, position.segment),
