@@ -143,3 +143,16 @@ async fn a_node_warns_of_a_block_that_it_may_not_send_and_of_checkpoints_that_no
     wait_until("it warns of the checkpoints", is_stalled).await.unwrap();
     orderers.wait_for_page(1, "/metrics", "ordering_warnings 2").await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn status_says_which_address_override_matches_nothing() {
+    let mut orderers = Orderers::prepare_with_spare_keys(5).await;
+    orderers.genesis = orderers.bft_genesis(&[1]);
+    let own = orderers.address(1);
+    orderers.set(1..=1, "ORDERER_BFT_ADDRESSOVERRIDES", &format!("[{own}={own}, mistyped.invalid:7050={own}]"));
+    orderers.start_and_join(&[1]).await;
+    orderers.order(1, 1).await;
+    let shown = orderers.command(1, &["status"]).unwrap();
+    assert!(shown.contains(&format!("address override: {own} is dialled at {own}")), "{shown}");
+    assert!(shown.contains("address override: mistyped.invalid:7050 MATCHES NOTHING"), "{shown}");
+}

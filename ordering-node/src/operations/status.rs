@@ -19,6 +19,7 @@
 //! | `left_over`, `block_catch_up` | envelopes of moved channels that wait, and blocks that are being fetched |
 //! | `mesh`, `mesh_door`, `listeners` | links to each node, refused links, and handshakes |
 //! | `address_overrides` | what is dialled in place of addresses that channels name, if anything is |
+//! | `unmatched_address_overrides` | those of these addresses that no channel or group that runs here names |
 //! | `journal`, `disk`, `pruned` | commits and syncs, free space, and the latest statement of each pruning |
 //! | `frontends` | pushes and faults by node, and certified blocks by channel |
 //! | `readiness`, `warnings`, `certificates` | the content of `/readyz`, the warnings, and the expiry of certificates |
@@ -38,9 +39,10 @@ pub(crate) mod subject;
 mod text;
 pub(crate) mod warnings;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use fabric_channel::Consenter;
 use ordering_frontend::channels::Channels;
 use ordering_frontend::process::status::{Counters, StatusReport};
 use replica_host::mesh::MeshAcceptor;
@@ -133,6 +135,10 @@ impl NodeStatus {
         if !overrides.is_empty() {
             section(&mut client_side.sections, ADDRESS_OVERRIDES, overrides);
         }
+        let unmatched = self.unmatched_overrides(&groups);
+        if !unmatched.is_empty() {
+            section(&mut client_side.sections, UNMATCHED_OVERRIDES, &unmatched);
+        }
         let round_trips: Vec<_> = working.iter().filter_map(|group| RoundTripReport::of(group)).collect();
         section(&mut client_side.sections, RoundTripReport::SECTION, &round_trips);
         let hashed_bytes = fabric_proto::hashed::bytes() + mod_smart::request::hashed_bytes();
@@ -156,6 +162,25 @@ impl NodeStatus {
             stages: StageReport::now(),
         }
     }
+
+    /// Overrides also apply to the endpoints from which blocks are pulled, and to the members of former groups.
+    fn unmatched_overrides(&self, groups: &[Arc<HostedGroup>]) -> Vec<String> {
+        let mut unmatched: Vec<_> = self.registrar.hosting().address_overrides().keys().cloned().collect();
+        if unmatched.is_empty() {
+            return unmatched;
+        }
+        let mut named = BTreeSet::new();
+        for hosted in groups {
+            named.extend(hosted.group.sessions.group.consenters().iter().map(Consenter::address));
+        }
+        for (config, _) in self.registrar.list().iter().filter_map(|id| self.registrar.held(id)) {
+            named.extend(config.consenters().iter().map(Consenter::address));
+            let endpoints = config.orderer_organizations().values().flat_map(|it| &it.endpoints);
+            named.extend(endpoints.chain(config.orderer_addresses()).cloned());
+        }
+        unmatched.retain(|address| !named.contains(address));
+        unmatched
+    }
 }
 
 impl GroupReport {
@@ -175,6 +200,9 @@ pub(crate) const HUNG_DISK: &str = "hung_disk";
 
 /// The section that maps addresses in channels to those that are dialled.
 const ADDRESS_OVERRIDES: &str = "address_overrides";
+
+/// The section that lists the overrides without effect. They are no warnings: one may be meant for a consenter to come.
+const UNMATCHED_OVERRIDES: &str = "unmatched_address_overrides";
 
 /// The section that tells of a block beyond what the node may send.
 pub(crate) const UNSENT_BLOCK: &str = "unsent_block";

@@ -130,8 +130,17 @@ fn show_surroundings(out: &mut String, report: &StatusReport) {
     }
     let overrides = report.sections.get(super::ADDRESS_OVERRIDES);
     let overrides = overrides.and_then(|overrides| BTreeMap::<String, String>::deserialize(overrides).ok());
+    let unmatched = section::<String>(report, super::UNMATCHED_OVERRIDES);
     for (named, dialled) in overrides.unwrap_or_default() {
-        line(out, format_args!("address override: {named} is dialled at {dialled}"));
+        if unmatched.contains(&named) {
+            let why = "no channel that runs here names that address; spell it as the channel does";
+            line(
+                out,
+                format_args!("address override: {named} MATCHES NOTHING, so {dialled} is not dialled for it: {why}"),
+            );
+        } else {
+            line(out, format_args!("address override: {named} is dialled at {dialled}"));
+        }
     }
 }
 
