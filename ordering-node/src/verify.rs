@@ -23,7 +23,7 @@ use replica_host::journal::JournalOptions;
 use replica_host::replica::past::{self, Unusable};
 use replica_host::settings::GroupSettings;
 
-use crate::channels::registrar::store::JoinStore;
+use crate::channels::registrar::store::{JoinStore, NOTES};
 use crate::channels::registrar::stored_settings;
 use crate::execution::group::{FRONTENDS, empty_state};
 use crate::node::journal_folder::check_not_elsewhere;
@@ -103,7 +103,11 @@ pub fn run(
     if let Err(error) = JoinStore::check_promises(open(&joined)?) {
         tell(&"promises of recoveries", Err(error));
     }
-    for (name, file) in entries(&joined)?.into_iter().chain(entries(&of_frontend)?) {
+    let in_joined = entries(&joined)?;
+    if lacks_notes(&in_joined) {
+        tell(&"WARNING", Ok(WITHOUT_NOTES.to_owned()));
+    }
+    for (name, file) in in_joined.into_iter().chain(entries(&of_frontend)?) {
         if let Some(channel) = name.strip_suffix(".block") {
             let height = has_ledgers.then(|| heights.get(channel).copied().unwrap_or(0));
             let has_folder =
@@ -123,6 +127,11 @@ pub fn run(
     ensure!(checked > 0, "{} holds no channel, so nothing was checked", data_dir.display());
     ensure!(failed == 0, "{failed} of the checks failed (docs/backup-and-recovery.md#damaged-files)");
     Ok(())
+}
+
+fn lacks_notes(in_joined: &[(String, PathBuf)]) -> bool {
+    let names = || in_joined.iter().map(|(name, _)| name.as_str());
+    names().any(|name| name.strip_suffix(".block").is_some()) && names().all(|name| name != NOTES)
 }
 
 /// Also how many bytes a start would cut off its end.
@@ -252,3 +261,9 @@ fn entries(dir: &Path) -> anyhow::Result<Vec<(String, PathBuf)>> {
     all.sort();
     Ok(all)
 }
+
+const WITHOUT_NOTES: &str = "joined/NOTES, which says which groups have begun, is missing. That is normal for data of 0.2.0 \
+                             or earlier, and for a node that has ordered nothing yet. But a channel's only consenter that \
+                             is started from a copy without it may begin the chain again, and so fork it. Back up all of \
+                             `joined` again once the node has ordered with this release, and use a backup only through \
+                             `orderer restore` (docs/backup-and-recovery.md#restore-a-node)";

@@ -88,7 +88,9 @@ async fn verify_passes_no_folder_that_it_has_not_checked_or_that_cannot_be_resto
     let verify = |dir: &Path| orderers.command(1, &["verify", dir.to_str().unwrap()]);
     assert!(verify(&orderers.data(1)).unwrap_err().contains("--journal-dir"));
     let backup = orderers.backup(1);
-    verify(&backup).unwrap();
+    assert!(!verify(&backup).unwrap().contains("WARNING"));
+    fs::remove_file(backup.join("joined/NOTES")).unwrap();
+    assert!(verify(&backup).unwrap().contains("WARNING: joined/NOTES"));
     fs::write(backup.join("joined").join(format!("{CHANNEL}.block")), orderers.bft_genesis(&[2])).unwrap();
     assert!(verify(&backup).unwrap_err().contains("its block 0 is not"));
     let (data, elsewhere) = (orderers.data(1).display().to_string(), orderers.file("no-journals"));

@@ -287,7 +287,7 @@ fn read(disk: &dyn Disk, name: &str) -> Result<Bytes, DiskError> {
 const NEW: &str = "NEW";
 const FENCED: &str = "FENCED";
 const SIGNED: &str = "SIGNED";
-const NOTES: &str = "NOTES";
+pub(crate) const NOTES: &str = "NOTES";
 const LEVEL: &str = "LEVEL";
 const JOINED: &str = ".block";
 const REMOVING: &str = ".removing";
