@@ -229,9 +229,13 @@ impl Node {
         };
         let registrar = Registrar::resume(setup, config.group_life).await?;
         for (path, block) in std::mem::take(&mut self.join_blocks) {
-            match registrar.join(block).await {
+            match registrar.join(block.clone()).await {
                 Ok(joined) => tracing::info!(channel = %joined.id, relation = ?joined.relation, "joined the channel"),
                 Err(JoinError::AlreadyExists) => {}
+                // A failed takeover shows as a failed channel, and must not stop the others.
+                Err(error) if registrar.lists_channel_of(block.clone()) => {
+                    tracing::warn!(file = %path.display(), %error, "the configured block is not joined");
+                }
                 Err(error) => return Err(anyhow::Error::new(error).context(path.display().to_string())),
             }
         }

@@ -147,6 +147,18 @@ fn a_join_that_fails_leaves_nothing() {
 }
 
 #[test]
+fn a_chain_that_was_not_taken_over_does_not_begin_again_until_it_is_removed() {
+    let mut node = Node(Life::new(QUIESCENCE_TIME, Scope::Ordered));
+    let found = vec![(ch(), Found::NotTakenOver("its files are unreadable".to_owned()))];
+    node.on(Input::Start(found), "Gather; ShowNotTakenOver; StartGathered");
+    assert_eq!(node.0.may_join(&ch()), Ok(()));
+    assert!(matches!(node.0.may_join_at_genesis(&ch()), Err(Refusal::Failed(why)) if why.contains("unreadable")));
+    node.on(Input::Remove(ch()), "ShowRemoving; SpendTakeover; Leave; DeleteLedger; note the removal; Forget");
+    node.on(Input::Forgotten(ch()), "");
+    assert_eq!(node.0.may_join_at_genesis(&ch()), Ok(()));
+}
+
+#[test]
 fn a_move_and_the_rest_of_the_former_group() {
     let (mut node, _) = Node::started(new_chain());
     let before = node.stint();

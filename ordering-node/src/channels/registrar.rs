@@ -207,6 +207,11 @@ impl Registrar {
         self.0.joined()
     }
 
+    /// Does [`Self::list`] have the channel of this config block?
+    pub(crate) fn lists_channel_of(&self, block: Bytes) -> bool {
+        JoinBlock::decode(block).is_ok_and(|join| self.0.entries().contains_key(join.config.channel_id()))
+    }
+
     /// The state of a channel at this node.
     #[must_use]
     pub fn info(&self, id: &ChannelId) -> Option<ChannelInfo> {
@@ -267,6 +272,9 @@ impl Registrar {
         let first_group = inner.check_first_group(&join).await;
         let mut life = patience.lock(&inner.life).await.map_err(JoinError::Refused)?;
         life.may_join(&id).map_err(refused)?;
+        if join.number == 0 {
+            life.may_join_at_genesis(&id).map_err(refused)?;
+        }
         inner.check_join(&join).map_err(JoinError::Refused)?;
         inner.check_genesis(&join).map_err(JoinError::Refused)?;
         first_group.map_err(|error| JoinError::Refused(format!("{error:#}")))?;

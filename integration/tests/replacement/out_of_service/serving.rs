@@ -350,7 +350,7 @@ async fn a_new_node_waits_for_the_others_and_does_not_speak_of_a_lost_disk() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_chain_that_cannot_be_taken_over_is_a_failed_channel_until_it_is_removed_or_joined() {
+async fn a_chain_that_cannot_be_taken_over_is_a_failed_channel_and_takes_no_genesis_block_until_it_is_removed() {
     let mut orderers = Orderers::prepare_with_spare_keys(5).await;
     orderers.genesis = orderers.bft_genesis(&[1]);
     for channel in [CHANNEL, OTHER] {
@@ -358,12 +358,19 @@ async fn a_chain_that_cannot_be_taken_over_is_a_failed_channel_until_it_is_remov
         fs::create_dir_all(&chain).unwrap();
         fs::write(chain.join("blockfile_000000"), b"\x03\xff\xff\xff\x03\xff\xff\xff").unwrap();
     }
+    let configured = orderers.data(1).join("genesis.block");
+    fs::write(&configured, &orderers.genesis).unwrap();
+    orderers.set(1..=1, "ORDERER_BFT_CHANNELS", &format!("[{}]", configured.display()));
     orderers.start_again(1).await;
     orderers.wait_for_reason(1, "it cannot be taken over").await;
     orderers.assert_sends_away(1, "out of service").await;
     assert_eq!(orderers.info(1).await["status"], "failed");
 
-    assert_eq!(delete(orderers.admin(1), OTHER).await.status, 204);
+    let refused = join(orderers.admin(1), &orderers.genesis).await;
+    assert!(refused.status == 400 && refused.text().contains("fork it"), "{}", refused.text());
+    for channel in [CHANNEL, OTHER] {
+        assert_eq!(delete(orderers.admin(1), channel).await.status, 204);
+    }
     assert_eq!(join(orderers.admin(1), &orderers.genesis).await.status, 201);
     orderers.order(1, 1).await;
     orderers.stop(1, Signal::SIGTERM).await;
