@@ -14,7 +14,9 @@ use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
-use fabric_channel::{Certificate, IdentityError, InvalidIdentity, KeyAlgorithm, Msp, MspError, MspVersion};
+use fabric_channel::{
+    Certificate, ChainError, IdentityError, InvalidIdentity, KeyAlgorithm, Msp, MspError, MspVersion,
+};
 use fabric_proto::msp::{FabricMspConfig, MspConfig};
 use input_files::credentials::{self, CredentialError};
 use prost::Message as _;
@@ -190,6 +192,10 @@ impl LocalMsp {
 /// A channel's MSP refuses a certificate with the same words, so they must say that the folder is meant.
 const fn remedy_for(error: &IdentityError) -> &'static str {
     match error {
+        IdentityError::Chain(ChainError::Several(_)) => {
+            "; keep only one certificate of each authority in this folder and in the channels \
+             (docs/consenters.md#revoke-a-certificate-or-replace-an-authority)"
+        }
         IdentityError::Chain(_) => "; cacerts/ and intermediatecerts/ of this folder must have its authorities",
         _ => "",
     }

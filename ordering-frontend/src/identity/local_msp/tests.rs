@@ -271,6 +271,20 @@ fn an_encrypted_key_and_a_damaged_certificate_are_refused_with_their_cause() {
 }
 
 #[test]
+fn an_authority_beside_its_renewal_is_refused_with_the_remedy() {
+    let (root, issuer) = authority("root", None);
+    let key = rcgen::KeyPair::generate().unwrap();
+    let dir = folder_of(root, issue(&issuer, &key), key.serialize_pem());
+    let mut renewed = rcgen::CertificateParams::default();
+    renewed.distinguished_name.push(rcgen::DnType::CommonName, "root");
+    renewed.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+    renewed.not_after = rcgen::date_time_ymd(2200, 1, 1);
+    fs::write(dir.path().join("cacerts/renewed"), renewed.self_signed(issuer.key()).unwrap().pem()).unwrap();
+    let error = refusal(dir.path());
+    assert!(error.contains("keep only one certificate of each authority"), "{error}");
+}
+
+#[test]
 fn a_missing_library_is_named_with_its_token() {
     let token = TokenSettings { library: "/nowhere/libhsm.so".into(), label: "vault".into(), ..Default::default() };
     let error = LocalMsp::load_with_token(&sample(), Path::new("none"), Some(&token), "OrdererMSP").unwrap_err();
