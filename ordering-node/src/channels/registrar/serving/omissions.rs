@@ -110,7 +110,8 @@ fn void_signatures(config: &ChannelConfig, signers: &Signers, us: &Consenter) ->
     let why = guard::signature_counts(config, signers, us).err()?;
     Some(format!(
         "the block signatures of this node do not count, since the channel names it with a certificate that it does not \
-         accept ({why}): name a valid one with `orderer renew` (docs/consenters.md#renew-a-certificate)"
+         accept ({why}): name a valid one with `orderer renew` (docs/consenters.md#renew-a-certificate). If its key \
+         may be stolen, replace that instead (docs/consenters.md#replace-the-enrolment-key)"
     ))
 }
 
