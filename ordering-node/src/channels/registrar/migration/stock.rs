@@ -121,7 +121,8 @@ pub fn check_ends_with(dir: &Path, last: u64) -> anyhow::Result<()> {
     ensure!(
         next.is_none_or(|block| is_ours(&block)),
         "Fabric's orderer has gone on after block {last} since the takeover, so this node would fork the chain. If you have \
-         rolled back, do step 2 of docs/migrate-from-fabric.md#roll-back. If no peer has those blocks, delete {}",
+         rolled back, do step 2 of docs/migrate-from-fabric.md#roll-back and run `orderer rehearse` before this \
+         node starts again. If no peer has those blocks, delete {}",
         dir.display()
     );
     Ok(())
