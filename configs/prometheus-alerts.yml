@@ -84,12 +84,12 @@ groups:
           manual: docs/monitoring.md#before-you-stop-a-node
       - alert: OrderingPeerAhead
         expr: ordering_channel_peer_ahead == 1
-        labels: {severity: critical}
+        labels: {severity: warning}
         annotations:
           summary: "channel {{ $labels.channel }} may have forked on {{ $labels.instance }}; orderer status names the peer"
           description: >-
             A peer claims blocks that the consenters lack, as after a start from an old copy or an empty disk. `status`
-            names it. Ask for its height at once. If that is true, stop the consenters and recover the channel.
+            names it. A peer can lie, so ask for its height. If it is true, stop the consenters and recover the channel.
           manual: docs/backup-and-recovery.md#a-peer-is-ahead
       - alert: OrderingStandstill
         expr: min without (state, reason) (ordering_channel_serving{reason="standstill"}) == 0
