@@ -19,6 +19,7 @@ mod inquiries;
 mod listening;
 mod offers;
 mod peers;
+mod polling;
 mod questions;
 mod session;
 mod shared;

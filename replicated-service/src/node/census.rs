@@ -1,24 +1,20 @@
-//! Keeps asking the other members how they are. Only a node's status goes by the answers.
+//! What the other members say of themselves. Only a node's status goes by it.
 //!
 //! The order shows that a quorum votes, and not that it executes: a replica votes on while its service is filled, waits
 //! for a later state, or hangs.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
 use mod_smart::Voters;
 use service_protocol::identity::PublicKey;
-use service_protocol::membership::{Member, Membership};
-use service_protocol::message::{ToClient, ToMember};
-use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep, timeout};
+use service_protocol::membership::Membership;
+use tokio::time::Instant;
 
-use super::exchange::Question;
-use super::shared::Shared;
-use super::status::LATE;
-use crate::link::Link;
+/// A group decides several times a second even when it is idle, and its members are asked twice a second.
+pub(super) const LATE: Duration = Duration::from_secs(5);
 
 /// What a member says of itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,7 +39,7 @@ impl Standing {
         [&self.membership.to_be_bytes()[..], &[self.pace as u8, u8::from(self.is_silent)]].concat().into()
     }
 
-    fn decode(bytes: &[u8]) -> Option<Self> {
+    pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
         let (membership, &[pace, silence @ 0..=1]) = bytes.split_first_chunk::<8>()? else { return None };
         let pace = [Pace::KeepsUp, Pace::Lags, Pace::Fills].into_iter().find(|it| *it as u8 == pace)?;
         Some(Self { membership: u64::from_be_bytes(*membership), pace, is_silent: silence == 1 })
@@ -81,73 +77,22 @@ impl Census {
         Shortages { services, voters, sources }
     }
 
-    fn note(&self, member: PublicKey, standing: Standing) {
+    pub(super) fn note(&self, member: PublicKey, standing: Standing) {
         self.lock().insert(member, (Instant::now(), standing));
+    }
+
+    pub(super) fn forget(&self, member: PublicKey) {
+        self.lock().remove(&member);
+    }
+
+    pub(super) fn clear(&self) {
+        self.lock().clear();
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<PublicKey, (Instant, Standing)>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
-
-/// Asks each other member of the newest membership in a task, which ends with this future.
-pub(super) async fn take(shared: Arc<Shared>) {
-    let mut lineage = shared.lineage.subscribe();
-    loop {
-        let membership = lineage.borrow_and_update().newest().clone();
-        shared.census.lock().clear();
-        let _tasks = follow_all(&shared, &membership);
-        if lineage.changed().await.is_err() {
-            return;
-        }
-    }
-}
-
-fn follow_all(shared: &Arc<Shared>, membership: &Membership) -> JoinSet<()> {
-    let me = shared.host.key.public();
-    let is_member = membership.replica_of(me).is_some();
-    let others = membership.members().iter().filter(|it| is_member && it.key != me);
-    others.map(|it| follow(Arc::clone(shared), membership.number(), it.clone())).collect()
-}
-
-async fn follow(shared: Arc<Shared>, membership: u64, member: Member) {
-    loop {
-        if let Err(error) = converse(&shared, membership, &member).await {
-            tracing::trace!(member = member.id, "it does not say how it is: {error:#}");
-            shared.census.lock().remove(&member.key);
-        }
-        sleep(PAUSE).await;
-    }
-}
-
-/// Ends when a new connection is due.
-async fn converse(shared: &Shared, membership: u64, member: &Member) -> anyhow::Result<()> {
-    let mut link = Link::visit(member, &shared.host.key).await?;
-    while let Ok(answer) = timeout(LATE, Question::Standing.ask(&mut link)).await {
-        let Some(standing) = answer?.as_deref().and_then(Standing::decode) else { break };
-        shared.census.note(member.key, standing);
-        sleep(PAUSE).await;
-    }
-    // A member of release 23865a62 tells only whether it serves, and may pass each question to its `Direct` handler.
-    for _ in 0..PINGS_MAX {
-        match link.ask(&ToMember::Ping { membership, awaited: None }).await? {
-            ToClient::Status(status) => {
-                let pace = if status.is_serving { Pace::KeepsUp } else { Pace::Lags };
-                shared.census.note(member.key, Standing { membership, pace, is_silent: false });
-            }
-            // It knows the question, and was only slow.
-            ToClient::Answer { result: Some(late), .. } if Standing::decode(&late).is_some() => break,
-            _ => {}
-        }
-        sleep(PAUSE).await;
-    }
-    Ok(())
-}
-
-const PAUSE: Duration = Duration::from_millis(500);
-
-/// Then it asks again, since a member also declines until it has learnt that the asker is one.
-const PINGS_MAX: u32 = 120;
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
@@ -177,7 +122,7 @@ mod tests {
         for (answers, age, is_short) in [
             (vec![WELL, WELL], LATE, false),
             (vec![WELL, WELL, FILLING], LATE, false),
-            (vec![WELL, WELL], LATE + PAUSE, true),
+            (vec![WELL, WELL], LATE + Duration::from_millis(1), true),
             (vec![WELL], LATE, true),
             (vec![FILLING; 3], LATE, true),
             (vec![WELL, Standing { pace: Pace::Lags, ..WELL }], LATE, true),

@@ -14,7 +14,7 @@ use service_protocol::succession::Lineage;
 use tokio::task::JoinSet;
 
 use super::shared::Shared;
-use super::{census, session};
+use super::{polling, session};
 use crate::error::Error;
 use crate::key::{SecretKey, key_in};
 
@@ -45,7 +45,7 @@ impl Listening {
         let mut serving = JoinSet::new();
         serving.spawn(shared.host.meshes.clone().run(links));
         serving.spawn(session::serve_all(Arc::clone(shared), sessions));
-        serving.spawn(census::take(Arc::clone(shared)));
+        serving.spawn(polling::poll_members(Arc::clone(shared)));
         Ok(Self { listener, serving })
     }
 

@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, SystemTime};
 
-use super::census::{Pace, Shortages, Standing};
+use super::census::{LATE, Pace, Shortages, Standing};
 use super::divergence::UNCONFIRMED_MAX;
 use super::shared::Shared;
 
@@ -151,9 +151,6 @@ impl NodeStatus {
         text
     }
 }
-
-/// A group decides several times a second even when it is idle.
-pub(super) const LATE: Duration = Duration::from_secs(5);
 
 fn is_late(time: Option<Duration>) -> bool {
     time.is_none_or(|time| time > LATE)

@@ -1,0 +1,73 @@
+//! Keeps asking the other members how they are, for the [census](super::census).
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use service_protocol::membership::{Member, Membership};
+use service_protocol::message::{ToClient, ToMember};
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+
+use super::census::{LATE, Pace, Standing};
+use super::exchange::Question;
+use super::shared::Shared;
+use crate::link::Link;
+
+/// Asks each other member of the newest membership in a task, which ends with this future.
+pub(super) async fn poll_members(shared: Arc<Shared>) {
+    let mut lineage = shared.lineage.subscribe();
+    loop {
+        let membership = lineage.borrow_and_update().newest().clone();
+        shared.census.clear();
+        let _tasks = follow_all(&shared, &membership);
+        if lineage.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+fn follow_all(shared: &Arc<Shared>, membership: &Membership) -> JoinSet<()> {
+    let me = shared.host.key.public();
+    let is_member = membership.replica_of(me).is_some();
+    let others = membership.members().iter().filter(|it| is_member && it.key != me);
+    others.map(|it| follow(Arc::clone(shared), membership.number(), it.clone())).collect()
+}
+
+async fn follow(shared: Arc<Shared>, membership: u64, member: Member) {
+    loop {
+        if let Err(error) = converse(&shared, membership, &member).await {
+            tracing::trace!(member = member.id, "it does not say how it is: {error:#}");
+            shared.census.forget(member.key);
+        }
+        sleep(PAUSE).await;
+    }
+}
+
+/// Ends when a new connection is due.
+async fn converse(shared: &Shared, membership: u64, member: &Member) -> anyhow::Result<()> {
+    let mut link = Link::visit(member, &shared.host.key).await?;
+    while let Ok(answer) = timeout(LATE, Question::Standing.ask(&mut link)).await {
+        let Some(standing) = answer?.as_deref().and_then(Standing::decode) else { break };
+        shared.census.note(member.key, standing);
+        sleep(PAUSE).await;
+    }
+    // A member of release 23865a62 tells only whether it serves, and may pass each question to its `Direct` handler.
+    for _ in 0..PINGS_MAX {
+        match link.ask(&ToMember::Ping { membership, awaited: None }).await? {
+            ToClient::Status(status) => {
+                let pace = if status.is_serving { Pace::KeepsUp } else { Pace::Lags };
+                shared.census.note(member.key, Standing { membership, pace, is_silent: false });
+            }
+            // It knows the question, and was only slow.
+            ToClient::Answer { result: Some(late), .. } if Standing::decode(&late).is_some() => break,
+            _ => {}
+        }
+        sleep(PAUSE).await;
+    }
+    Ok(())
+}
+
+const PAUSE: Duration = Duration::from_millis(500);
+
+/// Then it asks again, since a member also declines until it has learnt that the asker is one.
+const PINGS_MAX: u32 = 120;
