@@ -290,6 +290,7 @@ async fn a_node_that_has_lost_its_disk_says_what_it_cannot_know_before_it_signs(
     let (blocks, folder) = (orderers.file("blocks"), orderers.file("recovery"));
     folder::copy(&orderers.data(1).join("ledger"), blocks.as_ref()).unwrap();
     orderers.wipe(1);
+    fs::write(orderers.file("genesis.block"), &orderers.genesis).unwrap();
     let options = joining(orderers.file("genesis.block")) + &format!("--ledgers {blocks}");
     Running::start(&orderers, RECOVER, 1, &options).fails(&mut orderers, "cannot know whether a channel").await;
     Running::start(&orderers, RECOVER, 1, &options).fails(&mut orderers, "It goes on at level 1").await;
