@@ -60,6 +60,10 @@ pub struct InFlight<W, K, L> {
     resend_due: Option<Instant>,
     /// When the session began, unless it is the first.
     renumbered_at: Option<Instant>,
+    /// The latest requests that were dropped as [ignored](Dropped::is_ignored), oldest first.
+    ignored: VecDeque<Digest>,
+    /// The nodes that have answered one of them after all, or connected anew, since the last one was dropped.
+    returned: Voters,
     delay: BatchingDelay,
     counters: Arc<RequestCounters>,
 }
@@ -145,6 +149,8 @@ impl<W, K: Signer, L: Link> InFlight<W, K, L> {
             lowest_open,
             resend_due: None,
             renumbered_at: None,
+            ignored: VecDeque::new(),
+            returned: Voters::NONE,
             delay: BatchingDelay::default(),
             counters,
         }
@@ -266,6 +272,7 @@ impl<W, K: Signer, L: Link> InFlight<W, K, L> {
         self.forget_acknowledgements_of(replica);
         let Some(state) = self.states.get_mut(replica.index()) else { return };
         *state = NodeState { is_connected: true, owed: self.requests.keys().copied().collect(), ..NodeState::new() };
+        self.returned.insert(replica);
         self.send_owed(replica, now);
     }
 
@@ -295,6 +302,9 @@ impl<W, K: Signer, L: Link> InFlight<W, K, L> {
             return Answered::Nothing;
         }
         if answer.session != self.session {
+            if self.ignored.contains(&answer.digest) {
+                self.returned.insert(replica);
+            }
             return Answered::Nothing;
         }
         let Some(request) = self.requests.get_mut(&answer.sequence) else {
@@ -390,10 +400,20 @@ impl<W, K: Signer, L: Link> InFlight<W, K, L> {
                 self.states[node.index()].is_connected && !request.held.contains(*node) && !request.busy.contains(*node)
             };
             let is_ignored = self.view.is_any_correct(self.view.replicas().filter(is_silent).collect());
+            if is_ignored {
+                self.ignored.push_back(request.digest);
+                self.returned = Voters::NONE;
+            }
             dropped.push(Dropped { waiters: request.waiters, is_ignored });
         }
+        self.ignored.drain(..self.ignored.len().saturating_sub(IGNORED_KEPT));
         self.begin_session(wanted, now);
         Some(dropped)
+    }
+
+    /// Has a correct node shown that it was only slow or away when requests seemed to be ignored?
+    fn have_nodes_returned(&self) -> bool {
+        self.view.is_any_correct(self.returned)
     }
 
     /// True if no session number is left above the present one.
@@ -577,6 +597,9 @@ impl NodeState {
 
 /// The time that nodes get for a request, even if its clients had less left. Only a used-up window ends a session sooner.
 const UNANSWERED_MIN: Duration = Duration::from_secs(5);
+
+/// How many ignored requests are remembered. Nodes that catch up answer the latest ones too.
+const IGNORED_KEPT: usize = 256;
 
 #[cfg(test)]
 mod tests;

@@ -6,6 +6,9 @@
 //!
 //! A channel whose requests keep failing is *blocked*. One request at a time goes out as a probe, and other envelopes are
 //! turned away. Probes are new envelopes, because the nodes may refuse an old one for ever.
+//!
+//! Nodes that are paused, or behind a slow link, are just as silent. When they turn out to have been so, all channels
+//! return at once.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::{Duration, Instant};
@@ -107,6 +110,11 @@ impl<E: Queued> Lanes<E> {
         now: Instant,
     ) -> Option<Batch<E>> {
         self.delayed_until = None;
+        if !self.apart.is_empty() && table.have_nodes_returned() {
+            for envelope in std::mem::take(&mut self.apart).into_values().flat_map(|lane| lane.queue.envelopes) {
+                self.shared.push(envelope);
+            }
+        }
         if !table.is_window_open() {
             return None;
         }

@@ -251,6 +251,34 @@ fn nodes_that_are_overloaded_set_no_channel_apart() {
 }
 
 #[test]
+fn a_channel_returns_as_soon_as_paused_nodes_answer() {
+    let mut frontend = Frontend::new(4096, seconds(600));
+    frontend.stream(&["good"], seconds(30));
+    frontend.stream(&[], seconds(10));
+    assert_eq!(frontend.blocked(), ["good"]);
+    for (due, _) in &mut frontend.under_way {
+        *due = frontend.now;
+    }
+    frontend.step();
+    assert!(frontend.blocked().is_empty());
+    assert_eq!(frontend.lanes.deadline(), None, "nor is it apart");
+}
+
+#[test]
+fn a_channel_returns_as_soon_as_a_correct_node_has_restarted() {
+    let mut frontend = Frontend::new(4096, STEP);
+    frontend.stream(&["bad"], seconds(30));
+    frontend.stream(&[], seconds(10));
+    for node in 0..2 {
+        assert_eq!(frontend.blocked(), ["bad"], "one node may be faulty");
+        frontend.table.on_connected(ReplicaId(node), frontend.now);
+        frontend.step();
+    }
+    assert!(frontend.blocked().is_empty());
+    assert_eq!(frontend.lanes.deadline(), None, "nor is it apart");
+}
+
+#[test]
 fn a_channel_that_is_apart_takes_only_a_part_of_the_quota() {
     let mut frontend = Frontend::new(4096, STEP);
     frontend.submit("bad", 100, true);
