@@ -202,11 +202,8 @@ impl Judge {
     /// that, the frontend follows Fabric's own rule. So are blocked requests, beside which blocks still come.
     #[must_use]
     pub fn keeps_readers_waiting_for(&self, now: Duration) -> Option<Duration> {
-        let since = self.unserved_since.filter(|_| match self.verdict.reason() {
-            Some(Reason::NoQuorum) => false,
-            Some(Reason::Unserved) => self.pace.is_hindered(),
-            _ => true,
-        })?;
+        let is_left_out = matches!(self.verdict.reason(), Some(Reason::NoQuorum | Reason::Blocked));
+        let since = self.unserved_since.filter(|_| !is_left_out)?;
         Some(now.saturating_sub(since))
     }
 

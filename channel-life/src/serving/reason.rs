@@ -57,8 +57,10 @@ pub enum Reason {
     NoSource,
     /// A frontend has sessions with too few members to acknowledge an envelope or, if it has no vote, to certify a block.
     CutOff,
-    /// Too few members tell a frontend that they serve the channel, or requests that they do not take block it.
+    /// Too few members tell a frontend that they serve the channel.
     Unserved,
+    /// Nothing is amiss but that the members keep ignoring a frontend's requests for the channel.
+    Blocked,
     /// A frontend lacks blocks that the members have.
     CatchingUp,
     /// The members have another chain of the name than a frontend.
@@ -73,7 +75,7 @@ pub enum Reason {
 
 impl Reason {
     /// Every reason.
-    pub const ALL: [Self; 31] = [
+    pub const ALL: [Self; 32] = [
         Self::Starting,
         Self::NoQuorum,
         Self::TooFewVote,
@@ -100,6 +102,7 @@ impl Reason {
         Self::NoSource,
         Self::CutOff,
         Self::Unserved,
+        Self::Blocked,
         Self::CatchingUp,
         Self::OtherChain,
         Self::Fenced,
@@ -137,6 +140,7 @@ impl Reason {
             Self::NoSource => "no_source",
             Self::CutOff => "cut_off",
             Self::Unserved => "unserved",
+            Self::Blocked => "blocked",
             Self::CatchingUp => "catching_up",
             Self::OtherChain => "other_chain",
             Self::Fenced => "fenced",
@@ -192,6 +196,7 @@ impl Reason {
             Self::NoSource => "none of its orderers tells this follower how far the channel is",
             Self::CutOff => "too few of its nodes are in reach",
             Self::Unserved => "too few of its nodes serve it",
+            Self::Blocked => "its nodes do not take the requests of this frontend",
             Self::CatchingUp => "its nodes have later blocks",
             Self::OtherChain => "its nodes have another chain of this name, or have lost blocks that are here",
             Self::Fenced => "this node has given up its ordering group in a recovery",
@@ -255,7 +260,7 @@ impl Reason {
                 "Start the nodes or repair the network; the log says why each session fails. If they were replaced or have \
                  new TLS keys, see docs/frontends.md#a-frontend-is-stuck"
             }
-            Self::Unserved => {
+            Self::Unserved | Self::Blocked => {
                 "Their /readyz says why. If they order it no more, see docs/frontends.md#a-frontend-is-stuck"
             }
             Self::CatchingUp => "Wait. If the height does not grow, see docs/frontends.md#a-frontend-is-stuck",

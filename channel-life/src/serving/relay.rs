@@ -14,7 +14,7 @@ use super::OVERDUE;
 use super::evidence::{Claim, Relay};
 use super::lag::Lag;
 use super::reason::Reason;
-use super::verdict::{BLOCKED, Obstacle};
+use super::verdict::Obstacle;
 
 /// What is remembered of a relayed channel from one judgement to the next.
 #[derive(Debug, Default)]
@@ -79,15 +79,10 @@ impl Pace {
         let is_hindered = obstacle.as_ref().is_some_and(|it| it.reason != Reason::Storage);
         self.hindered_since = is_hindered.then(|| self.hindered_since.unwrap_or(now));
         // It comes last, because probes get past it.
-        let blocked = || relay.is_blocked.then(|| Obstacle::new(Reason::Unserved, BLOCKED));
+        let blocked = || relay.is_blocked.then(|| Obstacle::from(Reason::Blocked));
         obstacle
             .or_else(|| relay.space_fault.as_ref().map(|fault| Obstacle::new(Reason::NoSpace, fault)))
             .or_else(blocked)
-    }
-
-    /// Did anything keep blocks from coming, as of the last verdict?
-    pub(super) const fn is_hindered(&self) -> bool {
-        self.hindered_since.is_some()
     }
 
     fn of_group(&self, now: Duration, (height, is_settled): (u64, bool), relay: &Relay) -> Option<Obstacle> {

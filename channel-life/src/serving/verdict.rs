@@ -102,8 +102,8 @@ impl Verdict {
     /// again. The relay lets one request at a time out, and refuses the rest.
     #[doc(hidden)]
     #[must_use]
-    pub fn takes_probes(&self) -> bool {
-        matches!(self, Self::Waiting(obstacle) if obstacle.cause == BLOCKED)
+    pub const fn takes_probes(&self) -> bool {
+        matches!(self.reason(), Some(Reason::Blocked))
     }
 
     /// What is the matter, if anything is.
@@ -125,9 +125,6 @@ impl Verdict {
         }
     }
 }
-
-/// The cause if nothing is amiss but that the nodes ignore the channel's requests.
-pub(super) const BLOCKED: &str = "its nodes do not take the requests of this frontend";
 
 /// The cause with its remedy, or else the state.
 impl fmt::Display for Verdict {

@@ -150,7 +150,7 @@ fn moves_that_it_learns_of_late_do_not_postpone_the_deadline() {
 fn it_does_not_serve_while_its_requests_are_blocked() {
     let mut frontend = Frontend::serving();
     frontend.is_blocked = true;
-    assert_eq!(frontend.after(15, 5, [Has(5); 4]), "unserved");
+    assert_eq!(frontend.after(15, 5, [Has(5); 4]), "blocked");
     assert_eq!(frontend.judge.keeps_readers_waiting_for(frontend.now), None);
     frontend.is_blocked = false;
     assert_eq!(frontend.after(1, 5, [Has(5); 4]), "serving");
@@ -160,7 +160,7 @@ fn it_does_not_serve_while_its_requests_are_blocked() {
 fn probes_get_past_a_blockage_and_past_no_other_obstacle() {
     let mut frontend = Frontend::serving();
     frontend.is_blocked = true;
-    assert_eq!(frontend.after(15, 5, [Has(5); 4]), "unserved");
+    assert_eq!(frontend.after(15, 5, [Has(5); 4]), "blocked");
     assert!(frontend.judge.verdict().takes_probes() && !frontend.judge.verdict().takes_envelopes());
     assert_eq!(frontend.after(15, 5, [Lacks; 4]), "unserved, pulls");
     assert!(!frontend.judge.verdict().takes_probes());
