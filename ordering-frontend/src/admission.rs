@@ -292,6 +292,16 @@ fn reject_here(channel: &str, why: &str) -> Refusal {
     Refusal::unavailable(format!("this orderer cannot serve channel {channel} now, try another one: {why}"))
 }
 
+/// [`SubmitError`] is released, and has no variant for a blocked channel. Its verdict has the cause and the remedy.
+pub(crate) fn reject_submitted(channel: &Channel, error: SubmitError) -> Refusal {
+    match channel.verdict() {
+        Some(verdict) if error == SubmitError::NotOpen && verdict.takes_probes() => {
+            reject_here(channel.id().as_str(), &verdict.to_string())
+        }
+        _ => error.into(),
+    }
+}
+
 /// The verdict decides. A program that makes a frontend of these parts has only outages and the channel's state.
 pub(crate) fn check_ready(channel: &Channel, is_update: bool) -> Result<(), Refusal> {
     if let Some(why) = channel.refusal(is_update) {
@@ -333,14 +343,32 @@ mod tests {
         common::Envelope { payload: payload.encode_to_vec().into(), signature: Bytes::new() }.encode_to_vec().into()
     }
 
-    #[tokio::test]
-    async fn a_node_that_lags_sends_those_whom_its_configuration_refuses_to_another_orderer() {
+    fn joined() -> (tempfile::TempDir, Channels, Arc<Channel>) {
         let genesis = include_bytes!("../../fabric-channel/tests/data/bft/genesis.block");
         let config = ChannelConfig::from_block(&Block::decode(&genesis[..]).unwrap()).unwrap();
         let (folder, channels) = (tempfile::tempdir().unwrap(), Channels::new().unwrap());
         let ledger = Ledger::open(folder.path()).unwrap();
         ledger.append(0, Bytes::from_static(genesis)).unwrap();
         let channel = channels.add(config, Arc::new(ledger)).unwrap();
+        (folder, channels, channel)
+    }
+
+    #[tokio::test]
+    async fn the_client_of_a_blocked_channel_is_told_the_cause() {
+        let (_folder, _channels, channel) = joined();
+        channel.set_verdict(&Verdict::Serving);
+        assert_eq!(reject_submitted(&channel, SubmitError::NotOpen), Refusal::from(SubmitError::NotOpen));
+        channel.set_verdict(&Verdict::Waiting(Reason::Blocked.into()));
+        let Refusal { status, info } = reject_submitted(&channel, SubmitError::NotOpen);
+        assert_eq!(status, Status::ServiceUnavailable);
+        assert!(info.contains("do not take the requests") && !info.contains("not connected"), "{info}");
+        let probe = reject_submitted(&channel, SubmitError::TimedOut);
+        assert_eq!(probe, Refusal::from(SubmitError::TimedOut), "it may still be ordered");
+    }
+
+    #[tokio::test]
+    async fn a_node_that_lags_sends_those_whom_its_configuration_refuses_to_another_orderer() {
+        let (_folder, channels, channel) = joined();
         let refusal = |verdict: Verdict| {
             channel.set_verdict(&verdict);
             let rules = Rules { signer: None, moment: Moment::at(SystemTime::now()) };

@@ -119,8 +119,8 @@ pub enum SubmitError {
     /// Too much is waiting here or at the nodes.
     #[error("the ordering service is overloaded, try again later")]
     Overloaded,
-    /// Not connected to enough nodes that order this channel.
-    #[error("not connected to enough nodes of this channel")]
+    /// Not connected to enough nodes that order this channel, or they keep ignoring the requests for it.
+    #[error("not connected to enough nodes of this channel, or they do not take the requests for it")]
     NotOpen,
     /// No confirmation came in time; the envelope may still be ordered.
     #[error("the ordering service did not confirm the message in time")]

@@ -43,7 +43,7 @@ use crate::admission::batch_queue::BatchQueue;
 pub use crate::admission::order::{Order, Submit, SubmitError};
 use crate::admission::pool::ValidationPool;
 use crate::admission::update_tracker::UpdateTracker;
-use crate::admission::{Admissible, Admitted, Judged, Refusal, Signer, check_ready, copies};
+use crate::admission::{Admissible, Admitted, Judged, Refusal, Signer, check_ready, copies, reject_submitted};
 use crate::api::received::{Authorisation, Received, UnderWay};
 use crate::api::refusals::RefusalLog;
 use crate::audit::{Answer, AuditLog, Call, Caller, Entry};
@@ -258,8 +258,9 @@ impl BroadcastHandler {
             (Admissible::Update(update), None) => update.order(),
             (Admissible::Ordinary(order), _) => order,
         };
-        let submitted = self.submit.submit_digested(source, (admitted.channel.id(), order), deadline);
-        Box::pin(async move { submitted.await.map_err(Refusal::from) })
+        let channel = admitted.channel;
+        let submitted = self.submit.submit_digested(source, (channel.id(), order), deadline);
+        Box::pin(async move { submitted.await.map_err(|error| reject_submitted(&channel, error)) })
     }
 }
 
