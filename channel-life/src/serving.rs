@@ -139,7 +139,8 @@ impl Judge {
         self.unserved_since = self.unserved_since.or(Some(now)).filter(|_| !self.verdict.takes_updates());
         let concerns_frontends = !matches!(self.verdict.reason(), Some(Reason::NotOpen | Reason::CutOff));
         let is_lasting = now.saturating_sub(self.reason_since) >= BRIEF && concerns_frontends;
-        self.warns_frontends = self.unserved_since.is_some() && (self.warns_frontends || is_lasting);
+        let is_unserved = self.unserved_since.is_some() && !self.verdict.takes_probes();
+        self.warns_frontends = is_unserved && (self.warns_frontends || is_lasting);
         self.has_other_chain |= self.verdict.reason() == Some(Reason::OtherChain);
         self.has_other_chain &= !self.verdict.takes_updates();
         self.has_served |= self.verdict == Verdict::Serving;

@@ -75,6 +75,8 @@ impl Progress {
             .or_else(|| is_uncertified.then(|| naming_absent(Reason::NotCertified, group, consenter)))
             .or_else(|| consenter.has_moved.then(|| naming_absent(Reason::Moving, group, consenter)))
             .or_else(|| given(Reason::NoSpace, &consenter.space_fault))
+            // It comes last, because probes get past it.
+            .or_else(|| when(consenter.is_blocked, Reason::Blocked))
     }
 
     /// Have requests waited for too long while nothing was delivered?

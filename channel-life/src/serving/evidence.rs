@@ -60,6 +60,8 @@ pub struct Consenter<'a> {
     pub has_heartbeats: bool,
     /// Has every other member failed to give the blocks that are missing here?
     pub is_starved: bool,
+    /// Do the members keep ignoring the requests of the node's own frontend for the channel?
+    pub is_blocked: bool,
     /// Have storing or collecting its blocks ended?
     pub has_storage_failed: bool,
     /// Why the block signatures of this node do not count.

@@ -90,6 +90,7 @@ impl World {
             has_moved: false,
             has_heartbeats: true,
             is_starved: false,
+            is_blocked: false,
             has_storage_failed: false,
             identity_fault: None,
             link_fault: None,
@@ -223,6 +224,18 @@ fn a_linked_node_serves_only_while_its_frontend_has_sessions_for_an_acknowledgem
     assert_eq!(world.after(2), "waiting cut_off");
     assert!(!world.judge.warns_frontends());
     world.group.sessions = Some([ReplicaId(0), ReplicaId(2)].into_iter().collect());
+    assert_eq!(world.after(0), "serving");
+}
+
+#[test]
+fn a_node_whose_own_requests_are_ignored_does_not_serve_and_sends_no_reader_or_frontend_away() {
+    let mut world = World::serving();
+    world.change = |it| it.is_blocked = true;
+    assert_eq!(world.after(0), "waiting blocked");
+    assert_eq!(world.after(30), "waiting blocked");
+    assert!(world.judge.verdict().takes_probes() && !world.judge.warns_frontends());
+    assert_eq!(world.judge.keeps_readers_waiting_for(Duration::MAX), None);
+    world.change = |_| {};
     assert_eq!(world.after(0), "serving");
 }
 

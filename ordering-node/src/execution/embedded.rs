@@ -160,6 +160,11 @@ impl EmbeddedFrontend {
         self.0.sessions()
     }
 
+    /// See [`FrontendHandle::is_blocked`].
+    pub(crate) fn is_blocked(&self, id: &ChannelId) -> bool {
+        self.0.is_blocked(id)
+    }
+
     /// See [`FrontendHandle::note_client_key`].
     pub(crate) fn note_client_key(&self, member: ReplicaId, key: &bytes::Bytes) {
         self.0.note_client_key(member, key);

@@ -138,6 +138,7 @@ impl World {
             has_moved: channel.has_moved || newest.era.group.id() != seat.1,
             has_heartbeats: true,
             is_starved: heights.stored < heights.cut,
+            is_blocked: false,
             has_storage_failed: false,
             identity_fault: None,
             link_fault: None,

@@ -113,6 +113,7 @@ impl Inner {
             has_moved,
             has_heartbeats: !served.has_outage(Outage::NoQuorum),
             is_starved,
+            is_blocked: hosted.and_then(|it| it.frontend.as_ref()).is_some_and(|it| it.is_blocked(served.id())),
             has_storage_failed: served.state() == ChannelState::Errored,
             identity_fault: served.has_outage(Outage::RejectedIdentity).then(|| self.identity_fault(&config)),
             link_fault: us.and_then(|us| self.link_fault(us)),
