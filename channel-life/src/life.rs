@@ -7,6 +7,7 @@
 
 mod channel;
 mod departures;
+mod folders;
 mod groups;
 mod input;
 mod step;
@@ -21,6 +22,7 @@ use fabric_proto::ChannelId;
 
 use self::channel::{Channel, Phase, Turn, finish_removal};
 pub use self::departures::{Departures, needs_those_who_leave};
+pub use self::folders::{Folders, Journals, Missing};
 use self::groups::Groups;
 pub use self::input::{Event, Failure, Found, GroupState, Input, NameState};
 pub use self::step::{Arrival, ChannelStep, GroupStep, Occasion, Opening, Refusal, Step, Stint, Why};

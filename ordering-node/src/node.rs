@@ -3,6 +3,7 @@
 mod builder;
 mod connections;
 mod deprecated;
+mod folders;
 pub(crate) mod journal_folder;
 pub(crate) mod services;
 
@@ -88,6 +89,7 @@ impl Node {
             .with_context(|| format!("cannot create data folder {}", config.data_dir.display()))?;
         // A second process with other settings must not change what the running node has recorded.
         let alone = Registrar::lock_if_used(&config.data_dir)?;
+        folders::check(&config.data_dir, config.journal_dir.as_deref())?;
         journal_folder::pair(&config.data_dir, config.journal_dir.as_deref())?;
         drop(alone);
         VoteSecret::of(msp.identity().key(), &config.data_dir).check_at_start();

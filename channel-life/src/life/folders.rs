@@ -1,0 +1,40 @@
+//! Whether the folders of a node that starts belong together.
+//!
+//! A volume that is not mounted, or a wrong setting, is the same at every node, so no quorum corrects it. A node that
+//! went on would take itself for new, and spoil what it still has.
+
+/// What a node sees before it writes to its folders.
+#[derive(Clone, Copy, Debug)]
+pub struct Folders {
+    /// Does the data folder hold a group? That is written before the group's journal.
+    pub has_groups: bool,
+    /// The journals outside the data folder.
+    pub journals: Journals,
+}
+
+/// Where a node finds journals outside its data folder.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Journals {
+    /// Nowhere.
+    Absent,
+    /// Where its settings say.
+    Configured,
+}
+
+/// What a node must have had, and does not find.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Missing {
+    /// The groups of its journals. Without their checkpoints the journals count as damaged, and the groups begin again.
+    Groups,
+}
+
+impl Folders {
+    /// Why the node must not start.
+    #[must_use]
+    pub const fn missing(self) -> Option<Missing> {
+        match self {
+            Self { has_groups: false, journals: Journals::Configured } => Some(Missing::Groups),
+            _ => None,
+        }
+    }
+}

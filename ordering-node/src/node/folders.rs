@@ -1,0 +1,76 @@
+//! Ends a start whose folders do not [belong together](Folders), before anything is written to them.
+
+use std::fs;
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, bail};
+use channel_life::life::{Folders, Journals, Missing};
+
+use crate::config::orderer_yaml::holds_journals;
+
+/// # Errors
+/// The cause and the remedy.
+pub(super) fn check(data_dir: &Path, journal_dir: Option<&Path>) -> anyhow::Result<()> {
+    let is_group = |name: &String| name.len() == 64 && name.bytes().all(|byte| byte.is_ascii_hexdigit());
+    let has_groups = names(&data_dir.join("groups"))?.iter().any(is_group);
+    let (journals, place) = find_journals(journal_dir)?;
+    let (folders, data, place) = (Folders { has_groups, journals }, data_dir.display(), place.display());
+    match folders.missing() {
+        None => Ok(()),
+        Some(Missing::Groups) => bail!(
+            "{place} holds journals, but the data folder {data} has no groups, so this node could fork its channels. \
+             Mount the data folder's volume, or correct FileLedger.Location. Only if that folder is lost, run \
+             `orderer restore --set-aside` ({MANUAL})"
+        ),
+    }
+}
+
+/// With their folder, which is empty if they are absent.
+fn find_journals(journal_dir: Option<&Path>) -> anyhow::Result<(Journals, PathBuf)> {
+    if let Some(folder) = journal_dir
+        && holds_journals(folder)?
+    {
+        return Ok((Journals::Configured, folder.to_owned()));
+    }
+    Ok((Journals::Absent, PathBuf::new()))
+}
+
+fn names(folder: &Path) -> anyhow::Result<Vec<String>> {
+    let list = || -> std::io::Result<Vec<String>> {
+        fs::read_dir(folder)?.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect()
+    };
+    match list() {
+        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => Ok(Vec::new()),
+        listed => listed.with_context(|| format!("cannot read {}", folder.display())),
+    }
+}
+
+const MANUAL: &str = "docs/backup-and-recovery.md#a-volume-is-missing";
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    /// Leaves what a consenter with a journal folder of its own does.
+    fn run(data: &Path, wal: &Path) {
+        let group = "a".repeat(64);
+        for folder in [data.join("joined"), data.join("groups").join(&group), wal.join(&group)] {
+            fs::create_dir_all(folder).unwrap();
+        }
+        fs::write(wal.join(group).join("journal-000000.log"), "").unwrap();
+    }
+
+    #[test]
+    fn journals_are_not_run_with_an_empty_data_folder() {
+        let machine = tempfile::tempdir().unwrap();
+        let [data, wal, empty] = ["data", "wal", "empty"].map(|name| machine.path().join(name));
+        check(&data, Some(&wal)).expect("the node is new");
+        run(&data, &wal);
+        check(&data, Some(&wal)).unwrap();
+        fs::create_dir_all(empty.join("groups/lost+found")).unwrap();
+        let error = check(&empty, Some(&wal)).unwrap_err().to_string();
+        assert!(error.contains("has no groups") && error.contains("FileLedger.Location"), "{error}");
+    }
+}
