@@ -19,6 +19,8 @@ pub enum Journals {
     Absent,
     /// Where its settings say.
     Configured,
+    /// Only where they were at its last start.
+    LeftBehind,
 }
 
 /// What a node must have had, and does not find.
@@ -26,6 +28,8 @@ pub enum Journals {
 pub enum Missing {
     /// The groups of its journals. Without their checkpoints the journals count as damaged, and the groups begin again.
     Groups,
+    /// The journals of its groups. It would begin new ones, which then pass for the latest.
+    Journals,
 }
 
 impl Folders {
@@ -34,6 +38,7 @@ impl Folders {
     pub const fn missing(self) -> Option<Missing> {
         match self {
             Self { has_groups: false, journals: Journals::Configured } => Some(Missing::Groups),
+            Self { has_groups: true, journals: Journals::LeftBehind } => Some(Missing::Journals),
             _ => None,
         }
     }

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, bail};
 use channel_life::life::{Folders, Journals, Missing};
 
+use super::journal_folder;
 use crate::config::orderer_yaml::holds_journals;
 
 /// # Errors
@@ -14,7 +15,7 @@ use crate::config::orderer_yaml::holds_journals;
 pub(super) fn check(data_dir: &Path, journal_dir: Option<&Path>) -> anyhow::Result<()> {
     let is_group = |name: &String| name.len() == 64 && name.bytes().all(|byte| byte.is_ascii_hexdigit());
     let has_groups = names(&data_dir.join("groups"))?.iter().any(is_group);
-    let (journals, place) = find_journals(journal_dir)?;
+    let (journals, place) = find_journals(data_dir, journal_dir)?;
     let (folders, data, place) = (Folders { has_groups, journals }, data_dir.display(), place.display());
     match folders.missing() {
         None => Ok(()),
@@ -23,15 +24,25 @@ pub(super) fn check(data_dir: &Path, journal_dir: Option<&Path>) -> anyhow::Resu
              Mount the data folder's volume, or correct FileLedger.Location. Only if that folder is lost, run \
              `orderer restore --set-aside` ({MANUAL})"
         ),
+        Some(Missing::Journals) => bail!(
+            "the journals of this node are in {place}, and it would start without them: set Consensus.WALDir to that \
+             folder, and mount its volume. Only to give them up, as after a lost disk, delete {data}/{} ({MANUAL})",
+            journal_folder::RECORD
+        ),
     }
 }
 
 /// With their folder, which is empty if they are absent.
-fn find_journals(journal_dir: Option<&Path>) -> anyhow::Result<(Journals, PathBuf)> {
+fn find_journals(data_dir: &Path, journal_dir: Option<&Path>) -> anyhow::Result<(Journals, PathBuf)> {
     if let Some(folder) = journal_dir
         && holds_journals(folder)?
     {
         return Ok((Journals::Configured, folder.to_owned()));
+    }
+    if let Some(folder) = journal_folder::recorded(data_dir)?
+        && holds_journals(&folder).unwrap_or(true)
+    {
+        return Ok((Journals::LeftBehind, folder));
     }
     Ok((Journals::Absent, PathBuf::new()))
 }
@@ -72,5 +83,20 @@ mod tests {
         fs::create_dir_all(empty.join("groups/lost+found")).unwrap();
         let error = check(&empty, Some(&wal)).unwrap_err().to_string();
         assert!(error.contains("has no groups") && error.contains("FileLedger.Location"), "{error}");
+    }
+
+    #[test]
+    fn a_changed_setting_leaves_no_journals_behind() {
+        let machine = tempfile::tempdir().unwrap();
+        let [data, wal, other] = ["data", "wal", "other"].map(|name| machine.path().join(name));
+        run(&data, &wal);
+        journal_folder::pair(&data, Some(&wal)).unwrap();
+        for setting in [None, Some(other.as_path())] {
+            let error = check(&data, setting).unwrap_err().to_string();
+            assert!(error.contains(&format!("are in {}", wal.display())), "{error}");
+        }
+        fs::rename(&wal, &other).unwrap();
+        check(&data, Some(&other)).expect("they were moved");
+        check(&data, Some(&wal)).expect("a lost disk is repaired by the group");
     }
 }

@@ -6,7 +6,7 @@
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write as _};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail, ensure};
 use replica_host::disk::{DirDisk, presence};
@@ -46,8 +46,8 @@ pub(crate) fn check_for_command(data_dir: &Path, journal_dir: Option<&Path>) -> 
 
 /// A command that lacks the node's settings would take intact journals for lost.
 pub(crate) fn check_not_elsewhere(data_dir: &Path, journal_dir: Option<&Path>) -> anyhow::Result<()> {
-    let Some(record) = read(&data_dir.join(RECORD))? else { return Ok(()) };
-    let Some(was) = record.split_once('\n').map(|(_, was)| Path::new(was)) else { return Ok(()) };
+    let recorded = recorded(data_dir)?;
+    let Some(was) = recorded.as_deref() else { return Ok(()) };
     let real = |dir| fs::canonicalize(dir).ok();
     ensure!(
         journal_dir.and_then(real).is_some_and(|dir| Some(dir) == real(was)) || !holds_journals(was)?,
@@ -55,6 +55,11 @@ pub(crate) fn check_not_elsewhere(data_dir: &Path, journal_dir: Option<&Path>) -
         was.display()
     );
     Ok(())
+}
+
+/// The folder of the journals at the last start, unless that was the data folder.
+pub(super) fn recorded(data_dir: &Path) -> anyhow::Result<Option<PathBuf>> {
+    Ok(read(&data_dir.join(RECORD))?.and_then(|record| record.split_once('\n').map(|(_, was)| PathBuf::from(was))))
 }
 
 struct Seen {
@@ -127,7 +132,7 @@ fn write(folder: &Path, name: &str, text: &str) -> anyhow::Result<()> {
 /// In the folder of the journals: its id.
 const ID: &str = "journals.id";
 /// In the data folder: that id, then the folder's path for the operator.
-const RECORD: &str = "journal-folder";
+pub(super) const RECORD: &str = "journal-folder";
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]

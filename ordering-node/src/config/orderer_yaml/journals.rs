@@ -28,8 +28,10 @@ pub(super) fn place(wal: PathBuf, data_dir: &Path, notices: &mut Vec<Notice>) ->
         if let Some(other) = inside.iter().find(|journal| !outside.contains(journal)) {
             return Err(format!(
                 "holds journals ({}), and so does the data folder ({}). With an older one this node could vote twice. \
-                 Keep the journal that each group has written last, all in one of the two places, and delete the \
-                 others. If in doubt, move {} and all journals aside: the node then returns as after a lost disk",
+                 Keep the journal with which it has voted last in each group, all in one of the two places, and move \
+                 the others aside. If it has been SILENT ever since it started without its journals, those are the \
+                 older ones. If in doubt, and only at one node, move {} and all journals aside: the node then returns as \
+                 after a lost disk",
                 one.display(),
                 other.display(),
                 groups.display()

@@ -130,6 +130,7 @@ fn journals_in_two_places_stop_the_node() {
     machine.add(&format!("wal/{group}/journal-000007.log"));
     let error = machine.load(&[("ORDERER_CONSENSUS_WALDIR", "wal")]).unwrap_err().to_string();
     assert!(error.contains("Consensus.WALDir holds journals") && error.contains("vote twice"), "{error}");
+    assert!(!error.contains("delete"), "the older journal may be the only one with votes: {error}");
 }
 
 #[test]
