@@ -6,6 +6,8 @@
 /// What a node sees before it writes to its folders.
 #[derive(Clone, Copy, Debug)]
 pub struct Folders {
+    /// Does the data folder have the folder of join blocks and notes? Every start leaves one.
+    pub has_joined: bool,
     /// Does the data folder hold a group? That is written before the group's journal.
     pub has_groups: bool,
     /// The journals outside the data folder.
@@ -30,6 +32,8 @@ pub enum Missing {
     Groups,
     /// The journals of its groups. It would begin new ones, which then pass for the latest.
     Journals,
+    /// Its notes, which keep a group from beginning again, and its promises.
+    Joined,
 }
 
 impl Folders {
@@ -37,8 +41,9 @@ impl Folders {
     #[must_use]
     pub const fn missing(self) -> Option<Missing> {
         match self {
-            Self { has_groups: false, journals: Journals::Configured } => Some(Missing::Groups),
-            Self { has_groups: true, journals: Journals::LeftBehind } => Some(Missing::Journals),
+            Self { has_groups: false, journals: Journals::Configured, .. } => Some(Missing::Groups),
+            Self { has_groups: true, journals: Journals::LeftBehind, .. } => Some(Missing::Journals),
+            Self { has_groups: true, has_joined: false, .. } => Some(Missing::Joined),
             _ => None,
         }
     }

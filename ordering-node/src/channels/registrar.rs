@@ -318,4 +318,4 @@ impl Inner {
 }
 
 /// The folder of join blocks.
-const JOINED: &str = "joined";
+pub(crate) const JOINED: &str = "joined";

@@ -6,8 +6,10 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail};
 use channel_life::life::{Folders, Journals, Missing};
+use replica_host::disk::presence;
 
 use super::journal_folder;
+use crate::channels::registrar::JOINED;
 use crate::config::orderer_yaml::holds_journals;
 
 /// # Errors
@@ -16,7 +18,8 @@ pub(super) fn check(data_dir: &Path, journal_dir: Option<&Path>) -> anyhow::Resu
     let is_group = |name: &String| name.len() == 64 && name.bytes().all(|byte| byte.is_ascii_hexdigit());
     let has_groups = names(&data_dir.join("groups"))?.iter().any(is_group);
     let (journals, place) = find_journals(data_dir, journal_dir)?;
-    let (folders, data, place) = (Folders { has_groups, journals }, data_dir.display(), place.display());
+    let has_joined = presence::exists(&data_dir.join(JOINED))?;
+    let (folders, data, place) = (Folders { has_joined, has_groups, journals }, data_dir.display(), place.display());
     match folders.missing() {
         None => Ok(()),
         Some(Missing::Groups) => bail!(
@@ -28,6 +31,10 @@ pub(super) fn check(data_dir: &Path, journal_dir: Option<&Path>) -> anyhow::Resu
             "the journals of this node are in {place}, and it would start without them: set Consensus.WALDir to that \
              folder, and mount its volume. Only to give them up, as after a lost disk, delete {data}/{} ({MANUAL})",
             journal_folder::RECORD
+        ),
+        Some(Missing::Joined) => bail!(
+            "the data folder {data} has groups, but no folder `{JOINED}`, so this node could fork its channels. Keep the \
+             whole data folder on a volume, and mount it. If `{JOINED}` is lost, run `orderer restore --set-aside` ({MANUAL})"
         ),
     }
 }
@@ -98,5 +105,14 @@ mod tests {
         fs::rename(&wal, &other).unwrap();
         check(&data, Some(&other)).expect("they were moved");
         check(&data, Some(&wal)).expect("a lost disk is repaired by the group");
+    }
+
+    #[test]
+    fn groups_are_not_run_without_the_notes_on_them() {
+        let machine = tempfile::tempdir().unwrap();
+        let [data, wal] = ["data", "wal"].map(|name| machine.path().join(name));
+        run(&data, &wal);
+        fs::remove_dir(data.join(JOINED)).unwrap();
+        assert!(check(&data, None).unwrap_err().to_string().contains("no folder `joined`"));
     }
 }
