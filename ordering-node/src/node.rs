@@ -7,7 +7,7 @@ mod folders;
 pub(crate) mod journal_folder;
 pub(crate) mod services;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::Context as _;
@@ -68,7 +68,7 @@ struct Node {
 }
 
 impl Node {
-    fn prepare(config: &Resolved, extras: &Extras) -> anyhow::Result<Self> {
+    fn prepare(config: &Resolved, extras: &Extras, fabrics_log: Option<&Path>) -> anyhow::Result<Self> {
         let msp =
             LocalMsp::load_with_token(&config.msp.dir, &config.msp.keystore, config.token.as_ref(), &config.msp.id)?;
         let load = |files: &CertificateFiles| TlsIdentity::load(&files.certificate, &files.key);
@@ -89,7 +89,7 @@ impl Node {
             .with_context(|| format!("cannot create data folder {}", config.data_dir.display()))?;
         // A second process with other settings must not change what the running node has recorded.
         let alone = Registrar::lock_if_used(&config.data_dir)?;
-        folders::check(&config.data_dir, config.journal_dir.as_deref())?;
+        folders::check(&config.data_dir, config.journal_dir.as_deref(), fabrics_log)?;
         journal_folder::pair(&config.data_dir, config.journal_dir.as_deref())?;
         drop(alone);
         VoteSecret::of(msp.identity().key(), &config.data_dir).check_at_start();

@@ -12,6 +12,8 @@ pub struct Folders {
     pub has_groups: bool,
     /// The journals outside the data folder.
     pub journals: Journals,
+    /// Is there a trace of chains of Fabric's orderer, and the data folder lacks them?
+    pub lacks_chains: bool,
 }
 
 /// Where a node finds journals outside its data folder.
@@ -34,6 +36,8 @@ pub enum Missing {
     Journals,
     /// Its notes, which keep a group from beginning again, and its promises.
     Joined,
+    /// The chains to take over. A genesis block would begin them again.
+    Chains,
 }
 
 impl Folders {
@@ -44,6 +48,8 @@ impl Folders {
             Self { has_groups: false, journals: Journals::Configured, .. } => Some(Missing::Groups),
             Self { has_groups: true, journals: Journals::LeftBehind, .. } => Some(Missing::Journals),
             Self { has_groups: true, has_joined: false, .. } => Some(Missing::Joined),
+            // Later the operator may delete those chains.
+            Self { has_joined: false, lacks_chains: true, .. } => Some(Missing::Chains),
             _ => None,
         }
     }

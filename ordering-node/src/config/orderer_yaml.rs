@@ -82,19 +82,21 @@ pub fn load_and_check(environment: &Environment, working_dir: &Path) -> Result<L
 #[doc(hidden)]
 #[deprecated(since = "0.3.0", note = "use `NodeBuilder::from_orderer_yaml`")]
 pub fn load_with_extras(environment: &Environment, working_dir: &Path) -> Result<(Loaded, Extras), OrdererYamlError> {
-    load_to_start(environment, working_dir)
+    load_to_start(environment, working_dir).map(|(loaded, extras, _)| (loaded, extras))
 }
 
-/// As [`load`], with the extras, and fails for a file that the node needs and cannot open.
+/// As [`load`], with the extras and any write-ahead log of Fabric's orderer. Fails for a file that the node needs and
+/// cannot open.
 pub(crate) fn load_to_start(
     environment: &Environment,
     working_dir: &Path,
-) -> Result<(Loaded, Extras), OrdererYamlError> {
+) -> Result<(Loaded, Extras, Option<PathBuf>), OrdererYamlError> {
     let (loaded, settings) = load_checked(environment, working_dir)?;
     let mut extras = arithmetic(&settings)?;
     extras.audit = resolve::audit(&settings)?;
     extras.traces = TraceSettings::from_variables(environment.beginning_with(""));
-    Ok((loaded, extras))
+    let fabrics_log = settings.file(keys::WAL_DIR)?.as_deref().and_then(journals::fabrics_log);
+    Ok((loaded, extras, fabrics_log))
 }
 
 /// For a caller that takes no extras. The choice of the arithmetic must not be lost, so it takes effect at once.

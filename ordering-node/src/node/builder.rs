@@ -33,13 +33,15 @@ pub struct NodeBuilder {
     file: Option<PathBuf>,
     /// Logged at the start, when the program has set up its log.
     notices: Vec<Notice>,
+    /// A write-ahead log of Fabric's orderer, in a folder that the configuration may not use.
+    fabrics_log: Option<PathBuf>,
 }
 
 impl NodeBuilder {
     /// A node with this configuration, without an audit log or traces.
     pub fn new(config: Resolved) -> Self {
         let log = Arc::new(FixedLogSpec(config.log.clone()));
-        Self { config, extras: Extras::default(), log, file: None, notices: Vec::new() }
+        Self { config, extras: Extras::default(), log, file: None, notices: Vec::new(), fabrics_log: None }
     }
 
     /// The node that a TOML file describes. The settings of traces come from the environment.
@@ -56,8 +58,9 @@ impl NodeBuilder {
     /// # Errors
     /// As [`orderer_yaml::load`], and a file that the node needs and cannot open, with the key that names it.
     pub fn from_orderer_yaml(environment: &Environment, working_dir: &Path) -> Result<Self, OrdererYamlError> {
-        let (Loaded { path, config, notices }, extras) = orderer_yaml::load_to_start(environment, working_dir)?;
-        Ok(Self { extras, file: Some(path), notices, ..Self::new(config) })
+        let (Loaded { path, config, notices }, extras, fabrics_log) =
+            orderer_yaml::load_to_start(environment, working_dir)?;
+        Ok(Self { extras, file: Some(path), notices, fabrics_log, ..Self::new(config) })
     }
 
     /// Keeps this audit log and exports these traces, whatever a file has said. Signature tables that are off stay off.
@@ -105,12 +108,12 @@ impl NodeBuilder {
     #[inline(never)]
     pub fn start(self, faults: Faults, shutdown: CancellationToken) -> BoxFuture<'static, anyhow::Result<Registrar>> {
         Box::pin(async move {
-            let Self { config, extras, log, notices, .. } = self;
+            let Self { config, extras, log, notices, fabrics_log, .. } = self;
             notices.iter().for_each(Notice::log);
             let stamp = Stamp::read(&config.data_dir)?;
             let owned = config.clone();
             // A token may take long to answer.
-            let node = spawn_blocking(move || Node::prepare(&owned, &extras)).await??;
+            let node = spawn_blocking(move || Node::prepare(&owned, &extras, fabrics_log.as_deref())).await??;
             let started = node.start(&config, log, faults, shutdown).await;
             let advise =
                 |error| if is_of_later_release(&error) { anyhow::Error::context(error, stamp.advice()) } else { error };

@@ -5,21 +5,30 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail};
+use block_store::fabric_ledger::CHAINS;
 use channel_life::life::{Folders, Journals, Missing};
+use fabric_proto::ChannelId;
 use replica_host::disk::presence;
 
 use super::journal_folder;
 use crate::channels::registrar::JOINED;
 use crate::config::orderer_yaml::holds_journals;
 
+/// `fabrics_log` is a channel's write-ahead log that Fabric's orderer has left in `Consensus.WALDir`.
+///
 /// # Errors
 /// The cause and the remedy.
-pub(super) fn check(data_dir: &Path, journal_dir: Option<&Path>) -> anyhow::Result<()> {
+pub(super) fn check(data_dir: &Path, journal_dir: Option<&Path>, fabrics_log: Option<&Path>) -> anyhow::Result<()> {
     let is_group = |name: &String| name.len() == 64 && name.bytes().all(|byte| byte.is_ascii_hexdigit());
     let has_groups = names(&data_dir.join("groups"))?.iter().any(is_group);
     let (journals, place) = find_journals(data_dir, journal_dir)?;
     let has_joined = presence::exists(&data_dir.join(JOINED))?;
-    let (folders, data, place) = (Folders { has_joined, has_groups, journals }, data_dir.display(), place.display());
+    let trace = if has_joined { None } else { trace_of_chains(data_dir, fabrics_log)? };
+    let (folders, data, place) = (
+        Folders { has_joined, has_groups, journals, lacks_chains: trace.is_some() },
+        data_dir.display(),
+        place.display(),
+    );
     match folders.missing() {
         None => Ok(()),
         Some(Missing::Groups) => bail!(
@@ -35,6 +44,12 @@ pub(super) fn check(data_dir: &Path, journal_dir: Option<&Path>) -> anyhow::Resu
         Some(Missing::Joined) => bail!(
             "the data folder {data} has groups, but no folder `{JOINED}`, so this node could fork its channels. Keep the \
              whole data folder on a volume, and mount it. If `{JOINED}` is lost, run `orderer restore --set-aside` ({MANUAL})"
+        ),
+        Some(Missing::Chains) => bail!(
+            "Fabric's orderer has left {}, but its blocks are not in {data}/{CHAINS}, so this node could fork its \
+             channels. Mount their volume, or correct FileLedger.Location. Only if those channels were removed, or a \
+             quorum of other nodes has them, move that path away ({MANUAL})",
+            trace.unwrap_or_default().display()
         ),
     }
 }
@@ -52,6 +67,16 @@ fn find_journals(data_dir: &Path, journal_dir: Option<&Path>) -> anyhow::Result<
         return Ok((Journals::LeftBehind, folder));
     }
     Ok((Journals::Absent, PathBuf::new()))
+}
+
+/// A link to chains that leads nowhere, or else the log if no chain is here.
+fn trace_of_chains(data_dir: &Path, fabrics_log: Option<&Path>) -> anyhow::Result<Option<PathBuf>> {
+    let chains = data_dir.join(CHAINS);
+    let mut channels = names(&chains)?;
+    channels.retain(|name| ChannelId::new(name.as_str()).is_ok());
+    let mut places = channels.iter().map(|name| chains.join(name)).chain([chains.clone()]);
+    let dangling = places.find(|place| fs::read_link(place).is_ok() && !presence::may_exist(place));
+    Ok(dangling.or_else(|| fabrics_log.filter(|_| channels.is_empty()).map(Path::to_owned)))
 }
 
 fn names(folder: &Path) -> anyhow::Result<Vec<String>> {
@@ -84,11 +109,11 @@ mod tests {
     fn journals_are_not_run_with_an_empty_data_folder() {
         let machine = tempfile::tempdir().unwrap();
         let [data, wal, empty] = ["data", "wal", "empty"].map(|name| machine.path().join(name));
-        check(&data, Some(&wal)).expect("the node is new");
+        check(&data, Some(&wal), None).expect("the node is new");
         run(&data, &wal);
-        check(&data, Some(&wal)).unwrap();
+        check(&data, Some(&wal), None).unwrap();
         fs::create_dir_all(empty.join("groups/lost+found")).unwrap();
-        let error = check(&empty, Some(&wal)).unwrap_err().to_string();
+        let error = check(&empty, Some(&wal), None).unwrap_err().to_string();
         assert!(error.contains("has no groups") && error.contains("FileLedger.Location"), "{error}");
     }
 
@@ -99,12 +124,12 @@ mod tests {
         run(&data, &wal);
         journal_folder::pair(&data, Some(&wal)).unwrap();
         for setting in [None, Some(other.as_path())] {
-            let error = check(&data, setting).unwrap_err().to_string();
+            let error = check(&data, setting, None).unwrap_err().to_string();
             assert!(error.contains(&format!("are in {}", wal.display())), "{error}");
         }
         fs::rename(&wal, &other).unwrap();
-        check(&data, Some(&other)).expect("they were moved");
-        check(&data, Some(&wal)).expect("a lost disk is repaired by the group");
+        check(&data, Some(&other), None).expect("they were moved");
+        check(&data, Some(&wal), None).expect("a lost disk is repaired by the group");
     }
 
     #[test]
@@ -113,6 +138,27 @@ mod tests {
         let [data, wal] = ["data", "wal"].map(|name| machine.path().join(name));
         run(&data, &wal);
         fs::remove_dir(data.join(JOINED)).unwrap();
-        assert!(check(&data, None).unwrap_err().to_string().contains("no folder `joined`"));
+        assert!(check(&data, None, None).unwrap_err().to_string().contains("no folder `joined`"));
+    }
+
+    #[test]
+    fn a_first_start_needs_the_chains_of_which_fabric_has_left_a_trace() {
+        let machine = tempfile::tempdir().unwrap();
+        let [data, log, volume] = ["data", "wal/ch", "volume"].map(|name| machine.path().join(name));
+        let is_refused = |log: Option<&Path>| {
+            check(&data, None, log).is_err_and(|error| error.to_string().contains("Fabric's orderer has left"))
+        };
+        fs::create_dir_all(data.join("chains/lost+found")).unwrap();
+        assert!(is_refused(Some(&log)) && !is_refused(None));
+        std::os::unix::fs::symlink(&volume, data.join("chains/ch")).unwrap();
+        assert!(is_refused(None));
+        fs::create_dir(&volume).unwrap();
+        check(&data, None, Some(&log)).unwrap();
+
+        fs::remove_dir_all(data.join(CHAINS)).unwrap();
+        std::os::unix::fs::symlink(volume.join("absent"), data.join(CHAINS)).unwrap();
+        assert!(is_refused(None));
+        fs::create_dir(data.join(JOINED)).unwrap();
+        check(&data, None, Some(&log)).expect("after the takeover they may be deleted");
     }
 }

@@ -21,7 +21,7 @@ pub(super) const SAMPLE_WAL: &str = "/var/hyperledger/production/orderer/etcdraf
 /// It cannot be told which journals are the latest. The text goes on a sentence that begins with the key.
 pub(super) fn place(wal: PathBuf, data_dir: &Path, notices: &mut Vec<Notice>) -> Result<Option<PathBuf>, String> {
     let groups = data_dir.join("groups");
-    let is_fabrics = wal == Path::new(SAMPLE_WAL) || entries(&wal).any(|channel| holds_fabrics_log(&channel));
+    let is_fabrics = wal == Path::new(SAMPLE_WAL) || fabrics_log(&wal).is_some();
     let (outside, inside) = (journals(&wal, "")?, journals(&groups, "journal")?);
     let why_not = if let Some(one) = outside.first() {
         // A link from one place to the other is the same journal.
@@ -96,9 +96,9 @@ fn unsearchable(folder: &Path, error: &std::io::Error) -> String {
     format!("is set, and {} cannot be searched for journals: {error}", folder.display())
 }
 
-/// Both etcdraft and SmartBFT write files that end so, in a folder for each channel.
-fn holds_fabrics_log(channel: &Path) -> bool {
-    entries(channel).any(|file| file.extension().is_some_and(|extension| extension == "wal"))
+/// The folder of some channel's write-ahead log. Both etcdraft and SmartBFT write files that end so.
+pub(super) fn fabrics_log(wal: &Path) -> Option<PathBuf> {
+    entries(wal).find(|channel| entries(channel).any(|file| file.extension().is_some_and(|it| it == "wal")))
 }
 
 fn entries(folder: &Path) -> impl Iterator<Item = PathBuf> + use<> {

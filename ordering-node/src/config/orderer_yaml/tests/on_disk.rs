@@ -69,7 +69,7 @@ fn signature_tables_are_on_unless_they_are_turned_off() {
     let is_off = |variable| {
         let variables =
             environment(&[("FABRIC_CFG_PATH", "config"), ("ORDERER_ADMIN_TLS_CLIENTROOTCAS", "a.crt"), variable]);
-        load_to_start(&variables, machine.0.path()).ok().map(|(_, extras)| extras.no_signature_tables)
+        load_to_start(&variables, machine.0.path()).ok().map(|(_, extras, _)| extras.no_signature_tables)
     };
     assert_eq!(is_off(("OTHER", "false")), Some(false));
     assert_eq!(is_off(("ORDERER_BFT_SIGNATURETABLES", "false")), Some(true));
@@ -119,6 +119,15 @@ fn journals_that_lie_beside_the_log_of_fabric_are_still_found() {
     let machine = Machine::with(&["a.crt", "a.key", "wal/channel/0.wal", &journal, "config/wal/other"]);
     let (place, said) = machine.journals();
     assert!(place == Some(machine.path("wal")) && said.contains("never delete"), "{place:?} {said}");
+}
+
+#[test]
+fn a_start_learns_of_fabrics_log_although_its_folder_is_not_used() {
+    let machine = Machine::with(&["a.crt", "a.key", "wal/ch/0000000000000001.wal"]);
+    let roots = ("ORDERER_ADMIN_TLS_CLIENTROOTCAS", "a.crt");
+    let variables = environment(&[("FABRIC_CFG_PATH", "config"), roots, ("ORDERER_CONSENSUS_WALDIR", "wal")]);
+    let (loaded, _, log) = load_to_start(&variables, machine.0.path()).unwrap();
+    assert_eq!((loaded.config.journal_dir, log), (None, Some(machine.path("wal/ch"))));
 }
 
 #[test]
