@@ -113,6 +113,13 @@ impl Notes {
         self.removed.contains(channel)
     }
 
+    /// May a start join the block with this number because the settings name it? Where the group `may_close` chains, a
+    /// genesis block that is joined after a removal gives the old chain up, which only an administrator may ask for.
+    #[must_use]
+    pub fn may_join_unasked(&self, channel: &ChannelId, number: u64, may_close: bool) -> bool {
+        number > 0 || !may_close || !self.is_removed(channel)
+    }
+
     /// What the replica of this group is told at its start. Not even a lone member begins again: peers have its chains.
     #[must_use]
     pub fn founding(&self, view: &View, founders: Option<Voters>) -> Founding {
@@ -172,6 +179,15 @@ mod tests {
         assert_eq!(Notes::parse(&format!("begun ab\n{text}")), (notes.clone(), vec!["begun ab"]));
         notes.add(Note::TakenUp(channel.clone()));
         assert!(!notes.is_removed(&channel) && notes.base(GROUP, &channel) == 7);
+    }
+
+    #[test]
+    fn a_start_does_not_begin_a_removed_channel_again() {
+        let (channel, mut notes) = (ChannelId::new("ch").unwrap(), Notes::default());
+        assert!(notes.may_join_unasked(&channel, 0, true));
+        notes.add(Note::Removed(channel.clone()));
+        assert!(!notes.may_join_unasked(&channel, 0, true));
+        assert!(notes.may_join_unasked(&channel, 3, true) && notes.may_join_unasked(&channel, 0, false));
     }
 
     #[test]

@@ -231,6 +231,12 @@ impl Node {
         };
         let registrar = Registrar::resume(setup, config.group_life).await?;
         for (path, block) in std::mem::take(&mut self.join_blocks) {
+            if registrar.would_begin_again(block.clone()) {
+                tracing::warn!(file = %path.display(),
+                    "the configured genesis block is not joined, because its channel was removed here and could begin \
+                     again: join it with osnadmin, or take it out of the settings (docs/channels.md#use-a-name-again)");
+                continue;
+            }
             match registrar.join(block.clone()).await {
                 Ok(joined) => tracing::info!(channel = %joined.id, relation = ?joined.relation, "joined the channel"),
                 Err(JoinError::AlreadyExists) => {}

@@ -35,7 +35,9 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use arc_swap::{ArcSwap, ArcSwapOption};
+use block_store::group::ordering_group_after;
 use block_store::ledger::Ledger;
+use blockcutter::Level;
 use bytes::Bytes;
 use channel_life::life::{Input, Life, Refusal, Scope};
 use channel_life::serving::Verdict;
@@ -210,6 +212,15 @@ impl Registrar {
     /// Does [`Self::list`] have the channel of this config block?
     pub(crate) fn lists_channel_of(&self, block: Bytes) -> bool {
         JoinBlock::decode(block).is_ok_and(|join| self.0.entries().contains_key(join.config.channel_id()))
+    }
+
+    /// Could a join with this configured block give up the chain of a channel that was removed here?
+    pub(crate) fn would_begin_again(&self, block: Bytes) -> bool {
+        let (Self(inner), Ok(join)) = (self, JoinBlock::decode(block)) else { return false };
+        let may_close = ordering_group_after(&join.config, 0, inner.hosting.settings())
+            .is_ok_and(|group| inner.hosting.highest_level(group.id()) >= Level::GUARDED);
+        let id = join.config.channel_id();
+        !inner.store.notes().may_join_unasked(id, join.number, may_close) && !inner.entries().contains_key(id)
     }
 
     /// The state of a channel at this node.

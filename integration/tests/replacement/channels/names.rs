@@ -130,3 +130,15 @@ async fn the_administrator_gets_the_remedy_for_a_move_whose_trial_runs_out_of_ti
     assert!(why.contains("has not shown that it can decide") && why.contains("incarnation --to "), "{why}");
     assert_eq!(orderers.check_chain_at(&[1, 2, 3], &sent).await, 2);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_configured_genesis_block_does_not_bring_a_removed_channel_back() {
+    let mut orderers = first_chain().await;
+    let configured = orderers.file("configured.block");
+    std::fs::write(&configured, &orderers.genesis).unwrap();
+    orderers.set(1..=1, "ORDERER_BFT_CHANNELS", &format!("[{configured}]"));
+    assert_eq!(delete(orderers.admin(1), CHANNEL).await.status, 204);
+    orderers.kill(1);
+    orderers.start_again(1).await;
+    assert_eq!(join(orderers.admin(1), &orderers.genesis).await.status, 201);
+}
