@@ -190,7 +190,8 @@ BFT:
   # The most client connections that are open at a time (docs/reference/limits.md#clients).
   ConnectionsMax: 8192
 
-  # Genesis blocks, or later config blocks, of channels to join at start, besides those joined with osnadmin.
+  # Genesis blocks, or later config blocks, of channels to join at start, besides those joined with osnadmin. Take
+  # a genesis block out once its channel orders (docs/backup-and-recovery.md#a-volume-is-missing).
   Channels: []
 
   # Dials a consenter at another address than its channels name, as in [orderer2.example.com:7050=10.0.0.2:7050]. The

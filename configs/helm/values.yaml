@@ -42,7 +42,8 @@ resources:
   requests: {cpu: 500m, memory: 1Gi}
   limits: {memory: 4Gi}
 
-# A volume outlives the release. Never restore it from a snapshot.
+# A volume outlives the release. Never restore it from a snapshot. Another name of the release or of a node gets an
+# empty one, so let no hook join a genesis block: that would fork the channel.
 storage:
   size: 100Gi
   className: ""
