@@ -9,6 +9,7 @@ use blockcutter::command::{Command, encode};
 use integration::binary;
 use integration::client::broadcast;
 use integration::material::{self, Cutting};
+use integration::site::wait_until;
 use nix::sys::signal::Signal;
 use prost::Message as _;
 
@@ -163,6 +164,33 @@ async fn an_export_leaves_no_acknowledged_envelope_behind_unasked() {
     let orderers = killed_with_envelopes_that_wait().await;
     let refusal = |id| orderers.command(id, &["export", "--to", &orderers.file(&format!("export{id}"))]).err();
     assert!((1..=4).filter_map(refusal).filter(|said| said.contains("in no certified block yet")).count() >= 2);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_export_does_not_take_an_old_backup_for_the_whole_chain() {
+    let mut orderers = Orderers::prepare_with_spare_keys(1).await;
+    orderers.keep_quiet_between_steps();
+    orderers.start_and_join(&[1, 2, 3, 4]).await;
+    let mut sent = orderers.order(1, 1).await;
+    orderers.check_chain(&sent).await;
+    let notes = orderers.data(4).join("joined/NOTES");
+    let is_noted = async || Ok(fs::read_to_string(&notes).is_ok_and(|text| text.contains("begun")));
+    wait_until("node 4 notes that its group has begun", is_noted).await.unwrap();
+    orderers.back_up(4).await;
+    orderers.wait_until_ready(4).await;
+    sent.extend(orderers.order(1, 1).await);
+    orderers.check_chain(&sent).await;
+    (1..=4).for_each(|id| orderers.kill(id));
+    orderers.wipe(4);
+    integration::folder::copy(&orderers.backup(4), &orderers.data(4)).unwrap();
+    let refusal = |orderers: &Orderers| orderers.command(4, &["export", "--to", &orderers.file("export")]).unwrap_err();
+    says(&refusal(&orderers), "peers may have more blocks");
+
+    // A start makes a journal, but nobody is there to readmit the node.
+    orderers.start_again(4).await;
+    orderers.wait_for_page(4, "/readyz?all", "no quorum of its consenters").await;
+    orderers.stop(4, Signal::SIGTERM).await;
+    says(&refusal(&orderers), "peers may have more blocks");
 }
 
 #[tokio::test(flavor = "multi_thread")]

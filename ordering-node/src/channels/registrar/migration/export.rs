@@ -183,6 +183,11 @@ fn check_drained(journals: &Journals<'_>) -> anyhow::Result<()> {
         );
     }
     ensure!(tail.held.is_empty() && !tail.has_waiting, "some envelopes are in no certified block yet: {advice}");
+    ensure!(
+        !tail.lacks_past,
+        "this node has no journal of the channel's group, so peers may have more blocks than its ledger: let it run until \
+         it votes, or recover the channel (docs/return-to-fabric.md#what-the-export-refuses)"
+    );
     Ok(())
 }
 

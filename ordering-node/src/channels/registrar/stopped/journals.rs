@@ -52,6 +52,8 @@ pub(in crate::channels::registrar) struct Tail {
     pub has_waiting: bool,
     /// The folder of a journal that is empty or damaged.
     pub lost_journal: Option<PathBuf>,
+    /// Has a group made decisions of which this node has no journal? Its ledger may then lack blocks that it has signed.
+    pub lacks_past: bool,
     bytes: u64,
     bytes_max: u64,
 }
@@ -109,6 +111,7 @@ impl Journals<'_> {
         stored_settings::check(&groups, &group)?;
         let (dir, journal) = folders_in(&groups, self.config.journal_dir.as_deref(), group.id());
         if !presence::exists(&dir)? {
+            tail.lacks_past |= self.store.notes().has_begun(group.id());
             return Ok(());
         }
         let spool = Spool::open(Arc::new(DirDisk::open(dir.join(SPOOL_FOLDER))?), Duration::ZERO)?;
@@ -164,6 +167,7 @@ impl Journals<'_> {
         }
         // Its first event makes a replica deliver again what it had delivered tentatively.
         let mut replica = recovered.finish(&mut actions);
+        execution.tail.lacks_past |= replica.is_silent() && self.store.notes().has_begun(group.id());
         replica.handle(Time(0), Event::Wake, &mut actions);
         actions.into_iter().try_for_each(|action| execution.perform(action))?;
         // The journal also has requests that were delivered before the checkpoint.
