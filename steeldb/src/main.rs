@@ -6,7 +6,6 @@ mod monitoring;
 
 use std::cell::RefCell;
 use std::fs;
-use std::fs::DirEntry;
 use std::io::IsTerminal;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::os::unix::fs::{FileTypeExt, PermissionsExt};
@@ -141,12 +140,8 @@ async fn replica(folder: &Path, member: u32, listen: Option<SocketAddr>, metrics
         config = config.listen(address);
     }
     let monitor = monitoring::Monitor::bind(metrics).await?;
-    // Deleting or emptying the member's folder is how an operator has its tables replaced.
     let (cluster, past) = (folder.join(format!("postgres-{member}")), folder.join(format!("member-{member}")));
-    let is_of_file_system = |entry: std::io::Result<DirEntry>| entry.is_ok_and(|it| it.file_name() == "lost+found");
-    let is_empty = std::fs::read_dir(&past).is_ok_and(|mut entries| entries.all(is_of_file_system));
-    let has_past = past.try_exists().with_context(|| format!("cannot look for {}", past.display()))? && !is_empty;
-    let server = if has_past { Server::start(&cluster).await? } else { Server::start_anew(&cluster).await? };
+    let server = Server::start_for(&cluster, &past).await?;
     let (missing_history, other_history) = (server.missing_history(), server.other_history());
     let (server_stopped, replica) = (server.stopped(), Replica::new(server)?);
     let needs_copy = replica.needs_copy();

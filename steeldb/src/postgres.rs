@@ -1,5 +1,6 @@
 //! A replica's own PostgreSQL: a cluster on a Unix socket, in a folder that only its user can enter.
 
+mod clusters;
 mod connection;
 
 use std::ffi::OsStr;
@@ -77,15 +78,13 @@ const SETUP: [&str; 6] = [
 const FORMAT_FILE: &str = "data/steeldb-format";
 const FORMAT: &str = "8\n";
 
-/// How the name of a cluster begins that waits until the one that replaces it is filled.
-const REPLACED: &str = "data.replaced-";
-
 /// The file that names the history of which these tables are. It outlasts a cluster that is replaced.
 const HISTORY_FILE: &str = "history";
 
 const BEGUN_ANEW: &str = "the group has begun anew, and this replica's folder postgres-MEMBER has tables of the earlier \
-                          one. Dump them as steeldb's README says, or give them up by deleting that folder while the \
-                          replica is stopped";
+                          one. If a folder was not mounted or is another group's, stop all replicas and correct that. \
+                          Otherwise dump the tables as steeldb's README says, or give them up by deleting that folder \
+                          while the replica is stopped";
 
 /// How long the PostgreSQL of a replica that was killed may take to stop.
 const STOP_TIME_MAX: Duration = Duration::from_secs(10);
@@ -107,27 +106,22 @@ pub struct Server {
     is_same_history: Arc<OnceLock<bool>>,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Cluster {
-    Kept,
-    Replaced,
-}
-
 impl Server {
     /// Starts the cluster in `folder`, and first makes one if there is none.
     pub async fn start(folder: &Path) -> Result<Self> {
-        Self::start_with(folder, Cluster::Kept).await
+        Self::start_with(folder, None).await
     }
 
-    /// Starts a new cluster, for a member that has lost its own folder. An earlier one stays until the new one is
-    /// filled.
-    pub async fn start_anew(folder: &Path) -> Result<Self> {
-        Self::start_with(folder, Cluster::Replaced).await
+    /// Starts the cluster that goes with the folder `member`. If that is empty, a new cluster starts, and an earlier one
+    /// stays until the new one is filled.
+    #[doc(hidden)]
+    pub async fn start_for(folder: &Path, member: &Path) -> Result<Self> {
+        Self::start_with(folder, Some(std::path::absolute(member)?)).await
     }
 
-    async fn start_with(folder: &Path, cluster: Cluster) -> Result<Self> {
+    async fn start_with(folder: &Path, member: Option<PathBuf>) -> Result<Self> {
         let folder = std::path::absolute(folder)?;
-        let server = tokio::task::spawn_blocking(move || Self::launch(folder, cluster)).await??;
+        let server = tokio::task::spawn_blocking(move || Self::launch(folder, member.as_deref())).await??;
         if !server.folder.join(FORMAT_FILE).try_exists()? {
             server.set_up().await.context("steeldb needs PostgreSQL 15 or later")?;
         }
@@ -190,7 +184,7 @@ impl Server {
             }
             _ => write_atomically(&path, history)?,
         }
-        Ok(())
+        clusters::end_trial(&self.folder)
     }
 
     /// Gives the trouble while the group has not shown the history of these tables. That holds only for a replica that
@@ -213,7 +207,7 @@ impl Server {
         self.folder.join(".s.PGSQL.5432")
     }
 
-    fn launch(folder: PathBuf, cluster: Cluster) -> Result<Self> {
+    fn launch(folder: PathBuf, member: Option<&Path>) -> Result<Self> {
         let (path, major) =
             (std::env::var_os("PATH").unwrap_or_default(), fs::read_to_string(folder.join("data/PG_VERSION")));
         let programs = find_programs(&path, Path::new(DEBIAN_RELEASES), major.ok().as_deref());
@@ -245,6 +239,9 @@ impl Server {
         if let Some(user) = &server.user {
             chown(folder, Some(user.uid.as_raw()), Some(user.gid.as_raw()))?;
         }
+        if let Some(member) = member {
+            clusters::undo_other_trial(folder, member)?;
+        }
         // The lock of a server that died with its machine could name a process of today.
         let _ = fs::remove_file(folder.join(".s.PGSQL.5432.lock"));
         if is_served(&data) == Some(false) {
@@ -260,22 +257,20 @@ impl Server {
             data.display()
         );
         let entries = fs::read_dir(folder)?.flatten();
-        for left in entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(REPLACED)) {
+        for left in entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(clusters::REPLACED)) {
             tracing::warn!(
                 "{} has tables that an earlier start set aside: delete it once all replicas are healthy",
                 left.path().display()
             );
         }
-        if format.is_none() || cluster == Cluster::Replaced {
-            let aside = (1..).map(|number| folder.join(format!("{REPLACED}{number}"))).find(|path| !path.exists());
-            if let Some(aside) = aside.filter(|_| format.is_some()) {
-                fs::rename(&data, &aside)?;
-                tracing::warn!(
-                    "the member has no folder, so its tables wait in {} until the others have filled new ones",
-                    aside.display()
-                );
-                server.replaced = Some(aside);
-            } else if data.exists() {
+        // Deleting or emptying the member's folder is how an operator has its tables replaced.
+        if let Some(member) = member.filter(|_| format.is_some())
+            && clusters::is_empty(member)?
+        {
+            server.replaced = Some(clusters::begin_trial(folder, member)?);
+        }
+        if format.is_none() || server.replaced.is_some() {
+            if data.exists() {
                 fs::remove_dir_all(&data).with_context(|| format!("cannot delete {}", data.display()))?;
             }
             server.call("initdb", &["--username=owner", "--auth=trust", "--locale=C", "--encoding=UTF8"])?;

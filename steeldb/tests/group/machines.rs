@@ -54,6 +54,41 @@ fn a_group_that_has_begun_anew_is_not_healthy_and_names_the_remedy() {
     group.await_health();
 }
 
+#[test]
+#[ignore = "long tier: slow"]
+fn a_start_with_wrong_folders_costs_no_tables() {
+    let Some(mut group) = Group::start() else {
+        return skips::missing("steeldb: PostgreSQL 15 or later is not installed");
+    };
+    group.connect().ok("CREATE TABLE t (k int); INSERT INTO t VALUES (1)");
+    group.await_equal("SELECT count(*) FROM t");
+    // Without a checkpoint that needs the tables, the journals alone would bring them back.
+    for member in [1, 2, 3, 4, 4] {
+        let before = group.stable_checkpoint(member);
+        group.await_that("a checkpoint is stable", || group.stable_checkpoint(member) > before);
+    }
+    for process in [PROXY, PROXY_TO_ALL, 1, 2, 3, 4] {
+        group.end(process, Signal::SIGTERM);
+    }
+    let folder = group.folder();
+    let place = |name: &str, member: u32| folder.join(format!("{name}-{member}"));
+    for member in 1..=4 {
+        fs::rename(place("member", member), place("volume", member)).unwrap();
+        group.start_replica(member);
+    }
+    for member in 1..=4 {
+        group.await_that("it says so", || group.http(member, "/healthz").is_some_and(|it| it.contains("begun anew")));
+    }
+    (1..=4).for_each(|member| group.end(member, Signal::SIGTERM));
+    for member in 1..=4 {
+        group.wipe(member, "member");
+        fs::rename(place("volume", member), place("member", member)).unwrap();
+        group.start_replica(member);
+    }
+    group.await_health();
+    (1..=4).for_each(|member| assert_eq!(group.behind_the_protocol(member, "TABLE t").unwrap(), "1\n"));
+}
+
 fn a_copy_that_breaks_off_leaves_nothing_on_the_disk(group: &Group) {
     let (outsider, runtime) = (9, tokio::runtime::Runtime::new().unwrap());
     let mut replica = Replica::new(runtime.block_on(Server::start(&group.postgres(outsider))).unwrap()).unwrap();

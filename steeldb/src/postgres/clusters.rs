@@ -1,0 +1,133 @@
+//! Which cluster a replica starts.
+//!
+//! An empty member's folder asks for new tables, but it may only be a volume that is not mounted. So until the group has
+//! shown the history of the old tables, the new cluster is on trial: it goes with the new member's folder, and a start
+//! with any other folder puts the old cluster back.
+
+use std::fs::{self, File};
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result};
+
+use super::write_atomically;
+
+/// How the name of a cluster begins that waits until the one that replaces it is filled.
+pub(super) const REPLACED: &str = "data.replaced-";
+
+/// The file with two names: that of the cluster which waits, and that of a mark in the new member's folder.
+const TRIAL_FILE: &str = "trial";
+
+/// Whether the folder is missing, or holds only what a new file system does.
+pub(super) fn is_empty(folder: &Path) -> Result<bool> {
+    match fs::read_dir(folder) {
+        Ok(mut entries) => Ok(entries.all(|entry| entry.is_ok_and(|it| it.file_name() == "lost+found"))),
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(true),
+        Err(error) => Err(error).with_context(|| format!("cannot read {}", folder.display())),
+    }
+}
+
+/// Sets the cluster in `folder` aside for the empty folder `member`, and gives its new place.
+pub(super) fn begin_trial(folder: &Path, member: &Path) -> Result<PathBuf> {
+    fs::create_dir_all(member)
+        .and_then(|()| member.parent().map_or(Ok(()), sync))
+        .with_context(|| format!("cannot create {}; if it is a link, mount its target", member.display()))?;
+    let name = (1..u32::MAX).map(|number| format!("{REPLACED}{number}")).find(|name| !folder.join(name).exists());
+    let (name, mut random) = (name.context("too many clusters are set aside")?, [0; 16]);
+    aws_lc_rs::rand::fill(&mut random).ok().context("the system gives no random bytes")?;
+    let (aside, mark) = (folder.join(&name), format!("new-tables-{:032x}", u128::from_be_bytes(random)));
+    // The mark comes last, so that the next start undoes whatever a crash leaves of this.
+    write_atomically(&folder.join(TRIAL_FILE), format!("{name} {mark}").as_bytes())?;
+    fs::rename(folder.join("data"), &aside).and_then(|()| sync(folder))?;
+    File::create(member.join(mark))
+        .and_then(|_| sync(member))
+        .with_context(|| format!("cannot write to {}", member.display()))?;
+    tracing::warn!(
+        "the member has no folder, so its tables wait in {} until the others have filled new ones",
+        aside.display()
+    );
+    Ok(aside)
+}
+
+/// Puts the old cluster back, unless `member` is the folder for which it was set aside. One on trial has no commit that
+/// is not the others' too.
+pub(super) fn undo_other_trial(folder: &Path, member: &Path) -> Result<()> {
+    let path = folder.join(TRIAL_FILE);
+    let names = match fs::read_to_string(&path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
+        names => names.with_context(|| format!("cannot read {}", path.display()))?,
+    };
+    let (name, mark) = names.split_once(' ').with_context(|| format!("{} is damaged: delete it", path.display()))?;
+    if member.join(mark).try_exists().with_context(|| format!("cannot read {}", member.display()))? {
+        return Ok(());
+    }
+    let (data, aside) = (folder.join("data"), folder.join(name));
+    if aside.try_exists()? {
+        if data.try_exists()? {
+            fs::remove_dir_all(&data).with_context(|| format!("cannot delete {}", data.display()))?;
+        }
+        fs::rename(&aside, &data).and_then(|()| sync(folder))?;
+        tracing::warn!("the tables in {} are put back, since they were set aside for another folder", aside.display());
+    }
+    end_trial(folder)
+}
+
+/// From now on the present cluster stays.
+pub(super) fn end_trial(folder: &Path) -> Result<()> {
+    remove(folder, TRIAL_FILE)
+}
+
+fn remove(folder: &Path, name: &str) -> Result<()> {
+    let path = folder.join(name);
+    match fs::remove_file(&path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        removed => removed.and_then(|()| sync(folder)).with_context(|| format!("cannot delete {}", path.display())),
+    }
+}
+
+fn sync(folder: &Path) -> io::Result<()> {
+    File::open(folder)?.sync_all()
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    fn make_cluster(folder: &Path, tables: &str) {
+        fs::create_dir_all(folder.join("data")).unwrap();
+        fs::write(folder.join("data/tables"), tables).unwrap();
+    }
+
+    fn tables_for(folder: &Path, member: &Path) -> String {
+        undo_other_trial(folder, member).unwrap();
+        fs::read_to_string(folder.join("data/tables")).unwrap()
+    }
+
+    #[test]
+    fn old_tables_come_back_with_the_old_folder_until_the_trial_has_ended() {
+        let machine = tempfile::tempdir().unwrap();
+        let [folder, old, new] = ["postgres", "old", "new"].map(|name| machine.path().join(name));
+        make_cluster(&folder, "old");
+        let aside = begin_trial(&folder, &new).unwrap();
+        make_cluster(&folder, "new");
+        assert_eq!(tables_for(&folder, &new), "new");
+        assert_eq!(tables_for(&folder, &old), "old");
+        assert!(!aside.exists());
+
+        begin_trial(&folder, &new).unwrap();
+        make_cluster(&folder, "new");
+        end_trial(&folder).unwrap();
+        assert_eq!(tables_for(&folder, &old), "new");
+    }
+
+    #[test]
+    fn a_link_to_a_volume_that_is_not_mounted_sets_nothing_aside() {
+        let machine = tempfile::tempdir().unwrap();
+        let [folder, member, volume] = ["postgres", "member", "volume"].map(|name| machine.path().join(name));
+        make_cluster(&folder, "old");
+        std::os::unix::fs::symlink(volume, &member).unwrap();
+        assert!(begin_trial(&folder, &member).unwrap_err().to_string().contains("mount its target"));
+        assert!(folder.join("data/tables").exists());
+    }
+}
