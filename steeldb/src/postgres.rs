@@ -187,6 +187,11 @@ impl Server {
         clusters::end_trial(&self.folder)
     }
 
+    /// Whether these tables are known to be of another history than this one.
+    pub(crate) fn has_other_history(&self, history: &[u8]) -> bool {
+        fs::read(self.folder.join(HISTORY_FILE)).is_ok_and(|known| !known.is_empty() && known != history)
+    }
+
     /// Gives the trouble while the group has not shown the history of these tables. That holds only for a replica that
     /// keeps up: its group then has no history yet, and the first operation will stop it.
     #[doc(hidden)]

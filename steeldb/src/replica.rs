@@ -309,8 +309,10 @@ impl Storage for Inner {
         self.core.database.as_ref().map_or(0, |database| database.version)
     }
 
+    /// A state of another history needs no fill, which would overwrite the tables before the state is refused.
     fn version_of(&self, snapshot: &State) -> u64 {
-        Books::read(snapshot).ok().flatten().map_or(0, |books| books.stored)
+        let books = Books::read(snapshot).ok().flatten();
+        books.filter(|books| !self.core.server.has_other_history(&books.history)).map_or(0, |books| books.stored)
     }
 
     fn copy(&mut self, since: u64) -> io::Result<Box<dyn Read + Send>> {

@@ -87,6 +87,18 @@ fn a_start_with_wrong_folders_costs_no_tables() {
     }
     group.await_health();
     (1..=4).for_each(|member| assert_eq!(group.behind_the_protocol(member, "TABLE t").unwrap(), "1\n"));
+
+    tables_of_another_history_are_not_filled(&mut group);
+}
+
+fn tables_of_another_history_are_not_filled(group: &mut Group) {
+    group.end(4, Signal::SIGTERM);
+    fs::remove_dir_all(group.postgres(4).join("data")).unwrap();
+    fs::write(group.postgres(4).join("history"), "another").unwrap();
+    group.start_replica(4);
+    group.await_failure(4);
+    let log = group.log(4);
+    assert!(log.contains("begun anew") && !log.contains("filling the storage"), "{log}");
 }
 
 fn a_copy_that_breaks_off_leaves_nothing_on_the_disk(group: &Group) {
