@@ -125,6 +125,7 @@ impl Server {
         if !server.folder.join(FORMAT_FILE).try_exists()? {
             server.set_up().await.context("steeldb needs PostgreSQL 15 or later")?;
         }
+        clusters::end_making(&server.folder)?;
         Ok(server)
     }
 
@@ -227,6 +228,7 @@ impl Server {
             ensure!(Instant::now() < deadline, "another replica uses {}; stop it first", folder.display());
             std::thread::sleep(Duration::from_millis(50));
         }
+        clusters::check_origin(&folder)?;
         let mut server = Self {
             folder,
             programs,
@@ -275,9 +277,7 @@ impl Server {
             server.replaced = Some(clusters::begin_trial(folder, member)?);
         }
         if format.is_none() || server.replaced.is_some() {
-            if data.exists() {
-                fs::remove_dir_all(&data).with_context(|| format!("cannot delete {}", data.display()))?;
-            }
+            clusters::begin_making(folder)?;
             server.call("initdb", &["--username=owner", "--auth=trust", "--locale=C", "--encoding=UTF8"])?;
         }
         // Each open transaction may hold a snapshot on one connection and run on another.

@@ -1,4 +1,4 @@
-//! Which cluster a replica starts.
+//! Which cluster a replica starts, and which it may delete.
 //!
 //! An empty member's folder asks for new tables, but it may only be a volume that is not mounted. So until the group has
 //! shown the history of the old tables, the new cluster is on trial: it goes with the new member's folder, and a start
@@ -8,15 +8,54 @@ use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 
-use super::write_atomically;
+use super::{FORMAT_FILE, write_atomically};
 
 /// How the name of a cluster begins that waits until the one that replaces it is filled.
 pub(super) const REPLACED: &str = "data.replaced-";
 
 /// The file with two names: that of the cluster which waits, and that of a mark in the new member's folder.
 const TRIAL_FILE: &str = "trial";
+
+/// The file that is there while a cluster is made.
+const UNFINISHED_FILE: &str = "unfinished";
+
+/// Among the settings of a cluster of release 23865a62, which made it anew at each start.
+const FORMER_SETTINGS: &str = "\nlisten_addresses = ''\nfsync = off\nfull_page_writes = off\n";
+
+/// A start replaces a cluster that has no format, so such a one must be known to hold nothing.
+pub(super) fn check_origin(folder: &Path) -> Result<()> {
+    let data = folder.join("data");
+    for name in [FORMAT_FILE, UNFINISHED_FILE, TRIAL_FILE] {
+        if folder.join(name).try_exists().with_context(|| format!("cannot read {}", data.display()))? {
+            return Ok(());
+        }
+    }
+    let is_former = fs::read_to_string(data.join("postgresql.auto.conf")).is_ok_and(|it| it.contains(FORMER_SETTINGS));
+    ensure!(
+        is_former || is_empty(&data)?,
+        "{} lacks the file steeldb-format, so it is another program's cluster, or pg_upgrade has made it. Put this \
+         replica's own cluster back, or move that one away at this replica alone, and the others fill a new one",
+        data.display()
+    );
+    Ok(())
+}
+
+/// Clears the place for a new cluster, and notes that it is unfinished.
+pub(super) fn begin_making(folder: &Path) -> Result<()> {
+    let data = folder.join("data");
+    write_atomically(&folder.join(UNFINISHED_FILE), &[])?;
+    if data.exists() {
+        fs::remove_dir_all(&data).with_context(|| format!("cannot delete {}", data.display()))?;
+    }
+    Ok(())
+}
+
+/// The cluster has its format.
+pub(super) fn end_making(folder: &Path) -> Result<()> {
+    remove(folder, UNFINISHED_FILE)
+}
 
 /// Whether the folder is missing, or holds only what a new file system does.
 pub(super) fn is_empty(folder: &Path) -> Result<bool> {
@@ -119,6 +158,20 @@ mod tests {
         make_cluster(&folder, "new");
         end_trial(&folder).unwrap();
         assert_eq!(tables_for(&folder, &old), "new");
+    }
+
+    #[test]
+    fn only_a_cluster_that_is_known_to_hold_nothing_is_replaced() {
+        let machine = tempfile::tempdir().unwrap();
+        let folder = machine.path();
+        check_origin(folder).unwrap();
+        begin_making(folder).unwrap();
+        make_cluster(folder, "half");
+        check_origin(folder).unwrap();
+        end_making(folder).unwrap();
+        assert!(check_origin(folder).unwrap_err().to_string().contains("pg_upgrade"));
+        fs::write(folder.join("data/postgresql.auto.conf"), FORMER_SETTINGS).unwrap();
+        check_origin(folder).unwrap();
     }
 
     #[test]
