@@ -138,8 +138,8 @@ impl Node {
     /// meanwhile, but may not vote.
     ///
     /// # Errors
-    /// The address or the folder is in use, the folder belongs to another service, the service refuses its state, or
-    /// the only member lacks it.
+    /// The address or the folder is in use, the folder belongs to another service or lacks a part, the service refuses
+    /// its state, or the only member lacks it.
     pub async fn start(config: NodeConfig, service: impl Service) -> Result<Self, Error> {
         let (supervisor, address) = Running::start(config, service).await?;
         let (shared, stop, (end, ended)) = (supervisor.shared(), CancellationToken::new(), watch::channel(None));

@@ -3,6 +3,7 @@
 //! ```text
 //! memberships    the lineage: format u32 | memberships | CRC-32C
 //! folder         what it stores about itself: format u32 | id | the membership that it has begun u64 | CRC-32C
+//! started        the last membership whose replica has run here: format u32 | number u64 | CRC-32C
 //! founding-N/    the state with which membership N begins, as a checkpoint
 //! group-N/       the journal and the checkpoints of the replica under membership N
 //! ```
@@ -12,7 +13,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use mod_smart::checkpoint::split_chunks;
-use mod_smart::codec::CodecError;
+use mod_smart::codec::{CodecError, Reader};
 use mod_smart::{InstanceId, Manifest};
 use replica_host::checkpoint::{CheckpointStore, SharedCheckpoint};
 use replica_host::disk::{DirDisk, Disk, presence, unknown_format};
@@ -99,6 +100,55 @@ impl Store {
 
     pub(super) fn write_folder(&self, folder: Folder) -> Result<(), Error> {
         self.write(FOLDER, &folder.encode())
+    }
+
+    /// Refuses a folder that lacks a part. A replica would set its journal aside or begin a new one, and a quorum of
+    /// such replicas would begin the membership a second time.
+    pub(super) fn check_parts(&self, lineage: &Lineage) -> Result<(), Error> {
+        let (root, newest) = (self.0.root(), lineage.newest().number());
+        let Some(started) = self.started()?.filter(|started| *started >= newest) else { return Ok(()) };
+        let missing = |part: &Path| {
+            Error::node(format_args!(
+                "{} is missing or empty, although this member has run in membership {started}. Mount it or put it \
+                 back. If it is lost at this member alone, remove {}, and the others repair the member",
+                part.display(),
+                root.join(STARTED).display()
+            ))
+        };
+        if started > newest {
+            return Err(missing(&root.join(LINEAGE)));
+        }
+        for part in self.parts(started) {
+            let is_empty = match std::fs::read_dir(&part) {
+                Ok(mut entries) => entries.all(|entry| entry.is_ok_and(|it| it.file_name() == "lost+found")),
+                Err(error) if error.kind() == std::io::ErrorKind::NotFound => true,
+                Err(cause) => return Err(Error::node(format_args!("cannot read {}: {cause}", part.display()))),
+            };
+            if is_empty {
+                return Err(missing(&part));
+            }
+        }
+        Ok(())
+    }
+
+    /// Notes that the replica of this membership has made its folders.
+    pub(super) fn note_start(&self, membership: u64) -> Result<(), Error> {
+        if self.started()? >= Some(membership) {
+            return Ok(());
+        }
+        // A folder may hold only its lock so far, which a loss of power must not take.
+        for part in self.parts(membership) {
+            DirDisk::open_shared(part).and_then(|disk| disk.sync_names()).map_err(Error::node)?;
+        }
+        self.write(STARTED, &membership.to_be_bytes())
+    }
+
+    fn started(&self) -> Result<Option<u64>, Error> {
+        self.read(STARTED, |bytes| Reader::new(bytes).u64(), "remove it, and start again")
+    }
+
+    fn parts(&self, membership: u64) -> [PathBuf; 2] {
+        [JOURNAL, CHECKPOINTS].map(|name| self.group_dir(membership).join(name))
     }
 
     /// The content of a small file, if it exists. `remedy` is for a damaged one.
@@ -215,6 +265,7 @@ pub(super) const GROUP: &str = "group-";
 pub(super) const JOURNAL: &str = "journal";
 const LINEAGE: &str = "memberships";
 const FOLDER: &str = "folder";
+const STARTED: &str = "started";
 const FORMAT: [u8; 4] = 1_u32.to_be_bytes();
 
 /// The instance under which a founding state is stored. It means nothing.

@@ -47,7 +47,12 @@ impl Running {
     pub(super) async fn start(config: NodeConfig, service: impl Service) -> Result<(Self, SocketAddr), Error> {
         let NodeConfig { membership, key, data_dir, listen, durability, direct, drops_unconfirmed } = config;
         let store = Store::open(&data_dir)?;
-        let (lineage, folder) = store.blocking(move |store| Ok((store.lineage(&membership)?, store.folder()?))).await?;
+        let read = move |store: &Store| {
+            let lineage = store.lineage(&membership)?;
+            store.check_parts(&lineage)?;
+            Ok((lineage, store.folder()?))
+        };
+        let (lineage, folder) = store.blocking(read).await?;
         let listener = bind(listen, &lineage, &key).await?;
         let (me, address, peers) = (key.public(), listener.address(), Arc::new(Peers::default()));
         let first = lineage.get(0).unwrap_or(lineage.newest()).clone();
@@ -199,7 +204,10 @@ impl Parts {
             Step::StoreLineage(lineage) => {
                 self.show(store.blocking(|store| store.write_lineage(&lineage).map(|()| lineage)).await?);
             }
-            Step::Start(membership, founding) => self.start(&membership, Some(self.beginning(founding)?)).await?,
+            Step::Start(membership, founding) => {
+                self.start(&membership, Some(self.beginning(founding)?)).await?;
+                self.store.blocking(move |store| store.note_start(membership.number())).await?;
+            }
             // A crash may have left half of its folder.
             Step::Assist(membership) => _ = self.start(&membership, None).await.inspect_err(warn_of_old_replica),
             Step::Serve(membership) => {

@@ -169,3 +169,23 @@ async fn all_members_say_that_waiting_does_not_help_when_too_many_have_lost_thei
     until("all name the remedy", || world.nodes.values().all(says_so)).await;
     world.end().await;
 }
+
+#[tokio::test]
+async fn a_folder_that_lacks_a_part_is_refused_and_loses_nothing() {
+    let mut world = World::of(1, |membership| membership).await;
+    let client = world.client().await;
+    client.change_members(client.membership().next().any_client().build().unwrap()).await.unwrap();
+    assert_eq!(client.invoke("x").await.unwrap(), "1");
+    world.stop(1).await;
+    let folder = world.group.data_dir(1);
+    let away = folder.with_extension("away");
+    for part in ["memberships", "group-1", "group-1/journal", "group-1/checkpoints"] {
+        std::fs::rename(folder.join(part), &away).unwrap();
+        let why = Node::start(world.group.node(1).unwrap(), Log::default()).await.unwrap_err().to_string();
+        assert!(why.contains(part) && why.contains("missing or empty"), "{why}");
+        std::fs::rename(&away, folder.join(part)).unwrap();
+    }
+    world.start(1).await;
+    assert_eq!(client.invoke("x").await.unwrap(), "2");
+    world.end().await;
+}

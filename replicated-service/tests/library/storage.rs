@@ -188,6 +188,7 @@ async fn an_empty_disk_is_filled_although_the_others_can_no_longer_fill_it_for_t
     for (id, lost) in [(3, ""), (4, "group-1")] {
         until("all are well", || world.nodes.values().all(|node| node.status().trouble().is_none())).await;
         world.stop(id).await;
+        std::fs::remove_file(world.group.data_dir(id).join("started")).unwrap();
         std::fs::remove_dir_all(world.group.data_dir(id).join(lost)).unwrap();
         let disk = start_forgetful(&mut world, id).await;
         until("it has the disk of the others", || disk.0.lock().unwrap().0.len() == 5).await;
