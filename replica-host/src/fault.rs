@@ -52,7 +52,7 @@ pub enum StartError<E> {
     },
     /// The journal is that of another member of the group.
     #[error(
-        "{} holds the journal of another member: start this one with its own folders, or move these away and restore it as after a lost disk",
+        "{} holds the journal of another member: check that this one has its own keys and its own folders. Only if its journal is lost, move these away and restore it as after a lost disk",
         path.display()
     )]
     #[non_exhaustive]

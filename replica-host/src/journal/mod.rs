@@ -42,7 +42,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use mod_smart::{GroupId, InstanceId, Record};
+use mod_smart::{GroupId, InstanceId, Record, ReplicaId};
 
 use crate::dictionary::Packer;
 use crate::disk::{Disk, DiskError};
@@ -71,6 +71,8 @@ pub struct Journal {
     options: JournalOptions,
     /// Raises the format of `options` once it is set.
     may_pack: Option<Arc<AtomicBool>>,
+    /// Becomes the [`owner`] with the next decision.
+    claimant: Option<ReplicaId>,
     shared: Arc<Shared>,
     bodies: Bodies,
     segment: Arc<Segment>,
@@ -205,6 +207,7 @@ impl Journal {
             group,
             options,
             may_pack: None,
+            claimant: None,
             shared,
             bodies: survey.bodies,
             segment,
@@ -227,6 +230,11 @@ impl Journal {
     /// Goes on in [`Format::Packed`] with the first commit after the flag is set.
     pub(crate) fn packing_once(self, may_pack: Option<Arc<AtomicBool>>) -> Self {
         Self { may_pack, ..self }
+    }
+
+    /// Notes this replica as the [`owner`] before the next decision is written.
+    pub(crate) const fn claim_at_next_decision(&mut self, me: ReplicaId) {
+        self.claimant = Some(me);
     }
 
     /// A reader of what is committed.
@@ -283,6 +291,9 @@ impl Journal {
     fn try_append(&mut self, record: &Record) -> Result<(), JournalError> {
         if self.may_pack.take_if(|flag| flag.load(Ordering::Relaxed)).is_some() {
             self.options.format = Format::Packed;
+        }
+        if let Some(me) = self.claimant.take_if(|_| matches!(record, Record::Decided(_))) {
+            owner::claim(&*self.disk, me)?;
         }
         let is_full = self.committed as usize + self.saved >= self.options.segment_bytes as usize;
         if self.commit.records == 0 && (is_full || self.segment.format < self.options.format) {

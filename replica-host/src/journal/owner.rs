@@ -1,12 +1,15 @@
 //! Notes whose journal a folder holds. A replica that started on another's would have forgotten its own votes.
 //!
 //! The note is the name of an empty file, which no flipped bit in a block can change and earlier releases ignore.
+//!
+//! It is made with a new decision, which shows that the others take the process for that member. A start proves nothing:
+//! it may have another member's keys, and a note from it would lock the true owner out.
 
 use mod_smart::ReplicaId;
 
 use crate::disk::{Disk, DiskError};
 
-/// None for a new folder, and for one of an earlier release.
+/// None until a decision has been written by a release that makes the note.
 ///
 /// # Errors
 /// The disk fails.
@@ -14,7 +17,7 @@ pub fn of(journal: &dyn Disk) -> Result<Option<ReplicaId>, DiskError> {
     Ok(journal.list()?.iter().find_map(|name| name.strip_prefix(PREFIX)?.parse().ok()).map(ReplicaId))
 }
 
-pub(crate) fn claim(journal: &dyn Disk, me: ReplicaId) -> Result<(), DiskError> {
+pub(super) fn claim(journal: &dyn Disk, me: ReplicaId) -> Result<(), DiskError> {
     journal.create(&format!("{PREFIX}{}", me.0))?;
     journal.sync_names()
 }

@@ -82,14 +82,13 @@ impl<A: Application, E: From<A::Fault>, M: Fn(Option<Vec<Bytes>>) -> Result<A, E
     pub(super) async fn run(self) -> Result<Restored<A>, StartError<E>> {
         let journal = disk(&self.journal_dir)?;
         let (me, path) = (self.me, self.journal_dir.clone());
-        let unusable = |cause| StartError::Folder { path: path.clone(), cause };
-        let owner = owner::of(&*journal).map_err(unusable)?;
+        let owner = owner::of(&*journal).map_err(|cause| StartError::Folder { path: path.clone(), cause })?;
         if let Some(owner) = owner.filter(|owner| *owner != me) {
             return Err(StartError::OtherMember { path, owner });
         }
-        let restored = self.recover(Arc::clone(&journal)).await?;
+        let mut restored = self.recover(journal).await?;
         if owner.is_none() {
-            owner::claim(&*journal, me).map_err(unusable)?;
+            restored.journal.claim_at_next_decision(me);
         }
         Ok(restored)
     }

@@ -232,12 +232,24 @@ async fn a_panic_of_the_application_is_a_fault() {
 
 #[tokio::test]
 async fn a_replica_does_not_start_on_the_folder_of_another() {
-    let (world, dir) = (World::new(4), TempDir::new().unwrap());
-    Member::start(&world, 2, &dir).await.stop(&dir).await;
+    let (world, key) = (World::new(4), FrontendKey::generate().unwrap());
+    let (mut members, dirs) = group(&world).await;
+    // The record of a decision is durable before the next delivery.
+    count(&members, &key, 1..=2).await;
+    members.pop().unwrap().stop(&dirs[3]).await;
+    let dir = &dirs[2];
+    members.pop().unwrap().stop(dir).await;
     let make = |_: Option<Bytes>| Ok::<_, HostFault>(Counter(Arc::default(), Arc::default()));
-    let (setup, _, _node) = setup(&world, 3, &dir).await;
+    let (setup, _, _node) = setup(&world, 3, dir).await;
     let error = ReplicaBuilder::new(setup).start(make).await.unwrap_err();
     assert!(matches!(error, StartError::OtherMember { owner: ReplicaId(2), .. }), "{error}");
+    Member::start(&world, 2, dir).await;
+}
+
+#[tokio::test]
+async fn a_start_with_the_keys_of_another_member_does_not_lock_the_owner_out() {
+    let (world, dir) = (World::new(4), TempDir::new().unwrap());
+    Member::start(&world, 3, &dir).await.stop(&dir).await;
     Member::start(&world, 2, &dir).await;
 }
 
