@@ -35,7 +35,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use arc_swap::{ArcSwap, ArcSwapOption};
-use block_store::group::ordering_group_after;
+use block_store::group::{OrderingGroup, ordering_group_after};
 use block_store::ledger::Ledger;
 use blockcutter::Level;
 use bytes::Bytes;
@@ -163,6 +163,8 @@ struct Following {
     progress: Arc<Progress>,
     /// The consenter that this node is meant to be, if there is one.
     seat: Arc<ArcSwapOption<Seat>>,
+    /// The ledger's last group, if the data folder is that of a member and this node's keys are none's.
+    deserted: Option<Arc<OrderingGroup>>,
     /// Does the newest configuration known name our key? Then this node follows only to catch up.
     is_member: Arc<AtomicBool>,
     /// Set if its clients are served here.

@@ -148,4 +148,24 @@ async fn a_node_at_a_consenters_address_with_another_key_is_not_ready_and_a_plai
     orderers.wait_for_reason(2, "the TLS server key of this node is not the one that the channel names").await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_consenter_that_restarts_with_other_keys_is_not_ready_until_it_has_its_own() {
+    let mut orderers = Orderers::prepare_with_spare_keys(5).await;
+    orderers.genesis = orderers.bft_genesis(&[1]);
+    orderers.start_and_join(&[1]).await;
+    orderers.wait_until_ready(1).await;
+    let has_noted_a_decision = async || {
+        let mut groups = std::fs::read_dir(orderers.data(1).join("groups"))?;
+        Ok(groups.all(|group| group.is_ok_and(|group| !group.path().join("undecided").exists())))
+    };
+    wait_until("the group has worked here", has_noted_a_decision).await.unwrap();
+
+    orderers.change_keys(1, 6);
+    orderers.crash(1).await;
+    orderers.wait_for_reason(1, "the data folder is that of a consenter").await;
+    orderers.change_keys(1, 1);
+    orderers.crash(1).await;
+    orderers.wait_until_ready(1).await;
+}
+
 const MSP_ID: &str = "ORDERER_GENERAL_LOCALMSPID";

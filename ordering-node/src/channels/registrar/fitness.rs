@@ -6,6 +6,8 @@ mod seat;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
+use block_store::consenter_history::ConsenterSpan;
+use block_store::group::OrderingGroup;
 use channel_life::serving::Sources;
 use channel_life::trial::Inquiry;
 use fabric_channel::{ChannelConfig, Consenter};
@@ -16,7 +18,7 @@ use ordering_frontend::identity::signing::SigningIdentity;
 use self::identity::{Duty, Rejection, rejection};
 pub(super) use self::seat::{Seat, TlsKeys};
 use super::join_block::{JoinBlock, OurKeys, group_of};
-use super::{Entry, Following, Inner};
+use super::{Entry, Following, Inner, stored_settings};
 use crate::execution::joined::JoinedChannel;
 
 /// What is wrong with this node on one channel.
@@ -140,9 +142,17 @@ impl Inner {
         }
     }
 
+    /// The group of this span, if it has worked with this data folder under keys that this node lacks. Reads files.
+    pub(super) fn deserted(&self, span: &ConsenterSpan) -> Option<Arc<OrderingGroup>> {
+        let group = self.hosting.former_group(span).ok().filter(|group| self.keys.membership(group).is_none())?;
+        stored_settings::has_decided(self.hosting.dir(), group.id()).ok()?.then(|| Arc::new(group))
+    }
+
     /// What is wrong with the identity or keys of a follower, if that spoils its work.
     pub(super) fn follower_fault(&self, following: &Following) -> Option<String> {
-        let is_suspect = following.progress.is_forbidden.load(Ordering::Relaxed) || following.seat.load().is_some();
+        let is_suspect = following.progress.is_forbidden.load(Ordering::Relaxed)
+            || following.seat.load().is_some()
+            || following.deserted.is_some();
         let failures = is_suspect.then(|| self.follower_findings(following).failures)?;
         (!failures.is_empty()).then(|| failures.join("; "))
     }
@@ -151,6 +161,10 @@ impl Inner {
     /// from one channel later may still order others.
     fn follower_findings(&self, following: &Following) -> Findings {
         let (config, mut findings) = (Arc::clone(&following.progress.config.borrow()), Findings::default());
+        // Were it ready as a follower, a rolling deployment would go on and take the other consenters out too.
+        if let Some(group) = following.deserted.as_ref().filter(|group| group.is_of(&config)) {
+            findings.add(following.relayed.is_none(), desertion(group));
+        }
         let is_forbidden = following.progress.is_forbidden.load(Ordering::Relaxed);
         let never_worked = is_forbidden && following.ledger.height().saturating_sub(1) <= following.join_number;
         match self.keys.rejection(&config, Duty::Follow) {
@@ -178,6 +192,15 @@ const CUT_OFF: &str = "none of the channel's orderers answers, so its newest blo
                        organisation was removed from the channel, they may refuse its TLS certificate: then remove the \
                        channel here. Otherwise start them, or check their addresses, the firewall and the clock of this \
                        machine";
+
+fn desertion(group: &OrderingGroup) -> String {
+    format!(
+        "the data folder is that of a consenter in group {}, but this node's keys are no consenter's, so it only \
+         follows: give it its own MSP folder, TLS keys and data folder, or name its new key in a config update. Do not \
+         remove the channel (docs/troubleshooting.md#the-channel-does-not-accept-the-node)",
+        group.id()
+    )
+}
 
 /// Does the seat fail only `/readyz?all`? The verdict shows no guess, and that of a relay is about its clients.
 fn is_omission(seat: &Seat, following: &Following) -> bool {

@@ -59,6 +59,7 @@ impl Performer<'_> {
             ledger: Arc::clone(&ledger),
             progress: Arc::clone(&progress),
             seat: Arc::default(),
+            deserted: material.spans.last().filter(|_| why == Why::NoMember).and_then(|span| inner.deserted(span)),
             is_member: Arc::new(is_member.into()),
             relayed: relay.as_ref().map(|(relayed, _)| relayed.clone()),
         };
