@@ -217,6 +217,8 @@ async fn a_lone_consenter_that_has_begun_a_second_chain_warns_of_a_peer_that_is_
     }
     let metric = format!("ordering_channel_peer_ahead{{channel=\"{CHANNEL}\"}} 1");
     orderers.wait_for_page(1, "/metrics", &metric).await;
+    let said = orderers.command(1, &["check", "--channel", CHANNEL]).unwrap_err();
+    assert!(said.contains("nothing was sent, because a peer is ahead") && !said.contains("one envelope"), "{said}");
 
     while orderers.check_chain_at(&[1], &orderers.order(1, 5).await).await <= height {}
     orderers.wait_until_ready(1).await;

@@ -61,8 +61,12 @@ impl CheckArgs {
         ensure!(is_joined, "channel {id}: it is not joined here; `orderer status` lists those that are");
         Wait::of(Some(limit)).until_ready(|| socket.clone(), &[id]).await?;
         let config = config_in_force(short.path(), id.as_str()).await?;
-        let channels = fetch(short.path()).await?.channels;
-        let channel = channels.iter().find(|it| it.id == id.as_str()).context("it was removed")?;
+        let before = fetch(short.path()).await?;
+        // Other warnings wait for the end, because under them a block does no harm.
+        if let Some(warning) = service(&before, id).and_then(|it| it.peer_ahead) {
+            bail!("channel {id}: nothing was sent, because {warning}");
+        }
+        let channel = before.channels.iter().find(|it| it.id == id.as_str()).context("it was removed")?;
         // Only the embedded frontend collects certificates.
         let first = if node.embedded_frontend { channel.certified_height } else { channel.height };
         let endpoints: BTreeMap<_, _> =
@@ -116,7 +120,11 @@ fn findings(report: &StatusReport, id: &ChannelId) -> Vec<String> {
 
 /// Why the channel tolerates no further fault, if other consenters are the reason.
 fn need(report: &StatusReport, id: &ChannelId) -> Option<String> {
-    ServiceReport::all_in(report)?.into_iter().find(|it| it.channel == id.as_str() && it.lacks_others)?.need
+    service(report, id).filter(|it| it.lacks_others)?.need
+}
+
+fn service(report: &StatusReport, id: &ChannelId) -> Option<ServiceReport> {
+    ServiceReport::all_in(report)?.into_iter().find(|it| it.channel == id.as_str())
 }
 
 /// Envelopes on their way through a channel.
