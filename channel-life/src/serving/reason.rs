@@ -260,7 +260,11 @@ impl Reason {
                 "Start the nodes or repair the network; the log says why each session fails. If they were replaced or have \
                  new TLS keys, see docs/frontends.md#a-frontend-is-stuck"
             }
-            Self::Unserved | Self::Blocked => {
+            Self::Unserved => {
+                "Bring back any node that is out of reach; /readyz of the others says why. If they order it no more, see \
+                 docs/frontends.md#a-frontend-is-stuck"
+            }
+            Self::Blocked => {
                 "Their /readyz says why. If they order it no more, see docs/frontends.md#a-frontend-is-stuck"
             }
             Self::CatchingUp => "Wait. If the height does not grow, see docs/frontends.md#a-frontend-is-stuck",

@@ -94,9 +94,9 @@ impl Pace {
             () if relay.has_storage_failed => Reason::Storage,
             () if relay.has_moved => Reason::Moving,
             () if is_other || is_ahead => Reason::OtherChain,
-            () if relay.is_unserved => Reason::Unserved,
+            () if relay.is_unserved => return Some(relay.unserved()),
             () if is_linked => return None,
-            () if relay.are_enough(relay.who(|claim| claim != Claim::Away)) => Reason::Unserved,
+            () if relay.are_enough(relay.who(|claim| claim != Claim::Away)) => return Some(relay.unserved()),
             () => return Some(relay.cut_off()),
         };
         Some(reason.into())
@@ -119,9 +119,19 @@ impl Relay {
     }
 
     fn cut_off(&self) -> Obstacle {
+        self.explained(Reason::CutOff, self.naming_absent(Reason::CutOff))
+    }
+
+    /// The nodes in reach may refuse only because they miss the others too.
+    fn unserved(&self) -> Obstacle {
+        Obstacle::new(Reason::Unserved, self.naming_absent(Reason::Unserved))
+    }
+
+    fn naming_absent(&self, reason: Reason) -> String {
         let away = self.claims.iter().filter(|(_, claim)| *claim == Claim::Away);
         let away: Vec<_> = away.map(|(id, _)| format!("node {id}")).collect();
-        self.explained(Reason::CutOff, format!("{}: no session with {}", Reason::CutOff.cause(), away.join(", ")))
+        let cause = reason.cause();
+        if away.is_empty() { cause.to_owned() } else { format!("{cause}: no session with {}", away.join(", ")) }
     }
 
     fn behind(&self, height: u64, claimed: u64) -> Obstacle {

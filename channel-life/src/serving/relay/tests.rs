@@ -11,12 +11,19 @@ struct Frontend {
     judge: Judge,
     now: Duration,
     group: u8,
+    is_unserved: bool,
     is_blocked: bool,
 }
 
 impl Frontend {
     fn new() -> Self {
-        Self { judge: Judge::joined(Duration::ZERO), now: Duration::ZERO, group: 1, is_blocked: false }
+        Self {
+            judge: Judge::joined(Duration::ZERO),
+            now: Duration::ZERO,
+            group: 1,
+            is_unserved: false,
+            is_blocked: false,
+        }
     }
 
     fn serving() -> Self {
@@ -31,7 +38,7 @@ impl Frontend {
             view: View::flat(GroupId([self.group; 32]), 4).unwrap(),
             claims: (1..).zip(claims).collect(),
             has_moved: false,
-            is_unserved: false,
+            is_unserved: self.is_unserved,
             is_blocked: self.is_blocked,
             has_storage_failed: false,
             space_fault: None,
@@ -68,6 +75,16 @@ fn with_half_of_its_sessions_it_sends_readers_away_but_not_during_a_rolling_rest
     assert_eq!(frontend.after(3, 5, half), "serving");
     assert_eq!(frontend.after(3, 5, half), "cut_off, pulls");
     assert!(frontend.judge.keeps_readers_waiting_for(frontend.now).is_some());
+}
+
+#[test]
+fn it_still_names_the_nodes_out_of_reach_when_the_last_one_refuses() {
+    let mut frontend = Frontend { is_unserved: true, ..Frontend::serving() };
+    assert_eq!(frontend.after(20, 5, [Has(5), Away, Away, Away]), "unserved, pulls");
+    let cause = "too few of its nodes serve it: no session with node 2, node 3, node 4";
+    assert_eq!(frontend.judge.verdict().cause(), Some(cause));
+    frontend.after(1, 5, [Has(5); 4]);
+    assert_eq!(frontend.judge.verdict().cause(), Some("too few of its nodes serve it"));
 }
 
 #[test]
