@@ -236,7 +236,10 @@ impl Reason {
                 "Back up the ledgers of both branches, and ask the peers which one they have \
                  (docs/troubleshooting.md#a-channel-is-stuck)"
             }
-            Self::NotOpen => "Join the other consenters with the same block (docs/channels.md#osnadmin)",
+            Self::NotOpen => {
+                "In a recovery, let the other consenters finish it. Otherwise join them with the same block \
+                 (docs/channels.md#osnadmin)"
+            }
             Self::TooFewSign => "Start these nodes, or join them to the channel and let them catch up",
             Self::Policy => {
                 "Restart the consenters with certificates that satisfy BlockValidation \
