@@ -70,18 +70,16 @@ impl Life {
     }
 
     /// Checks that a join may use a genesis block. A takeover tends to fail at all consenters alike, and with that block
-    /// they would order others in the place of the blocks that peers have.
+    /// they would order others in the place of the blocks that peers have. `lone_log` describes a write-ahead log that is
+    /// [all that this node knows](crate::takeover::knows_only_the_log) of the channel.
     ///
     /// # Errors
-    /// A chain of Fabric's orderers is here, and has not been taken over.
-    pub fn may_join_at_genesis(&self, id: &ChannelId) -> Result<(), Refusal> {
-        match self.channels.get(id).and_then(|channel| channel.not_taken_over.as_ref()) {
-            Some(why) => Err(Refusal::Failed(format!(
-                "a genesis block could begin the channel again and fork it, because {why}. Correct that and restart, or \
-                 see docs/migrate-from-fabric.md#if-a-chain-cannot-be-taken-over"
-            ))),
-            None => Ok(()),
-        }
+    /// Fabric's orderer had a chain of this name here, and it has not been taken over.
+    pub fn may_join_at_genesis(&self, id: &ChannelId, lone_log: Option<&str>) -> Result<(), Refusal> {
+        let failure = self.channels.get(id).and_then(|channel| channel.not_taken_over.as_deref());
+        failure.or(lone_log).map_or(Ok(()), |why| {
+            Err(Refusal::Failed(format!("a genesis block could begin the channel again and fork it, because {why}")))
+        })
     }
 
     /// Takes an input.

@@ -3,6 +3,7 @@
 //! They do not all stop at the same block, and a block that one of them has may have reached peers. So a node fetches the later
 //! blocks of the other members before it votes.
 
+use std::fmt::Display;
 use std::time::Duration;
 
 use fabric_proto::block::Tip;
@@ -19,6 +20,24 @@ pub const fn imports(mark: Option<Mark>, is_joined: bool) -> bool {
         Some(Mark::Asking(_)) => true,
         Some(Mark::Open(_) | Mark::Spent) => false,
     }
+}
+
+/// Whether a write-ahead log of Fabric's orderer is all that a node knows of a channel that it does not list. The blocks
+/// may be on a volume that is missing. But Fabric also keeps the log of a channel that it removes, so this is no failure.
+#[must_use]
+pub const fn knows_only_the_log(mark: Option<Mark>, is_removed: bool) -> bool {
+    mark.is_none() && !is_removed
+}
+
+/// What the operator is told of such a log.
+#[must_use]
+pub fn describe_log(log: impl Display) -> String {
+    format!(
+        "Fabric's orderer has left the write-ahead log {log}, but no blocks of that channel were found to take over. Mount \
+         their volume or correct FileLedger.Location, and restart. If a quorum of other nodes has the chain, you may join \
+         with a later config block instead. If the channel was removed for good, move that log away \
+         (docs/migrate-from-fabric.md#if-a-chain-is-missing)"
+    )
 }
 
 /// The wait for the other members' newest blocks.

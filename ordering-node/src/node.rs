@@ -7,7 +7,7 @@ mod folders;
 pub(crate) mod journal_folder;
 pub(crate) mod services;
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use anyhow::Context as _;
@@ -65,10 +65,12 @@ struct Node {
     extras: ExtrasGuard,
     /// Join blocks that the configuration names.
     join_blocks: Vec<(PathBuf, Bytes)>,
+    /// Where Fabric's orderer kept its write-ahead logs.
+    fabrics_wal: Option<PathBuf>,
 }
 
 impl Node {
-    fn prepare(config: &Resolved, extras: &Extras, fabrics_log: Option<&Path>) -> anyhow::Result<Self> {
+    fn prepare(config: &Resolved, extras: &Extras, fabrics_wal: Option<PathBuf>) -> anyhow::Result<Self> {
         let msp =
             LocalMsp::load_with_token(&config.msp.dir, &config.msp.keystore, config.token.as_ref(), &config.msp.id)?;
         let load = |files: &CertificateFiles| TlsIdentity::load(&files.certificate, &files.key);
@@ -89,7 +91,7 @@ impl Node {
             .with_context(|| format!("cannot create data folder {}", config.data_dir.display()))?;
         // A second process with other settings must not change what the running node has recorded.
         let alone = Registrar::lock_if_used(&config.data_dir)?;
-        folders::check(&config.data_dir, config.journal_dir.as_deref(), fabrics_log)?;
+        folders::check(&config.data_dir, config.journal_dir.as_deref(), fabrics_wal.as_deref())?;
         journal_folder::pair(&config.data_dir, config.journal_dir.as_deref())?;
         drop(alone);
         VoteSecret::of(msp.identity().key(), &config.data_dir).check_at_start();
@@ -101,7 +103,19 @@ impl Node {
             Ok((path.clone(), block.into()))
         };
         let join_blocks = config.channels.iter().map(read).collect::<anyhow::Result<_>>()?;
-        Ok(Self { msp, tls, mesh_identity, mesh_client_identity, tls_key, channels, audit, room, extras, join_blocks })
+        Ok(Self {
+            msp,
+            tls,
+            mesh_identity,
+            mesh_client_identity,
+            tls_key,
+            channels,
+            audit,
+            room,
+            extras,
+            join_blocks,
+            fabrics_wal,
+        })
     }
 
     async fn start(
@@ -229,7 +243,7 @@ impl Node {
             channels: self.channels.clone(),
             hosting,
         };
-        let registrar = Registrar::resume(setup, config.group_life).await?;
+        let registrar = Registrar::resume(setup, config.group_life, self.fabrics_wal.take()).await?;
         for (path, block) in std::mem::take(&mut self.join_blocks) {
             if registrar.would_begin_again(block.clone()) {
                 tracing::warn!(file = %path.display(),
@@ -240,8 +254,8 @@ impl Node {
             match registrar.join(block.clone()).await {
                 Ok(joined) => tracing::info!(channel = %joined.id, relation = ?joined.relation, "joined the channel"),
                 Err(JoinError::AlreadyExists) => {}
-                // A failed takeover shows as a failed channel, and must not stop the others.
-                Err(error) if registrar.lists_channel_of(block.clone()) => {
+                // A chain that was not taken over must not stop the others.
+                Err(error) if registrar.reports_channel_of(block.clone()) => {
                     tracing::warn!(file = %path.display(), %error, "the configured block is not joined");
                 }
                 Err(error) => return Err(anyhow::Error::new(error).context(path.display().to_string())),

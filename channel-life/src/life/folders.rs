@@ -36,7 +36,7 @@ pub enum Missing {
     Journals,
     /// Its notes, which keep a group from beginning again, and its promises.
     Joined,
-    /// The chains to take over. A genesis block would begin them again.
+    /// The chains to take over. Without any channel it would pass for ready.
     Chains,
 }
 

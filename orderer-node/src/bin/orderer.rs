@@ -70,7 +70,7 @@ fn main() -> ExitCode {
             load().and_then(|node| procedures::check(node.config(), node.extras(), &arguments))
         }
         Command::Restore(arguments) => load().and_then(|node| procedures::restore(node.config(), &arguments)),
-        Command::Rehearse => load().and_then(|node| migration::rehearse(node.config(), node.extras())),
+        Command::Rehearse => load().and_then(|node| migration::rehearse(&node)),
         Command::Export(arguments) => {
             load().and_then(|node| migration::export(node.config(), node.extras(), &arguments))
         }

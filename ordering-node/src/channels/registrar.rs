@@ -96,6 +96,8 @@ struct Inner {
     scope: Scope,
     data_dir: PathBuf,
     ledgers_dir: PathBuf,
+    /// Where Fabric's orderer kept its write-ahead logs.
+    fabrics_wal: Option<PathBuf>,
     keys: OurKeys,
     tls_keys: ArcSwap<TlsKeys>,
     renewals: Renewals,
@@ -175,13 +177,13 @@ impl Registrar {
     #[doc(hidden)]
     #[deprecated(since = "0.3.0", note = "use `NodeBuilder::start`")]
     pub async fn start(setup: RegistrarSetup) -> anyhow::Result<Self> {
-        Self::resume(setup, GroupLife::default()).await
+        Self::resume(setup, GroupLife::default(), None).await
     }
 
     #[doc(hidden)]
     #[deprecated(since = "0.3.0", note = "use `NodeBuilder::start`")]
     pub async fn start_with(setup: RegistrarSetup, life: GroupLife) -> anyhow::Result<Self> {
-        Self::resume(setup, life).await
+        Self::resume(setup, life, None).await
     }
 
     /// The frontends towards the groups in which this process has no vote.
@@ -211,9 +213,11 @@ impl Registrar {
         self.0.joined()
     }
 
-    /// Does [`Self::list`] have the channel of this config block?
-    pub(crate) fn lists_channel_of(&self, block: Bytes) -> bool {
-        JoinBlock::decode(block).is_ok_and(|join| self.0.entries().contains_key(join.config.channel_id()))
+    /// Does [`Self::list`] have the channel of this config block, or do the warnings say that its chain is missing?
+    pub(crate) fn reports_channel_of(&self, block: Bytes) -> bool {
+        let Ok(join) = JoinBlock::decode(block) else { return false };
+        let id = join.config.channel_id();
+        self.0.lone_logs().contains_key(id) || self.0.entries().contains_key(id)
     }
 
     /// Could a join with this configured block give up the chain of a channel that was removed here?
@@ -251,6 +255,7 @@ impl Registrar {
             warnings.extend(self.0.guard_warnings(&id));
         }
         warnings.extend(self.0.idle_consenters());
+        warnings.extend(self.0.lone_logs().into_values().map(Warning::of_node));
         warnings
     }
 
@@ -286,7 +291,7 @@ impl Registrar {
         let mut life = patience.lock(&inner.life).await.map_err(JoinError::Refused)?;
         life.may_join(&id).map_err(refused)?;
         if join.number == 0 {
-            life.may_join_at_genesis(&id).map_err(refused)?;
+            life.may_join_at_genesis(&id, inner.lone_logs().get(&id).map(String::as_str)).map_err(refused)?;
         }
         inner.check_join(&join).map_err(JoinError::Refused)?;
         inner.check_genesis(&join).map_err(JoinError::Refused)?;

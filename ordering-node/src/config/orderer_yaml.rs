@@ -43,7 +43,7 @@ pub use self::environment::Environment;
 #[deprecated(since = "0.3.0", note = "use `SettingSource`")]
 pub use self::error::SettingSource as Origin;
 pub use self::error::{OrdererYamlError, SettingSource};
-pub(crate) use self::journals::holds_journals;
+pub(crate) use self::journals::{fabrics_logs, holds_journals};
 pub use self::notice::{Notice, Weight};
 use self::settings::Settings;
 use crate::config::needed_files::needed_files;
@@ -85,7 +85,7 @@ pub fn load_with_extras(environment: &Environment, working_dir: &Path) -> Result
     load_to_start(environment, working_dir).map(|(loaded, extras, _)| (loaded, extras))
 }
 
-/// As [`load`], with the extras and any write-ahead log of Fabric's orderer. Fails for a file that the node needs and
+/// As [`load`], with the extras and `Consensus.WALDir`, even if that is not used. Fails for a file that the node needs and
 /// cannot open.
 pub(crate) fn load_to_start(
     environment: &Environment,
@@ -95,8 +95,7 @@ pub(crate) fn load_to_start(
     let mut extras = arithmetic(&settings)?;
     extras.audit = resolve::audit(&settings)?;
     extras.traces = TraceSettings::from_variables(environment.beginning_with(""));
-    let fabrics_log = settings.file(keys::WAL_DIR)?.as_deref().and_then(journals::fabrics_log);
-    Ok((loaded, extras, fabrics_log))
+    Ok((loaded, extras, settings.file(keys::WAL_DIR)?))
 }
 
 /// For a caller that takes no extras. The choice of the arithmetic must not be lost, so it takes effect at once.

@@ -33,15 +33,15 @@ pub struct NodeBuilder {
     file: Option<PathBuf>,
     /// Logged at the start, when the program has set up its log.
     notices: Vec<Notice>,
-    /// A write-ahead log of Fabric's orderer, in a folder that the configuration may not use.
-    fabrics_log: Option<PathBuf>,
+    /// Where Fabric's orderer kept its write-ahead logs. The configuration may not use that folder.
+    fabrics_wal: Option<PathBuf>,
 }
 
 impl NodeBuilder {
     /// A node with this configuration, without an audit log or traces.
     pub fn new(config: Resolved) -> Self {
         let log = Arc::new(FixedLogSpec(config.log.clone()));
-        Self { config, extras: Extras::default(), log, file: None, notices: Vec::new(), fabrics_log: None }
+        Self { config, extras: Extras::default(), log, file: None, notices: Vec::new(), fabrics_wal: None }
     }
 
     /// The node that a TOML file describes. The settings of traces come from the environment.
@@ -58,9 +58,9 @@ impl NodeBuilder {
     /// # Errors
     /// As [`orderer_yaml::load`], and a file that the node needs and cannot open, with the key that names it.
     pub fn from_orderer_yaml(environment: &Environment, working_dir: &Path) -> Result<Self, OrdererYamlError> {
-        let (Loaded { path, config, notices }, extras, fabrics_log) =
+        let (Loaded { path, config, notices }, extras, fabrics_wal) =
             orderer_yaml::load_to_start(environment, working_dir)?;
-        Ok(Self { extras, file: Some(path), notices, fabrics_log, ..Self::new(config) })
+        Ok(Self { extras, file: Some(path), notices, fabrics_wal, ..Self::new(config) })
     }
 
     /// Keeps this audit log and exports these traces, whatever a file has said. Signature tables that are off stay off.
@@ -91,6 +91,10 @@ impl NodeBuilder {
         self.file.as_deref()
     }
 
+    pub(crate) fn fabrics_wal(&self) -> Option<&Path> {
+        self.fabrics_wal.as_deref()
+    }
+
     /// Runs the node until a signal tells it to stop or it can no longer go on.
     ///
     /// # Errors
@@ -108,12 +112,12 @@ impl NodeBuilder {
     #[inline(never)]
     pub fn start(self, faults: Faults, shutdown: CancellationToken) -> BoxFuture<'static, anyhow::Result<Registrar>> {
         Box::pin(async move {
-            let Self { config, extras, log, notices, fabrics_log, .. } = self;
+            let Self { config, extras, log, notices, fabrics_wal, .. } = self;
             notices.iter().for_each(Notice::log);
             let stamp = Stamp::read(&config.data_dir)?;
             let owned = config.clone();
             // A token may take long to answer.
-            let node = spawn_blocking(move || Node::prepare(&owned, &extras, fabrics_log.as_deref())).await??;
+            let node = spawn_blocking(move || Node::prepare(&owned, &extras, fabrics_wal)).await??;
             let started = node.start(&config, log, faults, shutdown).await;
             let advise =
                 |error| if is_of_later_release(&error) { anyhow::Error::context(error, stamp.advice()) } else { error };

@@ -5,25 +5,25 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail};
-use block_store::fabric_ledger::CHAINS;
+use block_store::fabric_ledger::{CHAINS, chains, pending_joins};
 use channel_life::life::{Folders, Journals, Missing};
 use fabric_proto::ChannelId;
 use replica_host::disk::presence;
 
 use super::journal_folder;
 use crate::channels::registrar::JOINED;
-use crate::config::orderer_yaml::holds_journals;
+use crate::config::orderer_yaml::{fabrics_logs, holds_journals};
 
-/// `fabrics_log` is a channel's write-ahead log that Fabric's orderer has left in `Consensus.WALDir`.
+/// `fabrics_wal` is `Consensus.WALDir`, where Fabric's orderer may have left write-ahead logs.
 ///
 /// # Errors
 /// The cause and the remedy.
-pub(super) fn check(data_dir: &Path, journal_dir: Option<&Path>, fabrics_log: Option<&Path>) -> anyhow::Result<()> {
+pub(super) fn check(data_dir: &Path, journal_dir: Option<&Path>, fabrics_wal: Option<&Path>) -> anyhow::Result<()> {
     let is_group = |name: &String| name.len() == 64 && name.bytes().all(|byte| byte.is_ascii_hexdigit());
     let has_groups = names(&data_dir.join("groups"))?.iter().any(is_group);
     let (journals, place) = find_journals(data_dir, journal_dir)?;
     let has_joined = presence::exists(&data_dir.join(JOINED))?;
-    let trace = if has_joined { None } else { trace_of_chains(data_dir, fabrics_log)? };
+    let trace = if has_joined { None } else { trace_of_chains(data_dir, fabrics_wal)? };
     let (folders, data, place) = (
         Folders { has_joined, has_groups, journals, lacks_chains: trace.is_some() },
         data_dir.display(),
@@ -34,7 +34,7 @@ pub(super) fn check(data_dir: &Path, journal_dir: Option<&Path>, fabrics_log: Op
         Some(Missing::Groups) => bail!(
             "{place} holds journals, but the data folder {data} has no groups, so this node could fork its channels. \
              Mount the data folder's volume, or correct FileLedger.Location. Only if that folder is lost, run \
-             `orderer restore --set-aside` ({MANUAL})"
+             {RESTORE} ({MANUAL})"
         ),
         Some(Missing::Journals) => bail!(
             "the journals of this node are in {place}, and it would start without them: set Consensus.WALDir to that \
@@ -43,13 +43,13 @@ pub(super) fn check(data_dir: &Path, journal_dir: Option<&Path>, fabrics_log: Op
         ),
         Some(Missing::Joined) => bail!(
             "the data folder {data} has groups, but no folder `{JOINED}`, so this node could fork its channels. Keep the \
-             whole data folder on a volume, and mount it. If `{JOINED}` is lost, run `orderer restore --set-aside` ({MANUAL})"
+             whole data folder on a volume, and mount it. If `{JOINED}` is lost, run {RESTORE} ({MANUAL})"
         ),
         Some(Missing::Chains) => bail!(
-            "Fabric's orderer has left {}, but its blocks are not in {data}/{CHAINS}, so this node could fork its \
-             channels. Mount their volume, or correct FileLedger.Location. Only if those channels were removed, or a \
-             quorum of other nodes has them, move that path away ({MANUAL})",
-            trace.unwrap_or_default().display()
+            "{}, so this node could fork its channels. Mount the volume with the blocks, or correct FileLedger.Location. \
+             Only if those channels were removed, or a quorum of other nodes has them, move the link or the log away \
+             ({MANUAL})",
+            trace.unwrap_or_default()
         ),
     }
 }
@@ -69,14 +69,21 @@ fn find_journals(data_dir: &Path, journal_dir: Option<&Path>) -> anyhow::Result<
     Ok((Journals::Absent, PathBuf::new()))
 }
 
-/// A link to chains that leads nowhere, or else the log if no chain is here.
-fn trace_of_chains(data_dir: &Path, fabrics_log: Option<&Path>) -> anyhow::Result<Option<PathBuf>> {
-    let chains = data_dir.join(CHAINS);
-    let mut channels = names(&chains)?;
+/// Describes a link to chains that leads nowhere, or else a log if there is nothing at all to take over. The registrar
+/// looks after a single chain that is missing.
+fn trace_of_chains(data_dir: &Path, fabrics_wal: Option<&Path>) -> anyhow::Result<Option<String>> {
+    let folder = data_dir.join(CHAINS);
+    let mut channels = names(&folder)?;
     channels.retain(|name| ChannelId::new(name.as_str()).is_ok());
-    let mut places = channels.iter().map(|name| chains.join(name)).chain([chains.clone()]);
-    let dangling = places.find(|place| fs::read_link(place).is_ok() && !presence::may_exist(place));
-    Ok(dangling.or_else(|| fabrics_log.filter(|_| channels.is_empty()).map(Path::to_owned)))
+    let mut places = channels.iter().map(|name| folder.join(name)).chain([folder.clone()]);
+    if let Some(link) = places.find(|place| fs::read_link(place).is_ok() && !presence::may_exist(place)) {
+        return Ok(Some(format!("the link {} to blocks of Fabric's orderer leads nowhere", link.display())));
+    }
+    let Some((_, log)) = fabrics_wal.and_then(|wal| fabrics_logs(wal).pop_first()) else { return Ok(None) };
+    let has_nothing = chains(data_dir)?.is_empty() && pending_joins(data_dir)?.is_empty();
+    Ok(has_nothing.then(|| {
+        format!("Fabric's orderer has left {}, but its blocks are not in {}", log.display(), folder.display())
+    }))
 }
 
 fn names(folder: &Path) -> anyhow::Result<Vec<String>> {
@@ -88,6 +95,9 @@ fn names(folder: &Path) -> anyhow::Result<Vec<String>> {
         listed => listed.with_context(|| format!("cannot read {}", folder.display())),
     }
 }
+
+const RESTORE: &str = "`orderer restore --set-aside` with `--from BACKUP`, or with `--join FILE` for the newest \
+                       config block of each channel";
 
 const MANUAL: &str = "docs/backup-and-recovery.md#a-volume-is-missing";
 
@@ -144,21 +154,27 @@ mod tests {
     #[test]
     fn a_first_start_needs_the_chains_of_which_fabric_has_left_a_trace() {
         let machine = tempfile::tempdir().unwrap();
-        let [data, log, volume] = ["data", "wal/ch", "volume"].map(|name| machine.path().join(name));
-        let is_refused = |log: Option<&Path>| {
-            check(&data, None, log).is_err_and(|error| error.to_string().contains("Fabric's orderer has left"))
-        };
-        fs::create_dir_all(data.join("chains/lost+found")).unwrap();
-        assert!(is_refused(Some(&log)) && !is_refused(None));
+        let [data, wal, volume] = ["data", "wal", "volume"].map(|name| machine.path().join(name));
+        let refusal = |wal: Option<&Path>| check(&data, None, wal).unwrap_err().to_string();
+        for folder in [data.join("chains/lost+found"), wal.join("ch"), wal.join("removed")] {
+            fs::create_dir_all(folder).unwrap();
+        }
+        check(&data, None, Some(&wal)).expect("there is no log");
+        for log in ["ch/1.wal", "removed/1.wal"] {
+            fs::write(wal.join(log), "").unwrap();
+        }
+        assert!(refusal(Some(&wal)).contains("Fabric's orderer has left"));
         std::os::unix::fs::symlink(&volume, data.join("chains/ch")).unwrap();
-        assert!(is_refused(None));
+        assert!(refusal(None).starts_with("the link"));
         fs::create_dir(&volume).unwrap();
-        check(&data, None, Some(&log)).unwrap();
+        assert!(refusal(Some(&wal)).contains("Fabric's orderer has left"), "an empty folder is no chain");
+        fs::write(volume.join("blockfile_000000"), "blocks").unwrap();
+        check(&data, None, Some(&wal)).expect("one chain is enough for a start");
 
         fs::remove_dir_all(data.join(CHAINS)).unwrap();
         std::os::unix::fs::symlink(volume.join("absent"), data.join(CHAINS)).unwrap();
-        assert!(is_refused(None));
+        assert_eq!(refusal(None).matches(data.to_str().unwrap()).count(), 1);
         fs::create_dir(data.join(JOINED)).unwrap();
-        check(&data, None, Some(&log)).expect("after the takeover they may be deleted");
+        check(&data, None, Some(&wal)).expect("after the takeover they may be deleted");
     }
 }

@@ -379,6 +379,34 @@ async fn a_chain_that_cannot_be_taken_over_is_a_failed_channel_and_takes_no_gene
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_chain_of_which_fabric_has_left_only_the_log_takes_no_genesis_block_until_that_is_moved_away() {
+    let mut orderers = Orderers::prepare_with_spare_keys(5).await;
+    orderers.genesis = orderers.bft_genesis(&[1]);
+    let [chains, log] = ["chains".to_owned(), format!("wal/{CHANNEL}")].map(|name| orderers.data(1).join(name));
+    for folder in [&chains.join(CHANNEL), &chains.join(OTHER), &log] {
+        fs::create_dir_all(folder).unwrap();
+    }
+    fs::write(log.join("0000000000000001.wal"), "").unwrap();
+    // Without any chain the node would not start.
+    fs::write(chains.join(OTHER).join("blockfile_000000"), [3, 0, 0, 9]).unwrap();
+    let said = orderers.command(1, &["rehearse"]).unwrap_err();
+    assert!(said.contains(&format!("{CHANNEL}: WARNING: Fabric's orderer has left")), "{said}");
+
+    let configured = orderers.data(1).join("genesis.block");
+    fs::write(&configured, &orderers.genesis).unwrap();
+    orderers.set(1..=1, "ORDERER_BFT_CHANNELS", &format!("[{}]", configured.display()));
+    orderers.start_again(1).await;
+    orderers.wait_for_page(1, "/status.json", "if-a-chain-is-missing").await;
+    assert_eq!(delete(orderers.admin(1), OTHER).await.status, 204);
+    let refused = join(orderers.admin(1), &orderers.genesis).await;
+    assert!(refused.status == 400 && refused.text().contains("write-ahead log"), "{}", refused.text());
+
+    fs::rename(&log, orderers.file("old-log")).unwrap();
+    assert_eq!(join(orderers.admin(1), &orderers.genesis).await.status, 201);
+    orderers.order(1, 1).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_lacks_one_of_its_channels_holds_up_a_runbook_until_that_is_removed_everywhere() {
     let mut orderers = Orderers::prepare_cutting(5, false).await;
     orderers.start_and_join(&[1, 2, 3, 4]).await;

@@ -55,6 +55,7 @@ struct Parts {
     scope: Scope,
     data_dir: PathBuf,
     ledgers_dir: PathBuf,
+    fabrics_wal: Option<PathBuf>,
     keys: OurKeys,
     /// What the listener for clients shows.
     tls: Option<TlsIdentity>,
@@ -70,12 +71,17 @@ impl Registrar {
     ///
     /// # Errors
     /// The data folder cannot be used. A single channel that cannot be taken up is reported and shown as failed.
-    pub(crate) async fn resume(setup: RegistrarSetup, life: GroupLife) -> anyhow::Result<Self> {
+    pub(crate) async fn resume(
+        setup: RegistrarSetup,
+        life: GroupLife,
+        fabrics_wal: Option<PathBuf>,
+    ) -> anyhow::Result<Self> {
         let RegistrarSetup { data_dir, tls_key, tls, channels, hosting } = setup;
         let parts = Parts {
             scope: if life.serves_followed && hosting.router.is_some() { Scope::Followed } else { Scope::Ordered },
             ledgers_dir: data_dir.join("ledger"),
             data_dir,
+            fabrics_wal,
             keys: OurKeys::of_node(&hosting.identity, tls_key),
             tls,
             channels,
@@ -103,6 +109,7 @@ impl Registrar {
             },
             data_dir: setup.dir,
             ledgers_dir: setup.ledgers_dir,
+            fabrics_wal: None,
             keys: OurKeys { identity: setup.identity, may_vote: false, tls: Arc::default() },
             tls: None,
             channels: setup.channels,
@@ -149,7 +156,8 @@ impl Registrar {
 
 impl Parts {
     async fn start(self, life: GroupLife) -> anyhow::Result<Registrar> {
-        let Self { scope, data_dir, ledgers_dir, keys, tls, channels, site, faults, hosting, configured } = self;
+        let Self { scope, data_dir, ledgers_dir, fabrics_wal, keys, tls, channels, site, faults, hosting, configured } =
+            self;
         let listener = tls.as_ref().and_then(|tls| tls.spki().ok()).map(|key| key.der().clone());
         let cluster = keys.tls.load().as_ref().map(|key| key.spki_der().to_vec().into());
         let puller =
@@ -162,6 +170,7 @@ impl Parts {
             scope,
             data_dir,
             ledgers_dir,
+            fabrics_wal,
             keys,
             tls_keys: ArcSwap::from_pointee(TlsKeys::new(site.mesh_identity.clone(), cluster.or(listener))),
             renewals: Renewals::default(),
@@ -186,6 +195,9 @@ impl Parts {
             asked.upgrade().is_some_and(|inner| inner.entries().get(name).is_some_and(is_expected))
         });
         Performer::new(&inner, &mut *inner.life.lock().await).start(joins).await?;
+        for (id, why) in inner.lone_logs() {
+            tracing::warn!(channel = %id, "{why}");
+        }
         inner.judges.resume(inner.joined());
         faults.spawn_vital("judging", serving::watch(weak()));
         spawn(serving::sample_chains(weak()));

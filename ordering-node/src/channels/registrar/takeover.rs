@@ -9,6 +9,7 @@
 //! The old files are never written to: without a block ordered here, the old orderer can be started again. A channel
 //! whose configuration does not name this node is followed.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
@@ -31,6 +32,7 @@ use super::migration::stock::{self, Found};
 use super::opening::take_up_at;
 use super::store::StoredJoins;
 use crate::channels::catch_up::TipAnswers;
+use crate::config::orderer_yaml::fabrics_logs;
 use crate::execution::joined::JoinedChannel;
 use crate::tasks::spawn_blocking;
 
@@ -62,7 +64,10 @@ impl Inner {
                         "the channel of the orderer that was here before cannot be taken over");
                     // A system channel has no clients.
                     if !is_joined && !matches!(error.downcast_ref(), Some(JoinBlockError::Consortiums)) {
-                        let why = format!("it cannot be taken over from the orderer that was here before: {why}");
+                        let why = format!(
+                            "it cannot be taken over from the orderer that was here before: {why}. Correct that and \
+                             restart, or see docs/migrate-from-fabric.md#if-a-chain-cannot-be-taken-over"
+                        );
                         failed.push((id, why));
                     }
                 }
@@ -71,6 +76,18 @@ impl Inner {
         // Set once: a node starts once.
         let _ = self.took_over_in.set(began.elapsed());
         Ok(failed)
+    }
+
+    /// The channels of which this node knows only Fabric's write-ahead log, with what to tell the operator. Reads the disk
+    /// each time, so that a log can be moved away without a restart.
+    pub(super) fn lone_logs(&self) -> BTreeMap<ChannelId, String> {
+        let mut logs = self.fabrics_wal.as_deref().map(fabrics_logs).unwrap_or_default();
+        logs.retain(|id, _| !self.entries().contains_key(id));
+        // A mark that cannot be read vouches for nothing.
+        logs.retain(|id, _| {
+            takeover::knows_only_the_log(self.store.marked(id).ok().flatten(), self.store.notes().is_removed(id))
+        });
+        logs.into_iter().map(|(id, log)| (id, takeover::describe_log(log.display()))).collect()
     }
 
     /// Gives the join block.

@@ -3,10 +3,12 @@
 //! A journal holds the votes of a replica. So journals stay wherever they are, and only a node without any has a
 //! choice.
 
+use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
+use fabric_proto::ChannelId;
 use replica_host::journal::exists_in;
 
 use super::keys::WAL_DIR;
@@ -21,7 +23,7 @@ pub(super) const SAMPLE_WAL: &str = "/var/hyperledger/production/orderer/etcdraf
 /// It cannot be told which journals are the latest. The text goes on a sentence that begins with the key.
 pub(super) fn place(wal: PathBuf, data_dir: &Path, notices: &mut Vec<Notice>) -> Result<Option<PathBuf>, String> {
     let groups = data_dir.join("groups");
-    let is_fabrics = wal == Path::new(SAMPLE_WAL) || fabrics_log(&wal).is_some();
+    let is_fabrics = wal == Path::new(SAMPLE_WAL) || !fabrics_logs(&wal).is_empty();
     let (outside, inside) = (journals(&wal, "")?, journals(&groups, "journal")?);
     let why_not = if let Some(one) = outside.first() {
         // A link from one place to the other is the same journal.
@@ -96,9 +98,12 @@ fn unsearchable(folder: &Path, error: &std::io::Error) -> String {
     format!("is set, and {} cannot be searched for journals: {error}", folder.display())
 }
 
-/// The folder of some channel's write-ahead log. Both etcdraft and SmartBFT write files that end so.
-pub(super) fn fabrics_log(wal: &Path) -> Option<PathBuf> {
-    entries(wal).find(|channel| entries(channel).any(|file| file.extension().is_some_and(|it| it == "wal")))
+/// The folders of Fabric's write-ahead logs. Both etcdraft and SmartBFT write `CHANNEL/*.wal`.
+pub(crate) fn fabrics_logs(wal: &Path) -> BTreeMap<ChannelId, PathBuf> {
+    entries(wal)
+        .filter(|log| entries(log).any(|file| file.extension().is_some_and(|it| it == "wal")))
+        .filter_map(|log| Some((ChannelId::new(log.file_name()?.to_str()?).ok()?, log)))
+        .collect()
 }
 
 fn entries(folder: &Path) -> impl Iterator<Item = PathBuf> + use<> {

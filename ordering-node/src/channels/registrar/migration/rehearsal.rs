@@ -13,14 +13,13 @@ use block_store::fabric_ledger::FabricBlocks;
 use block_store::group::{OrderingGroup, ordering_group_after};
 use block_store::ledger::{Ledger, LedgerError};
 use channel_life::guard::{self, Known};
-use channel_life::{Signers, incarnation};
+use channel_life::{Signers, incarnation, takeover};
 use fabric_channel::ChannelConfig;
 use fabric_channel::authoring::UpdateDraft;
 use fabric_channel::authoring::edit::{make_marks_portable, set_incarnation};
 use fabric_channel::join_block::JoinBlockError;
 use fabric_proto::ChannelId;
 use mod_smart::{FaultModel, GroupId};
-use ordering_frontend::extras::Extras;
 
 use super::stock::{self, Found, REHEARSAL};
 use super::{Obstacles, bytes_in, check_space, export, is_ours};
@@ -29,13 +28,16 @@ use crate::channels::registrar::fitness::TlsKeys;
 use crate::channels::registrar::opening::recent::Recent;
 use crate::channels::registrar::stopped::{LoadedKeys, say};
 use crate::config::Resolved;
+use crate::config::orderer_yaml::fabrics_logs;
+use crate::node::NodeBuilder;
 
 /// Prints a verdict for each channel.
 ///
 /// # Errors
 /// Something must be done before the takeover.
-pub fn rehearse(config: &Resolved, extras: &Extras) -> anyhow::Result<()> {
-    extras.choose_arithmetic();
+pub fn rehearse(node: &NodeBuilder) -> anyhow::Result<()> {
+    let config = node.config();
+    node.extras().choose_arithmetic();
     let (location, found) = (config.data_dir.display(), stock::channels(&config.data_dir)?);
     ensure!(
         !found.is_empty(),
@@ -46,6 +48,11 @@ pub fn rehearse(config: &Resolved, extras: &Extras) -> anyhow::Result<()> {
         bytes_in(&config.data_dir.join(JOINED)) == 0,
         "{location} has been taken over already. If you have rolled back, do step 2 of docs/migrate-from-fabric.md#roll-back"
     );
+    for (id, log) in node.fabrics_wal().map(fabrics_logs).unwrap_or_default() {
+        if !found.contains_key(&id) {
+            say(&id, format!("WARNING: {}", takeover::describe_log(log.display())));
+        }
+    }
     LoadedKeys::with(config, |loaded| {
         let (used, obstacles, now) = (rolled_back(&config.data_dir)?, Obstacles::default(), SystemTime::now());
         let (mut rehearsal, mut read) = (Rehearsal { config, loaded, used, obstacles, now }, Vec::new());

@@ -126,8 +126,8 @@ fn a_start_learns_of_fabrics_log_although_its_folder_is_not_used() {
     let machine = Machine::with(&["a.crt", "a.key", "wal/ch/0000000000000001.wal"]);
     let roots = ("ORDERER_ADMIN_TLS_CLIENTROOTCAS", "a.crt");
     let variables = environment(&[("FABRIC_CFG_PATH", "config"), roots, ("ORDERER_CONSENSUS_WALDIR", "wal")]);
-    let (loaded, _, log) = load_to_start(&variables, machine.0.path()).unwrap();
-    assert_eq!((loaded.config.journal_dir, log), (None, Some(machine.path("wal/ch"))));
+    let (loaded, _, wal) = load_to_start(&variables, machine.0.path()).unwrap();
+    assert_eq!((loaded.config.journal_dir, wal), (None, Some(machine.path("wal"))));
 }
 
 #[test]
