@@ -44,6 +44,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 pub(crate) use self::divergence::split_of;
 use self::shared::Shared;
 pub use self::status::NodeStatus;
+use self::status::Probes;
 use self::supervisor::Running;
 use crate::error::Error;
 use crate::key::SecretKey;
@@ -59,6 +60,7 @@ pub struct NodeConfig {
     durability: Durability,
     direct: Option<Arc<dyn Direct>>,
     drops_unconfirmed: bool,
+    probes: Probes,
 }
 
 /// Answers what a client [asks](crate::Client::ask) this member alone, outside the order.
@@ -81,8 +83,8 @@ impl NodeConfig {
     /// The membership may be an earlier one: the node remembers later ones, and learns of those that it has missed. A
     /// node whose key is not in it waits to be added, and needs [`Self::listen`].
     pub fn new(membership: Membership, key: SecretKey, data_dir: impl Into<PathBuf>) -> Self {
-        let (data_dir, durability) = (data_dir.into(), Durability::Full);
-        Self { membership, key, data_dir, listen: None, durability, direct: None, drops_unconfirmed: false }
+        let (data_dir, durability, probes) = (data_dir.into(), Durability::Full, Probes::default());
+        Self { membership, key, data_dir, listen: None, durability, direct: None, drops_unconfirmed: false, probes }
     }
 
     /// Listens here, instead of at the address that the membership gives for this node.
@@ -94,6 +96,20 @@ impl NodeConfig {
     /// Lets clients ask this member directly.
     pub fn direct(mut self, handler: impl Direct) -> Self {
         self.direct = Some(Arc::new(handler));
+        self
+    }
+
+    /// Adds troubles that only the service knows of. With either, the node tells the others that it does not keep up.
+    ///
+    /// `stall` is named before a lag, which it would explain, and `trouble` only if the node itself is well. Neither
+    /// may block.
+    #[doc(hidden)]
+    pub fn service_troubles(
+        mut self,
+        stall: impl Fn() -> Option<&'static str> + Send + Sync + 'static,
+        trouble: impl Fn() -> Option<&'static str> + Send + Sync + 'static,
+    ) -> Self {
+        self.probes = Probes { stall: Some(Arc::new(stall)), trouble: Some(Arc::new(trouble)) };
         self
     }
 

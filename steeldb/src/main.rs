@@ -142,7 +142,8 @@ async fn replica(folder: &Path, member: u32, listen: Option<SocketAddr>, metrics
     let monitor = monitoring::Monitor::bind(metrics).await?;
     let (cluster, past) = (folder.join(format!("postgres-{member}")), folder.join(format!("member-{member}")));
     let server = Server::start_for(&cluster, &past).await?;
-    let (missing_history, other_history) = (server.missing_history(), server.other_history());
+    let config = config.service_troubles(server.silence(), server.missing_history());
+    let other_history = server.other_history();
     let (server_stopped, replica) = (server.stopped(), Replica::new(server)?);
     let needs_copy = replica.needs_copy();
     let repair = |error: &Error| match other_history() {
@@ -165,7 +166,7 @@ async fn replica(folder: &Path, member: u32, listen: Option<SocketAddr>, metrics
             )
         })),
         error = server_stopped => Err(error),
-        never = monitor.watch(&node, missing_history) => match never {},
+        never = monitor.watch(&node) => match never {},
         () = stopped => Ok(()),
     };
     node.stop().await;

@@ -41,10 +41,10 @@ impl Monitor {
     }
 
     /// Once this is dropped, the replica is shown as stopping.
-    pub async fn watch(self, node: &Node, service_trouble: impl Fn() -> Option<&'static str>) -> Infallible {
+    pub async fn watch(self, node: &Node) -> Infallible {
         let (mut seen, mut looks, mut told) = (None, 0_u32, None);
         loop {
-            let status = node.status().with_service_trouble(service_trouble());
+            let status = node.status();
             looks = if std::mem::replace(&mut seen, status.trouble()) == seen { looks.saturating_add(1) } else { 0 };
             if seen != told && (seen.is_none() || looks >= LOOKS_MIN) {
                 told = seen;

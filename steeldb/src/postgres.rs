@@ -86,6 +86,9 @@ const BEGUN_ANEW: &str = "the group has begun anew, and this replica's folder po
                           Otherwise dump the tables as steeldb's README says, or give them up by deleting that folder \
                           while the replica is stopped";
 
+const SILENT: &str = "its PostgreSQL does not answer; see whether its processes are stopped, or its machine lacks \
+                      memory or waits for a disk. If that cannot be mended, kill them, and start this replica again";
+
 /// How long the PostgreSQL of a replica that was killed may take to stop.
 const STOP_TIME_MAX: Duration = Duration::from_secs(10);
 
@@ -102,6 +105,8 @@ pub struct Server {
     /// The cluster that this start has set aside.
     replaced: Option<PathBuf>,
     is_dropped: Arc<AtomicBool>,
+    /// Whether the answer to the last probe is overdue.
+    is_silent: Arc<AtomicBool>,
     /// Whether the group has the history of these tables, once it has shown one.
     is_same_history: Arc<OnceLock<bool>>,
 }
@@ -137,15 +142,24 @@ impl Server {
         write_atomically(&self.folder.join(FORMAT_FILE), FORMAT.as_bytes())
     }
 
-    /// Waits until it has stopped without being dropped. An idle replica would not notice that.
+    /// Waits until it has stopped without being dropped, and probes it meanwhile. An idle replica would notice neither
+    /// its end nor its [silence](Self::silence).
     #[doc(hidden)]
     pub fn stopped(&self) -> impl Future<Output = anyhow::Error> + use<> {
         let (socket, log, is_dropped) = (self.socket(), self.folder.join("log"), Arc::clone(&self.is_dropped));
+        let is_silent = Arc::clone(&self.is_silent);
         async move {
             // An operator may have ended only this connection.
-            while let Ok(mut idle) = Connection::open(&socket, Role::Owner, "postgres").await {
+            while let Ok(mut idle) =
+                noting_silence(&is_silent, Connection::open(&socket, Role::Owner, "postgres")).await
+            {
                 // A connection outlasts its socket, which a cleaner of old files may delete.
-                while socket.exists() && !matches!(tokio::time::timeout(LOOK_PAUSE, idle.next()).await, Ok(Err(_))) {}
+                while socket.exists() && !matches!(tokio::time::timeout(LOOK_PAUSE, idle.next()).await, Ok(Err(_))) {
+                    // It needs no new connection, and no lock that a client or a fill could hold.
+                    if noting_silence(&is_silent, idle.run("SELECT")).await.is_err() {
+                        break;
+                    }
+                }
             }
             if is_dropped.load(Ordering::SeqCst) {
                 std::future::pending::<()>().await;
@@ -155,6 +169,17 @@ impl Server {
                 log.display()
             )
         }
+    }
+
+    /// Gives the trouble while it does not answer the probe of [`Self::stopped`].
+    #[doc(hidden)]
+    pub fn silence(&self) -> impl Fn() -> Option<&'static str> + use<> {
+        let is_silent = Arc::clone(&self.is_silent);
+        move || is_silent.load(Ordering::Relaxed).then_some(SILENT)
+    }
+
+    pub(crate) fn silence_flag(&self) -> Arc<AtomicBool> {
+        Arc::clone(&self.is_silent)
     }
 
     /// The file that marks tables which differ from the others'. It goes with the cluster.
@@ -237,6 +262,7 @@ impl Server {
             watcher: None,
             replaced: None,
             is_dropped: Arc::default(),
+            is_silent: Arc::default(),
             is_same_history: Arc::default(),
         };
         let (folder, data) = (&server.folder, server.folder.join("data"));
@@ -331,6 +357,19 @@ impl Server {
     }
 }
 
+/// Sets the flag while the answer is overdue. It counts looks, so a pause of this process is not blamed on PostgreSQL.
+async fn noting_silence<T>(is_silent: &AtomicBool, answer: impl Future<Output = T>) -> T {
+    let (mut answer, mut looks) = (std::pin::pin!(answer), 0_u32);
+    loop {
+        if let Ok(answer) = tokio::time::timeout(LOOK_PAUSE, &mut answer).await {
+            is_silent.store(false, Ordering::Relaxed);
+            return answer;
+        }
+        looks = looks.saturating_add(1);
+        is_silent.store(looks >= SILENT_LOOKS, Ordering::Relaxed);
+    }
+}
+
 fn write_atomically(path: &Path, content: &[u8]) -> Result<()> {
     let new = path.with_extension("new");
     let write = || {
@@ -376,6 +415,9 @@ fn is_served(data: &Path) -> Option<bool> {
 const LOCK_FILE: &str = "postmaster.pid";
 
 const LOOK_PAUSE: Duration = Duration::from_secs(1);
+
+/// As long as a service may lag.
+const SILENT_LOOKS: u32 = 5;
 
 /// The letter by which Linux tells what a process does.
 pub fn process_state(process: u32) -> Option<char> {

@@ -77,7 +77,7 @@ enum Stage {
 impl Replica {
     /// The service, on a server that nothing else uses.
     pub fn new(server: Server) -> Result<Self> {
-        let master = Master::new(server.socket());
+        let master = Master::new(server.socket(), server.silence_flag());
         let core = Core {
             master: master.clone(),
             stage: Stage::Initial,

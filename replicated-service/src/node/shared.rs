@@ -11,6 +11,7 @@ use super::Direct;
 use super::census::Census;
 use super::group::{Group, Host};
 use super::offers::Offers;
+use super::status::Probes;
 use super::store::StoredFounding;
 
 pub(super) struct Shared {
@@ -18,6 +19,7 @@ pub(super) struct Shared {
     pub(super) direct: Option<Arc<dyn Direct>>,
     pub(super) offers: Offers,
     pub(super) census: Census,
+    pub(super) probes: Probes,
     /// Durable before it is shown here.
     pub(super) lineage: watch::Sender<Lineage>,
     /// The replica of the newest membership, once it runs.

@@ -1,12 +1,22 @@
 //! How a node is, for its operator: votes, leader and lag, what is wrong, and the same as metrics.
 
 use std::fmt::Write as _;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, SystemTime};
 
 use super::census::{LATE, Pace, Shortages, Standing};
 use super::divergence::UNCONFIRMED_MAX;
 use super::shared::Shared;
+
+/// See [`NodeConfig::service_troubles`](super::NodeConfig::service_troubles).
+#[derive(Clone, Default)]
+pub(super) struct Probes {
+    pub(super) stall: Option<Probe>,
+    pub(super) trouble: Option<Probe>,
+}
+
+type Probe = Arc<dyn Fn() -> Option<&'static str> + Send + Sync>;
 
 /// The state of a node at one moment. What others claim can add a trouble, and hides none that the node has seen.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,6 +46,7 @@ pub struct NodeStatus {
     has_replica: bool,
     has_failed: bool,
     shortages: Shortages,
+    service_stall: Option<&'static str>,
     service_trouble: Option<&'static str>,
 }
 
@@ -61,29 +72,23 @@ impl NodeStatus {
             has_replica: replica.is_some(),
             has_failed: progress.has_ended(),
             shortages: Shortages::default(),
-            service_trouble: None,
+            service_stall: shared.probes.stall.as_ref().and_then(|probe| probe()),
+            service_trouble: shared.probes.trouble.as_ref().and_then(|probe| probe()),
         };
         Self { shortages: shared.census.shortages(&membership, shared.host.key.public(), own.standing()), ..own }
     }
 
     /// What it tells the other members.
     pub(super) fn standing(&self) -> Standing {
+        let is_troubled = self.service_stall.or(self.service_trouble).is_some();
         let pace = if self.is_filling {
             Pace::Fills
-        } else if self.has_failed || !self.has_replica || is_late(self.lag) {
+        } else if self.has_failed || is_troubled || !self.has_replica || is_late(self.lag) {
             Pace::Lags
         } else {
             Pace::KeepsUp
         };
         Standing { membership: self.membership, pace, is_silent: self.has_replica && !self.is_voting }
-    }
-
-    /// Adds a trouble that only the service knows of. It counts while the node itself is well.
-    #[doc(hidden)]
-    #[must_use]
-    pub const fn with_service_trouble(mut self, trouble: Option<&'static str>) -> Self {
-        self.service_trouble = trouble;
-        self
     }
 
     /// What is wrong, with what to do about it. `None` says that the group orders and executes, and this member votes
@@ -103,6 +108,8 @@ impl NodeStatus {
              members have just been changed, waiting does not help: see \"Too many lost disks\" in the README"
         } else if self.is_too_large {
             "its state is too large for a checkpoint, so its journal grows; shrink the state, and change no member before"
+        } else if let Some(stall) = self.service_stall {
+            stall
         } else if self.is_filling {
             "its storage is being filled from the other members; keep those running"
         } else if !self.has_replica {
@@ -118,11 +125,13 @@ impl NodeStatus {
         } else if self.clock_offset > CLOCK_OFFSET_MAX {
             "its clock is over a minute from the agreed time; correct the clocks, and change the members if one was far \
              ahead. If all are right, the agreed time stands still until it is reached"
+        } else if let Some(trouble) = self.service_trouble {
+            trouble
         } else if self.shortages.services {
             "too few members say that their services keep up, so calls may get no result; start those that are down, \
              and see what troubles the others"
         } else {
-            return self.service_trouble;
+            return None;
         })
     }
 
@@ -185,6 +194,7 @@ mod tests {
             has_replica: true,
             has_failed: false,
             shortages: Shortages::default(),
+            service_stall: None,
             service_trouble: None,
         }
     }
@@ -210,6 +220,17 @@ mod tests {
         assert!(says(&stalled, "Too many lost disks"));
         assert!(says(&NodeStatus { decisions: 0, ..stalled.clone() }, "does not vote until"));
         assert!(says(&NodeStatus { since_decision: Some(Duration::ZERO), ..stalled }, "does not vote until"));
+    }
+
+    #[test]
+    fn the_troubles_of_a_service_reach_the_others_and_only_a_stall_is_named_before_a_lag() {
+        let shortages = Shortages { services: true, ..Shortages::default() };
+        let stalled = NodeStatus { service_stall: Some("stall"), shortages, ..well() };
+        let troubled = NodeStatus { service_trouble: Some("trouble"), shortages, ..well() };
+        assert_eq!([stalled.standing().pace, troubled.standing().pace], [Pace::Lags; 2]);
+        assert_eq!([stalled.trouble(), troubled.trouble()], [Some("stall"), Some("trouble")]);
+        assert_eq!(NodeStatus { lag: None, since_decision: None, ..stalled }.trouble(), Some("stall"));
+        assert!(says(&NodeStatus { lag: None, ..troubled }, "behind"));
     }
 
     #[test]

@@ -45,7 +45,7 @@ struct Parts {
 
 impl Running {
     pub(super) async fn start(config: NodeConfig, service: impl Service) -> Result<(Self, SocketAddr), Error> {
-        let NodeConfig { membership, key, data_dir, listen, durability, direct, drops_unconfirmed } = config;
+        let NodeConfig { membership, key, data_dir, listen, durability, direct, drops_unconfirmed, probes } = config;
         let store = Store::open(&data_dir)?;
         let read = move |store: &Store| {
             let lineage = store.lineage(&membership)?;
@@ -74,7 +74,7 @@ impl Running {
         let host =
             Host { key, folder: folder.id, execution, peers, client_pool, member_pool, meshes, durability, rewound };
         let (offers, census) = (Offers::default(), Census::default());
-        let shared = Arc::new(Shared { host, direct, offers, census, lineage: shown, group, founding });
+        let shared = Arc::new(Shared { host, direct, offers, census, probes, lineage: shown, group, founding });
         let mut parts = Parts { shared, store, replicas: BTreeMap::new() };
         let recovered = async {
             let founding = parts.load_founding(&lineage).await?;

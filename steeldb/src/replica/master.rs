@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -38,6 +38,8 @@ pub struct Master(Arc<Shared>);
 struct Shared {
     runs: Arc<Runs>,
     precedence: Precedence,
+    /// Whether its PostgreSQL does not answer.
+    is_silent: Arc<AtomicBool>,
     /// When a change of the schema began to wait for its locks. Each commit takes them from it, so it would starve if
     /// new transactions kept coming.
     schema_waits_since: Mutex<Option<Instant>>,
@@ -66,9 +68,15 @@ impl Direct for Master {
 }
 
 impl Master {
-    pub(super) fn new(socket: PathBuf) -> Self {
+    pub(super) fn new(socket: PathBuf, is_silent: Arc<AtomicBool>) -> Self {
         let (runs, (schema_waits_since, verdicts)) = (Arc::new(Runs::new(socket)), Default::default());
-        Self(Arc::new(Shared { precedence: Precedence::new(Arc::clone(&runs)), runs, schema_waits_since, verdicts }))
+        Self(Arc::new(Shared {
+            precedence: Precedence::new(Arc::clone(&runs)),
+            runs,
+            is_silent,
+            schema_waits_since,
+            verdicts,
+        }))
     }
 
     pub(super) fn runs(&self) -> &Arc<Runs> {
@@ -96,7 +104,7 @@ impl Shared {
         }
         let mut reply = Reply::from(Status::Done);
         match wish {
-            Wish::Ping => {}
+            Wish::Ping => self.await_postgresql().await?,
             Wish::Upload => self.runs.upload(transaction, owner, offset, &script)?,
             Wish::Download => reply.effects = part(&self.runs.effects(transaction, owner)?, offset),
             Wish::Release => self.runs.release(transaction, owner).await?,
@@ -119,6 +127,16 @@ impl Shared {
             }
         }
         Ok(reply)
+    }
+
+    /// Holds a sign of life back while PostgreSQL gives none, so that a proxy leaves this master after its patience.
+    async fn await_postgresql(&self) -> Result<(), Status> {
+        let answering = async {
+            while self.is_silent.load(Ordering::Relaxed) {
+                sleep(Duration::from_millis(100)).await;
+            }
+        };
+        timeout(STATEMENT_TIME_MAX, answering).await.map_err(|_| Status::Unfit)
     }
 
     async fn sees(&self, time_limit: Duration, holds: impl Fn(&Seen) -> bool) -> bool {
@@ -331,4 +349,23 @@ fn part(effects: &Bytes, offset: u64) -> Bytes {
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt as _;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_master_gives_no_sign_of_life_while_its_postgresql_is_silent() {
+        let is_silent = Arc::new(AtomicBool::new(true));
+        let master = Master::new(PathBuf::new(), Arc::clone(&is_silent));
+        master.runs().seen.send_modify(|seen| seen.is_current = true);
+        let owner = Owner::default();
+        let mut ping = std::pin::pin!(master.0.reply(Request::default(), &owner));
+        assert!(ping.as_mut().now_or_never().is_none());
+        is_silent.store(false, Ordering::Relaxed);
+        assert!(ping.await.is_ok_and(|reply| reply.status() == Status::Done));
+    }
 }

@@ -4,6 +4,7 @@ use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
 
 use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 use replicated_service::Service as _;
 use steeldb::{Replica, Server};
 
@@ -89,6 +90,44 @@ fn a_start_with_wrong_folders_costs_no_tables() {
     (1..=4).for_each(|member| assert_eq!(group.behind_the_protocol(member, "TABLE t").unwrap(), "1\n"));
 
     tables_of_another_history_are_not_filled(&mut group);
+}
+
+#[test]
+#[ignore = "long tier: slow"]
+fn a_postgresql_that_does_not_answer_shows_in_an_idle_group() {
+    let Some(group) = Group::start() else {
+        return skips::missing("steeldb: PostgreSQL 15 or later is not installed");
+    };
+    group.connect().ok("CREATE TABLE t (k int)");
+    group.await_equal("SELECT count(*) FROM t");
+    group.await_health();
+    let says = |member, words: &str| group.http(member, "/healthz").is_some_and(|it| it.contains(words));
+    let frozen = [3, 4].map(|member| Frozen::postgresql(&group, member));
+    group.await_that("they say so", || [3, 4].iter().all(|it| says(*it, "its PostgreSQL does not answer")));
+    group.await_that("the others are not healthy", || [1, 2].iter().all(|it| says(*it, " 503 ")));
+    drop(frozen);
+    group.await_health();
+}
+
+/// The processes of a PostgreSQL, which stand still until this is dropped.
+struct Frozen(Vec<Pid>);
+
+impl Frozen {
+    fn postgresql(group: &Group, member: u32) -> Self {
+        let children = group.behind_the_protocol(member, "SELECT pid FROM pg_stat_activity").unwrap();
+        let children = children.lines().map(|it| Pid::from_raw(it.parse().unwrap()));
+        let processes = std::iter::once(group.postmaster(member)).chain(children);
+        // That of the query has ended.
+        Self(processes.filter(|it| kill(*it, Signal::SIGSTOP).is_ok()).collect())
+    }
+}
+
+impl Drop for Frozen {
+    fn drop(&mut self) {
+        for process in &self.0 {
+            let _ = kill(*process, Signal::SIGCONT);
+        }
+    }
 }
 
 fn tables_of_another_history_are_not_filled(group: &mut Group) {
