@@ -114,6 +114,15 @@ impl Client {
         self.perform(Work::Query(operation.into())).await
     }
 
+    /// Reads in the order, so a result shows that the group orders. Members that serve need not vote.
+    ///
+    /// # Errors
+    /// As for [`Self::invoke`].
+    #[doc(hidden)]
+    pub async fn query_in_order(&self, operation: impl Into<Bytes>) -> Result<Bytes, Error> {
+        self.perform(Work::Invoke(Operation::Query(operation.into()))).await
+    }
+
     /// Asks the [`Direct`](crate::Direct) handler of one member. The question is sent once and not ordered, and
     /// **the answer may be a lie**.
     ///

@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, anyhow, ensure};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use clap::Parser;
 use replicated_service::{Client, ClientConfig, Error, LocalGroup, Node};
 use steeldb::{Masters, Proxy, Replica, Server};
@@ -30,6 +30,11 @@ const TIMEOUT: Duration = Duration::from_secs(180);
 /// When a proxy that waits for a quorum first logs why, and how often then.
 const WARNING_DELAY: Duration = Duration::from_secs(5);
 const WARNING_PAUSE: Duration = Duration::from_secs(30);
+
+/// A query that no release can decode. Each answers it alike, and neither converts nor reads a table for it.
+const PROBE: &[u8] = &[0xff];
+
+const NO_ORDER: &str = "enough of them answer, but they have ordered nothing for this proxy";
 
 /// PostgreSQL replicated against Byzantine faults.
 #[derive(Parser)]
@@ -207,18 +212,33 @@ async fn proxy(
     Ok(removed?)
 }
 
-/// Keeps in `delay` why no quorum serves yet.
-async fn connect(config: ClientConfig, delay: &RefCell<String>) -> Result<Client, Error> {
+/// Waits until the group has ordered something for this client, and keeps in `delay` what it waits for.
+async fn connect(config: ClientConfig, delay: &RefCell<String>) -> Result<Client> {
     let mut warning_due = Instant::now() + WARNING_DELAY;
-    let tell = move |members: String| {
-        let why = format!("the proxy waits for a quorum of the replicas, whose logs or /healthz say more; {members}");
+    let mut tell = move |detail: String| {
+        let why = format!("the proxy waits for a quorum of the replicas, whose logs or /healthz say more; {detail}");
         if Instant::now() >= warning_due {
             warning_due = Instant::now() + WARNING_PAUSE;
             tracing::warn!("{why}");
         }
         delay.replace(why);
     };
-    Client::connect_telling(config, tell).await
+    let client = Client::connect_telling(config, &mut tell).await?;
+    let telling = async {
+        loop {
+            tell(NO_ORDER.to_owned());
+            tokio::time::sleep(Duration::from_millis(500)).await;
+        }
+    };
+    let outcome = tokio::select! {
+        outcome = client.query_in_order(PROBE) => outcome,
+        never = telling => never,
+    };
+    // Any other outcome was ordered too.
+    if let Err(Error::Timeout(why)) = outcome {
+        bail!("see the logs or /healthz of the replicas; {NO_ORDER}: {why}");
+    }
+    Ok(client)
 }
 
 fn stop_signal() -> Result<impl Future<Output = ()>> {

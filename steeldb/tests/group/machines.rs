@@ -109,6 +109,31 @@ fn a_postgresql_that_does_not_answer_shows_in_an_idle_group() {
     group.await_health();
 }
 
+#[test]
+#[ignore = "long tier: slow"]
+fn a_proxy_is_not_ready_while_the_replicas_answer_and_cannot_order() {
+    let Some(mut group) = Group::start() else {
+        return skips::missing("steeldb: PostgreSQL 15 or later is not installed");
+    };
+    group.connect().ok("CREATE TABLE t (k int)");
+    group.await_equal("SELECT count(*) FROM t");
+    group.await_health();
+    for process in [PROXY, PROXY_TO_ALL, 1, 2] {
+        group.end(process, Signal::SIGTERM);
+    }
+    for member in [1, 2] {
+        group.wipe(member, "member");
+        group.start_replica(member);
+    }
+    let is_lost = |member| group.http(member, "/healthz").is_some_and(|it| it.contains("Too many lost disks"));
+    group.await_that("all say so", || (1..=4).all(is_lost));
+    group.start_proxy(PROXY, "--masters=one");
+    group.await_that("the proxy warns", || group.log(PROXY).contains("waits for a quorum"));
+    let driver = group.driver();
+    assert_eq!(driver.greeting, "57P03");
+    assert!(driver.error.contains("/healthz") && !group.log(PROXY).contains("is ready"), "{}", driver.error);
+}
+
 /// The processes of a PostgreSQL, which stand still until this is dropped.
 struct Frozen(Vec<Pid>);
 
