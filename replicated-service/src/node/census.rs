@@ -32,6 +32,8 @@ pub(super) enum Pace {
     KeepsUp = 0,
     Lags = 1,
     Fills = 2,
+    /// It lacks the state with which its membership begins.
+    Unfounded = 3,
 }
 
 impl Standing {
@@ -41,7 +43,8 @@ impl Standing {
 
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
         let (membership, &[pace, silence @ 0..=1]) = bytes.split_first_chunk::<8>()? else { return None };
-        let pace = [Pace::KeepsUp, Pace::Lags, Pace::Fills].into_iter().find(|it| *it as u8 == pace)?;
+        let pace =
+            [Pace::KeepsUp, Pace::Lags, Pace::Fills, Pace::Unfounded].into_iter().find(|it| *it as u8 == pace)?;
         Some(Self { membership: u64::from_be_bytes(*membership), pace, is_silent: silence == 1 })
     }
 }
@@ -55,6 +58,8 @@ pub(super) struct Shortages {
     pub(super) voters: bool,
     /// So many say that they are being filled that the rest would not be believed.
     pub(super) sources: bool,
+    /// So many say that they lack the founding state that the rest would not be believed.
+    pub(super) founders: bool,
 }
 
 /// The last answer of each other member, and when it came.
@@ -74,7 +79,8 @@ impl Census {
         let services = !view.is_quorum(those(|said| said.is_some_and(|it| it.pace == Pace::KeepsUp)));
         let voters = !view.is_quorum(those(|said| said.is_none_or(|it| !it.is_silent)));
         let sources = !view.is_believable(those(|said| said.is_none_or(|it| it.pace != Pace::Fills)));
-        Shortages { services, voters, sources }
+        let founders = !view.is_believable(those(|said| said.is_none_or(|it| it.pace != Pace::Unfounded)));
+        Shortages { services, voters, sources, founders }
     }
 
     pub(super) fn note(&self, member: PublicKey, standing: Standing) {
@@ -130,6 +136,13 @@ mod tests {
         ] {
             assert_eq!(shortages(&answers, age).await.services, is_short, "{answers:?} after {age:?}");
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn two_of_four_members_suffice_to_give_the_founding_state() {
+        let unfounded = Standing { pace: Pace::Unfounded, ..WELL };
+        assert!(!shortages(&[unfounded; 2], Duration::ZERO).await.founders);
+        assert!(shortages(&[unfounded; 3], Duration::ZERO).await.founders);
     }
 
     #[tokio::test(start_paused = true)]

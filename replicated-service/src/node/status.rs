@@ -44,6 +44,8 @@ pub struct NodeStatus {
     clock_offset: Duration,
     is_too_large: bool,
     has_replica: bool,
+    /// Unlike one that replays its journal, it needs other nodes for its replica.
+    lacks_founding: bool,
     has_failed: bool,
     shortages: Shortages,
     service_stall: Option<&'static str>,
@@ -57,6 +59,7 @@ impl NodeStatus {
         let group = shared.group(membership.number());
         let replica = group.as_ref().map(|group| *group.status.borrow());
         let read = Some(progress.reading.load(Ordering::Relaxed)).filter(|micros| *micros > 0);
+        let founded = shared.founding.borrow().as_ref().map_or(0, |founding| founding.membership);
         let own = Self {
             member,
             membership: membership.number(),
@@ -70,6 +73,7 @@ impl NodeStatus {
             is_filling: progress.is_filling.load(Ordering::Relaxed),
             since_decision: replica.and_then(|replica| replica.progressed).map(|at| at.elapsed()),
             has_replica: replica.is_some(),
+            lacks_founding: replica.is_none() && founded < membership.number(),
             has_failed: progress.has_ended(),
             shortages: Shortages::default(),
             service_stall: shared.probes.stall.as_ref().and_then(|probe| probe()),
@@ -83,6 +87,8 @@ impl NodeStatus {
         let is_troubled = self.service_stall.or(self.service_trouble).is_some();
         let pace = if self.is_filling {
             Pace::Fills
+        } else if self.lacks_founding {
+            Pace::Unfounded
         } else if self.has_failed || is_troubled || !self.has_replica || is_late(self.lag) {
             Pace::Lags
         } else {
@@ -106,6 +112,10 @@ impl NodeStatus {
         } else if self.shortages.sources {
             "too many members say that their storage must be filled, and the rest are too few to fill it. Unless the \
              members have just been changed, waiting does not help: see \"Too many lost disks\" in the README"
+        } else if self.shortages.founders {
+            "too many members say that they lack the state with which this membership begins. If the members are being \
+             changed, keep those of the last membership running, or start them. Otherwise waiting does not help: see \
+             \"Too many lost disks\" in the README"
         } else if self.is_too_large {
             "its state is too large for a checkpoint, so its journal grows; shrink the state, and change no member before"
         } else if let Some(stall) = self.service_stall {
@@ -192,6 +202,7 @@ mod tests {
             clock_offset: Duration::ZERO,
             is_too_large: false,
             has_replica: true,
+            lacks_founding: false,
             has_failed: false,
             shortages: Shortages::default(),
             service_stall: None,

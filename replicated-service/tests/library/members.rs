@@ -170,6 +170,28 @@ async fn all_members_say_that_waiting_does_not_help_when_too_many_have_lost_thei
     world.end().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn all_members_name_the_lost_disks_when_too_few_have_the_state_of_a_later_membership() {
+    let mut world = World::of(4, |membership| membership).await;
+    world.until_all_serve().await;
+    let client = world.client().await;
+    client.change_members(client.membership().next().any_client().build().unwrap()).await.unwrap();
+    let has_moved = |node: &Node| node.membership().number() == 1 && node.is_serving();
+    until("all serve under the next membership", || world.nodes.values().all(has_moved)).await;
+    for id in [1, 2, 3] {
+        world.stop(id).await;
+        std::fs::remove_dir_all(world.group.data_dir(id)).unwrap();
+    }
+    for id in [1, 2, 3] {
+        let key = SecretKey::load(world.group.data_dir(id).with_extension("key")).unwrap();
+        let config = NodeConfig::new(client.membership(), key, world.group.data_dir(id));
+        world.nodes.insert(id, Node::start(config, Log::default()).await.unwrap());
+    }
+    let says_so = |node: &Node| node.status().trouble().is_some_and(|it| it.contains("Too many lost disks"));
+    until("all name the remedy", || world.nodes.values().all(says_so)).await;
+    world.end().await;
+}
+
 #[tokio::test]
 async fn a_folder_that_lacks_a_part_is_refused_and_loses_nothing() {
     let mut world = World::of(1, |membership| membership).await;
