@@ -60,6 +60,8 @@ pub(super) struct Shortages {
     pub(super) sources: bool,
     /// So many say that they lack the founding state that the rest would not be believed.
     pub(super) founders: bool,
+    /// No quorum answers at all.
+    pub(super) answers: bool,
 }
 
 /// The last answer of each other member, and when it came.
@@ -80,7 +82,7 @@ impl Census {
         let voters = !view.is_quorum(those(|said| said.is_none_or(|it| !it.is_silent)));
         let sources = !view.is_believable(those(|said| said.is_none_or(|it| it.pace != Pace::Fills)));
         let founders = !view.is_believable(those(|said| said.is_none_or(|it| it.pace != Pace::Unfounded)));
-        Shortages { services, voters, sources, founders }
+        Shortages { services, voters, sources, founders, answers: !view.is_quorum(those(|said| said.is_some())) }
     }
 
     pub(super) fn note(&self, member: PublicKey, standing: Standing) {

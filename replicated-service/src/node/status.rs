@@ -124,6 +124,9 @@ impl NodeStatus {
             "its storage is being filled from the other members; keep those running"
         } else if !self.has_replica {
             "it lacks the state with which its membership begins; keep the members of the last one running, or start them"
+        } else if !self.is_voting && self.shortages.answers {
+            "it does not vote, and too few members answer; start the others, and check that they can reach each other. \
+             If the service has run before, start none that has lost its data"
         } else if !self.is_voting {
             "it does not vote until a quorum of the others has readmitted it; stop no other member meanwhile"
         } else if is_late(self.since_decision) && is_late(self.lag) {

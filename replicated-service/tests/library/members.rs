@@ -192,6 +192,17 @@ async fn all_members_name_the_lost_disks_when_too_few_have_the_state_of_a_later_
     world.end().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn the_first_members_of_a_new_service_ask_for_the_others() {
+    let mut world = World::unstarted(4, |membership| membership);
+    for id in [1, 2] {
+        world.start(id).await;
+    }
+    let says_so = |node: &Node| node.status().trouble().is_some_and(|it| it.contains("start the others"));
+    until("both name the remedy", || world.nodes.values().all(says_so)).await;
+    world.end().await;
+}
+
 #[tokio::test]
 async fn a_folder_that_lacks_a_part_is_refused_and_loses_nothing() {
     let mut world = World::of(1, |membership| membership).await;
