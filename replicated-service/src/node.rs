@@ -42,9 +42,8 @@ use tokio::sync::watch;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 pub(crate) use self::divergence::split_of;
-use self::shared::Shared;
+use self::shared::{Probes, Shared};
 pub use self::status::NodeStatus;
-use self::status::Probes;
 use self::supervisor::Running;
 use crate::error::Error;
 use crate::key::SecretKey;

@@ -11,8 +11,16 @@ use super::Direct;
 use super::census::Census;
 use super::group::{Group, Host};
 use super::offers::Offers;
-use super::status::Probes;
 use super::store::StoredFounding;
+
+/// See [`NodeConfig::service_troubles`](super::NodeConfig::service_troubles).
+#[derive(Clone, Default)]
+pub(super) struct Probes {
+    pub(super) stall: Option<Probe>,
+    pub(super) trouble: Option<Probe>,
+}
+
+type Probe = Arc<dyn Fn() -> Option<&'static str> + Send + Sync>;
 
 pub(super) struct Shared {
     pub(super) host: Host,

@@ -1,22 +1,12 @@
 //! How a node is, for its operator: votes, leader and lag, what is wrong, and the same as metrics.
 
 use std::fmt::Write as _;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, SystemTime};
 
 use super::census::{LATE, Pace, Shortages, Standing};
 use super::divergence::UNCONFIRMED_MAX;
 use super::shared::Shared;
-
-/// See [`NodeConfig::service_troubles`](super::NodeConfig::service_troubles).
-#[derive(Clone, Default)]
-pub(super) struct Probes {
-    pub(super) stall: Option<Probe>,
-    pub(super) trouble: Option<Probe>,
-}
-
-type Probe = Arc<dyn Fn() -> Option<&'static str> + Send + Sync>;
 
 /// The state of a node at one moment. What others claim can add a trouble, and hides none that the node has seen.
 #[derive(Clone, Debug, PartialEq, Eq)]
