@@ -382,7 +382,8 @@ async fn a_chain_that_cannot_be_taken_over_is_a_failed_channel_and_takes_no_gene
 async fn a_chain_of_which_fabric_has_left_only_the_log_takes_no_genesis_block_until_that_is_moved_away() {
     let mut orderers = Orderers::prepare_with_spare_keys(5).await;
     orderers.genesis = orderers.bft_genesis(&[1]);
-    let [chains, log] = ["chains".to_owned(), format!("wal/{CHANNEL}")].map(|name| orderers.data(1).join(name));
+    let log = std::path::Path::new(&orderers.environment(1)["ORDERER_CONSENSUS_WALDIR"]).join(CHANNEL);
+    let chains = orderers.data(1).join("chains");
     for folder in [&chains.join(CHANNEL), &chains.join(OTHER), &log] {
         fs::create_dir_all(folder).unwrap();
     }
