@@ -2,7 +2,7 @@
 //! The node's `Life` decides when.
 
 use std::io::ErrorKind;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -163,9 +163,12 @@ impl Hosting {
                 return;
             }
         }
+        // The journal must be gone for good before the group's folder goes: no node starts with journals and no groups.
         for folder in new_folders.iter().filter(|folder| presence::may_exist(folder)) {
-            if let Err(error) = std::fs::remove_dir_all(folder) {
+            let sync = |parent: &Path| std::fs::File::open(parent)?.sync_all();
+            if let Err(error) = std::fs::remove_dir_all(folder).and_then(|()| folder.parent().map_or(Ok(()), sync)) {
                 tracing::warn!(%group, %error, "cannot delete {} after a failed start", folder.display());
+                break;
             }
         }
     }
