@@ -96,8 +96,8 @@ struct Inner {
     scope: Scope,
     data_dir: PathBuf,
     ledgers_dir: PathBuf,
-    /// Where Fabric's orderer kept its write-ahead logs.
-    fabrics_wal: Option<PathBuf>,
+    /// The write-ahead logs of Fabric's orderer that were there at the start.
+    fabrics_logs: BTreeMap<ChannelId, PathBuf>,
     keys: OurKeys,
     tls_keys: ArcSwap<TlsKeys>,
     renewals: Renewals,

@@ -30,6 +30,7 @@ use super::sources::Puller;
 use super::store::JoinStore;
 use super::{Entry, Inner, JOINED, Registrar, RegistrarSetup, trial};
 use crate::config::GroupLife;
+use crate::config::orderer_yaml::fabrics_logs;
 use crate::fault::Faults;
 use crate::tasks::spawn;
 
@@ -170,7 +171,7 @@ impl Parts {
             scope,
             data_dir,
             ledgers_dir,
-            fabrics_wal,
+            fabrics_logs: fabrics_wal.as_deref().map(fabrics_logs).unwrap_or_default(),
             keys,
             tls_keys: ArcSwap::from_pointee(TlsKeys::new(site.mesh_identity.clone(), cluster.or(listener))),
             renewals: Renewals::default(),

@@ -32,7 +32,7 @@ use super::migration::stock::{self, Found};
 use super::opening::take_up_at;
 use super::store::StoredJoins;
 use crate::channels::catch_up::TipAnswers;
-use crate::config::orderer_yaml::fabrics_logs;
+use crate::config::orderer_yaml::holds_fabrics_log;
 use crate::execution::joined::JoinedChannel;
 use crate::tasks::spawn_blocking;
 
@@ -78,15 +78,17 @@ impl Inner {
         Ok(failed)
     }
 
-    /// The channels of which this node knows only Fabric's write-ahead log, with what to tell the operator. Reads the disk
-    /// each time, so that a log can be moved away without a restart.
+    /// The channels of which this node knows only Fabric's write-ahead log, with what to tell the operator. Such a log is
+    /// looked for each time, so that it can be moved away without a restart. Listed channels cost no read, because a
+    /// status must not wait for the disk of the journals.
     pub(super) fn lone_logs(&self) -> BTreeMap<ChannelId, String> {
-        let mut logs = self.fabrics_wal.as_deref().map(fabrics_logs).unwrap_or_default();
+        let mut logs = self.fabrics_logs.clone();
         logs.retain(|id, _| !self.entries().contains_key(id));
         // A mark that cannot be read vouches for nothing.
         logs.retain(|id, _| {
             takeover::knows_only_the_log(self.store.marked(id).ok().flatten(), self.store.notes().is_removed(id))
         });
+        logs.retain(|_, log| holds_fabrics_log(log));
         logs.into_iter().map(|(id, log)| (id, takeover::describe_log(log.display()))).collect()
     }
 

@@ -98,10 +98,15 @@ fn unsearchable(folder: &Path, error: &std::io::Error) -> String {
     format!("is set, and {} cannot be searched for journals: {error}", folder.display())
 }
 
-/// The folders of Fabric's write-ahead logs. Both etcdraft and SmartBFT write `CHANNEL/*.wal`.
+/// Both etcdraft and SmartBFT write `CHANNEL/*.wal`.
+pub(crate) fn holds_fabrics_log(channel: &Path) -> bool {
+    entries(channel).any(|file| file.extension().is_some_and(|it| it == "wal"))
+}
+
+/// The folders of Fabric's write-ahead logs.
 pub(crate) fn fabrics_logs(wal: &Path) -> BTreeMap<ChannelId, PathBuf> {
     entries(wal)
-        .filter(|log| entries(log).any(|file| file.extension().is_some_and(|it| it == "wal")))
+        .filter(|log| holds_fabrics_log(log))
         .filter_map(|log| Some((ChannelId::new(log.file_name()?.to_str()?).ok()?, log)))
         .collect()
 }
