@@ -27,6 +27,8 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 #[derive(Debug)]
 pub(in crate::channels::registrar) struct Seat {
     consenter: Consenter,
+    /// Does the channel name this node's TLS key for it? Otherwise that key only answers at its address.
+    is_key_named: bool,
     /// A group that does not exist, which this node inquires about at the consenter's address.
     probe: GroupId,
     /// Who has got the probe.
@@ -48,10 +50,10 @@ pub(in crate::channels::registrar) struct TlsKeys {
 }
 
 impl Seat {
-    fn of(consenter: &Consenter) -> Option<Self> {
+    fn of(consenter: &Consenter, is_key_named: bool) -> Option<Self> {
         let mut probe = GroupId([0; 32]);
         aws_lc_rs::rand::fill(&mut probe.0).ok()?;
-        Some(Self { consenter: consenter.clone(), probe, holder: OnceLock::new() })
+        Some(Self { consenter: consenter.clone(), is_key_named, probe, holder: OnceLock::new() })
     }
 
     /// On type etcdraft no plain follower has the key that answers at a consenter's address.
@@ -119,7 +121,7 @@ impl TlsKeys {
         let has_our_key = |consenter: &&Consenter| is_key_of(&self.server_key, &consenter.server_tls_cert);
         match consenters.iter().map(|(consenter, _)| *consenter).filter(has_our_key).collect::<Vec<_>>()[..] {
             [] => {}
-            [only] => return Seat::of(only),
+            [only] => return Seat::of(only, true),
             // A key that nodes share does not tell them apart.
             _ => return None,
         }
@@ -129,7 +131,7 @@ impl TlsKeys {
             let mut silent = Vec::new();
             for ((consenter, address), answer) in consenters.into_iter().zip(answers) {
                 match answer {
-                    Ok(_) => return Seat::of(consenter),
+                    Ok(_) => return Seat::of(consenter, false),
                     Err(error) if is_silence(&error) => silent.push((consenter, address)),
                     Err(_) => {}
                 }
@@ -193,7 +195,8 @@ impl fmt::Display for Seat {
                  only follows: correct {SERVER_CERTIFICATE}, or name the new certificate in a config update"
             );
         }
-        let what = if self.holder.get() == Some(&Holder::ThisNode) { "answers for" } else { "has the TLS key of" };
+        let answers = !self.is_key_named || self.holder.get() == Some(&Holder::ThisNode);
+        let what = if answers { "answers for" } else { "has the TLS key of" };
         write!(
             f,
             "this node {what} consenter {id} at {address}, but has another signing key, so it only follows: if \
