@@ -34,8 +34,8 @@ pub const fn knows_only_the_log(mark: Option<Mark>, is_removed: bool) -> bool {
 pub fn describe_log(log: impl Display) -> String {
     format!(
         "Fabric's orderer has left the write-ahead log {log}, but no blocks of that channel were found to take over. Mount \
-         their volume or correct FileLedger.Location, and restart. If a quorum of other nodes has the chain, you may join \
-         with a later config block instead. If the channel was removed for good, move that log away \
+         their volume or correct FileLedger.Location, and restart. Move that log away only if the channel was removed \
+         for good, or to join a chain that a quorum of other nodes has taken over \
          (docs/migrate-from-fabric.md#if-a-chain-is-missing)"
     )
 }

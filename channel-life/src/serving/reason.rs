@@ -237,8 +237,8 @@ impl Reason {
                  (docs/troubleshooting.md#a-channel-is-stuck)"
             }
             Self::NotOpen => {
-                "In a recovery, let the other consenters finish it. Otherwise join them with the same block \
-                 (docs/channels.md#osnadmin)"
+                "In a recovery or a migration, let the other consenters finish it, and see `status` at each. Otherwise \
+                 join them with the same block (docs/channels.md#osnadmin)"
             }
             Self::TooFewSign => "Start these nodes, or join them to the channel and let them catch up",
             Self::Policy => {

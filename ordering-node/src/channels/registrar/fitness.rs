@@ -197,7 +197,7 @@ fn desertion(group: &OrderingGroup) -> String {
     format!(
         "the data folder is that of a consenter in group {}, but this node's keys are no consenter's, so it only \
          follows: give it its own MSP folder, TLS keys and data folder, or name its new key in a config update. Do not \
-         remove the channel (docs/troubleshooting.md#the-channel-does-not-accept-the-node)",
+         remove the channel",
         group.id()
     )
 }
