@@ -9,6 +9,7 @@ use replica_host::checkpoint::CheckpointStore;
 use replica_host::replica::misbehaviour::MisbehaviourCounts;
 use service_protocol::camps::Camps;
 use service_protocol::membership::{Member, Membership};
+use tokio::time::Instant;
 
 use super::exchange::Question;
 use crate::error::Error;
@@ -23,6 +24,8 @@ pub(super) struct Divergence {
     pub(super) checkpoints: Arc<CheckpointStore>,
     pub(super) misbehaviour: Arc<MisbehaviourCounts>,
     pub(super) excused: Excused,
+    /// Kept here, since each step of the supervisor cancels [`Self::found`].
+    pub(super) backlog: Backlog,
 }
 
 /// The replica also reports a state that differs from one that it has signed itself. After its checkpoints were
@@ -40,7 +43,7 @@ impl Divergence {
         let mut told = 0;
         while !self.has_diverged() {
             let checkpoints = unconfirmed(&self.checkpoints, &self.membership);
-            if checkpoints >= UNCONFIRMED_MAX.max(2 * told) {
+            if self.backlog.has_lasted(checkpoints, Instant::now()) && checkpoints >= 2 * told {
                 told = checkpoints;
                 let camps = camps(&self.membership, &self.key).await;
                 let (members, lateness) = (camps.to_string(), if camps.is_split() { "" } else { LATENESS });
@@ -67,6 +70,19 @@ impl Divergence {
             self.excused = Excused::Reports(reports);
         }
         matches!(self.excused, Excused::Reports(excused) if reports > excused)
+    }
+}
+
+/// Since when too many checkpoints are unconfirmed.
+#[derive(Default)]
+pub(super) struct Backlog {
+    since: Option<Instant>,
+}
+
+impl Backlog {
+    fn has_lasted(&mut self, checkpoints: u64, now: Instant) -> bool {
+        self.since = (checkpoints >= UNCONFIRMED_MAX).then_some(self.since.unwrap_or(now));
+        self.since.is_some_and(|since| now.duration_since(since) >= BACKLOG_TIME_MAX)
     }
 }
 
@@ -100,4 +116,25 @@ const REMEDY: &str = "Mend that, and start every member once with `NodeConfig::d
 /// A member that catches up passes a few checkpoints before it learns their certificates.
 pub(super) const UNCONFIRMED_MAX: u64 = 4;
 
+/// A member that replays a long journal passes many checkpoints before it learns a certificate.
+const BACKLOG_TIME_MAX: Duration = Duration::from_secs(10);
+
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn unconfirmed_checkpoints_are_logged_only_after_ten_seconds_without_a_break() {
+        let (mut backlog, start) = (Backlog::default(), Instant::now());
+        let mut has_lasted =
+            |checkpoints, seconds| backlog.has_lasted(checkpoints, start + Duration::from_secs(seconds));
+        assert!(!has_lasted(50, 0));
+        assert!(!has_lasted(60, 9));
+        assert!(!has_lasted(UNCONFIRMED_MAX - 1, 10));
+        assert!(!has_lasted(UNCONFIRMED_MAX, 11));
+        assert!(!has_lasted(UNCONFIRMED_MAX, 20));
+        assert!(has_lasted(UNCONFIRMED_MAX, 21));
+    }
+}

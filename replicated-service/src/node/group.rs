@@ -25,7 +25,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
 use super::application::{Answers, Fault, Hosted, Rules};
-use super::divergence::{Divergence, Excused, unconfirmed};
+use super::divergence::{Backlog, Divergence, Excused, unconfirmed};
 use super::execution::Execution;
 use super::filling::Saved;
 use super::peers::Peers;
@@ -182,6 +182,7 @@ impl Replica {
             checkpoints,
             misbehaviour,
             excused,
+            backlog: Backlog::default(),
         };
         Ok(Self { group, dir, faults, divergence, links })
     }
