@@ -92,6 +92,9 @@ const SILENT: &str = "its PostgreSQL does not answer; see whether its processes 
 /// How long the PostgreSQL of a replica that was killed may take to stop.
 const STOP_TIME_MAX: Duration = Duration::from_secs(10);
 
+/// How long the `initdb` of a replica that was killed may take to finish.
+const MAKING_TIME_MAX: Duration = Duration::from_secs(120);
+
 /// A running PostgreSQL. It stops when this is dropped, or the process is killed.
 pub struct Server {
     folder: PathBuf,
@@ -248,9 +251,13 @@ impl Server {
         let user = user.transpose()?;
         fs::create_dir_all(&folder).with_context(|| format!("cannot create {}", folder.display()))?;
         let lock = File::open(&folder)?;
-        let deadline = Instant::now() + STOP_TIME_MAX;
+        let deadline = Instant::now() + if clusters::is_unfinished(&folder) { MAKING_TIME_MAX } else { STOP_TIME_MAX };
         while lock.try_lock().is_err() {
-            ensure!(Instant::now() < deadline, "another replica uses {}; stop it first", folder.display());
+            ensure!(
+                Instant::now() < deadline,
+                "another replica uses {}; stop it first. If it was killed, wait for its initdb or PostgreSQL to end",
+                folder.display()
+            );
             std::thread::sleep(Duration::from_millis(50));
         }
         clusters::check_origin(&folder)?;
@@ -304,7 +311,9 @@ impl Server {
         }
         if format.is_none() || server.replaced.is_some() {
             clusters::begin_making(folder)?;
-            server.call("initdb", &["--username=owner", "--auth=trust", "--locale=C", "--encoding=UTF8"])?;
+            // It outlives a replica that is killed. So it shares the lock, as its input, and the next start waits for it.
+            let arguments = ["--username=owner", "--auth=trust", "--locale=C", "--encoding=UTF8"];
+            server.call("initdb", &arguments, server.lock.try_clone()?.into())?;
         }
         // Each open transaction may hold a snapshot on one connection and run on another.
         let connections = 2 * OPEN_MAX + 32;
@@ -315,7 +324,7 @@ impl Server {
         let log = folder.join("log").display().to_string();
         server.watcher = Some(server.watch().context("cannot run /bin/sh")?);
         server
-            .call("pg_ctl", &["start", "--wait", "--timeout=3600", "--log", &log])
+            .call("pg_ctl", &["start", "--wait", "--timeout=3600", "--log", &log], Stdio::null())
             .with_context(|| format!("see {log}"))?;
         Ok(server)
     }
@@ -337,11 +346,11 @@ impl Server {
         command
     }
 
-    fn call(&self, program: &str, arguments: &[&str]) -> Result<()> {
+    fn call(&self, program: &str, arguments: &[&str], input: Stdio) -> Result<()> {
         let hint =
             |user: &User| format!(" (as the user {}, who must be able to reach {})", user.name, self.folder.display());
         let hint = self.user.as_ref().map(hint).unwrap_or_default();
-        let output = self.command(&self.programs.join(program)).args(arguments).stdin(Stdio::null()).output();
+        let output = self.command(&self.programs.join(program)).args(arguments).stdin(input).output();
         let output = output.with_context(|| format!("cannot run {program}{hint}"))?;
         ensure!(output.status.success(), "{program} failed{hint}: {}", String::from_utf8_lossy(&output.stderr).trim());
         Ok(())
@@ -350,7 +359,7 @@ impl Server {
     /// Only a server that is known to run is signalled: the process number in an old file may be another's by now.
     fn stop(&self) {
         if (UnixStream::connect(self.socket()).is_ok() || is_served(&self.folder.join("data")) == Some(true))
-            && let Err(error) = self.call("pg_ctl", &["stop", "--wait", "--mode=fast"])
+            && let Err(error) = self.call("pg_ctl", &["stop", "--wait", "--mode=fast"], Stdio::null())
         {
             tracing::warn!("PostgreSQL does not stop: {error:#}");
         }

@@ -52,6 +52,11 @@ pub(super) fn begin_making(folder: &Path) -> Result<()> {
     Ok(())
 }
 
+/// Whether a start has begun to make a cluster, and not finished it.
+pub(super) fn is_unfinished(folder: &Path) -> bool {
+    folder.join(UNFINISHED_FILE).exists()
+}
+
 /// The cluster has its format.
 pub(super) fn end_making(folder: &Path) -> Result<()> {
     remove(folder, UNFINISHED_FILE)
