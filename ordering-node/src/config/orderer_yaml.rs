@@ -43,7 +43,7 @@ pub use self::environment::Environment;
 #[deprecated(since = "0.3.0", note = "use `SettingSource`")]
 pub use self::error::SettingSource as Origin;
 pub use self::error::{OrdererYamlError, SettingSource};
-pub(crate) use self::journals::{fabrics_logs, holds_fabrics_log, holds_journals};
+pub(crate) use self::journals::{fabrics_logs, group_folders, holds_fabrics_log, holds_journals};
 pub use self::notice::{Notice, Weight};
 use self::settings::Settings;
 use crate::config::needed_files::needed_files;

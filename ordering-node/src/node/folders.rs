@@ -1,10 +1,9 @@
 //! Ends a start whose folders do not [belong together](Folders), before anything is written to them.
 
 use std::fs;
-use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, bail};
+use anyhow::bail;
 use block_store::fabric_ledger::{CHAINS, chains, pending_joins};
 use channel_life::life::{Folders, Journals, Missing};
 use fabric_proto::ChannelId;
@@ -12,15 +11,14 @@ use replica_host::disk::presence;
 
 use super::journal_folder;
 use crate::channels::registrar::JOINED;
-use crate::config::orderer_yaml::{fabrics_logs, holds_journals};
+use crate::config::orderer_yaml::{fabrics_logs, group_folders, holds_journals};
 
 /// `fabrics_wal` is `Consensus.WALDir`, where Fabric's orderer may have left write-ahead logs.
 ///
 /// # Errors
 /// The cause and the remedy.
 pub(super) fn check(data_dir: &Path, journal_dir: Option<&Path>, fabrics_wal: Option<&Path>) -> anyhow::Result<()> {
-    let is_group = |name: &String| name.len() == 64 && name.bytes().all(|byte| byte.is_ascii_hexdigit());
-    let has_groups = names(&data_dir.join("groups"))?.iter().any(is_group);
+    let has_groups = !group_folders(&data_dir.join("groups"))?.is_empty();
     let (journals, place) = find_journals(data_dir, journal_dir)?;
     let has_joined = presence::exists(&data_dir.join(JOINED))?;
     let trace = if has_joined { None } else { trace_of_chains(data_dir, fabrics_wal)? };
@@ -73,7 +71,7 @@ fn find_journals(data_dir: &Path, journal_dir: Option<&Path>) -> anyhow::Result<
 /// looks after a single chain that is missing.
 fn trace_of_chains(data_dir: &Path, fabrics_wal: Option<&Path>) -> anyhow::Result<Option<String>> {
     let folder = data_dir.join(CHAINS);
-    let mut channels = names(&folder)?;
+    let mut channels = presence::names(&folder)?;
     channels.retain(|name| ChannelId::new(name.as_str()).is_ok());
     let mut places = channels.iter().map(|name| folder.join(name)).chain([folder.clone()]);
     if let Some(link) = places.find(|place| fs::read_link(place).is_ok() && !presence::may_exist(place)) {
@@ -84,16 +82,6 @@ fn trace_of_chains(data_dir: &Path, fabrics_wal: Option<&Path>) -> anyhow::Resul
     Ok(has_nothing.then(|| {
         format!("Fabric's orderer has left {}, but its blocks are not in {}", log.display(), folder.display())
     }))
-}
-
-fn names(folder: &Path) -> anyhow::Result<Vec<String>> {
-    let list = || -> std::io::Result<Vec<String>> {
-        fs::read_dir(folder)?.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect()
-    };
-    match list() {
-        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => Ok(Vec::new()),
-        listed => listed.with_context(|| format!("cannot read {}", folder.display())),
-    }
 }
 
 const RESTORE: &str = "`orderer restore --set-aside` with `--from BACKUP`, or with `--join FILE` for the newest \

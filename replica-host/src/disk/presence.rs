@@ -34,6 +34,17 @@ pub fn is_dir(path: &Path) -> Result<bool, DiskError> {
     Ok(find(path)?.is_some_and(|it| it.is_dir()))
 }
 
+/// The names in a folder. One that is not there has none.
+pub fn names(folder: &Path) -> Result<Vec<String>, DiskError> {
+    let list = || -> std::io::Result<Vec<String>> {
+        fs::read_dir(folder)?.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect()
+    };
+    match list() {
+        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => Ok(Vec::new()),
+        listed => listed.map_err(|source| DiskError { operation: "read", path: folder.to_owned(), source }),
+    }
+}
+
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
@@ -50,5 +61,6 @@ mod tests {
             !may_exist(&absent) && !may_exist(&file.join("below")) && !may_exist(&dir.path().join("n".repeat(256)))
         );
         assert!(exists(&cycle).unwrap_err().to_string().contains("cycle") && may_exist(&cycle));
+        assert!(names(&absent).unwrap().is_empty() && names(&file).unwrap().is_empty() && names(&cycle).is_err());
     }
 }

@@ -4,11 +4,11 @@
 //! choice.
 
 use std::collections::BTreeMap;
-use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use fabric_proto::ChannelId;
+use replica_host::disk::{DiskError, presence};
 use replica_host::journal::exists_in;
 
 use super::keys::WAL_DIR;
@@ -73,10 +73,9 @@ pub(crate) fn holds_journals(wal: &Path) -> anyhow::Result<bool> {
 
 /// The folders `GROUP/below` in `folder` that hold a journal. What cannot be listed may hold one, so that is an error.
 fn journals(folder: &Path, below: &str) -> Result<Vec<PathBuf>, String> {
-    let is_group = |name: &&String| name.len() == 64 && name.bytes().all(|byte| byte.is_ascii_hexdigit());
     let mut found = Vec::new();
-    for group in names(folder)?.iter().filter(is_group) {
-        let journal = folder.join(group).join(below);
+    for group in group_folders(folder).map_err(|error| unsearchable(folder, &error.source))? {
+        let journal = group.join(below);
         if exists_in(&journal).map_err(|error| unsearchable(&journal, &error.source))? {
             found.push(journal.canonicalize().unwrap_or(journal));
         }
@@ -84,14 +83,10 @@ fn journals(folder: &Path, below: &str) -> Result<Vec<PathBuf>, String> {
     Ok(found)
 }
 
-fn names(folder: &Path) -> Result<Vec<String>, String> {
-    let list = || -> std::io::Result<Vec<String>> {
-        std::fs::read_dir(folder)?.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect()
-    };
-    list().or_else(|error| match error.kind() {
-        ErrorKind::NotFound | ErrorKind::NotADirectory => Ok(Vec::new()),
-        _ => Err(unsearchable(folder, &error)),
-    })
+/// What is named like a group in this folder.
+pub(crate) fn group_folders(folder: &Path) -> Result<Vec<PathBuf>, DiskError> {
+    let is_group = |name: &String| name.len() == 64 && name.bytes().all(|byte| byte.is_ascii_hexdigit());
+    Ok(presence::names(folder)?.into_iter().filter(is_group).map(|name| folder.join(name)).collect())
 }
 
 fn unsearchable(folder: &Path, error: &std::io::Error) -> String {

@@ -3,7 +3,6 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::io::ErrorKind;
 use std::path::Path;
 use std::time::SystemTime;
 
@@ -20,6 +19,7 @@ use fabric_channel::authoring::edit::{make_marks_portable, set_incarnation};
 use fabric_channel::join_block::JoinBlockError;
 use fabric_proto::ChannelId;
 use mod_smart::{FaultModel, GroupId};
+use replica_host::disk::presence;
 
 use super::stock::{self, Found, REHEARSAL};
 use super::{Obstacles, bytes_in, check_space, export, is_ours};
@@ -74,11 +74,8 @@ pub fn rehearse(node: &NodeBuilder) -> anyhow::Result<()> {
 
 /// The groups of earlier takeovers that were rolled back. No block shows that they have begun.
 fn rolled_back(data_dir: &Path) -> anyhow::Result<BTreeSet<GroupId>> {
-    let names = |dir: &Path| -> anyhow::Result<Vec<String>> {
-        let listed = match fs::read_dir(dir) {
-            Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => Ok(Vec::new()),
-            all => all.and_then(|all| all.map(|it| Ok(it?.file_name().to_string_lossy().into_owned())).collect()),
-        };
+    let names = |dir: &Path| {
+        let listed = presence::names(dir).map_err(|error| error.source);
         listed.with_context(|| format!("cannot read {}: let the node's user read it", dir.display()))
     };
     let mut groups = BTreeSet::new();

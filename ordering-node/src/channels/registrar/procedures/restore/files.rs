@@ -20,6 +20,7 @@ use crate::channels::registrar::migration::{bytes_in, check_space, sync_dir};
 use crate::channels::registrar::stopped::{read_join_block, say};
 use crate::channels::registrar::store::JoinStore;
 use crate::config::Resolved;
+use crate::config::orderer_yaml::group_folders;
 use crate::node::journal_folder;
 use crate::operations::socket::waiting::tell;
 
@@ -133,12 +134,9 @@ impl Groups {
     /// Journals come first: a group without its journal counts as lost, whereas a journal alone would be run.
     pub(super) fn of(config: &Resolved) -> anyhow::Result<Self> {
         journal_folder::check_not_elsewhere(&config.data_dir, config.journal_dir.as_deref())?;
-        let is_group = |dir: &PathBuf| {
-            dir.file_name().is_some_and(|name| hex::decode(name.as_encoded_bytes()).is_ok_and(|id| id.len() == 32))
-        };
         let places = config.journal_dir.iter().cloned().chain([config.data_dir.join("groups")]);
-        let found = places.map(|place| entries(&place)).collect::<anyhow::Result<Vec<_>>>()?;
-        Ok(Self(found.into_iter().flatten().filter(is_group).collect()))
+        let found = places.map(|place| group_folders(&place)).collect::<Result<Vec<_>, _>>()?;
+        Ok(Self(found.into_iter().flatten().collect()))
     }
 
     pub(super) fn is_empty(&self) -> bool {
