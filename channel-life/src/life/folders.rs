@@ -6,7 +6,7 @@
 /// What a node sees before it writes to its folders.
 #[derive(Clone, Copy, Debug)]
 pub struct Folders {
-    /// Does the data folder have the folder of join blocks and notes? Every start leaves one.
+    /// Is there a file in the folder of join blocks and notes? Every start leaves one.
     pub has_joined: bool,
     /// Does the data folder hold a group? That is written before the group's journal.
     pub has_groups: bool,

@@ -11,6 +11,7 @@ use replica_host::disk::presence;
 
 use super::journal_folder;
 use crate::channels::registrar::JOINED;
+use crate::channels::registrar::store::JoinStore;
 use crate::config::orderer_yaml::{fabrics_logs, group_folders, holds_journals};
 
 /// `fabrics_wal` is `Consensus.WALDir`, where Fabric's orderer may have left write-ahead logs.
@@ -20,7 +21,7 @@ use crate::config::orderer_yaml::{fabrics_logs, group_folders, holds_journals};
 pub(super) fn check(data_dir: &Path, journal_dir: Option<&Path>, fabrics_wal: Option<&Path>) -> anyhow::Result<()> {
     let has_groups = !group_folders(&data_dir.join("groups"))?.is_empty();
     let (journals, place) = find_journals(data_dir, journal_dir)?;
-    let has_joined = presence::exists(&data_dir.join(JOINED))?;
+    let has_joined = JoinStore::is_used(&data_dir.join(JOINED))?;
     let trace = if has_joined { None } else { trace_of_chains(data_dir, fabrics_wal)? };
     let (folders, data, place) = (
         Folders { has_joined, has_groups, journals, lacks_chains: trace.is_some() },
@@ -40,8 +41,9 @@ pub(super) fn check(data_dir: &Path, journal_dir: Option<&Path>, fabrics_wal: Op
             journal_folder::RECORD
         ),
         Some(Missing::Joined) => bail!(
-            "the data folder {data} has groups, but no folder `{JOINED}`, so this node could fork its channels. Keep the \
-             whole data folder on a volume, and mount it. If `{JOINED}` is lost, run {RESTORE} ({MANUAL})"
+            "the data folder {data} has groups, but `{JOINED}` is missing or empty, so this node could fork its \
+             channels. Keep the whole data folder on one volume, and mount it. If `{JOINED}` is lost, run {RESTORE} \
+             ({MANUAL})"
         ),
         Some(Missing::Chains) => bail!(
             "{}, so this node could fork its channels. Mount the volume with the blocks, or correct FileLedger.Location. \
@@ -92,14 +94,18 @@ const MANUAL: &str = "docs/backup-and-recovery.md#a-volume-is-missing";
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use replica_host::disk::DirDisk;
+
     use super::*;
+    use crate::channels::registrar::Registrar;
 
     /// Leaves what a consenter with a journal folder of its own does.
     fn run(data: &Path, wal: &Path) {
         let group = "a".repeat(64);
-        for folder in [data.join("joined"), data.join("groups").join(&group), wal.join(&group)] {
+        for folder in [data.join("groups").join(&group), wal.join(&group)] {
             fs::create_dir_all(folder).unwrap();
         }
+        drop(DirDisk::open(data.join(JOINED)).unwrap());
         fs::write(wal.join(group).join("journal-000000.log"), "").unwrap();
     }
 
@@ -135,8 +141,20 @@ mod tests {
         let machine = tempfile::tempdir().unwrap();
         let [data, wal] = ["data", "wal"].map(|name| machine.path().join(name));
         run(&data, &wal);
-        fs::remove_dir(data.join(JOINED)).unwrap();
-        assert!(check(&data, None, None).unwrap_err().to_string().contains("no folder `joined`"));
+        fs::remove_dir_all(data.join(JOINED)).unwrap();
+        assert!(check(&data, None, None).unwrap_err().to_string().contains("`joined` is missing"));
+    }
+
+    #[test]
+    fn an_empty_volume_does_not_pass_for_the_notes() {
+        let machine = tempfile::tempdir().unwrap();
+        let [data, wal] = ["data", "wal"].map(|name| machine.path().join(name));
+        run(&data, &wal);
+        check(&data, Some(&wal), None).expect("all channels were removed, by a release that kept no notes");
+        fs::remove_dir_all(data.join(JOINED)).unwrap();
+        fs::create_dir_all(data.join(JOINED).join("lost+found")).unwrap();
+        assert!(Registrar::lock_if_used(&data).unwrap().is_none(), "a lock would be a file in it");
+        assert!(check(&data, Some(&wal), None).unwrap_err().to_string().contains("missing or empty"));
     }
 
     #[test]
@@ -162,7 +180,7 @@ mod tests {
         fs::remove_dir_all(data.join(CHAINS)).unwrap();
         std::os::unix::fs::symlink(volume.join("absent"), data.join(CHAINS)).unwrap();
         assert_eq!(refusal(None).matches(data.to_str().unwrap()).count(), 1);
-        fs::create_dir(data.join(JOINED)).unwrap();
+        drop(DirDisk::open(data.join(JOINED)).unwrap());
         check(&data, None, Some(&wal)).expect("after the takeover they may be deleted");
     }
 }

@@ -13,7 +13,7 @@ use mod_smart::Limits;
 use ordering_frontend::channels::Channels;
 use ordering_frontend::identity::signing::SigningIdentity;
 use ordering_frontend::links::router::Router;
-use replica_host::disk::{DirDisk, presence};
+use replica_host::disk::DirDisk;
 use replica_host::mesh::MeshAcceptor;
 use replica_host::settings::GroupSettings;
 use replica_host::tls::identity::TlsIdentity;
@@ -124,7 +124,7 @@ impl Registrar {
     /// Takes the lock that a running node holds, unless none has run with this data folder yet.
     pub(crate) fn lock_if_used(data_dir: &Path) -> anyhow::Result<Option<DirDisk>> {
         let joined = data_dir.join(JOINED);
-        presence::exists(&joined)?.then(|| DirDisk::open(joined)).transpose().map_err(|error| {
+        JoinStore::is_used(&joined)?.then(|| DirDisk::open(joined)).transpose().map_err(|error| {
             let is_busy = error.source.kind() == std::io::ErrorKind::ResourceBusy;
             let remedy = "another node, or a command such as `orderer verify`, uses the data folder; let it end, and \
                           never delete the lock";

@@ -68,6 +68,17 @@ impl JoinStore {
         ))
     }
 
+    /// Has a store been opened at `dir`? In every release that leaves a file, the lock, which stays when all channels are
+    /// removed. An empty volume or its mount point has at most folders, such as `lost+found`.
+    pub(crate) fn is_used(dir: &Path) -> Result<bool, DiskError> {
+        for name in presence::names(dir)? {
+            if !presence::is_dir(&dir.join(name))? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     /// Has an administrator joined this channel in the store at `dir`, or begun to remove it?
     pub(crate) fn has(dir: &Path, channel: &ChannelId) -> bool {
         [State::Joined, State::Removing].iter().any(|state| presence::may_exist(&dir.join(file_name(channel, *state))))
