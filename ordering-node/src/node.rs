@@ -3,7 +3,7 @@
 mod builder;
 mod connections;
 mod deprecated;
-mod folders;
+pub(crate) mod folders;
 pub(crate) mod journal_folder;
 pub(crate) mod services;
 

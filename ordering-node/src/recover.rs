@@ -12,7 +12,6 @@ use crate::channels::registrar::recovery::{
     AsOwner, Done, Request, Step, StoppedNode, is_busy, note_finished, recovered_channels,
 };
 use crate::config::Resolved;
-use crate::node::journal_folder;
 use crate::operations::socket::waiting::tell;
 use crate::operations::socket::{ShortPath, status_socket};
 use crate::operations::status::ServiceReport;
@@ -86,7 +85,6 @@ fn work<T>(
     take: impl FnOnce(&mut StoppedNode, &mut dyn FnMut(Done)) -> anyhow::Result<T>,
 ) -> anyhow::Result<T> {
     let stamp = Stamp::read(&config.data_dir)?;
-    journal_folder::check_for_command(&config.data_dir, config.journal_dir.as_deref())?;
     let audit = extras.audit.as_ref().map(AuditLog::open).transpose()?;
     let record = |entry: Entry| audit.iter().for_each(|(log, _guard)| log.record(Standing::Administrator, &entry));
     // At once, because the operator may interrupt a later wait.

@@ -1,9 +1,9 @@
-//! Ends a start whose folders do not [belong together](Folders), before anything is written to them.
+//! Ends a start, or a command, whose folders do not [belong together](Folders), before anything is written to them.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use anyhow::bail;
+use anyhow::{Context as _, bail};
 use block_store::fabric_ledger::{CHAINS, chains, pending_joins};
 use channel_life::life::{Folders, Journals, Missing};
 use fabric_proto::ChannelId;
@@ -52,6 +52,18 @@ pub(super) fn check(data_dir: &Path, journal_dir: Option<&Path>, fabrics_wal: Op
             trace.unwrap_or_default()
         ),
     }
+}
+
+/// For a command that goes by what a stopped node remembers.
+///
+/// # Errors
+/// The node would not start with these folders.
+pub(crate) fn check_for_command(data_dir: &Path, journal_dir: Option<&Path>) -> anyhow::Result<()> {
+    journal_folder::check_for_command(data_dir, journal_dir)?;
+    check(data_dir, journal_dir, None).context(
+        "a part of this node's data is missing (if it is lost, and too few nodes are left for a restore, move the \
+         remains aside and recover)",
+    )
 }
 
 /// With their folder, which is empty if they are absent.

@@ -39,7 +39,7 @@ pub(crate) fn pair(data_dir: &Path, journal_dir: Option<&Path>) -> anyhow::Resul
 ///
 /// # Errors
 /// The journals of the last start are in another folder, or this one holds others.
-pub(crate) fn check_for_command(data_dir: &Path, journal_dir: Option<&Path>) -> anyhow::Result<()> {
+pub(super) fn check_for_command(data_dir: &Path, journal_dir: Option<&Path>) -> anyhow::Result<()> {
     check_not_elsewhere(data_dir, journal_dir)?;
     check(data_dir, journal_dir).map(drop)
 }

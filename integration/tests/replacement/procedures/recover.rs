@@ -265,6 +265,39 @@ async fn a_step_with_the_wrong_journal_folder_or_join_block_does_no_harm() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_command_neither_works_without_a_volume_nor_hides_that_from_the_next_start() {
+    let mut orderers = Orderers::prepare_with_spare_keys(5).await;
+    orderers.genesis = orderers.bft_genesis(&[1]);
+    orderers.start_and_join(&[1]).await;
+    orderers.order(1, 1).await;
+    orderers.kill(1);
+    let (folder, genesis, to) = (orderers.file("recovery"), orderers.file("genesis.block"), orderers.file("export"));
+    fs::write(&genesis, &orderers.genesis).unwrap();
+    let gather = ["recover", "gather", "--folder", &folder, "--join", &genesis];
+    let refuses = |arguments: &[&str], why: &str| {
+        let said = orderers.command(1, arguments).unwrap_err();
+        assert!(said.contains(why), "{said}");
+    };
+    let (groups, joined, away) =
+        (orderers.data(1).join("groups"), orderers.data(1).join("joined"), orderers.file("away"));
+
+    fs::rename(&groups, &away).unwrap();
+    refuses(&gather, "has no groups");
+    refuses(&["export", "--to", &to], "has no groups");
+    fs::rename(&away, &groups).unwrap();
+
+    fs::rename(&joined, &away).unwrap();
+    fs::create_dir(&joined).unwrap();
+    refuses(&gather, "missing or empty");
+    refuses(&["export", "--to", &to], "holds no channel");
+    refuses(&["restore", "--join", &genesis], "add --set-aside");
+    refuses(&["restore", "--join", &genesis, "--set-aside"], "its only consenter");
+    assert_eq!(fs::read_dir(&joined).unwrap().count(), 0);
+    fs::rename(&away, &joined).unwrap();
+    orderers.command(1, &gather).unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_channel_that_is_left_out_is_named_only_if_the_fence_stops_it() {
     let mut orderers = Orderers::prepare_with_spare_keys(5).await;
     orderers.genesis = orderers.bft_genesis(&[1]);

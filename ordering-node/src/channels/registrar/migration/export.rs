@@ -26,8 +26,9 @@ use super::{Obstacles, Progress, bytes_in, check_space, is_ours, sync_dir};
 use crate::channels::registrar::JOINED;
 use crate::channels::registrar::join_block::JoinBlock;
 use crate::channels::registrar::stopped::journals::Journals;
-use crate::channels::registrar::stopped::{LoadedKeys, lock, say};
+use crate::channels::registrar::stopped::{LoadedKeys, lock_if_used, say};
 use crate::config::Resolved;
+use crate::node::folders;
 
 /// What an operator asks for.
 #[derive(Clone, Debug, clap::Args)]
@@ -55,9 +56,11 @@ pub fn export(config: &Resolved, extras: &Extras, arguments: &ExportArgs) -> any
     let data_dir = &config.data_dir;
     Stamp::read(data_dir)?;
     let has_none = || format!("{} holds no channel: run this with the settings of the node", data_dir.display());
-    ensure!(presence::exists(&data_dir.join(JOINED))?, has_none());
-    let (store, joins) = lock(data_dir)?;
-    ensure!(!joins.joined.is_empty(), has_none());
+    let (store, joins) = lock_if_used(data_dir)?.filter(|(_, it)| !it.joined.is_empty()).with_context(has_none)?;
+    let reads_journals = !arguments.ahead && !arguments.abandon_waiting;
+    if reads_journals {
+        folders::check_for_command(data_dir, config.journal_dir.as_deref())?;
+    }
     // It would make the finished export an unfinished one again.
     ensure!(
         !arguments.ahead || !presence::exists(&data_dir.join(EXPORTED))?,
@@ -76,7 +79,7 @@ pub fn export(config: &Resolved, extras: &Extras, arguments: &ExportArgs) -> any
             let mut examine = || {
                 let chain = Chain::open(id, join, data_dir, &archives)?;
                 chain.obstacles()?.iter().for_each(|obstacle| obstacles.add(id, obstacle));
-                if !arguments.ahead && !arguments.abandon_waiting {
+                if reads_journals {
                     check_drained(&Journals { config, store: &store, keys: &loaded.keys, id, ledger: &chain.ledger })?;
                 }
                 anyhow::Ok(chain)

@@ -18,6 +18,7 @@ use fabric_proto::metadata::last_config_index;
 use futures::future::join_all;
 use futures::{StreamExt as _, TryStreamExt as _};
 use ordering_frontend::release::Stamp;
+use replica_host::disk::DirDisk;
 
 use self::files::{Backup, Groups};
 use crate::channels::registrar::JOINED;
@@ -27,7 +28,7 @@ use crate::channels::registrar::move_detection::the_one;
 use crate::channels::registrar::sources::{Source, has_status};
 use crate::channels::registrar::stopped::owner::AsOwner;
 use crate::channels::registrar::stopped::{
-    LoadedKeys, check_not_running, is_busy, lock, read_join_block, running, say,
+    LoadedKeys, check_not_running, is_busy, lock, lock_if_used, read_join_block, running, say,
 };
 use crate::channels::registrar::store::JoinStore;
 use crate::client::{Content, Position, Seek};
@@ -65,10 +66,11 @@ pub fn restore(config: &Resolved, arguments: &RestoreArgs) -> anyhow::Result<()>
     let owner = AsOwner::of(&config.data_dir)?.announced();
     let backup = arguments.from.as_deref().map(|dir| Backup::open(dir, &config.data_dir)).transpose()?;
     let backup = backup.map(|it| it.without(&arguments.leave_out));
-    let was_stopped = match lock(&config.data_dir) {
+    let was_stopped = match lock_if_used(&config.data_dir) {
         Err(error) if is_busy(&error) => arguments.check_restored(config, backup.as_ref(), &given).map(|()| false),
-        Ok((store, _)) => LoadedKeys::with(config, |keys| {
-            runtime.block_on(arguments.prepare((config, keys, &store), backup.as_ref(), given)).map(|()| true)
+        Ok(locked) => LoadedKeys::with(config, |keys| {
+            let store = locked.map(|(store, _)| store);
+            runtime.block_on(arguments.prepare((config, keys, store), backup.as_ref(), given)).map(|()| true)
         }),
         Err(error) => Err(error),
     }?;
@@ -109,7 +111,7 @@ impl RestoreArgs {
 
     async fn prepare(
         &self,
-        (config, keys, store): (&Resolved, &LoadedKeys, &JoinStore),
+        (config, keys, store): (&Resolved, &LoadedKeys, Option<JoinStore>),
         backup: Option<&Backup>,
         given: Vec<JoinBlock>,
     ) -> anyhow::Result<()> {
@@ -158,8 +160,11 @@ impl RestoreArgs {
             check_channel(channel, are_newest.contains(id), config, keys).await.with_context(|| format!("channel {id}"))
         });
         futures::stream::iter(checks).buffered(CHECKED_AT_ONCE).try_collect::<()>().await?;
+        // Nothing is moved unless the data folder can be made. A new lock comes last: with it the groups would start.
+        DirDisk::open_shared(config.data_dir.join(JOINED)).context("the data folder")?;
         groups.set_aside()?;
-        backup.map_or(Ok(()), |backup| backup.copy_to(&config.data_dir, store))?;
+        let store = store.map_or_else(|| lock(&config.data_dir).map(|(store, _)| store), Ok)?;
+        backup.map_or(Ok(()), |backup| backup.copy_to(&config.data_dir, &store))?;
         joins.iter().try_for_each(|(id, block)| store.keep(id, block))?;
         tell(format!("{} is ready. The node fetches the rest from the others", config.data_dir.display()));
         Ok(())

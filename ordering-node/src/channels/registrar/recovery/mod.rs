@@ -41,9 +41,10 @@ pub(crate) use super::stopped::is_busy;
 use super::stopped::journals::{Journals, Tail};
 pub(crate) use super::stopped::owner::AsOwner;
 use super::stopped::peers::PeerArgs;
-use super::stopped::{LoadedKeys, lock, read_join_block, say};
+use super::stopped::{LoadedKeys, lock, lock_if_used, read_join_block, say};
 use super::store::JoinStore;
 use crate::config::Resolved;
+use crate::node::folders;
 
 /// A step of the procedure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -126,9 +127,11 @@ impl Request {
 }
 
 impl StoppedNode {
-    /// Locks the data folder and loads the keys.
+    /// Checks and locks the data folder, and loads the keys.
     pub(crate) fn open(config: Resolved, request: Request) -> anyhow::Result<Self> {
-        let (store, joins) = lock(&config.data_dir)?;
+        let locked = lock_if_used(&config.data_dir)?;
+        folders::check_for_command(&config.data_dir, config.journal_dir.as_deref())?;
+        let (store, joins) = locked.map_or_else(|| lock(&config.data_dir), Ok)?;
         if let Some(channel) = joins.removing.first() {
             anyhow::bail!("channel {channel} is being removed: start the node once, so that it finishes that");
         }

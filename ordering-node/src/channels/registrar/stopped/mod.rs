@@ -110,6 +110,12 @@ pub(super) fn lock(data_dir: &Path) -> anyhow::Result<(JoinStore, StoredJoins)> 
     })
 }
 
+/// The same, unless no node has run with this data folder. The lock is a file, which would tell the next start that one
+/// has.
+pub(super) fn lock_if_used(data_dir: &Path) -> anyhow::Result<Option<(JoinStore, StoredJoins)>> {
+    JoinStore::is_used(&data_dir.join(JOINED))?.then(|| lock(data_dir)).transpose()
+}
+
 /// Prints a line for the operator. A closed output stops no step.
 pub(super) fn say(channel: &ChannelId, line: impl Display) {
     // Sources choose some of the words.
