@@ -9,3 +9,22 @@ mod tests;
 pub use mod_smart::settings::{
     Difference, FaultModel, GroupSettings, Misfit, PLAIN, SettingKey, SettingsFlaw, Settled, WrittenSettings,
 };
+
+/// Where and how these lines of [`GroupSettings::lines`] are written, in both kinds of file. The text may be read at another
+/// process, whose kind is not known here.
+#[doc(hidden)]
+#[must_use]
+pub fn as_written(lines: &[String]) -> String {
+    let in_yaml = |line: &String| {
+        let (key, value) = line.split_once(" = ").unwrap_or((line.as_str(), ""));
+        let words = key.split('_').filter_map(|word| word.split_at_checked(1));
+        let key: String = words.map(|(first, rest)| first.to_uppercase() + rest).collect();
+        format!("{key}: {value}")
+    };
+    let yaml: Vec<_> = lines.iter().map(in_yaml).collect();
+    format!(
+        "under BFT.Ordering in orderer.yaml: {}. In a TOML file, under [ordering]: {}",
+        yaml.join("; "),
+        lines.join("; ")
+    )
+}

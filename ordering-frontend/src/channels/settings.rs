@@ -3,7 +3,7 @@
 use std::fmt;
 
 use block_store::group::OrderingGroup;
-use replica_host::settings::GroupSettings;
+use replica_host::settings::{GroupSettings, as_written};
 use serde::{Deserialize, Serialize};
 
 /// One channel's entry in the section [`Self::SECTION`] of the status.
@@ -73,8 +73,8 @@ impl ChannelSettings {
         (!self.file_lacks.is_empty()).then(|| {
             format!(
                 "the channel's settings override the local file. Leave the file as it is: it still counts for new channels \
-                 that name none. It lacks under [ordering]: {}",
-                self.file_lacks.join("; ")
+                 that name none. It lacks {}",
+                as_written(&self.file_lacks)
             )
         })
     }

@@ -20,7 +20,8 @@ use super::inbound::{self, GreetingReject};
 use super::limits::{GREETINGS_PER_KEY_MAX, HELLO_TIME_MAX, REFUSAL_TIME_MAX};
 use super::{MeshHandle, Shared};
 use crate::log::pace::LogPace;
-use crate::net::framing::{FrameReader, FrameWriter, HELLO_FRAME_BYTES_MAX};
+use crate::log::printable::truncated;
+use crate::net::framing::{FrameReader, FrameWriter, HELLO_FRAME_BYTES_MAX, REASON_BYTES_MAX};
 use crate::net::listener::{Accepted, Socket};
 use crate::stages::Stage;
 use crate::tls::Spki;
@@ -237,7 +238,9 @@ async fn read_hello(reader: &mut Reader) -> Result<Hello, GreetingReject> {
 
 /// Sends the reason for the refusal, best effort.
 async fn refuse<W: AsyncWrite + Unpin>(writer: &mut FrameWriter<W>, reject: &GreetingReject) {
-    let refusal = Refusal { version: MESH_VERSION, reason: reject.to_string() };
+    // The dialler cannot decode a longer reason, as the settings of a large group would give.
+    let reason = truncated(&reject.to_string(), REASON_BYTES_MAX).to_owned();
+    let refusal = Refusal { version: MESH_VERSION, reason };
     let saying = async {
         writer.write_frame(MeshFrame::Refused(refusal).encode()).await?;
         writer.shutdown().await

@@ -7,7 +7,7 @@
 use mod_smart::GroupId;
 use mod_smart::codec::{CodecError, Reader, Writer};
 
-use crate::settings::{GroupSettings, PLAIN};
+use crate::settings::{GroupSettings, PLAIN, as_written};
 
 /// Which members, under which settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -58,8 +58,8 @@ impl HandshakeParameters {
         let difference = difference.between("at the node that was dialled", &format!("at the {dialler} that dials"));
         Some(format!(
             "the members of the group are the same, and their settings of ordering differ: {difference}. To follow the node \
-             that was dialled, set under [ordering]: {}",
-            self.settings.lines().join("; ")
+             that was dialled, set {}",
+            as_written(&self.settings.lines())
         ))
     }
 }
@@ -98,7 +98,9 @@ mod tests {
     fn what_differs_is_said_of_the_same_members_only() {
         let (node, frontend) = (parameters("window = 4"), parameters("window = 1"));
         let why = "the members of the group are the same, and their settings of ordering differ: `window` is 4 at the node that \
-                   was dialled and 1 at the frontend that dials. To follow the node that was dialled, set under [ordering]: \
+                   was dialled and 1 at the frontend that dials. To follow the node that was dialled, set under BFT.Ordering \
+                   in orderer.yaml: FaultModel: \"byzantine\"; Delta: 0; Heavy: []; Leaders: []; Window: 4; Tentative: false. \
+                   In a TOML file, under [ordering]: \
                    fault_model = \"byzantine\"; delta = 0; heavy = []; leaders = []; window = 4; tentative = false";
         assert_eq!(node.difference(&frontend, "frontend").as_deref(), Some(why));
         assert_eq!(node.difference(&node, "frontend"), None);

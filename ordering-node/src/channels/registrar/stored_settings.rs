@@ -13,7 +13,7 @@ use block_store::consenter_history::ConsenterSpan;
 use block_store::group::OrderingGroup;
 use mod_smart::GroupId;
 use replica_host::disk::{DirDisk, Disk as _, presence};
-use replica_host::settings::GroupSettings;
+use replica_host::settings::{GroupSettings, as_written};
 use serde::{Deserialize, Serialize};
 
 /// The content of the file.
@@ -72,10 +72,10 @@ pub(super) fn check(groups: &Path, group: &OrderingGroup) -> anyhow::Result<()> 
         let difference = ours.difference(&before).map_or_else(String::new, |difference| format!(": {difference}"));
         bail!(
             "the configuration has other settings in its section of ordering than those under which this node has ordered with \
-             the same consenters (here: the configuration, there: before){difference}. Put them back under [ordering]: \
+             the same consenters (here: the configuration, there: before){difference}. Put them back \
              {}. A live channel gets other settings by `orderer-node settings --propose`, a new one by a mark in its genesis \
              block. They were: {before}",
-            before.lines().join("; ")
+            as_written(&before.lines())
         );
     }
     Ok(())
@@ -172,6 +172,10 @@ mod tests {
         keep("window = 4").unwrap();
         let error = keep("window = 1").unwrap_err();
         assert!(error.contains("`window` is 1 here and 4 there"), "{error}");
+        assert!(
+            error.contains("BFT.Ordering") && error.contains("Window: 4;") && error.contains("window = 4;"),
+            "{error}"
+        );
         assert!(error.ends_with("They were: window 4"), "{error}");
         assert!(keep("window = 4\ntentative = true").unwrap_err().contains("`tentative` is true here and false there"));
         assert_eq!(keep("window = 4"), Ok(()));
