@@ -23,7 +23,7 @@ use ordering_frontend::admission::order::{Order, Submit, SubmitError};
 use replica_host::disk::DiskError;
 use replica_host::replica::task::ReplicaStatus;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use crate::tasks::spawn_blocking;
@@ -66,7 +66,7 @@ struct Resubmission {
     /// Does it come from the journal, or from the history that a restored node catches up with?
     is_replay: bool,
     discarded: CancellationToken,
-    _permit: OwnedSemaphorePermit,
+    _permit: Option<OwnedSemaphorePermit>,
 }
 
 /// Where a channel is ordered now, as far as this node takes part.
@@ -123,33 +123,19 @@ pub fn resubmissions() -> (Resubmissions, ResubmissionQueue) {
 
 impl Resubmissions {
     /// Waits until the queue can take these. A group may hold more than the bound, and orders faster than it passes on.
-    /// What the new group does not take goes to the spool, so the wait fails only if that is full or hangs.
+    /// What the new group does not take goes to the spool, so the wait lasts only while the disk fails or hangs.
     pub(crate) async fn wait_for_capacity(&self, envelopes: &[Bytes]) {
-        // In turns, so that a pause of this process uses up only one.
-        for _ in 0..3 * KEPT_AFTER.as_secs() {
-            if timeout(Duration::from_secs(1), self.quota.acquire_many(charge(envelopes))).await.is_ok() {
-                return;
-            }
-        }
+        drop(self.quota.acquire_many(charge(envelopes)).await);
     }
 
-    /// Queues envelopes in order. Beyond the bound, this node resubmits them only after a restart.
+    /// Queues envelopes in order, and drops none. A group keeps the queue within its bound by waiting before each call.
     pub fn take(&self, channel: ChannelId, sequence: u64, envelopes: Vec<Bytes>) {
         self.taken.send_modify(|taken| *taken += 1);
-        match Arc::clone(&self.quota).try_acquire_many_owned(charge(&envelopes)) {
-            Ok(permit) => {
-                let discarded = self.discards().entry(channel.clone()).or_default().clone();
-                let what = Envelopes { channel, sequence, envelopes };
-                let is_replay = self.status.get().is_none_or(|status| status.borrow().is_silent);
-                drop(self.queue.send(Resubmission { what, is_replay, discarded, _permit: permit }));
-            }
-            Err(_) => {
-                // Later envelopes must not be counted in place of these.
-                self.quota.close();
-                tracing::error!(%channel, envelopes = envelopes.len(),
-                    "too much was left over by a channel that moved: this node does not pass it on before it starts again");
-            }
-        }
+        let permit = Arc::clone(&self.quota).try_acquire_many_owned(charge(&envelopes)).ok();
+        let discarded = self.discards().entry(channel.clone()).or_default().clone();
+        let what = Envelopes { channel, sequence, envelopes };
+        let is_replay = self.status.get().is_none_or(|status| status.borrow().is_silent);
+        drop(self.queue.send(Resubmission { what, is_replay, discarded, _permit: permit }));
     }
 
     /// Drops the backlog of a chain that is closed, in memory and in the group's spool. Does file I/O.
@@ -174,11 +160,6 @@ impl Resubmissions {
     #[must_use]
     pub fn taken(&self) -> u64 {
         *self.taken.borrow()
-    }
-
-    /// Has the bound been passed, so that nothing is resubmitted before a restart?
-    pub(crate) fn has_overflowed(&self) -> bool {
-        self.quota.is_closed()
     }
 
     /// Was something taken that is neither passed on nor on the disk?
@@ -240,12 +221,12 @@ async fn resubmit_or_spool(
         let Envelopes { channel, envelopes, .. } = &attempt.what;
         match spawn_blocking(move || on_disk.keep(&keeping, &unless)).await {
             _ if discarded.is_cancelled() => return,
-            Ok(Ok(true)) => {
+            Ok(Ok(())) => {
                 tracing::info!(%channel, envelopes = envelopes.len(), "left over by a channel that moved, and its new ordering group does not take it: kept on the disk until it does");
                 return;
             }
-            Ok(Ok(false)) => tracing::warn!(%channel, "too much is kept already of what channels have left over"),
-            Ok(Err(error)) => tracing::error!(%channel, %error, "cannot keep what a channel has left over"),
+            Ok(Err(error)) => tracing::error!(%channel, %error,
+                "cannot keep what a channel has left over, so its former group may have to wait: correct that, and it goes on by itself"),
             Err(_) => {}
         }
     }
@@ -405,8 +386,11 @@ const UNWANTED_AFTER: Duration = Duration::from_secs(3600);
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use std::io::ErrorKind;
+
     use futures::future::BoxFuture;
     use replica_host::disk::MemDisk;
+    use tokio::time::timeout;
 
     use super::*;
 
@@ -479,21 +463,30 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn what_is_beyond_the_bound_holds_back_checkpoints_until_the_node_starts_again() {
-        let (resubmissions, queue) = resubmissions();
-        let channel = ChannelId::new("ch").unwrap();
-        let all = vec![0; QUEUED_BYTES_MAX].into();
-        resubmissions.take(channel.clone(), 0, vec![all]);
-        resubmissions.take(channel.clone(), 0, vec![Bytes::from_static(b"more")]);
-        resubmissions.take(channel, 0, vec![Bytes::from_static(b"and more")]);
-        tokio::spawn(pass_on(
-            queue,
-            GroupId([1; 32]),
-            Map::to(&Elsewhere::default()),
-            spool(&MemDisk::default(), KEPT_AFTER),
-        ));
-        resubmissions.are_passed_on(1).await;
-        assert!(tokio::time::timeout(Duration::from_millis(20), resubmissions.are_passed_on(2)).await.is_err());
+    async fn a_group_waits_for_a_disk_that_fails_for_long_and_then_passes_all_its_backlog_on() {
+        let ((resubmissions, queue), elsewhere) = (resubmissions(), Elsewhere::default());
+        let (disk, has_moved) = (MemDisk::default(), watch::Sender::new(false));
+        let map = Arc::new(Map(elsewhere.clone(), has_moved.subscribe()));
+        tokio::spawn(pass_on(queue, GroupId([1; 32]), map, spool(&disk, KEPT_AFTER)));
+        // One byte fills the queue.
+        assert_eq!(resubmissions.quota.forget_permits(QUEUED_BYTES_MAX - 1), QUEUED_BYTES_MAX - 1);
+        disk.fail_after(0, ErrorKind::StorageFull);
+        let of_group = resubmissions.clone();
+        tokio::spawn(async move {
+            for envelope in ["a", "b", "c"] {
+                let envelopes = vec![Bytes::from_static(envelope.as_bytes())];
+                of_group.wait_for_capacity(&envelopes).await;
+                of_group.take(ChannelId::new("ch").unwrap(), 0, envelopes);
+            }
+        });
+        assert!(timeout(30 * KEPT_AFTER, resubmissions.are_passed_on(1)).await.is_err());
+        assert_eq!(resubmissions.taken(), 1);
+
+        disk.heal();
+        timeout(5 * KEPT_AFTER, resubmissions.are_passed_on(3)).await.unwrap();
+        has_moved.send_replace(true);
+        tokio::time::sleep(5 * KEPT_AFTER).await;
+        assert_eq!(elsewhere.0.lock().unwrap().1, ["a", "b", "c"]);
     }
 
     #[tokio::test(start_paused = true)]

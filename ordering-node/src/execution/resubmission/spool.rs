@@ -3,6 +3,9 @@
 //! Spooled envelopes hold back no checkpoint, which matters because the old group still orders its other channels. Each
 //! file holds a checksum and one command's envelopes, encoded as that command. It is deleted once the channel has taken
 //! them.
+//!
+//! Its bound is the free space at which the node stops taking requests. A lower one would save no space: the journal
+//! would have to keep what is refused here, and all that the group orders after it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -32,7 +35,6 @@ pub struct Spool {
 #[derive(Clone, Debug)]
 struct File {
     channel: ChannelId,
-    bytes: u64,
     /// Of the whole file, because a restart replays the same envelopes.
     digest: [u8; 32],
     /// Ends an attempt that has read the file already.
@@ -74,24 +76,18 @@ impl Spool {
         waiting
     }
 
-    /// Makes envelopes durable, unless they are discarded. Returns false if the spool is full.
-    pub(super) fn keep(&self, envelopes: &Envelopes, discarded: &CancellationToken) -> Result<bool, DiskError> {
+    /// Makes envelopes durable, unless they are discarded.
+    pub(super) fn keep(&self, envelopes: &Envelopes, discarded: &CancellationToken) -> Result<(), DiskError> {
         let encoded = encode(envelopes);
         let new = File::new(envelopes.channel.clone(), &encoded);
         let mut next = self.next.lock().unwrap_or_else(PoisonError::into_inner);
-        {
-            let files = self.files();
-            if discarded.is_cancelled() || files.values().any(|file| file.digest == new.digest) {
-                return Ok(true);
-            }
-            if files.values().map(|file| file.bytes).sum::<u64>() + new.bytes > SPOOL_BYTES_MAX {
-                return Ok(false);
-            }
+        if discarded.is_cancelled() || self.files().values().any(|file| file.digest == new.digest) {
+            return Ok(());
         }
         self.disk.replace(&name_of(*next), NEW, &encoded)?;
         self.files().insert(*next, new);
         *next += 1;
-        Ok(true)
+        Ok(())
     }
 
     /// The oldest file of a channel outside these, with that channel.
@@ -136,7 +132,7 @@ impl Spool {
 impl File {
     fn new(channel: ChannelId, encoded: &[u8]) -> Self {
         let digest = Sha256::digest(encoded).into();
-        Self { channel, bytes: encoded.len() as u64, digest, discarded: CancellationToken::new() }
+        Self { channel, digest, discarded: CancellationToken::new() }
     }
 }
 
@@ -156,7 +152,7 @@ fn encode(envelopes: &Envelopes) -> Bytes {
 fn read(disk: &dyn Disk, number: u64) -> Result<Option<(Envelopes, Bytes)>, DiskError> {
     let file = disk.open(&name_of(number))?;
     let length = file.len()?;
-    if length > SPOOL_BYTES_MAX {
+    if length > FILE_BYTES_MAX {
         return Ok(None);
     }
     let mut bytes = vec![0; length as usize];
@@ -177,8 +173,8 @@ fn decode(bytes: Bytes) -> Option<Envelopes> {
     }
 }
 
-/// Bytes that one group may spool. Envelopes beyond this hold back its checkpoints.
-const SPOOL_BYTES_MAX: u64 = 1 << 30;
+/// No command is that long, so a longer file is damaged and is not read.
+const FILE_BYTES_MAX: u64 = 1 << 30;
 
 const SUFFIX: &str = ".left-over";
 const NEW: &str = "new";

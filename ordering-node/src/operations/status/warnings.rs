@@ -35,9 +35,7 @@ impl NodeStatus {
             let replica = &hosted.group.replica;
             let delivered = replica.status.borrow().delivered.0;
             let decisions = delivered.saturating_sub(replica.checkpoints.stable_instance().unwrap_or_default().0);
-            let hosting = self.registrar.hosting();
-            let warning = hosting.has_overflowed(hosted).then(|| OVERFLOWED.to_owned());
-            let warning = warning.or_else(|| stalled_checkpoints(decisions, hosting.checkpoint_interval(hosted)))?;
+            let warning = stalled_checkpoints(decisions, self.registrar.hosting().checkpoint_interval(hosted))?;
             Some(Warning { subject: Subject::Group(short(&hosted.id().to_string()).to_owned()), text: warning })
         };
         let unsent = self.unsent_block().map(Warning::of_node);
@@ -65,9 +63,6 @@ fn stalled_checkpoints(decisions: u64, interval: u64) -> Option<String> {
 
 const LINES: &str = "warnings";
 const DETAILS: &str = "warning_details";
-
-const OVERFLOWED: &str = "the backlog of a channel that has moved was too large, and this node does not pass on the rest of \
-                          it: restart this node";
 
 /// Twice as many as replicas leave between two checkpoints when they back off.
 const INTERVALS_MAX: u64 = 64;

@@ -87,11 +87,6 @@ impl Hosting {
         Ok(resubmissions.discard(id, &hosted.spool)?)
     }
 
-    /// Does this group resubmit nothing any more?
-    pub(crate) fn has_overflowed(&self, hosted: &HostedGroup) -> bool {
-        self.groups().get(&hosted.id()).is_some_and(|running| running.resubmissions.has_overflowed())
-    }
-
     fn is_resubmitting(&self, hosted: &HostedGroup) -> bool {
         self.groups().get(&hosted.id()).is_some_and(|running| running.resubmissions.is_in_progress())
     }
