@@ -179,3 +179,20 @@ async fn a_node_that_serves_with_little_disk_space_keeps_its_clients() {
         assert_eq!(get(path).send(served.address).await.status, status, "{path}");
     }
 }
+
+#[tokio::test]
+async fn a_channel_whose_peers_refuse_the_certificate_does_not_make_a_node_ready() {
+    let served = serve(None, true).await;
+    let (one, both) = (json!({ "mychannel": "refused" }), json!({ "mychannel": "refused", "other": "refused" }));
+    for (refused, of_node) in [(one, 200), (both, 503)] {
+        served.change(|snapshot| {
+            let services = ["mychannel", "other"].map(|name| json!({ "channel": name, "state": "serving" }));
+            let sections = &mut snapshot.node.client_side.sections;
+            sections.insert("service".to_owned(), json!(services));
+            sections.insert("refused_by_peers".to_owned(), refused.clone());
+        });
+        for (path, status) in [("/readyz", of_node), ("/readyz?channel=mychannel", 503)] {
+            assert_eq!(get(path).send(served.address).await.status, status, "{path} with {refused}");
+        }
+    }
+}

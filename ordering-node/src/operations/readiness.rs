@@ -11,7 +11,9 @@ use serde::{Deserialize, Serialize};
 
 use super::Snapshot;
 use super::health::short;
-use super::status::{GroupReport, HUNG_DISK, OMISSIONS, OrderingReport, REJOINING, ServiceReport, UNSENT_BLOCK};
+use super::status::{
+    GroupReport, HUNG_DISK, OMISSIONS, OrderingReport, REFUSED_BY_PEERS, REJOINING, ServiceReport, UNSENT_BLOCK,
+};
 use crate::channels::participation::{ChannelStatus, ConsensusRelation};
 
 /// The readiness of one part of the node.
@@ -58,11 +60,15 @@ impl Question {
     /// The answer, and the parts that it rests on.
     pub(super) fn answer(&self, snapshot: &Snapshot) -> (bool, Vec<Component>) {
         let are_ready = |parts: &[Component]| parts.iter().all(|part| part.ready);
-        let mut parts = readiness(snapshot);
+        let (mut parts, refused) = (readiness(snapshot), by_channel(snapshot, REFUSED_BY_PEERS));
+        // Among all omissions there may be a graver one.
+        if *self != Self::All {
+            add_to_channels(&mut parts, refused.clone());
+        }
         let not_joined = |part: String, why: &str| Component::new(part, vec![why.to_owned()]);
         match (self, ServiceReport::all_in(&snapshot.node.client_side)) {
             (Self::Any, Some(services)) => {
-                return (token(snapshot).is_none_or(|it| it.ready) && is_of_use(&services), parts);
+                return (token(snapshot).is_none_or(|it| it.ready) && is_of_use(&services, &refused), parts);
             }
             // A node that has lost its disk has no channel that could be unready.
             (Self::All, _) if snapshot.channels.is_empty() => {
@@ -118,7 +124,8 @@ pub(super) fn needs(snapshot: &Snapshot, query: &str) -> Vec<Component> {
         return vec![Component::new("channels".to_owned(), vec!["this program does not judge them".to_owned()])];
     };
     // The node votes in the group of a channel that it lacks, and cannot tell whether that counts on it.
-    let mut needs: BTreeMap<_, _> = omissions(snapshot).into_iter().map(|(id, why)| (id, Some(why))).collect();
+    let omissions = by_channel(snapshot, OMISSIONS);
+    let mut needs: BTreeMap<_, _> = omissions.into_iter().map(|(id, why)| (id, Some(why))).collect();
     let may_pause = is_set(query, "may-pause");
     for ServiceReport { channel, need, is_always_needed, .. } in services {
         let rejoining = needs.remove(&channel).flatten().filter(|omission| omission.starts_with(REJOINING));
@@ -127,8 +134,8 @@ pub(super) fn needs(snapshot: &Snapshot, query: &str) -> Vec<Component> {
     needs.into_iter().map(|(id, need)| Component::new(format!("channel {id}"), Vec::from_iter(need))).collect()
 }
 
-fn omissions(snapshot: &Snapshot) -> BTreeMap<String, String> {
-    let section = snapshot.node.client_side.sections.get(OMISSIONS);
+fn by_channel(snapshot: &Snapshot, section: &str) -> BTreeMap<String, String> {
+    let section = snapshot.node.client_side.sections.get(section);
     section.and_then(|it| BTreeMap::deserialize(it).ok()).unwrap_or_default()
 }
 
@@ -141,8 +148,12 @@ pub(super) fn full_readiness(snapshot: &Snapshot) -> Vec<Component> {
 fn add_omissions(parts: &mut Vec<Component>, snapshot: &Snapshot) {
     let unsent = snapshot.node.client_side.sections.get(UNSENT_BLOCK).and_then(|it| String::deserialize(it).ok());
     parts.extend(unsent.map(|why| Component::new("deliver".to_owned(), vec![why])));
-    for (channel, omission) in omissions(snapshot) {
-        let part = Component::new(format!("channel {channel}"), vec![omission]);
+    add_to_channels(parts, by_channel(snapshot, OMISSIONS));
+}
+
+fn add_to_channels(parts: &mut Vec<Component>, reasons: BTreeMap<String, String>) {
+    for (channel, reason) in reasons {
+        let part = Component::new(format!("channel {channel}"), vec![reason]);
         match parts.iter_mut().find(|known| known.component == part.component) {
             Some(known) if known.ready => *known = part,
             Some(_) => {}
@@ -151,10 +162,11 @@ fn add_omissions(parts: &mut Vec<Component>, snapshot: &Snapshot) {
     }
 }
 
-/// A node that is still returning is kept from clients, so that a rolling restart waits for it.
-fn is_of_use(services: &[ServiceReport]) -> bool {
-    let has_work =
-        services.iter().any(ServiceReport::takes_envelopes) || services.iter().all(ServiceReport::is_of_plain_follower);
+/// A node that is still returning is kept from clients, so that a rolling restart waits for it. The restart also ends at
+/// a node that peers have `refused`, although it orders: after the last such node, they would get no blocks.
+fn is_of_use(services: &[ServiceReport], refused: &BTreeMap<String, String>) -> bool {
+    let has_clients = |service: &ServiceReport| service.takes_envelopes() && !refused.contains_key(&service.channel);
+    let has_work = services.iter().any(has_clients) || services.iter().all(ServiceReport::is_of_plain_follower);
     has_work && !services.iter().any(|service| service.is_returning)
 }
 

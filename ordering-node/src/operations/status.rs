@@ -116,6 +116,11 @@ impl NodeStatus {
         if !omissions.is_empty() {
             section(&mut client_side.sections, OMISSIONS, &omissions);
         }
+        let refusals = self.registrar.refusals_by_peers();
+        let refusals: BTreeMap<_, _> = refusals.into_iter().map(|(id, it)| (id.to_string(), it)).collect();
+        if !refusals.is_empty() {
+            section(&mut client_side.sections, REFUSED_BY_PEERS, &refusals);
+        }
         if let Some(hang) = hung_disk() {
             section(&mut client_side.sections, HUNG_DISK, &hang);
         }
@@ -209,6 +214,9 @@ pub(crate) const UNSENT_BLOCK: &str = "unsent_block";
 
 /// The section that says, by channel, what an operator has still to do.
 pub(super) const OMISSIONS: &str = "omissions";
+
+/// The section that says, by channel, why its peers refuse the node's TLS certificate.
+pub(super) const REFUSED_BY_PEERS: &str = "refused_by_peers";
 
 /// How the one omission begins that a stop would prolong.
 pub(crate) const REJOINING: &str = "this node does not vote yet";

@@ -109,6 +109,7 @@ async fn on_etcdraft_blocks_are_signed_with_the_new_certificates_and_what_would_
     fs::write(&file, [fs::read(&file).unwrap(), old].concat()).unwrap();
     orderers.start_again(4).await;
     assert_eq!(orderers.wait_for_page(4, "/readyz?all", "so peers refuse it").await, 503);
+    assert_eq!(orderers.wait_for_page(4, "/readyz", "so peers refuse it").await, 503);
     Running::start(&orderers, RENEW, 4, "").fails(&mut orderers, "so peers refuse it").await;
     orderers.kill(4);
     misname_tls(&orderers.keys, 4);

@@ -153,7 +153,7 @@ impl Registrar {
             Some(format!("channel {id}: {why}"))
         };
         let mut held_back = inner.held_back();
-        let is_named_by_channels = matches!(inner.renewals.shown_to_peers.get(), Some((Audience::Everybody, _)));
+        let is_named_by_channels = inner.has_one_listener();
         let refusal = inner.distrust_of_clients().filter(|_| is_named_by_channels);
         held_back.extend(refusal.or_else(|| inner.joined().iter().find_map(distrust)));
         Ok(InUse {

@@ -56,6 +56,11 @@ impl Inner {
         Some(format!("this node's TLS certificate {fault}, so peers refuse it: {remedy}"))
     }
 
+    /// Beside a cluster port, a proxy may show peers another certificate than this node's.
+    pub(in crate::channels::registrar) fn has_one_listener(&self) -> bool {
+        matches!(self.renewals.shown_to_peers.get(), Some((Audience::Everybody, _)))
+    }
+
     /// For peers that dial this consenter's address, or beside a cluster port an endpoint on its host. A certificate
     /// that the channel names is the guard's concern.
     pub(in crate::channels::registrar) fn distrust_of_peers(

@@ -33,6 +33,24 @@ impl Registrar {
         // The last one of a channel counts, and `/ok-to-stop` goes by that about a former group.
         unstarted.chain(hosted).chain(refused).chain(inner.omissions_as_follower()).chain(rejoining).collect()
     }
+
+    /// The omissions that keep a channel's peers away for certain. Expiry is left out: no rolling restart spreads it,
+    /// and a wrong clock here would take the node from its clients.
+    pub(crate) fn refusals_by_peers(&self) -> BTreeMap<ChannelId, String> {
+        let (inner, mut refusals) = (&self.0, BTreeMap::new());
+        if !inner.has_one_listener() {
+            return refusals;
+        }
+        for hosted in inner.hosting.list() {
+            let host = &hosted.group.sessions;
+            for (id, channel) in host.channels.list().iter() {
+                let config = channel.served.config();
+                let us = config.consenters().get(hosted.me.index()).filter(|_| host.group.is_of(&config));
+                refusals.extend(us.and_then(|us| inner.distrust_of_peers(&config, us)).map(|why| (id.clone(), why)));
+            }
+        }
+        refusals
+    }
 }
 
 impl Inner {
