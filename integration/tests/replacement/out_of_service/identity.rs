@@ -163,6 +163,7 @@ async fn a_consenter_that_restarts_with_other_keys_is_not_ready_until_it_has_its
     orderers.change_keys(1, 6);
     orderers.crash(1).await;
     orderers.wait_for_reason(1, "the data folder is that of a consenter").await;
+    orderers.wait_for_reason(1, "If an update has removed it from the consenters").await;
     orderers.change_keys(1, 1);
     orderers.crash(1).await;
     orderers.wait_until_ready(1).await;

@@ -193,11 +193,13 @@ const CUT_OFF: &str = "none of the channel's orderers answers, so its newest blo
                        channel here. Otherwise start them, or check their addresses, the firewall and the clock of this \
                        machine";
 
+/// A node that was removed while it was down, and that the orderers refuse, never learns of it.
 fn desertion(group: &OrderingGroup) -> String {
     format!(
         "the data folder is that of a consenter in group {}, but this node's keys are no consenter's, so it only \
-         follows: give it its own MSP folder, TLS keys and data folder, or name its new key in a config update. Do not \
-         remove the channel",
+         follows. If it is still meant to be one, do not remove the channel: give it its own MSP folder, TLS keys and \
+         data folder, or name its new key in a config update. If an update has removed it from the consenters, and it \
+         cannot pull that block, remove the channel here",
         group.id()
     )
 }
