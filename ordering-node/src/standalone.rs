@@ -257,14 +257,16 @@ async fn registrar(
     faults: Faults,
 ) -> Result<Registrar, StandaloneError> {
     let (stamp, dir) = (Stamp::read(&settings.data_dir)?, configured::own_dir(settings));
-    let mut configured = BTreeMap::new();
+    let (mut configured, mut own_heights) = (BTreeMap::new(), BTreeMap::new());
     for (id, channel) in settings.channels.iter().filter(|(id, _)| !Registrar::has_stored(&dir, id)) {
-        match configured::prepare(settings, id, &channel.genesis).await {
+        let (block, own_height) = match configured::prepare(settings, id, &channel.genesis).await {
             Err(error) if is_unknown_format(&error) => {
                 return Err(other(anyhow::anyhow!("{}: {error}", stamp.advice())));
             }
-            block => configured.insert(id.clone(), block?),
+            prepared => prepared?,
         };
+        configured.insert(id.clone(), block);
+        own_heights.extend(own_height.map(|height| (id.clone(), height)));
     }
     let setup = FrontendSetup {
         dir,
@@ -277,6 +279,7 @@ async fn registrar(
         router,
         faults,
         configured,
+        own_heights,
     };
     let advise = |error: anyhow::Error| if is_of_later_release(&error) { error.context(stamp.advice()) } else { error };
     Registrar::resume_frontend(setup, life).await.inspect(|_| stamp.renew()).map_err(advise).map_err(other)

@@ -118,6 +118,8 @@ struct Inner {
     /// A pruning holds one exclusively, or another could drop the blocks that it has still to archive.
     prunings: ChannelLocks,
     open_ledgers: OpenLedgers,
+    /// The heights that ledgers had before a frontend's configuration named a block beyond them.
+    own_heights: Mutex<BTreeMap<ChannelId, u64>>,
     judges: Judges,
 }
 

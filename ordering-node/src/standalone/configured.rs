@@ -26,8 +26,12 @@ pub(super) fn own_dir(settings: &Settings) -> PathBuf {
     settings.data_dir.join("frontend")
 }
 
-/// Returns the block to join with.
-pub(super) async fn prepare(settings: &Settings, id: &ChannelId, block: &Bytes) -> Result<Bytes, StandaloneError> {
+/// Returns the block to join with, and the height of the blocks that must lead to it, if there are any.
+pub(super) async fn prepare(
+    settings: &Settings,
+    id: &ChannelId,
+    block: &Bytes,
+) -> Result<(Bytes, Option<u64>), StandaloneError> {
     let dir = ledgers_dir(settings).join(id.as_str());
     let failed = |source| {
         if matches!(source, LedgerError::Fork { .. }) {
@@ -42,7 +46,7 @@ pub(super) async fn prepare(settings: &Settings, id: &ChannelId, block: &Bytes) 
     let number = Block::decode(block.clone()).map_err(other)?.header.unwrap_or_default().number;
     let ledger = Ledger::open_mending(&dir).map_err(failed)?;
     let noted = note_onboarding(&own_dir(settings).join("onboarding"), id, number, ledger.height());
-    noted.map_err(|error| other(error.context(format!("channel {id}: {}", dir.display()))))?;
+    let own_height = noted.map_err(|error| other(error.context(format!("channel {id}: {}", dir.display()))))?;
     if number == 0 || number < ledger.height() {
         // Accepted again if it is the same block; a fork otherwise.
         ledger.append(number, block.clone()).map_err(failed)?;
@@ -52,12 +56,13 @@ pub(super) async fn prepare(settings: &Settings, id: &ChannelId, block: &Bytes) 
     }
     repair(id, &ledger, settings).await;
     // Copies of one block may differ in their metadata.
-    Ok(ledger.read(number).ok().flatten().map_or_else(|| block.clone(), |stored| stored.encoded()))
+    Ok((ledger.read(number).ok().flatten().map_or_else(|| block.clone(), |stored| stored.encoded()), own_height))
 }
 
 /// Only the join block vouches for what is pulled below it. So a note keeps an earlier block from taking its place before
 /// the ledger has reached it. The note holds the height at which the pulling began, and the number of the join block.
-fn note_onboarding(dir: &Path, id: &ChannelId, number: u64, height: u64) -> anyhow::Result<()> {
+/// Returns that height, if the join block is ahead and the pulling began with blocks.
+fn note_onboarding(dir: &Path, id: &ChannelId, number: u64, height: u64) -> anyhow::Result<Option<u64>> {
     let note = dir.join(id.as_str());
     let text = match std::fs::read(&note) {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Vec::new(),
@@ -75,10 +80,12 @@ fn note_onboarding(dir: &Path, id: &ChannelId, number: u64, height: u64) -> anyh
     if number > 0 && number >= height {
         let from = unproven.map_or(height, |(from, _)| from);
         DirDisk::open(dir)?.replace(id.as_str(), "NEW", format!("{from} {number}\n").as_bytes())?;
-    } else if noted.is_some() {
+        return Ok((from > 0).then_some(from));
+    }
+    if noted.is_some() {
         std::fs::remove_file(note)?;
     }
-    Ok(())
+    Ok(None)
 }
 
 #[cfg(test)]
@@ -94,5 +101,15 @@ mod tests {
             note_onboarding(dir.path(), &id, 0, height).is_ok()
         };
         assert_eq!([0, 2, 3, 4, 9, 10].map(goes_back_at), [true, false, true, false, false, true]);
+    }
+
+    #[test]
+    fn only_the_blocks_from_before_the_pulling_are_the_frontends_own() {
+        let own_heights = |heights: [u64; 3]| {
+            let (dir, id) = (tempfile::tempdir().unwrap(), ChannelId::new("ch").unwrap());
+            heights.map(|height| note_onboarding(dir.path(), &id, 9, height).unwrap())
+        };
+        assert_eq!(own_heights([3, 5, 10]), [Some(3), Some(3), None]);
+        assert_eq!(own_heights([0, 5, 10]), [None; 3]);
     }
 }

@@ -174,6 +174,27 @@ async fn a_join_block_of_another_chain_costs_no_stored_block() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_configured_block_of_another_chain_is_undone_by_the_right_one() {
+    let orderers = four_nodes().await;
+    let mut frontend = frontend_of(&orderers, &orderers.genesis);
+    order_through(&frontend, &orderers).await;
+    frontend.kill().unwrap();
+    let config = orderers.change(1, &["batch-size", "--preferred-bytes", "100000"]).await;
+    let mut other = Block::decode(&config[..]).unwrap();
+    other.header.as_mut().unwrap().previous_hash = vec![7; 32].into();
+    fs::write(frontend.file("genesis.block"), other.encode_to_vec()).unwrap();
+    frontend.restart().unwrap();
+    let complains =
+        async || Ok(frontend.status().await.is_ok_and(|it| it.complaints.concat().contains("Name the right block")));
+    wait_until("it complains", complains).await.unwrap();
+
+    fs::write(frontend.file("genesis.block"), &orderers.genesis).unwrap();
+    frontend.restart().unwrap();
+    order_through(&frontend, &orderers).await;
+    assert!(!frontend.file("data/frontend/set-aside").exists());
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_socket_of_a_frontend_can_carry_tls() {
     let orderers = four_nodes().await;
     let (mut frontend, tls) = (frontend_of(&orderers, &orderers.genesis), orderers.keys.orderer(4).join("tls"));

@@ -231,7 +231,7 @@ impl Follower {
     /// Follows until there is nothing more to follow.
     ///
     /// # Errors
-    /// The ledger cannot be read or written, or holds another history than the orderers.
+    /// The ledger cannot be read or written, or holds another history than the orderers or a configured join block.
     pub(super) async fn run(self) -> anyhow::Result<Outcome> {
         let mut position = VerifiedChain::below(&self.ledger, self.next)?;
         self.progress.on_advanced(&position, &self.join);
@@ -275,7 +275,12 @@ impl Follower {
             };
             let pause = match turns.on_end((source, sources.len()), next, end) {
                 Next::Turn(pause) => pause,
-                Next::Misled { source, pause } => return Ok(Outcome::OtherChain { source, pause }),
+                Next::Misled { source, pause } => {
+                    if let Some(inner) = self.registrar.upgrade() {
+                        inner.check_replaceable(&channel, &self.ledger)?;
+                    }
+                    return Ok(Outcome::OtherChain { source, pause });
+                }
                 Next::Lost => {
                     anyhow::bail!("{}: remove the channel here and join it again", PullEnd::Contradicted(next))
                 }

@@ -14,7 +14,7 @@ mod upkeep;
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, PoisonError};
 
 use anyhow::Context as _;
 use block_store::ledger::{Ledger, LedgerError};
@@ -145,6 +145,19 @@ impl Inner {
         Ok(())
     }
 
+    /// Refuses to give up a ledger for another chain while all its blocks were there before its join block was
+    /// configured. A wrong file looks like a channel that was made anew, and naming the right one must undo it.
+    pub(super) fn check_replaceable(&self, id: &ChannelId, ledger: &Ledger) -> anyhow::Result<()> {
+        let own_height = self.own_heights.lock().unwrap_or_else(PoisonError::into_inner).get(id).copied();
+        anyhow::ensure!(
+            own_height != Some(ledger.height()),
+            "the block in [[channel]] is not of the chain in {}. Name the right block and restart; if the channel was \
+             made anew or recovered without these blocks, stop, move that folder away and start again",
+            self.ledger_dir(id).display()
+        );
+        Ok(())
+    }
+
     /// Frees the place of a channel's blocks, and keeps them for the operator.
     pub(super) fn set_ledger_aside(&self, id: &ChannelId) -> anyhow::Result<()> {
         self.retire_ledger(id);
@@ -155,6 +168,7 @@ impl Inner {
 
     /// Lets go of a ledger whose folder is about to go. Blocks may still be on their way to it.
     fn retire_ledger(&self, id: &ChannelId) {
+        self.own_heights.lock().unwrap_or_else(PoisonError::into_inner).remove(id);
         let ledger = self.open_ledgers.all().remove(id);
         if let Some(ledger) = ledger {
             ledger.retire();

@@ -49,6 +49,8 @@ pub(crate) struct FrontendSetup {
     pub faults: Faults,
     /// The join blocks that its configuration names.
     pub configured: BTreeMap<ChannelId, Bytes>,
+    /// Where such a block is ahead of the ledger, how many blocks were there before it was named.
+    pub own_heights: BTreeMap<ChannelId, u64>,
 }
 
 /// What any registrar begins with.
@@ -65,6 +67,7 @@ struct Parts {
     faults: Faults,
     hosting: Option<HostingSetup>,
     configured: BTreeMap<ChannelId, Bytes>,
+    own_heights: BTreeMap<ChannelId, u64>,
 }
 
 impl Registrar {
@@ -90,6 +93,7 @@ impl Registrar {
             faults: hosting.faults.clone(),
             hosting: Some(hosting),
             configured: BTreeMap::new(),
+            own_heights: BTreeMap::new(),
         };
         parts.start(life).await
     }
@@ -117,6 +121,7 @@ impl Registrar {
             faults: setup.faults,
             hosting: None,
             configured: setup.configured,
+            own_heights: setup.own_heights,
         };
         parts.start(life).await
     }
@@ -157,8 +162,8 @@ impl Registrar {
 
 impl Parts {
     async fn start(self, life: GroupLife) -> anyhow::Result<Registrar> {
-        let Self { scope, data_dir, ledgers_dir, fabrics_wal, keys, tls, channels, site, faults, hosting, configured } =
-            self;
+        let Self { scope, data_dir, ledgers_dir, fabrics_wal, keys, tls, channels, site, faults, hosting, .. } = self;
+        let (configured, own_heights) = (self.configured, Mutex::new(self.own_heights));
         let listener = tls.as_ref().and_then(|tls| tls.spki().ok()).map(|key| key.der().clone());
         let cluster = keys.tls.load().as_ref().map(|key| key.spki_der().to_vec().into());
         let puller =
@@ -187,6 +192,7 @@ impl Parts {
             folders: ChannelLocks::default(),
             prunings: ChannelLocks::default(),
             open_ledgers: OpenLedgers::default(),
+            own_heights,
             judges: Judges::new(),
         });
         let weak = || Arc::downgrade(&inner);

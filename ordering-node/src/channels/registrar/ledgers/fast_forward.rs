@@ -221,8 +221,12 @@ impl Inner {
         keeps_own: bool,
     ) -> anyhow::Result<()> {
         let (inner, channel, ledger) = (Arc::clone(self), id.clone(), Arc::clone(&want.ledger));
-        let (next, last) = (want.next, start.last);
+        let (next, last, configs) = (want.next, start.last, start.to_confirm.clone());
         let preparing = spawn_blocking(move || {
+            let differs = |tip: &Tip| matches!(ledger.header_hash(tip.number), Ok(Some(it)) if it != tip.header_hash);
+            if configs.iter().any(differs) {
+                inner.check_replaceable(&channel, &ledger)?;
+            }
             let join = JoinBlock::decode(inner.store.read(&channel)?).map_err(anyhow::Error::msg)?;
             // This may be the last node that has them, and its operator has not asked to drop them.
             if keeps_own && next > join.number {
