@@ -308,13 +308,15 @@ pub(crate) fn check_ready(channel: &Channel, is_update: bool) -> Result<(), Refu
         return Err(reject_here(channel.id().as_str(), &why));
     }
     if channel.has_outage(Outage::Unserved) {
-        return Err(reject_here(channel.id().as_str(), "too few of its nodes serve it; their /readyz says why"));
+        let why = channel.naming_absent(Outage::Unserved, "too few of its nodes serve it");
+        return Err(reject_here(channel.id().as_str(), &format!("{why}; /readyz of those that run says why")));
     }
     if channel.has_outage(Outage::RejectedIdentity) {
         return Err(reject_here(channel.id().as_str(), "the channel does not accept the identity of this node"));
     }
     if channel.has_outage(Outage::NoQuorum) {
-        return Err(reject_here(channel.id().as_str(), "no quorum of the consenters is in reach"));
+        let why = channel.naming_absent(Outage::NoQuorum, "no quorum of the consenters is in reach");
+        return Err(reject_here(channel.id().as_str(), &why));
     }
     if channel.state() == ChannelState::Open {
         return Ok(());
@@ -364,6 +366,17 @@ mod tests {
         assert!(info.contains("do not take the requests") && !info.contains("not connected"), "{info}");
         let probe = reject_submitted(&channel, SubmitError::TimedOut);
         assert_eq!(probe, Refusal::from(SubmitError::TimedOut), "it may still be ordered");
+    }
+
+    #[tokio::test]
+    async fn a_refusal_without_a_verdict_names_the_nodes_that_are_missed() {
+        let (_folder, _channels, channel) = joined();
+        for (outage, names) in [(Outage::NoQuorum, "node 3, node 4"), (Outage::Unserved, "node 2")] {
+            channel.note_absent(outage, names.to_owned());
+            channel.set_outage(outage, true);
+            let Refusal { info, .. } = check_ready(&channel, false).unwrap_err();
+            assert!(info.contains(&format!("(missing: {names})")), "{info}");
+        }
     }
 
     #[tokio::test]

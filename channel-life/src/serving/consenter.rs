@@ -45,6 +45,7 @@ impl Progress {
     ) -> Option<Obstacle> {
         let Heights { taken_up, cut, stored, certified } = consenter.heights;
         let is_ledger_ahead = self.replay.is_below(now, stored, cut);
+        let is_unopened = !consenter.is_open || is_ledger_ahead;
         let is_ledger_behind = self.storage.is_below(now, cut, stored);
         let is_uncertified = self.certificates.is_below(now, stored, certified);
         let is_behind = self.is_execution_behind(now, consenter.group);
@@ -67,13 +68,13 @@ impl Progress {
             .or_else(|| missing(Reason::Fetching))
             .or_else(|| when(group.is_transferring || is_behind || is_ledger_behind, Reason::Behind))
             .or_else(|| when(is_ledger_ahead && consenter.has_blocks_of_group, Reason::LedgerAhead))
-            .or_else(|| when(!consenter.is_open || is_ledger_ahead, Reason::NotOpen))
+            .or_else(|| is_unopened.then(|| naming_absent(Reason::NotOpen, group, consenter)))
             .or_else(|| self.not_signing(group, consenter))
             .or_else(|| when(is_still, Reason::Standstill))
             .or_else(|| cut_off(group))
             .or_else(|| when(is_uncertified && quiet_for <= OVERDUE, Reason::Behind))
-            .or_else(|| is_uncertified.then(|| naming_absent(Reason::NotCertified, group, consenter)))
-            .or_else(|| consenter.has_moved.then(|| naming_absent(Reason::Moving, group, consenter)))
+            .or_else(|| is_uncertified.then(|| naming_awaited(Reason::NotCertified, group, consenter)))
+            .or_else(|| consenter.has_moved.then(|| naming_awaited(Reason::Moving, group, consenter)))
             .or_else(|| given(Reason::NoSpace, &consenter.space_fault))
             // It comes last, because probes get past it.
             .or_else(|| when(consenter.is_blocked, Reason::Blocked))
@@ -123,9 +124,16 @@ fn unlinked(group: &Group, consenter: &Consenter<'_>) -> Option<Obstacle> {
 }
 
 /// The last block of a group may need the signature of a member that leaves, although the others are a quorum.
+fn naming_awaited(reason: Reason, group: &Group, consenter: &Consenter<'_>) -> Obstacle {
+    if consenter.heights.certified >= consenter.heights.stored {
+        return reason.into();
+    }
+    naming_absent(reason, group, consenter)
+}
+
 fn naming_absent(reason: Reason, group: &Group, consenter: &Consenter<'_>) -> Obstacle {
     let absent = group.names_outside(group.those(|report| group.signs(report, consenter.config.channel_id())));
-    if absent.is_empty() || consenter.heights.certified >= consenter.heights.stored {
+    if absent.is_empty() {
         return reason.into();
     }
     Obstacle::new(reason, format!("{} (away, or without this chain: {absent})", reason.cause()))

@@ -240,6 +240,16 @@ fn a_node_whose_own_requests_are_ignored_does_not_serve_and_sends_no_reader_or_f
 }
 
 #[test]
+fn a_channel_that_is_not_open_names_those_who_are_away_or_have_not_joined_it() {
+    let mut world = World::starting();
+    world.change = |it| it.is_open = false;
+    world.says(3, |it| it.channels.clear());
+    world.leaves(4);
+    assert_eq!(world.after(1), "waiting not_open");
+    assert!(world.judge.verdict().to_string().contains("this chain: node 3, node 4)"), "{}", world.judge.verdict());
+}
+
+#[test]
 fn a_group_that_has_not_begun_names_only_those_for_whom_it_waits() {
     let mut world = World::starting();
     world.group.view = View::crash_only(world.group_id, 4).unwrap();

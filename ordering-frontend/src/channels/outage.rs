@@ -1,6 +1,8 @@
 //! The conditions under which a channel sends its clients to another orderer for a while.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::{Mutex, PoisonError};
 
 use super::Channel;
 
@@ -27,9 +29,14 @@ pub enum Outage {
     OtherChain,
 }
 
-/// A set of outages. Every envelope reads it, so it takes no lock.
+/// The outages of a channel.
 #[derive(Debug, Default)]
-pub(super) struct Outages(AtomicU8);
+pub(super) struct Outages {
+    /// Every envelope reads it, so it takes no lock.
+    set: AtomicU8,
+    /// By the bit of an outage, the nodes that were last missed for it.
+    absent: Mutex<BTreeMap<u8, String>>,
+}
 
 impl Outage {
     const fn bit(self) -> u8 {
@@ -41,16 +48,27 @@ impl Channel {
     /// Does this outage hold now?
     #[must_use]
     pub fn has_outage(&self, outage: Outage) -> bool {
-        self.outages.0.load(Ordering::Acquire) & outage.bit() != 0
+        self.outages.set.load(Ordering::Acquire) & outage.bit() != 0
     }
 
     /// Records whether an outage holds, and returns whether that is a change. A change wakes the subscribers of
     /// [`Channel::watch_state`].
     pub fn set_outage(&self, outage: Outage, holds: bool) -> bool {
-        let (set, bit) = (&self.outages.0, outage.bit());
+        let (set, bit) = (&self.outages.set, outage.bit());
         let before = if holds { set.fetch_or(bit, Ordering::AcqRel) } else { set.fetch_and(!bit, Ordering::AcqRel) };
         let is_change = (before & bit != 0) != holds;
         self.state.send_if_modified(|_| is_change);
         is_change
+    }
+
+    /// Notes the names of the nodes for want of which an outage holds.
+    pub(crate) fn note_absent(&self, outage: Outage, names: String) {
+        self.outages.absent.lock().unwrap_or_else(PoisonError::into_inner).insert(outage.bit(), names);
+    }
+
+    /// The cause of an outage, with the nodes that are missed, if they are known.
+    pub(crate) fn naming_absent(&self, outage: Outage, cause: &str) -> String {
+        let absent = self.outages.absent.lock().unwrap_or_else(PoisonError::into_inner);
+        absent.get(&outage.bit()).map_or_else(|| cause.to_owned(), |names| format!("{cause} (missing: {names})"))
     }
 }

@@ -78,6 +78,9 @@ impl QuorumWatch {
         let heard = || self.view.replicas().filter(|replica| silences[replica.index()] < timeout);
         let (count, n) = (heard().count(), self.view.n());
         let is_lost = !self.is_enough(heard().collect());
+        if is_lost {
+            channel.note_absent(Outage::NoQuorum, self.subscriptions.names_outside(heard().collect()));
+        }
         // Of two consenters neither goes on without the other, and Fabric's orderer keeps its readers.
         channel.set_outage(Outage::CutOff, is_lost && (n > 2 || count == 0));
         if !channel.set_outage(Outage::NoQuorum, is_lost) {

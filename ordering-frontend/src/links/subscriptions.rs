@@ -204,7 +204,12 @@ impl Subscriptions {
             // Until the channel opens, a node that lacks it neither serves nor refuses it.
             let counted = reports().filter(|(node, _)| has_it(*node) || state.were_open.contains(id));
             let serves = counted.map(|(node, report)| (node, has_it(node) && !report.unserved.contains(id)));
-            let is_unserved = is_unserved(view, serves);
+            let serves: Vec<_> = serves.collect();
+            let is_unserved = is_unserved(view, serves.iter().copied());
+            if is_unserved {
+                let serving = serves.iter().filter(|(_, serves)| *serves).map(|(node, _)| *node).collect();
+                channel.note_absent(Outage::Unserved, self.names_outside(serving));
+            }
             if channel.set_outage(Outage::Unserved, is_unserved) && is_unserved {
                 tracing::warn!("channel {id}: too few of its nodes serve it; envelopes are refused");
             }
@@ -213,6 +218,13 @@ impl Subscriptions {
             state.were_open.insert(id.clone());
             channel.on_said_to_be_open();
         }
+    }
+
+    /// The other nodes, by their consenter ids.
+    pub(crate) fn names_outside(&self, nodes: Voters) -> String {
+        let others = self.group.view().replicas().filter(|node| !nodes.contains(*node));
+        let names = others.filter_map(|node| Some(format!("node {}", self.group.consenter(node)?.id)));
+        names.collect::<Vec<_>>().join(", ")
     }
 
     /// What a node says of one of the channels.
