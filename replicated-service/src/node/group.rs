@@ -6,6 +6,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
+use mod_smart::replica::Founding;
 use mod_smart::{Event, InstanceId, ReplicaId};
 use replica_host::Faults;
 use replica_host::checkpoint::CheckpointStore;
@@ -53,6 +54,8 @@ pub(super) struct Group {
     pub(super) keyring: Arc<VoteKeys>,
     pub(super) inbox: mpsc::Sender<Event>,
     pub(super) status: watch::Receiver<ReplicaStatus>,
+    /// Whether the group had made a decision before this start, even if the replica has lost it.
+    pub(super) has_past: bool,
     accepted: Arc<AtomicU64>,
     /// Weak, because the store locks its folder.
     checkpoints: Weak<CheckpointStore>,
@@ -103,7 +106,7 @@ impl Replica {
     pub(super) async fn start(
         host: &Host,
         (membership, me): (&Membership, ReplicaId),
-        dir: PathBuf,
+        (dir, has_past): (PathBuf, bool),
         founding: Option<Beginning>,
     ) -> Result<Self, Error> {
         let (view, number, key) = (membership.view(), membership.number(), &host.key.0);
@@ -159,7 +162,8 @@ impl Replica {
             }
             Ok::<_, Fault>(hosted)
         };
-        let handle = ReplicaBuilder::new(setup).start_from_pieces(make).await.map_err(Error::node)?;
+        let known = if has_past { Founding::Past } else { Founding::Unknown };
+        let handle = ReplicaBuilder::new(setup).founding(known).start_from_pieces(make).await.map_err(Error::node)?;
         let (checkpoints, misbehaviour) = (handle.checkpoints, handle.misbehaviour);
         hosted.saved.on_started(&checkpoints);
         let group = Arc::new(Group {
@@ -167,6 +171,7 @@ impl Replica {
             keyring,
             inbox: handle.inbox,
             status: handle.status,
+            has_past,
             accepted: hosted.accepted,
             checkpoints: Arc::downgrade(&checkpoints),
         });

@@ -34,6 +34,8 @@ pub struct NodeStatus {
     clock_offset: Duration,
     is_too_large: bool,
     has_replica: bool,
+    /// Its group had made a decision before this start.
+    has_past: bool,
     /// Unlike one that replays its journal, it needs other nodes for its replica.
     lacks_founding: bool,
     has_failed: bool,
@@ -59,6 +61,7 @@ impl NodeStatus {
             lag: read.map(|micros| distance(micros, SystemTime::now())),
             clock_offset: Duration::from_micros(progress.clock_offset.load(Ordering::Relaxed)),
             is_too_large: group.as_ref().and_then(|group| group.checkpoints()).is_some_and(|it| it.is_outgrown()),
+            has_past: group.as_ref().is_some_and(|group| group.has_past),
             unconfirmed_checkpoints: group.map_or(0, |group| group.unconfirmed_checkpoints()),
             is_filling: progress.is_filling.load(Ordering::Relaxed),
             since_decision: replica.and_then(|replica| replica.progressed).map(|at| at.elapsed()),
@@ -95,7 +98,7 @@ impl NodeStatus {
             "it has stopped; its log says why"
         } else if self.member.is_none() {
             "it is no member; an administrator adds it"
-        } else if self.shortages.voters && self.decisions > 0 && is_late(self.since_decision) {
+        } else if self.shortages.voters && (self.has_past || self.decisions > 0) && is_late(self.since_decision) {
             // Before its first decision, the members of a new group do not vote either.
             "too many members say that they have lost their data, and the rest are no quorum to readmit them. If this \
              lasts a minute, waiting does not help: see \"Too many lost disks\" in the README"
@@ -195,6 +198,7 @@ mod tests {
             clock_offset: Duration::ZERO,
             is_too_large: false,
             has_replica: true,
+            has_past: false,
             lacks_founding: false,
             has_failed: false,
             shortages: Shortages::default(),
@@ -222,6 +226,7 @@ mod tests {
         let shortages = Shortages { voters: true, ..Shortages::default() };
         let stalled = NodeStatus { is_voting: false, since_decision: None, shortages, ..well() };
         assert!(says(&stalled, "Too many lost disks"));
+        assert!(says(&NodeStatus { decisions: 0, has_past: true, ..stalled.clone() }, "Too many lost disks"));
         assert!(says(&NodeStatus { decisions: 0, ..stalled.clone() }, "does not vote until"));
         assert!(says(&NodeStatus { since_decision: Some(Duration::ZERO), ..stalled }, "does not vote until"));
     }

@@ -17,7 +17,7 @@ use mod_smart::codec::{CodecError, Reader};
 use mod_smart::{InstanceId, Manifest};
 use replica_host::checkpoint::{CheckpointStore, SharedCheckpoint};
 use replica_host::disk::{DirDisk, Disk, presence, unknown_format};
-use replica_host::journal::{Format, JournalOptions};
+use replica_host::journal::{Format, JournalOptions, owner};
 use replica_host::replica::{CHECKPOINTS, past};
 use service_protocol::executor::Image;
 use service_protocol::folder::{Folder, FolderId};
@@ -141,6 +141,17 @@ impl Store {
             DirDisk::open_shared(part).and_then(|disk| disk.sync_names()).map_err(Error::node)?;
         }
         self.write(STARTED, &membership.to_be_bytes())
+    }
+
+    /// Whether the group of this membership is known to have made a decision. The note of the journal's owner comes
+    /// with the first one, and stays when the journal is set aside. A start alone would not do: the members of a new
+    /// group may restart before they have founded it.
+    pub(super) fn has_decided(&self, membership: u64) -> Result<bool, Error> {
+        let dir = self.group_dir(membership).join(JOURNAL);
+        if !presence::exists(&dir).map_err(Error::node)? {
+            return Ok(false);
+        }
+        Ok(DirDisk::open_shared(dir).and_then(|disk| owner::of(&disk)).map_err(Error::node)?.is_some())
     }
 
     fn started(&self) -> Result<Option<u64>, Error> {

@@ -251,8 +251,10 @@ impl Parts {
     async fn start(&mut self, membership: &Membership, founding: Option<Beginning>) -> Result<(), Error> {
         let (host, dir) = (&self.shared.host, self.store.group_dir(membership.number()));
         let me = membership.replica_of(host.key.public()).ok_or_else(|| Error::node("this node is no member"))?;
-        match Replica::start(host, (membership, me), dir.clone(), founding).await {
-            Ok(replica) => drop(self.replicas.insert(membership.number(), replica)),
+        let number = membership.number();
+        let has_past = self.store.blocking(move |store| store.has_decided(number)).await?;
+        match Replica::start(host, (membership, me), (dir.clone(), has_past), founding).await {
+            Ok(replica) => drop(self.replicas.insert(number, replica)),
             Err(error) => {
                 wait_until_released(&dir).await;
                 return Err(error);

@@ -4,6 +4,7 @@
 mod calls;
 #[path = "../../examples/counter.rs"]
 mod counter;
+mod damage;
 mod dependencies;
 mod differences;
 mod examples;
