@@ -1,4 +1,4 @@
-//! A membership as a TOML file.
+//! A membership as a TOML file, and what counts as an empty folder.
 
 use std::fs::File;
 use std::io::Write as _;
@@ -39,4 +39,17 @@ pub fn write_membership(path: impl AsRef<Path>, membership: &Membership) -> Resu
         std::io::Result::Ok(())
     };
     write().map_err(|cause| Error::config(format_args!("cannot write {}: {cause}", path.display())))
+}
+
+/// Whether the folder is missing, or holds only what a new file system does.
+///
+/// # Errors
+/// The folder cannot be read.
+#[doc(hidden)]
+pub fn is_empty_folder(folder: &Path) -> Result<bool, Error> {
+    match std::fs::read_dir(folder) {
+        Ok(mut entries) => Ok(entries.all(|entry| entry.is_ok_and(|it| it.file_name() == "lost+found"))),
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(true),
+        Err(cause) => Err(Error::node(format_args!("cannot read {}: {cause}", folder.display()))),
+    }
 }

@@ -25,6 +25,8 @@ pub use service_protocol::testing;
 
 pub use self::client::{Client, ClientConfig};
 pub use self::error::Error;
+#[doc(hidden)]
+pub use self::files::is_empty_folder;
 pub use self::files::{read_membership, write_membership};
 pub use self::key::{SecretKey, switch_signature_tables_off};
 pub use self::local::LocalGroup;

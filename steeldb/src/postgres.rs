@@ -305,7 +305,7 @@ impl Server {
         }
         // Deleting or emptying the member's folder is how an operator has its tables replaced.
         if let Some(member) = member.filter(|_| format.is_some())
-            && clusters::is_empty(member)?
+            && replicated_service::is_empty_folder(member)?
         {
             server.replaced = Some(clusters::begin_trial(folder, member)?);
         }

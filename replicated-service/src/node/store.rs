@@ -25,6 +25,7 @@ use service_protocol::membership::Membership;
 use service_protocol::succession::Lineage;
 
 use crate::error::Error;
+use crate::files::is_empty_folder;
 use crate::key::random;
 
 /// The folder, locked. Its methods block.
@@ -119,12 +120,7 @@ impl Store {
             return Err(missing(&root.join(LINEAGE)));
         }
         for part in self.parts(started) {
-            let is_empty = match std::fs::read_dir(&part) {
-                Ok(mut entries) => entries.all(|entry| entry.is_ok_and(|it| it.file_name() == "lost+found")),
-                Err(error) if error.kind() == std::io::ErrorKind::NotFound => true,
-                Err(cause) => return Err(Error::node(format_args!("cannot read {}: {cause}", part.display()))),
-            };
-            if is_empty {
+            if is_empty_folder(&part)? {
                 return Err(missing(&part));
             }
         }

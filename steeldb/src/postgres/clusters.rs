@@ -9,6 +9,7 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
+use replicated_service::is_empty_folder;
 
 use super::{FORMAT_FILE, write_atomically};
 
@@ -34,7 +35,7 @@ pub(super) fn check_origin(folder: &Path) -> Result<()> {
     }
     let is_former = fs::read_to_string(data.join("postgresql.auto.conf")).is_ok_and(|it| it.contains(FORMER_SETTINGS));
     ensure!(
-        is_former || is_empty(&data)?,
+        is_former || is_empty_folder(&data)?,
         "{} lacks the file steeldb-format, so it is another program's cluster, or pg_upgrade has made it. Put this \
          replica's own cluster back, or move that one away at this replica alone, and the others fill a new one",
         data.display()
@@ -60,15 +61,6 @@ pub(super) fn is_unfinished(folder: &Path) -> bool {
 /// The cluster has its format.
 pub(super) fn end_making(folder: &Path) -> Result<()> {
     remove(folder, UNFINISHED_FILE)
-}
-
-/// Whether the folder is missing, or holds only what a new file system does.
-pub(super) fn is_empty(folder: &Path) -> Result<bool> {
-    match fs::read_dir(folder) {
-        Ok(mut entries) => Ok(entries.all(|entry| entry.is_ok_and(|it| it.file_name() == "lost+found"))),
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(true),
-        Err(error) => Err(error).with_context(|| format!("cannot read {}", folder.display())),
-    }
 }
 
 /// Sets the cluster in `folder` aside for the empty folder `member`, and gives its new place.
