@@ -213,6 +213,19 @@ async fn a_node_that_lost_its_disk_speaks_again_in_an_idle_network() {
     outcome.check(&one_chain(&network, &network.ids()).await.unwrap()).unwrap();
 }
 
+/// "A volume is missing". The other cases take the same path, and are tested on folders alone.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_with_groups_and_without_its_notes_on_them_does_not_start() {
+    let mut network = Network::start(&Cutting::default()).await.unwrap();
+    speaks_again(&network, GONE).await;
+    network.kill(GONE).unwrap();
+    let joined = data(&network, GONE).join("joined");
+    fs::remove_dir_all(&joined).unwrap();
+    network.start_node(GONE).unwrap();
+    wait_until("it says why", async || Ok(network.log(GONE).contains("`joined` is missing"))).await.unwrap();
+    assert!(!joined.exists(), "the next start would pass");
+}
+
 /// What the manual warns of: empty disks that are a quorum, while nobody is up who remembers, are a new group.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_quorum_of_empty_disks_begins_again_when_the_rest_is_down() {

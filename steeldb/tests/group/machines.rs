@@ -1,14 +1,15 @@
 //! Troubles of one replica's machine. The replica says so or stops, and goes on once they are mended.
 
-use std::fs::{self, Permissions};
+use std::fs::{self, File, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
+use std::process::Command;
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use replicated_service::Service as _;
 use steeldb::{Replica, Server};
 
-use crate::support::{Group, PROXY, PROXY_TO_ALL};
+use crate::support::{Group, PROXY, PROXY_TO_ALL, STEELDB, await_that};
 
 #[test]
 #[ignore = "long tier: slow"]
@@ -132,6 +133,29 @@ fn a_proxy_is_not_ready_while_the_replicas_answer_and_cannot_order() {
     let driver = group.driver();
     assert_eq!(driver.greeting, "57P03");
     assert!(driver.error.contains("/healthz") && !group.log(PROXY).contains("is ready"), "{}", driver.error);
+}
+
+#[test]
+fn the_initdb_of_a_killed_replica_keeps_the_folder_locked_until_it_ends() {
+    // The place is chosen as for a whole group.
+    let work = tempfile::tempdir_in("/tmp").unwrap();
+    let [group, postgres, initdb] = ["group", "postgres", "initdb"].map(|name| work.path().join(name));
+    fs::write(postgres, "").unwrap();
+    fs::write(&initdb, "#!/bin/sh\n: >$PGDATA.runs\nwhile [ -e $PGDATA.runs ]; do /bin/sleep 0.1; done\n").unwrap();
+    assert!(Command::new(STEELDB).arg("init").arg(&group).output().unwrap().status.success());
+    for path in [work.path(), initdb.as_path()] {
+        fs::set_permissions(path, Permissions::from_mode(0o755)).unwrap();
+    }
+    let mut replica =
+        Command::new(STEELDB).arg("replica").arg(&group).arg("1").env("PATH", work.path()).spawn().unwrap();
+    let (folder, sign) = (group.join("postgres-1"), group.join("postgres-1/data.runs"));
+    await_that("initdb runs", || sign.exists());
+    replica.kill().unwrap();
+    replica.wait().unwrap();
+    let lock = File::open(folder).unwrap();
+    assert!(lock.try_lock().is_err());
+    fs::remove_file(sign).unwrap();
+    await_that("the folder is free", || lock.try_lock().is_ok());
 }
 
 /// The processes of a PostgreSQL, which stand still until this is dropped.

@@ -370,9 +370,7 @@ impl Hosting {
     /// Starts a group. A failure leaves no task, no lock, and no new folder unless the replica may have voted.
     async fn start(&self, origin: GroupStart, founders: Option<Voters>) -> anyhow::Result<Arc<HostedGroup>> {
         let group = origin.group.id();
-        let (dir, journal_dir) = self.folders(group);
-        let mut traces = Traces { mesh: None, new_folders: vec![journal_dir, dir] };
-        traces.new_folders.retain(|folder| folder.try_exists().is_ok_and(|exists| !exists));
+        let mut traces = Traces::before(self.folders(group));
         let started = self.try_start(origin, founders, &mut traces).await;
         if started.is_err() {
             self.undo_start(group, traces).await;

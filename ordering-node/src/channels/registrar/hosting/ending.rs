@@ -56,6 +56,27 @@ pub(super) struct Traces {
     pub(super) new_folders: Vec<PathBuf>,
 }
 
+impl Traces {
+    /// Before the start of the group with this folder and this journal.
+    pub(super) fn before((dir, journal): (PathBuf, PathBuf)) -> Self {
+        // The journal must be gone for good before the group's folder goes: no node starts with journals and no groups.
+        let mut new_folders = vec![journal, dir];
+        new_folders.retain(|folder| folder.try_exists().is_ok_and(|exists| !exists));
+        Self { mesh: None, new_folders }
+    }
+}
+
+/// Deletes each for good, and none after one that stays.
+fn delete_in_order(group: GroupId, folders: &[PathBuf]) {
+    for folder in folders.iter().filter(|folder| presence::may_exist(folder)) {
+        let sync = |parent: &Path| std::fs::File::open(parent)?.sync_all();
+        if let Err(error) = std::fs::remove_dir_all(folder).and_then(|()| folder.parent().map_or(Ok(()), sync)) {
+            tracing::warn!(%group, %error, "cannot delete {} after a failed start", folder.display());
+            break;
+        }
+    }
+}
+
 impl Hosting {
     /// The groups that have ended since the node started, in the order of their ids.
     #[must_use]
@@ -158,14 +179,7 @@ impl Hosting {
                 return;
             }
         }
-        // The journal must be gone for good before the group's folder goes: no node starts with journals and no groups.
-        for folder in new_folders.iter().filter(|folder| presence::may_exist(folder)) {
-            let sync = |parent: &Path| std::fs::File::open(parent)?.sync_all();
-            if let Err(error) = std::fs::remove_dir_all(folder).and_then(|()| folder.parent().map_or(Ok(()), sync)) {
-                tracing::warn!(%group, %error, "cannot delete {} after a failed start", folder.display());
-                break;
-            }
-        }
+        delete_in_order(group, &new_folders);
     }
 
     pub(super) async fn start_again(&self, group: GroupId) {
@@ -208,3 +222,30 @@ const END_TIMEOUT: Duration = Duration::from_secs(30);
 const UNDO_TIMEOUT: Duration = Duration::from_secs(3);
 
 const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(10);
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    #[test]
+    fn a_failed_start_keeps_the_folder_of_its_group_while_the_journal_stays() {
+        let (machine, group) = (tempfile::tempdir().unwrap(), GroupId([1; 32]));
+        let [dir, journal] = ["group", "journal"].map(|name| machine.path().join(name));
+        let traces = Traces::before((dir.clone(), journal.clone()));
+        fs::create_dir(&dir).unwrap();
+        // Not even root can delete a file as a folder.
+        fs::write(&journal, "").unwrap();
+        delete_in_order(group, &traces.new_folders);
+        assert!(dir.exists());
+
+        fs::remove_file(&journal).unwrap();
+        fs::create_dir(&journal).unwrap();
+        delete_in_order(group, &Traces::before((dir.clone(), journal.clone())).new_folders);
+        assert!(dir.exists() && journal.exists(), "they are older than that start");
+        delete_in_order(group, &traces.new_folders);
+        assert!(!dir.exists() && !journal.exists());
+    }
+}
