@@ -34,6 +34,8 @@ pub(super) enum Pace {
     Fills = 2,
     /// It lacks the state with which its membership begins.
     Unfounded = 3,
+    /// Its service says that it hangs. A lag alone tells no cause, since all lag while the group does not order.
+    Hangs = 4,
 }
 
 impl Standing {
@@ -43,8 +45,8 @@ impl Standing {
 
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
         let (membership, &[pace, silence @ 0..=1]) = bytes.split_first_chunk::<8>()? else { return None };
-        let pace =
-            [Pace::KeepsUp, Pace::Lags, Pace::Fills, Pace::Unfounded].into_iter().find(|it| *it as u8 == pace)?;
+        let paces = [Pace::KeepsUp, Pace::Lags, Pace::Fills, Pace::Unfounded, Pace::Hangs];
+        let pace = paces.into_iter().find(|it| *it as u8 == pace)?;
         Some(Self { membership: u64::from_be_bytes(*membership), pace, is_silent: silence == 1 })
     }
 }
@@ -60,19 +62,28 @@ pub(super) struct Shortages {
     pub(super) sources: bool,
     /// So many say that they lack the founding state that the rest would not be believed.
     pub(super) founders: bool,
-    /// No quorum answers at all.
+    /// No quorum answers at all, although the others have had the time.
     pub(super) answers: bool,
+    /// A quorum answers, but only with members that say that their services hang.
+    pub(super) executors: bool,
 }
 
-/// The last answer of each other member, and when it came.
 #[derive(Default)]
-pub(super) struct Census(Mutex<BTreeMap<PublicKey, (Instant, Standing)>>);
+pub(super) struct Census(Mutex<Poll>);
+
+#[derive(Default)]
+struct Poll {
+    /// Since when the members are asked.
+    began: Option<Instant>,
+    /// The last answer of each other member, and when it came.
+    answers: BTreeMap<PublicKey, (Instant, Standing)>,
+}
 
 impl Census {
     pub(super) fn shortages(&self, membership: &Membership, me: PublicKey, own: Standing) -> Shortages {
-        let (answers, view) = (self.lock(), membership.view());
+        let (poll, view) = (self.lock(), membership.view());
         let standing = |key: PublicKey| {
-            let fresh = answers.get(&key).filter(|(at, _)| at.elapsed() <= LATE).map(|(_, it)| *it);
+            let fresh = poll.answers.get(&key).filter(|(at, _)| at.elapsed() <= LATE).map(|(_, it)| *it);
             if key == me { Some(own) } else { fresh.filter(|it| it.membership == membership.number()) }
         };
         let those = |holds: fn(Option<Standing>) -> bool| -> Voters {
@@ -82,22 +93,26 @@ impl Census {
         let voters = !view.is_quorum(those(|said| said.is_none_or(|it| !it.is_silent)));
         let sources = !view.is_believable(those(|said| said.is_none_or(|it| it.pace != Pace::Fills)));
         let founders = !view.is_believable(those(|said| said.is_none_or(|it| it.pace != Pace::Unfounded)));
-        Shortages { services, voters, sources, founders, answers: !view.is_quorum(those(|said| said.is_some())) }
+        let is_answered = view.is_quorum(those(|said| said.is_some()));
+        let answers = !is_answered && poll.began.is_some_and(|at| at.elapsed() > LATE);
+        let executors = is_answered && !view.is_quorum(those(|said| said.is_some_and(|it| it.pace != Pace::Hangs)));
+        Shortages { services, voters, sources, founders, answers, executors }
     }
 
     pub(super) fn note(&self, member: PublicKey, standing: Standing) {
-        self.lock().insert(member, (Instant::now(), standing));
+        self.lock().answers.insert(member, (Instant::now(), standing));
     }
 
     pub(super) fn forget(&self, member: PublicKey) {
-        self.lock().remove(&member);
+        self.lock().answers.remove(&member);
     }
 
-    pub(super) fn clear(&self) {
-        self.lock().clear();
+    /// The members of another membership are asked from now on.
+    pub(super) fn begin(&self) {
+        *self.lock() = Poll { began: Some(Instant::now()), answers: BTreeMap::new() };
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<PublicKey, (Instant, Standing)>> {
+    fn lock(&self) -> MutexGuard<'_, Poll> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -118,6 +133,7 @@ mod tests {
         for (id, key) in (1..).zip(&keys) {
             builder = builder.member(id, format!("127.0.0.1:{id}"), *key);
         }
+        census.begin();
         for (key, answer) in keys[1..].iter().zip(answers) {
             census.note(*key, Standing::decode(&answer.encode()).unwrap());
         }
@@ -137,6 +153,25 @@ mod tests {
             (vec![WELL, Standing { membership: 1, ..WELL }], LATE, true),
         ] {
             assert_eq!(shortages(&answers, age).await.services, is_short, "{answers:?} after {age:?}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn members_are_missed_only_when_they_have_had_the_time_to_answer() {
+        assert!(!shortages(&[], LATE).await.answers);
+        assert!(shortages(&[], 2 * LATE).await.answers);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn services_that_hang_are_blamed_only_if_a_quorum_answers_and_needs_them() {
+        let [hangs, lags] = [Pace::Hangs, Pace::Lags].map(|pace| Standing { pace, ..WELL });
+        for (answers, is_short) in [
+            (vec![lags, hangs, hangs], true),
+            (vec![lags, hangs], true),
+            (vec![lags, lags, hangs], false),
+            (vec![hangs], false),
+        ] {
+            assert_eq!(shortages(&answers, Duration::ZERO).await.executors, is_short, "{answers:?}");
         }
     }
 

@@ -18,7 +18,7 @@ pub(super) async fn poll_members(shared: Arc<Shared>) {
     let mut lineage = shared.lineage.subscribe();
     loop {
         let membership = lineage.borrow_and_update().newest().clone();
-        shared.census.clear();
+        shared.census.begin();
         let _tasks = follow_all(&shared, &membership);
         if lineage.changed().await.is_err() {
             return;

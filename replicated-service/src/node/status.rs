@@ -77,12 +77,13 @@ impl NodeStatus {
 
     /// What it tells the other members.
     pub(super) fn standing(&self) -> Standing {
-        let is_troubled = self.service_stall.or(self.service_trouble).is_some();
         let pace = if self.is_filling {
             Pace::Fills
         } else if self.lacks_founding {
             Pace::Unfounded
-        } else if self.has_failed || is_troubled || !self.has_replica || is_late(self.lag) {
+        } else if self.service_stall.is_some() {
+            Pace::Hangs
+        } else if self.has_failed || self.service_trouble.is_some() || !self.has_replica || is_late(self.lag) {
             Pace::Lags
         } else {
             Pace::KeepsUp
@@ -122,6 +123,9 @@ impl NodeStatus {
              If the service has run before, start none that has lost its data"
         } else if !self.is_voting {
             "it does not vote until a quorum of the others has readmitted it; stop no other member meanwhile"
+        } else if self.shortages.executors {
+            "members that a quorum needs answer, but say that their services hang; see what troubles them, and start \
+             those that are down"
         } else if is_late(self.since_decision) && is_late(self.lag) {
             "it has had no decision for five seconds; check that a quorum runs, votes, and can reach each other"
         } else if is_late(self.lag) || is_late(self.since_decision) {
@@ -236,10 +240,18 @@ mod tests {
         let shortages = Shortages { services: true, ..Shortages::default() };
         let stalled = NodeStatus { service_stall: Some("stall"), shortages, ..well() };
         let troubled = NodeStatus { service_trouble: Some("trouble"), shortages, ..well() };
-        assert_eq!([stalled.standing().pace, troubled.standing().pace], [Pace::Lags; 2]);
+        assert_eq!([stalled.standing().pace, troubled.standing().pace], [Pace::Hangs, Pace::Lags]);
         assert_eq!([stalled.trouble(), troubled.trouble()], [Some("stall"), Some("trouble")]);
         assert_eq!(NodeStatus { lag: None, since_decision: None, ..stalled }.trouble(), Some("stall"));
         assert!(says(&NodeStatus { lag: None, ..troubled }, "behind"));
+    }
+
+    #[test]
+    fn services_that_hang_elsewhere_are_named_in_the_place_of_the_network() {
+        let mut status = NodeStatus { lag: None, since_decision: None, ..well() };
+        assert!(says(&status, "reach each other"));
+        status.shortages.executors = true;
+        assert!(says(&status, "their services hang"));
     }
 
     #[test]

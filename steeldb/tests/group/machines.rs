@@ -105,7 +105,7 @@ fn a_postgresql_that_does_not_answer_shows_in_an_idle_group() {
     let says = |member, words: &str| group.http(member, "/healthz").is_some_and(|it| it.contains(words));
     let frozen = [3, 4].map(|member| Frozen::postgresql(&group, member));
     group.await_that("they say so", || [3, 4].iter().all(|it| says(*it, "its PostgreSQL does not answer")));
-    group.await_that("the others are not healthy", || [1, 2].iter().all(|it| says(*it, " 503 ")));
+    group.await_that("the others name the cause", || [1, 2].iter().all(|it| says(*it, "their services hang")));
     drop(frozen);
     group.await_health();
 }
