@@ -42,6 +42,13 @@ impl Report {
         Self::new("40001", format!("{why}; run the transaction again"))
     }
 
+    /// Less than a warning, of which some frameworks can make an error.
+    pub fn notice(message: &str) -> Self {
+        let mut notice = Self::new("00000", message);
+        notice.fields.insert(b'V'.into(), "NOTICE".to_owned());
+        notice
+    }
+
     pub fn with_hint(mut self, hint: &str) -> Self {
         self.fields.insert(b'H'.into(), hint.to_owned());
         self

@@ -85,6 +85,17 @@ pub fn parse(sql: &str) -> Result<Option<Local>, Report> {
     }))
 }
 
+/// Whether it asks for `READ COMMITTED` or `READ UNCOMMITTED`, as a mode or as a setting.
+pub fn names_weaker_level(sql: &str) -> bool {
+    let is_level =
+        |token: Token| token.is_any(&["isolation", "transaction_isolation", "default_transaction_isolation"]);
+    let is_weaker = |token: Token| token.unquoted().to_ascii_lowercase().ends_with("committed");
+    let mut tokens = Tokens::new(sql);
+    tokens.next().is_some_and(|first| first.is_any(&["begin", "start", "set"]))
+        && tokens.any(is_level)
+        && tokens.any(is_weaker)
+}
+
 fn is_own_role(words: &[&str]) -> bool {
     let ([role] | ["to" | "=", role]) = words else { return false };
     matches!(role.trim_matches(['\'', '"']), "client" | "none")

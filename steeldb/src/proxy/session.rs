@@ -64,6 +64,8 @@ pub struct Session<S> {
     ends_batch: bool,
     /// Whether the application has sent data for a COPY, before which a Sync does not count.
     has_copied_in: bool,
+    /// Whether the application has been told that it gets a stronger level of isolation than it names.
+    knows_level: bool,
     /// Where the output of the present transaction begins.
     unconfirmed: usize,
     /// The advisory locks that the application has not been told of yet, each with its place in the output.
@@ -93,6 +95,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
             is_one_of_several: false,
             ends_batch: false,
             has_copied_in: false,
+            knows_level: false,
             unconfirmed: 0,
             fresh_locks: Vec::new(),
         }

@@ -28,6 +28,7 @@ fn replicas_keep_equal_tables_through_conflicts_lies_and_crashes() {
     what_could_differ_or_escape_is_refused(&group);
     drivers_meet_the_rules_of_postgres(&group);
     transactions_have_snapshot_isolation(&group);
+    a_connection_is_told_once_that_it_gets_no_weaker_level(&group);
     a_transaction_sees_what_another_proxy_has_just_committed(&group);
     transactions_at_different_masters_exclude_each_other(&group);
     a_race_for_a_key_is_a_conflict_and_no_lie(&group);
@@ -275,6 +276,17 @@ fn transactions_have_snapshot_isolation(group: &Group) {
     }
     early.ok("COMMIT");
     assert_eq!(early.ok(read), "102");
+}
+
+fn a_connection_is_told_once_that_it_gets_no_weaker_level(group: &Group) {
+    let weaker = "BEGIN ISOLATION LEVEL READ COMMITTED; COMMIT";
+    let mut driver = group.driver();
+    assert_eq!(driver.query("BEGIN ISOLATION LEVEL REPEATABLE READ; COMMIT"), "C C");
+    assert_eq!([driver.query(weaker), driver.query(weaker)], ["N C C", "C C"]);
+    assert!(driver.last[&b'N'].starts_with(b"SNOTICE"));
+    assert_eq!(group.driver().query("SET default_transaction_isolation = 'read uncommitted'"), "N C");
+    let mut quiet = group.driver();
+    assert_eq!([quiet.query("SET client_min_messages = WARNING"), quiet.query(weaker)], ["C", "C C"]);
 }
 
 /// DO NOTHING locks nothing, so the row that it met can be gone at the COMMIT.

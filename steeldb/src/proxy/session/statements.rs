@@ -25,9 +25,23 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
         if self.block.is_idle() {
             self.unconfirmed = self.output.len();
         }
+        let is_news = !self.knows_level && statement.mode() == Mode::Run && local::names_weaker_level(&statement.sql);
         let result = self.route(statement).await;
+        if is_news && result.is_ok() {
+            self.tell_level();
+        }
         self.block.notices.drain(..).for_each(|notice| notice.put_notice(&mut self.output));
         result
+    }
+
+    /// Once for a connection, since drivers name their level in every BEGIN, and some print every notice.
+    fn tell_level(&mut self) {
+        let is_quiet = |least: &String| ["warning", "error"].contains(&least.as_str());
+        self.knows_level = !self.block.settings().get("client_min_messages").is_some_and(is_quiet);
+        if self.knows_level {
+            let notice = Report::notice("steeldb runs every transaction at REPEATABLE READ, not at a weaker level");
+            self.block.notices.push(notice.with_hint("Run a transaction again if it fails with SQLSTATE 40001."));
+        }
     }
 
     async fn route(&mut self, mut statement: messages::Step) -> Result<Answer, Report> {
