@@ -344,6 +344,8 @@ fn cursors_and_prepared_statements_work(group: &Group) {
     assert_eq!(psql.ok("PREPARE p (int) AS SELECT $1 + 1; EXECUTE p (1); EXECUTE p (2); DEALLOCATE p"), "2 3");
     assert_eq!(psql.code("EXECUTE p (1)"), "26000");
     assert!(psql.ok("EXPLAIN ANALYZE TABLE events").contains("Seq Scan"));
+    let plan = psql.ok("BEGIN; EXPLAIN ANALYZE UPDATE events SET r = 0; ROLLBACK");
+    assert!(plan.contains("Execution Time") && !plan.contains("steeldb"), "{plan}");
 }
 
 fn the_locks_of_a_killed_proxy_end_with_it(group: &mut Group) {

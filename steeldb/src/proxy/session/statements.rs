@@ -267,6 +267,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
             bytes += piece.bytes();
             answer.append(piece);
         }
+        if answer.tag == "EXPLAIN" {
+            answer.rows.retain(|row| !is_of_own_trigger(row));
+        }
         Ok(answer)
     }
 
@@ -371,4 +374,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
             }
         }
     }
+}
+
+/// Whether a line of a plan tells of a trigger that steeldb has added. Their names begin with a blank, and the text of
+/// a row follows its count of columns and its length.
+fn is_of_own_trigger(row: &[u8]) -> bool {
+    row.get(6..).is_some_and(|line| line.starts_with(b"Trigger  steeldb "))
 }
