@@ -149,12 +149,13 @@ impl Judge {
         &self.verdict
     }
 
-    /// Compares the `furthest` request of any peer with the evidence of the last verdict. Returns a finding once.
+    /// Compares the `requests` since the last look with the evidence of the last verdict, which must be newer than they
+    /// are. Returns a finding that is news.
     pub fn look_at_peers(
         &mut self,
         now: Duration,
         evidence: &Evidence<'_>,
-        furthest: Option<&PeerRequest>,
+        requests: Vec<PeerRequest>,
     ) -> Option<&PeerAhead> {
         let (is_alone, height) = match &evidence.role {
             // A standalone frontend may serve a block before it is certified here.
@@ -168,10 +169,10 @@ impl Judge {
             Verdict::Serving => Part::OneOfSeveral,
             _ => Part::NotServing,
         };
-        self.peers.look(now, (part, height), furthest)
+        self.peers.look(now, (part, height), requests)
     }
 
-    /// What [`Self::look_at_peers`] has found, at any time.
+    /// What [`Self::look_at_peers`] has found, while that stands.
     #[must_use]
     pub const fn peer_ahead(&self) -> Option<&PeerAhead> {
         self.peers.found()

@@ -3,26 +3,40 @@
 //!
 //! If all consenters begin from an old copy or an empty disk, none knows better, and they fork the chain. But a peer
 //! asks for the block after its last one, and so tells its height. That is one reader's word, without proof. So it
-//! gives a warning, and no verdict depends on it.
+//! gives a warning that ends when it is not repeated, and no verdict depends on it.
 
 use std::fmt;
 use std::time::Duration;
 
-/// A peer's request for all blocks from one that lay beyond the next.
+/// A peer's request for all blocks from one on.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerRequest {
     /// The first block that it wants, which is the height that it claims.
     pub block: u64,
     /// Who asked, in one short line.
     pub peer: String,
+    /// From where.
+    pub address: String,
+    /// The peer's MSP ID.
+    pub organisation: String,
+    /// Has the channel no other application organisation?
+    pub is_only_organisation: bool,
 }
 
-/// A request that no lag of this node explains. It is displayed as the warning.
+/// Requests that no lag of this node explains. It is displayed as the warning.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerAhead {
-    request: PeerRequest,
-    /// How many blocks the node had then.
-    height: u64,
+    first: Claim,
+    of_another_organisation: Option<Claim>,
+    is_grave: bool,
+}
+
+impl PeerAhead {
+    /// Is it more than the word of one organisation among several, or would the next block be the chain's first?
+    #[must_use]
+    pub const fn is_grave(&self) -> bool {
+        self.is_grave
+    }
 }
 
 /// What a node does for the channel, as far as that bounds its lag.
@@ -36,54 +50,161 @@ pub(super) enum Part {
     OnlyConsenter,
 }
 
-/// Watches one request at a time, so later ones cannot put the warning off.
+/// Each organisation has places of its own, so no other can put off, hide or take back what it claims.
 #[derive(Debug, Default)]
 pub(super) struct PeerWatch {
     serving_since: Option<Duration>,
-    /// With the time at which the watch began.
-    watched: Option<(Duration, PeerRequest)>,
-    /// It stays, because a second chain is no better for having outgrown the first.
+    /// Oldest first.
+    claims: Vec<Claim>,
     found: Option<PeerAhead>,
+    told_at: Option<Duration>,
+}
+
+/// A request that began beyond the next block.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Claim {
+    request: PeerRequest,
+    /// How many blocks the node had at the last look while it watched the claim.
+    height: u64,
+    since: Duration,
+    repeated_at: Duration,
+    stage: Stage,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Stage {
+    /// The node may only lag.
+    Watched,
+    Found,
+    /// It was confirmed, and the chain has outgrown it. A peer that gets a block of a second chain may stop for good,
+    /// so its silence means nothing.
+    Outgrown,
 }
 
 impl PeerWatch {
-    /// Looks at the `furthest` request so far while the node has `height` blocks. Returns a finding once.
+    /// Looks at the `requests` since the last look. `height` must have been read after they were made. Returns a
+    /// finding when it is new, and not more often than a log can bear.
     pub(super) fn look(
         &mut self,
         now: Duration,
         (part, height): (Part, u64),
-        furthest: Option<&PeerRequest>,
+        requests: Vec<PeerRequest>,
     ) -> Option<&PeerAhead> {
-        if self.found.is_some() {
+        self.serving_since = self.serving_since.or(Some(now)).filter(|_| part != Part::NotServing);
+        self.claims.retain(|claim| claim.stands(now, height));
+        for request in requests {
+            self.on_request(now, height, request);
+        }
+        let named_before = self.peers_named();
+        self.watch(now, part, height);
+        self.conclude(height);
+        if self.peers_named() <= named_before || self.told_at.is_some_and(|at| now < at + PATIENCE) {
             return None;
         }
-        self.serving_since = self.serving_since.or(Some(now)).filter(|_| part != Part::NotServing);
-        let unmet = self.watched.take().filter(|(_, request)| request.block > height);
-        self.watched = unmet.or_else(|| furthest.filter(|it| it.block > height).map(|it| (now, it.clone())));
-        let (serving_since, (watched_since, request)) = (self.serving_since?, self.watched.as_ref()?);
-        let due = if part == Part::OnlyConsenter {
-            serving_since + SETTLED
-        } else {
-            serving_since.max(*watched_since) + PATIENCE
-        };
-        self.found = (now >= due).then(|| PeerAhead { request: request.clone(), height });
+        self.told_at = Some(now);
         self.found.as_ref()
     }
 
     pub(super) const fn found(&self) -> Option<&PeerAhead> {
         self.found.as_ref()
     }
+
+    fn peers_named(&self) -> usize {
+        self.found.as_ref().map_or(0, |it| 1 + usize::from(it.of_another_organisation.is_some()))
+    }
+
+    fn on_request(&mut self, now: Duration, height: u64, request: PeerRequest) {
+        self.claims.retain(|claim| !claim.is_taken_back_by(&request));
+        let mut own: Vec<_> = self.claims.iter_mut().filter(|it| it.is_of(&request.organisation)).collect();
+        // Also once the chain has that block: a peer that cannot take it asks for it again.
+        if let Some(same) = own.iter_mut().find(|it| it.request.block == request.block) {
+            same.repeated_at = now;
+            return;
+        }
+        if request.block <= height {
+            return;
+        }
+        let claim = Claim { request, height, since: now, repeated_at: now, stage: Stage::Watched };
+        if own.len() < CLAIMS_PER_ORGANISATION_MAX {
+            self.claims.push(claim);
+        } else if let Some(newest) = own.pop()
+            && newest.stage == Stage::Watched
+            && newest.request.block < claim.request.block
+        {
+            *newest = claim;
+        }
+    }
+
+    fn watch(&mut self, now: Duration, part: Part, height: u64) {
+        let Some(serving_since) = self.serving_since else { return };
+        for claim in self.claims.iter_mut().filter(|it| it.stage == Stage::Watched) {
+            let due = if part == Part::OnlyConsenter {
+                serving_since + SETTLED
+            } else {
+                serving_since.max(claim.since) + PATIENCE
+            };
+            claim.height = height;
+            if now >= due {
+                claim.stage = Stage::Found;
+            }
+        }
+    }
+
+    fn conclude(&mut self, height: u64) {
+        let found = || self.claims.iter().filter(|it| it.stage != Stage::Watched);
+        let Some(first) = found().next().cloned() else {
+            self.found = None;
+            return;
+        };
+        let of_another_organisation = found().find(|it| !it.is_of(&first.request.organisation)).cloned();
+        let is_confirmed = of_another_organisation.is_some()
+            || found().any(|it| it.request.is_only_organisation || it.stage == Stage::Outgrown);
+        for claim in &mut self.claims {
+            if is_confirmed && claim.stage == Stage::Found && claim.request.block <= height {
+                claim.stage = Stage::Outgrown;
+            }
+        }
+        self.found = Some(PeerAhead { first, of_another_organisation, is_grave: is_confirmed || height <= 1 });
+    }
+}
+
+impl Claim {
+    fn stands(&self, now: Duration, height: u64) -> bool {
+        let is_recent = now < self.repeated_at + MEMORY;
+        match self.stage {
+            Stage::Watched => is_recent && self.request.block > height,
+            Stage::Found => is_recent,
+            Stage::Outgrown => true,
+        }
+    }
+
+    fn is_of(&self, organisation: &str) -> bool {
+        self.request.organisation == organisation
+    }
+
+    /// A peer that was reset asks for blocks that the node had all along.
+    fn is_taken_back_by(&self, request: &PeerRequest) -> bool {
+        self.is_of(&request.organisation) && self.request.peer == request.peer && request.block <= self.height
+    }
+}
+
+impl fmt::Display for Claim {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (PeerRequest { block, peer, address, .. }, height) = (&self.request, self.height);
+        write!(f, "{peer} at {address} asked for the blocks from {block} on, while the height here was {height}")
+    }
 }
 
 impl fmt::Display for PeerAhead {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { request: PeerRequest { block, peer }, height } = self;
-        write!(
-            f,
-            "a peer is ahead: {peer} asked for the blocks from {block} on, while the height here was {height}. If its \
-             ledger is of this chain, the consenters have lost blocks, as after a start from an old copy or an empty \
-             disk, and each new block forks the chain. Ask for that peer's height. If it is true, stop the consenters \
-             and recover the channel. Only a restart ends this warning (docs/backup-and-recovery.md#a-peer-is-ahead)"
+        write!(f, "a peer is ahead: {}. ", self.first)?;
+        if let Some(second) = &self.of_another_organisation {
+            write!(f, "Also {second}. ")?;
+        }
+        f.write_str(
+            "If such a ledger is of this chain, the consenters have lost blocks, as after a start from an old copy or \
+             an empty disk, and each new block forks the chain. Ask for that peer's height. If it is true, stop the \
+             consenters and recover the channel (docs/backup-and-recovery.md#a-peer-is-ahead)",
         )
     }
 }
@@ -94,20 +215,43 @@ const SETTLED: Duration = Duration::from_secs(2);
 /// Longer than a node or frontend can lag or be cut off, or both in turn, while it still counts as serving.
 const PATIENCE: Duration = Duration::from_secs(60);
 
+/// Longer than the hour that a refused peer waits at most, by default, before it asks some orderer again.
+const MEMORY: Duration = Duration::from_secs(90 * 60);
+
+const CLAIMS_PER_ORGANISATION_MAX: usize = 4;
+
 #[cfg(test)]
 mod tests {
     use super::Part::{NotServing, OneOfSeveral, OnlyConsenter};
     use super::*;
 
-    /// Each look has its second, the node's part and height, and the furthest block asked for. Gives the seconds of
-    /// the findings, with the block and the height that they name.
+    const MEMORY_S: u64 = MEMORY.as_secs();
+
+    fn request(organisation: &str, block: u64) -> PeerRequest {
+        let (peer, address) = (format!("peer0.{organisation}"), "host".to_owned());
+        PeerRequest { block, peer, address, organisation: organisation.to_owned(), is_only_organisation: false }
+    }
+
+    /// Each look has its second, the node's part and height, and the block that a peer has asked for. Gives the seconds
+    /// of the findings, with the block and the height that they name.
     fn findings(watch: &mut PeerWatch, looks: &[(u64, Part, u64, Option<u64>)]) -> Vec<(u64, u64, u64)> {
         let look = |&(second, part, height, block): &(u64, Part, u64, Option<u64>)| {
-            let request = block.map(|block| PeerRequest { block, peer: "peer0".to_owned() });
-            let found = watch.look(Duration::from_secs(second), (part, height), request.as_ref())?;
-            Some((second, found.request.block, found.height))
+            let requests = Vec::from_iter(block.map(|block| request("a", block)));
+            let found = watch.look(Duration::from_secs(second), (part, height), requests)?;
+            Some((second, found.first.request.block, found.first.height))
         };
         looks.iter().filter_map(look).collect()
+    }
+
+    /// An only consenter that has served since second 0.
+    fn settled() -> PeerWatch {
+        PeerWatch { serving_since: Some(Duration::ZERO), ..PeerWatch::default() }
+    }
+
+    /// Is the warning grave after this look, if there is one?
+    fn gravity(watch: &mut PeerWatch, (second, height): (u64, u64), requests: &[PeerRequest]) -> Option<bool> {
+        watch.look(Duration::from_secs(second), (OnlyConsenter, height), requests.to_vec());
+        watch.found().map(PeerAhead::is_grave)
     }
 
     #[test]
@@ -122,7 +266,57 @@ mod tests {
         ];
         assert_eq!(findings(&mut watch, &looks), [(5, 4, 3)]);
         let warning = watch.found().map(ToString::to_string).unwrap_or_default();
-        assert!(warning.contains("peer0 asked for the blocks from 4 on, while the height here was 3"), "{warning}");
+        assert!(warning.contains("peer0.a at host asked for the blocks from 4 on, while the height here was 3."));
+    }
+
+    #[test]
+    fn the_word_of_one_organisation_is_not_grave_and_ends_when_it_is_not_repeated() {
+        for block in [4, u64::MAX] {
+            let (mut watch, asked) = (settled(), [request("a", block)]);
+            assert_eq!(gravity(&mut watch, (10, 3), &asked), Some(false));
+            assert_eq!(gravity(&mut watch, (3610, 9), &asked), Some(false));
+            assert_eq!(gravity(&mut watch, (3609 + MEMORY_S, 9), &[]), Some(false));
+            assert_eq!(gravity(&mut watch, (3610 + MEMORY_S, 9), &[]), None);
+        }
+    }
+
+    #[test]
+    fn any_peer_is_believed_while_the_chain_has_only_its_genesis_block() {
+        assert_eq!(gravity(&mut settled(), (10, 1), &[request("a", 7)]), Some(true));
+    }
+
+    #[test]
+    fn a_confirmed_warning_ends_with_the_requests_unless_the_chain_has_outgrown_them() {
+        let of_only = vec![PeerRequest { is_only_organisation: true, ..request("a", 7) }];
+        for requests in [of_only, vec![request("a", 7), request("b", 8)]] {
+            for (height, left) in [(6, None), (7, Some(true))] {
+                let mut watch = settled();
+                assert_eq!(gravity(&mut watch, (10, 3), &requests), Some(true));
+                assert_eq!(gravity(&mut watch, (11, height), &[]), Some(true));
+                assert_eq!(gravity(&mut watch, (9 * MEMORY_S, height), &[]), left);
+            }
+        }
+    }
+
+    #[test]
+    fn only_the_peer_that_made_a_claim_takes_it_back() {
+        let mut watch = settled();
+        assert_eq!(gravity(&mut watch, (10, 3), &[request("a", 7), request("b", 7)]), Some(true));
+        let neighbour = PeerRequest { peer: "peer1.a".to_owned(), ..request("a", 1) };
+        let namesake = PeerRequest { organisation: "c".to_owned(), ..request("a", 1) };
+        assert_eq!(gravity(&mut watch, (11, 3), &[neighbour, namesake]), Some(true));
+        assert_eq!(gravity(&mut watch, (12, 3), &[request("a", 1)]), Some(false));
+        assert_eq!(gravity(&mut watch, (13, 3), &[request("b", 3)]), None);
+    }
+
+    #[test]
+    fn an_organisation_that_floods_takes_few_places_and_hides_no_other() {
+        let mut watch = settled();
+        let flood: Vec<_> = (100..200).map(|block| request("a", block)).collect();
+        assert_eq!(gravity(&mut watch, (10, 3), &flood), Some(false));
+        assert_eq!(watch.claims.len(), CLAIMS_PER_ORGANISATION_MAX);
+        assert_eq!(gravity(&mut watch, (11, 3), &[request("b", 7)]), Some(true));
+        assert!(watch.found().is_some_and(|it| it.to_string().contains("Also peer0.b")));
     }
 
     #[test]
@@ -130,9 +324,9 @@ mod tests {
         let start = |height| {
             let looks = [
                 (0, NotServing, 3, Some(9)),
-                (100, NotServing, 7, Some(9)),
-                (101, OnlyConsenter, 8, Some(9)),
-                (103, OnlyConsenter, height, Some(9)),
+                (100, NotServing, 7, None),
+                (101, OnlyConsenter, 8, None),
+                (103, OnlyConsenter, height, None),
             ];
             findings(&mut PeerWatch::default(), &looks)
         };
@@ -158,10 +352,10 @@ mod tests {
         let looks = [
             (0, OneOfSeveral, 3, Some(4)),
             (1, OneOfSeveral, 3, Some(50)),
-            (2, OneOfSeveral, 4, Some(50)),
-            (61, OneOfSeveral, 4, Some(50)),
-            (62, OneOfSeveral, 4, Some(50)),
+            (2, OneOfSeveral, 4, None),
+            (60, OneOfSeveral, 4, None),
+            (61, OneOfSeveral, 4, None),
         ];
-        assert_eq!(findings(&mut PeerWatch::default(), &looks), [(62, 50, 4)]);
+        assert_eq!(findings(&mut PeerWatch::default(), &looks), [(61, 50, 4)]);
     }
 }

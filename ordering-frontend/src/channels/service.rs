@@ -1,7 +1,8 @@
 //! The verdict on whether this process serves a channel, and the part of its evidence that has no other home.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
@@ -12,7 +13,7 @@ use fabric_channel::{ConsensusType, Consenter, go_duration};
 
 use super::{Channel, ChannelState};
 
-/// Every envelope reads the verdict, so nothing here takes a lock.
+/// Every envelope reads the verdict, so that takes no lock.
 #[derive(Debug, Default)]
 pub(super) struct Service {
     /// None in a program that has no registrar.
@@ -21,7 +22,8 @@ pub(super) struct Service {
     taken_up: AtomicU64,
     cut: AtomicU64,
     genesis_hash: OnceLock<[u8; 32]>,
-    furthest_request: ArcSwapOption<PeerRequest>,
+    /// By MSP ID, so the channel's organisations bound it.
+    peer_requests: Mutex<BTreeMap<String, PeerRequest>>,
 }
 
 #[doc(hidden)]
@@ -98,17 +100,18 @@ impl Channel {
         Some(timeout.max(ELECTION_TIMEOUT_MIN))
     }
 
-    /// Of the peers' requests that began beyond the next block, the one that began furthest.
+    /// Of each organisation's requests since the last call, the one that began furthest.
     #[must_use]
-    pub fn furthest_request(&self) -> Option<Arc<PeerRequest>> {
-        self.service.furthest_request.load_full()
+    pub fn take_peer_requests(&self) -> Vec<PeerRequest> {
+        let mut requests = self.service.peer_requests.lock().unwrap_or_else(PoisonError::into_inner);
+        std::mem::take(&mut *requests).into_values().collect()
     }
 
-    pub(crate) fn on_request_beyond(&self, request: PeerRequest) {
-        let request = Arc::new(request);
-        self.service.furthest_request.rcu(|known| {
-            Some(Arc::clone(known.as_ref().filter(|known| known.block >= request.block).unwrap_or(&request)))
-        });
+    pub(crate) fn on_peer_request(&self, request: PeerRequest) {
+        let mut requests = self.service.peer_requests.lock().unwrap_or_else(PoisonError::into_inner);
+        if requests.get(&request.organisation).is_none_or(|known| known.block < request.block) {
+            requests.insert(request.organisation.clone(), request);
+        }
     }
 
     /// Why an envelope is refused, with the remedy, if the verdict refuses it.

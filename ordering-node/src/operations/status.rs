@@ -110,7 +110,7 @@ impl NodeStatus {
         warnings.extend(
             services
                 .into_iter()
-                .filter_map(|it| Some(Warning { subject: Subject::Channel(it.channel), text: it.peer_ahead? })),
+                .filter_map(|it| Some(Warning { subject: Subject::Channel(it.channel), text: it.peer_ahead?.warning })),
         );
         let omissions: BTreeMap<_, _> = omissions.into_iter().map(|(id, it)| (id.to_string(), it)).collect();
         if !omissions.is_empty() {

@@ -1,4 +1,4 @@
-//! Notes the peers that ask for a block beyond the next, for [`channel_life::serving::PeerAhead`].
+//! Notes the heights that peers tell, to find those beyond the next block, for [`channel_life::serving::PeerAhead`].
 
 use channel_life::serving::PeerRequest;
 use fabric_proto::Envelope;
@@ -14,15 +14,20 @@ use crate::channels::Channel;
 /// one block, and an application may wait for any block, so neither tells a height.
 pub(super) fn note(channel: &Channel, seek: &SeekInfo, request: &Envelope, address: &str) {
     let (Some(block), Some(u64::MAX)) = (number_of(seek.start.as_ref()), number_of(seek.stop.as_ref())) else { return };
-    if block <= channel.heights().certified {
+    let Ok(header) = request.signature_header() else { return };
+    let config = channel.config();
+    let Ok(identity) = config.msps().deserialise(&header.creator) else { return };
+    if !identity.may_be_peer() {
         return;
     }
-    let Ok(header) = request.signature_header() else { return };
-    let Ok(identity) = channel.config().msps().deserialise(&header.creator) else { return };
-    if identity.may_be_peer() {
-        let peer = format!("{} at {address}", truncated(&identity.to_string(), NAME_BYTES_MAX));
-        channel.on_request_beyond(PeerRequest { block, peer: printable(&peer).into_owned() });
-    }
+    let mut organisations = config.bundle().application().into_iter().flat_map(|it| it.organizations.values());
+    channel.on_peer_request(PeerRequest {
+        block,
+        peer: printable(truncated(&identity.to_string(), NAME_BYTES_MAX)).into_owned(),
+        address: printable(address).into_owned(),
+        organisation: identity.msp_id().to_owned(),
+        is_only_organisation: organisations.all(|it| it == identity.msp_id()),
+    });
 }
 
 fn number_of(position: Option<&SeekPosition>) -> Option<u64> {

@@ -126,14 +126,15 @@ impl<'a> Round<'a> {
 
     fn judge(&mut self, id: &ChannelId) -> Option<Service> {
         let (inner, now) = (self.inner, self.now);
+        // Before the heights, or a request for a block that is cut in between would seem to lie beyond them.
+        let requests = inner.channels.find(id.as_str()).map(|served| served.take_peer_requests()).unwrap_or_default();
         let (standing, mut info) =
             inner.entries().get(id).map(|entry| (Standing::of(entry), entry.info(id, inner.hosting.collects())))?;
         let evidence = inner.evidence((id, &standing), info.height, &mut self.groups);
         let judge = self.judges.entry(id.clone()).or_insert_with(|| Judge::joined(now));
         let (before, verdict) = (judge.verdict().clone(), judge.judge(now, &evidence).clone());
         log(id, &before, &verdict);
-        let furthest = inner.channels.find(id.as_str()).and_then(|served| served.furthest_request());
-        if let Some(found) = judge.look_at_peers(now, &evidence, furthest.as_deref()) {
+        if let Some(found) = judge.look_at_peers(now, &evidence, requests) {
             tracing::warn!(channel = %id, "{found}");
         }
         match &standing {

@@ -50,7 +50,7 @@ pub(super) fn render(families: &mut Families, snapshot: &Snapshot) {
     );
     families.gauge(
         "ordering_channel_peer_ahead",
-        "1 once a peer has claimed blocks that the consenters lack, until a restart. The chain may have forked.",
+        "1 while the node warns of a peer that claims blocks which the consenters lack. The chain may have forked.",
         services.iter().map(|service| Sample::holds(service.peer_ahead.is_some()).label("channel", &service.channel)),
     );
     let refusing: BTreeSet<_> = services.iter().filter(|it| !it.takes_envelopes()).map(|it| &it.channel).collect();

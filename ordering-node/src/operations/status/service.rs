@@ -28,9 +28,16 @@ pub(crate) struct ServiceReport {
     pub(crate) lacks_others: bool,
     /// Would it pause even then?
     pub(crate) is_always_needed: bool,
-    /// The warning that a peer claims blocks which the consenters lack.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) peer_ahead: Option<String>,
+    pub(crate) peer_ahead: Option<PeerAheadReport>,
+}
+
+/// That a peer claims blocks which the consenters lack.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct PeerAheadReport {
+    pub(crate) warning: String,
+    /// See [`channel_life::serving::PeerAhead::is_grave`].
+    pub(crate) is_grave: bool,
 }
 
 impl ServiceReport {
@@ -47,7 +54,9 @@ impl ServiceReport {
             need: need.as_ref().map(ToString::to_string),
             lacks_others: matches!(need, Some(Need::Without(_))),
             is_always_needed: *need == Some(Need::Always),
-            peer_ahead: peer_ahead.as_ref().map(ToString::to_string),
+            peer_ahead: peer_ahead
+                .as_ref()
+                .map(|it| PeerAheadReport { warning: it.to_string(), is_grave: it.is_grave() }),
         }
     }
 

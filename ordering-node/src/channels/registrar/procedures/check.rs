@@ -63,8 +63,9 @@ impl CheckArgs {
         let config = config_in_force(short.path(), id.as_str()).await?;
         let before = fetch(short.path()).await?;
         // Other warnings wait for the end, because under them a block does no harm.
-        if let Some(warning) = service(&before, id).and_then(|it| it.peer_ahead) {
-            bail!("channel {id}: nothing was sent, because {warning}");
+        if let Some(ahead) = service(&before, id).and_then(|it| it.peer_ahead) {
+            ensure!(!ahead.is_grave, "channel {id}: nothing was sent, because {}", ahead.warning);
+            say(id, format!("WARNING, on the word of one organisation: {}", ahead.warning));
         }
         let channel = before.channels.iter().find(|it| it.id == id.as_str()).context("it was removed")?;
         // Only the embedded frontend collects certificates.
@@ -102,7 +103,10 @@ fn findings(report: &StatusReport, id: &ChannelId) -> Vec<String> {
     let section = |name| report.sections.get(name).unwrap_or(&serde_json::Value::Null);
     let mut groups = Vec::<OrderingReport>::deserialize(section("ordering")).unwrap_or_default();
     groups.retain(|it| it.channels.iter().any(|name| name == id.as_str()));
-    let warnings = warnings::all_in(report).into_iter().filter_map(|warning| match &warning.subject {
+    // One organisation must not be able to hold up the operators of all.
+    let hearsay = service(report, id).and_then(|it| it.peer_ahead).filter(|it| !it.is_grave).map(|it| it.warning);
+    let warnings = warnings::all_in(report).into_iter().filter(|warning| hearsay.as_ref() != Some(&warning.text));
+    let warnings = warnings.filter_map(|warning| match &warning.subject {
         Subject::Node => Some(warning.to_string()),
         Subject::Group(digits) => {
             groups.iter().any(|it| it.group.starts_with(digits.as_str())).then(|| warning.to_string())
