@@ -23,6 +23,7 @@ use ordering_frontend::identity::local_msp::LocalMsp;
 use ordering_frontend::identity::signing::SigningKey;
 use ordering_frontend::links::router::Router;
 use ordering_frontend::process::status::Counters;
+use replica_host::disk::DirDisk;
 use replica_host::mesh::MeshAcceptor;
 use replica_host::net::descriptors;
 use replica_host::net::listener::{Acceptors, Listener, ListenerLimits, MESH_CONNECTIONS_MAX, Security, acceptor};
@@ -48,7 +49,7 @@ use crate::keys::VoteSecret;
 use crate::operations::disk_space::Disks;
 use crate::operations::status::NodeStatus;
 use crate::operations::{LogSpec, WatchedCertificate, hand_over, level, prune};
-use crate::tasks::spawn;
+use crate::tasks::{spawn, spawn_blocking};
 
 /// What is read before the first socket opens.
 struct Node {
@@ -67,6 +68,8 @@ struct Node {
     join_blocks: Vec<(PathBuf, Bytes)>,
     /// Where Fabric's orderer kept its write-ahead logs.
     fabrics_wal: Option<PathBuf>,
+    /// The lock of the data folder, until the registrar takes it.
+    alone: Option<DirDisk>,
 }
 
 impl Node {
@@ -86,14 +89,12 @@ impl Node {
             .map(Arc::new)
             .with_context(|| files.key.display().to_string())?;
         // That makes the name of a new folder durable.
-        replica_host::disk::DirDisk::open_shared(&config.data_dir)
+        DirDisk::open_shared(&config.data_dir)
             .map_err(|error| error.source)
             .with_context(|| format!("cannot create data folder {}", config.data_dir.display()))?;
         // A second process with other settings must not change what the running node has recorded.
         let alone = Registrar::lock_if_used(&config.data_dir)?;
         folders::check(&config.data_dir, config.journal_dir.as_deref(), fabrics_wal.as_deref())?;
-        journal_folder::pair(&config.data_dir, config.journal_dir.as_deref())?;
-        drop(alone);
         VoteSecret::of(msp.identity().key(), &config.data_dir).check_at_start();
         let (recorders, extras) = extras.start()?;
         let (audit, room) = (recorders.audit.clone(), Room::default());
@@ -115,6 +116,7 @@ impl Node {
             extras,
             join_blocks,
             fabrics_wal,
+            alone,
         })
     }
 
@@ -243,6 +245,10 @@ impl Node {
             channels: self.channels.clone(),
             hosting,
         };
+        // Only now, because an empty folder outdates the journals of the last start, even if no group gets to run.
+        let (data_dir, journal_dir) = (config.data_dir.clone(), config.journal_dir.clone());
+        spawn_blocking(move || journal_folder::pair(&data_dir, journal_dir.as_deref())).await??;
+        drop(self.alone.take());
         let registrar = Registrar::resume(setup, config.group_life, self.fabrics_wal.take()).await?;
         for (path, block) in std::mem::take(&mut self.join_blocks) {
             if registrar.would_begin_again(block.clone()) {

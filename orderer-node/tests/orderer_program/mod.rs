@@ -62,12 +62,16 @@ fn what_keeps_it_from_starting_is_the_last_line() {
 
 /// A node that wants nothing but these settings, started without a terminal.
 fn start(dir: &Path) -> Child {
+    start_on(dir, 0)
+}
+
+fn start_on(dir: &Path, port: u16) -> Child {
     let made = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
     std::fs::write(dir.join("server.crt"), made.cert.pem()).unwrap();
     std::fs::write(dir.join("server.key"), made.signing_key.serialize_pem()).unwrap();
-    let text = "General:\n  ListenPort: 0\n  TLS: {Enabled: true, Certificate: server.crt, PrivateKey: server.key}\n\
+    let rest = "TLS: {Enabled: true, Certificate: server.crt, PrivateKey: server.key}\n\
                 Kafka: {Verbose: false}\nUnheardOf: 1\n";
-    std::fs::write(dir.join("orderer.yaml"), text).unwrap();
+    std::fs::write(dir.join("orderer.yaml"), format!("General:\n  ListenPort: {port}\n  {rest}")).unwrap();
     let msp = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/msp");
     let data = dir.join("data");
     let variables = [
@@ -124,6 +128,17 @@ fn a_second_process_with_other_settings_leaves_the_record_of_the_journal_folder(
     node.wait().unwrap();
     assert!(code == Some(1) && text.contains("another process holds"), "{text}");
     assert!(record.exists());
+}
+
+#[test]
+fn a_start_that_cannot_listen_leaves_the_record_of_the_journal_folder() {
+    let (dir, taken) = (tempfile::tempdir().unwrap(), std::net::TcpListener::bind("127.0.0.1:0").unwrap());
+    let (record, before) = (dir.path().join("data/journal-folder"), "id\n/a/volume/that/comes/late");
+    std::fs::create_dir(dir.path().join("data")).unwrap();
+    std::fs::write(&record, before).unwrap();
+    let (_, text) = told(&start_on(dir.path(), taken.local_addr().unwrap().port()).wait_with_output().unwrap());
+    assert!(text.contains("cannot listen"), "{text}");
+    assert_eq!(std::fs::read_to_string(record).unwrap(), before);
 }
 
 #[test]
