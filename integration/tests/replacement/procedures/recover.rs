@@ -298,6 +298,24 @@ async fn a_command_neither_works_without_a_volume_nor_hides_that_from_the_next_s
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn no_command_joins_the_configured_genesis_block_of_a_removed_channel() {
+    let mut orderers = Orderers::prepare_with_spare_keys(5).await;
+    orderers.genesis = orderers.bft_genesis(&[1]);
+    orderers.start_and_join(&[1]).await;
+    orderers.order(1, 1).await;
+    assert_eq!(crate::admin::delete(orderers.admin(1), CHANNEL).await.status, 204);
+    orderers.kill(1);
+    let (folder, genesis) = (orderers.file("recovery"), orderers.file("genesis.block"));
+    fs::write(&genesis, &orderers.genesis).unwrap();
+    orderers.set(1..=1, "ORDERER_BFT_CHANNELS", &format!("[{genesis}]"));
+    let said = orderers.command(1, &["recover", "gather", "--folder", &folder]).unwrap_err();
+    assert!(said.contains("holds no channel"), "{said}");
+    let said = orderers.command(1, &["restore", "--set-aside"]).unwrap_err();
+    assert!(said.contains("no channel to restore"), "{said}");
+    assert!(!orderers.data(1).join(format!("joined/{CHANNEL}.block")).exists());
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_channel_that_is_left_out_is_named_only_if_the_fence_stops_it() {
     let mut orderers = Orderers::prepare_with_spare_keys(5).await;
     orderers.genesis = orderers.bft_genesis(&[1]);

@@ -84,6 +84,11 @@ impl JoinStore {
         [State::Joined, State::Removing].iter().any(|state| presence::may_exist(&dir.join(file_name(channel, *state))))
     }
 
+    /// The notes of the store at `dir`, which may be in use. Whoever opens it hears if they cannot be read.
+    pub(super) fn notes_in(dir: &Path) -> Notes {
+        std::fs::read(dir.join(NOTES)).map(|bytes| read_notes(&bytes)).unwrap_or_default()
+    }
+
     /// Takes these channels as joined too.
     pub(super) fn with_configured(self, configured: BTreeMap<ChannelId, Bytes>) -> Self {
         Self { configured, ..self }

@@ -28,7 +28,7 @@ use crate::channels::registrar::move_detection::the_one;
 use crate::channels::registrar::sources::{Source, has_status};
 use crate::channels::registrar::stopped::owner::AsOwner;
 use crate::channels::registrar::stopped::{
-    LoadedKeys, check_not_running, is_busy, lock, lock_if_used, read_join_block, running, say,
+    LoadedKeys, check_not_running, is_busy, is_left_to_start, lock, lock_if_used, read_join_block, running, say,
 };
 use crate::channels::registrar::store::JoinStore;
 use crate::client::{Content, Position, Seek};
@@ -61,11 +61,16 @@ pub struct RestoreArgs {
 /// The node could not return, or must not. The text names the remedy.
 pub fn restore(config: &Resolved, arguments: &RestoreArgs) -> anyhow::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let given = arguments.join.iter().chain(&config.channels).map(|file| read_join_block(file));
-    let given: Vec<_> = given.collect::<anyhow::Result<_>>()?;
+    let read = |files: &[PathBuf]| files.iter().map(|file| read_join_block(file)).collect::<anyhow::Result<Vec<_>>>();
+    let (mut given, mut configured) = (read(&arguments.join)?, read(&config.channels)?);
     let owner = AsOwner::of(&config.data_dir)?.announced();
     let backup = arguments.from.as_deref().map(|dir| Backup::open(dir, &config.data_dir)).transpose()?;
     let backup = backup.map(|it| it.without(&arguments.leave_out));
+    for dir in arguments.from.iter().chain([&config.data_dir]) {
+        let notes = JoinStore::notes_in(&dir.join(JOINED));
+        configured.retain(|join| !is_left_to_start(join, &notes));
+    }
+    given.extend(configured);
     let was_stopped = match lock_if_used(&config.data_dir) {
         Err(error) if is_busy(&error) => arguments.check_restored(config, backup.as_ref(), &given).map(|()| false),
         Ok(locked) => LoadedKeys::with(config, |keys| {

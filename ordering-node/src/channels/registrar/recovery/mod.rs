@@ -41,7 +41,7 @@ pub(crate) use super::stopped::is_busy;
 use super::stopped::journals::{Journals, Tail};
 pub(crate) use super::stopped::owner::AsOwner;
 use super::stopped::peers::PeerArgs;
-use super::stopped::{LoadedKeys, lock, lock_if_used, read_join_block, say};
+use super::stopped::{LoadedKeys, is_left_to_start, lock, lock_if_used, read_join_block, say};
 use super::store::JoinStore;
 use crate::config::Resolved;
 use crate::node::folders;
@@ -230,7 +230,8 @@ impl StoppedNode {
         for path in given.iter().chain(&self.config.channels) {
             let join = read_join_block(path)?;
             let channel = join.config.channel_id();
-            if !named.is_empty() && !named.contains(channel) {
+            let is_unasked = !given.contains(path) && is_left_to_start(&join, &self.store.notes());
+            if is_unasked || (!named.is_empty() && !named.contains(channel)) {
                 continue;
             }
             if self.joined.insert(channel.clone()) {

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use block_store::group::{OrderingGroup, contact_of, enrolment_key_of};
+use channel_life::notes::Notes;
 use fabric_channel::Consenter;
 use fabric_proto::ChannelId;
 use futures::future::join_all;
@@ -100,6 +101,12 @@ pub(crate) fn is_busy(error: &anyhow::Error) -> bool {
 pub(super) fn read_join_block(path: &Path) -> anyhow::Result<JoinBlock> {
     let read = || JoinBlock::decode(std::fs::read(path)?.into()).map_err(anyhow::Error::msg);
     read().with_context(|| format!("join block {}", path.display()))
+}
+
+/// Could this block of the settings begin a removed channel again? That depends on the level of the group, which only a
+/// start knows. So a command does not keep the block, or the start would take it for an administrator's.
+pub(super) fn is_left_to_start(configured: &JoinBlock, notes: &Notes) -> bool {
+    !notes.may_join_unasked(configured.config.channel_id(), configured.number, true)
 }
 
 /// The node cannot start for as long as the store lives.
