@@ -29,6 +29,7 @@ use self::repair::REMEDY;
 pub(super) use self::upkeep::watch;
 use super::join_block::JoinBlock;
 use super::{Entry, Inner};
+use crate::config::orderer_yaml::group_folders;
 use crate::tasks::spawn_blocking;
 
 /// What a change of a ledger's files affects.
@@ -127,8 +128,7 @@ impl Inner {
         let join = JoinBlock::decode(block).map_err(anyhow::Error::msg);
         let join = join.context("the join block that was kept cannot be read")?;
         // A node that is restored from join blocks alone has no groups either.
-        if join.number == 0 && std::fs::read_dir(self.data_dir.join("groups")).is_ok_and(|mut all| all.next().is_some())
-        {
+        if join.number == 0 && group_folders(&self.data_dir.join("groups")).is_ok_and(|all| !all.is_empty()) {
             ledger.note_former_height(1);
         }
         Ok((join, ledger))

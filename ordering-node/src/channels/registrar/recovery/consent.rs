@@ -26,6 +26,7 @@ use super::chain::{Chain, tip_of};
 use super::copying::{Fork, check_anchor};
 use crate::channels::registrar::join_block::signature_style;
 use crate::channels::registrar::stopped::{check_not_running, running, say};
+use crate::config::orderer_yaml::group_folders;
 use crate::execution::signer::BlockSigner;
 use crate::operations::socket::waiting::tell;
 
@@ -142,7 +143,7 @@ impl StoppedNode {
     /// Names the joined channels that are not recovered, and that the fence stops all the same.
     pub(super) fn warn_of_fence(&self, chains: &[Chain]) {
         // The other consenters are stopped, so they cannot be asked.
-        if !std::fs::read_dir(self.config.data_dir.join("groups")).is_ok_and(|mut groups| groups.next().is_some()) {
+        if group_folders(&self.config.data_dir.join("groups")).unwrap_or_default().is_empty() {
             tell(
                 "WARNING: this node has no ordering group on its disk. If it has lost that disk, it cannot know whether a \
                  channel is left out, which signing would stop too. See what this command says at a node with an intact \

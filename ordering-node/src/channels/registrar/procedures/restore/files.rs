@@ -143,15 +143,13 @@ impl Groups {
         self.0.is_empty()
     }
 
-    /// Each stays on its disk.
+    /// Each stays within its place, which may be a mount of its own.
     pub(super) fn set_aside(self) -> anyhow::Result<()> {
         let aside = format!("set-aside-{}", SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs());
         for group in &self.0 {
             let place = group.parent().context("a folder without a parent")?;
-            // The node reads every folder in `groups`.
-            let folder = if place.ends_with("groups") { place.with_file_name(&aside) } else { place.join(&aside) };
-            let to = folder.join(place.file_name().unwrap_or_default()).join(group.file_name().unwrap_or_default());
-            move_to(group, &to)?;
+            let folder = place.join(&aside);
+            move_to(group, &folder.join(group.file_name().unwrap_or_default()))?;
             sync_dir(place)?;
             tell(format!("{} is moved to {}: never move it back", group.display(), folder.display()));
         }
@@ -212,3 +210,19 @@ const LOCK: &str = "lock";
 
 /// In the data folder: what is not copied completely yet.
 const STAGING: &str = "restoring";
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_group_is_set_aside_without_leaving_the_volume_of_the_groups() {
+        let data = tempfile::tempdir().unwrap();
+        let groups = data.path().join("groups");
+        fs::create_dir_all(groups.join("a".repeat(64))).unwrap();
+        Groups(group_folders(&groups).unwrap()).set_aside().unwrap();
+        assert!(group_folders(&groups).unwrap().is_empty());
+        assert_eq!(entries(data.path()).unwrap(), [groups]);
+    }
+}
