@@ -132,6 +132,11 @@ async fn root_leaves_files_that_belong_to_the_owner_of_the_data_folder() {
     }
     orderers.command(2, &["recover", "gather", "--folder", &orderers.file("recovery")]).unwrap();
     assert_eq!(fs::metadata(orderers.file("recovery")).unwrap().uid(), 7051);
+    let ledger = orderers.data(2).join("ledger").join(CHANNEL);
+    fs::remove_dir_all(&ledger).unwrap();
+    let said = orderers.command(2, &["export", "--ahead", "--to", &orderers.file("export")]).unwrap_err();
+    assert!(said.contains("let the node catch up"), "{said}");
+    assert_eq!(fs::metadata(ledger).unwrap().uid(), 7051);
 }
 
 #[tokio::test(flavor = "multi_thread")]

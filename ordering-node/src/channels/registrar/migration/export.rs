@@ -26,6 +26,7 @@ use super::{Obstacles, Progress, bytes_in, check_space, is_ours, sync_dir};
 use crate::channels::registrar::JOINED;
 use crate::channels::registrar::join_block::JoinBlock;
 use crate::channels::registrar::stopped::journals::Journals;
+use crate::channels::registrar::stopped::owner::AsOwner;
 use crate::channels::registrar::stopped::{LoadedKeys, lock_if_used, say};
 use crate::config::Resolved;
 use crate::node::folders;
@@ -77,6 +78,8 @@ pub fn export(config: &Resolved, extras: &Extras, arguments: &ExportArgs) -> any
     LoadedKeys::with(config, |loaded| {
         for (id, join) in &joins.joined {
             let mut examine = || {
+                // Opening a ledger or a journal makes what it lacks, and the node may have to run again.
+                let _owner = AsOwner::of(data_dir)?;
                 let chain = Chain::open(id, join, data_dir, &archives)?;
                 chain.obstacles()?.iter().for_each(|obstacle| obstacles.add(id, obstacle));
                 if reads_journals {
