@@ -40,16 +40,21 @@ impl LocalGroup {
         change: impl FnOnce(MembershipBuilder) -> MembershipBuilder,
     ) -> Result<Self, Error> {
         let dir = dir.as_ref().to_owned();
-        replica_host::disk::DirDisk::open_shared(&dir).map_err(Error::config)?;
-        let mut membership = Membership::builder("local").administrator(new_key(&dir.join(CLIENT_KEY))?.public());
+        let client = SecretKey::generate()?;
+        let mut membership = Membership::builder("local").administrator(client.public());
+        let mut keys = vec![(dir.join(CLIENT_KEY), client)];
         // The ports stay taken until all are chosen.
         let mut taken = Vec::new();
         for id in 1..=members {
-            let (address, listener) = free_port()?;
-            membership = membership.member(id, address.to_string(), new_key(&key_path(&dir, id))?.public());
+            let (key, (address, listener)) = (SecretKey::generate()?, free_port()?);
+            membership = membership.member(id, address.to_string(), key.public());
+            keys.push((key_path(&dir, id), key));
             taken.push(listener);
         }
         let membership = change(membership).build()?;
+        // Only now, because a key that is there refuses the next attempt.
+        replica_host::disk::DirDisk::open_shared(&dir).map_err(Error::config)?;
+        keys.iter().try_for_each(|(path, key)| key.save(path))?;
         write_membership(dir.join(MEMBERSHIP), &membership)?;
         Ok(Self { dir, membership })
     }

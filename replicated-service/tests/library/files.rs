@@ -1,6 +1,6 @@
 //! Memberships and keys as people write them.
 
-use replicated_service::{SecretKey, read_membership, write_membership};
+use replicated_service::{LocalGroup, SecretKey, read_membership, write_membership};
 
 #[test]
 fn a_membership_reads_alike_however_it_is_saved_and_mistakes_are_named() {
@@ -38,4 +38,12 @@ fn a_key_is_never_overwritten_and_one_of_another_kind_is_refused() {
     assert_eq!(SecretKey::load(&path).unwrap().public(), key.public());
     std::fs::write(&path, rcgen::KeyPair::generate().unwrap().serialize_pem()).unwrap();
     assert!(SecretKey::load(&path).unwrap_err().to_string().contains("no Ed25519 key"));
+}
+
+#[test]
+fn a_local_group_that_is_refused_leaves_its_folder_to_the_next_attempt() {
+    let folder = tempfile::tempdir().unwrap();
+    LocalGroup::create_with(&folder, 4, |membership| membership.checkpoint_interval(0)).unwrap_err();
+    LocalGroup::create(&folder, 4).unwrap();
+    LocalGroup::create(&folder, 4).unwrap_err();
 }
