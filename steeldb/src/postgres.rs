@@ -261,6 +261,9 @@ impl Server {
             std::thread::sleep(Duration::from_millis(50));
         }
         clusters::check_origin(&folder)?;
+        if let Some(user) = &user {
+            clusters::check_owner(&folder, user.uid.as_raw())?;
+        }
         let mut server = Self {
             folder,
             programs,

@@ -6,6 +6,7 @@
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
@@ -39,6 +40,20 @@ pub(super) fn check_origin(folder: &Path) -> Result<()> {
         "{} lacks the file steeldb-format, so it is another program's cluster, or pg_upgrade has made it. Put this \
          replica's own cluster back, or move that one away at this replica alone, and the others fill a new one",
         data.display()
+    );
+    Ok(())
+}
+
+/// For root, who gives the folder to `user`. That one could not run another's cluster, whose owner would be locked out.
+pub(super) fn check_owner(folder: &Path, user: u32) -> Result<()> {
+    let data = folder.join("data");
+    let Some(found) = fs::metadata(&data).ok().filter(|_| folder.join(FORMAT_FILE).exists()) else { return Ok(()) };
+    ensure!(
+        found.uid() == user,
+        "{} belongs to user {}, and root runs PostgreSQL as user {user}: start this replica as the owner, or run \
+         `chown -R {user}` on that folder",
+        data.display(),
+        found.uid()
     );
     Ok(())
 }
@@ -169,6 +184,17 @@ mod tests {
         assert!(check_origin(folder).unwrap_err().to_string().contains("pg_upgrade"));
         fs::write(folder.join("data/postgresql.auto.conf"), FORMER_SETTINGS).unwrap();
         check_origin(folder).unwrap();
+    }
+
+    #[test]
+    fn root_does_not_take_the_cluster_of_another_user() {
+        let machine = tempfile::tempdir().unwrap();
+        let (folder, owner) = (machine.path(), machine.path().metadata().unwrap().uid());
+        make_cluster(folder, "half");
+        check_owner(folder, owner + 1).expect("it is made anew");
+        fs::write(folder.join(FORMAT_FILE), "").unwrap();
+        check_owner(folder, owner).unwrap();
+        assert!(check_owner(folder, owner + 1).unwrap_err().to_string().contains("as the owner"));
     }
 
     #[test]
