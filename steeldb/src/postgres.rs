@@ -76,7 +76,7 @@ const SETUP: [&str; 6] = [
 
 /// The file that says that a cluster is whole, and has the format of its setup. One of release 23865a62 has none.
 const FORMAT_FILE: &str = "data/steeldb-format";
-const FORMAT: &str = "8\n";
+const FORMAT: &str = "9\n";
 
 /// The file that names the history of which these tables are. It outlasts a cluster that is replaced.
 const HISTORY_FILE: &str = "history";
@@ -183,11 +183,6 @@ impl Server {
 
     pub(crate) fn silence_flag(&self) -> Arc<AtomicBool> {
         Arc::clone(&self.is_silent)
-    }
-
-    /// The file that marks tables which differ from the others'. It goes with the cluster.
-    pub(crate) fn difference_mark(&self) -> PathBuf {
-        self.folder.join("data/steeldb-differs")
     }
 
     /// Deletes the cluster that this one has replaced, if there is one.

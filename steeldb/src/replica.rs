@@ -18,7 +18,6 @@ mod runs;
 mod transactions;
 mod unfit;
 
-use std::fs::File;
 use std::io::{self, Read};
 use std::panic::resume_unwind;
 use std::path::Path;
@@ -29,7 +28,7 @@ use blocking::Blocking;
 use books::Books;
 use bytes::Bytes;
 use copy::{Export, Import, Record, read_record};
-use database::{Database, Rivals};
+use database::{Database, Entry, Rivals};
 use engine::{Engine, Ordered};
 pub use master::Master;
 use prost::Message;
@@ -59,8 +58,6 @@ struct Inner {
 struct Core {
     master: Master,
     stage: Stage,
-    /// The last entry and the number of commits when the engine ended, unless the tables have been replaced since.
-    counted: Option<(u64, u64)>,
     /// Opened on the service's thread, when it is first needed.
     database: Option<Database>,
     server: Server,
@@ -81,7 +78,6 @@ impl Replica {
         let core = Core {
             master: master.clone(),
             stage: Stage::Initial,
-            counted: None,
             database: None,
             server,
             diagnosis: Diagnosis::default(),
@@ -193,7 +189,7 @@ impl Core {
 
     /// Moves the tables of release 23865a62, if there are any, into today's database.
     async fn leave_former(&mut self, at: &At<'_>) -> Result<()> {
-        let (socket, entry) = (self.server.socket(), engine::entry(at, Bytes::new(), Bytes::new()));
+        let (socket, entry) = (self.server.socket(), Books::default().next_entry(at, Bytes::new(), Bytes::new()));
         let database = open(&mut self.database, &self.server).await?;
         let is_done = database.version >= at.position();
         let mut register = Register::default();
@@ -204,7 +200,7 @@ impl Core {
                     .hand_over(&mut import.database)
                     .await
                     .context("cannot take over the tables of release 23865a62; stop the new proxies, and start the replicas of that release again")?;
-                import.add(Record::Entry(database::Entry { effects: None, ..entry })).await?;
+                import.add(Record::Entry(Entry { effects: None, ..entry.clone() })).await?;
                 *database = import.finish(&socket).await?;
                 tracing::info!("the tables of release 23865a62 are taken over");
                 register = former.register;
@@ -217,11 +213,11 @@ impl Core {
             }
         }
         register.open.clear();
-        self.go_on_from(Books::after(register, engine::entry(at, Bytes::new(), Bytes::new()))).await
+        self.go_on_from(Books::after(register, entry)).await
     }
 
     async fn restore(&mut self, state: State) -> Result<()> {
-        self.end_engine();
+        self.stage = Stage::Initial;
         self.master.runs().clear(false);
         match Books::read(&state)? {
             Some(books) => self.go_on_from(books).await?,
@@ -237,38 +233,11 @@ impl Core {
 
     async fn go_on_from(&mut self, books: Books) -> Result<()> {
         self.server.check_history(&books.history)?;
-        self.check_commits(&books).await?;
         let (transactions, database) =
             (Transactions::new(&self.master, DATABASE), open(&mut self.database, &self.server).await?);
         self.stage = Stage::Current(Box::new(Engine::restore(books, transactions, database).await?));
         drop_database(&mut Connection::open(&self.server.socket(), Role::Owner, "postgres").await?, FORMER_DATABASE)
             .await
-    }
-
-    fn end_engine(&mut self) {
-        if let Stage::Current(engine) = std::mem::replace(&mut self.stage, Stage::Initial) {
-            self.counted = Some((engine.books.stored, engine.books.register.commits));
-        }
-    }
-
-    /// A replica that has refused a commit alone stops at its next checkpoint. If it takes that from the others instead,
-    /// only the number of commits shows what its tables lack.
-    async fn check_commits(&mut self, books: &Books) -> Result<()> {
-        let (database, mark) = (open(&mut self.database, &self.server).await?, self.server.difference_mark());
-        let is_in_log = |(stored, _): &(u64, u64)| database.pruned <= *stored && *stored <= books.stored;
-        if let Some((stored, commits)) =
-            self.counted.take().filter(is_in_log).filter(|_| database.version >= books.stored)
-        {
-            let since = format!(
-                "SELECT count(*) FROM steeldb.log WHERE position > {stored} AND position <= {} AND outcome = ''",
-                books.stored
-            );
-            if commits + database.connection.text(&since).await?.parse::<u64>()? != books.register.commits {
-                File::create(&mark)?.sync_all()?;
-            }
-        }
-        ensure!(!mark.try_exists()?, Unfit::OtherCommits);
-        Ok(())
     }
 }
 
@@ -291,7 +260,7 @@ impl Inner {
     /// Its transactions end, since the database is about to change without them.
     fn fill(&mut self, fill: impl FnOnce(&Blocking, &mut Transactions, &mut Database) -> Result<()>) -> io::Result<()> {
         let Self { core, runtime } = self;
-        core.end_engine();
+        core.stage = Stage::Initial;
         let mut transactions = Transactions::new(&core.master, DATABASE);
         let filled = runtime
             .run(open(&mut core.database, &core.server))
@@ -299,8 +268,10 @@ impl Inner {
         filled.inspect_err(|error| core.diagnosis.note(error)).map_err(|error| io::Error::other(format!("{error:#}")))
     }
 
-    fn pruned(&self) -> u64 {
-        self.core.database.as_ref().map_or(0, |database| database.pruned)
+    /// The entry at this position, without its effects.
+    fn recall(&mut self, position: u64) -> io::Result<Option<Entry>> {
+        let Some(database) = &mut self.core.database else { return Ok(None) };
+        self.runtime.run(database.recall(position)).map_err(io::Error::other)
     }
 }
 
@@ -316,7 +287,7 @@ impl Storage for Inner {
     }
 
     fn copy(&mut self, since: u64) -> io::Result<Box<dyn Read + Send>> {
-        if since < self.pruned() {
+        if self.recall(since)?.is_none() {
             return Err(io::Error::other("this member no longer has what the other's checkpoint needs"));
         }
         Ok(Box::new(Export::copy(&self.core.server.socket(), since).map_err(io::Error::other)?))
@@ -333,26 +304,32 @@ impl Storage for Inner {
             })?;
             tracing::info!("the database is replaced by a copy of the others'");
             Ok(())
-        })?;
-        self.core.counted = None;
-        Ok(())
+        })
     }
 
     fn changes(&mut self, from: u64, to: u64) -> io::Result<Option<Box<dyn Read + Send>>> {
-        let Some(database) = self.core.database.as_mut().filter(|database| from > 0 && from >= database.pruned) else {
+        let (has_base, socket) = (self.recall(from)?.is_some(), self.core.server.socket());
+        let Some(database) = self.core.database.as_mut().filter(|database| has_base || from > database.pruned) else {
             return Ok(None);
         };
+        // The other's last entry was never ordered. Empty changes tell it so, whereas a copy would replace its tables.
+        if !has_base {
+            return Ok(Some(Box::new(Export::changes(&socket, from, from).map_err(io::Error::other)?)));
+        }
         // Entries without effects come only at the beginning of a log.
         let first =
             format!("SELECT effects IS NULL FROM steeldb.log WHERE position > {from} ORDER BY position LIMIT 1");
         if self.runtime.run(database.connection.run(&first)).map_err(io::Error::other)? != ["f"] {
             return Ok(None);
         }
-        Ok(Some(Box::new(Export::changes(&self.core.server.socket(), from, to).map_err(io::Error::other)?)))
+        Ok(Some(Box::new(Export::changes(&socket, from, to).map_err(io::Error::other)?)))
     }
 
     fn apply(&mut self, changes: &mut dyn Read) -> io::Result<()> {
         self.fill(|runtime, transactions, database| {
+            // `f + 1` members have sent these bytes alike, so no faulty one can have good tables refused.
+            let last = runtime.run(database.recall(database.version))?;
+            ensure!(last.map(Record::Entry) == Some(read_record(changes)?), Unfit::OtherCommits);
             while let Record::Entry(entry) = read_record(changes)? {
                 let effects = Effects::decode(entry.effects.clone().context("an entry lacks its effects")?)?;
                 if let Some(why) = runtime.run(engine::apply(transactions, database, &entry, &effects, Rivals::None))? {

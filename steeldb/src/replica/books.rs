@@ -6,6 +6,7 @@ use anyhow::{Context, Result};
 use bytes::Bytes;
 use prost::Message;
 use replicated_service::{At, State};
+use sha2::{Digest, Sha256};
 
 use super::advisory::Holders;
 use super::database::Entry;
@@ -17,8 +18,7 @@ use crate::protocol::{Holding, LockRefusal, marked, unmarked};
 #[derive(Default)]
 pub struct Books {
     pub register: Register,
-    /// The position of the last operation that the database has stored, and what sets that apart from another
-    /// history's.
+    /// The position of the last operation that the database has stored, and the [stamp](Entry::stamp) of its entry.
     pub stored: u64,
     pub stamp: Bytes,
     /// The stamp of the first such operation.
@@ -92,6 +92,20 @@ impl Books {
             staged: self.staged.iter().flat_map(|(transaction, parts)| parts.iter().map(|_| *transaction)).collect(),
         };
         State::from_pages([marked(&header)].into_iter().chain(self.staged.values().flatten().cloned()).collect())
+    }
+
+    /// The stamp of this operation, if it is the next that the database stores.
+    pub fn next_stamp(&self, at: &At<'_>) -> Bytes {
+        Bytes::copy_from_slice(&Sha256::new().chain_update(&self.stamp).chain_update(at.random()).finalize()[..16])
+    }
+
+    pub fn next_entry(&self, at: &At<'_>, outcome: Bytes, effects: Bytes) -> Entry {
+        Entry { position: at.position(), stamp: self.next_stamp(at), outcome, effects: Some(effects) }
+    }
+
+    /// The database has an entry for this operation.
+    pub fn note_entry(&mut self, at: &At<'_>) {
+        (self.stored, self.stamp) = (at.position(), self.next_stamp(at));
     }
 
     /// What the next transaction begins with.
@@ -240,6 +254,22 @@ mod tests {
             [certifier.admits(0, &[0]), certifier.admits(1, &[0]), certifier.admits(0, &[])],
             [false, true, true]
         );
+    }
+
+    #[test]
+    fn a_stamp_shows_that_an_earlier_entry_is_missing() {
+        let stamp_after = |stored: [bool; 3]| {
+            let (mut books, mut circumstances) = (Books::default(), Circumstances::new(1));
+            for is_stored in stored {
+                let at = circumstances.at();
+                if is_stored {
+                    books.note_entry(&at);
+                }
+            }
+            books.stamp
+        };
+        assert_eq!(stamp_after([true; 3]), stamp_after([true; 3]));
+        assert_ne!(stamp_after([true; 3]), stamp_after([true, false, true]));
     }
 
     #[test]

@@ -2,7 +2,8 @@
 //! bytes.
 //!
 //! Both are records, each after its length. A copy has the changes of the schema, the rows of each table in the order
-//! of their values, the sequences, and the last entries without their effects.
+//! of their values, the sequences, and the last entries without their effects. The entries of both begin with the one
+//! on which the others build, by which the receiver knows its own line of history.
 
 use std::collections::VecDeque;
 use std::io::{self, Read};
@@ -39,7 +40,7 @@ pub enum Record {
     Segment(Segment),
     #[prost(message, tag = "3")]
     Entry(Entry),
-    /// With the position after which the entries begin.
+    /// With the position after which no entry is left out.
     #[prost(uint64, tag = "4")]
     End(u64),
 }
@@ -75,7 +76,7 @@ enum Part {
 }
 
 impl Export {
-    /// All of the present version, with the entries after `since`.
+    /// All of the present version, with the entries from `since` on.
     pub fn copy(socket: &Path, since: u64) -> Result<Self> {
         Self::open(socket, since, async |connection| {
             let mut parts =
@@ -93,7 +94,8 @@ impl Export {
     }
 
     pub fn changes(socket: &Path, from: u64, to: u64) -> Result<Self> {
-        Self::open(socket, from, async |_| Ok(vec![(Part::Entries, entries("effects", from, to))]))
+        let query = entries(&format!("CASE WHEN position > {from} THEN effects END"), from, to);
+        Self::open(socket, from, async move |_| Ok(vec![(Part::Entries, query)]))
     }
 
     fn open(
@@ -115,7 +117,7 @@ impl Export {
 
 fn entries(effects: &str, from: u64, to: u64) -> String {
     format!(
-        "SELECT position, stamp, outcome, {effects} FROM steeldb.log WHERE position > {from} AND position <= {to} ORDER BY 1"
+        "SELECT position, stamp, outcome, {effects} FROM steeldb.log WHERE position >= {from} AND position <= {to} ORDER BY 1"
     )
 }
 

@@ -52,7 +52,8 @@ pub struct Database {
 pub struct Entry {
     #[prost(uint64, tag = "1")]
     pub position: u64,
-    /// The agreed random bytes of the operation, which no other history has.
+    /// A hash of the stamp before it and the agreed random bytes of the operation. So two logs with one stamp have had
+    /// the same entries up to it.
     #[prost(bytes = "bytes", tag = "2")]
     pub stamp: Bytes,
     /// Empty for a commit. Otherwise the outcome of a refusal that could not be worked out again.

@@ -42,8 +42,9 @@ impl Engine {
     /// The database must have all that the books name.
     pub async fn restore(books: Books, mut transactions: Transactions, database: &mut Database) -> Result<Self> {
         ensure!(database.version >= books.stored, Unfit::Behind);
+        // If the entry is pruned, the next checkpoint or entry that the replica meets decides.
         let last = database.recall(books.stored).await?;
-        ensure!(last.is_none_or(|entry| entry.stamp == books.stamp), Unfit::Foreign);
+        ensure!(last.map_or(books.stored <= database.pruned, |entry| entry.stamp == books.stamp), Unfit::OtherCommits);
         for (transaction, open) in &books.register.open {
             let is_present = database.version == books.stored && open.snapshot == books.register.commits;
             transactions.admit(*transaction, open.clone(), is_present).await?;
@@ -151,10 +152,10 @@ impl Engine {
         }
         let rivals = if open.snapshot == self.books.register.commits { Rivals::None } else { Rivals::Some };
         let is_committed = if at.position() <= database.version {
-            recall(database, at).await?.is_some()
+            recall(database, &self.books, at).await?.is_some()
         } else {
-            let refusal =
-                apply(&mut self.transactions, database, &entry(at, Bytes::new(), encoded), &effects, rivals).await?;
+            let entry = self.books.next_entry(at, Bytes::new(), encoded);
+            let refusal = apply(&mut self.transactions, database, &entry, &effects, rivals).await?;
             let unexpected = refusal.as_ref().filter(|_| rivals == Rivals::None);
             unexpected.inspect(|why| tracing::warn!("effects that a quorum has computed do not apply here. Unless the others log that too, this replica's tables are damaged: {why}"));
             refusal.is_none()
@@ -167,20 +168,15 @@ impl Engine {
             let code = if rivals == Rivals::None { Outcome::NEVER_APPLIES } else { "" };
             return Ok(Outcome { code: code.to_owned(), ..Outcome::of(Verdict::Conflict) });
         }
-        self.count_commit(at, shows_through_snapshots(&effects)).await?;
+        self.books.note_entry(at);
+        self.count_commit(shows_through_snapshots(&effects)).await?;
         self.books.certifier.record(self.books.register.commits, left);
         Ok(Outcome::of(Verdict::Done))
     }
 
-    async fn count_commit(&mut self, at: &At<'_>, ends_all: bool) -> Result<()> {
-        self.note_entry(at);
+    async fn count_commit(&mut self, ends_all: bool) -> Result<()> {
         self.books.register.commits += 1;
         if ends_all { self.transactions.close_all(&mut self.books.register).await } else { Ok(()) }
-    }
-
-    /// The database has an entry for this operation.
-    fn note_entry(&mut self, at: &At<'_>) {
-        (self.books.stored, self.books.stamp) = (at.position(), stamp(at));
     }
 
     /// Ends a transaction of a proxy of release 23865a62, on this replica's own verdict.
@@ -202,13 +198,13 @@ impl Engine {
             }
             Ok(script) => {
                 let refusal = if at.position() <= database.version {
-                    recall(database, at).await?.context(Unfit::Foreign)?.outcome
+                    recall(database, &self.books, at).await?.context(Unfit::OtherCommits)?.outcome
                 } else {
                     self.judge_and_store(database, open, &script, at).await?
                 };
-                self.note_entry(at);
+                self.books.note_entry(at);
                 if refusal.is_empty() {
-                    self.count_commit(at, script.ends_all()).await?;
+                    self.count_commit(script.ends_all()).await?;
                     // Its keys cannot be recalled.
                     self.books.certifier.forget(self.books.register.commits);
                 }
@@ -236,7 +232,8 @@ impl Engine {
         self.ordered = run.roll_back().await;
         let refusal = match endorsed.map(|(endorsement, encoded)| (endorsement.error, encoded)) {
             Ok((None, encoded)) => {
-                let (effects, entry) = (Effects::decode(encoded.clone())?, entry(at, Bytes::new(), encoded));
+                let effects = Effects::decode(encoded.clone())?;
+                let entry = self.books.next_entry(at, Bytes::new(), encoded);
                 match apply(&mut self.transactions, database, &entry, &effects, Rivals::None).await? {
                     None => return Ok(Bytes::new()),
                     Some(_) => Outcome::of(Verdict::Conflict),
@@ -245,7 +242,7 @@ impl Engine {
             Ok((Some(error), _)) => former::check_health(&error).map(|()| Outcome::failed(&error.code))?,
             Err(refusal) => refusal,
         };
-        let entry = entry(at, refusal.encode_to_vec().into(), Bytes::new());
+        let entry = self.books.next_entry(at, refusal.encode_to_vec().into(), Bytes::new());
         database.commit(&entry, &Effects::default(), Rivals::None).await?;
         Ok(entry.outcome)
     }
@@ -293,18 +290,10 @@ fn shows_through_snapshots(effects: &Effects) -> bool {
     effects.statements().any(|statement| Scope::of(&statement.step.sql) != Some(Scope::Analyze))
 }
 
-pub fn entry(at: &At<'_>, outcome: Bytes, effects: Bytes) -> Entry {
-    Entry { position: at.position(), stamp: stamp(at), outcome, effects: Some(effects) }
-}
-
-fn stamp(at: &At<'_>) -> Bytes {
-    Bytes::copy_from_slice(&at.random()[..16])
-}
-
 /// What the database, which is ahead, has stored for this operation.
-async fn recall(database: &mut Database, at: &At<'_>) -> Result<Option<Entry>> {
+async fn recall(database: &mut Database, books: &Books, at: &At<'_>) -> Result<Option<Entry>> {
     ensure!(at.position() > database.pruned, Unfit::Ahead);
     let entry = database.recall(at.position()).await?;
-    ensure!(entry.as_ref().is_none_or(|entry| entry.stamp == stamp(at)), Unfit::Foreign);
+    ensure!(entry.as_ref().is_none_or(|entry| entry.stamp == books.next_stamp(at)), Unfit::OtherCommits);
     Ok(entry)
 }

@@ -14,6 +14,7 @@ mod history;
 mod machines;
 mod migrations;
 mod released;
+mod snapshots;
 mod support;
 
 use support::{Group, PROXY, PROXY_TO_ALL};

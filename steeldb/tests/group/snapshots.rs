@@ -1,0 +1,96 @@
+//! Folders that are put back from copies. Tables with commits that the group lacks are noticed, and stay as they are.
+
+use std::fs;
+use std::process::Command;
+
+use nix::sys::signal::Signal;
+
+use crate::support::{Group, PROXY, PROXY_TO_ALL};
+
+#[test]
+#[ignore = "long tier: slow"]
+fn tables_of_an_abandoned_line_get_no_commits_of_the_group() {
+    let Some(mut group) = start_and_copy() else {
+        return skips::missing("steeldb: PostgreSQL 15 or later is not installed");
+    };
+    group.connect().ok("INSERT INTO t VALUES (1)");
+    group.await_equal("SELECT count(*) FROM t");
+    // That makes the row durable.
+    pass_checkpoints(&group, 4);
+    let version = last_position(&group, 4);
+    stop(&mut group);
+
+    for member in 1..=3 {
+        put_back(&group, "member", member);
+        put_back(&group, "postgres", member);
+        group.start_replica(member);
+    }
+    group.start_proxy(PROXY, "--masters=one");
+    group.await_listeners();
+    group.await_that("the group has used that position again", || {
+        group.connect().code("INSERT INTO t VALUES (2)");
+        last_position(&group, 1) > version
+    });
+    let abandoned = group.stable_checkpoint(4).unwrap();
+    group.await_that("no journal has those commits", || {
+        (1..=3).all(|member| group.stable_checkpoint(member) > Some(abandoned + 100))
+    });
+    (1..=3).for_each(|member| pass_checkpoints(&group, member));
+    for _ in 0..2 {
+        group.start_replica(4);
+        group.await_failure(4);
+        let log = group.log(4);
+        assert!(log.contains("other commits than the group's") && !log.contains("storage is filled"), "{log}");
+    }
+    assert_eq!(rows_of_stopped(&group, 4), "1\n");
+}
+
+/// A group with an empty table, whose folders were copied while it was stopped.
+fn start_and_copy() -> Option<Group> {
+    let mut group = Group::start()?;
+    group.connect().ok("CREATE TABLE t (k int)");
+    group.await_equal("SELECT count(*) FROM t");
+    (1..=4).for_each(|member| pass_checkpoints(&group, member));
+    stop(&mut group);
+    let copy = Command::new("cp").arg("-a").arg(group.folder()).arg(group.folder().with_file_name("copy")).status();
+    assert!(copy.unwrap().success());
+    (1..=4).for_each(|member| group.start_replica(member));
+    group.start_proxy(PROXY, "--masters=one");
+    group.start_proxy(PROXY_TO_ALL, "--masters=all");
+    group.await_listeners();
+    group.await_health();
+    Some(group)
+}
+
+fn stop(group: &mut Group) {
+    for process in [PROXY, PROXY_TO_ALL, 1, 2, 3, 4] {
+        group.end(process, Signal::SIGTERM);
+    }
+}
+
+fn put_back(group: &Group, folder: &str, member: u32) {
+    let name = format!("{folder}-{member}");
+    group.wipe(member, folder);
+    fs::rename(group.folder().with_file_name("copy").join(&name), group.folder().join(&name)).unwrap();
+}
+
+/// The first may have been taken before the call.
+fn pass_checkpoints(group: &Group, member: u32) {
+    for _ in 0..2 {
+        let before = group.stable_checkpoint(member);
+        group.await_that("a checkpoint is stable", || group.stable_checkpoint(member) > before);
+    }
+}
+
+fn last_position(group: &Group, member: u32) -> u64 {
+    group.behind_the_protocol(member, "SELECT max(position) FROM steeldb.log").unwrap().trim().parse().unwrap()
+}
+
+/// Starts the cluster as the README says.
+fn rows_of_stopped(group: &Group, member: u32) -> String {
+    group.await_that("PostgreSQL stops", || !group.postgres(member).join("data/postmaster.pid").exists());
+    group.on_cluster(member, "pg_ctl", &["start", "-D", "DATA", "-l", "DATA/../log"], "");
+    let rows = group.behind_the_protocol(member, "TABLE t");
+    group.on_cluster(member, "pg_ctl", &["stop", "-D", "DATA"], "");
+    rows.unwrap()
+}
