@@ -147,9 +147,11 @@ async fn replica(folder: &Path, member: u32, listen: Option<SocketAddr>, metrics
     let monitor = monitoring::Monitor::bind(metrics).await?;
     let (cluster, past) = (folder.join(format!("postgres-{member}")), folder.join(format!("member-{member}")));
     let server = Server::start_for(&cluster, &past).await?;
-    let config = config.service_troubles(server.silence(), server.missing_history());
-    let other_history = server.other_history();
+    let (silence, missing_history, other_history) =
+        (server.silence(), server.missing_history(), server.other_history());
     let (server_stopped, replica) = (server.stopped(), Replica::new(server)?);
+    let unordered_commits = replica.unordered_commits();
+    let config = config.service_troubles(silence, move || missing_history().or_else(&unordered_commits));
     let needs_copy = replica.needs_copy();
     let repair = |error: &Error| match other_history() {
         Some(cause) => Some(anyhow!("{cause}. That folder is {}", cluster.display())),

@@ -97,6 +97,13 @@ impl Replica {
         move || diagnosis.is_unfit()
     }
 
+    /// Gives the trouble while its tables are ahead of the order.
+    #[doc(hidden)]
+    pub fn unordered_commits(&self) -> impl Fn() -> Option<&'static str> + use<> {
+        let diagnosis = self.inner().core.diagnosis.clone();
+        move || diagnosis.trouble()
+    }
+
     fn inner(&self) -> MutexGuard<'_, Inner> {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -184,7 +191,10 @@ impl Core {
                 Err(_) => return Ok(Outcome::failed("08P01")),
             },
         };
-        engine.execute(open(&mut self.database, &self.server).await?, ordered, at).await
+        let database = open(&mut self.database, &self.server).await?;
+        let outcome = engine.execute(database, ordered, at).await?;
+        self.diagnosis.note_positions(database.version, engine.books.stored);
+        Ok(outcome)
     }
 
     /// Moves the tables of release 23865a62, if there are any, into today's database.
@@ -235,6 +245,7 @@ impl Core {
         self.server.check_history(&books.history)?;
         let (transactions, database) =
             (Transactions::new(&self.master, DATABASE), open(&mut self.database, &self.server).await?);
+        self.diagnosis.note_positions(database.version, books.stored);
         self.stage = Stage::Current(Box::new(Engine::restore(books, transactions, database).await?));
         drop_database(&mut Connection::open(&self.server.socket(), Role::Owner, "postgres").await?, FORMER_DATABASE)
             .await

@@ -54,6 +54,7 @@ impl Engine {
     }
 
     pub async fn execute(&mut self, database: &mut Database, ordered: Ordered, at: &At<'_>) -> Result<Outcome> {
+        ensure!(at.position() <= database.version || database.version == self.books.stored, Unfit::Unordered);
         let (owner, now_ms) = (owner(at.client(), at.caller()), micros(at) / 1000);
         let (aborted, renewed, wants_spares, lease_ms) = match &ordered {
             Ordered::Current(it) => (&it.aborted, &it.renewed[..], it.wants_spares, LEASE_MS),

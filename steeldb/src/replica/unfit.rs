@@ -1,8 +1,13 @@
-//! The failures that only new tables mend. The library passes on just the text of an error, so they are noted beside it.
+//! Tables that do not fit their group's history. The library passes on just the text of an error, so they are noted
+//! beside it.
 
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+
+const UNORDERED: &str = "its tables have commits that the group has not ordered. If this lasts, journals are older than \
+                         the tables, as after a return to copies. Delete nothing: stop the group, and dump the tables as \
+                         \"Snapshots and backups\" in steeldb's README says";
 
 /// Why a replica's tables do not fit the history of its group.
 #[derive(Debug)]
@@ -11,6 +16,8 @@ pub enum Unfit {
     Ahead,
     Foreign,
     OtherCommits,
+    /// The order has passed their last entry without producing it.
+    Unordered,
     /// With the reason why a commit of the others does not apply.
     OtherRows(String),
 }
@@ -22,6 +29,7 @@ impl fmt::Display for Unfit {
             Self::Ahead => f.write_str("the database is too far ahead of the checkpoint"),
             Self::Foreign => f.write_str("the database is another group's"),
             Self::OtherCommits => f.write_str("its tables have other commits than the group's"),
+            Self::Unordered => f.write_str(UNORDERED),
             Self::OtherRows(why) => write!(f, "its tables differ from the others', for {why}"),
         }
     }
@@ -29,17 +37,32 @@ impl fmt::Display for Unfit {
 
 impl std::error::Error for Unfit {}
 
-/// Whether a replica has failed with an [`Unfit`]. Clones are the same.
+/// What a replica has found out about its tables. Clones are the same.
 #[derive(Clone, Default)]
-pub struct Diagnosis(Arc<AtomicBool>);
+pub struct Diagnosis {
+    needs_copy: Arc<AtomicBool>,
+    is_ahead: Arc<AtomicBool>,
+}
 
 impl Diagnosis {
     pub fn note(&self, error: &anyhow::Error) {
-        self.0.fetch_or(error.is::<Unfit>(), Ordering::SeqCst);
+        let is_unfit = error.downcast_ref::<Unfit>().is_some_and(|it| !matches!(it, Unfit::Unordered));
+        self.needs_copy.fetch_or(is_unfit, Ordering::SeqCst);
+    }
+
+    /// Notes the last entry of the tables, and the last that the order has produced.
+    pub fn note_positions(&self, version: u64, stored: u64) {
+        self.is_ahead.store(version > stored, Ordering::Relaxed);
+    }
+
+    /// Tables that are ahead give no snapshots. That passes after a start or a fill, but an idle group executes nothing
+    /// that would show whether it does.
+    pub fn trouble(&self) -> Option<&'static str> {
+        self.is_ahead.load(Ordering::Relaxed).then_some(UNORDERED)
     }
 
     pub fn is_unfit(&self) -> bool {
-        self.0.load(Ordering::SeqCst)
+        self.needs_copy.load(Ordering::SeqCst)
     }
 }
 
@@ -50,10 +73,20 @@ mod tests {
     use super::*;
 
     #[test]
+    fn tables_are_a_trouble_until_the_order_has_produced_their_last_entry() {
+        let diagnosis = Diagnosis::default();
+        diagnosis.note_positions(9, 7);
+        assert_eq!(diagnosis.trouble(), Some(UNORDERED));
+        diagnosis.note_positions(9, 9);
+        assert_eq!(diagnosis.trouble(), None);
+    }
+
+    #[test]
     fn unfit_tables_are_known_by_the_type_of_the_error_and_not_by_its_text() {
         for (error, is_unfit) in [
             (anyhow!(Unfit::Behind.to_string()), false),
             (anyhow!(Unfit::Behind).context("cannot restore"), true),
+            (anyhow!(Unfit::Unordered), false),
             (anyhow!("no entry").context(Unfit::Foreign), true),
         ] {
             let diagnosis = Diagnosis::default();

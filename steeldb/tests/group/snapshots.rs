@@ -2,8 +2,10 @@
 
 use std::fs;
 use std::process::Command;
+use std::time::Duration;
 
 use nix::sys::signal::Signal;
+use replicated_service::{Client, LocalGroup};
 
 use crate::support::{Group, PROXY, PROXY_TO_ALL};
 
@@ -43,6 +45,44 @@ fn tables_of_an_abandoned_line_get_no_commits_of_the_group() {
         assert!(log.contains("other commits than the group's") && !log.contains("storage is filled"), "{log}");
     }
     assert_eq!(rows_of_stopped(&group, 4), "1\n");
+}
+
+#[test]
+#[ignore = "long tier: slow"]
+fn replicas_whose_journals_are_older_than_their_tables_are_not_healthy_and_stop() {
+    let Some(mut group) = start_and_copy() else {
+        return skips::missing("steeldb: PostgreSQL 15 or later is not installed");
+    };
+    group.connect().ok("INSERT INTO t VALUES (1)");
+    group.await_equal("SELECT count(*) FROM t");
+    (1..=4).for_each(|member| pass_checkpoints(&group, member));
+    let version = last_position(&group, 1);
+    stop(&mut group);
+
+    (1..=4).for_each(|member| put_back(&group, "member", member));
+    (1..=4).for_each(|member| group.start_replica(member));
+    let cause = "commits that the group has not ordered";
+    let says_so = |member| {
+        group.http(member, "/healthz").is_some_and(|it| it.contains(cause)) && group.log(member).contains(cause)
+    };
+    // The log names only a trouble that lasts.
+    group.await_that("all say so", || (1..=4).all(says_so));
+    tokio::runtime::Runtime::new().unwrap().block_on(async {
+        let config = LocalGroup::open(group.folder()).unwrap().client().unwrap();
+        let client = Client::connect(config.timeout(Duration::from_secs(30))).await.unwrap();
+        for _ in 0..=version {
+            if client.invoke(Vec::new()).await.is_err() {
+                break;
+            }
+        }
+    });
+    // One that has not learnt the last decision before the others stop goes on waiting.
+    let has_stopped =
+        |member: &u32| group.log(*member).lines().any(|it| it.starts_with("steeldb: ") && it.contains(cause));
+    group.await_that("a replica stops", || (1..=4).any(|member| has_stopped(&member)));
+    let member = (1..=4).find(has_stopped).unwrap();
+    group.await_failure(member);
+    assert_eq!(rows_of_stopped(&group, member), "1\n");
 }
 
 /// A group with an empty table, whose folders were copied while it was stopped.
