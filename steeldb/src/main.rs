@@ -36,6 +36,10 @@ const PROBE: &[u8] = &[0xff];
 
 const NO_ORDER: &str = "enough of them answer, but they have ordered nothing for this proxy";
 
+/// A replica cannot tell whether it has left the group's line of history, or the group has left its own.
+const DUMP_FIRST: &str = "If any replica was restored from a copy, these tables may be the last with some commits: \
+                          first stop the group and dump them, as \"Snapshots and backups\" in steeldb's README says";
+
 /// PostgreSQL replicated against Byzantine faults.
 #[derive(Parser)]
 #[command(version)]
@@ -155,8 +159,12 @@ async fn replica(folder: &Path, member: u32, listen: Option<SocketAddr>, metrics
     let needs_copy = replica.needs_copy();
     let repair = |error: &Error| match other_history() {
         Some(cause) => Some(anyhow!("{cause}. That folder is {}", cluster.display())),
-        None => needs_copy()
-            .then(|| anyhow!("{error}: delete this replica's folder {}, and start it again", past.display())),
+        None => (needs_copy() || error.is_divergence()).then(|| {
+            anyhow!(
+                "{error}. {DUMP_FIRST}. Otherwise delete {}, at this replica only, and start it again",
+                past.display()
+            )
+        }),
     };
     let node = tokio::select! {
         node = Node::start(config.direct(replica.master()), replica) => {
@@ -166,12 +174,9 @@ async fn replica(folder: &Path, member: u32, listen: Option<SocketAddr>, metrics
     };
     tracing::info!("member {member} is ready");
     let result = tokio::select! {
-        error = node.failed() => Err(repair(&error).unwrap_or_else(|| {
-            anyhow!(
-                "{error}. Correct the cause, and start it again. If its disk is sound, has space and can be written, its tables may be damaged: delete {}, at this replica only",
-                past.display()
-            )
-        })),
+        error = node.failed() => {
+            Err(repair(&error).unwrap_or_else(|| anyhow!("{error}. Correct the cause, and start it again")))
+        }
         error = server_stopped => Err(error),
         never = monitor.watch(&node) => match never {},
         () = stopped => Ok(()),

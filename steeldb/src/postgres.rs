@@ -81,10 +81,10 @@ const FORMAT: &str = "9\n";
 /// The file that names the history of which these tables are. It outlasts a cluster that is replaced.
 const HISTORY_FILE: &str = "history";
 
-const BEGUN_ANEW: &str = "the group has begun anew, and this replica's folder postgres-MEMBER has tables of the earlier \
-                          one. If a folder was not mounted or is another group's, stop all replicas and correct that. \
-                          Otherwise dump the tables as steeldb's README says, or give them up by deleting that folder \
-                          while the replica is stopped";
+const BEGUN_ANEW: &str = "this replica's folder postgres-MEMBER has tables of another history: it is another group's, \
+                          or the group has begun anew. If a folder is the wrong one or was not mounted, stop all \
+                          replicas and correct that. Otherwise dump the tables as steeldb's README says, or give them \
+                          up by deleting that folder while the replica is stopped";
 
 const SILENT: &str = "its PostgreSQL does not answer; see whether its processes are stopped, or its machine lacks \
                       memory or waits for a disk. If that cannot be mended, kill them, and start this replica again";

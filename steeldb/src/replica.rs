@@ -146,7 +146,7 @@ impl Service for Replica {
         match (&core.stage, &mut core.database) {
             (Stage::Former(engine), _) => engine.state(),
             (Stage::Current(engine), Some(database)) => {
-                or_stop(runtime.run(engine.sync(database)));
+                or_stop(runtime.run(engine.sync(database)).inspect_err(|error| core.diagnosis.note(error)));
                 core.server.forget_replaced();
                 engine.books.state()
             }

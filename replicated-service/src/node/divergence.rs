@@ -12,7 +12,7 @@ use service_protocol::membership::{Member, Membership};
 use tokio::time::Instant;
 
 use super::exchange::Question;
-use crate::error::Error;
+use crate::error::{DIVERGED, Error};
 use crate::key::SecretKey;
 use crate::link::Link;
 
@@ -55,9 +55,7 @@ impl Divergence {
             }
             tokio::time::sleep(LOOK_INTERVAL).await;
         }
-        Error::node(format_args!(
-            "this member's snapshot differs from the quorum's: {CAUSE}. Mend that, and empty its folder, and its storage if it has one"
-        ))
+        Error::node(format_args!("{DIVERGED}: {CAUSE}. Mend that, and empty its folder, and its storage if it has one"))
     }
 
     fn has_diverged(&mut self) -> bool {

@@ -120,6 +120,11 @@ impl Report {
         ["53100", "58", "XX001", "XX002"].iter().any(|class| self.code.starts_with(class))
     }
 
+    /// Whether a file is missing, or a table or an index is corrupt.
+    pub fn is_damage(&self) -> bool {
+        matches!(&self.code[..], "58P01" | "XX001" | "XX002")
+    }
+
     pub fn is_lack_of_room(&self) -> bool {
         self.code.starts_with("53")
     }

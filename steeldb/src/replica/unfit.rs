@@ -5,9 +5,11 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-const UNORDERED: &str = "its tables have commits that the group has not ordered. If this lasts, journals are older than \
-                         the tables, as after a return to copies. Delete nothing: stop the group, and dump the tables as \
-                         \"Snapshots and backups\" in steeldb's README says";
+use crate::protocol::Report;
+
+const UNORDERED: &str = "its tables have commits that the group has not ordered. If this lasts, journals are older \
+                         than the tables, as after a return to copies. Delete nothing: stop the group, and dump the \
+                         tables as \"Snapshots and backups\" in steeldb's README says";
 
 /// Why a replica's tables do not fit the history of its group.
 #[derive(Debug)]
@@ -47,7 +49,8 @@ pub struct Diagnosis {
 impl Diagnosis {
     pub fn note(&self, error: &anyhow::Error) {
         let is_unfit = error.downcast_ref::<Unfit>().is_some_and(|it| !matches!(it, Unfit::Unordered));
-        self.needs_copy.fetch_or(is_unfit, Ordering::SeqCst);
+        let is_damaged = error.downcast_ref::<Report>().is_some_and(Report::is_damage);
+        self.needs_copy.fetch_or(is_unfit || is_damaged, Ordering::SeqCst);
     }
 
     /// Notes the last entry of the tables, and the last that the order has produced.
@@ -61,6 +64,7 @@ impl Diagnosis {
         self.is_ahead.load(Ordering::Relaxed).then_some(UNORDERED)
     }
 
+    /// Whether it has failed for a cause that new tables mend.
     pub fn is_unfit(&self) -> bool {
         self.needs_copy.load(Ordering::SeqCst)
     }
@@ -87,6 +91,8 @@ mod tests {
             (anyhow!(Unfit::Behind.to_string()), false),
             (anyhow!(Unfit::Behind).context("cannot restore"), true),
             (anyhow!(Unfit::Unordered), false),
+            (anyhow!(Report::new("57P01", "terminating connection")), false),
+            (anyhow!(Report::new("XX001", "invalid page")).context("cannot write"), true),
             (anyhow!("no entry").context(Unfit::Foreign), true),
         ] {
             let diagnosis = Diagnosis::default();
