@@ -72,7 +72,7 @@ pub fn check_rule(current: &ChannelConfig, next: &ChannelConfig) -> Result<(), R
 /// # Errors
 /// [`Refusal`].
 pub fn check_update(current: &ChannelConfig, next: &ChannelConfig, known: Known<'_>) -> Result<Vec<String>, Refusal> {
-    changing::check_revocation_lists(current, next)?;
+    changing::check_msps(current, next)?;
     check_rule(current, next)?;
     let (now, then) = (Roll::call(current, known), Roll::call(next, known));
     certifying::check_update(&now, &then)?;
@@ -95,11 +95,11 @@ pub fn depends_on_signers(current: &ChannelConfig, next: &ChannelConfig, known: 
 /// Checks the configuration that a channel is to begin with.
 ///
 /// # Errors
-/// The first of its [`flaws`]. Those that cut peers off remain a warning, and so do Readers or Writers that only
-/// several signers together satisfy, as in earlier releases.
+/// An MSP that verifies no signature, or the first of its [`flaws`]. Those that cut peers off remain a warning, and so
+/// do Readers or Writers that only several signers together satisfy, as in earlier releases.
 pub fn check_genesis(config: &ChannelConfig, known: Known<'_>) -> Result<(), String> {
     let is_hopeless = |policy: &Policy| policy.signers_lacking(&[], &|_| true).is_none();
-    flaws_among(config, known, &is_hopeless).into_iter().next().map_or(Ok(()), Err)
+    changing::unverifiable(config).chain(flaws_among(config, known, &is_hopeless)).next().map_or(Ok(()), Err)
 }
 
 /// Why a channel cannot go on under this configuration. A chain that exists is taken with them, as warnings: it may

@@ -24,14 +24,29 @@ pub(super) fn check_update(current: &ChannelConfig, next: &ChannelConfig) -> Res
     cramped(next).filter(|_| is_lowered || cramped(current).is_none()).map_or(Ok(()), stops)
 }
 
-/// Refuses a list that locks out a whole organisation by mistake. Its administrators could not take that back.
-pub(super) fn check_revocation_lists(current: &ChannelConfig, next: &ChannelConfig) -> Result<(), Refusal> {
+/// Refuses an MSP that locks out a whole organisation by mistake. Its administrators could not take that back.
+pub(super) fn check_msps(current: &ChannelConfig, next: &ChannelConfig) -> Result<(), Refusal> {
     let before: Vec<String> = locked_out(current).collect();
     locked_out(next).find(|why| !before.contains(why)).map_or(Ok(()), |why| Err(Refusal::Stops(why)))
 }
 
-/// Says of each such MSP that none of its identities is valid.
+/// Says of each such MSP why none of its members counts.
 pub(super) fn locked_out(config: &ChannelConfig) -> impl Iterator<Item = String> {
+    unusable_lists(config).chain(unverifiable(config))
+}
+
+/// Fabric sets an MSP up with any family, and looks at it only when it verifies a signature.
+pub(super) fn unverifiable(config: &ChannelConfig) -> impl Iterator<Item = String> {
+    config.msps().iter().filter(|msp| !msp.verifies_usual_signatures()).map(|msp| {
+        format!(
+            "under the crypto_config of {:.64} no ECDSA signature of its administrators, peers or orderers verifies: set \
+             its signature_hash_family to SHA2",
+            msp.id()
+        )
+    })
+}
+
+fn unusable_lists(config: &ChannelConfig) -> impl Iterator<Item = String> {
     config.msps().iter().filter(|msp| msp.has_unusable_revocation_list()).map(|msp| {
         format!(
             "a revocation list of {:.64} has no authority key identifier, which makes all identities of that MSP invalid: \

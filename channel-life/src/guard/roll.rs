@@ -128,7 +128,7 @@ pub(super) fn signer(
     }))
 }
 
-/// The identity in these bytes, if it is valid under the configuration.
+/// The identity in these bytes, if it is valid under the configuration and its signatures can verify.
 pub(super) fn validate(config: &ChannelConfig, serialized: &[u8]) -> Result<Identity, String> {
     let identity = config.msps().deserialise(serialized).map_err(|why| match why {
         // A member chooses that name.
@@ -138,6 +138,12 @@ pub(super) fn validate(config: &ChannelConfig, serialized: &[u8]) -> Result<Iden
         why => format!("its identity is not accepted: {why}"),
     })?;
     identity.validity().map_err(|why| format!("its certificate is not valid in MSP {}: {why}", identity.msp_id()))?;
+    if !identity.verifies_usual_signatures() {
+        return Err(format!(
+            "its signatures do not verify until MSP {} has the signature_hash_family SHA2",
+            identity.msp_id()
+        ));
+    }
     Ok(identity)
 }
 

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use fabric_proto::msp::SerializedIdentity;
 use prost::Message as _;
 
+use crate::keys::algorithm::KeyAlgorithm;
 use crate::keys::public_key::{SignatureError, SigningHash, Verification};
 use crate::msp::first_release::Unsupported;
 use crate::msp::identity_error::InvalidIdentity;
@@ -122,6 +123,15 @@ impl Identity {
     #[must_use]
     pub fn may_be_peer(&self) -> bool {
         self.roles().peer || self.is_orderer().is_none()
+    }
+
+    /// Can [`Self::verify`] accept what a node or a tool signs with this key? They sign over SHA-256, and Ed25519 takes
+    /// no hash.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn verifies_usual_signatures(&self) -> bool {
+        self.0.signing_hash == SigningHash::Sha256
+            || self.0.certificate.public_key().algorithm() == KeyAlgorithm::Ed25519
     }
 
     pub(crate) fn roles(&self) -> Roles {

@@ -86,6 +86,14 @@ impl Msp {
         RevocationList::parse(list).is_ok_and(|list| !list.names_authority())
     }
 
+    /// Does it verify ECDSA signatures as they are made? Nodes, peers and the tools of both sign over SHA-256, whatever
+    /// the channel says.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn verifies_usual_signatures(&self) -> bool {
+        self.signing_hash == SigningHash::Sha256
+    }
+
     /// Root certificates for TLS.
     #[must_use]
     pub fn tls_roots(&self) -> &[Certificate] {

@@ -5,5 +5,6 @@ mod edits;
 mod model;
 mod nodes;
 mod seeded;
+mod slips;
 mod type_change;
 mod verdicts;
