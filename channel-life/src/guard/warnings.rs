@@ -8,7 +8,7 @@ use fabric_channel::{ChannelConfig, ConsensusState, Consenter, Identity, name_co
 use super::changing::{self, READERS, Scope, WRITERS};
 use super::peers::{self, has_tls_issuer};
 use super::roll::{Roll, name, validate};
-use super::typos;
+use super::{releases, typos};
 
 /// Who has made an update, and when.
 #[derive(Clone, Copy, Debug)]
@@ -138,7 +138,10 @@ fn stale_policy(now: &Roll<'_>, then: &Roll<'_>) -> Option<String> {
 
 pub(super) fn of_config(roll: &Roll<'_>) -> Vec<String> {
     let locked_out = changing::locked_out(roll.config).collect();
-    let others = [maintenance(roll.config), huge_blocks(roll.config)].into_iter().flatten().collect();
+    let others = [releases::flaw(roll.config), maintenance(roll.config), huge_blocks(roll.config)]
+        .into_iter()
+        .flatten()
+        .collect();
     [locked_out, of_signers(roll), typos::find(roll.config), others].concat()
 }
 

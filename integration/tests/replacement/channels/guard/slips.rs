@@ -3,9 +3,12 @@
 use channel_life::Signers;
 use channel_life::guard::{self, Known};
 use fabric_channel::ChannelConfig;
-use fabric_channel::config_tree::Group;
+use fabric_channel::config_tree::{ConfigTree, Group, Value};
+use fabric_proto::common::{Capabilities, Capability};
 use fabric_proto::msp::FabricCryptoConfig;
 use mod_smart::settings::GroupSettings;
+use prost::Message as _;
+use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair};
 
 use super::edits::{FIRST, edit_msp, group};
 use super::model::{Kind, Model};
@@ -37,6 +40,54 @@ fn a_hash_family_that_locks_an_application_out_is_refused_and_one_in_force_is_wa
     }
     model.config = spoiled.clone();
     assert_eq!([verdict(&model, &spoiled), verdict(&model, &sound)], [Ok(String::new()), Ok(String::new())]);
+}
+
+#[test]
+fn an_application_capability_that_no_known_peer_has_needs_the_word_of_the_administrators() {
+    let mut model = Model::new(Kind::Bft);
+    let with = |name: &str| model.edited(|tree| set_capability(group(tree, &["Application"]), name));
+    assert_eq!(verdict(&model, &with("V2_0")), Ok(String::new()));
+    for name in ["V3_0", "V3_1", "V2.5", "v2_5", "V1_4_3", ""] {
+        for said in [refusal(&model, &with(name)), at_genesis(&with(name)).unwrap_err(), warnings(&with(name))] {
+            assert!(said.contains(&format!("application capability {name:?}")), "{said}");
+        }
+        assert_eq!(guard::check_rule(&model.config, &with(name)), Ok(()));
+    }
+    let vouched = model.edited(|tree| {
+        let application = group(tree, &["Application"]);
+        set_capability(application, "V4_0");
+        let policy = application.policies["Admins"].clone();
+        application.policies.insert("PeersKnow-V4-0".to_owned(), policy);
+    });
+    assert_eq!((verdict(&model, &vouched), at_genesis(&vouched)), (Ok(String::new()), Ok(())));
+    model.config = with("V3_0");
+    assert_eq!(verdict(&model, &model.config), Ok(String::new()));
+}
+
+#[test]
+fn what_stops_peers_of_fabric_2_is_refused_below_v3_0() {
+    let mut params = CertificateParams::default();
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    let root = params.self_signed(&KeyPair::generate_for(&rcgen::PKCS_ED25519).unwrap()).unwrap().pem();
+    let add_root =
+        |tree: &mut ConfigTree| edit_msp(group(tree, &FIRST), |msp| msp.root_certs.push(root.clone().into()));
+    let add_mapping = |tree: &mut ConfigTree| {
+        let value = Value { mod_policy: "Admins".to_owned(), ..Value::default() };
+        group(tree, &[]).values.insert("Orderers".to_owned(), value);
+    };
+    let mut model = Model::new(Kind::Raft);
+    for (capability, is_refused) in [("V3_0", false), ("V2_0", true)] {
+        model.config = model.edited(|tree| set_capability(group(tree, &[]), capability));
+        for next in [model.edited(add_root), model.edited(add_mapping)] {
+            let why = verdict(&model, &next).err();
+            assert_eq!(why.map(|why| why.contains("peers of Fabric 2")), is_refused.then_some(true), "{capability}");
+        }
+    }
+}
+
+fn set_capability(group: &mut Group, name: &str) {
+    let capabilities = Capabilities { capabilities: [(name.to_owned(), Capability {})].into() };
+    group.values.get_mut("Capabilities").unwrap().value = capabilities.encode_to_vec().into();
 }
 
 fn set_family(organization: &mut Group, family: &str) {
