@@ -6,7 +6,7 @@
 //! ```text
 //! certifying   the real signers, validated under its MSPs, are a quorum and satisfy BlockValidation
 //! changing     a consenter may sign CONFIG envelopes, they fit the batch size, administrators can exist
-//! peers        some orderer has an endpoint, and a TLS authority that peers trust
+//! peers        some orderer has an endpoint, and a TLS authority that peers trust there
 //! reach        the nodes that run have the addresses and keys that it names
 //! releases     peers know its capabilities, values and kinds of key
 //! ```

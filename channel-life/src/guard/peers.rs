@@ -1,6 +1,6 @@
 //! Whether peers can find an orderer and trust it. Those that cannot would never get the block that corrects it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use fabric_channel::{ChannelConfig, Consenter};
 
@@ -8,13 +8,16 @@ use super::Refusal;
 
 /// Refuses what newly cuts all peers off.
 pub(super) fn check_update(current: &ChannelConfig, next: &ChannelConfig) -> Result<(), Refusal> {
-    let new = [untrusted, unknown].into_iter().find_map(|flaw| flaw(next).filter(|_| flaw(current).is_none()));
+    let new =
+        [untrusted, unknown, unusable].into_iter().find_map(|flaw| flaw(next).filter(|_| flaw(current).is_none()));
     new.map_or(Ok(()), |why| Err(Refusal::Stops(format!("peers could get no further block after it: {why}"))))
 }
 
 /// Why peers can get no block. They may have overrides for the addresses and authorities that it begins with.
 pub(super) fn flaws(config: &ChannelConfig) -> impl Iterator<Item = String> {
-    [untrusted(config), unknown(config)].into_iter().flatten().map(|why| format!("peers can get no block: {why}"))
+    let causes = [untrusted(config), unknown(config)];
+    let rest = unusable(config).filter(|why| !causes.contains(&Some(*why)));
+    causes.into_iter().chain([rest]).flatten().map(|why| format!("peers can get no block: {why}"))
 }
 
 /// Warns of endpoints that stay behind at the address or on the host of a consenter. No node notices that they are dead.
@@ -35,6 +38,82 @@ pub(super) fn stale_endpoints(current: &ChannelConfig, next: &ChannelConfig) -> 
     ))
 }
 
+/// Warns of an update after which peers depend on addresses that nobody has tried, or refuse a further one.
+pub(super) fn changed_endpoints(current: &ChannelConfig, next: &ChannelConfig) -> Vec<String> {
+    let (before, after) = (routes(current), routes(next));
+    let is_all_new = !before.is_empty() && !after.keys().any(|address| before.contains_key(address));
+    let replaced = is_all_new.then(|| {
+        "none of the present endpoints stays: unless an orderer answers at a new one, peers get no further block, not \
+         even the correction. Add the new ones first, and try them with `orderer check`"
+            .to_owned()
+    });
+    let mut refused = after.iter().filter(|(_, route)| **route == Route::Misplaced).map(|(address, _)| address);
+    let misplaced = refused.find(|address| before.get(*address) != Some(&Route::Misplaced)).map(|address| {
+        format!(
+            "peers refuse the endpoint {address}, since no organisation that lists it has its TLS authority: list it \
+             under one that has (`channel update endpoints`)"
+        )
+    });
+    replaced.into_iter().chain(misplaced).collect()
+}
+
+/// What a peer makes of an endpoint, as far as the configuration shows.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Route {
+    /// Nothing speaks against it. Only for a consenter's address is the certificate known.
+    Open,
+    /// No orderer organisation has the authority of the consenter there.
+    Untrusted,
+    /// Only organisations that do not list it have that authority.
+    Misplaced,
+}
+
+/// The endpoints that peers dial. They trust each by the authorities of the organisation that lists it. The global
+/// addresses count only if no organisation lists any, and then with the authorities of all.
+fn routes(config: &ChannelConfig) -> BTreeMap<String, Route> {
+    let mut routes = BTreeMap::new();
+    let organizations = config.orderer_organizations().values();
+    let has_own = organizations.clone().any(|it| !it.endpoints.is_empty());
+    let global = config.orderer_addresses().iter().filter(|_| !has_own).map(|endpoint| (endpoint, None));
+    let own = organizations.flat_map(|it| it.endpoints.iter().map(move |endpoint| (endpoint, Some(&it.msp_id))));
+    let consenters: BTreeMap<String, &Consenter> =
+        config.consenters().iter().map(|it| (it.address().to_ascii_lowercase(), it)).collect();
+    // A list may repeat an address without end, and each verdict verifies certificates.
+    let listed: BTreeSet<_> = own
+        .chain(global)
+        .filter(|(it, _)| has_port(it))
+        .map(|(it, msp_id)| (it.to_ascii_lowercase(), msp_id))
+        .collect();
+    for (address, msp_id) in listed {
+        let consenter = consenters.get(&address).copied();
+        let route = routes.entry(address).or_insert_with(|| match consenter {
+            None => Route::Open,
+            Some(consenter) if has_tls_issuer(config, consenter) => Route::Misplaced,
+            Some(_) => Route::Untrusted,
+        });
+        let (Route::Misplaced, Some(consenter)) = (*route, consenter) else { continue };
+        let has_issued =
+            |id: &String| config.msps().msp(id).is_some_and(|it| it.has_issued_tls(&consenter.server_tls_cert));
+        if msp_id.is_none_or(has_issued) {
+            *route = Route::Open;
+        }
+    }
+    routes
+}
+
+/// Warns of an organisation whose peers lose the right to Deliver, while it stays in the channel.
+pub(super) fn lost_readers(current: &ChannelConfig, next: &ChannelConfig) -> Option<String> {
+    let may_read = |config: &ChannelConfig, msp_id: &str| {
+        config.bundle().policies().policy("/Channel/Readers").is_some_and(|it| it.has_use_for_peers_of(msp_id))
+    };
+    let mut organizations = next.bundle().application()?.organizations.values();
+    let msp_id = organizations.find(|msp_id| may_read(current, msp_id) && !may_read(next, msp_id))?;
+    Some(format!(
+        "the peers of {msp_id:.64} will not satisfy /Channel/Readers, so orderers give them no blocks: keep the role peer \
+         in that organisation's policy Readers"
+    ))
+}
+
 pub(super) fn has_tls_issuer(config: &ChannelConfig, consenter: &Consenter) -> bool {
     let mut msps = config.orderer_organizations().values().filter_map(|it| config.msps().msp(&it.msp_id));
     msps.any(|msp| msp.has_issued_tls(&consenter.server_tls_cert))
@@ -48,10 +127,23 @@ fn untrusted(config: &ChannelConfig) -> Option<&'static str> {
 }
 
 fn unknown(config: &ChannelConfig) -> Option<&'static str> {
-    (!config.endpoints().any(has_port))
-        .then_some("it has no orderer endpoint of the form HOST:PORT: add one (`channel update endpoints`)")
+    (!config.endpoints().any(has_port)).then_some(NO_ENDPOINT)
+}
+
+/// Any cause at all, so that a channel that has one of the above may be repaired in steps.
+fn unusable(config: &ChannelConfig) -> Option<&'static str> {
+    untrusted(config).or_else(|| {
+        let routes = routes(config);
+        let why = if routes.is_empty() { NO_ENDPOINT } else { ALL_REFUSED };
+        (!routes.values().any(|route| *route == Route::Open)).then_some(why)
+    })
 }
 
 pub(super) fn has_port(endpoint: &str) -> bool {
     endpoint.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok())
 }
+
+const NO_ENDPOINT: &str = "it has no orderer endpoint of the form HOST:PORT: add one (`channel update endpoints`)";
+const ALL_REFUSED: &str = "each endpoint is the address of a consenter whose TLS authority the organisation that lists it \
+                           does not have: list each under its own organisation (`channel update endpoints`), or add that \
+                           authority";

@@ -42,6 +42,23 @@ impl Policy {
             Self::ImplicitMeta(policy) => policy.sub_policies().any(|it| it.has_use_for(signer)),
         }
     }
+
+    /// Whether a peer of this MSP may satisfy any principal of the policy.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_use_for_peers_of(&self, msp_id: &str) -> bool {
+        let fits = |principal: &Principal| {
+            let is_for_others =
+                matches!(principal, Principal::Role { role: Role::Admin | Role::Client | Role::Orderer, .. });
+            !is_for_others && principal.admits_msp(&|other| other == msp_id)
+        };
+        match self {
+            Self::Signature(policy) => {
+                policy.principals().iter().enumerate().any(|(at, it)| policy.holders_max(at) > 0 && fits(it))
+            }
+            Self::ImplicitMeta(policy) => policy.sub_policies().any(|it| it.has_use_for_peers_of(msp_id)),
+        }
+    }
 }
 
 fn lacking(

@@ -3,15 +3,17 @@
 use channel_life::Signers;
 use channel_life::guard::{self, Known};
 use fabric_channel::ChannelConfig;
+use fabric_channel::authoring::edit::set_endpoints;
 use fabric_channel::config_tree::{ConfigTree, Group, Value};
 use fabric_proto::common::{Capabilities, Capability};
 use fabric_proto::msp::FabricCryptoConfig;
+use fabric_proto::msp::msp_role::MspRoleType::{Client, Member, Peer};
 use mod_smart::settings::GroupSettings;
 use prost::Message as _;
 use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair};
 
-use super::edits::{FIRST, edit_msp, group};
-use super::model::{Kind, Model};
+use super::edits::{FIRST, add_organization, edit_msp, group, out_of, set_policy};
+use super::model::{Kind, Model, SECOND};
 
 #[test]
 fn a_consenter_counts_only_under_a_hash_family_with_which_its_signatures_verify() {
@@ -82,6 +84,44 @@ fn what_stops_peers_of_fabric_2_is_refused_below_v3_0() {
             let why = verdict(&model, &next).err();
             assert_eq!(why.map(|why| why.contains("peers of Fabric 2")), is_refused.then_some(true), "{capability}");
         }
+    }
+}
+
+#[test]
+fn an_endpoint_counts_only_under_an_organisation_that_has_its_tls_authority() {
+    let mut model = Model::new(Kind::Bft);
+    let [first, second] = [0, 1].map(|at| model.config.consenters()[at].address());
+    let listing = |tree: &mut ConfigTree, of_first: &str, of_second: &str| {
+        set_endpoints(tree, FIRST[1], &[of_first.to_owned()]).unwrap();
+        set_endpoints(tree, SECOND, &[of_second.to_owned()]).unwrap();
+    };
+    model.config = model.edited(|tree| {
+        let root = &model.authorities[3].pem;
+        add_organization(tree, SECOND, root);
+        edit_msp(group(tree, &["Orderer", SECOND]), |msp| msp.tls_root_certs = vec![root.clone()]);
+        listing(tree, &first, "balancer:7050");
+    });
+    let with = |of_first: &str, of_second: &str| model.edited(|tree| listing(tree, of_first, of_second));
+    assert_eq!(verdict(&model, &with(&second, "balancer:7050")), Ok(String::new()));
+    let said = verdict(&model, &with(&first, &second)).unwrap();
+    assert!(said.contains(&format!("peers refuse the endpoint {second}")), "{said}");
+    let said = verdict(&model, &with("a:7050", "b:7050")).unwrap();
+    assert!(said.contains("none of the present endpoints stays"), "{said}");
+    let cut_off = with("portless", &first);
+    let why = guard::check_rule(&model.config, &cut_off).unwrap_err().to_string();
+    assert!(why.contains("list each under its own organisation"), "{why}");
+    assert_eq!(guard::check_rule(&cut_off, &with("portless", &second)), Ok(()));
+}
+
+#[test]
+fn readers_that_lose_the_peers_of_an_organisation_get_a_warning() {
+    let model = Model::new(Kind::Bft);
+    let (name, msp_id) = model.config.bundle().application().unwrap().organizations.first_key_value().unwrap();
+    for (role, warns) in [(Peer, false), (Member, false), (Client, true)] {
+        let policy = out_of(1, &[(msp_id.as_str(), role)]);
+        let next = model.edited(|tree| set_policy(group(tree, &["Application", name.as_str()]), "Readers", policy));
+        let said = verdict(&model, &next).unwrap();
+        assert_eq!(said.contains("orderers give them no blocks"), warns, "{said}");
     }
 }
 
