@@ -373,8 +373,7 @@ fn start_at(
 }
 
 fn report(inbox: &Inbox, number: u64, replica: ReplicaId, misbehaviour: Misbehaviour, what: &str) {
-    let detail = format!("channel {}, block {number}: {what}", inbox.channel().id());
-    inbox.nodes()[replica.index()].record.complain(misbehaviour, &detail);
+    inbox.complain(&inbox.nodes()[replica.index()], number, misbehaviour, what);
 }
 
 /// The nodes from which much has come since these counts, which are brought up to date.

@@ -3,11 +3,14 @@
 //! Links fill it without waiting. The collector reads the pushes of the next block and moves the window, which gives
 //! the nodes credit to push more.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use frontend_client::message::{Bodies, Push};
+use frontend_client::misbehaviour::Misbehaviour;
 use frontend_client::pushed_blocks::PushedBlocks;
 use mod_smart::{FrontendId, ReplicaId, View};
+use replica_host::log::pace::LogPace;
 use tokio::sync::Notify;
 
 use crate::channels::Channel;
@@ -19,6 +22,9 @@ pub(crate) struct Inbox {
     channel: Arc<Channel>,
     genesis: [u8; 32],
     nodes: Vec<Arc<NodeHandle>>,
+    /// For each node, whether it says that its channel of this name began with another block.
+    has_other_chain: Vec<AtomicBool>,
+    other_chain_log: LogPace,
     state: Mutex<State>,
     changed: Notify,
 }
@@ -40,7 +46,16 @@ impl Inbox {
     ) -> Self {
         let blocks = PushedBlocks::new(channel.ledger().certified_height(), (frontend, bodies), view);
         let state = Mutex::new(State { blocks, credited: vec![0; nodes.len()] });
-        Self { channel, genesis, nodes, state, changed: Notify::new() }
+        let has_other_chain = nodes.iter().map(|_| AtomicBool::new(false)).collect();
+        Self {
+            channel,
+            genesis,
+            nodes,
+            has_other_chain,
+            other_chain_log: LogPace::default(),
+            state,
+            changed: Notify::new(),
+        }
     }
 
     pub(crate) const fn channel(&self) -> &Arc<Channel> {
@@ -64,10 +79,35 @@ impl Inbox {
             (number == blocks.next(), blocks.put(node.replica, push))
         };
         if let Err((misbehaviour, what)) = outcome {
-            node.record.complain(misbehaviour, &format!("channel {}, block {number}: {what}", self.channel.id()));
+            self.complain(node, number, misbehaviour, &what);
         }
         if is_next {
             self.changed.notify_one();
+        }
+    }
+
+    /// Notes the header hash of block 0 at a node, if the channel is open there.
+    pub(crate) fn note_genesis(&self, node: &NodeHandle, genesis: Option<[u8; 32]>) {
+        let is_other = genesis.is_some_and(|theirs| theirs != self.genesis);
+        let was_other = self.has_other_chain[node.replica.index()].swap(is_other, Ordering::Relaxed);
+        if is_other
+            && !was_other
+            && let Some(held_back) = self.other_chain_log.due()
+        {
+            tracing::warn!(
+                held_back,
+                "channel {} began with another block at {} than here: remove and join it where the chain is the old one",
+                self.channel.id(),
+                node.record.name()
+            );
+        }
+    }
+
+    /// Holds a block against its node. One of another chain is no fault for not fitting: ours may be the old one.
+    pub(crate) fn complain(&self, node: &NodeHandle, number: u64, misbehaviour: Misbehaviour, what: &str) {
+        let has_other_chain = self.has_other_chain[node.replica.index()].load(Ordering::Relaxed);
+        if !(has_other_chain && matches!(misbehaviour, Misbehaviour::WrongHeader)) {
+            node.record.complain(misbehaviour, &format!("channel {}, block {number}: {what}", self.channel.id()));
         }
     }
 

@@ -157,10 +157,6 @@ impl Subscriptions {
         let mut state = self.lock();
         state.opened[node.replica.index()].insert(opened.channel.clone(), opened.clone());
         let inbox = state.inboxes.get(&opened.channel).cloned();
-        if inbox.as_ref().is_some_and(|inbox| inbox.genesis() != opened.genesis) {
-            let detail = format!("channel {} began with another block there than here", opened.channel);
-            node.record.complain(Misbehaviour::WrongHeader, &detail);
-        }
         inbox.iter().for_each(|inbox| self.follow_nodes(&mut state, inbox));
         inbox.filter(|inbox| inbox.genesis() == opened.genesis)
     }
@@ -188,6 +184,9 @@ impl Subscriptions {
     /// Tells a channel what the nodes say of it.
     fn follow_nodes(&self, state: &mut State, inbox: &Inbox) {
         let (channel, id, view) = (inbox.channel(), inbox.channel().id(), self.group.view());
+        for node in inbox.nodes() {
+            inbox.note_genesis(node, state.opened[node.replica.index()].get(id).map(|opened| opened.genesis));
+        }
         let reports =
             || view.replicas().zip(&state.reports).filter_map(|(node, report)| Some((node, report.as_ref()?)));
         for (node, report) in reports() {

@@ -297,7 +297,9 @@ async fn a_channel_opens_when_a_correct_node_says_that_it_is_the_same_one() {
     assert!(matches!(frontend.add_channel(local.channel.clone()), Err(FrontendError::Exists(_))));
     assert_eq!(local.channel.state(), ChannelState::Opening, "one says so, two mean another channel");
     nodes[1].send(ToFrontend::Opened(other)).await;
-    eventually("the other channel is held against its node", || frontend.counters().nodes[1].wrong_headers >= 1).await;
+    nodes[1].send(ToFrontend::Refused("shutting down".to_owned())).await;
+    eventually("both messages are read", || frontend.counters().nodes[1].refused >= 1).await;
+    assert_eq!(frontend.counters().nodes[1].wrong_headers, 0, "the old chain may be the frontend's");
     assert_eq!(local.channel.state(), ChannelState::Opening);
     nodes[3].send(ToFrontend::Opened(network.opened())).await;
     eventually("the channel opens", || local.channel.state() == ChannelState::Open).await;
