@@ -9,7 +9,7 @@ use integration::process::tail;
 use integration::site::{PATIENCE, wait_until};
 use tokio::net::UdpSocket;
 
-use crate::admin::{get, join};
+use crate::admin::{delete, get, join};
 use crate::orderers::{CHANNEL, Orderers};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -134,7 +134,7 @@ async fn a_node_warns_of_a_block_that_it_may_not_send_and_of_checkpoints_that_no
     let remedy = "raise General.MaxSendMsgSize above that";
     let is_refused = async || Ok(orderers.blocks(1).await.is_none() && warns(remedy).await);
     wait_until("it warns of the block", is_refused).await.unwrap();
-    orderers.wait_for_page(1, "/metrics", "ordering_ready{component=\"deliver\"} 0").await;
+    assert_eq!(orderers.wait_for_page(1, "/readyz?all", remedy).await, 503);
     assert!(orderers.command(1, &["check", "--channel", CHANNEL]).unwrap_err().contains("MaxSendMsgSize"));
     let is_stalled = async || {
         orderers.order(1, 1).await;
@@ -142,6 +142,8 @@ async fn a_node_warns_of_a_block_that_it_may_not_send_and_of_checkpoints_that_no
     };
     wait_until("it warns of the checkpoints", is_stalled).await.unwrap();
     orderers.wait_for_page(1, "/metrics", "ordering_warnings 2").await;
+    assert_eq!(delete(orderers.admin(1), CHANNEL).await.status, 204);
+    wait_until("the warning goes with its channel", async || Ok(!warns(remedy).await)).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]

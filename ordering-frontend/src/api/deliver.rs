@@ -50,12 +50,21 @@ pub struct DeliverHandler {
     pool: ValidationPool,
     timing: Timing,
     refusals: Arc<RefusalLog>,
+    /// The transport ends a stream at a longer message, but does not know its channel.
+    pub(super) send_bytes_max: usize,
 }
 
 impl DeliverHandler {
     /// A handler for these channels' blocks. `pool` evaluates the Readers policy.
     pub(crate) fn new(channels: Channels, counters: Arc<Counters>, pool: ValidationPool) -> Self {
-        Self { channels, counters, pool, timing: Timing::default(), refusals: Arc::default() }
+        Self {
+            channels,
+            counters,
+            pool,
+            timing: Timing::default(),
+            refusals: Arc::default(),
+            send_bytes_max: usize::MAX,
+        }
     }
 
     /// Validates requests and their creators by these rules.
@@ -188,7 +197,7 @@ impl<R> Session<R> {
             }
             if let Some(range) = &mut self.range {
                 self.in_flight.settle().await;
-                match range.next(self.portions).await {
+                match range.next(self.portions, self.handler.send_bytes_max).await {
                     Ok(block) => {
                         self.handler.counters.on_block_sent();
                         match block {

@@ -156,6 +156,7 @@ impl Service {
     #[must_use]
     pub const fn with_transport(mut self, transport: TransportLimits) -> Self {
         self.transport = transport;
+        self.deliver.send_bytes_max = transport.send_bytes_max;
         self
     }
 

@@ -34,6 +34,7 @@ pub struct ChannelTraffic {
     deliver_requests_succeeded: AtomicU64,
     deliver_requests_failed: AtomicU64,
     deliver_blocks_sent: AtomicU64,
+    longest_unsent_block: AtomicU64,
     production: Production,
 }
 
@@ -108,6 +109,18 @@ impl ChannelTraffic {
 
     pub(crate) fn on_block_sent(&self) {
         add_one(&self.deliver_blocks_sent);
+    }
+
+    /// Returns whether no block of this length has been refused before.
+    pub(crate) fn on_block_unsent(&self, bytes: usize) -> bool {
+        self.longest_unsent_block.fetch_max(bytes as u64, Ordering::Relaxed) < bytes as u64
+    }
+
+    /// The bytes of the longest block that a Deliver stream has ended at, because of the bound on messages.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn longest_unsent_block(&self) -> Option<u64> {
+        Some(load(&self.longest_unsent_block)).filter(|bytes| *bytes > 0)
     }
 
     pub(crate) fn snapshot(&self, channel: &str) -> TrafficSnapshot {

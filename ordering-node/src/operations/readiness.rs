@@ -11,15 +11,13 @@ use serde::{Deserialize, Serialize};
 
 use super::Snapshot;
 use super::health::short;
-use super::status::{
-    GroupReport, HUNG_DISK, OMISSIONS, OrderingReport, REFUSED_BY_PEERS, REJOINING, ServiceReport, UNSENT_BLOCK,
-};
+use super::status::{GroupReport, HUNG_DISK, OMISSIONS, OrderingReport, REFUSED_BY_PEERS, REJOINING, ServiceReport};
 use crate::channels::participation::{ChannelStatus, ConsensusRelation};
 
 /// The readiness of one part of the node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Component {
-    /// Which part: `disk`, `deliver`, `token ...`, `group ...` or `channel ...`.
+    /// Which part: `disk`, `token ...`, `group ...` or `channel ...`.
     pub component: String,
     /// Is it ready?
     pub ready: bool,
@@ -74,7 +72,8 @@ impl Question {
             (Self::All, _) if snapshot.channels.is_empty() => {
                 parts.push(not_joined("channels".to_owned(), "no channel is joined"));
             }
-            (Self::All, _) => add_omissions(&mut parts, snapshot),
+            // They keep no client away, but an operator from the next node.
+            (Self::All, _) => add_to_channels(&mut parts, by_channel(snapshot, OMISSIONS)),
             (Self::Any, None) => {}
             (Self::Channels(names), _) => {
                 let part = |name: String| {
@@ -142,13 +141,6 @@ fn by_channel(snapshot: &Snapshot, section: &str) -> BTreeMap<String, String> {
 /// The parts as `/readyz?all` finds them.
 pub(super) fn full_readiness(snapshot: &Snapshot) -> Vec<Component> {
     Question::All.answer(snapshot).1
-}
-
-/// They keep no client away, but an operator from the next node.
-fn add_omissions(parts: &mut Vec<Component>, snapshot: &Snapshot) {
-    let unsent = snapshot.node.client_side.sections.get(UNSENT_BLOCK).and_then(|it| String::deserialize(it).ok());
-    parts.extend(unsent.map(|why| Component::new("deliver".to_owned(), vec![why])));
-    add_to_channels(parts, by_channel(snapshot, OMISSIONS));
 }
 
 fn add_to_channels(parts: &mut Vec<Component>, reasons: BTreeMap<String, String>) {

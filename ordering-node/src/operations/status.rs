@@ -124,9 +124,6 @@ impl NodeStatus {
         if let Some(hang) = hung_disk() {
             section(&mut client_side.sections, HUNG_DISK, &hang);
         }
-        if let Some(unsent) = self.unsent_block() {
-            section(&mut client_side.sections, UNSENT_BLOCK, &unsent);
-        }
         warnings::add_to(&mut client_side.sections, &warnings);
         let pruned: Vec<_> = self.registrar.pruned().into_iter().map(PrunedReport::of).collect();
         if !pruned.is_empty() {
@@ -208,9 +205,6 @@ const ADDRESS_OVERRIDES: &str = "address_overrides";
 
 /// The section that lists the overrides without effect. They are no warnings: one may be meant for a consenter to come.
 const UNMATCHED_OVERRIDES: &str = "unmatched_address_overrides";
-
-/// The section that tells of a block beyond what the node may send.
-pub(crate) const UNSENT_BLOCK: &str = "unsent_block";
 
 /// The section that says, by channel, what an operator has still to do.
 pub(super) const OMISSIONS: &str = "omissions";

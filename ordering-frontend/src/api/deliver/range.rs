@@ -106,7 +106,7 @@ impl BlockRange {
     }
 
     /// The next block, or the status that ends the range.
-    pub(super) async fn next(&mut self, portions: Portions) -> Result<Block, Status> {
+    pub(super) async fn next(&mut self, portions: Portions, send_bytes_max: usize) -> Result<Block, Status> {
         if self.is_done {
             self.counted.succeed();
             return Err(Status::Success);
@@ -135,6 +135,12 @@ impl BlockRange {
         // A config block is needed whole: its readers verify what follows by it.
         if self.is_header_only && !stored.config {
             return Ok(Block::Whole(stored.header_message(), None));
+        }
+        // The block is the one field of its message, after a tag and a length.
+        let bytes = 1 + prost::length_delimiter_len(stored.encoded_len()) + stored.encoded_len();
+        if bytes > send_bytes_max && self.channel.traffic().on_block_unsent(bytes) {
+            error!(channel = %self.channel.id(), bytes,
+                "a block is not sent, so no peer gets past it: raise General.MaxSendMsgSize");
         }
         if portions == Portions::PiecesUnderPressure && stored.encoded_len() > PIECE_BYTES && is_too_much_held() {
             return Ok(Block::InPieces(BlockPieces::of(Arc::clone(self.channel.ledger()), &stored)));

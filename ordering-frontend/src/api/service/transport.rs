@@ -59,12 +59,6 @@ impl TransportLimits {
                 left = frame_len(&piece);
                 let bytes = left - FRAME_HEAD_BYTES;
                 if bytes > self.send_bytes_max {
-                    if counts.on_unsent(bytes) {
-                        tracing::error!(
-                            bytes,
-                            "a block is not sent, so no peer gets past it: raise General.MaxSendMsgSize"
-                        );
-                    }
                     let text = format!("trying to send message larger than max ({bytes} vs. {})", self.send_bytes_max);
                     return Err(tonic::Status::resource_exhausted(text));
                 }

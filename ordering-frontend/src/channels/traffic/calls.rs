@@ -15,8 +15,6 @@ pub(crate) struct CallCounts {
     begun: AtomicU64,
     messages_received: AtomicU64,
     messages_sent: AtomicU64,
-    /// The bytes of the longest message that was too long to be sent.
-    pub(super) longest_unsent: AtomicU64,
     /// Durations by status code.
     ended: [Histogram; CODES.len()],
 }
@@ -81,11 +79,6 @@ impl CallCounts {
 
     pub(crate) fn on_sent(&self) {
         self.messages_sent.fetch_add(1, Ordering::Relaxed);
-    }
-
-    /// Returns whether no message of this length has been refused before.
-    pub(crate) fn on_unsent(&self, bytes: usize) -> bool {
-        self.longest_unsent.fetch_max(bytes as u64, Ordering::Relaxed) < bytes as u64
     }
 
     pub(super) fn snapshot(&self, method: Method) -> CallSnapshot {

@@ -80,13 +80,6 @@ impl Counters {
         &self.unknown
     }
 
-    /// The bytes of the longest block that a Deliver stream has ended at, because of the bound on messages.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn longest_unsent_block(&self) -> Option<u64> {
-        Some(self.calls[Method::Deliver as usize].longest_unsent.load(Ordering::Relaxed)).filter(|bytes| *bytes > 0)
-    }
-
     /// The counts of the calls of one method.
     pub(crate) fn calls_of(&self, method: Method) -> Arc<CallCounts> {
         Arc::clone(&self.calls[method as usize])

@@ -38,17 +38,7 @@ impl NodeStatus {
             let warning = stalled_checkpoints(decisions, self.registrar.hosting().checkpoint_interval(hosted))?;
             Some(Warning { subject: Subject::Group(short(&hosted.id().to_string()).to_owned()), text: warning })
         };
-        let unsent = self.unsent_block().map(Warning::of_node);
-        self.registrar.warnings().into_iter().chain(groups.filter_map(of_group)).chain(unsent).collect()
-    }
-
-    pub(super) fn unsent_block(&self) -> Option<String> {
-        self.counters.longest_unsent_block().map(|bytes| {
-            format!(
-                "a block of {bytes} bytes was not sent, and no peer gets past it here: raise General.MaxSendMsgSize above \
-                 that, and restart this node. A block can be larger than the AbsoluteMaxBytes of its channel"
-            )
-        })
+        self.registrar.warnings().into_iter().chain(groups.filter_map(of_group)).collect()
     }
 }
 

@@ -29,9 +29,12 @@ impl Registrar {
         let served = |why: String| inner.channels.list().into_iter().map(move |it| (it.id().clone(), why.clone()));
         let refused =
             inner.expired_authorities().into_iter().chain(inner.distrust_of_clients().into_iter().flat_map(served));
-        let unstarted = inner.hosting.failed_starts().into_iter();
+        let unsent = inner.channels.list().into_iter();
+        let unsent =
+            unsent.filter_map(|it| Some((it.id().clone(), unsent_block(it.traffic().longest_unsent_block()?))));
+        let faults = unsent.chain(inner.hosting.failed_starts()).chain(hosted).chain(refused);
         // The last one of a channel counts, and `/ok-to-stop` goes by that about a former group.
-        unstarted.chain(hosted).chain(refused).chain(inner.omissions_as_follower()).chain(rejoining).collect()
+        faults.chain(inner.omissions_as_follower()).chain(rejoining).collect()
     }
 
     /// The omissions that keep a channel's peers away for certain. Expiry is left out: no rolling restart spreads it,
@@ -131,6 +134,13 @@ fn void_signatures(config: &ChannelConfig, signers: &Signers, us: &Consenter) ->
          accept ({why}): name a valid one with `orderer renew` (docs/consenters.md#renew-a-certificate). If its key \
          may be stolen, replace that instead (docs/consenters.md#replace-the-enrolment-key)"
     ))
+}
+
+fn unsent_block(bytes: u64) -> String {
+    format!(
+        "a block of {bytes} bytes was not sent, and no peer gets past it here: raise General.MaxSendMsgSize above that, \
+         and restart this node. A block can be larger than the AbsoluteMaxBytes of its channel"
+    )
 }
 
 const OUTGROWN: &str = "the state of its group is too large for a checkpoint, so the journal grows: lower the batch sizes \
