@@ -5,7 +5,8 @@ use std::path::Path;
 use integration::client::broadcast;
 use integration::site::wait_until;
 
-use crate::channels::renewal::certify_as_client;
+use crate::admin::get;
+use crate::channels::renewal::{certify_as_client, misissue_tls};
 use crate::orderers::Orderers;
 use crate::orderers::new_tls::NewTls;
 
@@ -61,6 +62,18 @@ async fn a_node_with_a_cluster_port_says_that_peers_do_not_trust_its_other_port(
     }
     orderers.start_and_join(&[1]).await;
     assert_eq!(orderers.wait_for_page(1, "/readyz?all", "has the authority of this node's TLS").await, 503);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_whose_named_certificate_has_no_authority_says_so_and_keeps_its_clients() {
+    let mut orderers = Orderers::prepare_with_spare_keys(5).await;
+    misissue_tls(&orderers.keys, 2);
+    orderers.genesis = orderers.bft_genesis(&[1, 2]);
+    orderers.start_and_join(&[1, 2]).await;
+    orderers.wait_until_ready(1).await;
+    assert_eq!(orderers.wait_for_page(2, "/readyz?all", "has the authority of this node's TLS").await, 503);
+    let takes_clients = async || Ok(get(orderers.operations(2), "/readyz").await.status == 200);
+    wait_until("it takes clients", takes_clients).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]

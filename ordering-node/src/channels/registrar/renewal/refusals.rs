@@ -61,43 +61,58 @@ impl Inner {
         matches!(self.renewals.shown_to_peers.get(), Some((Audience::Everybody, _)))
     }
 
-    /// For peers that dial this consenter's address, or beside a cluster port an endpoint on its host. A certificate
-    /// that the channel names is the guard's concern.
+    /// For a certificate that the channel does not name.
     pub(in crate::channels::registrar) fn distrust_of_peers(
         &self,
         config: &ChannelConfig,
         us: &Consenter,
     ) -> Option<String> {
-        let (audience, shown) = self.renewals.shown_to_peers.get()?;
-        let (shown, address, is_shared) = (shown.current(), us.address(), *audience == Audience::Everybody);
-        if shown.certificate()[..] == us.server_tls_cert.der()[..] {
-            return None;
-        }
-        let file: Vec<_> = shown.chain().iter().filter_map(|der| Certificate::from_der(der).ok()).collect();
-        let is_ours = |endpoint: &str| match is_shared {
-            true => endpoint == address,
-            false => self.hosting.collects() && host_of(endpoint) == host_of(&address),
-        };
-        if !config.endpoints().any(is_ours) {
-            return None;
-        }
-        let organisations = || config.msps().iter().filter(|msp| config.is_orderer_msp(msp.id()));
-        if !authorities::path_in(&file).any(|certificate| organisations().any(|msp| msp.has_issued_tls(certificate))) {
-            return Some(format!(
-                "no orderer organisation has the authority of this node's TLS certificate, so peers refuse it: {CORRECT}, \
-                 or add that authority to the channel"
-            ));
+        let (file, address) = (self.chain_at_endpoint(config, us)?, us.address());
+        let shown = file.first().filter(|shown| shown.der()[..] != us.server_tls_cert.der()[..])?;
+        if !has_authority(config, &file) {
+            return Some(format!("{NO_AUTHORITY}: {CORRECT}, or add that authority to the channel"));
         }
         // Where the named one lacks the address too, peers know this node by another name.
         let has_lost_name =
-            is_shared && is_valid_for(&us.server_tls_cert, &address) && !is_valid_for(file.first()?, &address);
+            self.has_one_listener() && is_valid_for(&us.server_tls_cert, &address) && !is_valid_for(shown, &address);
         has_lost_name
             .then(|| format!("this node's TLS certificate is not valid for {address}, so peers refuse it: {CORRECT}"))
     }
+
+    /// Also for the certificate that the channel names. An update can take its authority from several nodes at once,
+    /// and the next update must still reach them, so this takes no node from its clients.
+    pub(in crate::channels::registrar) fn lost_authority(
+        &self,
+        config: &ChannelConfig,
+        us: &Consenter,
+    ) -> Option<String> {
+        let file = self.chain_at_endpoint(config, us).filter(|_| self.has_one_listener() && self.hosting.collects())?;
+        (!has_authority(config, &file)).then(|| {
+            format!("{NO_AUTHORITY}: add that authority to the channel, or get a certificate of one that it has")
+        })
+    }
+
+    /// What peers see, if they dial this consenter's address, or beside a cluster port an endpoint on its host.
+    fn chain_at_endpoint(&self, config: &ChannelConfig, us: &Consenter) -> Option<Vec<Certificate>> {
+        let address = us.address();
+        let is_ours = |endpoint: &str| match self.has_one_listener() {
+            true => endpoint == address,
+            false => self.hosting.collects() && host_of(endpoint) == host_of(&address),
+        };
+        config.endpoints().any(is_ours).then(|| self.chain_for_peers()).filter(|file| !file.is_empty())
+    }
+}
+
+fn has_authority(config: &ChannelConfig, file: &[Certificate]) -> bool {
+    let organisations = || config.msps().iter().filter(|msp| config.is_orderer_msp(msp.id()));
+    authorities::path_in(file).any(|certificate| organisations().any(|msp| msp.has_issued_tls(certificate)))
 }
 
 fn host_of(address: &str) -> Option<String> {
     Some(address.rsplit_once(':')?.0.to_ascii_lowercase())
 }
+
+const NO_AUTHORITY: &str =
+    "no orderer organisation has the authority of this node's TLS certificate, so peers refuse it";
 
 const CORRECT: &str = "correct General.TLS.Certificate (node.toml: tls.certificate)";

@@ -101,7 +101,8 @@ impl Inner {
                 let is_vouched_for = self.tls_keys.load().is_vouched_for(us) && (all_take_delegates || has_had_level);
                 let link_fault = self.link_fault(us).filter(|_| !is_vouched_for);
                 let outgrown = || hosted.group.replica.checkpoints.is_outgrown().then(|| OUTGROWN.to_owned());
-                let fault = link_fault.or_else(|| self.distrust_of_peers(config, us)).or_else(outgrown);
+                let distrust = || self.distrust_of_peers(config, us).or_else(|| self.lost_authority(config, us));
+                let fault = link_fault.or_else(distrust).or_else(outgrown);
                 return Some((id.clone(), fault.or_else(|| void_signatures(config, &channel.served.signers(), us))?));
             }
             (hosted.orders_for_others(id) && !self.entries().contains_key(id))
