@@ -257,6 +257,7 @@ impl Registrar {
             warnings.extend(self.0.guard_warnings(&id));
         }
         warnings.extend(self.0.idle_consenters());
+        warnings.extend(self.0.unserved_endpoints());
         warnings.extend(self.0.lone_logs().into_iter().map(|(id, text)| Warning::of_channel(&id, text)));
         warnings
     }

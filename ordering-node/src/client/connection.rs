@@ -129,6 +129,10 @@ impl Endpoint {
         self
     }
 
+    pub(crate) const fn is_tls(&self) -> bool {
+        matches!(self.transport, Transport::Tls { .. })
+    }
+
     /// The address or socket path, as errors show it.
     #[must_use]
     pub fn name(&self) -> &str {

@@ -23,7 +23,7 @@
 //! | `journal`, `disk`, `pruned` | commits and syncs, free space, and the latest statement of each pruning |
 //! | `frontends` | pushes and faults by node, and certified blocks by channel |
 //! | `readiness`, `warnings`, `certificates` | the content of `/readyz`, the warnings, and the expiry of certificates |
-//! | `warning_details` | each warning with its subject: the node, a group, a channel, or a weak policy |
+//! | `warning_details` | each warning with its subject: the node, a group, a channel, a weak policy, or its reach |
 //! | `token`, `audit`, `traces` | whether the token, the audit log and the export of traces work |
 //! | `stages`, `hashed_bytes` | processor time by stage, and the bytes of envelopes, requests and blocks that were hashed |
 

@@ -167,6 +167,13 @@ impl ListenerHandle {
     pub fn counters(&self) -> ListenerCounters {
         self.shared.tally.counters()
     }
+
+    /// How many handshakes have failed because the client showed no certificate, and one is required.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn anonymous_handshakes(&self) -> u64 {
+        self.shared.tally.anonymous_handshakes.load(Ordering::Relaxed)
+    }
 }
 
 #[derive(Debug)]
@@ -181,6 +188,7 @@ struct Shared {
 struct Tally {
     accepted: AtomicU64,
     handshakes_failed: AtomicU64,
+    anonymous_handshakes: AtomicU64,
     handshakes_timed_out: AtomicU64,
     handshakes_displaced: AtomicU64,
     without_certificate: AtomicU64,

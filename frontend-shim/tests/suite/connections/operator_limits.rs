@@ -10,6 +10,7 @@ use frontend_shim::api::client::{AtomicBroadcastClient, broadcast_response};
 use frontend_shim::api::deliver::ClientConnection;
 use frontend_shim::api::service::{Throttling, TransportLimits};
 use rcgen::{CertificateParams, DnType, KeyPair};
+use tokio::io::AsyncWriteExt as _;
 use tonic::Code;
 
 use crate::support::chain::{CHANNEL, envelope, grow};
@@ -66,6 +67,19 @@ async fn who_connects_and_says_nothing_is_let_go_after_the_operators_timeout() {
     let served = server.service.serve_connection(theirs, connection, server.shutdown.clone());
     tokio::time::timeout(TIMEOUT, served).await.expect("it is let go");
     assert_eq!(server.counters.report().connections_opened, 0);
+}
+
+#[tokio::test]
+async fn tls_at_a_port_without_it_is_counted_until_a_reader_is_admitted() {
+    let server = server_with(TransportLimits::default());
+    let (mut ours, theirs) = tokio::io::duplex(1024);
+    ours.write_all(&[22, 3, 1, 0, 0]).await.unwrap();
+    drop(ours);
+    let connection = server.service.serve_connection(theirs, ClientConnection::unbound("tls"), server.shutdown.clone());
+    tokio::time::timeout(TIMEOUT, connection).await.expect("it ends");
+    assert_eq!(server.counters.tls_hellos(), 1);
+    served(&server.tcp_client().await).await;
+    assert_eq!(server.counters.tls_hellos(), 0);
 }
 
 /// A stream that has got the first block.

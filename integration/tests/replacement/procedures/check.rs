@@ -1,8 +1,10 @@
 //! `orderer check`.
 
+use integration::client::answer;
+
 use super::{Running, wait_for_warning};
 use crate::admin::{delete, join};
-use crate::orderers::{CHANNEL, Orderers};
+use crate::orderers::{CHANNEL, EMBEDDED_FRONTEND, Orderers};
 
 pub(super) const CHECK: (&str, &str) = ("channels.md", "check");
 
@@ -32,4 +34,31 @@ async fn a_channel_passes_only_when_every_consenter_and_endpoint_does_its_work()
     orderers.kill(4);
     let failure = format!("FAILED: consenter 4 at {} has no link", orderers.address(4));
     Running::start(&orderers, CHECK, 1, "--wait 10").fails(&mut orderers, &failure).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn settings_that_may_shut_out_peers_are_named_and_fail_nothing() {
+    let mut orderers = Orderers::prepare_with_spare_keys(1).await;
+    orderers.genesis = orderers.bft_genesis(&[1]);
+    orderers.set(1..=1, "ORDERER_GENERAL_TLS_CLIENTAUTHREQUIRED", "true");
+    orderers.set(1..=1, "ORDERER_GENERAL_MAXRECVMSGSIZE", "20000");
+    orderers.start_and_join(&[1]).await;
+    for _ in 0..5 {
+        assert!(answer(&orderers.endpoint(1), "no envelope".into()).await.is_err());
+    }
+    wait_for_warning(&orderers, 1, "showed no TLS client certificate").await;
+    orderers.wait_until_ready(1).await;
+    let printed = Running::start(&orderers, CHECK, 1, "").succeeds(&mut orderers).await;
+    for words in ["showed no TLS client certificate", "raise General.MaxRecvMsgSize", "NOT SHOWN: that peers have"] {
+        assert!(printed.contains(words), "{printed}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_without_a_frontend_warns_of_an_endpoint_at_its_address() {
+    let mut orderers = Orderers::prepare_with_spare_keys(1).await;
+    orderers.genesis = orderers.bft_genesis(&[1]);
+    orderers.set(1..=1, EMBEDDED_FRONTEND, "false");
+    orderers.start_and_join(&[1]).await;
+    wait_for_warning(&orderers, 1, "which serves no clients").await;
 }

@@ -7,12 +7,13 @@ use fabric_proto::orderer::{SeekInfo, SeekPosition};
 use replica_host::log::printable::{printable, truncated};
 
 use crate::channels::Channel;
+use crate::channels::traffic::Counters;
 
 /// Only for a request whose creator may read the channel.
 ///
 /// A peer asks from its height to the greatest number, for blocks and for headers alike. `peer channel fetch` asks for
 /// one block, and an application may wait for any block, so neither tells a height.
-pub(super) fn note(channel: &Channel, seek: &SeekInfo, request: &Envelope, address: &str) {
+pub(super) fn note(channel: &Channel, seek: &SeekInfo, request: &Envelope, address: &str, counters: &Counters) {
     let (Some(block), Some(u64::MAX)) = (number_of(seek.start.as_ref()), number_of(seek.stop.as_ref())) else { return };
     let Ok(header) = request.signature_header() else { return };
     let config = channel.config();
@@ -20,13 +21,17 @@ pub(super) fn note(channel: &Channel, seek: &SeekInfo, request: &Envelope, addre
     if !identity.may_be_peer() {
         return;
     }
-    let mut organisations = config.bundle().application().into_iter().flat_map(|it| it.organizations.values());
+    let organisations = || config.bundle().application().into_iter().flat_map(|it| it.organizations.values());
+    // Without node OUs an orderer may be a peer too.
+    if organisations().any(|it| it == identity.msp_id()) {
+        counters.on_peer_admitted();
+    }
     channel.on_peer_request(PeerRequest {
         block,
         peer: printable(truncated(&identity.to_string(), NAME_BYTES_MAX)).into_owned(),
         address: printable(address).into_owned(),
         organisation: identity.msp_id().to_owned(),
-        is_only_organisation: organisations.all(|it| it == identity.msp_id()),
+        is_only_organisation: organisations().all(|it| it == identity.msp_id()),
     });
 }
 

@@ -77,6 +77,7 @@ impl Service {
         let ending = &place.connection.ending;
         let mut io = BufReader::with_capacity(FIRST_READ_BYTES, io);
         match ending.run_until_cancelled(timeout(self.transport.preface_timeout, io.fill_buf())).await {
+            Some(Ok(Ok(first))) if first.starts_with(&TLS_HANDSHAKE) => self.counters.on_tls_hello(),
             Some(Ok(Ok(first))) if !first.is_empty() => {}
             // A client that connects and sends nothing is a probe, or not worth a slot.
             _ => return,
@@ -171,6 +172,8 @@ fn http2_with(limits: TransportLimits, executor: NewStreams) -> http2::Builder<N
 
 /// Space for the first bytes, which are looked at before HTTP/2 begins; longer reads bypass it.
 const FIRST_READ_BYTES: usize = 1024;
+/// The type and the major version of the record with which TLS begins.
+const TLS_HANDSHAKE: [u8; 2] = [22, 3];
 /// Largest frame a client may send: large envelopes need fewer of them.
 const FRAME_BYTES: u32 = 64 * 1024;
 /// Bytes of a stream that HTTP/2 takes before they can leave.

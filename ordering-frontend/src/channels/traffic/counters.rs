@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use fabric_proto::common::Status;
 use serde::{Deserialize, Serialize};
@@ -12,7 +12,7 @@ use super::{
 };
 use crate::channels::Channels;
 
-/// What the client side counts. Only grows, except for bytes that wait.
+/// What the client side counts. What it reports only grows, except for bytes that wait.
 #[derive(Debug, Default)]
 pub struct Counters {
     broadcast: [AtomicU64; BROADCAST_STATUSES.len()],
@@ -22,6 +22,8 @@ pub struct Counters {
     connections_opened: AtomicU64,
     connections_closed: AtomicU64,
     deliver_bytes_in_flight: AtomicU64,
+    tls_hellos: AtomicU64,
+    has_admitted_peer: AtomicBool,
     unknown: ChannelTraffic,
     calls: [Arc<CallCounts>; Method::ALL.len()],
 }
@@ -73,6 +75,35 @@ impl Counters {
     #[doc(hidden)]
     pub fn on_connection_closed(&self) {
         add_one(&self.connections_closed);
+    }
+
+    /// A connection has begun with a TLS handshake where HTTP/2 was due.
+    pub(crate) fn on_tls_hello(&self) {
+        add_one(&self.tls_hellos);
+    }
+
+    /// A Deliver request was accepted. Other nodes try TLS first and then go without, so their attempts are forgotten.
+    pub(crate) fn on_reader_admitted(&self) {
+        self.tls_hellos.store(0, Ordering::Relaxed);
+    }
+
+    /// That reader was a peer.
+    pub(crate) fn on_peer_admitted(&self) {
+        self.has_admitted_peer.store(true, Ordering::Relaxed);
+    }
+
+    /// Connections that began with TLS at a port without it, since a reader was last admitted.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn tls_hellos(&self) -> u64 {
+        load(&self.tls_hellos)
+    }
+
+    /// Has a peer asked for blocks that it may read?
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_admitted_peer(&self) -> bool {
+        self.has_admitted_peer.load(Ordering::Relaxed)
     }
 
     /// The counts of requests that name no channel of this process.

@@ -193,8 +193,8 @@ impl Source {
         Err(OpenError::Failed(errors.join(&format!("; {FALLBACK}: "))))
     }
 
-    /// Has it take a new envelope with this data, which is returned.
-    pub(super) async fn broadcast(&self, data: &[u8]) -> anyhow::Result<Bytes> {
+    /// Has it take a new envelope with this data, which is returned with the route that it took.
+    pub(super) async fn broadcast(&self, data: &[u8]) -> anyhow::Result<(Bytes, &Endpoint)> {
         let mut first_error = None;
         for (endpoint, author) in &self.routes {
             match endpoint.connect().await {
@@ -205,7 +205,7 @@ impl Source {
                     let answer = connection.client().broadcast(requests).await?.message().await?;
                     let answer = broadcast_response(answer.context("the stream has ended without an answer")?)?;
                     ensure!(answer.status() == Status::Success, "{}: {}", answer.status().as_str_name(), answer.info);
-                    return Ok(envelope);
+                    return Ok((envelope, endpoint));
                 }
                 Err(error) => first_error = first_error.or(Some(error)),
             }

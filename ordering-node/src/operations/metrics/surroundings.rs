@@ -49,10 +49,10 @@ pub(super) fn render(families: &mut Families, snapshot: &Snapshot) {
     // Fabric's usual policy on etcdraft is weak, and an alert that never ends would hide all others.
     let warnings = warnings::all_in(&snapshot.node.client_side)
         .into_iter()
-        .filter(|it| !matches!(it.subject, Subject::WeakPolicy(_)));
+        .filter(|it| !matches!(it.subject, Subject::WeakPolicy(_) | Subject::Reach(_)));
     families.gauge(
         "ordering_warnings",
-        "Lines of `status` that begin with WARNING, except those of a weak BlockValidation policy.",
+        "Lines of `status` that begin with WARNING, except those of a weak BlockValidation policy, and that peers may not reach the node.",
         [Sample::new(warnings.count())],
     );
     let ready = full_readiness(snapshot);

@@ -22,6 +22,9 @@ pub(crate) enum Subject {
     Channel(String),
     /// The BlockValidation policy of this channel.
     WeakPolicy(String),
+    /// Whether peers reach this node, in this channel or in all. A sound setup or a stranger can cause such a warning,
+    /// so nothing fails for it.
+    Reach(Option<String>),
 }
 
 impl Warning {
@@ -38,9 +41,11 @@ impl fmt::Display for Warning {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let text = &self.text;
         match &self.subject {
-            Subject::Node => f.write_str(text),
+            Subject::Node | Subject::Reach(None) => f.write_str(text),
             Subject::Group(digits) => write!(f, "group {digits}: {text}"),
-            Subject::Channel(id) | Subject::WeakPolicy(id) => write!(f, "channel {id}: {text}"),
+            Subject::Channel(id) | Subject::WeakPolicy(id) | Subject::Reach(Some(id)) => {
+                write!(f, "channel {id}: {text}")
+            }
         }
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use ordering_frontend::process::status::StatusReport;
+use replica_host::net::listener::ListenerHandle;
 use serde::Deserialize as _;
 
 use super::NodeStatus;
@@ -38,7 +39,20 @@ impl NodeStatus {
             let warning = stalled_checkpoints(decisions, self.registrar.hosting().checkpoint_interval(hosted))?;
             Some(Warning { subject: Subject::Group(short(&hosted.id().to_string()).to_owned()), text: warning })
         };
-        self.registrar.warnings().into_iter().chain(groups.filter_map(of_group)).collect()
+        self.registrar.warnings().into_iter().chain(groups.filter_map(of_group)).chain(self.shut_out()).collect()
+    }
+
+    /// Why connections fail, for as long as no peer has shown that the settings suit peers.
+    fn shut_out(&self) -> Vec<Warning> {
+        let anonymous: u64 = self.listeners.iter().map(ListenerHandle::anonymous_handshakes).sum();
+        let causes = [(self.counters.tls_hellos(), WANT_TLS), (anonymous, LACK_CERTIFICATE)];
+        let causes =
+            causes.into_iter().filter(|(count, _)| *count >= FAILURES_MIN && !self.counters.has_admitted_peer());
+        let warning = |(count, cause): (u64, &str)| Warning {
+            subject: Subject::Reach(None),
+            text: format!("no peer has asked for blocks here since the start, and {count} connections {cause}"),
+        };
+        causes.map(warning).collect()
     }
 }
 
@@ -50,6 +64,14 @@ fn stalled_checkpoints(decisions: u64, interval: u64) -> Option<String> {
         )
     })
 }
+
+const WANT_TLS: &str =
+    "began with TLS at a port without it: if peers use TLS, set General.TLS.Enabled (node.toml: [tls])";
+const LACK_CERTIFICATE: &str = "showed no TLS client certificate: if they are from peers, set peer.tls.clientAuthRequired \
+                                there, or switch General.TLS.ClientAuthRequired off";
+
+/// A peer that is shut out tries again.
+const FAILURES_MIN: u64 = 3;
 
 const LINES: &str = "warnings";
 const DETAILS: &str = "warning_details";

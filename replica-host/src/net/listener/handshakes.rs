@@ -86,6 +86,9 @@ async fn receive(stream: TcpStream, peer: SocketAddr, shared: Arc<Shared>) {
         }
         Err(error) => {
             count(&shared.tally.handshakes_failed);
+            if matches!(error, TlsError::Protocol(rustls::Error::NoCertificatesPresented)) {
+                count(&shared.tally.anonymous_handshakes);
+            }
             tracing::debug!(%peer, %error, "TLS handshake failed");
         }
     }

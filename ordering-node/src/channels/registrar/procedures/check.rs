@@ -1,6 +1,7 @@
 //! `orderer check`: shows from end to end that a channel orders (docs/channels.md#check-a-channel).
 //!
-//! It does what applications and peers do, with the keys of the node beside which it runs.
+//! It does what applications and peers do, with the keys and TLS settings of the node beside which it runs. Those of
+//! peers may differ, and no channel tells them, so it says where it has relied on the node's.
 
 use std::collections::{BTreeMap, HashSet};
 use std::time::{Duration, Instant};
@@ -13,6 +14,7 @@ use fabric_proto::ChannelId;
 use fabric_proto::common::BlockHeader;
 use futures::future::join_all;
 use ordering_frontend::extras::Extras;
+use ordering_frontend::limits::MESSAGE_BYTES_MAX;
 use ordering_frontend::process::status::{StatusReport, fetch};
 use serde::Deserialize as _;
 use tokio::time::timeout;
@@ -67,6 +69,9 @@ impl CheckArgs {
             ensure!(!ahead.is_grave, "channel {id}: nothing was sent, because {}", ahead.warning);
             say(id, format!("WARNING, on the word of one organisation: {}", ahead.warning));
         }
+        for doubt in doubts(node, &config, &before) {
+            say(id, format!("WARNING: {doubt}"));
+        }
         let channel = before.channels.iter().find(|it| it.id == id.as_str()).context("it was removed")?;
         // Only the embedded frontend collects certificates.
         let first = if node.embedded_frontend { channel.certified_height } else { channel.height };
@@ -92,10 +97,32 @@ impl CheckArgs {
             failed += 1;
             say(id, format!("FAILED: {finding}"));
         }
+        if node.tls.as_ref().is_some_and(|tls| tls.client_auth_required) {
+            say(
+                id,
+                "NOT SHOWN: that peers have the TLS client certificate that this node requires. The check has used the node's",
+            );
+        }
         ensure!(failed == 0, "{failed} of the checks failed");
         say(id, "the channel orders, and all have the same blocks");
         Ok(())
     }
+}
+
+/// What may keep peers and applications away, but may also be meant.
+fn doubts(node: &Resolved, config: &ChannelConfig, report: &StatusReport) -> Vec<String> {
+    let is_ours = |channel: &String| channel == config.channel_id().as_str();
+    let warnings = warnings::all_in(report).into_iter();
+    let warnings = warnings.filter(|it| matches!(&it.subject, Subject::Reach(channel) if channel.iter().all(is_ours)));
+    let (taken, allowed) = (node.grpc.max_recv_message_size, config.batch_size().absolute_max_bytes);
+    let is_short = node.embedded_frontend && taken < MESSAGE_BYTES_MAX.min(allowed as usize);
+    let short = is_short.then(|| {
+        format!(
+            "this node refuses envelopes above {taken} bytes, though the channel's AbsoluteMaxBytes is {allowed}: raise \
+             General.MaxRecvMsgSize"
+        )
+    });
+    warnings.map(|it| it.text).chain(short).collect()
 }
 
 /// What the node knows to be wrong with a channel, which no endpoint need show.
@@ -112,6 +139,7 @@ fn findings(report: &StatusReport, id: &ChannelId) -> Vec<String> {
             groups.iter().any(|it| it.group.starts_with(digits.as_str())).then(|| warning.to_string())
         }
         Subject::Channel(name) | Subject::WeakPolicy(name) => (name == id.as_str()).then(|| warning.text.clone()),
+        Subject::Reach(_) => None,
     });
     let away = groups.iter().flat_map(|it| &it.members).filter(|it| !it.is_us && !it.is_linked);
     let away = away.map(|it| format!("consenter {} at {} has no link with this node", it.id, it.address));
@@ -152,7 +180,12 @@ impl Probe<'_> {
         let mut failed = 0;
         for (name, answer) in join_all(endpoints.map(send)).await {
             match answer {
-                Ok(envelope) => drop(self.sent.insert(envelope)),
+                Ok((envelope, route)) => {
+                    self.sent.insert(envelope);
+                    if !route.is_tls() {
+                        say(self.config.channel_id(), format!("WARNING: {name} {WITHOUT_TLS}"));
+                    }
+                }
                 Err(error) => {
                     failed += 1;
                     say(self.config.channel_id(), format!("FAILED: {name} takes no envelope: {error:#}"));
@@ -224,5 +257,8 @@ impl Probe<'_> {
         }
     }
 }
+
+const WITHOUT_TLS: &str =
+    "was reached only without TLS, which peers with TLS never try: if they use it, set General.TLS.Enabled there";
 
 const RETRY_AFTER: Duration = Duration::from_millis(500);

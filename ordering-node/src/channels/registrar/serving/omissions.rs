@@ -13,7 +13,7 @@ use fabric_proto::ChannelId;
 
 use crate::channels::registrar::{HostedGroup, Inner, Registrar};
 use crate::operations::status::REJOINING;
-use crate::operations::status::subject::Warning;
+use crate::operations::status::subject::{Subject, Warning};
 
 impl Registrar {
     /// What is still to be done for each channel, with the remedy.
@@ -79,6 +79,27 @@ impl Inner {
                         )
                     }));
                 }
+            }
+        }
+        warnings
+    }
+
+    /// Warns of endpoints at this consenter's address, if it serves no clients. A proxy there may take them elsewhere.
+    pub(in crate::channels::registrar) fn unserved_endpoints(&self) -> Vec<Warning> {
+        let mut warnings = Vec::new();
+        for hosted in self.hosting.list().into_iter().filter(|_| !self.hosting.collects()) {
+            let host = &hosted.group.sessions;
+            for (id, channel) in host.channels.list().iter() {
+                let config = channel.served.config();
+                let us = config.consenters().get(hosted.me.index()).filter(|_| host.group.is_of(&config));
+                let address = us.map(Consenter::address).filter(|ours| config.endpoints().any(|it| it == ours));
+                warnings.extend(address.map(|address| Warning {
+                    subject: Subject::Reach(Some(id.to_string())),
+                    text: format!(
+                        "its endpoint {address} is the address of this node, which serves no clients: set \
+                         BFT.EmbeddedFrontend, or name other endpoints (`channel update endpoints`)"
+                    ),
+                }));
             }
         }
         warnings
