@@ -18,6 +18,8 @@ use crate::report::MemberReport;
 pub(super) struct Progress {
     /// Execution, behind the group's decisions.
     execution: Lag,
+    /// The chain, behind those of the other members. A state that has diverged executes everything, and may cut no block.
+    chain: Lag,
     /// The group's state, behind a ledger that has its blocks from before a restart or a restore.
     replay: Lag,
     /// The ledger, behind the state.
@@ -33,7 +35,8 @@ pub(super) struct Progress {
 impl Progress {
     /// The instances and members of another group have nothing to do with those before.
     pub(super) fn on_new_group(&mut self) {
-        (self.execution, self.waiting, self.signing) = (Lag::default(), None, Memo::default());
+        (self.execution, self.chain) = (Lag::default(), Lag::default());
+        (self.waiting, self.signing) = (None, Memo::default());
     }
 
     /// The first obstacle, where a cause comes before its effects. A block was last certified `quiet_for` ago.
@@ -49,6 +52,7 @@ impl Progress {
         let is_ledger_behind = self.storage.is_below(now, cut, stored);
         let is_uncertified = self.certificates.is_below(now, stored, certified);
         let is_behind = self.is_execution_behind(now, consenter.group);
+        let fewer_blocks = self.fewer_blocks(now, consenter);
         let is_still = self.is_still(now, consenter.group);
         let given = |reason, fault: &Option<String>| fault.as_ref().map(|fault| Obstacle::new(reason, fault));
         let when = |holds: bool, reason: Reason| holds.then(|| Obstacle::from(reason));
@@ -69,6 +73,7 @@ impl Progress {
             .or_else(|| when(group.is_transferring || is_behind || is_ledger_behind, Reason::Behind))
             .or_else(|| when(is_ledger_ahead && consenter.has_blocks_of_group, Reason::LedgerAhead))
             .or_else(|| is_unopened.then(|| naming_absent(Reason::NotOpen, group, consenter)))
+            .or(fewer_blocks)
             .or_else(|| self.not_signing(group, consenter))
             .or_else(|| when(is_still, Reason::Standstill))
             .or_else(|| cut_off(group))
@@ -96,6 +101,27 @@ impl Progress {
         let claims = group.view.replicas().filter_map(|replica| Some((replica, group.report(replica)?.delivered)));
         let goal = group.view.highest_believable(claims).unwrap_or_default().max(group.believed).max(group.delivered);
         self.execution.is_behind(now, goal.0, group.executed.0)
+    }
+
+    /// Has the chain stayed below what `f + 1` members have? One is too few even where members only crash: its ledger may
+    /// be of another chain, and pruned where the samples would show that.
+    fn fewer_blocks(&mut self, now: Duration, consenter: &Consenter<'_>) -> Option<Obstacle> {
+        // After a move, the ledgers of the others grow in the next group.
+        let Some(group) = consenter.group.filter(|group| !consenter.has_moved && group.view.is_quorum(group.linked()))
+        else {
+            self.chain = Lag::default();
+            return None;
+        };
+        let id = consenter.config.channel_id();
+        let reports = group.view.replicas().filter_map(|replica| group.report(replica));
+        let tips = reports.filter(|report| group.signs(report, id)).filter_map(|report| report.samples_of(id).first());
+        let mut heights: Vec<u64> = tips.map(|tip| tip.number.saturating_add(1)).collect();
+        heights.sort_unstable_by(|one, other| other.cmp(one));
+        let theirs = heights.get(group.view.f()).copied().unwrap_or_default();
+        // A ledger behind the state, or ahead of it, has a lag of its own.
+        let ours = consenter.heights.cut.max(consenter.heights.stored);
+        let what = || format!("{} ({ours} here, {theirs} there)", Reason::FewerBlocks.cause());
+        self.chain.is_below(now, theirs, ours).then(|| Obstacle::new(Reason::FewerBlocks, what()))
     }
 
     fn not_signing(&mut self, group: &Group, consenter: &Consenter<'_>) -> Option<Obstacle> {

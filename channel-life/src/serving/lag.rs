@@ -22,7 +22,7 @@ impl Lag {
         self.goals.front().map(|(since, _)| *since)
     }
 
-    /// Like [`Self::is_behind`], for a goal that falls when a replay has passed through a longer chain of the same name.
+    /// Like [`Self::is_behind`], for a height, which falls when a longer chain of the same name is left behind.
     pub(super) fn is_below(&mut self, now: Duration, height: u64, reached: u64) -> bool {
         self.goals.iter_mut().for_each(|(_, goal)| *goal = height.min(*goal));
         self.is_behind(now, height, reached)

@@ -23,6 +23,8 @@ pub enum Reason {
     BlocksUnavailable,
     /// The node executes or stores too late.
     Behind,
+    /// The node executes in time, and its chain stays shorter than that of the others.
+    FewerBlocks,
     /// The ledger has blocks that the group's state lacks.
     LedgerAhead,
     /// Too many other nodes have different blocks under the same numbers.
@@ -75,7 +77,7 @@ pub enum Reason {
 
 impl Reason {
     /// Every reason.
-    pub const ALL: [Self; 32] = [
+    pub const ALL: [Self; 33] = [
         Self::Starting,
         Self::NoQuorum,
         Self::TooFewVote,
@@ -84,6 +86,7 @@ impl Reason {
         Self::Fetching,
         Self::BlocksUnavailable,
         Self::Behind,
+        Self::FewerBlocks,
         Self::LedgerAhead,
         Self::Forked,
         Self::NotOpen,
@@ -122,6 +125,7 @@ impl Reason {
             Self::Fetching => "fetching",
             Self::BlocksUnavailable => "blocks_unavailable",
             Self::Behind => "behind",
+            Self::FewerBlocks => "fewer_blocks",
             Self::LedgerAhead => "ledger_ahead",
             Self::Forked => "forked",
             Self::NotOpen => "not_open",
@@ -158,6 +162,7 @@ impl Reason {
             }
             Self::JournalsLost
             | Self::BlocksUnavailable
+            | Self::FewerBlocks
             | Self::LedgerAhead
             | Self::Forked
             | Self::Standstill
@@ -180,6 +185,7 @@ impl Reason {
             Self::NotVoting => "this node does not vote yet, because it is new to the group or has no journal of it",
             Self::Fetching | Self::BlocksUnavailable => "blocks are missing here",
             Self::Behind => "this node is behind the others",
+            Self::FewerBlocks => "this node executes what its group decides, and yet has fewer blocks than other nodes",
             Self::LedgerAhead => "the ledger has blocks that its ordering group does not know of here",
             Self::Forked => "the chain has forked: other nodes have different blocks under the same numbers",
             Self::NotOpen => "it is not open: too few of its consenters have joined it",
@@ -207,9 +213,13 @@ impl Reason {
 
     pub(super) const fn remedy(self) -> &'static str {
         match self {
-            Self::Starting | Self::Fetching | Self::LedgerAhead | Self::Moving | Self::Pulling | Self::Removing => {
-                "Wait"
-            }
+            Self::Starting
+            | Self::Fetching
+            | Self::FewerBlocks
+            | Self::LedgerAhead
+            | Self::Moving
+            | Self::Pulling
+            | Self::Removing => "Wait",
             Self::NoQuorum => {
                 "Start the missing nodes and join them to the channel, or repair the network \
                  (docs/troubleshooting.md#a-network-partition)"
@@ -231,7 +241,10 @@ impl Reason {
             Self::BlocksUnavailable => {
                 "Wait: this node asks the others again, and looks for the start of a pruned ledger"
             }
-            Self::Behind => "Wait. If it lasts, look for a slow disk, token or link",
+            Self::Behind => {
+                "Wait. If it lasts, look for a slow disk, token or link, or restart this node if `status` shows the same \
+                 instance as at the others"
+            }
             Self::Forked => {
                 "Back up the ledgers of both branches, and ask the peers which one they have \
                  (docs/troubleshooting.md#a-channel-is-stuck)"
@@ -289,6 +302,11 @@ impl Reason {
                  on at their start within two minutes, or its log says why not (docs/pruning.md#a-node-that-is-stuck). \
                  Otherwise join the consenters that lack the channel, or restore the ledger of one node from a backup; \
                  if the channel was removed everywhere, see docs/channels.md#use-a-name-again"
+            }
+            Self::FewerBlocks => {
+                "Its state differs from theirs, as after old copies or clones of nodes have run. Stop any clone. If all \
+                 other consenters serve the channel, restore this node with --set-aside. Otherwise keep it running, because \
+                 they may need its vote, and see docs/troubleshooting.md#a-channel-is-stuck"
             }
             Self::LedgerAhead => {
                 "The group has lost its journals. Do not remove the channel, but recover it (docs/disaster-recovery.md)"

@@ -60,8 +60,14 @@ impl World {
     }
 
     fn has_block_9(&mut self, id: usize, hash: u8) {
+        self.has_blocks(id, &[(9, hash)]);
+    }
+
+    /// Numbers with hashes, the tip first.
+    fn has_blocks(&mut self, id: usize, blocks: &[(u64, u8)]) {
         let channel = self.config.channel_id().clone();
-        self.says(id, |it| _ = it.samples.insert(channel, vec![Tip { number: 9, header_hash: [hash; 32] }]));
+        let samples = blocks.iter().map(|&(number, hash)| Tip { number, header_hash: [hash; 32] }).collect();
+        self.says(id, |it| _ = it.samples.insert(channel, samples));
     }
 
     fn leaves(&mut self, id: usize) {
@@ -131,6 +137,64 @@ fn members_on_another_branch_do_not_count_and_one_of_them_stops_nothing() {
     assert!(world.judge.verdict().to_string().contains("(node 3, node 4)"), "{}", world.judge.verdict());
     world.leaves(3);
     assert_eq!(world.after(0), "waiting too_few_sign");
+}
+
+#[test]
+fn a_node_that_executes_everything_and_stays_below_the_others_does_not_serve() {
+    let mut world = World::serving();
+    (2..=3).for_each(|id| world.has_blocks(id, &[(30, 1)]));
+    assert_eq!(
+        [world.after(13), world.after(2), world.after(15)],
+        ["serving", "waiting fewer_blocks", "stuck fewer_blocks"]
+    );
+    let verdict = world.judge.verdict().to_string();
+    assert!(verdict.contains("(10 here, 31 there)") && verdict.contains("--set-aside"), "{verdict}");
+    world.judge = Judge::resumed(world.now);
+    assert_eq!(world.after(0), "waiting fewer_blocks", "a restart hides nothing");
+    world.heights = Heights { cut: 31, stored: 31, certified: 31, ..world.heights };
+    assert_eq!(world.after(0), "serving");
+}
+
+#[test]
+fn a_longer_chain_at_f_members_or_on_another_branch_stops_nothing() {
+    let mut world = World::serving();
+    world.has_block_9(1, 1);
+    world.has_blocks(2, &[(u64::MAX, 1)]);
+    assert_eq!(world.after(60), "serving");
+    world.has_blocks(3, &[(30, 2), (9, 2)]);
+    assert_eq!(world.after(60), "serving");
+
+    let mut world = World::serving();
+    world.group.view = View::crash_only(world.group_id, 4).unwrap();
+    world.has_blocks(2, &[(30, 1)]);
+    assert_eq!(world.after(60), "serving");
+}
+
+#[test]
+fn a_node_that_is_always_some_seconds_below_the_others_serves() {
+    let mut world = World::serving();
+    for second in 0..60_u64 {
+        (2..=4).for_each(|id| world.has_blocks(id, &[(9 + 100 * second, 1)]));
+        let height = 10 + 100 * second.saturating_sub(10);
+        world.heights = Heights { cut: height, stored: height, certified: height, ..world.heights };
+        assert_eq!(world.after(1), "serving", "{second}");
+    }
+}
+
+#[test]
+fn a_known_cause_of_a_shorter_chain_is_not_taken_for_another_state() {
+    let causes: [(fn(&mut World), _); 4] = [
+        (|world| world.group.believed = InstanceId(30), "waiting behind"),
+        (|world| (world.heights.taken_up, world.heights.cut) = (31, 31), "waiting fetching"),
+        (|world| world.change = |it| it.is_open = false, "waiting not_open"),
+        (|world| world.change = |it| it.has_moved = true, "waiting moving"),
+    ];
+    for (cause, expected) in causes {
+        let mut world = World::serving();
+        (2..=4).for_each(|id| world.has_blocks(id, &[(30, 1)]));
+        cause(&mut world);
+        assert_eq!(world.after(60), expected);
+    }
 }
 
 #[test]
