@@ -63,9 +63,10 @@ impl Inner {
         for number in next..=last {
             let given = blocks.next().await?.context("the blocks end early")?;
             let (id, ledger, group) = (id.clone(), Arc::clone(ledger), Arc::clone(group));
+            let name = source.name().to_owned();
             let certificate;
             (certificate, verifier) =
-                spawn_blocking(move || verify((&id, &ledger, number), &group, verifier, given)).await??;
+                spawn_blocking(move || verify((&id, &ledger, number), &group, verifier, (&name, given))).await??;
             let certify = move |ledger: &Ledger| Ok(ledger.certify(number, certificate)?);
             self.change_ledger(channel, Change::OldBlocks, certify).await?;
         }
@@ -78,7 +79,7 @@ fn verify(
     (id, ledger, number): (&ChannelId, &Ledger, u64),
     group: &Arc<OrderingGroup>,
     verifier: Option<CertificateVerifier>,
-    given: Block,
+    (source, given): (&str, Block),
 ) -> anyhow::Result<(Bytes, Option<CertificateVerifier>)> {
     let (header, metadata) =
         given.header.filter(|it| it.number == number).zip(given.metadata).context("no such block")?;
@@ -88,9 +89,14 @@ fn verify(
     ensure!(verifier.verify(&header, &slot0) == Verdict::Certified, "block {number} comes without a certificate");
     let (ours, config_block) = (ledger.read(number)?.context("it is pruned")?, last_config(ledger, number)?);
     if header != ours.header {
-        tracing::error!(channel = %id, number,
+        // No verdict rests on this. A faulty orderer could show a block of an earlier chain of the name, even one with
+        // the same genesis block, and so stop the channel.
+        tracing::error!(channel = %id, number, source,
             "another orderer has a certified block in the place of the one here, which has no certificate. If the channel \
-             was recovered without this node, remove it here and join it with the newest config block");
+             was recovered without this node, remove it here and join it with the newest config block. Otherwise, unless \
+             that orderer has an earlier chain of this name, consenters have started from old copies or empty disks, and \
+             the chain is forking: stop the clients, keep all ledgers, and see \
+             docs/backup-and-recovery.md#a-quorum-has-lost-blocks");
         bail!("it has another block {number}");
     }
     ensure!(names(&slot0.value, config_block), "the certificate of block {number} names another config block");
@@ -121,7 +127,7 @@ mod tests {
             world.certify(&theirs, 1, signers);
             Block::decode(theirs.read(1).unwrap().unwrap().encoded()).unwrap()
         };
-        let passes = |given| verify((&channel(), &ours, 1), &world.group, None, given).is_ok();
+        let passes = |given| verify((&channel(), &ours, 1), &world.group, None, ("another", given)).is_ok();
         let mut padded = theirs(0, 10, &[1, 2, 3]);
         assert!(passes(padded.clone()));
         padded.metadata.as_mut().unwrap().metadata.push(vec![0; METADATA_BYTES_MAX].into());
