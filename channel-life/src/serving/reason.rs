@@ -309,7 +309,9 @@ impl Reason {
                  they may need its vote, and see docs/troubleshooting.md#a-channel-is-stuck"
             }
             Self::LedgerAhead => {
-                "The group has lost its journals. Do not remove the channel, but recover it (docs/disaster-recovery.md)"
+                "The journals of the group are lost, or older than the ledgers. Do not remove the channel. If the right \
+                 ones still exist, put them back (docs/troubleshooting.md#a-channel-is-stuck). Otherwise recover it \
+                 (docs/disaster-recovery.md)"
             }
             Self::Onboarding => {
                 "No orderer gives them. Check that the channel's orderers are in reach, and that one of them serves the \

@@ -397,6 +397,12 @@ fn a_channel_that_cannot_come_back_is_stuck_and_not_waited_for() {
 }
 
 #[test]
+fn a_ledger_ahead_of_its_group_asks_for_the_right_journals_before_a_recovery() {
+    let remedy = Reason::LedgerAhead.remedy_when_stuck();
+    assert!(remedy.split_once("put them back").is_some_and(|(_, rest)| rest.contains("recover it")), "{remedy}");
+}
+
+#[test]
 fn envelopes_wait_during_a_move_but_not_for_a_group_that_does_not_begin() {
     let mut world = World::serving();
     world.change = |it| it.has_moved = true;
