@@ -9,9 +9,9 @@ use std::io::{self, ErrorKind, Write as _};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail, ensure};
-use replica_host::disk::{DirDisk, presence};
+use replica_host::disk::DirDisk;
 
-use crate::config::orderer_yaml::holds_journals;
+use crate::config::orderer_yaml::{group_folders, holds_journals};
 
 /// Checks that the journals are those of the last start, and records their folder for the next.
 ///
@@ -70,12 +70,7 @@ struct Seen {
 }
 
 fn check(data_dir: &Path, journal_dir: Option<&Path>) -> anyhow::Result<Seen> {
-    let (record, groups) = (data_dir.join(RECORD), data_dir.join("groups"));
-    let mut has_groups = false;
-    for entry in if_exists(fs::read_dir(&groups), &groups)?.into_iter().flatten() {
-        // One that cannot be looked at may be a group.
-        has_groups |= entry.ok().and_then(|it| presence::is_dir(&it.path()).ok()).unwrap_or(true);
-    }
+    let (record, has_groups) = (data_dir.join(RECORD), !group_folders(&data_dir.join("groups"))?.is_empty());
     let found = journal_dir.map(|folder| read(&folder.join(ID))).transpose()?.flatten();
     let recorded = read(&record)?;
     if let Some((id, was)) = recorded.as_deref().map(|text| text.split_once('\n').unwrap_or((text, "")))
@@ -149,7 +144,7 @@ mod tests {
     fn a_node_starts_without_journals_but_never_with_those_that_it_has_run_without() {
         let machine = tempfile::tempdir().unwrap();
         let [data, wal, away] = ["data", "wal", "away"].map(|name| machine.path().join(name));
-        fs::create_dir_all(data.join("groups/a")).unwrap();
+        fs::create_dir_all(data.join("groups").join("a".repeat(64))).unwrap();
         pair(&data, Some(&wal)).unwrap();
         write_journal(&wal);
         fs::rename(&wal, &away).unwrap();
@@ -172,8 +167,9 @@ mod tests {
         let data = tempfile::tempdir().unwrap();
         let wal = data.path().join("file");
         fs::write(&wal, "").unwrap();
+        fs::create_dir_all(data.path().join("groups/set-aside-1").join("a".repeat(64))).unwrap();
         pair(data.path(), Some(&wal)).unwrap();
-        fs::create_dir_all(data.path().join("groups/a")).unwrap();
+        fs::create_dir_all(data.path().join("groups").join("a".repeat(64))).unwrap();
         assert!(pair(data.path(), Some(&wal)).unwrap_err().to_string().starts_with("cannot write"));
     }
 }

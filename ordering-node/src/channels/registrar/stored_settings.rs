@@ -16,6 +16,8 @@ use replica_host::disk::{DirDisk, Disk as _, presence};
 use replica_host::settings::{GroupSettings, as_written};
 use serde::{Deserialize, Serialize};
 
+use crate::config::orderer_yaml::group_folders;
+
 /// The content of the file.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Founded {
@@ -109,13 +111,7 @@ fn others(groups: &Path, group: &OrderingGroup) -> anyhow::Result<Option<GroupSe
     if has_decided(groups, group.plain_id())? && !presence::exists(&plain.join(FILE))? {
         return Ok(Some(GroupSettings::plain()));
     }
-    let entries = match std::fs::read_dir(groups) {
-        Ok(entries) => entries,
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-        Err(error) => return Err(error).with_context(|| format!("cannot read {}", groups.display())),
-    };
-    for entry in entries {
-        let folder = entry.with_context(|| format!("cannot read {}", groups.display()))?.path();
+    for folder in group_folders(groups)? {
         let file = folder.join(FILE);
         let text = match std::fs::read_to_string(&file) {
             Ok(text) => text,
@@ -225,6 +221,16 @@ mod tests {
         assert!(!has_decided(groups.path(), group).unwrap());
         std::fs::create_dir(folder.join("checkpoints")).unwrap();
         assert!(has_decided(groups.path(), group).unwrap(), "an earlier release has made it");
+    }
+
+    #[test]
+    fn an_unreadable_folder_that_is_no_group_keeps_no_group_from_starting() {
+        let groups = tempfile::tempdir().unwrap();
+        // Not even root can read through a loop.
+        for folder in ["lost+found", "set-aside-1"].map(|name| groups.path().join(name)) {
+            std::os::unix::fs::symlink(&folder, &folder).unwrap();
+        }
+        keep(groups.path(), &group(0, "window = 4")).unwrap();
     }
 
     #[test]
