@@ -158,3 +158,16 @@ async fn status_says_which_address_override_matches_nothing() {
     assert!(shown.contains(&format!("address override: {own} is dialled at {own}")), "{shown}");
     assert!(shown.contains("address override: mistyped.invalid:7050 MATCHES NOTHING"), "{shown}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn check_sends_nothing_to_an_endpoint_that_is_overridden_and_says_so() {
+    let mut orderers = Orderers::prepare_with_spare_keys(5).await;
+    orderers.genesis = orderers.bft_genesis(&[1]);
+    let (own, idle) = (orderers.address(1), orderers.address(2));
+    orderers.set(1..=1, "ORDERER_BFT_ADDRESSOVERRIDES", &format!("[{own}={idle}]"));
+    orderers.start_and_join(&[1]).await;
+    orderers.order(1, 1).await;
+    let said = orderers.command(1, &["check", "--channel", CHANNEL]).unwrap_err();
+    assert!(said.contains(&format!("WARNING: {own} is overridden and tried at {idle}")), "{said}");
+    assert!(said.contains(&format!("FAILED: {own} takes no envelope")), "{said}");
+}

@@ -75,8 +75,7 @@ impl CheckArgs {
         let channel = before.channels.iter().find(|it| it.id == id.as_str()).context("it was removed")?;
         // Only the embedded frontend collects certificates.
         let first = if node.embedded_frontend { channel.certified_height } else { channel.height };
-        let endpoints: BTreeMap<_, _> =
-            keys.puller().endpoints(&config).into_iter().rev().map(|it| (it.name().to_owned(), it)).collect();
+        let endpoints = endpoints(node, keys, &config);
         ensure!(!endpoints.is_empty(), "the channel names no orderer endpoint: add one (`channel update endpoints`)");
         say(id, "this node serves it. Each endpoint gets one envelope, which peers will commit as invalid");
 
@@ -123,6 +122,19 @@ fn doubts(node: &Resolved, config: &ChannelConfig, report: &StatusReport) -> Vec
         )
     });
     warnings.map(|it| it.text).chain(short).collect()
+}
+
+/// Dialled as the node dials them, or a copy of a network would write to the original. Prints where that differs.
+fn endpoints(node: &Resolved, keys: &LoadedKeys, config: &ChannelConfig) -> BTreeMap<String, Source> {
+    let all = keys.puller().with_detours(node.addresses.clone()).endpoints(config);
+    let all: BTreeMap<_, _> = all.into_iter().rev().map(|it| (it.name().to_owned(), it)).collect();
+    for (named, dialled) in node.addresses.iter().filter(|(named, dialled)| named != dialled) {
+        if all.contains_key(named) {
+            let line = format!("WARNING: {named} is overridden and tried at {dialled}, not where peers dial it");
+            say(config.channel_id(), line);
+        }
+    }
+    all
 }
 
 /// What the node knows to be wrong with a channel, which no endpoint need show.
