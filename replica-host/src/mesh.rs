@@ -21,10 +21,12 @@ mod limits;
 mod round_trips;
 #[cfg(test)]
 pub(crate) mod tests;
+mod twins;
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -39,6 +41,7 @@ use self::counters::Meter;
 pub use self::counters::PeerCounters;
 pub use self::frame::MESH_VERSION;
 pub use self::limits::MeshLimits;
+use self::twins::Twins;
 use crate::keys::{BindError, VoteBinding, VoteKeys};
 use crate::log::pace::LogPace;
 use crate::net::directory::Directory;
@@ -152,6 +155,7 @@ impl Mesh {
             stop: stop.clone(),
             is_wanted: AtomicBool::new(false),
             is_quiescent: AtomicBool::new(false),
+            twin_pace: LogPace::default(),
         });
         for peer in shared.peers.values() {
             tokio::spawn(Stage::MeshSocket.follow(dialer::keep_dialling(Arc::clone(&shared), Arc::clone(peer))));
@@ -211,6 +215,14 @@ impl MeshHandle {
     #[must_use]
     pub fn round_trip(&self, peer: ReplicaId) -> Option<std::time::Duration> {
         self.shared.peers.get(&peer)?.meter.round_trips().shortest()
+    }
+
+    /// The members that may run twice at present, this one included, each with the sign of it and the remedy.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn doubled(&self) -> Vec<(ReplicaId, String)> {
+        let peers = self.shared.peers.values().filter_map(|peer| Some((peer.replica, peer.twins().sign_of_peer()?)));
+        peers.chain(self.shared.sign_of_own_twin().map(|sign| (self.shared.me, sign))).collect()
     }
 
     /// Gives [`Self::counters`] at each call, without keeping the mesh alive.
@@ -280,11 +292,18 @@ struct Shared {
     is_wanted: AtomicBool,
     /// Is it of no concern that peers are gone?
     is_quiescent: AtomicBool,
+    /// Rate-limits the log lines about a second process of this replica.
+    twin_pace: LogPace,
 }
 
 impl Shared {
     fn counters(&self) -> Vec<PeerCounters> {
         self.peers.values().map(|peer| peer.meter.counters(peer.replica, peer.addresses(), &peer.outbox)).collect()
+    }
+
+    fn sign_of_own_twin(&self) -> Option<String> {
+        let cutting = self.peers.values().filter(|peer| peer.twins().keeps_cutting()).count();
+        twins::sign_of_self(cutting, self.peers.len())
     }
 }
 
@@ -299,6 +318,9 @@ struct PeerState {
     dial_pace: LogPace,
     /// Rate-limits the log lines about what it sends.
     reject_pace: LogPace,
+    /// Rate-limits the log lines about a second process of it.
+    twin_pace: LogPace,
+    twins: Mutex<Twins>,
     /// What of its messages may be in flight, in bytes.
     inflight: Arc<Semaphore>,
     inbound: Mutex<Inbound>,
@@ -309,6 +331,7 @@ struct PeerState {
 /// The link that the peer has dialled.
 #[derive(Debug, Default)]
 struct Inbound {
+    /// Cancelled once the link has ended.
     current: Option<CancellationToken>,
     banned_until: Option<Instant>,
 }
@@ -322,6 +345,8 @@ impl PeerState {
             meter: Meter::default(),
             dial_pace: LogPace::default(),
             reject_pace: LogPace::default(),
+            twin_pace: LogPace::default(),
+            twins: Mutex::default(),
             inflight: Arc::new(Semaphore::new(limits.inflight_bytes_max as usize)),
             inbound: Mutex::default(),
             up: watch::Sender::new(0),
@@ -349,12 +374,25 @@ impl PeerState {
         }
     }
 
-    /// Makes `link` the one inbound link. An older one belongs to a connection that broke unnoticed.
-    fn replace_inbound(&self, link: CancellationToken) {
-        let mut inbound = self.inbound.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(older) = inbound.current.replace(link) {
-            older.cancel();
+    /// Makes `link` the one inbound link. An older one belongs to a connection that broke unnoticed, or to a
+    /// second process.
+    fn replace_inbound(&self, link: CancellationToken, source: IpAddr) {
+        let older = self.inbound.lock().unwrap_or_else(PoisonError::into_inner).current.replace(link);
+        self.twins().on_inbound(source);
+        let Some(older) = older.filter(|older| !older.is_cancelled()) else { return };
+        older.cancel();
+        self.twins().on_replaced();
+        let sign = self.twins().sign_of_peer();
+        if let Some(sign) = sign
+            && let Some(held_back) = self.twin_pace.due()
+        {
+            let (replica, address) = (self.replica, self.addresses());
+            tracing::warn!(%replica, %address, held_back, "a member may run twice: {sign}");
         }
+    }
+
+    fn twins(&self) -> MutexGuard<'_, Twins> {
+        self.twins.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn is_banned(&self) -> bool {

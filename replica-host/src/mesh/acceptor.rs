@@ -102,12 +102,12 @@ impl MeshAcceptor {
                 self.inner.tally.garbled.fetch_add(1, Ordering::Relaxed);
                 continue;
             };
-            let inner = Arc::clone(&self.inner);
+            let (inner, source) = (Arc::clone(&self.inner), connection.peer.ip().to_canonical());
             links.spawn(async move {
                 let greeted = inner.greet(connection, &key).await;
                 drop(place);
                 if let Some((shared, hello, reader, writer)) = greeted {
-                    let link = inbound::run_link(&shared, hello.replica, reader, writer);
+                    let link = inbound::run_link(&shared, hello.replica, source, reader, writer);
                     Stage::MeshSocket.follow(link).await;
                 }
             });

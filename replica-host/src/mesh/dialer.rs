@@ -33,6 +33,7 @@ pub(super) async fn keep_dialling(shared: Arc<Shared>, peer: Arc<PeerState>) {
             }
             log_end(&shared, &peer, &end, stood_for.is_some());
             if let Some(time) = stood_for {
+                on_cut(&shared, &peer);
                 down_since = Instant::now();
                 if time >= shared.limits.steady_after {
                     wait = shared.limits.redial_min;
@@ -47,6 +48,16 @@ pub(super) async fn keep_dialling(shared: Arc<Shared>, peer: Arc<PeerState>) {
     }
     peer.meter.on_disconnected();
     forget_outdated(&peer);
+}
+
+/// A link that stood is down.
+fn on_cut(shared: &Shared, peer: &PeerState) {
+    peer.twins().on_cut();
+    if let Some(sign) = shared.sign_of_own_twin()
+        && let Some(held_back) = shared.twin_pace.due()
+    {
+        tracing::warn!(held_back, "this node may run twice: {sign}");
+    }
 }
 
 /// Waits before the next attempt, and returns the wait after that. A peer that shows up, even during a failed attempt,

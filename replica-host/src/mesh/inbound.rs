@@ -1,6 +1,7 @@
 //! The inbound link: everything that one peer sends to this replica arrives here.
 
 use std::convert::Infallible;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -71,14 +72,19 @@ pub(super) fn verify_hello(shared: &Shared, hello: &Hello, key: &Spki) -> Result
 }
 
 /// Receives until the link, or the mesh, ends.
-pub(super) async fn run_link<R, W>(shared: &Shared, from: ReplicaId, reader: FrameReader<R>, writer: FrameWriter<W>)
-where
+pub(super) async fn run_link<R, W>(
+    shared: &Shared,
+    from: ReplicaId,
+    source: IpAddr,
+    reader: FrameReader<R>,
+    writer: FrameWriter<W>,
+) where
     R: AsyncRead + Unpin,
     W: AsyncWrite + Unpin,
 {
     let Some(peer) = shared.peers.get(&from) else { return };
     let replaced = CancellationToken::new();
-    peer.replace_inbound(replaced.clone());
+    peer.replace_inbound(replaced.clone(), source);
     shared.announcements.forget_notices(from);
     peer.meter.on_inbound();
     peer.show_up();
@@ -87,6 +93,8 @@ where
         () = replaced.cancelled() => LinkEnd::Replaced,
         () = shared.stop.cancelled() => LinkEnd::Stopping,
     };
+    // So the next link does not count as replacing this one.
+    replaced.cancel();
     peer.meter.on_inbound_end();
     match end {
         LinkEnd::Garbage(reason, why) => peer.reject_garbage(reason, &why, shared.limits.penalty),

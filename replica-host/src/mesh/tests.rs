@@ -533,6 +533,57 @@ async fn one_door_serves_the_meshes_of_several_groups() {
     assert_eq!(&nodes[1].message().await.1[..], b"still here");
 }
 
+fn doubled(node: &world::Node) -> Vec<u16> {
+    node.mesh.doubled().iter().map(|(replica, _)| replica.0).collect()
+}
+
+#[tokio::test]
+async fn a_member_that_runs_twice_is_named_by_the_others_and_by_itself() {
+    let world = World::new(3);
+    let nodes = world.all().await;
+    let _copy = Mesh::start(world.setup(2)).unwrap();
+    until(|| nodes.iter().all(|node| doubled(node) == [2])).await;
+}
+
+#[tokio::test]
+async fn a_member_that_keeps_crashing_is_not_taken_for_two_and_makes_nobody_doubt_itself() {
+    let world = World::new(2);
+    let node = world.start(0).await;
+    for _ in 0..2 * twins::STREAK_MIN {
+        let peer = world.start(1).await;
+        until(|| node.counters(1).is_linked()).await;
+        drop(peer);
+        until(|| !node.counters(1).heard && !node.counters(1).connected).await;
+        assert!(doubled(&node).is_empty());
+    }
+}
+
+#[tokio::test]
+async fn only_links_that_replace_each_other_closely_are_a_sign_and_it_ends_by_itself() {
+    let world = World::new(2);
+    let node = world.start(0).await;
+    let (_clock, mut links) = (HeldClock::hold(), Vec::new());
+    for (gap, expected) in [(twins::STREAK_GAP_MAX, vec![]), (Duration::from_secs(2), vec![1])] {
+        for _ in 0..=twins::STREAK_MIN {
+            advance(gap).await;
+            let mut link = world.join_as(1, 0).await;
+            assert!(matches!(link.receive().await, Some(MeshFrame::Hello(_))));
+            links.push(link);
+        }
+        assert_eq!(doubled(&node), expected);
+    }
+    assert!(node.mesh.doubled()[0].1.contains("from 127.0.0.1 and from 127.0.0.1"));
+    advance(twins::STREAK_GAP_MAX).await;
+    assert!(doubled(&node).is_empty());
+}
+
+#[test]
+fn faulty_members_are_too_few_to_make_a_node_doubt_itself() {
+    for peers in 0..30 {
+        assert_eq!(twins::sign_of_self(peers / 3, peers), None);
+    }
+}
+
 #[tokio::test]
 async fn a_mesh_ends_with_its_last_handle() {
     let world = World::new(2);

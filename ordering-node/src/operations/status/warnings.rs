@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use mod_smart::ReplicaId;
 use ordering_frontend::process::status::StatusReport;
 use replica_host::net::listener::ListenerHandle;
 use serde::Deserialize as _;
@@ -36,10 +37,11 @@ impl NodeStatus {
             let replica = &hosted.group.replica;
             let delivered = replica.status.borrow().delivered.0;
             let decisions = delivered.saturating_sub(replica.checkpoints.stable_instance().unwrap_or_default().0);
-            let warning = stalled_checkpoints(decisions, self.registrar.hosting().checkpoint_interval(hosted))?;
-            Some(Warning { subject: Subject::Group(short(&hosted.id().to_string()).to_owned()), text: warning })
+            let stalled = stalled_checkpoints(decisions, self.registrar.hosting().checkpoint_interval(hosted));
+            let subject = Subject::Group(short(&hosted.id().to_string()).to_owned());
+            doubled_nodes(hosted).into_iter().chain(stalled).map(move |text| Warning { subject: subject.clone(), text })
         };
-        self.registrar.warnings().into_iter().chain(groups.filter_map(of_group)).chain(self.shut_out()).collect()
+        self.registrar.warnings().into_iter().chain(groups.flat_map(of_group)).chain(self.shut_out()).collect()
     }
 
     /// Why connections fail, for as long as no peer has shown that the settings suit peers.
@@ -54,6 +56,15 @@ impl NodeStatus {
         };
         causes.map(warning).collect()
     }
+}
+
+fn doubled_nodes(hosted: &HostedGroup) -> Vec<String> {
+    let line = |(replica, sign): (ReplicaId, String)| {
+        let id = hosted.group.sessions.group.consenter(replica)?.id;
+        let node = if replica == hosted.me { "this node".to_owned() } else { format!("node {id}") };
+        Some(format!("{node} may run twice: {sign} (docs/troubleshooting.md#a-node-runs-twice)"))
+    };
+    hosted.mesh.doubled().into_iter().filter_map(line).collect()
 }
 
 fn stalled_checkpoints(decisions: u64, interval: u64) -> Option<String> {

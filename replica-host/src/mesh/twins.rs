@@ -1,0 +1,84 @@
+//! Signs that two processes run with the keys of one member.
+//!
+//! A member has one inbound link, so two processes take it from each other every few seconds. A process that crashes
+//! closes its link first, and one behind a dead network dials again only after a long silence. A proxy that cuts just
+//! one half of each connection looks like a second process, so nothing here is certain.
+
+use std::net::IpAddr;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+/// What the links with one peer show.
+#[derive(Debug, Default)]
+pub(super) struct Twins {
+    /// Of its inbound link, while that was up.
+    replacements: Streak,
+    /// Where its last two inbound links came from.
+    sources: [Option<IpAddr>; 2],
+    /// Losses of our outbound link since it has last dialled us.
+    cuts: Streak,
+}
+
+impl Twins {
+    /// The peer may have restarted, which explains the links that we have lost.
+    pub(super) fn on_inbound(&mut self, source: IpAddr) {
+        self.sources = [self.sources[1], Some(source)];
+        self.cuts = Streak::default();
+    }
+
+    pub(super) fn on_replaced(&mut self) {
+        self.replacements.extend();
+    }
+
+    pub(super) fn on_cut(&mut self) {
+        self.cuts.extend();
+    }
+
+    /// Why the peer may run twice.
+    pub(super) fn sign_of_peer(&self) -> Option<String> {
+        let [Some(older), Some(newer)] = self.sources else { return None };
+        let (one, other) = (older.min(newer), older.max(newer));
+        let sign = || format!("links with its key, from {one} and from {other}, keep replacing each other. {REMEDY}");
+        self.replacements.is_long().then(sign)
+    }
+
+    /// Does the peer treat our link as it would if we ran twice?
+    pub(super) fn keeps_cutting(&self) -> bool {
+        self.cuts.is_long()
+    }
+}
+
+/// Why this node may run twice, if `cutting` of its `peers` keep closing its links. Faulty ones are too few for that.
+pub(super) fn sign_of_self(cutting: usize, peers: usize) -> Option<String> {
+    (2 * cutting > peers).then(|| format!("most members keep closing its links, as they do for a newer one. {REMEDY}"))
+}
+
+/// Events that follow each other closely.
+#[derive(Debug, Default)]
+struct Streak {
+    events: u32,
+    last: Option<Instant>,
+}
+
+impl Streak {
+    fn extend(&mut self) {
+        *self = Self { events: self.length().saturating_add(1), last: Some(Instant::now()) };
+    }
+
+    fn is_long(&self) -> bool {
+        self.length() >= STREAK_MIN
+    }
+
+    fn length(&self) -> u32 {
+        if self.last.is_some_and(|last| last.elapsed() < STREAK_GAP_MAX) { self.events } else { 0 }
+    }
+}
+
+pub(super) const STREAK_MIN: u32 = 6;
+
+/// Well above the longest wait before a dial, and below the silence after which a dialer gives up its link.
+pub(super) const STREAK_GAP_MAX: Duration = Duration::from_secs(10);
+
+const REMEDY: &str = "Two processes with one key can vote twice: stop the copy. If there is none, look for a proxy or \
+                      firewall that cuts connections";
