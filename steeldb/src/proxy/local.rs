@@ -79,10 +79,23 @@ pub fn parse(sql: &str) -> Result<Option<Local>, Report> {
         // LISTEN is refused, so there is nothing to end.
         ["unlisten", _] => Local::Nothing("UNLISTEN"),
         // Each replica vacuums on its own.
-        ["vacuum", "analyze", ..] => Local::Vacuum(Some(sql[tokens[1].start..].to_owned())),
-        ["vacuum", ..] => Local::Vacuum(None),
+        ["vacuum", ..] => Local::Vacuum(analysis(sql)),
         _ => return Ok(None),
     }))
+}
+
+/// The ANALYZE that a VACUUM includes. That word is the last before the tables, or is among options in parentheses.
+fn analysis(vacuum: &str) -> Option<String> {
+    let mut tokens = Tokens::new(vacuum).skip(1).peekable();
+    let has_list = tokens.next_if(|token| token.is("(")).is_some();
+    let mut last = tokens.find(|token| token.is_any(&["analyze", "analyse"]))?;
+    if has_list {
+        if ["false", "off", "0"].contains(&tokens.peek()?.unquoted().to_ascii_lowercase().as_str()) {
+            return None;
+        }
+        last = tokens.find(|token| token.is(")"))?;
+    }
+    Some(format!("ANALYZE {}", vacuum[last.end()..].trim_start()))
 }
 
 /// Whether it asks for `READ COMMITTED` or `READ UNCOMMITTED`, as a mode or as a setting.
@@ -137,5 +150,25 @@ impl Modes {
         let modes = [("read_only", self.is_read_only), ("deferrable", self.is_deferrable)];
         let calls: Vec<String> = modes.into_iter().filter_map(set).collect();
         (!calls.is_empty()).then(|| format!("SELECT {}", calls.join(", ")))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_vacuum_analyzes_however_it_is_asked_to() {
+        for (sql, expected) in [
+            ("VACUUM ANALYZE", Some("ANALYZE ")),
+            ("vacuum full verbose analyse t (a), u", Some("ANALYZE t (a), u")),
+            ("VACUUM (ANALYZE) public.t;", Some("ANALYZE public.t;")),
+            ("VACUUM (VERBOSE off, ANALYZE true, PARALLEL 0)t (a)", Some("ANALYZE t (a)")),
+            ("VACUUM (ANALYZE 'OFF') t", None),
+            ("VACUUM (FULL) \"analyze\"", None),
+            ("VACUUM", None),
+        ] {
+            assert!(matches!(parse(sql), Ok(Some(Local::Vacuum(found))) if found.as_deref() == expected), "{sql}");
+        }
     }
 }
