@@ -103,7 +103,7 @@ pub fn depends_on_signers(current: &ChannelConfig, next: &ChannelConfig, known: 
 /// releases.
 pub fn check_genesis(config: &ChannelConfig, known: Known<'_>) -> Result<(), String> {
     let is_hopeless = |policy: &Policy| policy.signers_lacking(&[], &|_| true).is_none();
-    let slips = changing::unverifiable(config).chain(releases::flaw(config));
+    let slips = changing::wrong_hash_families(None, config).chain(releases::flaw(config));
     slips.chain(flaws_among(config, known, &is_hopeless)).next().map_or(Ok(()), Err)
 }
 

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use fabric_channel::config_tree::Group;
-use fabric_channel::{ChannelConfig, ConfigContent, Policy, PolicyTree, filters};
+use fabric_channel::{ChannelConfig, ConfigContent, Msp, Policy, PolicyTree, filters};
 
 use super::Refusal;
 use super::certifying::{describe, undecided};
@@ -27,19 +27,26 @@ pub(super) fn check_update(current: &ChannelConfig, next: &ChannelConfig) -> Res
 /// Refuses an MSP that locks out a whole organisation by mistake. Its administrators could not take that back.
 pub(super) fn check_msps(current: &ChannelConfig, next: &ChannelConfig) -> Result<(), Refusal> {
     let before: Vec<String> = locked_out(current).collect();
-    locked_out(next).find(|why| !before.contains(why)).map_or(Ok(()), |why| Err(Refusal::Stops(why)))
+    let mut causes = unusable_lists(next).chain(wrong_hash_families(Some(current), next));
+    causes.find(|why| !before.contains(why)).map_or(Ok(()), |why| Err(Refusal::Stops(why)))
 }
 
 /// Says of each such MSP why none of its members counts.
 pub(super) fn locked_out(config: &ChannelConfig) -> impl Iterator<Item = String> {
-    unusable_lists(config).chain(unverifiable(config))
+    unusable_lists(config).chain(wrong_hash_families(Some(config), config))
 }
 
-/// Fabric sets an MSP up with any family, and looks at it only when it verifies a signature.
-pub(super) fn unverifiable(config: &ChannelConfig) -> impl Iterator<Item = String> {
-    config.msps().iter().filter(|msp| !msp.verifies_usual_signatures()).map(|msp| {
+/// Fabric sets an MSP up with any family, and looks at it only when it verifies a signature. A new organisation may
+/// mean SHA3, if it has only clients that sign so.
+pub(super) fn wrong_hash_families(
+    current: Option<&ChannelConfig>,
+    next: &ChannelConfig,
+) -> impl Iterator<Item = String> {
+    let is_new = move |msp: &Msp| current.is_none_or(|it| it.msps().msp(msp.id()).is_none());
+    let is_wrong = move |msp: &&Msp| !(msp.verifies_usual_signatures() || (is_new(msp) && msp.has_known_hash_family()));
+    next.msps().iter().filter(is_wrong).map(|msp| {
         format!(
-            "under the crypto_config of {:.64} no ECDSA signature of its administrators, peers or orderers verifies: set \
+            "under the crypto_config of {:.64} no ECDSA signature of a peer, an orderer or their tools verifies: set \
              its signature_hash_family to SHA2",
             msp.id()
         )

@@ -94,6 +94,13 @@ impl Msp {
         self.signing_hash == SigningHash::Sha256
     }
 
+    /// Can any ECDSA signature verify under it?
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_known_hash_family(&self) -> bool {
+        self.signing_hash != SigningHash::Unknown
+    }
+
     /// Root certificates for TLS.
     #[must_use]
     pub fn tls_roots(&self) -> &[Certificate] {

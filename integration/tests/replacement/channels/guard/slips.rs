@@ -35,11 +35,13 @@ fn a_consenter_counts_only_under_a_hash_family_with_which_its_signatures_verify(
 fn a_hash_family_that_locks_an_application_out_is_refused_and_one_in_force_is_warned_of() {
     let mut model = Model::new(Kind::Bft);
     let sound = model.config.clone();
-    let spoiled =
-        model.edited(|tree| group(tree, &["Application"]).groups.values_mut().for_each(|it| set_family(it, "SHA3")));
-    for said in [refusal(&model, &spoiled), at_genesis(&spoiled).unwrap_err(), warnings(&spoiled)] {
+    let [spoiled, unknown] = ["SHA3", "SHA256"].map(|family| {
+        model.edited(|tree| group(tree, &["Application"]).groups.values_mut().for_each(|it| set_family(it, family)))
+    });
+    for said in [refusal(&model, &spoiled), at_genesis(&unknown).unwrap_err(), warnings(&spoiled)] {
         assert!(said.contains("signature_hash_family to SHA2"), "{said}");
     }
+    assert_eq!(at_genesis(&spoiled), Ok(()), "its clients may sign so");
     model.config = spoiled.clone();
     assert_eq!([verdict(&model, &spoiled), verdict(&model, &sound)], [Ok(String::new()), Ok(String::new())]);
 }
