@@ -94,18 +94,20 @@ impl Books {
         State::from_pages([marked(&header)].into_iter().chain(self.staged.values().flatten().cloned()).collect())
     }
 
-    /// The stamp of this operation, if it is the next that the database stores.
-    pub fn next_stamp(&self, at: &At<'_>) -> Bytes {
-        Bytes::copy_from_slice(&Sha256::new().chain_update(&self.stamp).chain_update(at.random()).finalize()[..16])
+    /// The stamp of this operation, if it is the next that the database stores. It leaves out why an
+    /// [outcome](Entry::outcome) refuses, since replicas with equal tables may find different reasons.
+    pub fn next_stamp(&self, at: &At<'_>, outcome: &[u8]) -> Bytes {
+        let hash = Sha256::new().chain_update(&self.stamp).chain_update(at.random());
+        Bytes::copy_from_slice(&hash.chain_update([u8::from(outcome.is_empty())]).finalize()[..16])
     }
 
     pub fn next_entry(&self, at: &At<'_>, outcome: Bytes, effects: Bytes) -> Entry {
-        Entry { position: at.position(), stamp: self.next_stamp(at), outcome, effects: Some(effects) }
+        Entry { position: at.position(), stamp: self.next_stamp(at, &outcome), outcome, effects: Some(effects) }
     }
 
     /// The database has an entry for this operation.
-    pub fn note_entry(&mut self, at: &At<'_>) {
-        (self.stored, self.stamp) = (at.position(), self.next_stamp(at));
+    pub fn note_entry(&mut self, at: &At<'_>, outcome: &[u8]) {
+        (self.stored, self.stamp) = (at.position(), self.next_stamp(at, outcome));
     }
 
     /// What the next transaction begins with.
@@ -263,13 +265,24 @@ mod tests {
             for is_stored in stored {
                 let at = circumstances.at();
                 if is_stored {
-                    books.note_entry(&at);
+                    books.note_entry(&at, &[]);
                 }
             }
             books.stamp
         };
         assert_eq!(stamp_after([true; 3]), stamp_after([true; 3]));
         assert_ne!(stamp_after([true; 3]), stamp_after([true, false, true]));
+    }
+
+    #[test]
+    fn a_stamp_shows_that_an_earlier_entry_is_a_refusal_but_not_its_reason() {
+        let [committed, refused, refused_otherwise] = ["", "one reason", "another"].map(|outcome| {
+            let (mut books, mut circumstances) = (Books::default(), Circumstances::new(1));
+            books.note_entry(&circumstances.at(), outcome.as_bytes());
+            books.next_stamp(&circumstances.at(), &[])
+        });
+        assert_ne!(committed, refused);
+        assert_eq!(refused, refused_otherwise);
     }
 
     #[test]

@@ -52,8 +52,8 @@ pub struct Database {
 pub struct Entry {
     #[prost(uint64, tag = "1")]
     pub position: u64,
-    /// A hash of the stamp before it and the agreed random bytes of the operation. So two logs with one stamp have had
-    /// the same entries up to it.
+    /// A hash of the stamp before it, the agreed random bytes of the operation, and whether it has committed. So two
+    /// logs with one stamp have had the same commits up to it.
     #[prost(bytes = "bytes", tag = "2")]
     pub stamp: Bytes,
     /// Empty for a commit. Otherwise the outcome of a refusal that could not be worked out again.

@@ -169,7 +169,7 @@ impl Engine {
             let code = if rivals == Rivals::None { Outcome::NEVER_APPLIES } else { "" };
             return Ok(Outcome { code: code.to_owned(), ..Outcome::of(Verdict::Conflict) });
         }
-        self.books.note_entry(at);
+        self.books.note_entry(at, &[]);
         self.count_commit(shows_through_snapshots(&effects)).await?;
         self.books.certifier.record(self.books.register.commits, left);
         Ok(Outcome::of(Verdict::Done))
@@ -203,7 +203,7 @@ impl Engine {
                 } else {
                     self.judge_and_store(database, open, &script, at).await?
                 };
-                self.books.note_entry(at);
+                self.books.note_entry(at, &refusal);
                 if refusal.is_empty() {
                     self.count_commit(script.ends_all()).await?;
                     // Its keys cannot be recalled.
@@ -295,6 +295,7 @@ fn shows_through_snapshots(effects: &Effects) -> bool {
 async fn recall(database: &mut Database, books: &Books, at: &At<'_>) -> Result<Option<Entry>> {
     ensure!(at.position() > database.pruned, Unfit::Ahead);
     let entry = database.recall(at.position()).await?;
-    ensure!(entry.as_ref().is_none_or(|entry| entry.stamp == books.next_stamp(at)), Unfit::OtherCommits);
+    let follows = |entry: &Entry| entry.stamp == books.next_stamp(at, &entry.outcome);
+    ensure!(entry.as_ref().is_none_or(follows), Unfit::OtherCommits);
     Ok(entry)
 }
