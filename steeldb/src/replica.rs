@@ -340,7 +340,8 @@ impl Storage for Inner {
         self.fill(|runtime, transactions, database| {
             // `f + 1` members have sent these bytes alike, so no faulty one can have good tables refused.
             let last = runtime.run(database.recall(database.version))?;
-            ensure!(last.map(Record::Entry) == Some(read_record(changes)?), Unfit::OtherCommits);
+            let Record::Entry(base) = read_record(changes)? else { bail!(Unfit::OtherCommits) };
+            ensure!(last.is_some_and(|last| last.stamp == base.stamp), Unfit::OtherCommits);
             while let Record::Entry(entry) = read_record(changes)? {
                 let effects = Effects::decode(entry.effects.clone().context("an entry lacks its effects")?)?;
                 if let Some(why) = runtime.run(engine::apply(transactions, database, &entry, &effects, Rivals::None))? {
