@@ -65,15 +65,22 @@ async fn a_node_with_a_cluster_port_says_that_peers_do_not_trust_its_other_port(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_whose_named_certificate_has_no_authority_says_so_and_keeps_its_clients() {
+async fn a_node_whose_named_certificate_has_no_authority_says_so_and_keeps_its_clients_also_after_a_renewal() {
     let mut orderers = Orderers::prepare_with_spare_keys(5).await;
     misissue_tls(&orderers.keys, 2);
     orderers.genesis = orderers.bft_genesis(&[1, 2]);
     orderers.start_and_join(&[1, 2]).await;
     orderers.wait_until_ready(1).await;
-    assert_eq!(orderers.wait_for_page(2, "/readyz?all", "has the authority of this node's TLS").await, 503);
-    let takes_clients = async || Ok(get(orderers.operations(2), "/readyz").await.status == 200);
-    wait_until("it takes clients", takes_clients).await.unwrap();
+    for is_renewed in [false, true] {
+        if is_renewed {
+            orderers.kill(2);
+            misissue_tls(&orderers.keys, 2);
+            orderers.start_again(2).await;
+        }
+        assert_eq!(orderers.wait_for_page(2, "/readyz?all", "has the authority of this node's TLS").await, 503);
+        let takes_clients = async || Ok(get(orderers.operations(2), "/readyz").await.status == 200);
+        wait_until("it takes clients", takes_clients).await.unwrap();
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

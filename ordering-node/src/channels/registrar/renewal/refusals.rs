@@ -92,6 +92,18 @@ impl Inner {
         })
     }
 
+    /// The part of [`Self::distrust_of_peers`] that this node's files are to blame for. Where the certificate that the
+    /// channel names has no authority either, an update has taken that, or peers have one of their own.
+    pub(in crate::channels::registrar) fn distrust_of_files(
+        &self,
+        config: &ChannelConfig,
+        us: &Consenter,
+    ) -> Option<String> {
+        let why = self.distrust_of_peers(config, us)?;
+        let named = std::slice::from_ref(&us.server_tls_cert);
+        (has_authority(config, named) || has_authority(config, &self.chain_for_peers())).then_some(why)
+    }
+
     /// What peers see, if they dial this consenter's address, or beside a cluster port an endpoint on its host.
     fn chain_at_endpoint(&self, config: &ChannelConfig, us: &Consenter) -> Option<Vec<Certificate>> {
         let address = us.address();

@@ -49,7 +49,7 @@ impl Registrar {
             for (id, channel) in host.channels.list().iter() {
                 let config = channel.served.config();
                 let us = config.consenters().get(hosted.me.index()).filter(|_| host.group.is_of(&config));
-                refusals.extend(us.and_then(|us| inner.distrust_of_peers(&config, us)).map(|why| (id.clone(), why)));
+                refusals.extend(us.and_then(|us| inner.distrust_of_files(&config, us)).map(|why| (id.clone(), why)));
             }
         }
         refusals
