@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use fabric_channel::{ChannelConfig, Consenter};
+use fabric_channel::{ChannelConfig, Consenter, Msp};
 
 use super::Refusal;
 
@@ -11,6 +11,34 @@ pub(super) fn check_update(current: &ChannelConfig, next: &ChannelConfig) -> Res
     let new =
         [untrusted, unknown, unusable].into_iter().find_map(|flaw| flaw(next).filter(|_| flaw(current).is_none()));
     new.map_or(Ok(()), |why| Err(Refusal::Stops(format!("peers could get no further block after it: {why}"))))
+}
+
+/// Refuses a spelling that newly cuts all peers off. What their libraries take may change, so this is no rule of
+/// execution.
+pub(super) fn check_spelling(current: &ChannelConfig, next: &ChannelConfig) -> Result<(), Refusal> {
+    let new = mislabelled(next).filter(|_| !can_dial(next) && can_dial(current));
+    new.map_or(Ok(()), |why| Err(Refusal::Stops(format!("peers could get no further block after it: {why}"))))
+}
+
+/// Says which organisation has a TLS authority that peers cannot load.
+pub(super) fn mislabelled(config: &ChannelConfig) -> Option<String> {
+    let msp_id = mislabelled_msps(config).next()?;
+    Some(format!(
+        "a TLS authority of {msp_id:.64} does not begin with `-----BEGIN CERTIFICATE-----`, so peers dial no endpoint \
+         of that organisation: convert it with `openssl x509 -in FILE`"
+    ))
+}
+
+fn mislabelled_msps(config: &ChannelConfig) -> impl Iterator<Item = &str> {
+    let msps = config.orderer_organizations().values().filter_map(move |it| config.msps().msp(&it.msp_id));
+    msps.filter(|msp| msp.has_mislabelled_tls_authority()).map(Msp::id)
+}
+
+/// One entry that a peer cannot load spoils all authorities of an endpoint (`internal/pkg/comm/config.go`).
+fn can_dial(config: &ChannelConfig) -> bool {
+    let spoiled: BTreeSet<&str> = mislabelled_msps(config).collect();
+    let loads = |msp_id: Option<&str>| msp_id.map_or(spoiled.is_empty(), |id| !spoiled.contains(id));
+    routes_among(config, &|_, msp_id| loads(msp_id)).values().any(|route| *route == Route::Open)
 }
 
 /// Why peers can get no block. They may have overrides for the addresses and authorities that it begins with.
@@ -71,6 +99,11 @@ enum Route {
 /// The endpoints that peers dial. They trust each by the authorities of the organisation that lists it. The global
 /// addresses count only if no organisation lists any, and then with the authorities of all.
 fn routes(config: &ChannelConfig) -> BTreeMap<String, Route> {
+    routes_among(config, &|_, _| true)
+}
+
+/// `counts` gets each endpoint, with the MSP ID of the organisation that lists it.
+fn routes_among(config: &ChannelConfig, counts: &dyn Fn(&str, Option<&str>) -> bool) -> BTreeMap<String, Route> {
     let mut routes = BTreeMap::new();
     let organizations = config.orderer_organizations().values();
     let has_own = organizations.clone().any(|it| !it.endpoints.is_empty());
@@ -81,7 +114,7 @@ fn routes(config: &ChannelConfig) -> BTreeMap<String, Route> {
     // A list may repeat an address without end, and each verdict verifies certificates.
     let listed: BTreeSet<_> = own
         .chain(global)
-        .filter(|(it, _)| has_port(it))
+        .filter(|(it, msp_id)| has_port(it) && counts(it, msp_id.map(String::as_str)))
         .map(|(it, msp_id)| (it.to_ascii_lowercase(), msp_id))
         .collect();
     for (address, msp_id) in listed {

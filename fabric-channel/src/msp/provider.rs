@@ -39,6 +39,7 @@ pub struct Msp {
     pub(crate) node_ous: NodeOus,
     pub(crate) admins: Vec<Certificate>,
     pub(crate) tls_authorities: CaTree,
+    pub(crate) has_mislabelled_tls_authority: bool,
 }
 
 impl Msp {
@@ -111,6 +112,14 @@ impl Msp {
     #[must_use]
     pub fn tls_intermediates(&self) -> &[Certificate] {
         self.tls_authorities.intermediates()
+    }
+
+    /// Has a TLS authority another PEM label than `CERTIFICATE`? Fabric sets the MSP up with any, but then dials nobody
+    /// with its authorities.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_mislabelled_tls_authority(&self) -> bool {
+        self.has_mislabelled_tls_authority
     }
 
     /// The units that mark clients, peers, admins and orderers.

@@ -21,6 +21,7 @@ use crate::msp::version::MspVersion;
 use crate::x509::certificate::Certificate;
 use crate::x509::crl::{CrlError, RevocationList};
 use crate::x509::error::CertificateError;
+use crate::x509::pem::has_certificate_label;
 
 /// Why an MSP definition is refused.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -108,6 +109,7 @@ impl Msp {
         if config.signing_identity.is_some() {
             return Err(MspError::SigningIdentity { msp: msp.into() });
         }
+        let mut tls_entries = config.tls_root_certs.iter().chain(&config.tls_intermediate_certs);
         let mut built = Self {
             id: config.name.clone(),
             version,
@@ -120,6 +122,7 @@ impl Msp {
             node_ous: NodeOus::default(),
             admins: Vec::new(),
             tls_authorities: CaTree::default(),
+            has_mislabelled_tls_authority: tls_entries.any(|entry| !has_certificate_label(entry)),
         };
         built.check_authorities()?;
         built.tls_authorities = built.read_tls_authorities(&config)?;

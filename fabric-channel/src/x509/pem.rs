@@ -22,6 +22,11 @@ pub(crate) fn first_block_labelled(data: &[u8], label: &[u8]) -> Option<Vec<u8>>
     first(data).filter(|(found, _)| *found == label).map(|(_, bytes)| bytes)
 }
 
+/// False if no block can have the label `CERTIFICATE`, the only one that Go's certificate pools take.
+pub(crate) fn has_certificate_label(data: &[u8]) -> bool {
+    find(data, b"-----BEGIN CERTIFICATE-----").is_some()
+}
+
 fn first(data: &[u8]) -> Option<(&[u8], Vec<u8>)> {
     let mut rest = data;
     loop {

@@ -116,6 +116,27 @@ fn an_endpoint_counts_only_under_an_organisation_that_has_its_tls_authority() {
 }
 
 #[test]
+fn a_tls_authority_that_peers_cannot_load_is_refused_unless_another_organisation_serves_them() {
+    let mut model = Model::new(Kind::Bft);
+    let root = String::from_utf8(model.authorities[1].pem.to_vec()).unwrap();
+    let with = |model: &Model, label: &str| {
+        let entry = root.replace("CERTIFICATE", label);
+        model.edited(|tree| edit_msp(group(tree, &FIRST), |msp| msp.tls_root_certs.push(entry.into())))
+    };
+    assert_eq!(verdict(&model, &with(&model, "CERTIFICATE")), Ok(String::new()));
+    let spoiled = with(&model, "TRUSTED CERTIFICATE");
+    for said in [refusal(&model, &spoiled), warnings(&spoiled)] {
+        assert!(said.contains("BEGIN CERTIFICATE"), "{said}");
+    }
+    assert_eq!((guard::check_rule(&model.config, &spoiled), at_genesis(&spoiled)), (Ok(()), Ok(())));
+    model.config = model.edited(|tree| add_organization(tree, SECOND, &model.authorities[3].pem));
+    let said = verdict(&model, &with(&model, "TRUSTED CERTIFICATE")).unwrap();
+    assert!(said.contains("BEGIN CERTIFICATE"), "{said}");
+    model.config = spoiled;
+    assert_eq!(verdict(&model, &model.config), Ok(String::new()));
+}
+
+#[test]
 fn readers_that_lose_the_peers_of_an_organisation_get_a_warning() {
     let model = Model::new(Kind::Bft);
     let (name, msp_id) = model.config.bundle().application().unwrap().organizations.first_key_value().unwrap();
