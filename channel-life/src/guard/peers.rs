@@ -16,12 +16,32 @@ pub(super) fn check_update(current: &ChannelConfig, next: &ChannelConfig) -> Res
 /// Refuses a spelling that newly cuts all peers off. What their libraries take may change, so this is no rule of
 /// execution.
 pub(super) fn check_spelling(current: &ChannelConfig, next: &ChannelConfig) -> Result<(), Refusal> {
-    let new = mislabelled(next).filter(|_| !can_dial(next) && can_dial(current));
+    let new = misspelled(next).next().filter(|_| !can_dial(next) && can_dial(current));
     new.map_or(Ok(()), |why| Err(Refusal::Stops(format!("peers could get no further block after it: {why}"))))
 }
 
-/// Says which organisation has a TLS authority that peers cannot load.
-pub(super) fn mislabelled(config: &ChannelConfig) -> Option<String> {
+/// The first TLS authority that peers cannot load, and the first endpoint that they cannot dial.
+pub(super) fn misspelled(config: &ChannelConfig) -> impl Iterator<Item = String> {
+    mislabelled(config).into_iter().chain(malformed(config))
+}
+
+fn malformed(config: &ChannelConfig) -> Option<String> {
+    let endpoint: String = config.endpoints().find(|it| has_malformed_host(it))?.chars().take(255).collect();
+    Some(format!(
+        "peers cannot dial the orderer endpoint {endpoint:?}: write one HOST:PORT, without a scheme or blanks, and an \
+         IPv6 address in brackets (`channel update endpoints`)"
+    ))
+}
+
+/// gRPC takes a target with any scheme but its own for an address, which then has too many colons.
+fn has_malformed_host(endpoint: &str) -> bool {
+    let host = endpoint.rsplit_once(':').map_or("", |(host, _)| host).to_ascii_lowercase();
+    let may_have_colons =
+        ["[", "dns:", "passthrough:", "unix:", "unix-abstract:"].iter().any(|it| host.starts_with(it));
+    host.contains(char::is_whitespace) || host.contains(':') && !may_have_colons
+}
+
+fn mislabelled(config: &ChannelConfig) -> Option<String> {
     let msp_id = mislabelled_msps(config).next()?;
     Some(format!(
         "a TLS authority of {msp_id:.64} does not begin with `-----BEGIN CERTIFICATE-----`, so peers dial no endpoint \
@@ -38,7 +58,8 @@ fn mislabelled_msps(config: &ChannelConfig) -> impl Iterator<Item = &str> {
 fn can_dial(config: &ChannelConfig) -> bool {
     let spoiled: BTreeSet<&str> = mislabelled_msps(config).collect();
     let loads = |msp_id: Option<&str>| msp_id.map_or(spoiled.is_empty(), |id| !spoiled.contains(id));
-    routes_among(config, &|_, msp_id| loads(msp_id)).values().any(|route| *route == Route::Open)
+    let routes = routes_among(config, &|endpoint, msp_id| !has_malformed_host(endpoint) && loads(msp_id));
+    routes.values().any(|route| *route == Route::Open)
 }
 
 /// Why peers can get no block. They may have overrides for the addresses and authorities that it begins with.

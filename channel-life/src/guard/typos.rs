@@ -6,15 +6,13 @@ use fabric_channel::ChannelConfig;
 
 use super::certifying::describe;
 use super::changing::{READERS, WRITERS, is_open_to};
-use super::peers::{has_port, mislabelled};
+use super::peers::{has_port, misspelled};
 
 /// The first of each kind, with its remedy. A configuration can have thousands.
 pub(super) fn find(config: &ChannelConfig) -> Vec<String> {
     let closed = |name| closed_to_applications(config, name);
-    [shared_address(config), portless(config), mislabelled(config), closed(READERS), closed(WRITERS)]
-        .into_iter()
-        .flatten()
-        .collect()
+    let found = [shared_address(config), portless(config), closed(READERS), closed(WRITERS)];
+    found.into_iter().flatten().chain(misspelled(config)).collect()
 }
 
 fn shared_address(config: &ChannelConfig) -> Option<String> {

@@ -137,6 +137,26 @@ fn a_tls_authority_that_peers_cannot_load_is_refused_unless_another_organisation
 }
 
 #[test]
+fn an_endpoint_that_peers_cannot_dial_is_refused_unless_another_one_serves_them() {
+    let model = Model::new(Kind::Bft);
+    let with = |endpoints: &[&str]| {
+        let endpoints: Vec<String> = endpoints.iter().map(ToString::to_string).collect();
+        model.edited(|tree| set_endpoints(tree, FIRST[1], &endpoints).unwrap())
+    };
+    for wrong in ["grpcs://a:7050", "a:7050,b:7050", " a:7050", "fd00::1:7050"] {
+        let alone = with(&[wrong]);
+        for said in [refusal(&model, &alone), warnings(&alone), verdict(&model, &with(&[wrong, "a:7050"])).unwrap()] {
+            assert!(said.contains(&format!("cannot dial the orderer endpoint {wrong:?}")), "{said}");
+        }
+        assert_eq!((guard::check_rule(&model.config, &alone), at_genesis(&alone)), (Ok(()), Ok(())));
+    }
+    for right in ["a:7050", "[fd00::1]:7050", "dns:///a:7050"] {
+        let said = verdict(&model, &with(&[right])).unwrap();
+        assert!(!said.contains("cannot dial"), "{said}");
+    }
+}
+
+#[test]
 fn readers_that_lose_the_peers_of_an_organisation_get_a_warning() {
     let model = Model::new(Kind::Bft);
     let (name, msp_id) = model.config.bundle().application().unwrap().organizations.first_key_value().unwrap();
