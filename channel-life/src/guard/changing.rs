@@ -26,14 +26,14 @@ pub(super) fn check_update(current: &ChannelConfig, next: &ChannelConfig) -> Res
 
 /// Refuses an MSP that locks out a whole organisation by mistake. Its administrators could not take that back.
 pub(super) fn check_msps(current: &ChannelConfig, next: &ChannelConfig) -> Result<(), Refusal> {
-    let before: Vec<String> = locked_out(current).collect();
-    let mut causes = unusable_lists(next).chain(wrong_hash_families(Some(current), next));
-    causes.find(|why| !before.contains(why)).map_or(Ok(()), |why| Err(Refusal::Stops(why)))
+    let causes = |config| unusable_lists(config).chain(wrong_hash_families(Some(current), config));
+    let before: Vec<String> = causes(current).collect();
+    causes(next).find(|why| !before.contains(why)).map_or(Ok(()), |why| Err(Refusal::Stops(why)))
 }
 
 /// Says of each such MSP why none of its members counts.
 pub(super) fn locked_out(config: &ChannelConfig) -> impl Iterator<Item = String> {
-    unusable_lists(config).chain(wrong_hash_families(Some(config), config))
+    unusable_lists(config).chain(wrong_hash_families(None, config))
 }
 
 /// Fabric sets an MSP up with any family, and looks at it only when it verifies a signature. A new organisation may

@@ -38,10 +38,10 @@ fn a_hash_family_that_locks_an_application_out_is_refused_and_one_in_force_is_wa
     let [spoiled, unknown] = ["SHA3", "SHA256"].map(|family| {
         model.edited(|tree| group(tree, &["Application"]).groups.values_mut().for_each(|it| set_family(it, family)))
     });
-    for said in [refusal(&model, &spoiled), at_genesis(&unknown).unwrap_err(), warnings(&spoiled)] {
+    for said in [refusal(&model, &spoiled), at_genesis(&unknown).unwrap_err(), warnings(&unknown)] {
         assert!(said.contains("signature_hash_family to SHA2"), "{said}");
     }
-    assert_eq!(at_genesis(&spoiled), Ok(()), "its clients may sign so");
+    assert_eq!((at_genesis(&spoiled), warnings(&spoiled)), (Ok(()), warnings(&sound)), "its clients may sign so");
     model.config = spoiled.clone();
     assert_eq!([verdict(&model, &spoiled), verdict(&model, &sound)], [Ok(String::new()), Ok(String::new())]);
 }
