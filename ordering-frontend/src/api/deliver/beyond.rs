@@ -18,14 +18,12 @@ pub(super) fn note(channel: &Channel, seek: &SeekInfo, request: &Envelope, addre
     let Ok(header) = request.signature_header() else { return };
     let config = channel.config();
     let Ok(identity) = config.msps().deserialise(&header.creator) else { return };
-    if !identity.may_be_peer() {
-        return;
-    }
     let organisations = || config.bundle().application().into_iter().flat_map(|it| it.organizations.values());
     // Without node OUs an orderer may be a peer too.
-    if organisations().any(|it| it == identity.msp_id()) {
-        counters.on_peer_admitted();
+    if !identity.may_be_peer() || !organisations().any(|it| it == identity.msp_id()) {
+        return;
     }
+    counters.on_peer_admitted();
     channel.on_peer_request(PeerRequest {
         block,
         peer: printable(truncated(&identity.to_string(), NAME_BYTES_MAX)).into_owned(),
