@@ -41,7 +41,7 @@ impl Registrar {
     /// and a wrong clock here would take the node from its clients.
     pub(crate) fn refusals_by_peers(&self) -> BTreeMap<ChannelId, String> {
         let (inner, mut refusals) = (&self.0, BTreeMap::new());
-        if !inner.has_one_listener() {
+        if !inner.has_one_listener() || !inner.hosting.collects() {
             return refusals;
         }
         for hosted in inner.hosting.list() {
