@@ -12,6 +12,7 @@ use mod_smart::{GroupId, ReplicaId, View, Voters};
 
 pub use self::progress::{Awaited, Progress, Step, next_step};
 use crate::notes::{Genesis, Left, Parting};
+use crate::serving::Reason;
 
 /// The groups that one channel's recovery ends: all under which its proposal has a block.
 #[derive(Clone, Debug)]
@@ -63,6 +64,46 @@ pub fn may_be_alive(view: &View, running: Voters, me: Option<ReplicaId>) -> bool
 #[must_use]
 pub fn may_be_restored(view: &View, running: Voters, me: ReplicaId) -> bool {
     view.is_quorum(running.iter().filter(|member| *member != me).collect())
+}
+
+/// What an orderer's Broadcast shows of the votes in a channel's group.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Testimony {
+    /// It serves the channel, or is of a release that never says otherwise.
+    NoComplaint,
+    /// It does not vote itself.
+    DoesNotVote,
+    /// Those who vote are no quorum.
+    TooFewVote,
+    /// It does not answer, or has another obstacle.
+    Unclear,
+}
+
+impl Testimony {
+    /// From the text with which it refuses a valid envelope. Later releases read these causes too, so their words stay.
+    #[must_use]
+    pub fn of_refusal(text: &str) -> Self {
+        if text.contains(Reason::TooFewVote.cause()) {
+            Self::TooFewVote
+        } else if text.contains(Reason::NotVoting.cause()) {
+            Self::DoesNotVote
+        } else {
+            Self::Unclear
+        }
+    }
+}
+
+/// Whether the group needs the journal of the stopped member `me`, though a quorum of others is `running`. A member that
+/// complains only takes itself out, as it could by not running. An endpoint of no known member counts among all answers.
+#[doc(hidden)]
+#[must_use]
+pub fn needs_journal(view: &View, running: Voters, me: ReplicaId, heard: &[(Option<ReplicaId>, Testimony)]) -> bool {
+    let complains =
+        |member| [Testimony::DoesNotVote, Testimony::TooFewVote].iter().any(|it| heard.contains(&(Some(member), *it)));
+    let count = |wanted: Testimony| heard.iter().filter(|(_, said)| *said == wanted).count();
+    !may_be_restored(view, running.iter().filter(|member| !complains(*member)).collect(), me)
+        || count(Testimony::TooFewVote) > count(Testimony::NoComplaint)
 }
 
 /// How many members must start for the group to begin, whichever they are.
@@ -128,6 +169,20 @@ mod tests {
         let may = |n, running| may_be_restored(&view(n), Voters::from_bits(running), ReplicaId(0));
         assert_eq!([may(4, 0b1110), may(3, 0b110)], [true; 2]);
         assert_eq!([may(4, 0b0111), may(2, 0b10), may(1, 0)], [false; 3]);
+    }
+
+    #[test]
+    fn a_journal_is_needed_if_the_others_say_that_too_few_of_them_vote() {
+        let needs = |n, heard: &[(Option<ReplicaId>, Testimony)]| {
+            needs_journal(&view(n), view(n).replicas().collect(), ReplicaId(0), heard)
+        };
+        let content = (Some(ReplicaId(1)), Testimony::NoComplaint);
+        let silent = (Some(ReplicaId(2)), Testimony::of_refusal(Reason::NotVoting.cause()));
+        let endpoint = (None, Testimony::of_refusal(Reason::JournalsLost.cause()));
+        let stuck = (Some(ReplicaId(2)), Testimony::of_refusal(Reason::Standstill.cause()));
+        assert_eq!([needs(4, &[content, silent]), needs(4, &[endpoint])], [true; 2]);
+        assert_eq!([needs(7, &[content, silent]), needs(4, &[content, endpoint])], [false; 2]);
+        assert_eq!([needs(4, &[stuck]), needs(4, &[])], [false; 2]);
     }
 
     #[test]

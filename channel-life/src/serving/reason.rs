@@ -175,7 +175,7 @@ impl Reason {
     }
 
     /// What is the matter, where there is no more to tell.
-    pub(super) const fn cause(self) -> &'static str {
+    pub(crate) const fn cause(self) -> &'static str {
         match self {
             Self::Starting => "its ordering group is starting here",
             Self::NoQuorum => "no quorum of its consenters answers",

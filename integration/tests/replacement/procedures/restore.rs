@@ -90,6 +90,35 @@ async fn groups_and_journals_from_a_snapshot_are_set_aside_and_the_ledger_stays(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn no_journal_is_set_aside_while_the_others_run_but_too_few_of_them_vote() {
+    let mut orderers = Orderers::prepare_with_spare_keys(5).await;
+    orderers.start_and_join(&[1, 2, 3, 4]).await;
+    let mut sent = orderers.order(1, 5).await;
+    orderers.check_chain(&sent).await;
+    orderers.back_up(3).await;
+    for id in 1..=4 {
+        orderers.wait_until_ready(id).await;
+    }
+    // Without node 4, nobody readmits node 3.
+    [4, 3].into_iter().for_each(|id| orderers.kill(id));
+    orderers.wipe(3);
+    integration::folder::copy(&orderers.backup(3).join("joined"), &orderers.data(3).join("joined")).unwrap();
+    orderers.start_again(3).await;
+    for id in 1..=3 {
+        assert_eq!(orderers.wait_for_page(id, "/readyz?all", "no quorum of its consenters votes").await, 503);
+    }
+    let said = orderers.command(4, &["restore", "--set-aside"]).unwrap_err();
+    assert!(said.contains("too few of them vote") && !said.contains("never move it back"), "{said}");
+
+    orderers.start_again(4).await;
+    for id in 1..=4 {
+        orderers.wait_until_ready(id).await;
+    }
+    sent.extend(orderers.order(1, 5).await);
+    orderers.check_chain(&sent).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_config_block_leads_a_backup_to_consenters_that_it_does_not_know() {
     let mut orderers = Orderers::prepare_with_spare_keys(5).await;
     orderers.start_and_join(&[1, 2, 3, 4]).await;

@@ -7,8 +7,10 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use bytes::Bytes;
+use channel_life::recovery::Testimony;
 use fabric_channel::{ChannelConfig, Consenter};
 use fabric_proto::common::{Block, HeaderType, Status};
+use fabric_proto::orderer::BroadcastResponse;
 use frontend_client::late_start::Witnesses;
 use futures::StreamExt as _;
 use futures::future::join_all;
@@ -195,17 +197,36 @@ impl Source {
 
     /// Has it take a new envelope with this data, which is returned with the route that it took.
     pub(super) async fn broadcast(&self, data: &[u8]) -> anyhow::Result<(Bytes, &Endpoint)> {
+        // A transaction that does not parse would end the event streams of applications at the peers.
+        let (envelope, endpoint, answer) = self.offer(HeaderType::Message, data).await?;
+        ensure!(answer.status() == Status::Success, "{}: {}", answer.status().as_str_name(), answer.info);
+        Ok((envelope, endpoint))
+    }
+
+    /// Asks with an envelope that every orderer refuses, so that no block is written. One that does not serve the channel
+    /// then answers with another status, but tells its reason only for a valid envelope.
+    pub(super) async fn testimony(&self) -> anyhow::Result<Testimony> {
+        let (_, _, answer) = self.offer(HeaderType::Config, b"orderer restore").await?;
+        Ok(match answer.status() {
+            Status::BadRequest if answer.info.contains("cannot be processed directly") => Testimony::NoComplaint,
+            Status::ServiceUnavailable => {
+                let (_, _, answer) = self.offer(HeaderType::Message, b"orderer restore").await?;
+                Testimony::of_refusal(&answer.info)
+            }
+            _ => Testimony::Unclear,
+        })
+    }
+
+    async fn offer(&self, kind: HeaderType, data: &[u8]) -> anyhow::Result<(Bytes, &Endpoint, BroadcastResponse)> {
         let mut first_error = None;
         for (endpoint, author) in &self.routes {
             match endpoint.connect().await {
                 Ok(connection) => {
-                    // A transaction that does not parse would end the event streams of applications at the peers.
-                    let envelope = author.envelope(HeaderType::Message, data);
+                    let envelope = author.envelope(kind, data);
                     let requests = futures::stream::iter([envelope.clone()]).chain(futures::stream::pending());
                     let answer = connection.client().broadcast(requests).await?.message().await?;
                     let answer = broadcast_response(answer.context("the stream has ended without an answer")?)?;
-                    ensure!(answer.status() == Status::Success, "{}: {}", answer.status().as_str_name(), answer.info);
-                    return Ok((envelope, endpoint));
+                    return Ok((envelope, endpoint, answer));
                 }
                 Err(error) => first_error = first_error.or(Some(error)),
             }

@@ -11,12 +11,14 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
-use channel_life::recovery::may_be_restored;
+use block_store::group::OrderingGroup;
+use channel_life::recovery::{Testimony, may_be_restored, needs_journal};
 use fabric_channel::{ChannelConfig, consenter_set, name_consenters};
 use fabric_proto::ChannelId;
 use fabric_proto::metadata::last_config_index;
 use futures::future::join_all;
 use futures::{StreamExt as _, TryStreamExt as _};
+use mod_smart::{ReplicaId, Voters};
 use ordering_frontend::release::Stamp;
 use replica_host::disk::DirDisk;
 
@@ -161,8 +163,11 @@ impl RestoreArgs {
             !channels.is_empty(),
             "there is no channel to restore: name a backup with --from, or the newest config block of each channel with --join"
         );
+        let has_journals = !groups.is_empty();
         let checks = channels.iter().map(async |(id, channel)| {
-            check_channel(channel, are_newest.contains(id), config, keys).await.with_context(|| format!("channel {id}"))
+            check_channel(channel, are_newest.contains(id), has_journals, config, keys)
+                .await
+                .with_context(|| format!("channel {id}"))
         });
         futures::stream::iter(checks).buffered(CHECKED_AT_ONCE).try_collect::<()>().await?;
         // Nothing is moved unless the data folder can be made. A new lock comes last: with it the groups would start.
@@ -180,15 +185,16 @@ impl RestoreArgs {
 async fn check_channel(
     known: &ChannelConfig,
     is_newest: bool,
+    has_journals: bool,
     config: &Resolved,
     keys: &LoadedKeys,
 ) -> anyhow::Result<()> {
     let later = if is_newest { Vec::new() } else { naming_configs(known, config, keys).await? };
     if later.is_empty() || names(known, keys) {
-        check_others(known, config, keys).await?;
+        check_others(known, has_journals, config, keys).await?;
     }
     for channel in later.iter().filter(|it| !consenter_set::is_same(known, it)) {
-        check_others(channel, config, keys).await.with_context(|| {
+        check_others(channel, has_journals, config, keys).await.with_context(|| {
             format!(
                 "an orderer shows config sequence {} (if that is not the newest, give the newest config block with --join)",
                 channel.sequence()
@@ -236,7 +242,12 @@ fn names(channel: &ChannelConfig, keys: &LoadedKeys) -> bool {
 }
 
 /// Refuses unless the node's group can take it back.
-async fn check_others(channel: &ChannelConfig, config: &Resolved, keys: &LoadedKeys) -> anyhow::Result<()> {
+async fn check_others(
+    channel: &ChannelConfig,
+    has_journals: bool,
+    config: &Resolved,
+    keys: &LoadedKeys,
+) -> anyhow::Result<()> {
     let group = block_store::group::ordering_group_after(channel, 0, &config.group_settings)?;
     let Some(me) = keys.keys.membership(&group).map(|it| it.me) else {
         say(channel.channel_id(), "it does not name the keys of this node, which will follow it");
@@ -263,9 +274,59 @@ async fn check_others(channel: &ChannelConfig, config: &Resolved, keys: &LoadedK
         others(true),
         others(false)
     );
+    if has_journals {
+        check_votes(channel, (&group, me, there), config, keys).await?;
+    }
     say(channel.channel_id(), format!("this node will return beside {}", others(true)));
     Ok(())
 }
+
+/// A member that runs need not vote, and only a quorum that votes can readmit this node once its journal is gone.
+async fn check_votes(
+    channel: &ChannelConfig,
+    (group, me, there): (&OrderingGroup, ReplicaId, Voters),
+    config: &Resolved,
+    keys: &LoadedKeys,
+) -> anyhow::Result<()> {
+    let sources = keys.puller().with_detours(config.addresses.clone()).endpoints_and_consenters(channel);
+    let mut heard = testimonies(group, &sources).await;
+    if needs_journal(group.view(), there, me, &heard) {
+        tokio::time::sleep(SETTLING_TIME).await;
+        // An orderer that has complained must take it back: no answer is not enough.
+        for (before, now) in heard.iter_mut().zip(testimonies(group, &sources).await) {
+            if now.1 != Testimony::Unclear {
+                *before = now;
+            }
+        }
+    }
+    ensure!(
+        !needs_journal(group.view(), there, me, &heard),
+        "the other consenters run, but too few of them vote, so nobody could readmit this node. Nothing was moved. If its \
+         journals are as it left them, start it again, wait until `orderer status` shows SILENT at no node, and then \
+         repeat this. If they are lost, damaged or an old copy, or if a node stays SILENT, recover the channel \
+         (docs/disaster-recovery.md), and restore any others with --leave-out"
+    );
+    let line = if heard.iter().any(|(_, said)| *said == Testimony::NoComplaint) {
+        "the others report no lack of votes, which nodes of 0.2.0 or earlier never do"
+    } else {
+        "WARNING: no orderer tells whether the others vote. If too few do, only a recovery brings the channel back"
+    };
+    say(channel.channel_id(), line);
+    Ok(())
+}
+
+/// Each with the member at whose address it was given.
+async fn testimonies(group: &OrderingGroup, sources: &[Source]) -> Vec<(Option<ReplicaId>, Testimony)> {
+    let ask = async |source: &Source| {
+        let is_there = |member: &ReplicaId| group.consenter(*member).is_some_and(|it| it.address() == source.name());
+        let said = tokio::time::timeout(ANSWER_TIMEOUT, source.testimony()).await;
+        (group.view().replicas().find(is_there), said.ok().and_then(Result::ok).unwrap_or(Testimony::Unclear))
+    };
+    join_all(sources.iter().map(ask)).await
+}
+
+/// A member that has just started counts as away until the others have its report.
+const SETTLING_TIME: Duration = Duration::from_secs(3);
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 
