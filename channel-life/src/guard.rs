@@ -87,6 +87,7 @@ pub fn check_update(current: &ChannelConfig, next: &ChannelConfig, known: Known<
         changing::check_known(&now, &then)?;
     }
     peers::check_spelling(current, next)?;
+    peers::check_placement(current, next)?;
     Ok(warnings::of_update(&now, &then))
 }
 

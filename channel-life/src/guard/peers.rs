@@ -96,15 +96,41 @@ pub(super) fn changed_endpoints(current: &ChannelConfig, next: &ChannelConfig) -
          even the correction. Add the new ones first, and try them with `orderer check`"
             .to_owned()
     });
-    let mut refused = after.iter().filter(|(_, route)| **route == Route::Misplaced).map(|(address, _)| address);
-    let misplaced = refused.find(|address| before.get(*address) != Some(&Route::Misplaced)).map(|address| {
-        format!(
-            "peers refuse the endpoint {address}, since no organisation that lists it has its TLS authority: list it \
-             under one that has (`channel update endpoints`)"
-        )
-    });
-    replaced.into_iter().chain(misplaced).collect()
+    replaced.into_iter().chain(newly_misplaced(&before, &after)).collect()
 }
+
+/// Refuses to misplace the last endpoints that are known to work. Any other address counts as open only because nothing
+/// is known of it, so this is no rule of execution.
+pub(super) fn check_placement(current: &ChannelConfig, next: &ChannelConfig) -> Result<(), Refusal> {
+    let (before, after) = (routes(current), routes(next));
+    let reaches_consenter = |config: &ChannelConfig, routes: &BTreeMap<String, Route>| {
+        config.consenters().iter().any(|it| routes.get(&it.address().to_ascii_lowercase()) == Some(&Route::Open))
+    };
+    let is_last = reaches_consenter(current, &before) && !reaches_consenter(next, &after);
+    newly_misplaced(&before, &after).filter(|_| is_last).map_or(Ok(()), |why| {
+        Err(Refusal::Stops(format!("peers would trust the endpoint of no consenter after it: {why}")))
+    })
+}
+
+fn newly_misplaced(before: &BTreeMap<String, Route>, after: &BTreeMap<String, Route>) -> Option<String> {
+    let refused = after.iter().filter(|(_, route)| **route == Route::Misplaced).map(|(address, _)| address);
+    let new: Vec<_> = refused.filter(|address| before.get(*address) != Some(&Route::Misplaced)).collect();
+    let named: Vec<_> = new.iter().take(NAMED_MAX).map(|address| format!("{address:.255}")).collect();
+    let named = named.join(", ");
+    let which = match new.len() {
+        0 => return None,
+        1 => format!("the endpoint {named}"),
+        2..=NAMED_MAX => format!("each of the endpoints {named}"),
+        all => format!("each of the endpoints {named} and {} more", all - NAMED_MAX),
+    };
+    Some(format!(
+        "peers refuse {which}, since no organisation that lists it has its TLS authority: list it under one that has \
+         (`channel update endpoints`)"
+    ))
+}
+
+/// The most endpoints that one message names.
+const NAMED_MAX: usize = 8;
 
 /// What a peer makes of an endpoint, as far as the configuration shows.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -109,6 +109,13 @@ fn an_endpoint_counts_only_under_an_organisation_that_has_its_tls_authority() {
     assert!(said.contains(&format!("peers refuse the endpoint {second}")), "{said}");
     let said = verdict(&model, &with("a:7050", "b:7050")).unwrap();
     assert!(said.contains("none of the present endpoints stays"), "{said}");
+    let swapped = model.edited(|tree| {
+        set_endpoints(tree, FIRST[1], &["spare:7050".to_owned()]).unwrap();
+        set_endpoints(tree, SECOND, &[first.clone(), second.clone()]).unwrap();
+    });
+    let why = refusal(&model, &swapped);
+    assert!(why.contains("of no consenter") && why.contains(&first) && why.contains(&second), "{why}");
+    assert_eq!(guard::check_rule(&model.config, &swapped), Ok(()));
     let cut_off = with("portless", &first);
     let why = guard::check_rule(&model.config, &cut_off).unwrap_err().to_string();
     assert!(why.contains("list each under its own organisation"), "{why}");
