@@ -26,7 +26,7 @@ use replica_host::settings::GroupSettings;
 use crate::channels::registrar::store::{JoinStore, NOTES};
 use crate::channels::registrar::stored_settings;
 use crate::execution::group::{FRONTENDS, empty_state};
-use crate::node::journal_folder::check_not_elsewhere;
+use crate::node::journal_folder::check_named;
 use crate::sessions::credential_store::CredentialStore;
 
 /// The arguments of the command.
@@ -66,8 +66,11 @@ pub fn run(
     // A process holds its lock even without a channel, and none starts while these are held.
     let _locks = (open(&joined)?, open(&of_frontend)?);
     if groups.is_dir() && journal_dir.is_none() {
-        check_not_elsewhere(&data_dir, None)
-            .context("name the folder of the journals, or of their copy, with --journal-dir")?;
+        check_named(
+            &data_dir,
+            None,
+            "give DIR, and name the folder of the journals, or of their copy, with --journal-dir",
+        )?;
     }
     let (mut chains, mut checked, mut failed) = (Vec::new(), 0, 0);
     // A backup may consist of join blocks alone.

@@ -46,12 +46,17 @@ pub(super) fn check_for_command(data_dir: &Path, journal_dir: Option<&Path>) -> 
 
 /// A command that lacks the node's settings would take intact journals for lost.
 pub(crate) fn check_not_elsewhere(data_dir: &Path, journal_dir: Option<&Path>) -> anyhow::Result<()> {
+    check_named(data_dir, journal_dir, "give this command the node's Consensus.WALDir")
+}
+
+/// The same, with the `remedy` of a command that learns the folder in another way.
+pub(crate) fn check_named(data_dir: &Path, journal_dir: Option<&Path>, remedy: &str) -> anyhow::Result<()> {
     let recorded = recorded(data_dir)?;
     let Some(was) = recorded.as_deref() else { return Ok(()) };
     let real = |dir| fs::canonicalize(dir).ok();
     ensure!(
         journal_dir.and_then(real).is_some_and(|dir| Some(dir) == real(was)) || !holds_journals(was)?,
-        "the journals of this node are in {}: give this command the node's Consensus.WALDir",
+        "the journals of this node are in {}: {remedy}",
         was.display()
     );
     Ok(())
