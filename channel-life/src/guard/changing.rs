@@ -28,12 +28,53 @@ pub(super) fn check_update(current: &ChannelConfig, next: &ChannelConfig) -> Res
 pub(super) fn check_msps(current: &ChannelConfig, next: &ChannelConfig) -> Result<(), Refusal> {
     let causes = |config| unusable_lists(config).chain(wrong_hash_families(Some(current), config));
     let before: Vec<String> = causes(current).collect();
-    causes(next).find(|why| !before.contains(why)).map_or(Ok(()), |why| Err(Refusal::Stops(why)))
+    let found = causes(next).find(|why| !before.contains(why)).or_else(|| loses_administrators(current, next));
+    found.map_or(Ok(()), |why| Err(Refusal::Stops(why)))
 }
 
-/// Says of each such MSP why none of its members counts.
+/// Says of each such MSP why none of its members, or no administrator, counts.
 pub(super) fn locked_out(config: &ChannelConfig) -> impl Iterator<Item = String> {
-    unusable_lists(config).chain(wrong_hash_families(None, config))
+    let leaderless = config.msps().iter().filter(|msp| !msp.can_have_admin()).map(no_administrator);
+    unusable_lists(config).chain(wrong_hash_families(None, config)).chain(leaderless)
+}
+
+/// An MSP that other organisations can repair may do without administrators, which leaves a way to freeze one.
+fn loses_administrators(current: &ChannelConfig, next: &ChannelConfig) -> Option<String> {
+    let administered: BTreeSet<&str> = next.msps().iter().filter(|msp| msp.can_have_admin()).map(Msp::id).collect();
+    let is_administered = |msp_id: &str| administered.contains(msp_id);
+    let had_some = |msp: &&Msp| current.msps().msp(msp.id()).is_some_and(Msp::can_have_admin);
+    let is_repairable = |msp: &Msp| {
+        let (keys, mut verdict) = (definitions(next, msp.id()), true);
+        for_each_element(next, &mut |element| {
+            if keys.contains(&element.key) {
+                verdict &= element.policy.is_some_and(|it| it.signers_lacking(&[], &is_administered).is_some());
+            }
+        });
+        verdict
+    };
+    let mut losers = next.msps().iter().filter(|msp| !is_administered(msp.id())).filter(had_some);
+    let msp = losers.find(|msp| !is_repairable(msp))?;
+    Some(format!("nobody could take it back, because {}", no_administrator(msp)))
+}
+
+/// The keys of the values that define an MSP.
+fn definitions(config: &ChannelConfig, msp_id: &str) -> Vec<String> {
+    let orderers = config.orderer_organizations().iter().map(|(name, it)| ("Orderer", name, &it.msp_id));
+    let application = config.bundle().application().into_iter().flat_map(|it| &it.organizations);
+    let all = orderers.chain(application.map(|(name, id)| ("Application", name, id)));
+    let own = all.filter(|(_, _, id)| id.as_str() == msp_id);
+    own.map(|(group, name, _)| format!("value /Channel/{group}/{name}/MSP")).collect()
+}
+
+fn no_administrator(msp: &Msp) -> String {
+    format!(
+        "no administrator of {:.64} can exist: it lists none, and none of its authorities can issue a valid identity \
+         with the admin OU. An authority issues none once an intermediate is listed below it, or beyond the path \
+         length of its root, and an OU with a certificate counts only directly under that one. Put a new intermediate \
+         under a new root, let the admin OU and any organizational_unit_identifiers admit an issuing authority, or \
+         list an administrator",
+        msp.id()
+    )
 }
 
 /// Fabric sets an MSP up with any family, and looks at it only when it verifies a signature. A new organisation may

@@ -27,7 +27,7 @@ pub struct Authors<'a> {
 /// certificate can be renewed, so none of this is certain to do harm.
 #[must_use]
 pub fn of_authors(current: &ChannelConfig, next: &ChannelConfig, authors: Authors<'_>) -> Vec<String> {
-    let mut warnings = Vec::from_iter(irreversible(next, authors));
+    let mut warnings = Vec::from_iter(irreversible(current, next, authors));
     let (path, writers) = changing::access(next, WRITERS);
     let writes =
         |orderer| validate(next, orderer).is_ok_and(|it| writers.is_some_and(|all| all.is_satisfied_by(&[it])));
@@ -46,7 +46,7 @@ pub fn of_authors(current: &ChannelConfig, next: &ChannelConfig, authors: Author
     warnings
 }
 
-fn irreversible(next: &ChannelConfig, authors: Authors<'_>) -> Option<String> {
+fn irreversible(current: &ChannelConfig, next: &ChannelConfig, authors: Authors<'_>) -> Option<String> {
     authors.signers.first()?;
     let read = authors.signers.iter().filter_map(|signer| next.msps().deserialise(signer).ok());
     let mut seen = BTreeSet::new();
@@ -63,12 +63,16 @@ fn irreversible(next: &ChannelConfig, authors: Authors<'_>) -> Option<String> {
             found = Some(element.key);
         }
     });
-    found.map(|key| {
-        format!(
-            "those who have signed this update will not be able to change {key} again: make sure that other \
-             administrators have the keys for it"
-        )
-    })
+    let key = found?;
+    let cause = authors.signers.iter().find_map(|signer| {
+        let (identity, why) = (validate(current, signer).ok()?, validate(next, signer).err()?);
+        Some(format!(". It invalidates the signer {identity}: {why}"))
+    });
+    Some(format!(
+        "those who have signed this update will not be able to change {key} again: make sure that other administrators \
+         have the keys for it{}",
+        cause.unwrap_or_default()
+    ))
 }
 
 /// The keys of the groups that an element lies in.

@@ -106,6 +106,13 @@ impl CaTree {
         Ok(chain)
     }
 
+    /// The chain of one of its authorities, unless key usage or path length rule out all that this one issues.
+    pub(crate) fn issuing_chain(&self, authority: &Certificate) -> Option<Chain> {
+        let chain = self.unique_chain(authority).ok()?;
+        let has_room = chain.iter().enumerate().all(|(below, link)| allows_path_length(link, below));
+        (has_room && authority.may_sign_certificates()).then_some(chain)
+    }
+
     /// Checks that some chain leads from a TLS certificate to a root, and that either a client or a server may use it.
     /// Validity is that at `now_unix_s`; without it dates are not checked.
     pub(crate) fn check_tls(&self, certificate: &Certificate, now_unix_s: Option<i64>) -> Result<(), ChainError> {

@@ -76,6 +76,11 @@ impl NodeOus {
         self.is_enabled && self.admin.is_some()
     }
 
+    /// The name of that unit.
+    pub(crate) fn admin_name(&self) -> Option<&str> {
+        self.admin.as_ref().filter(|_| self.is_enabled).map(OuIdentifier::name)
+    }
+
     /// The roles for which there is a unit; none while node OUs are off.
     pub(crate) fn marked(&self) -> MarkedRoles {
         let is_marked = |role: &Option<OuIdentifier>| self.is_enabled && role.is_some();

@@ -73,6 +73,26 @@ impl Msp {
         &self.admins
     }
 
+    /// Is an administrator listed, or could an authority issue one? A listed one has that role even if it is invalid.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn can_have_admin(&self) -> bool {
+        let issuers = self.roots().iter().chain(self.intermediates()).filter(|it| !self.is_internal(it));
+        let mut chains = issuers.filter_map(|issuer| self.authorities.issuing_chain(issuer));
+        !self.admins.is_empty() || chains.any(|chain| self.admits_admin_under(&chain))
+    }
+
+    /// Whether some choice of units makes an administrator of a certificate below these authorities.
+    fn admits_admin_under(&self, authorities: &[Certificate]) -> bool {
+        let Some(admin) = self.node_ous.admin_name() else { return false };
+        let certifiers = Bytes::copy_from_slice(certifiers_identifier(authorities, self.identifier_hash).as_ref());
+        let unit = |name: &str| OuIdentifier::new(name, &certifiers);
+        let passes = |units: &[OuIdentifier]| {
+            self.check_msp_units(units).is_ok() && self.node_ous.check(units, self.version).is_ok()
+        };
+        passes(&[unit(admin)]) || self.ou_identifiers.keys().any(|listed| passes(&[unit(admin), unit(listed)]))
+    }
+
     /// Does a revocation list lack the authority key identifier? Then no identity is valid.
     #[doc(hidden)]
     #[must_use]

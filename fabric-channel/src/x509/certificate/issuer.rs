@@ -22,7 +22,7 @@ impl Certificate {
             && issuer.public_key().cannot_verify(algorithm, &self.0.signature)
     }
 
-    fn may_sign_certificates(&self) -> bool {
+    pub(crate) fn may_sign_certificates(&self) -> bool {
         let extensions = &self.0.extensions;
         let has_constraints = extensions.has_basic_constraints;
         let constraints_allow = if self.0.version == VERSION_3 {

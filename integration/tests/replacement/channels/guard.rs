@@ -1,5 +1,6 @@
 //! No update, join or recovery that the nodes take stops a channel.
 
+mod administrators;
 mod authorities;
 mod edits;
 mod model;

@@ -40,8 +40,13 @@ impl Authority {
 
     /// A root, or an intermediate below `parent`.
     pub fn new(msp_id: &'static str, name: &str, parent: Option<&Self>) -> Self {
+        Self::constrained(msp_id, name, parent, BasicConstraints::Unconstrained)
+    }
+
+    /// The same with a limit on the path length.
+    pub fn constrained(msp_id: &'static str, name: &str, parent: Option<&Self>, limit: BasicConstraints) -> Self {
         let (key, mut params) = (KeyPair::generate().unwrap(), named(name));
-        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        params.is_ca = IsCa::Ca(limit);
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         params.key_identifier_method = identifier(&key);
         let certificate = match parent {

@@ -59,10 +59,18 @@ fn take_step(model: &mut Model, topic: Topic, random: &mut Rng, at: &str) -> Opt
         }
         (Ok(_), Err(why)) => panic!("{at}: accepted, and {why}"),
         // The rule of execution cannot see that nodes have renewed what the mapping names.
-        (Err(why), Ok(())) if !is_about_named_writers(model, &next) => panic!("{at}: it works, and is refused: {why}"),
+        (Err(why), Ok(())) if !is_about_named_writers(model, &next) && keeps_an_administrator(model, &next) => {
+            panic!("{at}: it works, and is refused: {why}")
+        }
         (Err(Refusal::Undecided(why)), _) => panic!("{at}: all signers are known: {why}"),
         (Err(Refusal::Stops(_)), _) => Some(false),
     }
+}
+
+/// The second organisation may keep the channel going while the first one is locked out.
+fn keeps_an_administrator(model: &Model, next: &fabric_channel::ChannelConfig) -> bool {
+    let is_valid = |it: &Holder| next.msps().identity(it.msp_id, &it.pem).is_ok_and(|it| it.validity().is_ok());
+    model.administrators.iter().filter(|it| it.msp_id == ORDERER_MSP_ID).any(is_valid)
 }
 
 fn is_about_named_writers(model: &Model, next: &fabric_channel::ChannelConfig) -> bool {
