@@ -71,6 +71,35 @@ pub(super) fn check_migration(now: &Roll<'_>, then: &Roll<'_>) -> Result<(), Ref
     )))
 }
 
+/// Refuses an authority's certificate in the place of a node's on type etcdraft, if no update could take it back. Any
+/// other key that no node shows yet may be one that a node is about to get.
+pub(super) fn check_authorities(now: &Roll<'_>, then: &Roll<'_>) -> Result<(), Refusal> {
+    let names_authority = |it: &Consenter| it.server_tls_cert.is_ca() || it.client_tls_cert.is_ca();
+    // Where nodes sign their own certificates, each is an authority.
+    if then.is_bft() || now.config.consenters().iter().any(names_authority) {
+        return Ok(());
+    }
+    let is_renewal = |it: &Consenter| now.has(it) && !has_other_client_key(now, it);
+    let misnamed = then.config.consenters().iter().filter(|it| names_authority(it) && !is_renewal(it));
+    let ids: Vec<u32> = misnamed.map(|it| it.id).collect();
+    if !then.needs(&ids) {
+        return Ok(());
+    }
+    Err(Refusal::Stops(format!(
+        "it gives {} the TLS certificate of an authority, and the others cannot certify a block, not even one that \
+         corrects this: name the certificate that the authority has issued to the node",
+        name_consenters(&ids)
+    )))
+}
+
+/// Whether this consenter stays, and gets another TLS client key.
+pub(super) fn has_other_client_key(now: &Roll<'_>, consenter: &Consenter) -> bool {
+    now.config.consenters().iter().any(|old| {
+        old.pinned_key() == consenter.pinned_key()
+            && old.client_tls_cert.spki_der() != consenter.client_tls_cert.spki_der()
+    })
+}
+
 /// Refuses settings that ask for tentative blocks, if real signers who are no quorum satisfy the policy. The rule of
 /// execution takes a consenter's organisation from its TLS certificate.
 pub(super) fn check_tentative(now: &Roll<'_>, then: &Roll<'_>) -> Result<(), Refusal> {

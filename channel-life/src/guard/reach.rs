@@ -3,11 +3,12 @@
 //! Open links hide a wrong address or key until the nodes restart, and then no update can correct it. So what counts is
 //! how each node is found now, and not what an earlier configuration says of it.
 
-use fabric_channel::{ChannelConfig, Consenter};
+use fabric_channel::{ChannelConfig, Consenter, name_consenters};
 use mod_smart::{ReplicaId, View, Voters};
 
-use super::roll::name;
-use crate::trial::can_begin;
+use super::Known;
+use super::roll::{Roll, name};
+use crate::trial::{Outcome, can_begin};
 
 /// What a frontend has found out about a consenter of the next configuration.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -66,6 +67,32 @@ pub fn check_relink(view: &View, sightings: &[(&Consenter, Sighting)]) -> Result
     let absence = |it: Sighting| it.absence().filter(|_| !it.is_unchanged || it.session != Session::None);
     let misnamed = sightings.iter().filter(|(_, it)| absence(*it).is_some()).count();
     check(sightings, absence, |there| misnamed <= 1 || view.is_quorum(there))
+}
+
+/// Checks the trial of an update that adds consenters: one without which no block is valid must have passed. It can
+/// run and join before the update, unlike one that takes the place of a present consenter.
+///
+/// # Errors
+/// Who has not passed, and the remedy.
+pub fn check_added(
+    current: &ChannelConfig,
+    next: &ChannelConfig,
+    known: Known<'_>,
+    outcomes: &[Option<Outcome>],
+) -> Result<(), String> {
+    let (now, then) = (Roll::call(current, known), Roll::call(next, known));
+    let tried = next.consenters().iter().zip(outcomes);
+    let failed = tried.filter(|(it, outcome)| !now.has(it) && !matches!(outcome, Some(Outcome(Ok(())))));
+    let ids: Vec<u32> = failed.map(|(it, _)| it.id).collect();
+    if !current.consenters().iter().all(|it| then.has(it)) || !then.needs(&ids) {
+        return Ok(());
+    }
+    Err(format!(
+        "no block would be valid after it without the new {}, which took no part in the trial of the new group. Start \
+         the node with the address and keys that the update names, join it with the present config block, and send the \
+         update again. Or keep a BlockValidation that the others satisfy",
+        name_consenters(&ids)
+    ))
 }
 
 fn check(

@@ -57,6 +57,11 @@ impl<'a> Roll<'a> {
         self.has_quorum() && self.signers_lacking() == Some(0)
     }
 
+    /// Whether they can certify a block with these, and the others are not enough: no quorum, or too few for the policy.
+    pub(super) fn needs(&self, ids: &[u32]) -> bool {
+        self.can_certify() && !self.only(|it| !ids.contains(&it.id)).can_certify()
+    }
+
     /// Whether those whose signers are valid or unknown are a quorum.
     pub(super) fn has_quorum(&self) -> bool {
         let counting = self.seats.iter().filter(|seat| !matches!(seat.signer, Some(Err(_))));

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use fabric_channel::update::ElementKey;
 use fabric_channel::{ChannelConfig, ConsensusState, Consenter, Identity, name_consenters};
 
+use super::certifying::has_other_client_key;
 use super::changing::{self, READERS, Scope, WRITERS};
 use super::peers::{self, has_tls_issuer};
 use super::roll::{Roll, name, validate};
@@ -86,13 +87,8 @@ pub(super) fn of_update(now: &Roll<'_>, then: &Roll<'_>) -> Vec<String> {
     let before = of_config(now);
     let mut warnings = of_config(then);
     warnings.retain(|warning| !before.contains(warning));
-    let newcomers: Vec<u32> = then.seats.iter().filter(|it| !now.has(it.consenter)).map(|it| it.consenter.id).collect();
-    if now.is_bft() == then.is_bft() && then.can_certify() && !then.only(|it| now.has(it)).can_certify() {
-        warnings.push(format!(
-            "no block is valid without the new {}: make sure that the node has the key and a valid certificate",
-            name_consenters(&newcomers)
-        ));
-    }
+    warnings.extend(needed_newcomers(now, then));
+    warnings.extend(needed_client_keys(now, then));
     if (now.seats.len(), then.seats.len()) == (1, 2) && !then.is_bft() {
         warnings.push(
             "unless the new consenter has joined the channel already, nothing is ordered until it has".to_owned(),
@@ -112,6 +108,39 @@ pub(super) fn of_update(now: &Roll<'_>, then: &Roll<'_>) -> Vec<String> {
     let frozen = changing::frozen(then.config, Some(now.config), Scope::Organization);
     warnings.extend(frozen.map(|why| format!("{why}; else it changes only if its organisation is removed")));
     warnings
+}
+
+/// A node gets its new key after the update, so nobody can tell that key from a wrong one.
+fn needed_newcomers(now: &Roll<'_>, then: &Roll<'_>) -> Option<String> {
+    let newcomers: Vec<u32> = then.seats.iter().filter(|it| !now.has(it.consenter)).map(|it| it.consenter.id).collect();
+    (now.is_bft() == then.is_bft() && then.needs(&newcomers)).then(|| {
+        // A recovery needs signatures that satisfy the policy too.
+        let stakes = match then.only(|it| now.has(it)).signers_lacking() {
+            Some(0) => "no update can correct that",
+            _ => {
+                "the channel stops for good: neither an update nor `orderer recover` helps, because BlockValidation \
+                 needs that signature"
+            }
+        };
+        format!(
+            "no block is valid without the new {}: make sure that the node has the key and a valid certificate. If no \
+             node has that key, {stakes}",
+            name_consenters(&newcomers)
+        )
+    })
+}
+
+/// Open links hide a wrong client key. On type BFT the enrolment key can vouch for another.
+fn needed_client_keys(now: &Roll<'_>, then: &Roll<'_>) -> Option<String> {
+    let changed = then.config.consenters().iter().filter(|it| has_other_client_key(now, it));
+    let ids: Vec<u32> = changed.map(|it| it.id).collect();
+    (!then.is_bft() && then.seats.len() > 1 && then.needs(&ids)).then(|| {
+        format!(
+            "no block is valid without {}, whose TLS client key changes: make sure that the node has that key before \
+             any node restarts. If it has not, the channel stops once its links close, and no update can correct that",
+            name_consenters(&ids)
+        )
+    })
 }
 
 /// The present consenters certify the block of a move. One that leaves keeps its links for that, but not its right to

@@ -497,8 +497,8 @@ impl FrontendHandle {
             let (group, nodes, identity) = (&running.group, &running.nodes, &running.identity);
             let (own_node, level) = (running.own_node.get(), running.subscriptions.level_in_force());
             let lookout = Lookout { group, nodes, directory: &directory, identity, own_node, level };
-            let checked = match update.zip(running.subscriptions.config(&channel)).filter(|_| !group.is_of(&next)) {
-                Some((update, current)) => lookout.try_move(&current, &next, &update).await,
+            let checked = match update.zip(running.subscriptions.channel(&channel)).filter(|_| !group.is_of(&next)) {
+                Some((update, served)) => lookout.try_move(&served, &next, &update).await,
                 None => lookout.check(&next).await,
             };
             checked.map_err(|why| {

@@ -6,6 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use block_store::group::{OrderingGroup, contact_of, enrolment_key_of};
 use blockcutter::Level;
+use channel_life::guard::Known;
 use channel_life::guard::reach::{self, Session, Sighting};
 use channel_life::trial::{Census, Proposal, Reply, founders};
 use fabric_channel::{ChannelConfig, Consenter};
@@ -17,6 +18,7 @@ use replica_host::tls::{ALPN_FRONTEND, Spki};
 use tokio::time::{sleep, timeout};
 
 use crate::admission::order::Order;
+use crate::channels::Channel;
 use crate::links::node_handle::NodeHandle;
 use crate::links::trial::{self, ANSWER_TIMEOUT, Line, OwnNode, Route};
 
@@ -44,12 +46,9 @@ impl Lookout<'_> {
 
     /// # Errors
     /// The group that this update leads to is not seen to decide. Beside an earlier release: as [`Self::check`].
-    pub(crate) async fn try_move(
-        &self,
-        current: &ChannelConfig,
-        next: &ChannelConfig,
-        update: &Order,
-    ) -> Result<(), String> {
+    pub(crate) async fn try_move(&self, served: &Channel, next: &ChannelConfig, update: &Order) -> Result<(), String> {
+        let config = served.config();
+        let current: &ChannelConfig = &config;
         let coming = self.group.coming(next).map_err(|error| error.to_string())?;
         let (view, sightings) = (coming.view(), self.look_for_all(next).await);
         reach::check_move(view, founders(current, next), &sightings)?;
@@ -66,7 +65,12 @@ impl Lookout<'_> {
             return reach::check_move(view, Voters::NONE, &sightings);
         }
         let (sequence, envelope) = (update.sequence(), update.envelope().clone());
-        trial::propose(lines, (&coming, next), &Proposal { may_be_new: census.may_be_new(), sequence, envelope }).await
+        let proposal = Proposal { may_be_new: census.may_be_new(), sequence, envelope };
+        let (signers, settings) =
+            (served.signers(), served.settings().map(|noted| noted.settings.clone()).unwrap_or_default());
+        let known = Known { signers: &signers, settings: &settings };
+        trial::propose(lines, (&coming, next), &proposal, |outcomes| reach::check_added(current, next, known, outcomes))
+            .await
     }
 
     /// Dials this node too, which nobody may have had to reach so far.

@@ -12,7 +12,6 @@ use block_store::group::OrderingGroup;
 use blockcutter::Level;
 use channel_life::report::{FrontendReport, is_unserved};
 use channel_life::serving::Claim;
-use fabric_channel::ChannelConfig;
 use fabric_proto::ChannelId;
 use fabric_proto::block::Tip;
 use frontend_client::message::Push;
@@ -245,9 +244,9 @@ impl Subscriptions {
         self.level(&self.lock())
     }
 
-    /// The configuration in force of one of its channels.
-    pub(crate) fn config(&self, id: &ChannelId) -> Option<Arc<ChannelConfig>> {
-        Some(self.lock().inboxes.get(id)?.channel().config())
+    /// One of its channels.
+    pub(crate) fn channel(&self, id: &ChannelId) -> Option<Arc<Channel>> {
+        Some(Arc::clone(self.lock().inboxes.get(id)?.channel()))
     }
 
     /// Records the level that a node reports as in force.

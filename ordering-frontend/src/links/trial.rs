@@ -52,7 +52,7 @@ pub async fn inquire(route: Route<'_>, group: &OrderingGroup, channel: &ChannelI
     timeout(ANSWER_TIMEOUT, asking).await.ok().flatten().unwrap_or_default()
 }
 
-/// Has the members try the group, and returns as soon as enough of them have seen it decide.
+/// Has the members try the group, and returns as soon as enough of them have seen it decide, and `suffice` agrees.
 ///
 /// # Errors
 /// Too few have.
@@ -60,6 +60,7 @@ pub(crate) async fn propose(
     lines: Vec<Option<Line>>,
     (group, next): (&OrderingGroup, &ChannelConfig),
     proposal: &Proposal,
+    suffice: impl Fn(&[Option<Outcome>]) -> Result<(), String>,
 ) -> Result<(), String> {
     let (payload, mut outcomes) = (&proposal.encode(), vec![None; lines.len()]);
     let try_at = |(at, line): (usize, Option<Line>)| async move {
@@ -68,7 +69,8 @@ pub(crate) async fn propose(
     };
     let mut trying: FuturesUnordered<_> = lines.into_iter().enumerate().map(try_at).collect();
     loop {
-        let verdict = check_outcomes(group.view(), next, &outcomes, SystemTime::now());
+        let verdict =
+            check_outcomes(group.view(), next, &outcomes, SystemTime::now()).and_then(|()| suffice(&outcomes));
         if verdict.is_ok() {
             return verdict;
         }

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use channel_life::Signers;
 use channel_life::guard::{self, Authors, Known, Refusal};
-use channel_life::trial::{Census, Reply, Standing};
+use channel_life::trial::{Census, Outcome, Reply, Standing};
 use fabric_channel::authoring::edit::{
     BatchEdit, ConsenterEdit, ConsenterSelector, remove_consenter, replace_consenter, set_endpoints, set_group_mark,
 };
@@ -359,6 +359,60 @@ fn administrators_who_revoke_themselves_are_warned() {
         let authors = Authors { signers, changed, orderer: None, now_unix_s: 0 };
         assert_eq!(guard::of_authors(&model.config, &update.next, authors).len(), expected);
     }
+}
+
+#[test]
+fn the_certificate_of_an_authority_is_refused_for_a_consenter_that_every_block_needs() {
+    for (needed, revoked, is_refused) in [(4, &[][..], true), (3, &[1][..], true), (3, &[][..], false)] {
+        let mut model = Model::new(Kind::Raft);
+        model.config = demanding(&model, needed);
+        model.config = revoking(&model, revoked);
+        let authority = &model.authorities[0].pem;
+        for next in [with_tls(&model, Some(authority), None), with_tls(&model, None, Some(authority))] {
+            let verdict = model.judge(&next, &model.all_signers());
+            let says_so = matches!(&verdict, Err(Refusal::Stops(why)) if why.contains("certificate of an authority"));
+            assert_eq!(says_so, is_refused, "{verdict:?}");
+        }
+    }
+}
+
+#[test]
+fn a_consenter_that_every_block_needs_gets_a_new_key_with_a_warning_of_what_a_wrong_one_costs() {
+    for (needed, warns) in [(4, true), (3, false)] {
+        let mut model = Model::new(Kind::Raft);
+        model.config = demanding(&model, needed);
+        let key = Some(&model.nodes[4].tls);
+        for (next, cost) in [
+            (with_tls(&model, key, key), "neither an update nor `orderer recover` helps"),
+            (with_tls(&model, None, key), "consenter 4, whose TLS client key changes"),
+        ] {
+            let warnings = model.judge(&next, &model.all_signers()).unwrap().join("\n");
+            assert_eq!(warnings.contains(cost), warns, "{warnings}");
+        }
+    }
+}
+
+#[test]
+fn an_added_consenter_that_every_block_needs_must_pass_the_trial_and_a_replaced_one_need_not() {
+    let model = Model::new(Kind::Raft);
+    let three = model.edited(|tree| edit_raft(group(tree, &["Orderer"]), |raft| raft.consenters.truncate(3)));
+    let (signers, settings) = (model.signers(&[1, 2, 3]), GroupSettings::default());
+    let passed = || Some(Outcome(Ok(())));
+    let check = |current: &ChannelConfig, needed, last| {
+        let (known, outcomes) =
+            (Known { signers: &signers, settings: &settings }, [passed(), passed(), passed(), last]);
+        guard::reach::check_added(current, &demanding(&model, needed), known, &outcomes)
+    };
+    assert!(check(&three, 4, None).unwrap_err().contains("without the new consenter 4"));
+    assert_eq!((check(&three, 4, passed()), check(&three, 3, None)), (Ok(()), Ok(())));
+    assert_eq!(check(&with_tls(&model, Some(&model.nodes[4].tls), None), 4, None), Ok(()));
+}
+
+/// The etcdraft configuration with other TLS certificates for the last consenter.
+fn with_tls(model: &Model, server: Option<&Bytes>, client: Option<&Bytes>) -> ChannelConfig {
+    let (server_tls_cert_pem, client_tls_cert_pem) = (server.cloned(), client.cloned());
+    let edit = ConsenterEdit { server_tls_cert_pem, client_tls_cert_pem, ..ConsenterEdit::default() };
+    model.edited(|tree| replace_consenter(tree, &ConsenterSelector::Id(4), &edit).unwrap())
 }
 
 /// The configuration whose revocation list has the certificates of the nodes at these positions.
