@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use fabric_channel::config_tree::Group;
-use fabric_channel::{ChannelConfig, ConfigContent, Msp, Policy, PolicyTree, filters};
+use fabric_channel::{ChannelConfig, ConfigContent, Msp, MspVersion, Policy, PolicyTree, filters};
 
 use super::Refusal;
 use super::certifying::{describe, undecided};
@@ -34,7 +34,9 @@ pub(super) fn check_msps(current: &ChannelConfig, next: &ChannelConfig) -> Resul
 
 /// Says of each such MSP why none of its members, or no administrator, counts.
 pub(super) fn locked_out(config: &ChannelConfig) -> impl Iterator<Item = String> {
-    let leaderless = config.msps().iter().filter(|msp| !msp.can_have_admin()).map(no_administrator);
+    // Older versions know no admin OU, so such an MSP has chosen to list nobody, and Fabric takes it.
+    let needs_some = config.msps().iter().filter(|msp| msp.version() >= MspVersion::V1_4_3);
+    let leaderless = needs_some.filter(|msp| !msp.can_have_admin()).map(no_administrator);
     unusable_lists(config).chain(wrong_hash_families(None, config)).chain(leaderless)
 }
 

@@ -5,6 +5,7 @@ use channel_life::guard::{self, Authors, Known};
 use fabric_channel::config_transaction::EnvelopeSigner as _;
 use fabric_channel::{ChannelConfig, ConfigChange, ExpiryCheck};
 use fabric_proto::Envelope;
+use fabric_proto::common::{Capabilities, Capability};
 use fabric_proto::msp::msp_role::MspRoleType::Admin;
 use fabric_proto::msp::{FabricMspConfig, FabricOuIdentifier};
 use integration::material::ORDERER_MSP_ID;
@@ -116,6 +117,23 @@ fn signers_whom_their_update_invalidates_are_told_why() {
     let authors = Authors { signers: &signers, changed: change.proposed().changed(), orderer: None, now_unix_s: 0 };
     let said = guard::of_authors(&model.config, &update.next, authors).concat();
     assert!(said.contains("its issuer also issues certificate authorities"), "{said}");
+}
+
+#[test]
+fn an_msp_of_an_old_version_that_lists_no_administrator_has_no_lasting_warning() {
+    let model = Model::new(Kind::Raft);
+    let old = model.edited(|tree| {
+        let capabilities = Capabilities { capabilities: [("V1_4_2".to_owned(), Capability {})].into() };
+        let channel = group(tree, &[]);
+        channel.values.get_mut("Capabilities").unwrap().value = capabilities.encode_to_vec().into();
+        for organization in channel.groups.values_mut().flat_map(|it| it.groups.values_mut()) {
+            edit_msp(organization, |msp| (msp.fabric_node_ous, msp.admins) = (None, Vec::new()));
+        }
+    });
+    assert!(!old.msps().msp(ORDERER_MSP_ID).unwrap().can_have_admin());
+    let known = Known { signers: &model.all_signers(), settings: &GroupSettings::default() };
+    let said = guard::warnings(&old, known).concat();
+    assert!(!said.contains("no administrator of"), "{said}");
 }
 
 /// A channel with an organisation without consenters whose OUs name its root, and an intermediate below that root.
