@@ -8,6 +8,7 @@
 //! Not supported, and therefore refused: Idemix, private keys inside the configuration.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::OnceLock;
 
 use aws_lc_rs::digest;
 use bytes::Bytes;
@@ -40,6 +41,8 @@ pub struct Msp {
     pub(crate) admins: Vec<Certificate>,
     pub(crate) tls_authorities: CaTree,
     pub(crate) has_mislabelled_tls_authority: bool,
+    /// Found out once: it can take a search for each authority, and every status report asks.
+    pub(crate) issues_admins: OnceLock<bool>,
 }
 
 impl Msp {
@@ -79,7 +82,8 @@ impl Msp {
     pub fn can_have_admin(&self) -> bool {
         let issuers = self.roots().iter().chain(self.intermediates()).filter(|it| !self.is_internal(it));
         let mut chains = issuers.filter_map(|issuer| self.authorities.issuing_chain(issuer));
-        !self.admins.is_empty() || chains.any(|chain| self.admits_admin_under(&chain))
+        !self.admins.is_empty()
+            || *self.issues_admins.get_or_init(|| chains.any(|chain| self.admits_admin_under(&chain)))
     }
 
     /// Whether some choice of units makes an administrator of a certificate below these authorities.

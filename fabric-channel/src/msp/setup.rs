@@ -4,6 +4,7 @@
 //! lists, TLS authorities, organizational units, node OUs, admins. See fabric-channel/CONTRACT.md#channel-msps.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::OnceLock;
 
 use aws_lc_rs::digest;
 use bytes::Bytes;
@@ -123,6 +124,7 @@ impl Msp {
             admins: Vec::new(),
             tls_authorities: CaTree::default(),
             has_mislabelled_tls_authority: tls_entries.any(|entry| !has_certificate_label(entry)),
+            issues_admins: OnceLock::new(),
         };
         built.check_authorities()?;
         built.tls_authorities = built.read_tls_authorities(&config)?;

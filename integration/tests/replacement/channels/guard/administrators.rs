@@ -136,6 +136,16 @@ fn an_msp_of_an_old_version_that_lists_no_administrator_has_no_lasting_warning()
     assert!(!said.contains("no administrator of"), "{said}");
 }
 
+#[test]
+fn the_authorities_of_an_msp_are_searched_for_an_administrator_only_once() {
+    let (model, _) = with_second();
+    let msp = model.config.msps().msp(SECOND).unwrap();
+    assert!(msp.can_have_admin());
+    let before = fabric_channel::hashed_bytes();
+    assert!(msp.can_have_admin());
+    assert_eq!(fabric_channel::hashed_bytes(), before);
+}
+
 /// A channel with an organisation without consenters whose OUs name its root, and an intermediate below that root.
 fn with_second() -> (Model, Authority) {
     let mut model = Model::new(Kind::Bft);
