@@ -45,18 +45,21 @@ fn loses_administrators(current: &ChannelConfig, next: &ChannelConfig) -> Option
     let administered: BTreeSet<&str> = next.msps().iter().filter(|msp| msp.can_have_admin()).map(Msp::id).collect();
     let is_administered = |msp_id: &str| administered.contains(msp_id);
     let had_some = |msp: &&Msp| current.msps().msp(msp.id()).is_some_and(Msp::can_have_admin);
-    let is_repairable = |msp: &Msp| {
-        let (keys, mut verdict) = (definitions(next, msp.id()), true);
-        for_each_element(next, &mut |element| {
-            if keys.contains(&element.key) {
-                verdict &= element.policy.is_some_and(|it| it.signers_lacking(&[], &is_administered).is_some());
-            }
-        });
-        verdict
+    let losers = next.msps().iter().filter(|msp| !is_administered(msp.id())).filter(had_some);
+    let defined: BTreeMap<String, &Msp> =
+        losers.flat_map(|msp| definitions(next, msp.id()).into_iter().map(move |key| (key, msp))).collect();
+    // One policy may govern them all.
+    let (mut found, mut verdicts) = (None, BTreeMap::new());
+    let mut is_possible = |policy: &Policy| {
+        let verdict = verdicts.entry(std::ptr::from_ref(policy));
+        *verdict.or_insert_with(|| policy.signers_lacking(&[], &is_administered).is_some())
     };
-    let mut losers = next.msps().iter().filter(|msp| !is_administered(msp.id())).filter(had_some);
-    let msp = losers.find(|msp| !is_repairable(msp))?;
-    Some(format!("nobody could take it back, because {}", no_administrator(msp)))
+    for_each_element(next, &mut |element| {
+        if found.is_none() && defined.contains_key(&element.key) && !element.policy.is_some_and(&mut is_possible) {
+            found = defined.get(&element.key).copied();
+        }
+    });
+    found.map(|msp| format!("nobody could take it back, because {}", no_administrator(msp)))
 }
 
 /// The keys of the values that define an MSP.
