@@ -77,7 +77,7 @@ fn no_administrator(msp: &Msp) -> String {
          with the admin OU. An authority issues none once an intermediate is listed below it, or beyond the path \
          length of its root, and an OU with a certificate counts only directly under that one. Put a new intermediate \
          under a new root, let the admin OU and any organizational_unit_identifiers admit an issuing authority, or \
-         list an administrator",
+         list an administrator whose certificate stays valid",
         msp.id()
     )
 }
