@@ -1,10 +1,11 @@
 //! Notices a service that is not deterministic, by the checkpoints that the members compare.
 
-use std::sync::Arc;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use futures::future::join_all;
-use mod_smart::{InstanceId, MisbehaviourKind, ReplicaId};
+use mod_smart::{InstanceId, MisbehaviourKind, ReplicaId, Voters};
 use replica_host::checkpoint::CheckpointStore;
 use replica_host::replica::misbehaviour::MisbehaviourCounts;
 use service_protocol::camps::Camps;
@@ -55,20 +56,53 @@ impl Divergence {
             }
             tokio::time::sleep(LOOK_INTERVAL).await;
         }
-        Error::node(format_args!("{DIVERGED}: {CAUSE}. Mend that, and empty its folder, and its storage if it has one"))
+        Error::node(format_args!(
+            "{DIVERGED}: {CAUSE}. Unless it may have the last copy of some data, mend that, and empty its folder, and its \
+             storage if it has one"
+        ))
     }
 
     fn has_diverged(&mut self) -> bool {
-        let diverged = MisbehaviourKind::Diverged.to_string();
-        let own =
-            self.misbehaviour.read().into_iter().filter(|(replica, what, _)| *replica == self.me && *what == diverged);
-        let reports = own.map(|(.., count)| count).sum();
+        let reports = divergences(&self.misbehaviour).remove(&self.me).unwrap_or_default();
         let (stable, newest) = (self.checkpoints.stable_instance(), self.checkpoints.instances().last().copied());
         if matches!(self.excused, Excused::Until(before) if before < stable && stable <= newest) {
             self.excused = Excused::Reports(reports);
         }
         matches!(self.excused, Excused::Reports(excused) if reports > excused)
     }
+}
+
+/// Who has signed another state than a quorum since the last stable checkpoint. If those are more than `f`, the group
+/// has two histories, and no quorum may ever sign the state that would stop this member.
+pub(super) struct Dissent {
+    misbehaviour: Arc<MisbehaviourCounts>,
+    /// That checkpoint, and the reports until then. Members that fail and are mended in turn must not add up.
+    before: Mutex<(Option<InstanceId>, BTreeMap<ReplicaId, u64>)>,
+}
+
+impl Dissent {
+    pub(super) fn new(misbehaviour: Arc<MisbehaviourCounts>, stable: Option<InstanceId>) -> Self {
+        Self { misbehaviour, before: Mutex::new((stable, BTreeMap::new())) }
+    }
+
+    pub(super) fn members(&self, stable: Option<InstanceId>) -> Voters {
+        let mut before = self.before.lock().unwrap_or_else(PoisonError::into_inner);
+        let now = divergences(&self.misbehaviour);
+        if before.0 < stable {
+            *before = (stable, now.clone());
+        }
+        now.iter()
+            .filter(|(replica, count)| before.1.get(replica) != Some(count))
+            .map(|(replica, _)| *replica)
+            .collect()
+    }
+}
+
+/// How often each replica was found with another state than a quorum.
+fn divergences(misbehaviour: &MisbehaviourCounts) -> BTreeMap<ReplicaId, u64> {
+    let diverged = MisbehaviourKind::Diverged.to_string();
+    let reports = misbehaviour.read().into_iter().filter(|(_, what, _)| *what == diverged);
+    reports.map(|(replica, _, count)| (replica, count)).collect()
 }
 
 /// Since when too many checkpoints are unconfirmed.
@@ -104,7 +138,8 @@ pub(super) fn unconfirmed(checkpoints: &CheckpointStore, membership: &Membership
     newest.unwrap_or_default().0.saturating_sub(stable.unwrap_or_default().0) / membership.limits().checkpoint_interval
 }
 
-const CAUSE: &str = "the service is not deterministic, or is not the same at all members";
+const CAUSE: &str = "the service is not deterministic, or is not the same at all members, or members have gone back to \
+                     copies of their folders";
 const LATENESS: &str = "start the members that are down, and raise the checkpoint interval if one needs longer to save a \
                         snapshot. Otherwise ";
 const REMEDY: &str = "Mend that, and start every member once with `NodeConfig::drop_unconfirmed_checkpoints`. \
@@ -122,6 +157,20 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(500);
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn members_with_another_state_add_up_only_until_the_next_stable_checkpoint() {
+        let counts = Arc::new(MisbehaviourCounts::default());
+        let dissent = Dissent::new(Arc::clone(&counts), Some(InstanceId(100)));
+        let after = |replica, kind: MisbehaviourKind, stable| {
+            counts.note(ReplicaId(replica), &kind.to_string());
+            dissent.members(Some(InstanceId(stable))).iter().map(|it| it.0).collect::<Vec<_>>()
+        };
+        assert_eq!(after(1, MisbehaviourKind::Diverged, 100), [1]);
+        assert!(after(3, MisbehaviourKind::DoubleVote, 200).is_empty());
+        assert_eq!(after(2, MisbehaviourKind::Diverged, 200), [2]);
+        assert_eq!(after(1, MisbehaviourKind::Diverged, 200), [1, 2]);
+    }
 
     #[test]
     fn unconfirmed_checkpoints_are_logged_only_after_ten_seconds_without_a_break() {

@@ -26,7 +26,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
 use super::application::{Answers, Fault, Hosted, Rules};
-use super::divergence::{Backlog, Divergence, Excused, unconfirmed};
+use super::divergence::{Backlog, Dissent, Divergence, Excused, unconfirmed};
 use super::execution::Execution;
 use super::filling::Saved;
 use super::peers::Peers;
@@ -59,6 +59,7 @@ pub(super) struct Group {
     accepted: Arc<AtomicU64>,
     /// Weak, because the store locks its folder.
     checkpoints: Weak<CheckpointStore>,
+    dissent: Dissent,
 }
 
 impl Group {
@@ -73,6 +74,12 @@ impl Group {
 
     pub(super) fn unconfirmed_checkpoints(&self) -> u64 {
         self.checkpoints().map_or(0, |checkpoints| unconfirmed(&checkpoints, &self.membership))
+    }
+
+    /// Have more than `f` members contradicted a quorum's checkpoint?
+    pub(super) fn has_two_histories(&self) -> bool {
+        let stable = self.checkpoints().and_then(|checkpoints| checkpoints.stable_instance());
+        self.membership.view().is_any_correct(self.dissent.members(stable))
     }
 
     /// See [`service_protocol::server::Server::query`].
@@ -174,6 +181,7 @@ impl Replica {
             has_past,
             accepted: hosted.accepted,
             checkpoints: Arc::downgrade(&checkpoints),
+            dissent: Dissent::new(Arc::clone(&misbehaviour), checkpoints.stable_instance()),
         });
         let excused = if host.rewound == Some(number) {
             Excused::Until(checkpoints.stable_instance())

@@ -36,6 +36,7 @@ pub struct NodeStatus {
     has_replica: bool,
     /// Its group had made a decision before this start.
     has_past: bool,
+    has_two_histories: bool,
     /// Unlike one that replays its journal, it needs other nodes for its replica.
     lacks_founding: bool,
     has_failed: bool,
@@ -62,6 +63,7 @@ impl NodeStatus {
             clock_offset: Duration::from_micros(progress.clock_offset.load(Ordering::Relaxed)),
             is_too_large: group.as_ref().and_then(|group| group.checkpoints()).is_some_and(|it| it.is_outgrown()),
             has_past: group.as_ref().is_some_and(|group| group.has_past),
+            has_two_histories: group.as_ref().is_some_and(|group| group.has_two_histories()),
             unconfirmed_checkpoints: group.map_or(0, |group| group.unconfirmed_checkpoints()),
             is_filling: progress.is_filling.load(Ordering::Relaxed),
             since_decision: replica.and_then(|replica| replica.progressed).map(|at| at.elapsed()),
@@ -99,6 +101,9 @@ impl NodeStatus {
             "it has stopped; its log says why"
         } else if self.member.is_none() {
             "it is no member; an administrator adds it"
+        } else if self.has_two_histories {
+            "too many members have signed another state than a quorum did, as after their return to copies of their \
+             folders. Stop all members, delete nothing, and take the data of one that you trust to a new group"
         } else if self.shortages.voters && (self.has_past || self.decisions > 0) && is_late(self.since_decision) {
             // Before its first decision, the members of a new group do not vote either.
             "too many members say that they have lost their data, and the rest are no quorum to readmit them. If this \
@@ -203,6 +208,7 @@ mod tests {
             is_too_large: false,
             has_replica: true,
             has_past: false,
+            has_two_histories: false,
             lacks_founding: false,
             has_failed: false,
             shortages: Shortages::default(),
@@ -252,6 +258,11 @@ mod tests {
         assert!(says(&status, "reach each other"));
         status.shortages.executors = true;
         assert!(says(&status, "their services hang"));
+    }
+
+    #[test]
+    fn a_member_that_keeps_up_is_not_healthy_beside_a_second_history() {
+        assert!(says(&NodeStatus { has_two_histories: true, ..well() }, "delete nothing"));
     }
 
     #[test]
