@@ -85,11 +85,9 @@ async fn gateways_need_a_quorum_or_any_one_orderer() {
 
     network.kill(4).unwrap();
     for submit in ["all", "one"] {
-        let report = load(
-            &network,
-            &format!("--submit {submit} --rate 500 --warmup 0 --warmup-count 50 -n 100 --settle-ms 100"),
-        )
-        .await;
+        // At a fixed rate, a busy machine would be overloaded and refuse envelopes.
+        let report =
+            load(&network, &format!("--submit {submit} --warmup 0 --warmup-count 50 -n 100 --settle-ms 100")).await;
         let Counts { sent, sent_measured, acknowledged, delivered, .. } = report.counts;
         assert!(sent >= sent_measured + 50 && (acknowledged, delivered) == (sent, sent), "{report}");
         assert!(report.to_string().contains(&format!("submit           {submit}: ")), "{report}");
