@@ -135,6 +135,11 @@ impl Turn<'_> {
             }
             (Event::Refused, Some(group)) => self.on_refused(group, String::new()),
             (Event::Promoted | Event::Onboarded | Event::TokenSigns, _) => self.take([Do::Survey]),
+            (Event::Continued, _) => {
+                // Any other follower may be a consenter that has yet to vote.
+                let role = self.channel.survey.as_ref().map(Survey::role);
+                self.take((role == Some(Role::Follower(Why::NoMember))).then_some(Do::EndTakeover));
+            }
             (Event::Misled, _) => {
                 self.channel.attempt += 1;
                 // The join block may be the wrong one, and what was here before may be the only copy.

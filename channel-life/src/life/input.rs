@@ -67,6 +67,8 @@ pub enum Event {
     Promoted,
     /// It has reached the join block, and this node is no consenter. The chain now tells where it was one.
     Onboarded,
+    /// The follower's newest block was ordered by a group, and not by Fabric's orderers.
+    Continued,
     /// What the follower has pulled is not the chain of the join block.
     Misled,
     /// The follower cannot go on, for this cause.

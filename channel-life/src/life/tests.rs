@@ -266,6 +266,16 @@ fn from_outside(mut survey: Survey) -> Survey {
 }
 
 #[test]
+fn a_follower_ends_its_takeover_when_a_group_has_gone_on_unless_it_may_have_to_vote() {
+    let mark = Some(crate::notes::Mark::Asking(0));
+    let (mut node, steps) = Node::started(Survey { mark, ..from_outside(new_chain()) });
+    assert!(!steps.contains("EndTakeover"), "{steps}");
+    node.sees(Event::Continued, "EndTakeover");
+    let (mut onboarding, _) = Node::started(Survey { mark, ..Survey::default() });
+    onboarding.sees(Event::Continued, "");
+}
+
+#[test]
 fn a_frontend_joins_with_a_later_block_and_keeps_its_clients_through_a_move() {
     let mut node = Node(Life::new(QUIESCENCE_TIME, Scope::Frontend));
     node.on(Input::Join { channel: ch(), had_ledger: false }, "KeepJoinBlock; OpenLedger; Survey");

@@ -1,4 +1,4 @@
-//! Takeovers of chains that began without a data hash, or with type `solo` or `kafka`.
+//! Takeovers of chains that the tests write: without a data hash, with type `solo` or `kafka`, or at a follower.
 
 use std::fs;
 use std::sync::Arc;
@@ -12,6 +12,7 @@ use fabric_proto::common::{Block, BlockData, BlockHeader, ConfigEnvelope, Envelo
 use fabric_proto::metadata::{block_metadata, metadata_value};
 use fabric_proto::orderer::ConsensusType;
 use frontend_shim::identity::local_msp::LocalMsp;
+use integration::site::wait_until;
 use nix::sys::signal::Signal;
 use orderer_node::execution::signer::{BlockSigner, SignatureStyle};
 use prost::Message as _;
@@ -62,6 +63,24 @@ async fn a_chain_that_was_of_type_solo_and_kafka_comes_and_goes() {
     append(&orderers, &mut relapse, 4, config(&orderers, 3, "solo"));
     is_refused(&orderers, &relapse, "block 4 in");
     comes_and_goes(orderers, &chain, "join with its newest config block").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_follower_may_prune_without_a_restart_once_the_consenters_have_gone_on() {
+    let mut orderers = Orderers::prepare_with_spare_keys(1).await;
+    let mut chain = vec![Block::decode(orderers.genesis.clone()).unwrap()];
+    append(&orderers, &mut chain, 0, orderers.user.transaction_of_size(10));
+    for id in [5, 1, 2, 3, 4] {
+        store(&orderers, id, &chain);
+        orderers.start_again(id).await;
+    }
+    // So short a chain has nothing to drop, so the reason tells how far the node is.
+    let refusal = || orderers.command(5, &["prune", "--channel", CHANNEL, "--below", "1"]).unwrap_err();
+    let is_taking_over = async || Ok(refusal().contains("still taking the channel over"));
+    wait_until("the follower waits for the consenters", is_taking_over).await.unwrap();
+    orderers.order(1, 1).await;
+    let is_free = async || Ok(refusal().contains("envelopes of certified blocks must stay"));
+    wait_until("only the newest envelopes must stay at the follower", is_free).await.unwrap();
 }
 
 /// A takeover, a restart, a lost disk and an export.

@@ -125,7 +125,7 @@ impl Inner {
             pruning::Limit::Onboarding => return nothing("the node has not reached its join block yet"),
             pruning::Limit::Takeover => {
                 return nothing(
-                    "the node is still taking the channel over from Fabric's orderers. Restart a follower once the consenters have ordered a block",
+                    "the node is still taking the channel over from Fabric's orderers. Try again once the consenters have ordered a block",
                 );
             }
             pruning::Limit::Backlog(group, last) => {

@@ -3,11 +3,16 @@
 use std::sync::Arc;
 
 use block_store::consenter_history::settings_named_in;
+use block_store::ledger::Ledger;
 use channel_life::life::{Event, Why};
+use channel_life::notes::Mark;
 use fabric_channel::ChannelConfig;
 use fabric_proto::ChannelId;
+use fabric_proto::common::Block;
+use fabric_proto::metadata::is_ordered_by_group;
 use ordering_frontend::channels::Channels;
 use ordering_frontend::channels::settings::FileSettings;
+use prost::Message as _;
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -17,7 +22,7 @@ use crate::channels::registrar::follower::{Certificates, Follower, Outcome, Prog
 use crate::channels::registrar::join_block::group_of;
 use crate::channels::registrar::relays::Relayed;
 use crate::channels::registrar::{Entry, Following, fitness};
-use crate::tasks::spawn;
+use crate::tasks::{spawn, spawn_blocking};
 
 impl Performer<'_> {
     /// Serves the channel through the group of this span. Also returns the config sequence that names that group.
@@ -39,7 +44,7 @@ impl Performer<'_> {
         relay: Option<(Relayed, u64)>,
     ) -> anyhow::Result<()> {
         let (inner, id) = (self.inner, reporter.id.clone());
-        let material = self.material(&id)?;
+        let (material, is_taking_over) = (self.material(&id)?, Mark::is_asking(inner.store.marked(&id)?));
         let (join, ledger, height) = (material.join.clone(), Arc::clone(&material.ledger), material.ledger.height());
         match why {
             Why::Onboarding => {}
@@ -68,6 +73,9 @@ impl Performer<'_> {
         let mut tasks = Vec::new();
         if inner.keys.may_vote {
             tasks.push(spawn(fitness::watch_follower(reporter.inner.clone(), following.clone())));
+        }
+        if is_taking_over {
+            tasks.push(spawn(wait_until_continued(reporter.clone(), Arc::clone(&ledger))));
         }
         if let Some((relayed, sequence)) = relay {
             tasks.push(spawn(inner.hosting.relays.clone().route(relayed.clone())));
@@ -105,6 +113,22 @@ async fn keep_trusting(channels: Channels, mut configs: watch::Receiver<Arc<Chan
     while configs.changed().await.is_ok() {
         let config = Arc::clone(&configs.borrow_and_update());
         channels.trust_unserved(config.channel_id(), Some(Arc::clone(&config)));
+    }
+}
+
+/// A follower is not told when the group opens a chain that was taken over. Only the blocks show it.
+async fn wait_until_continued(reporter: Reporter, ledger: Arc<Ledger>) {
+    let mut heights = ledger.watch();
+    heights.mark_changed();
+    while heights.changed().await.is_ok() {
+        let ledger = Arc::clone(&ledger);
+        let reading = spawn_blocking(move || {
+            let newest = ledger.read(ledger.height().checked_sub(1)?).ok().flatten()?;
+            Block::decode(newest.encoded()).ok()
+        });
+        if reading.await.ok().flatten().is_some_and(|newest| is_ordered_by_group(&newest)) {
+            return reporter.report(Event::Continued);
+        }
     }
 }
 
