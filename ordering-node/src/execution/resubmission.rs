@@ -568,5 +568,25 @@ mod tests {
         assert!(taken.iter().eq(&envelopes));
     }
 
+    #[tokio::test(start_paused = true)]
+    async fn a_file_that_is_damaged_while_it_waits_holds_back_no_later_one() {
+        let (disk, elsewhere) = (MemDisk::default(), Elsewhere::default());
+        let spool = spool(&disk, KEPT_AFTER);
+        for envelope in ["damaged", "intact"] {
+            let what =
+                Envelopes { channel: ChannelId::new("ch").unwrap(), sequence: 0, envelopes: vec![envelope.into()] };
+            spool.keep(&what, &CancellationToken::new()).unwrap();
+        }
+        disk.plant(&format!("{:020}.left-over", 0), b"other bytes");
+        let (_resubmissions, queue) = resubmissions();
+        tokio::spawn(pass_on(queue, GroupId([1; 32]), Map::to(&elsewhere), Arc::clone(&spool)));
+        let deadline = Instant::now() + 10 * KEPT_AFTER;
+        while !spool.waiting().is_empty() {
+            assert!(Instant::now() < deadline, "{:?} still wait", spool.waiting());
+            tokio::time::sleep(KEPT_AFTER).await;
+        }
+        assert_eq!(elsewhere.0.lock().unwrap().1, ["intact"]);
+    }
+
     const SOON: Duration = Duration::from_millis(20);
 }

@@ -56,13 +56,8 @@ impl Spool {
                 continue;
             };
             next = next.max(number.saturating_add(1));
-            match read(&*disk, number) {
-                Ok(Some((envelopes, bytes))) => drop(files.insert(number, File::new(envelopes.channel, &bytes))),
-                Ok(None) => tracing::error!(name, "what a channel left over when it moved is damaged"),
-                Err(error) if error.is_loss() => {
-                    tracing::error!(name, %error, "cannot read what a channel left over when it moved");
-                }
-                Err(error) => return Err(error),
+            if let Some((envelopes, bytes)) = read_if_intact(&*disk, number)? {
+                files.insert(number, File::new(envelopes.channel, &bytes));
             }
         }
         Ok(Self { after, disk, files: Mutex::new(files), next: Mutex::new(next) })
@@ -99,9 +94,13 @@ impl Spool {
             .map(|(number, file)| (*number, file.channel.clone(), file.discarded.clone()))
     }
 
-    /// What is in a file.
+    /// What is in a file. A damaged one is left alone from now on, as at a start, or all later ones would wait for it.
     pub(super) fn read(&self, number: u64) -> Result<Option<Envelopes>, DiskError> {
-        Ok(read(&*self.disk, number)?.map(|(envelopes, _)| envelopes))
+        let found = read_if_intact(&*self.disk, number)?;
+        if found.is_none() {
+            self.files().remove(&number);
+        }
+        Ok(found.map(|(envelopes, _)| envelopes))
     }
 
     /// Forgets a file whose envelopes were passed on. If its name comes back after a loss of power, they are passed on
@@ -147,6 +146,19 @@ fn encode(envelopes: &Envelopes) -> Bytes {
     whole.u32(crc32c::crc32c(&body));
     whole.raw(&body);
     whole.finish()
+}
+
+/// Logs damage. An error is one that may pass.
+fn read_if_intact(disk: &dyn Disk, number: u64) -> Result<Option<(Envelopes, Bytes)>, DiskError> {
+    let name = name_of(number);
+    match read(disk, number) {
+        Ok(None) => tracing::error!(name, "what a channel left over when it moved is damaged"),
+        Err(error) if error.is_loss() => {
+            tracing::error!(name, %error, "cannot read what a channel left over when it moved")
+        }
+        other => return other,
+    }
+    Ok(None)
 }
 
 fn read(disk: &dyn Disk, number: u64) -> Result<Option<(Envelopes, Bytes)>, DiskError> {
