@@ -8,6 +8,7 @@
 //! (docs/internals/membership.md#succession).
 
 mod spool;
+mod spool_index;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
@@ -29,6 +30,7 @@ use tokio_util::sync::CancellationToken;
 use crate::tasks::spawn_blocking;
 
 pub use self::spool::Spool;
+pub(crate) use self::spool_index::SpoolIndex;
 
 /// The sending end of a group's resubmission queue. Clones share it.
 #[derive(Clone, Debug)]
@@ -211,7 +213,7 @@ async fn resubmit_or_spool(
 ) {
     let Resubmission { what, is_replay, discarded, _permit } = resubmission;
     let mut attempt = Attempt::new(what, is_replay);
-    let mut limit = time_in_memory(spool.after, spool.waiting().contains_key(&attempt.what.channel));
+    let mut limit = time_in_memory(spool.after, spool.index.has(&attempt.what.channel));
     loop {
         if !limit.is_zero() && or_discarded(attempt.pass_on(limit, group, destinations), &discarded).await {
             return;
@@ -237,14 +239,14 @@ async fn resubmit_spooled(group: GroupId, destinations: &impl Destinations, spoo
     // For each stuck channel, the rest of its first file. The other channels must not wait for it.
     let (mut stuck, mut begun) = (BTreeSet::new(), BTreeMap::new());
     loop {
-        let Some((number, channel, discarded)) = spool.oldest(&stuck) else {
+        let Some((number, channel, discarded)) = spool.index.oldest(&stuck) else {
             tokio::time::sleep(spool.after).await;
             stuck.clear();
             continue;
         };
         let mut attempt = match begun.remove(&number) {
             Some(attempt) => attempt,
-            None => match on_disk(spool, move |spool| spool.read(number)).await {
+            None => match on_disk(spool, (channel.clone(), number), Spool::read).await {
                 Ok(Some(what)) => Attempt::new(what, true),
                 Ok(None) => {
                     stuck.insert(channel);
@@ -268,7 +270,7 @@ async fn resubmit_spooled(group: GroupId, destinations: &impl Destinations, spoo
             tracing::warn!(%channel, envelopes = attempt.what.envelopes.len(),
                 "this node has not ordered the channel for an hour, and drops what it has left over: these envelopes are lost unless another consenter has passed them on, so have clients check their transactions");
         }
-        if let Err(error) = on_disk(spool, move |spool| spool.remove(number)).await {
+        if let Err(error) = on_disk(spool, (channel.clone(), number), Spool::remove).await {
             tracing::error!(%channel, %error, "cannot delete what the channel has left over, and has taken");
             stuck.insert(channel);
         }
@@ -286,10 +288,11 @@ async fn or_discarded(attempt: impl Future<Output = bool>, discarded: &Cancellat
 
 async fn on_disk<T: Default + Send + 'static>(
     spool: &Arc<Spool>,
-    work: impl FnOnce(&Spool) -> Result<T, DiskError> + Send + 'static,
+    (channel, number): (ChannelId, u64),
+    work: fn(&Spool, &ChannelId, u64) -> Result<T, DiskError>,
 ) -> Result<T, DiskError> {
     let spool = Arc::clone(spool);
-    spawn_blocking(move || work(&spool)).await.unwrap_or_else(|_| Ok(T::default()))
+    spawn_blocking(move || work(&spool, &channel, number)).await.unwrap_or_else(|_| Ok(T::default()))
 }
 
 /// Something on its way to the new group.

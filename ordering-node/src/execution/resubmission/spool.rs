@@ -7,8 +7,8 @@
 //! Its bound is the free space at which the node stops taking requests. A lower one would save no space: the journal
 //! would have to keep what is refused here, and all that the group orders after it.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use blockcutter::{Command, command};
@@ -19,7 +19,7 @@ use replica_host::disk::{Disk, DiskError};
 use sha2::{Digest as _, Sha256};
 use tokio_util::sync::CancellationToken;
 
-use super::Envelopes;
+use super::{Envelopes, SpoolIndex};
 
 /// The spool folder of one group. Its methods do file I/O.
 #[derive(Debug)]
@@ -27,18 +27,9 @@ pub struct Spool {
     /// How long a new group may take before something waits here, and how often it is tried from here.
     pub(super) after: Duration,
     disk: Arc<dyn Disk>,
-    files: Mutex<BTreeMap<u64, File>>,
+    pub(crate) index: SpoolIndex,
     /// The number of the next file. Locked while that file is written.
     next: Mutex<u64>,
-}
-
-#[derive(Clone, Debug)]
-struct File {
-    channel: ChannelId,
-    /// Of the whole file, because a restart replays the same envelopes.
-    digest: [u8; 32],
-    /// Ends an attempt that has read the file already.
-    discarded: CancellationToken,
 }
 
 impl Spool {
@@ -47,7 +38,7 @@ impl Spool {
     /// # Errors
     /// The disk fails.
     pub fn open(disk: Arc<dyn Disk>, after: Duration) -> Result<Self, DiskError> {
-        let (mut files, mut next) = (BTreeMap::new(), 0);
+        let (index, mut next) = (SpoolIndex::default(), 0);
         for name in disk.list()? {
             let Some(number) = name.strip_suffix(SUFFIX).and_then(|number| number.parse::<u64>().ok()) else {
                 if name != NEW {
@@ -57,57 +48,46 @@ impl Spool {
             };
             next = next.max(number.saturating_add(1));
             if let Some((envelopes, bytes)) = read_if_intact(&*disk, number)? {
-                files.insert(number, File::new(envelopes.channel, &bytes));
+                index.insert(envelopes.channel, number, Sha256::digest(&bytes).into());
             }
         }
-        Ok(Self { after, disk, files: Mutex::new(files), next: Mutex::new(next) })
+        Ok(Self { after, disk, index, next: Mutex::new(next) })
     }
 
     /// The channels that wait, with how many files each.
     #[must_use]
     pub fn waiting(&self) -> BTreeMap<ChannelId, usize> {
-        let mut waiting = BTreeMap::new();
-        self.files().values().for_each(|file| *waiting.entry(file.channel.clone()).or_default() += 1);
-        waiting
+        self.index.counts()
     }
 
     /// Makes envelopes durable, unless they are discarded.
     pub(super) fn keep(&self, envelopes: &Envelopes, discarded: &CancellationToken) -> Result<(), DiskError> {
-        let encoded = encode(envelopes);
-        let new = File::new(envelopes.channel.clone(), &encoded);
+        let (channel, encoded) = (&envelopes.channel, encode(envelopes));
+        let digest: [u8; 32] = Sha256::digest(&encoded).into();
         let mut next = self.next.lock().unwrap_or_else(PoisonError::into_inner);
-        if discarded.is_cancelled() || self.files().values().any(|file| file.digest == new.digest) {
+        if discarded.is_cancelled() || self.index.has_copy(channel, &digest) {
             return Ok(());
         }
         self.disk.replace(&name_of(*next), NEW, &encoded)?;
-        self.files().insert(*next, new);
+        self.index.insert(channel.clone(), *next, digest);
         *next += 1;
         Ok(())
     }
 
-    /// The oldest file of a channel outside these, with that channel.
-    pub(super) fn oldest(&self, but: &BTreeSet<ChannelId>) -> Option<(u64, ChannelId, CancellationToken)> {
-        let files = self.files();
-        files
-            .iter()
-            .find(|(_, file)| !but.contains(&file.channel))
-            .map(|(number, file)| (*number, file.channel.clone(), file.discarded.clone()))
-    }
-
     /// What is in a file. A damaged one is left alone from now on, as at a start, or all later ones would wait for it.
-    pub(super) fn read(&self, number: u64) -> Result<Option<Envelopes>, DiskError> {
+    pub(super) fn read(&self, channel: &ChannelId, number: u64) -> Result<Option<Envelopes>, DiskError> {
         let found = read_if_intact(&*self.disk, number)?;
         if found.is_none() {
-            self.files().remove(&number);
+            self.index.remove(channel, number);
         }
         Ok(found.map(|(envelopes, _)| envelopes))
     }
 
     /// Forgets a file whose envelopes were passed on. If its name comes back after a loss of power, they are passed on
     /// twice and ordered once.
-    pub(super) fn remove(&self, number: u64) -> Result<(), DiskError> {
+    pub(super) fn remove(&self, channel: &ChannelId, number: u64) -> Result<(), DiskError> {
         self.disk.remove(&name_of(number))?;
-        self.files().remove(&number);
+        self.index.remove(channel, number);
         Ok(())
     }
 
@@ -115,23 +95,7 @@ impl Spool {
     pub(super) fn discard(&self, channel: &ChannelId) -> Result<(), DiskError> {
         // A file that is being written may be one of them.
         let _writing = self.next.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut numbers = Vec::new();
-        for (number, file) in self.files().iter().filter(|(_, file)| file.channel == *channel) {
-            file.discarded.cancel();
-            numbers.push(*number);
-        }
-        numbers.into_iter().try_for_each(|number| self.remove(number))
-    }
-
-    fn files(&self) -> MutexGuard<'_, BTreeMap<u64, File>> {
-        self.files.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-impl File {
-    fn new(channel: ChannelId, encoded: &[u8]) -> Self {
-        let digest = Sha256::digest(encoded).into();
-        Self { channel, digest, discarded: CancellationToken::new() }
+        self.index.cancel(channel).into_iter().try_for_each(|number| self.remove(channel, number))
     }
 }
 
