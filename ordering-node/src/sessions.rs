@@ -51,6 +51,7 @@ use self::outbound::{refuse, write_all};
 use crate::execution::joined::JoinedChannels;
 pub use crate::execution::joined::NewestConfig;
 use crate::execution::observer::Observer;
+use crate::execution::resubmission::SpoolIndex;
 use crate::execution::signer::BlockSigner;
 use crate::execution::validator::BodyValidator;
 use crate::fault::Faults;
@@ -81,6 +82,8 @@ pub struct SessionHost {
     pub(crate) channels: JoinedChannels,
     /// Which of the node's channels have left which groups.
     pub(crate) departures: Arc<ArcSwap<Departures>>,
+    /// What the group has still to pass on of the channels that have moved.
+    pub(crate) spooled: SpoolIndex,
     /// Signs blocks that others have made.
     pub(crate) signer: BlockSigner,
     /// The pool that signs them.

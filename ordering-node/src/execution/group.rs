@@ -30,7 +30,7 @@ use super::joined::JoinedChannels;
 use super::observer::Observer;
 use super::opening_votes::OpeningVotes;
 use super::own_requests::{OwnRequests, own_requests};
-use super::resubmission::Resubmissions;
+use super::resubmission::{Resubmissions, SpoolIndex};
 use super::signer::{self, BLOCKS_SIGNING_MAX, BlockSigner};
 use super::validator::BodyValidator;
 use crate::channels::catch_up::{BlockCatchUp, BlockSource, CatchUpLimits, CatchUpSetup};
@@ -103,7 +103,7 @@ pub struct GroupHandle {
 /// # Errors
 /// See [`ReplicaBuilder::start`].
 pub async fn start(setup: GroupSetup) -> anyhow::Result<GroupHandle> {
-    Ok(start_in_node(setup, Observer::default(), Founding::Unknown, Arc::default()).await?.0)
+    Ok(start_in_node(setup, Observer::default(), Founding::Unknown, Arc::default(), SpoolIndex::default()).await?.0)
 }
 
 /// The same for a group that reports its requests and decisions, and takes requests of the registrar.
@@ -112,6 +112,7 @@ pub(crate) async fn start_in_node(
     observer: Observer,
     founding: Founding,
     departures: Arc<ArcSwap<Departures>>,
+    spooled: SpoolIndex,
 ) -> anyhow::Result<(GroupHandle, OwnRequests)> {
     let (own_requests, witness, bodies) = own_requests();
     let GroupSetup { me, group, channels, keyring, verify, sign, faults, .. } = setup;
@@ -199,6 +200,7 @@ pub(crate) async fn start_in_node(
         faults,
         channels,
         departures,
+        spooled,
         signer,
         sign,
         verify,

@@ -30,7 +30,7 @@ use tokio_util::sync::CancellationToken;
 use crate::tasks::spawn_blocking;
 
 pub use self::spool::Spool;
-pub(crate) use self::spool_index::SpoolIndex;
+pub(crate) use self::spool_index::{SPOOLED_BYTES_MAX, SpoolIndex};
 
 /// The sending end of a group's resubmission queue. Clones share it.
 #[derive(Clone, Debug)]

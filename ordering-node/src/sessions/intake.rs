@@ -39,8 +39,8 @@ impl SessionHost {
         }
         let (keyring, group, validator) = (Arc::clone(&self.keyring), self.view.group(), self.validator.clone());
         let is_cheap = sender.is_ours && arrived.bytes.len() <= CHECKED_AT_ONCE_BYTES_MAX;
-        let (observer, channels, departures) =
-            (self.observer.clone(), self.channels.clone(), self.departures.load_full());
+        let (observer, channels, departures, spooled) =
+            (self.observer.clone(), self.channels.clone(), self.departures.load_full(), self.spooled.clone());
         let check = move || {
             let _entered = Stage::Decode.enter();
             let request = open(&arrived, sender, group, &keyring)?;
@@ -56,7 +56,8 @@ impl SessionHost {
             }?;
             let rules = validator.rules();
             let passes_on = |id: &ChannelId| {
-                let moved = channels.get(id).filter(|_| !departures.is_followed(id)).zip(rules.stretch(id));
+                let is_wanted = !departures.is_followed(id) && !spooled.is_full(id);
+                let moved = channels.get(id).filter(|_| is_wanted).zip(rules.stretch(id));
                 moved.is_some_and(|(channel, stretch)| channel.search_after(stretch.tip.number).covers_new_envelopes())
             };
             if !commands.iter().all(|command| rules.can_carry(command, |id| departures.has(id, group), passes_on)) {

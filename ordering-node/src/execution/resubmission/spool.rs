@@ -4,8 +4,8 @@
 //! file holds a checksum and one command's envelopes, encoded as that command. It is deleted once the channel has taken
 //! them.
 //!
-//! Its bound is the free space at which the node stops taking requests. A lower one would save no space: the journal
-//! would have to keep what is refused here, and all that the group orders after it.
+//! It refuses nothing, because what is ordered may have been acknowledged, and the journal would have to keep it with all
+//! that follows. The bound acts before that: the node takes no request of a channel that is full here.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -48,7 +48,7 @@ impl Spool {
             };
             next = next.max(number.saturating_add(1));
             if let Some((envelopes, bytes)) = read_if_intact(&*disk, number)? {
-                index.insert(envelopes.channel, number, Sha256::digest(&bytes).into());
+                index.insert(envelopes.channel, number, Sha256::digest(&bytes).into(), bytes.len());
             }
         }
         Ok(Self { after, disk, index, next: Mutex::new(next) })
@@ -69,7 +69,7 @@ impl Spool {
             return Ok(());
         }
         self.disk.replace(&name_of(*next), NEW, &encoded)?;
-        self.index.insert(channel.clone(), *next, digest);
+        self.index.insert(channel.clone(), *next, digest, encoded.len());
         *next += 1;
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! What a spool holds of each channel. No question about one command goes through the files.
+//! What a spool holds of each channel, and whether that is enough. No question about one command goes through the files.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -15,22 +15,26 @@ pub(crate) struct SpoolIndex(Arc<Mutex<BTreeMap<ChannelId, Backlog>>>);
 struct Backlog {
     files: BTreeMap<u64, File>,
     digests: BTreeSet<[u8; 32]>,
+    bytes: usize,
 }
 
 #[derive(Debug)]
 struct File {
     /// Of the whole file, because a restart replays the same envelopes.
     digest: [u8; 32],
+    bytes: usize,
     /// Ends an attempt that has read the file already.
     discarded: CancellationToken,
 }
 
 impl SpoolIndex {
-    pub(crate) fn insert(&self, channel: ChannelId, number: u64, digest: [u8; 32]) {
+    pub(crate) fn insert(&self, channel: ChannelId, number: u64, digest: [u8; 32], length: usize) {
+        let bytes = length.next_multiple_of(DISK_BLOCK_BYTES);
         let mut backlogs = self.backlogs();
         let backlog = backlogs.entry(channel).or_default();
-        backlog.files.insert(number, File { digest, discarded: CancellationToken::new() });
+        backlog.files.insert(number, File { digest, bytes, discarded: CancellationToken::new() });
         backlog.digests.insert(digest);
+        backlog.bytes += bytes;
     }
 
     pub(super) fn remove(&self, channel: &ChannelId, number: u64) {
@@ -38,6 +42,7 @@ impl SpoolIndex {
         let Some(backlog) = backlogs.get_mut(channel) else { return };
         let Some(file) = backlog.files.remove(&number) else { return };
         backlog.digests.remove(&file.digest);
+        backlog.bytes -= file.bytes;
         if backlog.files.is_empty() {
             backlogs.remove(channel);
         }
@@ -49,6 +54,11 @@ impl SpoolIndex {
         let Some(backlog) = backlogs.get(channel) else { return Vec::new() };
         backlog.files.values().for_each(|file| file.discarded.cancel());
         backlog.files.keys().copied().collect()
+    }
+
+    /// Must the node stop acknowledging envelopes of this channel in the group?
+    pub(crate) fn is_full(&self, channel: &ChannelId) -> bool {
+        self.backlogs().get(channel).is_some_and(|backlog| backlog.bytes >= SPOOLED_BYTES_MAX)
     }
 
     pub(super) fn has(&self, channel: &ChannelId) -> bool {
@@ -78,6 +88,12 @@ impl SpoolIndex {
     }
 }
 
+/// Bytes of one channel in a group's spool at which the node takes no more of its requests there.
+pub(crate) const SPOOLED_BYTES_MAX: usize = 256 << 20;
+
+/// Files count in whole blocks, which also bounds their number, and with it this index.
+const DISK_BLOCK_BYTES: usize = 4096;
+
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
@@ -87,7 +103,7 @@ mod tests {
     fn files_leave_in_their_order_unless_their_channel_is_stuck() {
         let (index, [a, b]) = (SpoolIndex::default(), ["a", "b"].map(|name| ChannelId::new(name).unwrap()));
         for (number, channel) in [(0, &b), (1, &a), (2, &b)] {
-            index.insert(channel.clone(), number, [number as u8; 32]);
+            index.insert(channel.clone(), number, [number as u8; 32], 1);
         }
         let oldest = |stuck: BTreeSet<ChannelId>| index.oldest(&stuck).map(|(number, ..)| number);
         assert_eq!((oldest(BTreeSet::new()), oldest([b.clone()].into())), (Some(0), Some(1)));
@@ -96,5 +112,17 @@ mod tests {
         assert!(!index.has_copy(&b, &[0; 32]) && index.has_copy(&b, &[2; 32]));
         index.remove(&a, 1);
         assert_eq!(index.counts(), BTreeMap::from([(b, 1)]));
+    }
+
+    #[test]
+    fn a_channel_is_full_by_its_own_blocks_on_the_disk_until_a_file_leaves() {
+        let (index, [a, b]) = (SpoolIndex::default(), ["a", "b"].map(|name| ChannelId::new(name).unwrap()));
+        index.insert(a.clone(), 0, [0; 32], SPOOLED_BYTES_MAX - DISK_BLOCK_BYTES);
+        index.insert(b.clone(), 1, [1; 32], 1);
+        assert!(!index.is_full(&a));
+        index.insert(a.clone(), 2, [2; 32], 1);
+        assert!(index.is_full(&a) && !index.is_full(&b));
+        index.remove(&a, 0);
+        assert!(!index.is_full(&a));
     }
 }

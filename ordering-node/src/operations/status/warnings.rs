@@ -11,6 +11,7 @@ use super::NodeStatus;
 use super::node_report::section;
 use super::subject::{Subject, Warning};
 use crate::channels::registrar::HostedGroup;
+use crate::execution::resubmission::SPOOLED_BYTES_MAX;
 use crate::operations::health::short;
 
 /// Those of a report. Another release may give only lines, which then count for the whole node.
@@ -56,6 +57,20 @@ impl NodeStatus {
         };
         causes.map(warning).collect()
     }
+}
+
+/// Also of a group that is quiescent.
+pub(super) fn full_backlogs(hosted: &HostedGroup) -> Vec<Warning> {
+    let text = || {
+        format!(
+            "its backlog in the former group {} has reached {} MiB, so this node takes no more of its envelopes there. \
+             Get the channel served here (docs/troubleshooting.md#other-symptoms)",
+            short(&hosted.id().to_string()),
+            SPOOLED_BYTES_MAX >> 20
+        )
+    };
+    let full = hosted.spool.waiting().into_keys().filter(|id| hosted.spool.index.is_full(id));
+    full.map(|id| Warning::of_channel(&id, text())).collect()
 }
 
 fn doubled_nodes(hosted: &HostedGroup) -> Vec<String> {

@@ -268,6 +268,7 @@ impl World {
             table: Arc::new(SessionTable::default()),
             observer: Default::default(),
             departures: Arc::default(),
+            spooled: Default::default(),
         })
     }
 

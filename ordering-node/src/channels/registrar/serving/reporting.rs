@@ -54,13 +54,13 @@ impl Round<'_> {
     }
 }
 
-/// No verdict tells whether a disk is so full that the requests of frontends are dropped.
+/// No verdict tells whether a disk or a spool is so full that the requests of frontends are dropped.
 fn unserved_for_frontends(host: &SessionHost, judge_warns: impl Fn(&ChannelId) -> bool) -> BTreeSet<ChannelId> {
     let joined = host.channels.list();
     let (drops_requests, departures) = (!host.has_disk_space(), host.departures.load());
     let unserved = joined.iter().filter(|(id, channel)| {
         let is_here = *channel.open.borrow() && channel.moved.borrow().is_none();
-        departures.is_followed(id) || is_here && (drops_requests || judge_warns(id))
+        departures.is_followed(id) || host.spooled.is_full(id) || is_here && (drops_requests || judge_warns(id))
     });
     unserved.map(|(id, _)| id.clone()).collect()
 }
@@ -78,6 +78,7 @@ mod tests {
 
     use super::*;
     use crate::channels::catch_up::tests::world::{World, channel};
+    use crate::execution::resubmission::SPOOLED_BYTES_MAX;
 
     #[tokio::test]
     async fn frontends_hear_of_a_full_disk_for_as_long_as_their_requests_are_dropped() {
@@ -91,5 +92,15 @@ mod tests {
         }
         room.open();
         assert!(!is_told());
+    }
+
+    #[tokio::test]
+    async fn frontends_hear_of_a_full_spool() {
+        let world = World::new();
+        let host = world.host(0, &world.ledger());
+        for (number, is_told) in [(0, false), (1, true)] {
+            host.spooled.insert(channel(), number, [number as u8; 32], SPOOLED_BYTES_MAX / 2);
+            assert_eq!(unserved_for_frontends(&host, |_| false).contains(&channel()), is_told);
+        }
     }
 }
