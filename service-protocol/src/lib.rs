@@ -11,6 +11,8 @@
 pub mod camps;
 pub mod client;
 pub mod command;
+#[doc(hidden)]
+pub mod dissent;
 pub mod executor;
 pub mod folder;
 pub mod identity;

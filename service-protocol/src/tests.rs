@@ -3,6 +3,7 @@
 
 mod camps;
 mod client;
+mod dissent;
 mod formats;
 mod responders;
 mod server;

@@ -1,14 +1,14 @@
 //! Notices a service that is not deterministic, by the checkpoints that the members compare.
 
-use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use mod_smart::{InstanceId, MisbehaviourKind, ReplicaId, Voters};
+use mod_smart::{InstanceId, MisbehaviourKind, ReplicaId};
 use replica_host::checkpoint::CheckpointStore;
 use replica_host::replica::misbehaviour::MisbehaviourCounts;
 use service_protocol::camps::Camps;
+use service_protocol::dissent::Divergences;
 use service_protocol::membership::{Member, Membership};
 use tokio::time::Instant;
 
@@ -72,34 +72,7 @@ impl Divergence {
     }
 }
 
-/// Who has signed another state than a quorum since the last stable checkpoint. If those are more than `f`, the group
-/// has two histories, and no quorum may ever sign the state that would stop this member.
-pub(super) struct Dissent {
-    misbehaviour: Arc<MisbehaviourCounts>,
-    /// That checkpoint, and the reports until then. Members that fail and are mended in turn must not add up.
-    before: Mutex<(Option<InstanceId>, BTreeMap<ReplicaId, u64>)>,
-}
-
-impl Dissent {
-    pub(super) fn new(misbehaviour: Arc<MisbehaviourCounts>, stable: Option<InstanceId>) -> Self {
-        Self { misbehaviour, before: Mutex::new((stable, BTreeMap::new())) }
-    }
-
-    pub(super) fn members(&self, stable: Option<InstanceId>) -> Voters {
-        let mut before = self.before.lock().unwrap_or_else(PoisonError::into_inner);
-        let now = divergences(&self.misbehaviour);
-        if before.0 < stable {
-            *before = (stable, now.clone());
-        }
-        now.iter()
-            .filter(|(replica, count)| before.1.get(replica) != Some(count))
-            .map(|(replica, _)| *replica)
-            .collect()
-    }
-}
-
-/// How often each replica was found with another state than a quorum.
-fn divergences(misbehaviour: &MisbehaviourCounts) -> BTreeMap<ReplicaId, u64> {
+pub(super) fn divergences(misbehaviour: &MisbehaviourCounts) -> Divergences {
     let diverged = MisbehaviourKind::Diverged.to_string();
     let reports = misbehaviour.read().into_iter().filter(|(_, what, _)| *what == diverged);
     reports.map(|(replica, _, count)| (replica, count)).collect()
@@ -157,20 +130,6 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(500);
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn members_with_another_state_add_up_only_until_the_next_stable_checkpoint() {
-        let counts = Arc::new(MisbehaviourCounts::default());
-        let dissent = Dissent::new(Arc::clone(&counts), Some(InstanceId(100)));
-        let after = |replica, kind: MisbehaviourKind, stable| {
-            counts.note(ReplicaId(replica), &kind.to_string());
-            dissent.members(Some(InstanceId(stable))).iter().map(|it| it.0).collect::<Vec<_>>()
-        };
-        assert_eq!(after(1, MisbehaviourKind::Diverged, 100), [1]);
-        assert!(after(3, MisbehaviourKind::DoubleVote, 200).is_empty());
-        assert_eq!(after(2, MisbehaviourKind::Diverged, 200), [2]);
-        assert_eq!(after(1, MisbehaviourKind::Diverged, 200), [1, 2]);
-    }
 
     #[test]
     fn unconfirmed_checkpoints_are_logged_only_after_ten_seconds_without_a_break() {

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -15,10 +15,12 @@ use replica_host::journal::Durability;
 use replica_host::keys::{VoteBinding, VoteKey, VoteKeys};
 use replica_host::mesh::{Mesh, MeshAcceptor, MeshHandle, MeshLimits, MeshSetup};
 use replica_host::net::directory::Directory;
+use replica_host::replica::misbehaviour::MisbehaviourCounts;
 use replica_host::replica::task::ReplicaStatus;
 use replica_host::replica::{CHECKPOINTS, ReplicaBuilder, ReplicaSetup};
 use replica_host::settings::handshake::HandshakeParameters;
 use replica_host::work_pool::WorkPool;
+use service_protocol::dissent::Dissent;
 use service_protocol::folder::FolderId;
 use service_protocol::membership::Membership;
 use service_protocol::server::last_accepted;
@@ -26,7 +28,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
 use super::application::{Answers, Fault, Hosted, Rules};
-use super::divergence::{Backlog, Dissent, Divergence, Excused, unconfirmed};
+use super::divergence::{Backlog, Divergence, Excused, divergences, unconfirmed};
 use super::execution::Execution;
 use super::filling::Saved;
 use super::peers::Peers;
@@ -59,7 +61,8 @@ pub(super) struct Group {
     accepted: Arc<AtomicU64>,
     /// Weak, because the store locks its folder.
     checkpoints: Weak<CheckpointStore>,
-    dissent: Dissent,
+    misbehaviour: Arc<MisbehaviourCounts>,
+    dissent: Mutex<Dissent>,
 }
 
 impl Group {
@@ -78,8 +81,9 @@ impl Group {
 
     /// Have more than `f` members contradicted a quorum's checkpoint?
     pub(super) fn has_two_histories(&self) -> bool {
+        let mut dissent = self.dissent.lock().unwrap_or_else(PoisonError::into_inner);
         let stable = self.checkpoints().and_then(|checkpoints| checkpoints.stable_instance());
-        self.membership.view().is_any_correct(self.dissent.members(stable))
+        dissent.has_two_histories(self.membership.view(), stable, &divergences(&self.misbehaviour))
     }
 
     /// See [`service_protocol::server::Server::query`].
@@ -181,7 +185,8 @@ impl Replica {
             has_past,
             accepted: hosted.accepted,
             checkpoints: Arc::downgrade(&checkpoints),
-            dissent: Dissent::new(Arc::clone(&misbehaviour), checkpoints.stable_instance()),
+            misbehaviour: Arc::clone(&misbehaviour),
+            dissent: Mutex::new(Dissent::new(checkpoints.stable_instance())),
         });
         let excused = if host.rewound == Some(number) {
             Excused::Until(checkpoints.stable_instance())

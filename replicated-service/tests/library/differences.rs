@@ -1,5 +1,7 @@
 //! What a service that is not deterministic costs, the way back from it, and what a node says of itself.
 
+use std::cell::Cell;
+use std::sync::mpsc::{Receiver, channel};
 use std::time::Instant;
 
 use replicated_service::{At, BadState, Bytes, Error, Failure, Node, Service, State};
@@ -83,5 +85,70 @@ async fn an_answer_that_differs_fails_alone_and_split_checkpoints_have_a_way_bac
     assert!(
         world.nodes[&3].is_serving() && world.nodes[&3].status().metrics().contains("\nreplicated_service_healthy 0\n")
     );
+    world.end().await;
+}
+
+/// Its snapshots are those of the others until its first operation. At the next checkpoint only a member with a gate
+/// differs, once that opens. From then on all differ, so that no later checkpoint is confirmed.
+struct Parting {
+    id: u32,
+    /// Opens when its sender is dropped.
+    gate: Option<Receiver<()>>,
+    snapshots_since_operation: Cell<Option<u32>>,
+}
+
+impl Service for Parting {
+    fn execute(&mut self, operation: Bytes, _: &At) -> Bytes {
+        self.snapshots_since_operation.set(Some(0));
+        operation
+    }
+
+    fn query(&self, operation: Bytes) -> Bytes {
+        operation
+    }
+
+    fn snapshot(&self) -> State {
+        let earlier = self.snapshots_since_operation.get();
+        self.snapshots_since_operation.set(earlier.map(|count| count + 1));
+        let state = match (earlier, &self.gate) {
+            (None, _) | (Some(0), None) => 0,
+            (Some(0), Some(gate)) => {
+                _ = gate.recv();
+                self.id
+            }
+            (Some(_), _) => self.id,
+        };
+        state.to_be_bytes().to_vec().into()
+    }
+
+    fn restore(&mut self, _: State) -> Result<(), BadState> {
+        Ok(())
+    }
+}
+
+/// Six members tolerate one fault, and four are a quorum, so two can contradict one without going back to copies.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_says_that_there_are_two_histories_once_more_than_f_contradict_a_quorum() {
+    let (mut world, mut gates) = (World::unstarted(6, |it| it.checkpoint_interval(16)), Vec::new());
+    for id in 1..=6 {
+        let (closed, gate) = channel();
+        let service = Parting { id, gate: (id > 4).then_some(gate), snapshots_since_operation: Cell::new(None) };
+        world.nodes.insert(id, Node::start(world.group.node(id).unwrap(), service).await.unwrap());
+        gates.push((id, closed));
+    }
+    world.until_all_serve().await;
+    world.client().await.invoke("part").await.unwrap();
+    let witness = &world.nodes[&1];
+    until("the last confirmed checkpoint is past", || witness.status().unconfirmed_checkpoints >= 2).await;
+
+    let says_so = || witness.status().trouble().is_some_and(|trouble| trouble.contains("signed another state"));
+    for late in [5, 6] {
+        assert!(!says_so(), "before member {late} has signed");
+        gates.retain(|(id, _)| *id != late);
+        let failure = tokio::time::timeout(TIMEOUT, world.nodes[&late].failed()).await.unwrap().to_string();
+        assert!(failure.contains("differs from the quorum's"), "{failure}");
+    }
+    until("it tells of the second history", says_so).await;
+    assert!(witness.status().metrics().contains("\nreplicated_service_healthy 0\n"));
     world.end().await;
 }

@@ -8,6 +8,7 @@
 //! | time | the agreed time never goes back, and lies between the correct clocks at the start and now |
 //! | succession | nodes and clients believe only in memberships that were executed |
 //! | uniqueness | a replica is told that it is new only if it has never run in that group, with any disk |
+//! | one history | no correct member says that the group has two histories, whatever states `f` others sign |
 //! | liveness | after the faults, every client finishes, and every correct member serves, votes and has the time |
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,10 +20,11 @@ use service_protocol::membership::Membership;
 
 use super::World;
 use super::changes::SKEW_MAX_US;
-use super::happening::Happening;
+use super::happening::{Happening, Run};
 use super::linearizability::{self, Entry};
 use super::map::{ABSENT, Executed, Operation, Value};
 use super::plan::{NODES_MAX, places};
+use super::replica::Hosted;
 use crate::clocks::TODAY_US;
 use crate::queue::Place;
 
@@ -134,6 +136,16 @@ impl World {
     pub(super) fn check_state(&mut self, place: Place, at: (u64, InstanceId), manifest: &Manifest) {
         if *self.checks.states.entry(at).or_insert_with(|| manifest.digest()) != manifest.digest() {
             self.fail("agreement", format!("node {place} has another state after m{} i{}", at.0, at.1));
+        }
+    }
+
+    pub(super) fn check_dissent(&mut self, run: Run) {
+        let Some(Hosted { place, membership, store, dissent, work, .. }) = self.replicas.get_mut(&run) else { return };
+        let (place, number) = (*place, membership.number());
+        let has_two_histories =
+            dissent.has_two_histories(membership.view(), store.stable_instance(), &work.divergences);
+        if has_two_histories && self.nodes[place].adversary.is_none() {
+            self.fail("one history", format!("node {place} says that m{number} has two histories"));
         }
     }
 

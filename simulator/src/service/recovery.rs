@@ -9,6 +9,7 @@ use replica_host::disk::Disk;
 use replica_host::journal::JournalOptions;
 use replica_host::replica::own_requests::OwnRequests;
 use replica_host::replica::past::{self, Unusable};
+use service_protocol::dissent::Dissent;
 use service_protocol::executor::Image;
 use service_protocol::membership::Membership;
 
@@ -91,7 +92,9 @@ impl World {
         let own_requests = OwnRequests::new(me, SessionId(node.micros(self.now)));
         let actor = node.adversary.as_ref().map(|adversary| (adversary.actor)(self.random.u64(..)));
         let (membership, since, work) = (membership.clone(), self.now, Work::default());
-        let mut hosted = Hosted { place, me, membership, replica, since, journal, store, own_requests, actor, work };
+        let dissent = Dissent::new(store.stable_instance());
+        let mut hosted =
+            Hosted { place, me, membership, replica, since, journal, store, own_requests, actor, dissent, work };
         hosted.enqueue(said);
         self.replicas.insert(run, hosted);
         let checkpoint = newest.map(|found| Image::decode(vec![found.checkpoint.application.clone()])).transpose();

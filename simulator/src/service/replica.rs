@@ -8,8 +8,8 @@ use mod_smart::allowance::Allowance;
 use mod_smart::checkpoint::Snapshot;
 use mod_smart::request::NO_REQUEST;
 use mod_smart::{
-    Action, Answer, Client, Decision, Event, InstanceId, Message, Recipients, Replica, ReplicaId, Request, RequestId,
-    Sealed, SessionId, Time,
+    Action, Answer, Client, Decision, Event, InstanceId, Message, Misbehaviour, MisbehaviourKind, Recipients, Replica,
+    ReplicaId, Request, RequestId, Sealed, SessionId, Time,
 };
 use replica_host::checkpoint::{CheckpointStore, SharedCheckpoint};
 use replica_host::journal::Journal;
@@ -17,6 +17,7 @@ use replica_host::replica::actions::{Links, Peers, Unacknowledged, accepted_in, 
 use replica_host::replica::disk_thread::commit_queue::CommitQueue;
 use replica_host::replica::own_requests::OwnRequests;
 use service_protocol::command::{Reading, validate};
+use service_protocol::dissent::{Dissent, Divergences};
 use service_protocol::executor::Image;
 use service_protocol::identity::Caller;
 use service_protocol::membership::Membership;
@@ -45,6 +46,7 @@ pub(super) struct Hosted {
     pub store: CheckpointStore,
     pub own_requests: OwnRequests,
     pub actor: Option<Box<dyn Actor>>,
+    pub dissent: Dissent,
     pub work: Work,
 }
 
@@ -64,6 +66,7 @@ pub(super) struct Work {
     pub accepted: InstanceId,
     /// When it last delivered.
     pub progressed: Option<Time>,
+    pub divergences: Divergences,
     wake_at: Option<Time>,
     reading_due: Time,
     retry_due: Time,
@@ -235,6 +238,7 @@ impl World {
             Action::KeepStable(stable) => {
                 let kept = hosted.store.keep_stable(&stable);
                 self.expect(kept);
+                self.check_dissent(run);
             }
             Action::Truncate(instance) => {
                 let truncated = hosted.journal.truncator().truncate(instance);
@@ -252,6 +256,10 @@ impl World {
                     SharedCheckpoint { instance: stable.instance(), sessions, application: image.encode() };
                 self.push_job(place, Job::Restore(image));
                 self.after_work(place, Happening::Stored(run, Box::new(Stored(checkpoint, Some(stable)))));
+            }
+            Action::Report(Misbehaviour { replica, kind: MisbehaviourKind::Diverged }) => {
+                *hosted.work.divergences.entry(replica).or_default() += 1;
+                self.check_dissent(run);
             }
             Action::Persist(_) | Action::Report(_) | Action::DeliverTentatively(_) | Action::Retract => {}
         }
