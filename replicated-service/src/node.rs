@@ -41,6 +41,7 @@ use service_protocol::service::Service;
 use tokio::sync::watch;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
+use self::divergence::Halt;
 pub(crate) use self::divergence::split_of;
 use self::shared::{Probes, Shared};
 pub use self::status::NodeStatus;
@@ -140,7 +141,7 @@ pub struct Node {
     shared: Arc<Shared>,
     address: SocketAddr,
     /// Set when everything has ended, with the failure if there was one.
-    ended: watch::Receiver<Option<Result<(), Error>>>,
+    ended: watch::Receiver<Option<Result<(), Halt>>>,
     running: DropGuard,
 }
 
@@ -200,6 +201,13 @@ impl Node {
         end_of(self.ended.clone()).await.err().unwrap_or_else(|| Error::node("the node has stopped"))
     }
 
+    /// Whether it has [failed](Self::failed) because a quorum has signed another state than its own.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_diverged(&self) -> bool {
+        matches!(*self.ended.borrow(), Some(Err(Halt::Diverged)))
+    }
+
     /// Stops the node, and waits until it has released its address, its folder and the service.
     pub async fn stop(self) {
         let Self { shared, ended, running, .. } = self;
@@ -208,9 +216,9 @@ impl Node {
     }
 }
 
-async fn end_of(mut ended: watch::Receiver<Option<Result<(), Error>>>) -> Result<(), Error> {
+async fn end_of(mut ended: watch::Receiver<Option<Result<(), Halt>>>) -> Result<(), Error> {
     let end = ended.wait_for(Option::is_some).await.ok().and_then(|end| end.clone());
-    end.unwrap_or_else(|| Err(Error::node("the node's runtime has ended")))
+    end.ok_or_else(|| Error::node("the node's runtime has ended"))?.map_err(|halt| halt.error())
 }
 
 impl fmt::Debug for Node {

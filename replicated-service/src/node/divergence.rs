@@ -17,6 +17,25 @@ use crate::error::{DIVERGED, Error};
 use crate::key::SecretKey;
 use crate::link::Link;
 
+/// Why a node or a replica cannot go on. Users match a divergence as [`Error::Node`], so it has no variant there.
+#[derive(Clone, Debug)]
+pub(super) enum Halt {
+    Diverged,
+    Failed(Error),
+}
+
+impl Halt {
+    pub(super) fn error(&self) -> Error {
+        match self {
+            Self::Diverged => Error::node(format_args!(
+                "{DIVERGED}: {CAUSE}. Unless it may have the last copy of some data, mend that, and empty its folder, and \
+                 its storage if it has one"
+            )),
+            Self::Failed(error) => error.clone(),
+        }
+    }
+}
+
 /// What a replica has found out about its checkpoints.
 pub(super) struct Divergence {
     pub(super) me: ReplicaId,
@@ -40,7 +59,7 @@ pub(super) enum Excused {
 impl Divergence {
     /// Waits until a quorum has signed another state than this member's. It must then stop, or its wrong results would
     /// count as a Byzantine member's do.
-    pub(super) async fn found(&mut self) -> Error {
+    pub(super) async fn found(&mut self) {
         let mut told = 0;
         while !self.has_diverged() {
             let checkpoints = unconfirmed(&self.checkpoints, &self.membership);
@@ -56,10 +75,6 @@ impl Divergence {
             }
             tokio::time::sleep(LOOK_INTERVAL).await;
         }
-        Error::node(format_args!(
-            "{DIVERGED}: {CAUSE}. Unless it may have the last copy of some data, mend that, and empty its folder, and its \
-             storage if it has one"
-        ))
     }
 
     fn has_diverged(&mut self) -> bool {

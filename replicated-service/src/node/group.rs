@@ -28,7 +28,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
 use super::application::{Answers, Fault, Hosted, Rules};
-use super::divergence::{Backlog, Divergence, Excused, divergences, unconfirmed};
+use super::divergence::{Backlog, Divergence, Excused, Halt, divergences, unconfirmed};
 use super::execution::Execution;
 use super::filling::Saved;
 use super::peers::Peers;
@@ -206,10 +206,12 @@ impl Replica {
     }
 
     /// Waits until it cannot go on.
-    pub(super) async fn failed(&mut self) -> Error {
+    pub(super) async fn failed(&mut self) -> Halt {
         tokio::select! {
-            fault = self.faults.recv() => fault.map_or_else(|| Error::node("the replica has ended"), Error::node),
-            error = self.divergence.found() => error,
+            fault = self.faults.recv() => {
+                Halt::Failed(fault.map_or_else(|| Error::node("the replica has ended"), Error::node))
+            }
+            () = self.divergence.found() => Halt::Diverged,
         }
     }
 

@@ -16,6 +16,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::census::Census;
+use super::divergence::Halt;
 use super::execution::{Execution, Job};
 use super::filling::Filler;
 use super::group::{Host, Replica, wait_until_released};
@@ -117,17 +118,17 @@ impl Running {
     }
 
     /// Runs until `stop` or a failure, and then ends everything.
-    pub(super) async fn run(mut self, stop: &CancellationToken) -> Result<(), Error> {
+    pub(super) async fn run(mut self, stop: &CancellationToken) -> Result<(), Halt> {
         let outcome = loop {
             // Only the waiting is cancelled: a step that writes to the folder must not outlive the node.
             let performed = match stop.run_until_cancelled(self.next_steps()).await {
                 None => break Ok(()),
-                Some(Ok(steps)) => self.parts.perform_all(steps).await,
-                Some(Err(error)) => Err(error),
+                Some(Ok(steps)) => self.parts.perform_all(steps).await.map_err(Halt::Failed),
+                Some(Err(halt)) => Err(halt),
             };
-            if let Err(error) = performed {
-                tracing::error!(%error, "the node stops");
-                break Err(error);
+            if let Err(halt) = performed {
+                tracing::error!(error = %halt.error(), "the node stops");
+                break Err(halt);
             }
         };
         self.listening.stop().await;
@@ -135,16 +136,16 @@ impl Running {
         outcome
     }
 
-    async fn next_steps(&mut self) -> Result<Vec<Step>, Error> {
+    async fn next_steps(&mut self) -> Result<Vec<Step>, Halt> {
         let (supervisor, Parts { shared, replicas, .. }) = (&mut self.supervisor, &mut self.parts);
         let (execution, newest) = (&shared.host.execution, supervisor.lineage().newest().number());
         let fetching = founding::fetch(supervisor.lineage().clone(), supervisor.helpers(), &shared.host.key, execution);
         let image = tokio::select! {
             biased;
-            error = execution.ended() => return Err(error),
-            error = failure(replicas, newest) => return Err(error),
+            error = execution.ended() => return Err(Halt::Failed(error)),
+            halt = failure(replicas, newest) => return Err(halt),
             image = execution.changed() => image,
-            image = fetching, if supervisor.lacks_founding() => image?,
+            image = fetching, if supervisor.lacks_founding() => image.map_err(Halt::Failed)?,
             steps = inquire(supervisor, shared) => return Ok(steps),
         };
         Ok(supervisor.on_founded(image))
@@ -152,14 +153,14 @@ impl Running {
 }
 
 /// Waits until the replica of the newest membership cannot go on. The node does not need an older one.
-async fn failure(replicas: &mut BTreeMap<u64, Replica>, newest: u64) -> Error {
+async fn failure(replicas: &mut BTreeMap<u64, Replica>, newest: u64) -> Halt {
     let failed = async |(number, replica): (&u64, &mut Replica)| (*number, replica.failed().await);
     let mut failures: FuturesUnordered<_> = replicas.iter_mut().map(&failed).collect();
-    while let Some((number, error)) = failures.next().await {
+    while let Some((number, halt)) = failures.next().await {
         if number == newest {
-            return error;
+            return halt;
         }
-        warn_of_old_replica(&error);
+        warn_of_old_replica(&halt.error());
     }
     std::future::pending().await
 }

@@ -113,6 +113,7 @@ async fn one_member_answers_a_question_and_a_service_that_panics_stops_its_node(
         result = client.invoke("panic") => panic!("{result:?}"),
         failure = node.failed() => assert_eq!(failure.to_string(), "the service has panicked"),
     }
+    assert!(!node.has_diverged());
 }
 
 #[tokio::test]
@@ -121,7 +122,9 @@ async fn a_member_whose_snapshot_differs_stops_and_says_what_to_do() {
     world.stop(4).await;
     std::fs::remove_dir_all(world.group.data_dir(4)).unwrap();
     let node = Node::start(world.group.node(4).unwrap(), Stubborn).await.unwrap();
-    let failure = tokio::time::timeout(TIMEOUT, node.failed()).await.unwrap().to_string();
+    let failure = tokio::time::timeout(TIMEOUT, node.failed()).await.unwrap();
+    assert!(node.has_diverged() && matches!(failure, Error::Node(_)), "{failure}");
+    let failure = failure.to_string();
     assert!(failure.contains("differs from the quorum's") && failure.contains("empty its folder"), "{failure}");
     assert_eq!(world.client().await.invoke("x").await.unwrap(), "1");
     world.end().await;

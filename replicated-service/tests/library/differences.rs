@@ -145,8 +145,8 @@ async fn a_member_says_that_there_are_two_histories_once_more_than_f_contradict_
     for late in [5, 6] {
         assert!(!says_so(), "before member {late} has signed");
         gates.retain(|(id, _)| *id != late);
-        let failure = tokio::time::timeout(TIMEOUT, world.nodes[&late].failed()).await.unwrap().to_string();
-        assert!(failure.contains("differs from the quorum's"), "{failure}");
+        let failure = tokio::time::timeout(TIMEOUT, world.nodes[&late].failed()).await.unwrap();
+        assert!(world.nodes[&late].has_diverged(), "{failure}");
     }
     until("it tells of the second history", says_so).await;
     assert!(witness.status().metrics().contains("\nreplicated_service_healthy 0\n"));
