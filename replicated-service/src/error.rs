@@ -26,17 +26,7 @@ pub enum Error {
     Failure(#[from] Failure),
 }
 
-/// How the error of a member begins whose snapshot is not the quorum's. A release has promised it as [`Error::Node`].
-pub(crate) const DIVERGED: &str = "this member's snapshot differs from the quorum's";
-
 impl Error {
-    /// Whether the node has stopped because a quorum has signed another state than its own.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn is_divergence(&self) -> bool {
-        matches!(self, Self::Node(why) if why.starts_with(DIVERGED))
-    }
-
     pub(crate) fn config(cause: impl Display) -> Self {
         Self::Config(format!("{cause:#}"))
     }

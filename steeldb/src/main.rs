@@ -157,9 +157,9 @@ async fn replica(folder: &Path, member: u32, listen: Option<SocketAddr>, metrics
     let unordered_commits = replica.unordered_commits();
     let config = config.service_troubles(silence, move || missing_history().or_else(&unordered_commits));
     let needs_copy = replica.needs_copy();
-    let repair = |error: &Error| match other_history() {
+    let repair = |error: &Error, node: Option<&Node>| match other_history() {
         Some(cause) => Some(anyhow!("{cause}. That folder is {}", cluster.display())),
-        None => (needs_copy() || error.is_divergence()).then(|| {
+        None => (needs_copy() || node.is_some_and(Node::has_diverged)).then(|| {
             anyhow!(
                 "{error}. {DUMP_FIRST}. Otherwise delete {}, at this replica only, and start it again",
                 past.display()
@@ -168,14 +168,15 @@ async fn replica(folder: &Path, member: u32, listen: Option<SocketAddr>, metrics
     };
     let node = tokio::select! {
         node = Node::start(config.direct(replica.master()), replica) => {
-            node.map_err(|error| repair(&error).unwrap_or_else(|| error.into()))?
+            node.map_err(|error| repair(&error, None).unwrap_or_else(|| error.into()))?
         }
         () = &mut stopped => return Ok(()),
     };
     tracing::info!("member {member} is ready");
     let result = tokio::select! {
         error = node.failed() => {
-            Err(repair(&error).unwrap_or_else(|| anyhow!("{error}. Correct the cause, and start it again")))
+            let repair = repair(&error, Some(&node));
+            Err(repair.unwrap_or_else(|| anyhow!("{error}. Correct the cause, and start it again")))
         }
         error = server_stopped => Err(error),
         never = monitor.watch(&node) => match never {},

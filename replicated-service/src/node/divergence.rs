@@ -13,7 +13,7 @@ use service_protocol::membership::{Member, Membership};
 use tokio::time::Instant;
 
 use super::exchange::Question;
-use crate::error::{DIVERGED, Error};
+use crate::error::Error;
 use crate::key::SecretKey;
 use crate::link::Link;
 
@@ -28,8 +28,8 @@ impl Halt {
     pub(super) fn error(&self) -> Error {
         match self {
             Self::Diverged => Error::node(format_args!(
-                "{DIVERGED}: {CAUSE}. Unless it may have the last copy of some data, mend that, and empty its folder, and \
-                 its storage if it has one"
+                "this member's snapshot differs from the quorum's: {CAUSE}. Unless it may have the last copy of some \
+                 data, mend that, and empty its folder, and its storage if it has one"
             )),
             Self::Failed(error) => error.clone(),
         }
