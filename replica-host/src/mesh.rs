@@ -44,7 +44,7 @@ pub use self::limits::MeshLimits;
 use self::twins::Twins;
 use crate::keys::{BindError, VoteBinding, VoteKeys};
 use crate::log::pace::LogPace;
-use crate::net::directory::Directory;
+use crate::net::directory::{Directory, MemberIds};
 use crate::net::framing::COALESCE_BYTES;
 use crate::net::outbox::Outbox;
 use crate::settings::handshake::HandshakeParameters;
@@ -145,6 +145,7 @@ impl Mesh {
             group: setup.group,
             parameters: setup.terms,
             me: setup.me,
+            ids: setup.directory.ids.clone(),
             identity: setup.identity,
             binding: setup.binding,
             keyring: setup.keyring,
@@ -246,6 +247,10 @@ impl MeshHandle {
         &self.shared.keyring
     }
 
+    pub(crate) fn ids(&self) -> &MemberIds {
+        &self.shared.ids
+    }
+
     /// Has the mesh ended?
     #[must_use]
     pub fn is_closed(&self) -> bool {
@@ -280,6 +285,7 @@ struct Shared {
     group: GroupId,
     parameters: HandshakeParameters,
     me: ReplicaId,
+    ids: MemberIds,
     identity: TlsIdentity,
     binding: VoteBinding,
     keyring: Arc<VoteKeys>,
@@ -353,6 +359,10 @@ impl PeerState {
         }
     }
 
+    fn member(&self) -> Option<u32> {
+        self.directory.ids.of(self.replica)
+    }
+
     /// Where it is reached now, for display.
     fn addresses(&self) -> String {
         self.directory.addresses(self.replica)
@@ -386,8 +396,8 @@ impl PeerState {
         if let Some(sign) = sign
             && let Some(held_back) = self.twin_pace.due()
         {
-            let (replica, address) = (self.replica, self.addresses());
-            tracing::warn!(%replica, %address, held_back, "a member may run twice: {sign}");
+            let (replica, member, address) = (self.replica, self.member(), self.addresses());
+            tracing::warn!(%replica, member, %address, held_back, "a member may run twice: {sign}");
         }
     }
 
@@ -410,8 +420,8 @@ impl PeerState {
         }
         drop(inbound);
         if let Some(held_back) = self.reject_pace.due() {
-            let (replica, address) = (self.replica, self.addresses());
-            tracing::warn!(%replica, %address, held_back, "closed a link that carried garbage: {why}");
+            let (replica, member, address) = (self.replica, self.member(), self.addresses());
+            tracing::warn!(%replica, member, %address, held_back, "closed a link that carried garbage: {why}");
         }
     }
 }

@@ -262,7 +262,7 @@ async fn launch<A: Application, E: From<A::Fault>>(
         inbox,
         control,
         status,
-        misbehaviour: Arc::default(),
+        misbehaviour: Arc::new(MisbehaviourCounts::naming(mesh.ids().clone())),
         vote_arrivals: Arc::default(),
         protocol: Arc::default(),
         disk: disk_thread.metrics(),
@@ -317,8 +317,8 @@ async fn launch<A: Application, E: From<A::Fault>>(
     let outbox = Outbox { send_early, batches, deferred, orphans: orphan_sender, no_ops, vote_guard };
     let metrics = Arc::clone(&handle.protocol);
     let distances = Distances::of(&mesh, &view, may_enlarge);
-    let ordering =
-        task::run((view.group(), replica), (clock, distances), Inbox { outside, own }, outbox, status_sender, metrics);
+    let ordered = (view.group(), mesh.ids().clone(), replica);
+    let ordering = task::run(ordered, (clock, distances), Inbox { outside, own }, outbox, status_sender, metrics);
     faults.spawn_vital("ordering", mesh.until_closed(Stage::Order.follow(ordering)));
 
     let inbound = Inbound {

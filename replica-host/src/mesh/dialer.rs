@@ -93,7 +93,7 @@ async fn run_once(
     peer.show_up();
     // Our own link is no reason to dial again.
     up.mark_unchanged();
-    tracing::info!(replica = %peer.replica, address = peer.addresses(), "link stands");
+    tracing::info!(replica = %peer.replica, member = peer.member(), address = peer.addresses(), "link stands");
     if shared.events.send(MeshEvent::Connected(peer.replica)).await.is_err() {
         return (LinkEnd::Unheard, None);
     }
@@ -257,13 +257,13 @@ async fn read_answers<R: AsyncRead + Unpin>(shared: &Shared, peer: &PeerState, r
 /// A peer that is down for hours must not fill the log: the loss of a link is always logged, failed attempts are
 /// rate-limited.
 fn log_end(shared: &Shared, peer: &PeerState, end: &LinkEnd, stood: bool) {
-    let (replica, address) = (peer.replica, peer.addresses());
+    let (replica, member, address) = (peer.replica, peer.member(), peer.addresses());
     if stood {
-        tracing::info!(%replica, address, "link is down: {end}");
+        tracing::info!(%replica, member, address, "link is down: {end}");
     } else if shared.is_quiescent.load(Ordering::Relaxed) {
-        tracing::debug!(%replica, address, "no link: {end}");
+        tracing::debug!(%replica, member, address, "no link: {end}");
     } else if let Some(held_back) = peer.dial_pace.due() {
-        tracing::warn!(%replica, address, held_back, "no link: {end}");
+        tracing::warn!(%replica, member, address, held_back, "no link: {end}");
     }
 }
 

@@ -194,13 +194,13 @@ async fn on_frame(shared: &Shared, peer: &Arc<PeerState>, frame: Frame) -> Resul
 
 /// Control messages are rare, so a flood of them is slowed down.
 async fn on_control_message(shared: &Shared, peer: &PeerState, frame: Frame) -> Result<Next, LinkEnd> {
-    let replica = peer.replica;
+    let (replica, member) = (peer.replica, peer.member());
     let noted = shared.announcements.on_notice(shared.me, replica, frame);
     // The link stays, because operators change a setting on one node after another.
     if let Some(difference) = noted.map_err(|error| LinkEnd::Garbage("malformed", error.to_string()))?
         && let Some(held_back) = peer.reject_pace.due()
     {
-        tracing::warn!(%replica, held_back, "a number that must be equal on all members differs: {difference}");
+        tracing::warn!(%replica, member, held_back, "a number that must be equal on all members differs: {difference}");
     }
     sleep(INTRODUCTION_PAUSE).await;
     Ok(Next::Read)
@@ -211,7 +211,7 @@ async fn on_control_message(shared: &Shared, peer: &PeerState, frame: Frame) -> 
 async fn reject_gossip(peer: &PeerState, reason: &'static str, why: &str) {
     peer.meter.on_reject(reason);
     if let Some(held_back) = peer.reject_pace.due() {
-        tracing::warn!(replica = %peer.replica, held_back, "{why}");
+        tracing::warn!(replica = %peer.replica, member = peer.member(), held_back, "{why}");
     }
     sleep(INTRODUCTION_PAUSE).await;
 }

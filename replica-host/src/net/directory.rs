@@ -71,6 +71,17 @@ pub struct Directory {
     look: Box<dyn Fn() -> Arc<Contacts> + Send + Sync>,
     rewritten: Arc<BTreeMap<String, String>>,
     long_term_keys: Vec<Spki>,
+    pub(crate) ids: MemberIds,
+}
+
+/// The numbers by which operators know the members, in replica order. Without them, log lines have no such field.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct MemberIds(Vec<u32>);
+
+impl MemberIds {
+    pub(crate) fn of(&self, replica: ReplicaId) -> Option<u32> {
+        self.0.get(replica.index()).copied()
+    }
 }
 
 /// No contact of a member led to it: each address with what went wrong there.
@@ -82,7 +93,14 @@ impl Directory {
     /// Calls `look` on every lookup.
     #[must_use]
     pub fn new(look: impl Fn() -> Arc<Contacts> + Send + Sync + 'static) -> Self {
-        Self { look: Box::new(look), rewritten: Arc::default(), long_term_keys: Vec::new() }
+        Self { look: Box::new(look), rewritten: Arc::default(), long_term_keys: Vec::new(), ids: MemberIds::default() }
+    }
+
+    /// The log also names the members by these ids, which are in replica order.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_ids(self, ids: Vec<u32>) -> Self {
+        Self { ids: MemberIds(ids), ..self }
     }
 
     /// These contacts for ever.

@@ -45,10 +45,12 @@ impl<F: From<HostFault> + Send + 'static> Inbound<F> {
         while let Some(event) = events.recv().await {
             match event {
                 MeshEvent::Connected(peer) => {
-                    tracing::info!(replica = %peer, "connected");
+                    tracing::info!(replica = %peer, member = self.mesh.ids().of(peer), "connected");
                     drop(self.inbox.send(Event::Connected(peer)).await);
                 }
-                MeshEvent::Disconnected(peer) => tracing::info!(replica = %peer, "disconnected"),
+                MeshEvent::Disconnected(peer) => {
+                    tracing::info!(replica = %peer, member = self.mesh.ids().of(peer), "disconnected")
+                }
                 MeshEvent::Frame { from, message, credit } => {
                     let Some(permit) = self.pool.room().await else { return };
                     let waiting = waiting.get(&from).cloned().unwrap_or_default();

@@ -6,15 +6,21 @@ use std::sync::{Mutex, PoisonError};
 use mod_smart::ReplicaId;
 
 use crate::double_vote::DoubleVotes;
+use crate::net::directory::MemberIds;
 
 /// Misbehaviour by replica and kind, for log lines, status displays and counters.
 #[derive(Debug, Default)]
 pub struct MisbehaviourCounts {
     counts: Mutex<BTreeMap<(ReplicaId, String), u64>>,
     double_votes: DoubleVotes,
+    ids: MemberIds,
 }
 
 impl MisbehaviourCounts {
+    pub(super) fn naming(ids: MemberIds) -> Self {
+        Self { ids, ..Self::default() }
+    }
+
     /// Counts one occurrence, and logs it with the replica whenever the count is a power of two.
     pub fn note(&self, replica: ReplicaId, what: &str) {
         let mut counts = self.counts.lock().unwrap_or_else(PoisonError::into_inner);
@@ -24,7 +30,8 @@ impl MisbehaviourCounts {
         let count = counts.entry((replica, what.to_owned())).or_default();
         *count += 1;
         if count.is_power_of_two() {
-            tracing::warn!(%replica, count = *count, "no correct replica does this: {what}");
+            let member = self.ids.of(replica);
+            tracing::warn!(%replica, member, count = *count, "no correct replica does this: {what}");
         }
     }
 

@@ -144,7 +144,9 @@ impl Serving {
             Ok(None) => tracing::debug!(%to, %from, "asked for decisions not kept here"),
             Err(error @ JournalError::NotKept { .. }) => tracing::debug!(%to, %from, %error, "asked for decisions"),
             Err(error) if error.is_damage() => damage.note(&error.to_string(), &checkpoints),
-            Err(error) => tracing::error!(%error, %from, "cannot read decisions for replica {to}"),
+            Err(error) => {
+                tracing::error!(%error, %from, member = mesh.ids().of(to), "cannot read decisions for replica {to}")
+            }
         });
     }
 
@@ -155,7 +157,7 @@ impl Serving {
             Ok(Some(chunk)) => mesh.send(to, &Message::Chunk(instance, index, chunk).encode()),
             Ok(None) => tracing::debug!(%to, %instance, index, "asked for a chunk not kept here"),
             Err(error @ CheckpointError::Damaged { .. }) => damage.note(&error.to_string(), &checkpoints),
-            Err(error) => tracing::error!(%error, %instance, "cannot read a checkpoint for replica {to}"),
+            Err(error) => tracing::error!(%error, %instance, member = mesh.ids().of(to), "cannot read a checkpoint for replica {to}"),
         });
     }
 

@@ -17,6 +17,7 @@ use tokio::sync::{mpsc, watch};
 
 use self::distances::Distances;
 use crate::fault::HostFault;
+use crate::net::directory::MemberIds;
 use crate::replica::actions::{Deferred, batches, name_open_sessions};
 use crate::replica::clock::Clock;
 use crate::replica::disk_thread::Batch;
@@ -140,7 +141,7 @@ const EVENTS_PER_BATCH_MAX: usize = 256;
 
 /// Runs a replica until its inbox is closed or the disk thread has stopped.
 pub(crate) async fn run<F: From<HostFault>>(
-    (group, mut replica): (GroupId, Replica),
+    (group, ids, mut replica): (GroupId, MemberIds, Replica),
     (clock, mut distances): (Clock, Distances),
     mut inbox: Inbox,
     mut outbox: Outbox<F, impl FnMut(Message)>,
@@ -202,7 +203,8 @@ pub(crate) async fn run<F: From<HostFault>>(
         }
         replica.take_early_proposals().for_each(&mut outbox.send_early);
         if replica.take_leader_test(now) {
-            tracing::info!(leader = %replica.leader(), "the leader has fallen silent: testing it with an empty request");
+            let (leader, member) = (replica.leader(), ids.of(replica.leader()));
+            tracing::info!(%leader, member, "the leader has fallen silent: testing it with an empty request");
             // A full queue holds requests that test the leader as well.
             drop(outbox.no_ops.0.try_send(vec![outbox.no_ops.1.clone()]));
         }
@@ -212,7 +214,7 @@ pub(crate) async fn run<F: From<HostFault>>(
                 return;
             }
         }
-        tracker.follow(group, &replica);
+        tracker.follow(group, &ids, &replica);
         metrics.follow(&replica);
         status.send_if_modified(|known| {
             let pending_since = replica.oldest_pending().map(|since| clock.past(since));
@@ -282,7 +284,7 @@ impl StatusTracker {
     }
 
     /// Logs each regency that begins, and at debug level each that is entered and has not begun.
-    fn follow(&mut self, group: GroupId, replica: &Replica) {
+    fn follow(&mut self, group: GroupId, ids: &MemberIds, replica: &Replica) {
         if replica.delivered() != self.delivered {
             (self.delivered, self.progressed) = (replica.delivered(), Some(Instant::now()));
         }
@@ -302,7 +304,9 @@ impl StatusTracker {
             (self.regency, self.is_synced) = (regency, is_synced);
             return;
         }
-        tracing::info!(%regency, old_leader = %self.leader, new_leader = %leader, reason = why, %group, "a new regency began");
+        let (old_member, new_member) = (ids.of(self.leader), ids.of(leader));
+        tracing::info!(%regency, old_leader = %self.leader, new_leader = %leader, old_member, new_member,
+            reason = why, %group, "a new regency began");
         self.changed = Some(RegencyChange { reason, at: SystemTime::now() });
         self.changes.count(reason);
         self.begun = regency;
@@ -384,7 +388,7 @@ mod tests {
         let status = watch::channel(ReplicaStatus::default()).0;
         events.send(request(Sequence(1))).await.unwrap();
         let task = tokio::spawn(run(
-            (group, replica),
+            (group, MemberIds::default(), replica),
             (stuck_clock(), Distances::default()),
             Inbox { outside, own },
             outbox,
@@ -427,7 +431,7 @@ mod tests {
             vote_guard,
         };
         run(
-            (GroupId([0; 32]), replica),
+            (GroupId([0; 32]), MemberIds::default(), replica),
             (stuck_clock(), Distances::default()),
             Inbox { outside, own },
             outbox,

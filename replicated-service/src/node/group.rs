@@ -123,6 +123,7 @@ impl Replica {
         let (view, number, key) = (membership.view(), membership.number(), &host.key.0);
         let (group, vote_key) = (view.group(), Arc::new(VoteKey::derive(key)));
         let keyring = Arc::new(VoteKeys::of_ed25519(group, membership.members().iter().map(|it| it.key.0).collect()));
+        let directory = Directory::fixed(membership.members().iter().map(|it| vec![contact(it)]).collect());
         let (mesh, events) = Mesh::start(MeshSetup {
             group,
             terms: HandshakeParameters::plain(group),
@@ -130,7 +131,7 @@ impl Replica {
             identity: key.identity.clone(),
             binding: VoteBinding::sign(group, me, &vote_key, key),
             peers: view.replicas().filter(|other| *other != me).collect(),
-            directory: Arc::new(Directory::fixed(membership.members().iter().map(|it| vec![contact(it)]).collect())),
+            directory: Arc::new(directory.with_ids(membership.members().iter().map(|it| it.id).collect())),
             keyring: Arc::clone(&keyring),
             announcements: Arc::new(()),
             limits: MeshLimits::default(),

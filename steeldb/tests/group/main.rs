@@ -56,6 +56,7 @@ fn replicas_keep_equal_tables_through_conflicts_lies_and_crashes() {
     group.await_health();
     group.await_equal_tables();
     assert!(group.log(1).contains("replaced by a copy"));
+    assert!(group.log(1).contains("replica=3 member=4"), "the log names a member by its id");
 
     // Member 2 is master now. Without it, nothing commits unless member 1 is back.
     let mut open = group.connect();
