@@ -10,14 +10,20 @@ use super::Refusal;
 pub(super) fn check_update(current: &ChannelConfig, next: &ChannelConfig) -> Result<(), Refusal> {
     let new =
         [untrusted, unknown, unusable].into_iter().find_map(|flaw| flaw(next).filter(|_| flaw(current).is_none()));
-    new.map_or(Ok(()), |why| Err(Refusal::Stops(format!("peers could get no further block after it: {why}"))))
+    new.map_or(Ok(()), |why| Err(Refusal::Stops(format!("{CUT_OFF}: {why}"))))
 }
 
-/// Refuses a spelling that newly cuts all peers off. What their libraries take may change, so this is no rule of
-/// execution.
-pub(super) fn check_spelling(current: &ChannelConfig, next: &ChannelConfig) -> Result<(), Refusal> {
-    let new = misspelled(next).next().filter(|_| !can_dial(next) && can_dial(current));
-    new.map_or(Ok(()), |why| Err(Refusal::Stops(format!("peers could get no further block after it: {why}"))))
+/// Refuses to lose the last route that peers can dial, or the last that is known to lead to an orderer. What their
+/// libraries take may change, and an orderer may answer at any other address, so this is no rule of execution.
+pub(super) fn check_routes(current: &ChannelConfig, next: &ChannelConfig) -> Result<(), Refusal> {
+    let (before, after) = (Routes::of(current), Routes::of(next));
+    let loses_last = |kind: fn(&Route<'_>) -> bool| before.has_trusted(kind) && !after.has_trusted(kind);
+    if let Some(why) = misspelled(next).next().filter(|_| loses_last(|it| it.can_dial)) {
+        return Err(Refusal::Stops(format!("{CUT_OFF}: {why}")));
+    }
+    newly_misplaced(&before, &after).filter(|_| loses_last(|it| it.consenter.is_some())).map_or(Ok(()), |why| {
+        Err(Refusal::Stops(format!("peers would trust the endpoint of no consenter after it: {why}")))
+    })
 }
 
 /// The first TLS authority that peers cannot load, and the first endpoint that they cannot dial.
@@ -54,14 +60,6 @@ fn mislabelled_msps(config: &ChannelConfig) -> impl Iterator<Item = &str> {
     msps.filter(|msp| msp.has_mislabelled_tls_authority()).map(Msp::id)
 }
 
-/// One entry that a peer cannot load spoils all authorities of an endpoint (`internal/pkg/comm/config.go`).
-fn can_dial(config: &ChannelConfig) -> bool {
-    let spoiled: BTreeSet<&str> = mislabelled_msps(config).collect();
-    let loads = |msp_id: Option<&str>| msp_id.map_or(spoiled.is_empty(), |id| !spoiled.contains(id));
-    let routes = routes_among(config, &|endpoint, msp_id| !has_malformed_host(endpoint) && loads(msp_id));
-    routes.values().any(|route| *route == Route::Open)
-}
-
 /// Why peers can get no block. They may have overrides for the addresses and authorities that it begins with.
 pub(super) fn flaws(config: &ChannelConfig) -> impl Iterator<Item = String> {
     let causes = [untrusted(config), unknown(config)];
@@ -89,8 +87,8 @@ pub(super) fn stale_endpoints(current: &ChannelConfig, next: &ChannelConfig) -> 
 
 /// Warns of an update after which peers depend on addresses that nobody has tried, or refuse a further one.
 pub(super) fn changed_endpoints(current: &ChannelConfig, next: &ChannelConfig) -> Vec<String> {
-    let (before, after) = (routes(current), routes(next));
-    let is_all_new = !before.is_empty() && !after.keys().any(|address| before.contains_key(address));
+    let (before, after) = (Routes::of(current), Routes::of(next));
+    let is_all_new = !before.all.is_empty() && !after.all.keys().any(|address| before.all.contains_key(address));
     let replaced = is_all_new.then(|| {
         "none of the present endpoints stays: unless an orderer answers at a new one, peers get no further block, not \
          even the correction. Add the new ones first, and try them with `orderer check`"
@@ -99,22 +97,8 @@ pub(super) fn changed_endpoints(current: &ChannelConfig, next: &ChannelConfig) -
     replaced.into_iter().chain(newly_misplaced(&before, &after)).collect()
 }
 
-/// Refuses to misplace the last endpoints that are known to work. Any other address counts as open only because nothing
-/// is known of it, so this is no rule of execution.
-pub(super) fn check_placement(current: &ChannelConfig, next: &ChannelConfig) -> Result<(), Refusal> {
-    let (before, after) = (routes(current), routes(next));
-    let reaches_consenter = |config: &ChannelConfig, routes: &BTreeMap<String, Route>| {
-        config.consenters().iter().any(|it| routes.get(&it.address().to_ascii_lowercase()) == Some(&Route::Open))
-    };
-    let is_last = reaches_consenter(current, &before) && !reaches_consenter(next, &after);
-    newly_misplaced(&before, &after).filter(|_| is_last).map_or(Ok(()), |why| {
-        Err(Refusal::Stops(format!("peers would trust the endpoint of no consenter after it: {why}")))
-    })
-}
-
-fn newly_misplaced(before: &BTreeMap<String, Route>, after: &BTreeMap<String, Route>) -> Option<String> {
-    let refused = after.iter().filter(|(_, route)| **route == Route::Misplaced).map(|(address, _)| address);
-    let new: Vec<_> = refused.filter(|address| before.get(*address) != Some(&Route::Misplaced)).collect();
+fn newly_misplaced(before: &Routes<'_>, after: &Routes<'_>) -> Option<String> {
+    let new: Vec<_> = after.all.keys().filter(|it| after.is_misplaced(it) && !before.is_misplaced(it)).collect();
     let named: Vec<_> = new.iter().take(NAMED_MAX).map(|address| format!("{address:.255}")).collect();
     let named = named.join(", ");
     let which = match new.len() {
@@ -132,53 +116,62 @@ fn newly_misplaced(before: &BTreeMap<String, Route>, after: &BTreeMap<String, Ro
 /// The most endpoints that one message names.
 const NAMED_MAX: usize = 8;
 
-/// What a peer makes of an endpoint, as far as the configuration shows.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Route {
-    /// Nothing speaks against it. Only for a consenter's address is the certificate known.
-    Open,
-    /// No orderer organisation has the authority of the consenter there.
-    Untrusted,
-    /// Only organisations that do not list it have that authority.
-    Misplaced,
-}
-
-/// The endpoints that peers dial. They trust each by the authorities of the organisation that lists it. The global
+/// The endpoints that peers use. They trust each by the authorities of the organisation that lists it. The global
 /// addresses count only if no organisation lists any, and then with the authorities of all.
-fn routes(config: &ChannelConfig) -> BTreeMap<String, Route> {
-    routes_among(config, &|_, _| true)
+struct Routes<'a> {
+    config: &'a ChannelConfig,
+    /// By the address in lower case.
+    all: BTreeMap<String, Route<'a>>,
 }
 
-/// `counts` gets each endpoint, with the MSP ID of the organisation that lists it.
-fn routes_among(config: &ChannelConfig, counts: &dyn Fn(&str, Option<&str>) -> bool) -> BTreeMap<String, Route> {
-    let mut routes = BTreeMap::new();
-    let organizations = config.orderer_organizations().values();
-    let has_own = organizations.clone().any(|it| !it.endpoints.is_empty());
-    let global = config.orderer_addresses().iter().filter(|_| !has_own).map(|endpoint| (endpoint, None));
-    let own = organizations.flat_map(|it| it.endpoints.iter().map(move |endpoint| (endpoint, Some(&it.msp_id))));
-    let consenters: BTreeMap<String, &Consenter> =
-        config.consenters().iter().map(|it| (it.address().to_ascii_lowercase(), it)).collect();
-    // A list may repeat an address without end, and each verdict verifies certificates.
-    let listed: BTreeSet<_> = own
-        .chain(global)
-        .filter(|(it, msp_id)| has_port(it) && counts(it, msp_id.map(String::as_str)))
-        .map(|(it, msp_id)| (it.to_ascii_lowercase(), msp_id))
-        .collect();
-    for (address, msp_id) in listed {
-        let consenter = consenters.get(&address).copied();
-        let route = routes.entry(address).or_insert_with(|| match consenter {
-            None => Route::Open,
-            Some(consenter) if has_tls_issuer(config, consenter) => Route::Misplaced,
-            Some(_) => Route::Untrusted,
-        });
-        let (Route::Misplaced, Some(consenter)) = (*route, consenter) else { continue };
-        let has_issued =
-            |id: &String| config.msps().msp(id).is_some_and(|it| it.has_issued_tls(&consenter.server_tls_cert));
-        if msp_id.is_none_or(has_issued) {
-            *route = Route::Open;
+/// What a peer makes of an endpoint, as far as the configuration shows.
+struct Route<'a> {
+    /// Only at a consenter's address is the certificate known. Any other counts as trusted.
+    consenter: Option<&'a Consenter>,
+    is_trusted: bool,
+    /// Can it read the address, and load authorities by which it trusts it?
+    can_dial: bool,
+}
+
+impl<'a> Routes<'a> {
+    fn of(config: &'a ChannelConfig) -> Self {
+        let organizations = config.orderer_organizations().values();
+        let has_own = organizations.clone().any(|it| !it.endpoints.is_empty());
+        let global = config.orderer_addresses().iter().filter(|_| !has_own).map(|endpoint| (endpoint, None));
+        let own = organizations.flat_map(|it| it.endpoints.iter().map(move |endpoint| (endpoint, Some(&it.msp_id))));
+        // A list may repeat an address without end, and each verdict verifies certificates.
+        let listed: BTreeSet<(String, Option<&String>)> =
+            own.chain(global).filter(|(it, _)| has_port(it)).map(|(it, id)| (it.to_ascii_lowercase(), id)).collect();
+        let consenters: BTreeMap<String, &Consenter> =
+            config.consenters().iter().map(|it| (it.address().to_ascii_lowercase(), it)).collect();
+        let spoiled: BTreeSet<&str> = mislabelled_msps(config).collect();
+        let mut all = BTreeMap::new();
+        for (address, msp_id) in listed {
+            let consenter = consenters.get(&address).copied();
+            let is_trusted = consenter.is_none_or(|it| match msp_id {
+                Some(id) => config.msps().msp(id).is_some_and(|msp| msp.has_issued_tls(&it.server_tls_cert)),
+                None => has_tls_issuer(config, it),
+            });
+            // One entry that a peer cannot load spoils all authorities of an endpoint (`internal/pkg/comm/config.go`).
+            let loads = msp_id.map_or(spoiled.is_empty(), |id| !spoiled.contains(id.as_str()));
+            let can_dial = is_trusted && loads && !has_malformed_host(&address);
+            let route = all.entry(address).or_insert(Route { consenter, is_trusted, can_dial });
+            route.is_trusted |= is_trusted;
+            route.can_dial |= can_dial;
         }
+        Self { config, all }
     }
-    routes
+
+    /// Whether peers trust some route of this kind.
+    fn has_trusted(&self, kind: fn(&Route<'_>) -> bool) -> bool {
+        self.all.values().any(|route| route.is_trusted && kind(route))
+    }
+
+    /// Whether only organisations that do not list this address have the authority of the consenter there.
+    fn is_misplaced(&self, address: &str) -> bool {
+        let refused = self.all.get(address).filter(|route| !route.is_trusted);
+        refused.and_then(|route| route.consenter).is_some_and(|it| has_tls_issuer(self.config, it))
+    }
 }
 
 /// Warns of an organisation whose peers lose the right to Deliver, while it stays in the channel.
@@ -213,9 +206,8 @@ fn unknown(config: &ChannelConfig) -> Option<&'static str> {
 /// Any cause at all, so that a channel that has one of the above may be repaired in steps.
 fn unusable(config: &ChannelConfig) -> Option<&'static str> {
     untrusted(config).or_else(|| {
-        let routes = routes(config);
-        let why = if routes.is_empty() { NO_ENDPOINT } else { ALL_REFUSED };
-        (!routes.values().any(|route| *route == Route::Open)).then_some(why)
+        let routes = Routes::of(config);
+        (!routes.has_trusted(|_| true)).then_some(if routes.all.is_empty() { NO_ENDPOINT } else { ALL_REFUSED })
     })
 }
 
@@ -223,6 +215,7 @@ pub(super) fn has_port(endpoint: &str) -> bool {
     endpoint.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok())
 }
 
+const CUT_OFF: &str = "peers could get no further block after it";
 const NO_ENDPOINT: &str = "it has no orderer endpoint of the form HOST:PORT: add one (`channel update endpoints`)";
 const ALL_REFUSED: &str = "each endpoint is the address of a consenter whose TLS authority the organisation that lists it \
                            does not have: list each under its own organisation (`channel update endpoints`), or add that \
