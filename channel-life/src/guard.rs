@@ -30,6 +30,7 @@ use mod_smart::settings::GroupSettings;
 use thiserror::Error;
 
 pub use self::advice::{WeakPolicy, weak_policy, weak_policy_warning};
+pub(crate) use self::certifying::check_without;
 use self::roll::Roll;
 pub(crate) use self::roll::name;
 pub use self::warnings::{Authors, of_authors};

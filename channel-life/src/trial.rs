@@ -16,7 +16,7 @@ use fabric_channel::{ChannelConfig, Consenter, OrdererCapabilities};
 use mod_smart::{ReplicaId, View, Voters};
 
 pub use self::messages::{Inquiry, Outcome, Proposal, Standing};
-use crate::guard::name;
+use crate::guard::{Known, check_without, name};
 use crate::incarnation;
 
 /// How long a member tries. A new group that lacks two leaders in a row begins within it.
@@ -203,32 +203,34 @@ pub fn can_begin(view: &View, founders: Voters, there: Voters) -> bool {
     view.is_founding_quorum(there) || view.may_be_founded_by(founders) && founders.iter().all(|it| there.contains(it))
 }
 
-/// Checks the outcomes that have come so far. Those who passed must be able to open the channel and to change the
-/// leader.
+/// Checks the outcomes that have come so far. Those who passed must be able to open the channel, to change the
+/// leader and to certify blocks.
 ///
 /// # Errors
 /// Who has not passed and why, and the remedy.
 pub fn check_outcomes(
     view: &View,
     next: &ChannelConfig,
+    known: Known<'_>,
     outcomes: &[Option<Outcome>],
     now: SystemTime,
 ) -> Result<(), String> {
     let members = || view.replicas().zip(next.consenters()).zip(outcomes);
     let passed = members().filter(|(_, outcome)| matches!(outcome, Some(Outcome(Ok(())))));
     let passed: Voters = passed.map(|((member, _), _)| member).collect();
-    if view.is_quorum(passed) && view.is_all_correct(passed) {
-        return Ok(());
-    }
     let failed = members().filter_map(|((_, consenter), outcome)| match outcome {
         Some(Outcome(Ok(()))) => None,
-        Some(Outcome(Err(why))) => Some(format!("{}: {why}", name(consenter))),
-        None => Some(format!("{}: no answer", name(consenter))),
+        Some(Outcome(Err(why))) => Some((consenter.id, format!("{}: {why}", name(consenter)))),
+        None => Some((consenter.id, format!("{}: no answer", name(consenter)))),
     });
+    let (ids, reasons): (Vec<u32>, Vec<String>) = failed.unzip();
+    if view.is_quorum(passed) && view.is_all_correct(passed) {
+        return check_without(next, known, &ids, &reasons);
+    }
     Err(format!(
         "the ordering group that it leads to has not shown that it can decide, so the channel stays where it is ({}). \
          Mend these nodes and send the update again. If they all run: {}",
-        failed.collect::<Vec<_>>().join("; "),
+        reasons.join("; "),
         move_elsewhere(next, now)
     ))
 }
@@ -262,9 +264,11 @@ fn move_elsewhere(next: &ChannelConfig, now: SystemTime) -> String {
 mod tests {
     use fabric_proto::common::Block;
     use mod_smart::GroupId;
+    use mod_smart::settings::GroupSettings;
     use prost::Message as _;
 
     use super::*;
+    use crate::Signers;
 
     const NEW: Reply = standing(false, false);
     const KEEPS: Reply = standing(true, true);
@@ -367,7 +371,9 @@ mod tests {
     #[test]
     fn a_trial_is_passed_by_members_that_can_change_the_leader() {
         let (passed, failed) = (Some(Outcome(Ok(()))), Some(Outcome(Err("no disk".to_owned()))));
-        let check = |third| check_outcomes(&view(4), &config(), &[passed.clone(), passed.clone(), third, None], now());
+        let known = Known { signers: &Signers::default(), settings: &GroupSettings::default() };
+        let check =
+            |third| check_outcomes(&view(4), &config(), known, &[passed.clone(), passed.clone(), third, None], now());
         assert_eq!(check(passed.clone()), Ok(()));
         let why = check(failed).unwrap_err();
         assert!(why.contains(": no disk; consenter 4 at") && why.contains(": no answer)"), "{why}");

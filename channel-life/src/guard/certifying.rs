@@ -8,8 +8,8 @@ use fabric_proto::msp::SerializedIdentity;
 use mod_smart::Voters;
 use prost::Message as _;
 
-use super::Refusal;
 use super::roll::{Roll, name};
+use super::{Known, Refusal};
 
 /// Refuses an update after which they certainly cannot, unless they are no further from it than before.
 pub(super) fn check_update(now: &Roll<'_>, then: &Roll<'_>) -> Result<(), Refusal> {
@@ -38,6 +38,28 @@ pub(super) fn undecided(question: &str, awaited: &[u32]) -> Refusal {
          see that those nodes run, and send the update again; a node of an earlier release shows its identity only \
          when it signs a block",
         name_consenters(awaited)
+    ))
+}
+
+/// Checks that blocks are valid after a move without the consenters that have not shown their keys, for these `reasons`.
+///
+/// A key that a node is yet to get cannot be told from a wrong one. If blocks needed it, so would the block that takes
+/// it back, because peers verify that one under this configuration.
+pub(crate) fn check_without(
+    next: &ChannelConfig,
+    known: Known<'_>,
+    ids: &[u32],
+    reasons: &[String],
+) -> Result<(), String> {
+    if !Roll::call(next, known).needs(ids) {
+        return Ok(());
+    }
+    Err(format!(
+        "no block would be valid after it, because too few of those whose signatures count have shown that they are \
+         ready ({}). Run these nodes with the addresses and keys that the update names, join new ones with the present \
+         config block, and send the update again. If a node gets its key only afterwards, first make the others enough: \
+         renew the certificates that are not valid, or on type etcdraft relax BlockValidation",
+        reasons.join("; ")
     ))
 }
 
@@ -71,8 +93,8 @@ pub(super) fn check_migration(now: &Roll<'_>, then: &Roll<'_>) -> Result<(), Ref
     )))
 }
 
-/// Refuses an authority's certificate in the place of a node's on type etcdraft, if no update could take it back. Any
-/// other key that no node shows yet may be one that a node is about to get.
+/// Refuses an authority's certificate in the place of a node's on type etcdraft, if no update could take it back. Only
+/// the nodes can find any other key wrong.
 pub(super) fn check_authorities(now: &Roll<'_>, then: &Roll<'_>) -> Result<(), Refusal> {
     let names_authority = |it: &Consenter| it.server_tls_cert.is_ca() || it.client_tls_cert.is_ca();
     // Where nodes sign their own certificates, each is an authority.

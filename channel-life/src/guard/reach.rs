@@ -3,12 +3,13 @@
 //! Open links hide a wrong address or key until the nodes restart, and then no update can correct it. So what counts is
 //! how each node is found now, and not what an earlier configuration says of it.
 
-use fabric_channel::{ChannelConfig, Consenter, name_consenters};
+use fabric_channel::{ChannelConfig, Consenter};
 use mod_smart::{ReplicaId, View, Voters};
 
 use super::Known;
-use super::roll::{Roll, name};
-use crate::trial::{Outcome, can_begin};
+use super::certifying::check_without;
+use super::roll::name;
+use crate::trial::can_begin;
 
 /// What a frontend has found out about a consenter of the next configuration.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -53,9 +54,24 @@ pub fn needs_sightings(current: &ChannelConfig, next: &ChannelConfig) -> bool {
 /// # Errors
 /// Who is missing, and the remedy.
 pub fn check_move(view: &View, founders: Voters, sightings: &[(&Consenter, Sighting)]) -> Result<(), String> {
-    // A member that has just restarted may lack a link yet, and the trial shows whether its key is right.
-    let absence = |it: Sighting| it.absence().filter(|_| !it.is_unchanged || it.session != Session::UnknownClientKey);
-    check(sightings, absence, |there| can_begin(view, founders, there))
+    check(sightings, Sighting::absence_from_move, |there| can_begin(view, founders, there))
+}
+
+/// Checks a move that gets no trial, as beside an earlier release: those who are seen must also be able to certify
+/// blocks. On type BFT a new node shows only its TLS key here.
+///
+/// # Errors
+/// Who is missing, and the remedy.
+pub fn check_untried(
+    view: &View,
+    next: &ChannelConfig,
+    known: Known<'_>,
+    sightings: &[(&Consenter, Sighting)],
+) -> Result<(), String> {
+    check_move(view, Voters::NONE, sightings)?;
+    let absent = sightings.iter().filter_map(|(it, seen)| Some((it.id, name(it) + seen.absence_from_move()?)));
+    let (ids, reasons): (Vec<u32>, Vec<String>) = absent.unzip();
+    check_without(next, known, &ids, &reasons)
 }
 
 /// Checks an update that gives members of the group `view` other addresses or TLS keys. A node that is only down takes
@@ -67,32 +83,6 @@ pub fn check_relink(view: &View, sightings: &[(&Consenter, Sighting)]) -> Result
     let absence = |it: Sighting| it.absence().filter(|_| !it.is_unchanged || it.session != Session::None);
     let misnamed = sightings.iter().filter(|(_, it)| absence(*it).is_some()).count();
     check(sightings, absence, |there| misnamed <= 1 || view.is_quorum(there))
-}
-
-/// Checks the trial of an update that adds consenters: one without which no block is valid must have passed. It can
-/// run and join before the update, unlike one that takes the place of a present consenter.
-///
-/// # Errors
-/// Who has not passed, and the remedy.
-pub fn check_added(
-    current: &ChannelConfig,
-    next: &ChannelConfig,
-    known: Known<'_>,
-    outcomes: &[Option<Outcome>],
-) -> Result<(), String> {
-    let (now, then) = (Roll::call(current, known), Roll::call(next, known));
-    let tried = next.consenters().iter().zip(outcomes);
-    let failed = tried.filter(|(it, outcome)| !now.has(it) && !matches!(outcome, Some(Outcome(Ok(())))));
-    let ids: Vec<u32> = failed.map(|(it, _)| it.id).collect();
-    if !current.consenters().iter().all(|it| then.has(it)) || !then.needs(&ids) {
-        return Ok(());
-    }
-    Err(format!(
-        "no block would be valid after it without the new {}, which took no part in the trial of the new group. Start \
-         the node with the address and keys that the update names, join it with the present config block, and send the \
-         update again. Or keep a BlockValidation that the others satisfy",
-        name_consenters(&ids)
-    ))
 }
 
 fn check(
@@ -125,6 +115,11 @@ fn check(
 }
 
 impl Sighting {
+    /// A member that has just restarted may lack a link yet, and the trial shows whether its key is right.
+    fn absence_from_move(self) -> Option<&'static str> {
+        self.absence().filter(|_| !self.is_unchanged || self.session != Session::UnknownClientKey)
+    }
+
     /// What is said after the name of a consenter that could not take part; none if it could.
     const fn absence(self) -> Option<&'static str> {
         match self.session {

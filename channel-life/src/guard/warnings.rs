@@ -110,21 +110,13 @@ pub(super) fn of_update(now: &Roll<'_>, then: &Roll<'_>) -> Vec<String> {
     warnings
 }
 
-/// A node gets its new key after the update, so nobody can tell that key from a wrong one.
+/// Only the nodes can tell whether one of them has a key, and beside an earlier release they cannot always.
 fn needed_newcomers(now: &Roll<'_>, then: &Roll<'_>) -> Option<String> {
     let newcomers: Vec<u32> = then.seats.iter().filter(|it| !now.has(it.consenter)).map(|it| it.consenter.id).collect();
     (now.is_bft() == then.is_bft() && then.needs(&newcomers)).then(|| {
-        // A recovery needs signatures that satisfy the policy too.
-        let stakes = match then.only(|it| now.has(it)).signers_lacking() {
-            Some(0) => "no update can correct that",
-            _ => {
-                "the channel stops for good: neither an update nor `orderer recover` helps, because BlockValidation \
-                 needs that signature"
-            }
-        };
         format!(
-            "no block is valid without the new {}: make sure that the node has the key and a valid certificate. If no \
-             node has that key, {stakes}",
+            "no block is valid without the new {}, so a node must run with that key and a valid certificate before the \
+             update is sent. No update can correct a wrong key, and beside an earlier release the nodes may overlook one",
             name_consenters(&newcomers)
         )
     })

@@ -45,7 +45,8 @@ impl Lookout<'_> {
     }
 
     /// # Errors
-    /// The group that this update leads to is not seen to decide. Beside an earlier release: as [`Self::check`].
+    /// The group that this update leads to is not seen to decide and to certify. Beside an earlier release, too few of
+    /// its members are found for that.
     pub(crate) async fn try_move(&self, served: &Channel, next: &ChannelConfig, update: &Order) -> Result<(), String> {
         let config = served.config();
         let current: &ChannelConfig = &config;
@@ -61,16 +62,15 @@ impl Lookout<'_> {
             return Ok(());
         }
         census.check_move(current, next, SystemTime::now())?;
-        if census.has_older() {
-            return reach::check_move(view, Voters::NONE, &sightings);
-        }
-        let (sequence, envelope) = (update.sequence(), update.envelope().clone());
-        let proposal = Proposal { may_be_new: census.may_be_new(), sequence, envelope };
         let (signers, settings) =
             (served.signers(), served.settings().map(|noted| noted.settings.clone()).unwrap_or_default());
         let known = Known { signers: &signers, settings: &settings };
-        trial::propose(lines, (&coming, next), &proposal, |outcomes| reach::check_added(current, next, known, outcomes))
-            .await
+        if census.has_older() {
+            return reach::check_untried(view, next, known, &sightings);
+        }
+        let (sequence, envelope) = (update.sequence(), update.envelope().clone());
+        let proposal = Proposal { may_be_new: census.may_be_new(), sequence, envelope };
+        trial::propose(lines, (&coming, next), known, &proposal).await
     }
 
     /// Dials this node too, which nobody may have had to reach so far.

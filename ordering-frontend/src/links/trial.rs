@@ -5,6 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use block_store::group::OrderingGroup;
 use bytes::Bytes;
+use channel_life::guard::Known;
 use channel_life::trial::{Inquiry, Outcome, Proposal, Reply, Standing, TRIAL_TIME, check_outcomes};
 use fabric_channel::ChannelConfig;
 use fabric_proto::ChannelId;
@@ -52,15 +53,15 @@ pub async fn inquire(route: Route<'_>, group: &OrderingGroup, channel: &ChannelI
     timeout(ANSWER_TIMEOUT, asking).await.ok().flatten().unwrap_or_default()
 }
 
-/// Has the members try the group, and returns as soon as enough of them have seen it decide, and `suffice` agrees.
+/// Has the members try the group, and returns as soon as enough of them have seen it decide.
 ///
 /// # Errors
 /// Too few have.
 pub(crate) async fn propose(
     lines: Vec<Option<Line>>,
     (group, next): (&OrderingGroup, &ChannelConfig),
+    known: Known<'_>,
     proposal: &Proposal,
-    suffice: impl Fn(&[Option<Outcome>]) -> Result<(), String>,
 ) -> Result<(), String> {
     let (payload, mut outcomes) = (&proposal.encode(), vec![None; lines.len()]);
     let try_at = |(at, line): (usize, Option<Line>)| async move {
@@ -69,8 +70,7 @@ pub(crate) async fn propose(
     };
     let mut trying: FuturesUnordered<_> = lines.into_iter().enumerate().map(try_at).collect();
     loop {
-        let verdict =
-            check_outcomes(group.view(), next, &outcomes, SystemTime::now()).and_then(|()| suffice(&outcomes));
+        let verdict = check_outcomes(group.view(), next, known, &outcomes, SystemTime::now());
         if verdict.is_ok() {
             return verdict;
         }

@@ -4,10 +4,13 @@ use std::rc::Rc;
 
 use block_store::group::OrderingGroup;
 use bytes::Bytes;
+use channel_life::Signers;
+use channel_life::guard::Known;
 use channel_life::notes::Note;
 use channel_life::trial::{self, Census, FirstGroup, Outcome, Reply, Standing, TRIAL_TIME};
 use fabric_channel::ChannelConfig;
 use fabric_proto::ChannelId;
+use mod_smart::settings::GroupSettings;
 
 use super::chain::{Block, Era};
 use super::faults::Deed;
@@ -94,16 +97,17 @@ impl World {
         let mut outcomes: Vec<_> = claims
             .map(|is_well| Some(Outcome(is_well?.then_some(()).ok_or_else(|| "it will not".to_owned()))))
             .collect();
+        let known = Known { signers: &Signers::default(), settings: &GroupSettings::default() };
         self.run_until(TRIAL_TIME, |world| {
             for (part, outcome) in parts.iter().zip(&mut outcomes).filter(|(_, outcome)| outcome.is_none()) {
                 *outcome = part.as_ref().and_then(|part| world.take_part(part, id));
             }
-            trial::check_outcomes(group.view(), next, &outcomes, world.date()).is_ok()
+            trial::check_outcomes(group.view(), next, known, &outcomes, world.date()).is_ok()
         });
         for part in parts.iter().flatten() {
             self.run_mut(part.seat).into_iter().for_each(|run| run.trials = run.trials.saturating_sub(1));
         }
-        trial::check_outcomes(group.view(), next, &outcomes, self.date())
+        trial::check_outcomes(group.view(), next, known, &outcomes, self.date())
     }
 
     fn take_part(&mut self, &Part { seat, process, witnessed }: &Part, id: &ChannelId) -> Option<Outcome> {

@@ -3,14 +3,17 @@
 use std::fs;
 
 use bytes::Bytes;
-use fabric_channel::authoring::edit::{ConsenterEdit, ConsenterSelector, replace_consenter};
+use fabric_channel::authoring::edit::{
+    ConsenterEdit, ConsenterSelector, NewConsenter, add_consenter, replace_consenter,
+};
 use fabric_channel::config_tree::{ConfigTree, Group};
-use fabric_proto::common::Status;
+use fabric_proto::common::{Block, Status};
 use fabric_proto::msp::msp_role::MspRoleType::{Member, Orderer};
 use integration::administration::channel;
 use integration::client::answer;
 use integration::material::ORDERER_MSP_ID;
 use integration::site::wait_until;
+use prost::Message as _;
 
 use super::authorities::{Authority, Holder};
 use super::edits::{FIRST, advised, drop_node_ous, edit_msp, edit_raft, group, out_of, set_policy};
@@ -127,6 +130,66 @@ async fn a_second_consenter_is_changed_only_when_the_first_runs_as_the_channel_n
     let why = refusal(&orderers, &model, |tree| replace(tree, 3, &identities[1])).await;
     assert!(why.contains("another enrolment key") && why.contains("is not in the present group"), "{why}");
     orderers.check_chain_at(&[1, 2, 3], &orderers.order(1, 5).await).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_consenter_gets_a_key_that_no_node_shows_only_if_the_others_satisfy_the_policy() {
+    let mut orderers = Orderers::prepare_with_spare_keys(5).await;
+    orderers.genesis = orderers.raft_genesis_with(&[1, 2, 3, 4], |channel| demand(orderer_group(channel), 4, 4));
+    let model = Model::of(&orderers.keys, &orderers.genesis);
+    orderers.start_and_join(&[1, 2, 3, 4]).await;
+    see_certified(&orderers).await;
+    let key = Some(model.nodes[4].tls.clone());
+    let new_key = ConsenterEdit { server_tls_cert_pem: key.clone(), client_tls_cert_pem: key, ..Default::default() };
+
+    let why = refusal(&orderers, &model, |tree| replace(tree, 4, &new_key)).await;
+    assert!(["no block would be valid", "consenter 4 at", "relax"].iter().all(|it| why.contains(it)), "{why}");
+
+    let relaxing = model.update(&model.config, |tree| {
+        replace(tree, 4, &new_key);
+        demand(group(tree, &["Orderer"]), 3, 4);
+    });
+    assert_eq!(send(&orderers, &relaxing.unwrap().envelope).await, (Status::Success, String::new()));
+    orderers.wait_for_relation(4, "follower", "active").await;
+    see_certified(&orderers).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_added_consenter_that_every_block_needs_is_refused_with_its_reason_until_it_passes_the_trial() {
+    let mut orderers = Orderers::prepare_with_spare_keys(5).await;
+    orderers.genesis = orderers.raft_genesis(&[1, 2, 3, 4]);
+    let model = Model::of(&orderers.keys, &orderers.genesis);
+    orderers.set(5..=5, "ORDERER_BFT_ORDERING_FAULTMODEL", "crash");
+    orderers.start_and_join(&[1, 2, 3, 4, 5]).await;
+    see_certified(&orderers).await;
+    orderers.wait_for_relation(5, "follower", "active").await;
+    let fifth = NewConsenter {
+        id: None,
+        host: "127.0.0.1".to_owned(),
+        port: model.nodes[4].port,
+        msp_id: None,
+        identity_pem: None,
+        client_tls_cert_pem: model.nodes[4].tls.clone(),
+        server_tls_cert_pem: model.nodes[4].tls.clone(),
+    };
+    let adding = |tree: &mut ConfigTree| {
+        add_consenter(tree, &fifth).unwrap();
+        demand(group(tree, &["Orderer"]), 5, 5);
+    };
+
+    let why = refusal(&orderers, &model, adding).await;
+    let reason = format!("consenter 5 at {}: it has other shared settings", orderers.address(5));
+    assert!(why.contains("no block would be valid") && why.contains(&reason), "{why}");
+
+    orderers.kill(5);
+    orderers.wipe(5);
+    orderers.set(5..=5, "ORDERER_BFT_ORDERING_FAULTMODEL", "byzantine");
+    orderers.start_and_join(&[5]).await;
+    orderers.wait_for_relation(5, "follower", "active").await;
+    let update = model.update(&model.config, adding).unwrap();
+    assert_eq!(send(&orderers, &update.envelope).await, (Status::Success, String::new()));
+    orderers.wait_for_relation(5, "consenter", "active").await;
+    see_certified(&orderers).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -264,6 +327,19 @@ async fn put_in_force(orderers: &Orderers, model: &mut Model, edit: impl FnOnce(
     let update = model.update(&model.config, edit).unwrap();
     orderers.put_in_force(1, update.envelope).await;
     model.config = update.next;
+}
+
+/// Node 1 takes an envelope and delivers it. The verifier of `check_chain` knows only policies that ask for a quorum.
+async fn see_certified(orderers: &Orderers) {
+    let sent = orderers.order(1, 1).await;
+    let has_it = |block: &Vec<u8>| Block::decode(&block[..]).unwrap().entries().contains(&sent[0]);
+    let is_delivered = async || Ok(orderers.blocks(1).await.unwrap_or_default().iter().any(has_it));
+    wait_until("the envelope is delivered", is_delivered).await.unwrap();
+}
+
+/// Lets blocks need the signatures of so many members.
+fn demand(orderer: &mut Group, needed: usize, of: usize) {
+    set_policy(orderer, "BlockValidation", out_of(needed, &vec![(ORDERER_MSP_ID, Member); of]));
 }
 
 /// Gives a node another certificate for its key.

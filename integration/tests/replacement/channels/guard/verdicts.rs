@@ -1,9 +1,12 @@
 //! What the guard says where its knowledge is partial, where a flaw is old, and to changes that no seed makes.
 
+use std::time::SystemTime;
+
 use bytes::Bytes;
 use channel_life::Signers;
+use channel_life::guard::reach::{Session, Sighting, check_untried};
 use channel_life::guard::{self, Authors, Known, Refusal};
-use channel_life::trial::{Census, Outcome, Reply, Standing};
+use channel_life::trial::{Census, Outcome, Reply, Standing, check_outcomes};
 use fabric_channel::authoring::edit::{
     BatchEdit, ConsenterEdit, ConsenterSelector, remove_consenter, replace_consenter, set_endpoints, set_group_mark,
 };
@@ -383,7 +386,7 @@ fn a_consenter_that_every_block_needs_gets_a_new_key_with_a_warning_of_what_a_wr
         model.config = demanding(&model, needed);
         let key = Some(&model.nodes[4].tls);
         for (next, cost) in [
-            (with_tls(&model, key, key), "neither an update nor `orderer recover` helps"),
+            (with_tls(&model, key, key), "No update can correct a wrong key"),
             (with_tls(&model, None, key), "consenter 4, whose TLS client key changes"),
         ] {
             let warnings = model.judge(&next, &model.all_signers()).unwrap().join("\n");
@@ -393,19 +396,35 @@ fn a_consenter_that_every_block_needs_gets_a_new_key_with_a_warning_of_what_a_wr
 }
 
 #[test]
-fn an_added_consenter_that_every_block_needs_must_pass_the_trial_and_a_replaced_one_need_not() {
-    let model = Model::new(Kind::Raft);
-    let three = model.edited(|tree| edit_raft(group(tree, &["Orderer"]), |raft| raft.consenters.truncate(3)));
-    let (signers, settings) = (model.signers(&[1, 2, 3]), GroupSettings::default());
+fn a_move_may_do_without_a_consenter_that_has_not_shown_its_key_only_if_the_others_certify() {
+    let (mut bft, raft) = (Model::new(Kind::Bft), Model::new(Kind::Raft));
+    bft.config = bft.edited(|tree| name_identity(tree, 4, &bft.administrators[0].pem));
+    let view = mod_smart::View::flat(mod_smart::GroupId([1; 32]), 4).unwrap();
+    let known = Known { signers: &Signers::default(), settings: &GroupSettings::default() };
     let passed = || Some(Outcome(Ok(())));
-    let check = |current: &ChannelConfig, needed, last| {
-        let (known, outcomes) =
-            (Known { signers: &signers, settings: &settings }, [passed(), passed(), passed(), last]);
-        guard::reach::check_added(current, &demanding(&model, needed), known, &outcomes)
-    };
-    assert!(check(&three, 4, None).unwrap_err().contains("without the new consenter 4"));
-    assert_eq!((check(&three, 4, passed()), check(&three, 3, None)), (Ok(()), Ok(())));
-    assert_eq!(check(&with_tls(&model, Some(&model.nodes[4].tls), None), 4, None), Ok(()));
+    let well = Sighting { answers: true, is_unchanged: true, session: Session::Stands };
+    let with_old_key = Sighting { is_unchanged: false, session: Session::OtherSigningKey, ..well };
+    for (next, is_needed) in [
+        (revoking(&bft, &[]), false),
+        (revoking(&bft, &[1]), true),
+        (demanding(&raft, 3), false),
+        (demanding(&raft, 4), true),
+    ] {
+        let tried =
+            |last| check_outcomes(&view, &next, known, &[passed(), passed(), passed(), last], SystemTime::UNIX_EPOCH);
+        let seen = |last| {
+            let sightings: Vec<_> = next.consenters().iter().zip([well, well, well, last]).collect();
+            check_untried(&view, &next, known, &sightings)
+        };
+        assert_eq!((tried(passed()), seen(well)), (Ok(()), Ok(())));
+        for (verdict, reason) in [
+            (tried(None), "7004: no answer"),
+            (tried(Some(Outcome(Err("no disk".to_owned())))), "7004: no disk"),
+            (seen(with_old_key), "7004 (its node has another enrolment key)"),
+        ] {
+            assert_eq!(verdict.err().map(|why| why.contains(reason)), is_needed.then_some(true), "{reason}");
+        }
+    }
 }
 
 /// The etcdraft configuration with other TLS certificates for the last consenter.
