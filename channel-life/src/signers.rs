@@ -1,6 +1,6 @@
 //! The identities by which the consenters of a channel sign blocks.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use fabric_channel::{Consenter, serialise};
@@ -11,6 +11,8 @@ use fabric_channel::{Consenter, serialise};
 pub struct Signers {
     /// Serialized identities by the pinned key of their consenter, which outlasts a change of positions.
     learnt: BTreeMap<Bytes, Bytes>,
+    /// The pinned keys of members that have told no identity, as those of earlier releases do not.
+    met: BTreeSet<Bytes>,
     /// Does this process hear from the members? Then it is worth waiting for an identity that is not known yet.
     is_listening: bool,
 }
@@ -19,6 +21,17 @@ impl Signers {
     /// Notes the serialized identity by which `consenter` signs now.
     pub fn learn(&mut self, consenter: &Consenter, identity: Bytes) {
         self.learnt.insert(consenter.pinned_key().clone(), identity);
+    }
+
+    /// Notes that a node takes part in the group as `consenter`, and so has its key.
+    pub fn meet(&mut self, consenter: &Consenter) {
+        self.met.insert(consenter.pinned_key().clone());
+    }
+
+    /// Whether any node has been seen with the key of `consenter`.
+    #[must_use]
+    pub fn has_met(&self, consenter: &Consenter) -> bool {
+        self.learnt(consenter).is_some() || self.met.contains(consenter.pinned_key())
     }
 
     /// Notes that members will tell their identities from now on.

@@ -8,7 +8,7 @@ use fabric_proto::msp::SerializedIdentity;
 use mod_smart::Voters;
 use prost::Message as _;
 
-use super::roll::{Roll, name};
+use super::roll::{Roll, Seat, name};
 use super::{Known, Refusal};
 
 /// Refuses an update after which they certainly cannot, unless they are no further from it than before.
@@ -24,9 +24,17 @@ pub(super) fn check_update(now: &Roll<'_>, then: &Roll<'_>) -> Result<(), Refusa
 /// Refuses for now an update that concerns the signers, if it takes one that is unknown to certify afterwards. A new
 /// consenter has no way to tell its identity. It is checked when that node joins.
 pub(super) fn check_known(now: &Roll<'_>, then: &Roll<'_>) -> Result<(), Refusal> {
-    let awaited: Vec<u32> = then.unknown().filter(|consenter| now.has(consenter)).map(|it| it.id).collect();
+    // A mapping may name a key that no node has. That does no harm until another signer is lost.
+    let loses_signer = then.invalid().any(|(it, _)| now.invalid().all(|(old, _)| old.pinned_key() != it.pinned_key()));
+    let is_unproven = |it: &Consenter| loses_signer && now.signers.is_listening() && !now.signers.has_met(it);
+    let is_awaited = |seat: &&Seat<'_>| match &seat.signer {
+        None => true,
+        Some(signer) => signer.is_ok() && is_unproven(seat.consenter),
+    };
+    let awaited = then.seats.iter().filter(is_awaited).map(|seat| seat.consenter);
+    let awaited: Vec<u32> = awaited.filter(|it| now.has(it)).map(|it| it.id).collect();
     // What cannot certify with them either has been judged already.
-    if is_alike(now, then) || !then.can_certify() || then.only(|it| !awaited.contains(&it.id)).can_certify() {
+    if (!loses_signer && is_alike(now, then)) || !then.needs(&awaited) {
         return Ok(());
     }
     Err(undecided("blocks would be valid", &awaited))
@@ -35,8 +43,8 @@ pub(super) fn check_known(now: &Roll<'_>, then: &Roll<'_>) -> Result<(), Refusal
 pub(super) fn undecided(question: &str, awaited: &[u32]) -> Refusal {
     Refusal::Undecided(format!(
         "whether {question} after it depends on the identity of {}, which this orderer has not learnt yet: \
-         see that those nodes run, and send the update again; a node of an earlier release shows its identity only \
-         when it signs a block",
+         see that those nodes run with the keys that the channel names, and send the update again; on type etcdraft a \
+         node of an earlier release shows its identity only when it signs a block",
         name_consenters(awaited)
     ))
 }

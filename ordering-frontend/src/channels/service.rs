@@ -80,10 +80,12 @@ impl Channel {
         Heights { taken_up, cut, stored: heights.height, certified: heights.certified }
     }
 
-    /// Notes the identity that a member reports. On type BFT it may be a renewal of the configured one.
+    /// Notes the identity that a member reports, if any. On type BFT it may be a renewal of the configured one.
     pub fn note_reported_signer(&self, consenter: &Consenter, identity: &Bytes) {
         if !identity.is_empty() {
             self.note_signer(consenter, identity);
+        } else if !self.signers().has_met(consenter) {
+            self.change_signers(|signers| signers.meet(consenter));
         }
     }
 

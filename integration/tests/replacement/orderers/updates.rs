@@ -83,7 +83,9 @@ impl Orderers {
             if why.contains("did not confirm") {
                 return;
             }
-            let is_early = why.contains("cannot serve channel") || why.contains("not connected to enough nodes");
+            let is_early = ["cannot serve channel", "not connected to enough nodes", "has not learnt yet"]
+                .iter()
+                .any(|it| why.contains(it));
             assert!(is_early && since.elapsed() < PATIENCE, "{why}");
             tokio::time::sleep(POLL).await;
         }

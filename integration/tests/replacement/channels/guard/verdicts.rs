@@ -41,6 +41,26 @@ fn one_stolen_key_can_be_revoked_with_a_warning_and_a_second_is_refused_with_the
 }
 
 #[test]
+fn a_revocation_does_not_count_on_a_key_that_no_node_has_shown() {
+    let mut model = Model::new(Kind::Bft);
+    let signers = model.all_signers();
+    let wrong = model.nodes[4].signs_as.pem.clone();
+    model.config = model.edited(|tree| name_identity(tree, 4, &wrong));
+    let waits = model.judge(&revoking(&model, &[2]), &signers);
+    assert!(matches!(&waits, Err(Refusal::Undecided(why)) if why.contains("of consenter 4,")), "{waits:?}");
+    assert!(model.judge(&revoking(&model, &[4]), &signers).is_ok(), "the wrong certificate itself");
+    assert!(model.judge(&revoking(&model, &[]), &model.signers(&[])).is_ok(), "it takes no signer");
+}
+
+#[test]
+fn a_member_that_tells_no_identity_counts_for_a_revocation_once_it_has_been_met() {
+    let model = Model::new(Kind::Bft);
+    let mut signers = model.signers(&[1, 2]);
+    signers.meet(&model.config.consenters()[3]);
+    assert!(model.judge(&revoking(&model, &[2]), &signers).is_ok());
+}
+
+#[test]
 fn a_policy_that_needs_all_of_three_consenters_gets_a_warning() {
     let mut model = Model::new(Kind::Raft);
     let policy = out_of(3, &[(ORDERER_MSP_ID, Member); 4]);
