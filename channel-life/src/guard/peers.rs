@@ -187,6 +187,21 @@ pub(super) fn lost_readers(current: &ChannelConfig, next: &ChannelConfig) -> Opt
     ))
 }
 
+/// Warns of an organisation whose peers need another node OU than before, or than the usual one if they needed none. The
+/// configuration has no peer's certificate to try it on.
+pub(super) fn renamed_unit(current: &ChannelConfig, next: &ChannelConfig) -> Option<String> {
+    next.bundle().application()?.organizations.values().find_map(|msp_id| {
+        let before = current.msps().msp(msp_id).and_then(|msp| msp.node_ous().peer_name()).unwrap_or("peer");
+        let after = next.msps().msp(msp_id)?.node_ous().peer_name().filter(|after| *after != before)?;
+        Some(format!(
+            "the peers of {msp_id:.64} will need the OU \"{:.64}\" and not \"{:.64}\": check that their certificates have \
+             it, or they get no blocks and their endorsements do not count",
+            after.escape_debug().to_string(),
+            before.escape_debug().to_string()
+        ))
+    })
+}
+
 pub(super) fn has_tls_issuer(config: &ChannelConfig, consenter: &Consenter) -> bool {
     let mut msps = config.orderer_organizations().values().filter_map(|it| config.msps().msp(&it.msp_id));
     msps.any(|msp| msp.has_issued_tls(&consenter.server_tls_cert))

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 
 use fabric_channel::ChannelConfig;
+use fabric_proto::protos::Acls;
+use prost::Message as _;
 
 use super::certifying::describe;
 use super::changing::{READERS, WRITERS, is_open_to};
@@ -11,7 +13,7 @@ use super::peers::{has_port, misspelled};
 /// The first of each kind, with its remedy. A configuration can have thousands.
 pub(super) fn find(config: &ChannelConfig) -> Vec<String> {
     let closed = |name| closed_to_applications(config, name);
-    let found = [shared_address(config), portless(config), closed(READERS), closed(WRITERS)];
+    let found = [shared_address(config), portless(config), closed(READERS), closed(WRITERS), dangling_acl(config)];
     found.into_iter().flatten().chain(misspelled(config)).collect()
 }
 
@@ -26,6 +28,26 @@ fn shared_address(config: &ChannelConfig) -> Option<String> {
 fn portless(config: &ChannelConfig) -> Option<String> {
     let endpoint: String = config.endpoints().find(|endpoint| !has_port(endpoint))?.chars().take(255).collect();
     Some(format!("the orderer endpoint {endpoint:?} has no port, so peers cannot use it (`channel update endpoints`)"))
+}
+
+/// Peers look the policy up only at a request, and `GetPolicy` panics at the root's own path (`common/policies/policy.go`).
+fn dangling_acl(config: &ChannelConfig) -> Option<String> {
+    let value = config.bundle().tree().group("Application")?.values.get("ACLs")?;
+    let acls = Acls::decode(value.value.clone()).ok()?.acls;
+    // An empty name stands for the peers' default.
+    let paths = acls.into_iter().filter(|(_, acl)| !acl.policy_ref.is_empty()).map(|(resource, acl)| {
+        let group = if acl.policy_ref.starts_with('/') { "" } else { "/Channel/Application/" };
+        (resource, format!("{group}{}", acl.policy_ref))
+    });
+    let dangling = paths.filter(|(_, path)| config.bundle().policies().policy(path).is_none());
+    let (resource, path) = dangling.min_by_key(|(_, path)| path != "/Channel")?;
+    let effect = if path == "/Channel" { "crash at" } else { "refuse" };
+    Some(format!(
+        "the ACL of {:.64} names {:.255}, which is no policy, so peers {effect} every such request: correct it (`channel \
+         update acl`)",
+        resource.escape_debug().to_string(),
+        path.escape_debug().to_string()
+    ))
 }
 
 /// A single organisation may be left out on purpose.

@@ -99,6 +99,7 @@ pub(super) fn of_update(now: &Roll<'_>, then: &Roll<'_>) -> Vec<String> {
     warnings.extend(peers::stale_endpoints(now.config, then.config));
     warnings.extend(peers::changed_endpoints(now.config, then.config));
     warnings.extend(peers::lost_readers(now.config, then.config));
+    warnings.extend(peers::renamed_unit(now.config, then.config));
     let had_issuer = |it: &Consenter| !now.has(it) || has_tls_issuer(now.config, it);
     let strangers = then.config.consenters().iter().filter(|it| !has_tls_issuer(then.config, it) && had_issuer(it));
     warnings.extend(strangers.map(|consenter| {

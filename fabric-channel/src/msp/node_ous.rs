@@ -81,6 +81,13 @@ impl NodeOus {
         self.admin.as_ref().filter(|_| self.is_enabled).map(OuIdentifier::name)
     }
 
+    /// The name of the unit that makes a peer; none while node OUs are off.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn peer_name(&self) -> Option<&str> {
+        self.peer.as_ref().filter(|_| self.is_enabled).map(OuIdentifier::name)
+    }
+
     /// The roles for which there is a unit; none while node OUs are off.
     pub(crate) fn marked(&self) -> MarkedRoles {
         let is_marked = |role: &Option<OuIdentifier>| self.is_enabled && role.is_some();

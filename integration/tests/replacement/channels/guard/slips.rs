@@ -1,9 +1,10 @@
 //! Values that Fabric's orderers take, and after which an organisation or the peers cannot go on.
 
+use bytes::Bytes;
 use channel_life::Signers;
 use channel_life::guard::{self, Known};
 use fabric_channel::ChannelConfig;
-use fabric_channel::authoring::edit::set_endpoints;
+use fabric_channel::authoring::edit::{set_acl, set_endpoints};
 use fabric_channel::config_tree::{ConfigTree, Group, Value};
 use fabric_proto::common::{Capabilities, Capability};
 use fabric_proto::msp::FabricCryptoConfig;
@@ -12,7 +13,7 @@ use mod_smart::settings::GroupSettings;
 use prost::Message as _;
 use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair};
 
-use super::edits::{FIRST, add_organization, edit_msp, group, out_of, set_policy};
+use super::edits::{FIRST, add_organization, edit_msp, group, node_ous, out_of, set_policy};
 use super::model::{Kind, Model, SECOND};
 
 #[test]
@@ -173,6 +174,45 @@ fn readers_that_lose_the_peers_of_an_organisation_get_a_warning() {
         let said = verdict(&model, &next).unwrap();
         assert_eq!(said.contains("orderers give them no blocks"), warns, "{said}");
     }
+}
+
+#[test]
+fn an_acl_that_names_no_policy_gets_a_warning() {
+    let model = Model::new(Kind::Bft);
+    let with = |policy: &str| model.edited(|tree| set_acl(tree, "peer/Propose", policy).unwrap());
+    for right in ["Writers", "/Channel/Application/Writers", "/Channel/Readers", ""] {
+        assert_eq!(verdict(&model, &with(right)), Ok(String::new()), "{right}");
+    }
+    for (wrong, effect) in [
+        ("/Channel", "crash"),
+        ("/Channel/Application", "refuse"),
+        ("Application/Writers", "refuse"),
+        ("Writer", "refuse"),
+    ] {
+        for said in [verdict(&model, &with(wrong)).unwrap(), warnings(&with(wrong))] {
+            assert!(said.contains("peer/Propose") && said.contains(&format!("peers {effect}")), "{wrong}: {said}");
+        }
+    }
+}
+
+#[test]
+fn an_update_that_asks_another_unit_of_the_peers_gets_a_warning() {
+    let mut model = Model::new(Kind::Bft);
+    let with = |model: &Model, name: &str| {
+        let mut units = node_ous("orderer", &Bytes::new());
+        name.clone_into(&mut units.peer_ou_identifier.as_mut().unwrap().organizational_unit_identifier);
+        model.edited(|tree| {
+            for organization in group(tree, &["Application"]).groups.values_mut() {
+                edit_msp(organization, |msp| msp.fabric_node_ous = Some(units.clone()));
+            }
+        })
+    };
+    assert_eq!(verdict(&model, &with(&model, "peer")), Ok(String::new()));
+    let renamed = with(&model, "peers");
+    let said = verdict(&model, &renamed).unwrap();
+    assert!(said.contains("the OU \"peers\" and not \"peer\""), "{said}");
+    model.config = renamed;
+    assert_eq!(verdict(&model, &model.config), Ok(String::new()), "it may be meant");
 }
 
 fn set_capability(group: &mut Group, name: &str) {
