@@ -61,6 +61,34 @@ async fn a_frontend_catches_up_after_new_tls_keys_and_behind_pruned_nodes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
+async fn a_fast_forward_to_a_later_join_block_saves_the_blocks_that_all_others_have_pruned() {
+    let mut orderers = four_nodes().await;
+    let mut frontend = frontend_of(&orderers, &orderers.genesis);
+    let mut sent = vec![order_through(&frontend, &orderers).await];
+    frontend.kill().unwrap();
+    // A pruned ledger keeps the block before a config block, so a gap needs more than one.
+    for _ in 0..3 {
+        sent.extend(orderers.order(1, 1).await);
+        orderers.check_chain(&sent).await;
+    }
+    let config = orderers.change(1, &["batch-size", "--preferred-bytes", "100000"]).await;
+    sent.extend(orderers.order(1, 1).await);
+    let height = orderers.check_chain(&sent).await;
+    for id in 1..=4 {
+        orderers.stop(id, Signal::SIGTERM).await;
+        orderers.drop_below(id, height as usize - 1);
+        orderers.start_again(id).await;
+        orderers.wait_until_ready(id).await;
+    }
+    fs::write(frontend.file("genesis.block"), config).unwrap();
+    frontend.restart().unwrap();
+    wait_until("it has caught up", async || Ok(frontend.height().await >= height)).await.unwrap();
+    let saved = fs::read(frontend.file(&format!("data/frontend/skipped/{CHANNEL}/1.block"))).unwrap();
+    assert_eq!(Block::decode(&saved[..]).unwrap().entries(), &sent[..1]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_frontend_with_half_of_its_nodes_says_so_and_sends_clients_and_readers_away() {
     let orderers = four_nodes().await;
     let (mut frontend, nowhere) = (frontend_of(&orderers, &orderers.genesis), free_ports(1).unwrap());
