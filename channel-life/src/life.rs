@@ -87,11 +87,14 @@ impl Life {
     pub fn on(&mut self, input: Input) -> Vec<Step> {
         let mut steps = Vec::new();
         match input {
-            Input::ResumeRemoval(id) => steps.extend(finish_removal(&id, true).map(|it| Step::Channel(id.clone(), it))),
+            Input::ResumeRemoval(id) => {
+                let rest = finish_removal(&id, ChannelStep::DeleteLedger, true);
+                steps.extend(rest.map(|it| Step::Channel(id.clone(), it)));
+            }
             Input::Start(found) => self.on_start(found, &mut steps),
             Input::Join { channel, had_ledger } => self.on_join(&channel, Occasion::Join { had_ledger }, &mut steps),
-            Input::Remove(id) if self.channels.contains_key(&id) => self.turn(&id, &mut steps, |turn| turn.remove()),
-            Input::Remove(_) => steps.push(Step::Refuse(Refusal::NotFound)),
+            Input::Remove(id) => self.on_remove(&id, ChannelStep::DeleteLedger, &mut steps),
+            Input::RemoveKeepingBlocks(id) => self.on_remove(&id, ChannelStep::SetLedgerAside, &mut steps),
             Input::Forgotten(id) => drop(self.channels.remove(&id)),
             Input::Surveyed(id, survey) => self.turn(&id, &mut steps, |turn| turn.on_surveyed(survey)),
             Input::Name(id, name) => self.turn(&id, &mut steps, |turn| turn.on_name(name)),
@@ -147,6 +150,13 @@ impl Life {
         self.channels.entry(id.clone()).or_insert_with(|| Channel::new(occasion)).before_join = before_join;
         let join = [ChannelStep::KeepJoinBlock, ChannelStep::OpenLedger, ChannelStep::Survey];
         self.turn(id, steps, |turn| turn.take(join));
+    }
+
+    fn on_remove(&mut self, id: &ChannelId, disposal: ChannelStep, steps: &mut Vec<Step>) {
+        if !self.channels.contains_key(id) {
+            return steps.push(Step::Refuse(Refusal::NotFound));
+        }
+        self.turn(id, steps, |turn| turn.remove(disposal));
     }
 
     fn turn(&mut self, id: &ChannelId, steps: &mut Vec<Step>, take: impl FnOnce(&mut Turn<'_>)) {

@@ -344,23 +344,21 @@ impl Turn<'_> {
         self.take([Do::ShowNotTakenOver(why)]);
     }
 
-    /// After a failure the name stays taken, and the administrator can ask again.
-    pub(super) fn remove(&mut self) {
+    /// After a failure the name stays taken, and the administrator can ask again. `disposal` frees the ledger's place.
+    pub(super) fn remove(&mut self, disposal: Do) {
         let has_join_block = self.channel.not_taken_over.is_none();
         self.enter(Phase::Removing);
         self.take([Do::ShowRemoving, Do::SpendTakeover]);
         self.take(has_join_block.then_some(Do::BeginRemoval));
         self.take([Do::Leave]);
-        self.take(finish_removal(self.id, has_join_block));
+        self.take(finish_removal(self.id, disposal, has_join_block));
         self.take([Do::Forget]);
     }
 }
 
 /// The note comes late, because a removal must work on a full disk.
-pub(super) fn finish_removal(id: &ChannelId, has_join_block: bool) -> impl Iterator<Item = Do> + use<> {
-    [Do::DeleteLedger, Do::TryNote(Note::Removed(id.clone()))]
-        .into_iter()
-        .chain(has_join_block.then_some(Do::EndRemoval))
+pub(super) fn finish_removal(id: &ChannelId, disposal: Do, has_join_block: bool) -> impl Iterator<Item = Do> + use<> {
+    [disposal, Do::TryNote(Note::Removed(id.clone()))].into_iter().chain(has_join_block.then_some(Do::EndRemoval))
 }
 
 const RETRY_AFTER: Duration = Duration::from_secs(10);

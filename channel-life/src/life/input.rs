@@ -25,6 +25,8 @@ pub enum Input {
     },
     /// The administrator removes a channel.
     Remove(ChannelId),
+    /// The same for one whose blocks [may be needed](crate::serving::Verdict::keeps_blocks_at_removal).
+    RemoveKeepingBlocks(ChannelId),
     /// The answer to [`ChannelStep::Survey`](super::ChannelStep::Survey).
     Surveyed(ChannelId, Survey),
     /// The answer to [`ChannelStep::LookAtName`](super::ChannelStep::LookAtName).

@@ -106,6 +106,14 @@ impl Verdict {
         matches!(self.reason(), Some(Reason::Blocked))
     }
 
+    /// Does a removal set the channel's blocks aside? A channel tends to be stuck at all nodes alike, so each may hold the
+    /// last copy. On a full disk, space is what the removal is for.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn keeps_blocks_at_removal(&self) -> bool {
+        matches!(self, Self::Stuck(_)) && !matches!(self.reason(), Some(Reason::NoSpace))
+    }
+
     /// What is the matter, if anything is.
     #[must_use]
     pub fn cause(&self) -> Option<&str> {

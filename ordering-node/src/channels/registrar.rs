@@ -303,7 +303,8 @@ impl Registrar {
         self.info(&id).ok_or(JoinError::PendingRemoval)
     }
 
-    /// Removes a channel and its blocks from this node. What its group orders goes on at the other nodes.
+    /// Removes a channel and its blocks from this node. What its group orders goes on at the other nodes. The blocks of
+    /// a channel that is stuck are set aside.
     ///
     /// # Errors
     /// [`RemoveError`]. After a disk error it can be called again.
@@ -320,7 +321,9 @@ impl Registrar {
 
     async fn remove_in_turn(&self, id: &ChannelId, patience: Patience) -> Result<(), RemoveError> {
         let mut life = patience.lock(&self.0.life).await.map_err(RemoveError::Failed)?;
-        Performer::new(&self.0, &mut life).answer(Input::Remove(id.clone())).await.map_err(|refusal| match refusal {
+        let keeps_blocks = self.0.service(id).is_some_and(|service| service.verdict.keeps_blocks_at_removal());
+        let input = if keeps_blocks { Input::RemoveKeepingBlocks(id.clone()) } else { Input::Remove(id.clone()) };
+        Performer::new(&self.0, &mut life).answer(input).await.map_err(|refusal| match refusal {
             Refusal::Removing => RemoveError::PendingRemoval,
             Refusal::Failed(why) => RemoveError::Failed(why),
             Refusal::Exists | Refusal::NotFound => RemoveError::NotFound,

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
+use block_store::ledger::Ledger;
 use fabric_proto::ChannelId;
 use fabric_proto::common::Status;
 use integration::client::answer;
@@ -171,7 +172,19 @@ async fn nodes_that_all_come_back_with_pruned_ledgers_do_not_begin_the_chain_aga
     come_back_from_backups(Some(4)).await;
 }
 
-async fn come_back_from_backups(first: Option<usize>) {
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stuck_channel_that_is_removed_leaves_its_blocks() {
+    let (mut orderers, height) = come_back_from_backups(None).await;
+    assert_eq!(delete(orderers.admin(1), CHANNEL).await.status, 204);
+    assert!(!orderers.data(1).join("ledger").join(CHANNEL).exists());
+    orderers.kill(1);
+    let aside = orderers.data(1).join("set-aside").join(format!("{CHANNEL}.0"));
+    assert!(aside.exists());
+    assert_eq!(Ledger::open(&aside).unwrap().height(), height);
+}
+
+/// Returns the nodes, which are all stuck, and the height of their ledgers.
+async fn come_back_from_backups(first: Option<usize>) -> (Orderers, u64) {
     let mut orderers = Orderers::prepare_cutting(1, false).await;
     orderers.start_and_join(&[1, 2, 3, 4]).await;
     let sent = orderers.order(1, 5).await;
@@ -196,6 +209,7 @@ async fn come_back_from_backups(first: Option<usize>) {
     let connection = orderers.endpoint(1).connect().await.unwrap();
     let mut peer = DeliverClient::open(&connection, &orderers.user, Seek::range(4, height - 1)).await.unwrap();
     assert!(peer.next().await.unwrap().is_some(), "peers still get what there is");
+    (orderers, height)
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -161,8 +161,13 @@ impl Inner {
     /// Frees the place of a channel's blocks, and keeps them for the operator.
     pub(super) fn set_ledger_aside(&self, id: &ChannelId) -> anyhow::Result<()> {
         self.retire_ledger(id);
+        if !presence::exists(&self.ledger_dir(id))? {
+            return Ok(());
+        }
         let to = self.move_ledger(id, SET_ASIDE)?;
-        tracing::warn!(channel = %id, "the blocks that were here do not lead to the join block, and are now in {}", to.display());
+        tracing::warn!(channel = %id,
+            "the blocks that were here are now in {}: keep that folder for as long as it may hold the only copy of any",
+            to.display());
         Ok(())
     }
 
