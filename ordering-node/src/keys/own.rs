@@ -94,8 +94,8 @@ impl OwnMember {
             Some(value) if value == secret.value => return Ok(()),
             None if secret.origin == SecretSource::Kept => return Ok(()),
             Some(_) => format!(
-                "the node keeps another secret than the key's file gives. If it has voted with the key's file, delete \
-                 {homes}; otherwise remove the key's file from the keystore"
+                "the node keeps another secret than the key's file gives. Back up the token and the MSP folder first. If it \
+                 has voted with the key's file, delete {homes}; otherwise move the key's file out of the keystore"
             ),
             None => format!(
                 "if the key has moved from a file into the token, start once with that file in the keystore too; \

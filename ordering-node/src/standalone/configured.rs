@@ -37,7 +37,7 @@ pub(super) async fn prepare(
         if matches!(source, LedgerError::Fork { .. }) {
             tracing::error!(
                 "channel {id}: the block in [[channel]] is not of the chain in {}. Name the right block; if the channel \
-                 was made anew, delete that folder",
+                 was made anew, move that folder away",
                 dir.display()
             );
         }
@@ -74,7 +74,7 @@ fn note_onboarding(dir: &Path, id: &ChannelId, number: u64, height: u64) -> anyh
     if let Some((_, to)) = unproven {
         ensure!(
             number >= height,
-            "only block {to} vouches for its newest blocks: name that one or a later one, or delete this folder"
+            "only block {to} vouches for its newest blocks: name that one or a later one, or move this folder away"
         );
     }
     if number > 0 && number >= height {

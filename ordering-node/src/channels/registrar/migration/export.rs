@@ -108,7 +108,8 @@ pub(in crate::channels::registrar) fn check_not_exported(data_dir: &Path) -> any
     ensure!(
         !presence::exists(&note)?,
         "the channels were exported to {} for Fabric's orderer, so this data folder would fork them. To migrate again, use \
-         that folder (docs/return-to-fabric.md#migrate-again). If no orderer has run on any export, delete it and {}",
+         that folder (docs/return-to-fabric.md#migrate-again). If no orderer has run on any export, you may move the export \
+         away and delete the file {}",
         fs::read_to_string(&note).unwrap_or_default().trim(),
         note.display()
     );
@@ -170,7 +171,7 @@ fn hand_over(data_dir: &Path, to: &Path) -> anyhow::Result<()> {
     // Fabric's orderer may be started on the wrong folder, where it would go on from the takeover.
     for stale in [CHAINS, INDEX].map(|name| data_dir.join(name)).into_iter().filter(|dir| presence::may_exist(dir)) {
         fs::rename(&stale, stale.with_extension("stale"))
-            .with_context(|| format!("cannot rename {}: delete it", stale.display()))?;
+            .with_context(|| format!("cannot rename {}: move it away", stale.display()))?;
     }
     [data_dir, &to.join(UNFINISHED)].into_iter().try_for_each(sync_dir)?;
     fs::rename(to.join(UNFINISHED), to.join(CHAINS))?;
@@ -249,7 +250,7 @@ impl<'a> Chain<'a> {
     fn write(&self, dir: &Path) -> anyhow::Result<()> {
         let (mut writer, newest) = FabricChainWriter::resume(dir)?;
         let resumed = newest.map(|newest| self.after(&newest)).transpose();
-        let mut chain = resumed.with_context(|| format!("delete {}", dir.display()))?.unwrap_or_default();
+        let mut chain = resumed.with_context(|| format!("move {} away", dir.display()))?.unwrap_or_default();
         let (height, mut progress) = (self.ledger.certified_height(), Progress::new());
         // A packed ledger needs more than this, so the disk is watched too.
         check_space(dir, self.ledger.bytes().saturating_sub(bytes_in(dir)))?;

@@ -116,13 +116,17 @@ pub fn is_copy_of(ledger: &Ledger, dir: &Path) -> bool {
 /// A group that has gone on after block `last` would order others in the place of later ones.
 pub fn check_ends_with(dir: &Path, last: u64) -> anyhow::Result<()> {
     let next = block_at(dir, last.saturating_add(1)).with_context(|| {
-        format!("cannot tell whether Fabric's orderer has gone on: let the node read {}, or delete it", dir.display())
+        format!(
+            "cannot tell whether Fabric's orderer has gone on: let the node read {}. Only if that orderer has not run since \
+             the takeover, you may move the folder away instead",
+            dir.display()
+        )
     })?;
     ensure!(
         next.is_none_or(|block| is_ours(&block)),
         "Fabric's orderer has gone on after block {last} since the takeover, so this node would fork the chain. If you have \
          rolled back, do step 2 of docs/migrate-from-fabric.md#roll-back and run `orderer rehearse` before this \
-         node starts again. If no peer has those blocks, delete {}",
+         node starts again. If no peer has those blocks, move {} away and keep it",
         dir.display()
     );
     Ok(())

@@ -81,7 +81,7 @@ impl Exchange {
     pub(super) fn ledger(&self) -> anyhow::Result<Ledger> {
         let dir = self.0.root().join(LEDGER);
         check_plain(&dir)?;
-        Ledger::open(&dir).with_context(|| format!("if {} is damaged, delete it and gather again", dir.display()))
+        Ledger::open(&dir).with_context(|| format!("if {} is damaged, move it away and gather again", dir.display()))
     }
 
     /// The blocks without certificate that consenters have left here.
