@@ -81,15 +81,13 @@ pub enum Testimony {
 }
 
 impl Testimony {
-    /// From the text with which it refuses a valid envelope. Later releases read these causes too, so their words stay.
+    /// From the code with which it refuses a valid envelope.
     #[must_use]
     pub fn of_refusal(text: &str) -> Self {
-        if text.contains(Reason::TooFewVote.cause()) {
-            Self::TooFewVote
-        } else if text.contains(Reason::NotVoting.cause()) {
-            Self::DoesNotVote
-        } else {
-            Self::Unclear
+        match Reason::of_coded(text) {
+            Some(Reason::TooFewVote | Reason::JournalsLost) => Self::TooFewVote,
+            Some(Reason::NotVoting) => Self::DoesNotVote,
+            _ => Self::Unclear,
         }
     }
 }
@@ -177,12 +175,20 @@ mod tests {
             needs_journal(&view(n), view(n).replicas().collect(), ReplicaId(0), heard)
         };
         let content = (Some(ReplicaId(1)), Testimony::NoComplaint);
-        let silent = (Some(ReplicaId(2)), Testimony::of_refusal(Reason::NotVoting.cause()));
-        let endpoint = (None, Testimony::of_refusal(Reason::JournalsLost.cause()));
-        let stuck = (Some(ReplicaId(2)), Testimony::of_refusal(Reason::Standstill.cause()));
+        let silent = (Some(ReplicaId(2)), Testimony::of_refusal(&Reason::NotVoting.coded("why")));
+        let endpoint = (None, Testimony::of_refusal(&Reason::JournalsLost.coded("why")));
+        let stuck = (Some(ReplicaId(2)), Testimony::of_refusal(&Reason::Standstill.coded("why")));
         assert_eq!([needs(4, &[content, silent]), needs(4, &[endpoint])], [true; 2]);
         assert_eq!([needs(7, &[content, silent]), needs(4, &[content, endpoint])], [false; 2]);
         assert_eq!([needs(4, &[stuck]), needs(4, &[])], [false; 2]);
+    }
+
+    #[test]
+    fn only_the_code_of_a_refusal_is_testimony() {
+        let quoting = Reason::Failed.coded(&Reason::TooFewVote.coded(Reason::TooFewVote.cause()));
+        let texts = [quoting.as_str(), Reason::NotVoting.cause(), "[of_a_later_release] why", ""];
+        assert_eq!(texts.map(Testimony::of_refusal), [Testimony::Unclear; 4]);
+        assert_eq!(Testimony::of_refusal("[too_few_vote] in other words"), Testimony::TooFewVote);
     }
 
     #[test]

@@ -31,6 +31,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use blockcutter::limits::BLOCK_DATA_BYTES_MAX;
 use bytes::Bytes;
+use channel_life::serving::Verdict;
 use fabric_channel::config_transaction::EnvelopeSigner;
 use fabric_channel::filters::{self, FilterReject, Unverified};
 use fabric_channel::{ChannelConfig, first_release};
@@ -292,20 +293,27 @@ fn reject_here(channel: &str, why: &str) -> Refusal {
     Refusal::unavailable(format!("this orderer cannot serve channel {channel} now, try another one: {why}"))
 }
 
+/// With the code of the reason, by which `orderer restore` goes.
+fn reject_unserved(channel: &Channel, verdict: &Verdict) -> Refusal {
+    let refusal = reject_here(channel.id().as_str(), &verdict.to_string());
+    match verdict.reason() {
+        Some(reason) => Refusal::new(refusal.status, reason.coded(&refusal.info)),
+        None => refusal,
+    }
+}
+
 /// [`SubmitError`] is released, and has no variant for a blocked channel. Its verdict has the cause and the remedy.
 pub(crate) fn reject_submitted(channel: &Channel, error: SubmitError) -> Refusal {
     match channel.verdict() {
-        Some(verdict) if error == SubmitError::NotOpen && verdict.takes_probes() => {
-            reject_here(channel.id().as_str(), &verdict.to_string())
-        }
+        Some(verdict) if error == SubmitError::NotOpen && verdict.takes_probes() => reject_unserved(channel, &verdict),
         _ => error.into(),
     }
 }
 
 /// The verdict decides. A program that makes a frontend of these parts has only outages and the channel's state.
 pub(crate) fn check_ready(channel: &Channel, is_update: bool) -> Result<(), Refusal> {
-    if let Some(why) = channel.refusal(is_update) {
-        return Err(reject_here(channel.id().as_str(), &why));
+    if let Some(verdict) = channel.refusal(is_update) {
+        return Err(reject_unserved(channel, &verdict));
     }
     if channel.has_outage(Outage::Unserved) {
         let why = channel.naming_absent(Outage::Unserved, "too few of its nodes serve it");
@@ -331,7 +339,8 @@ mod tests {
     use std::time::SystemTime;
 
     use block_store::ledger::Ledger;
-    use channel_life::serving::{Reason, Verdict};
+    use channel_life::recovery::Testimony;
+    use channel_life::serving::Reason;
     use fabric_proto::common::{self, Block, ChannelHeader, Header, Payload};
     use prost::Message as _;
 
@@ -366,6 +375,14 @@ mod tests {
         assert!(info.contains("do not take the requests") && !info.contains("not connected"), "{info}");
         let probe = reject_submitted(&channel, SubmitError::TimedOut);
         assert_eq!(probe, Refusal::from(SubmitError::TimedOut), "it may still be ordered");
+    }
+
+    #[tokio::test]
+    async fn a_restore_can_read_the_reason_of_a_refusal() {
+        let (_folder, _channels, channel) = joined();
+        channel.set_verdict(&Verdict::Waiting(Reason::NotVoting.into()));
+        let Refusal { info, .. } = check_ready(&channel, false).unwrap_err();
+        assert_eq!(Testimony::of_refusal(&info), Testimony::DoesNotVote, "{info}");
     }
 
     #[tokio::test]

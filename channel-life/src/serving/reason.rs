@@ -113,7 +113,7 @@ impl Reason {
         Self::Removing,
     ];
 
-    /// The word for reports, metrics and alerts.
+    /// The word for reports, metrics, alerts and refusals. Other releases read it, so it stays.
     #[must_use]
     pub const fn label(self) -> &'static str {
         match self {
@@ -151,6 +151,19 @@ impl Reason {
             Self::Failed => "failed",
             Self::Removing => "removing",
         }
+    }
+
+    /// The text of a refusal for this reason. Fabric's answer has no field for a code, so that comes first.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn coded(self, text: &str) -> String {
+        format!("[{}] {text}", self.label())
+    }
+
+    /// The reason in a text from [`Self::coded`], unless only a later release knows it.
+    pub(crate) fn of_coded(text: &str) -> Option<Self> {
+        let (label, _) = text.strip_prefix('[')?.split_once(']')?;
+        Self::ALL.into_iter().find(|reason| reason.label() == label)
     }
 
     /// How long it may last, while the channel does not advance, before the node is stuck. None if it may last for

@@ -116,11 +116,11 @@ impl Channel {
         }
     }
 
-    /// Why an envelope is refused, with the remedy, if the verdict refuses it.
-    pub(crate) fn refusal(&self, is_update: bool) -> Option<String> {
+    /// The verdict, if it refuses an envelope.
+    pub(crate) fn refusal(&self, is_update: bool) -> Option<Verdict> {
         let verdict = self.service.verdict.load();
         let takes = |verdict: &Verdict| if is_update { verdict.takes_updates() } else { verdict.takes_envelopes() };
-        verdict.as_deref().filter(|verdict| !takes(verdict) && !verdict.takes_probes()).map(Verdict::to_string)
+        verdict.as_deref().filter(|verdict| !takes(verdict) && !verdict.takes_probes()).cloned()
     }
 
     pub(crate) fn on_said_to_be_open(&self) {

@@ -208,6 +208,7 @@ impl Source {
     pub(super) async fn testimony(&self) -> anyhow::Result<Testimony> {
         let (_, _, answer) = self.offer(HeaderType::Config, b"orderer restore").await?;
         Ok(match answer.status() {
+            // These words are Fabric's, and all that tells this answer from the one for an unknown channel.
             Status::BadRequest if answer.info.contains("cannot be processed directly") => Testimony::NoComplaint,
             Status::ServiceUnavailable => {
                 let (_, _, answer) = self.offer(HeaderType::Message, b"orderer restore").await?;
