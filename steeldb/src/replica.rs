@@ -202,6 +202,8 @@ impl Core {
         let (socket, entry) = (self.server.socket(), Books::default().next_entry(at, Bytes::new(), Bytes::new()));
         let database = open(&mut self.database, &self.server).await?;
         let is_done = database.version >= at.position();
+        // Journals from before the conversion would have it replace the tables, with all their later commits.
+        ensure!(is_done || database.version == 0, Unfit::Foreign);
         let mut register = Register::default();
         match std::mem::replace(&mut self.stage, Stage::Initial) {
             Stage::Former(mut former) if !is_done => {
@@ -218,7 +220,6 @@ impl Core {
             Stage::Former(former) => register = former.register,
             _ if is_done => {}
             _ => {
-                ensure!(database.version == 0, Unfit::Foreign);
                 database.commit(&entry, &Effects::default(), Rivals::None).await?;
             }
         }

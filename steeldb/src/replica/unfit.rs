@@ -29,7 +29,7 @@ impl fmt::Display for Unfit {
         match self {
             Self::Behind => f.write_str("the database is behind the checkpoint"),
             Self::Ahead => f.write_str("the database is too far ahead of the checkpoint"),
-            Self::Foreign => f.write_str("the database is another group's"),
+            Self::Foreign => f.write_str("its tables are another group's, or newer than its journal"),
             Self::OtherCommits => f.write_str("its tables have other commits than the group's"),
             Self::Unordered => f.write_str(UNORDERED),
             Self::OtherRows(why) => write!(f, "its tables differ from the others', for {why}"),

@@ -87,13 +87,50 @@ fn replicas_whose_journals_are_older_than_their_tables_are_not_healthy_and_stop(
     assert_eq!(rows_of_stopped(&group, member), "1\n");
 }
 
+#[test]
+#[ignore = "long tier: slow"]
+fn journals_from_before_the_upgrade_do_not_replace_converted_tables() {
+    let Some(mut group) = Group::start_from(include_bytes!("../data/released/steeldb.tar.xz")) else {
+        return skips::missing("steeldb: PostgreSQL 15 or later is not installed");
+    };
+    copy_folders(&mut group);
+    group.connect().ok("INSERT INTO t VALUES (61)");
+    group.await_equal("SELECT count(*) FROM t");
+    let version = last_position(&group, 1);
+    stop(&mut group);
+
+    (1..=4).for_each(|member| put_back(&group, "member", member));
+    (1..=4).for_each(|member| group.start_replica(member));
+    // Operations of that release, so that the second conversion comes after all that the tables have.
+    tokio::runtime::Runtime::new().unwrap().block_on(async {
+        let client = group.connect_directly().await;
+        for _ in 0..version {
+            client.invoke(Vec::new()).await.unwrap();
+        }
+    });
+    group.start_proxy(PROXY, "--masters=one");
+    group.await_listeners();
+    let mut psql = group.connect();
+    psql.send("SELECT 1");
+    let has_stopped = |member: &u32| group.log(*member).lines().any(|it| it.starts_with("steeldb: "));
+    group.await_that("a replica stops", || (1..=4).any(|member| has_stopped(&member)));
+    let member = (1..=4).find(has_stopped).unwrap();
+    group.await_failure(member);
+    assert!(rows_of_stopped(&group, member).lines().any(|row| row.starts_with("61")));
+}
+
 /// A group with an empty table, whose folders were copied while it was stopped.
 fn start_and_copy() -> Option<Group> {
     let mut group = Group::start()?;
     group.connect().ok("CREATE TABLE t (k int)");
     group.await_equal("SELECT count(*) FROM t");
     (1..=4).for_each(|member| pass_checkpoints(&group, member));
-    stop(&mut group);
+    copy_folders(&mut group);
+    Some(group)
+}
+
+fn copy_folders(group: &mut Group) {
+    stop(group);
     let copy = Command::new("cp").arg("-a").arg(group.folder()).arg(group.folder().with_file_name("copy")).status();
     assert!(copy.unwrap().success());
     (1..=4).for_each(|member| group.start_replica(member));
@@ -101,7 +138,6 @@ fn start_and_copy() -> Option<Group> {
     group.start_proxy(PROXY_TO_ALL, "--masters=all");
     group.await_listeners();
     group.await_health();
-    Some(group)
 }
 
 fn stop(group: &mut Group) {
