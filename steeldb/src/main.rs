@@ -40,6 +40,10 @@ const NO_ORDER: &str = "enough of them answer, but they have ordered nothing for
 const DUMP_FIRST: &str = "If any replica was restored from a copy, these tables may be the last with some commits: \
                           first stop the group and dump them, as \"Snapshots and backups\" in steeldb's README says";
 
+/// All replicas may give the same advice, and the group stops for good if more than `f` lose their folders.
+const NOT_ALONE: &str = "If a quorum of the others is not healthy, change nothing, and see \"New tables for one \
+                         replica\" there";
+
 /// PostgreSQL replicated against Byzantine faults.
 #[derive(Parser)]
 #[command(version)]
@@ -161,7 +165,8 @@ async fn replica(folder: &Path, member: u32, listen: Option<SocketAddr>, metrics
         Some(cause) => Some(anyhow!("{cause}. That folder is {}", cluster.display())),
         None => (needs_copy() || node.is_some_and(Node::has_diverged)).then(|| {
             anyhow!(
-                "{error}. {DUMP_FIRST}. Otherwise delete {}, at this replica only, and start it again",
+                "{error}. {DUMP_FIRST}. {NOT_ALONE}. Otherwise move {} away, and start it again for new tables, \
+                 which deletes these",
                 past.display()
             )
         }),

@@ -83,8 +83,9 @@ const HISTORY_FILE: &str = "history";
 
 const BEGUN_ANEW: &str = "this replica's folder postgres-MEMBER has tables of another history: it is another group's, \
                           or the group has begun anew. If a folder is the wrong one or was not mounted, stop all \
-                          replicas and correct that. Otherwise dump the tables as steeldb's README says, or give them \
-                          up by deleting that folder while the replica is stopped";
+                          replicas and correct that. Otherwise dump the tables as \"Dump one replica\" in steeldb's \
+                          README says: they may be in that folder's data.replaced-N. To go on without them, \
+                          stop the replica and move that folder away";
 
 const SILENT: &str = "its PostgreSQL does not answer; see whether its processes are stopped, or its machine lacks \
                       memory or waits for a disk. If that cannot be mended, kill them, and start this replica again";
@@ -297,7 +298,8 @@ impl Server {
         let entries = fs::read_dir(folder)?.flatten();
         for left in entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(clusters::REPLACED)) {
             tracing::warn!(
-                "{} has tables that an earlier start set aside: delete it once all replicas are healthy",
+                "{} has tables that an earlier start set aside. They may be the last with some commits, so see \
+                 \"Dump one replica\" in steeldb's README before you delete it",
                 left.path().display()
             );
         }

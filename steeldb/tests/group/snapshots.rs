@@ -44,6 +44,7 @@ fn tables_of_an_abandoned_line_get_no_commits_of_the_group() {
         let log = group.log(4);
         assert!(log.contains("other commits than the group's") && !log.contains("storage is filled"), "{log}");
         assert!(log.contains("first stop the group and dump them"), "{log}");
+        assert!(log.contains("If a quorum of the others is not healthy, change nothing"), "{log}");
     }
     assert_eq!(rows_of_stopped(&group, 4), "1\n");
 }
@@ -83,7 +84,7 @@ fn replicas_whose_journals_are_older_than_their_tables_are_not_healthy_and_stop(
     group.await_that("a replica stops", || (1..=4).any(|member| has_stopped(&member)));
     let member = (1..=4).find(has_stopped).unwrap();
     group.await_failure(member);
-    assert!(!group.log(member).contains("Otherwise delete"), "{}", group.log(member));
+    assert!(!group.log(member).contains("for new tables"), "{}", group.log(member));
     assert_eq!(rows_of_stopped(&group, member), "1\n");
 }
 

@@ -26,7 +26,7 @@ BEGIN
     -- Every large value takes an identifier too. After the counter has wrapped, new objects would pass for old ones.
     IF newest > ANY (unranked) THEN
         RAISE system_error USING MESSAGE = 'a replica has used up its object identifiers, and cannot change the schema; '
-            'give it new tables by deleting its folder member-MEMBER, at one replica at a time';
+            'see "New tables for one replica" in steeldb''s README';
     END IF;
     INSERT INTO steeldb.objects
     SELECT oid, coalesce((SELECT rank FROM steeldb.objects WHERE local = newest), 0) + row_number() OVER (ORDER BY oid)
