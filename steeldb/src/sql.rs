@@ -227,6 +227,35 @@ pub fn evaluated_calls(sql: &str) -> Vec<String> {
     calls.chain(Tokens::new(sql).filter(|word| word.is("session_user"))).map(|name| name.name()).collect()
 }
 
+/// A column that it reads which tells what transaction has written a row. A replica writes all rows of a commit in a
+/// transaction of its own, and all rows of a copy anew. So replicas can agree on an answer that is not PostgreSQL's.
+///
+/// After RETURNING, `xmax` tells an insertion from an update, as it does in PostgreSQL. A name that the statement gives
+/// to something else is taken for that everywhere, as in `min(x) AS xmin`. A change of the schema is left alone, because
+/// parameters and fields have such names too. So are the catalogs, where tools read these columns to notice a change.
+pub fn writer_column(sql: &str) -> Option<&'static str> {
+    const COLUMNS: [&str; 4] = ["xmin", "xmax", "cmin", "cmax"];
+    let (mut is_used, mut is_defined) = ([false; COLUMNS.len()], [false; COLUMNS.len()]);
+    let (mut is_returned, mut is_label, mut before_as) = (false, false, None);
+    for token in Tokens::new(sql) {
+        // Within quotes the case counts.
+        let names = |column: &str| token.is(column) || (token.class == Class::QuotedName && token.unquoted() == column);
+        let named = COLUMNS.into_iter().position(names);
+        if let Some(index) = named {
+            is_defined[index] |= is_label && before_as != named;
+            is_used[index] |= !(is_returned && COLUMNS[index] == "xmax");
+        }
+        (is_returned, is_label) = (is_returned || token.is("returning"), token.is("as"));
+        if !is_label {
+            before_as = named;
+        }
+    }
+    let index = (0..COLUMNS.len()).find(|index| is_used[*index] && !is_defined[*index])?;
+    let cursor_head = Tokens::new(sql).find(|token| token.is("for")).filter(|_| first_words(sql, 1) == ["declare"]);
+    let query = cursor_head.map_or(sql, |last| &sql[last.end()..]);
+    (!reads_catalogs(query) && Scope::of(sql) != Some(Scope::Schema)).then_some(COLUMNS[index])
+}
+
 /// Whether it fails unless the value of some sequence is within bounds that it sets.
 pub fn may_bound_sequence(sql: &str) -> bool {
     first_words(sql, 1) == ["alter"]
@@ -364,6 +393,29 @@ mod tests {
             "select 1\0",
         ] {
             assert!(kind(sql).is_err(), "{sql}");
+        }
+    }
+
+    #[test]
+    fn only_a_use_of_a_writers_column_is_found() {
+        for (sql, expected) in [
+            ("select t.XMIN as xmin from t", Some("xmin")),
+            ("create table u as select \"cmax\" from t", Some("cmax")),
+            ("insert into t values (1) returning xmax = 0, xmin", Some("xmin")),
+            ("delete from t where xmax = 0 returning k", Some("xmax")),
+            ("with i as (insert into t values (1) returning xmax) select xmax = 0 from i", None),
+            ("select 1 as xmin, 'xmin', \"xMin\", backend_xmin -- xmin", None),
+            ("create function f(xmin int) returns int return xmin", None),
+            ("select min(x) as xmin from t group by g order by xmin", None),
+            ("select xmax - b.xmin from (select min(x) as xmin, max(x) as \"xmax\" from t) b", None),
+            ("select min(x) as xmin from t where xmax = 0 order by xmin", Some("xmax")),
+            ("select \"xmin\" as xmin from t order by xmin", Some("xmin")),
+            ("select xmin as version from t", Some("xmin")),
+            ("select xmin from pg_class", None),
+            ("declare c cursor for select xmin from pg_class", None),
+            ("declare c cursor for select xmin from t", Some("xmin")),
+        ] {
+            assert_eq!(writer_column(sql), expected, "{sql}");
         }
     }
 

@@ -239,6 +239,12 @@ fn what_could_differ_or_escape_is_refused(group: &Group) {
     let mut psql = group.connect();
     for (sql, code) in [
         ("SELECT txid_current()", "42501"),
+        ("SELECT a.xmin = b.xmin FROM accounts a, accounts b WHERE a.k = 1 AND b.k = 1", "0A000"),
+        ("UPDATE accounts SET balance = 0 WHERE k = 1 AND \"xmin\" = '1'", "0A000"),
+        ("SELECT count(*) FROM accounts WHERE xmax = 0", "0A000"),
+        ("INSERT INTO accounts VALUES (1, 0) ON CONFLICT DO NOTHING RETURNING xmax = 0", "00000"),
+        ("SELECT min(k) AS xmin, 'xmin' FROM accounts", "00000"),
+        ("SELECT xmin FROM pg_class WHERE relname = 'accounts'", "00000"),
         ("SELECT 'now'::timestamp", "0A000"),
         ("INSERT INTO notes (k, at) VALUES (7, 'now')", "0A000"),
         ("ALTER TABLE notes ADD later text DEFAULT ('no' || 'w')::timestamp", "0A000"),

@@ -294,6 +294,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
             let refusal = Report::unsupported("pg_prepared_statements is not supported");
             return Err(refusal.with_hint("Let the application remember what it has prepared."));
         }
+        if let Some(column) = sql::writer_column(meaning) {
+            let refusal = Report::unsupported(format!("the column {column} differs between replicas"));
+            return Err(
+                refusal.with_hint("Keep a version in a column of your own. If the name is yours, choose another.")
+            );
+        }
         let breaks_ties = !(self.leaves_ties && self.is_repeatable && sql::may_have_ties(meaning));
         Ok(Step { statement, prepare, rows, reads_catalogs, breaks_ties, ..Step::default() })
     }
