@@ -28,8 +28,9 @@ impl Halt {
     pub(super) fn error(&self) -> Error {
         match self {
             Self::Diverged => Error::node(format_args!(
-                "this member's snapshot differs from the quorum's: {CAUSE}. Unless it may have the last copy of some \
-                 data, mend that, and empty its folder, and its storage if it has one"
+                "this member's snapshot differs from the quorum's: {CAUSE}. Mend that. If a quorum of the others is \
+                 healthy, empty its folder, and its storage if it has one. Move the content away, since it may be the \
+                 last copy of some data"
             )),
             Self::Failed(error) => error.clone(),
         }
