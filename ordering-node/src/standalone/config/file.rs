@@ -204,8 +204,10 @@ impl Written {
 impl WrittenAuthentication {
     fn resolve(self) -> Authentication {
         let usual = Authentication::default();
+        // No request meets the clock to the nanosecond, so a window of zero would refuse every reader.
+        let written_s = self.time_window_s.filter(|seconds| *seconds > 0);
         Authentication {
-            time_window: self.time_window_s.map_or(usual.time_window, Duration::from_secs),
+            time_window: written_s.map_or(usual.time_window, Duration::from_secs),
             no_expiration_checks: self.no_expiration_checks,
         }
     }

@@ -104,6 +104,11 @@ fn times_are_taken_as_strictly_as_is_written() {
 }
 
 #[test]
+fn a_time_window_of_zero_is_the_usual_one_as_at_a_node() {
+    assert_eq!(load("time_window_s = 900", "time_window_s = 0").unwrap().authentication, Authentication::default());
+}
+
+#[test]
 fn mistakes_are_named() {
     assert!(error("\ndata_dir = ", "\ndata_dir = \"\" #").contains("data_dir is empty"));
     let unknown = error("status_socket", "status_sock");
