@@ -24,6 +24,7 @@ use ordering_frontend::process::status::Counters;
 use ordering_frontend::release::{Stamp, is_unknown_format};
 use replica_host::mesh::MeshAcceptor;
 use replica_host::stages;
+use replica_host::tls::identity::TlsIdentity;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -203,6 +204,7 @@ impl Standalone {
         let mut service = Service::with_limits(channels.clone(), router, counters.clone(), limits)
             .authenticating(settings.authentication);
         credentials(&settings, &options).into_iter().for_each(|it| self.registrar.keep_current(it));
+        self.registrar.note_listeners(shown_on_tcp(&settings).cloned().collect());
         match settings.msp {
             Some(msp) => service = service.signing_with(Arc::new(msp.identity().clone())),
             None => tracing::warn!(
@@ -288,22 +290,24 @@ async fn registrar(
 /// One that TLS takes and Fabric's rules do not is left out.
 fn watched_certificates(settings: &Settings) -> Vec<WatchedCertificate> {
     let signing = settings.msp.iter().map(|msp| WatchedCertificate::new("signing", msp.identity().certificate().der()));
-    let shown = settings.listeners.iter().filter_map(|listener| match listener {
-        ListenerSettings::Tls { identity, .. } => WatchedCertificate::new("tls", identity.certificate()).ok(),
-        ListenerSettings::Unix(_) | ListenerSettings::Plain(_) => None,
-    });
+    let shown =
+        shown_on_tcp(settings).filter_map(|identity| WatchedCertificate::new("tls", identity.certificate()).ok());
     let own = signing.chain([WatchedCertificate::new("cluster", settings.identity.certificate())]).flatten();
     own.chain(shown.min_by_key(|certificate| certificate.not_after_unix_s)).collect()
 }
 
 /// What is renewed from its files.
 fn credentials(settings: &Settings, options: &Options) -> Vec<Credential> {
-    let on_tcp = settings.listeners.iter().filter_map(|listener| match listener {
-        ListenerSettings::Tls { identity, .. } => Some(identity),
-        ListenerSettings::Unix(_) | ListenerSettings::Plain(_) => None,
-    });
     let on_sockets = options.sockets.values().filter_map(|socket| Some(&socket.tls.as_ref()?.identity));
-    let shown = on_tcp.chain(on_sockets).map(|identity| Credential::Tls(Audience::Clients, identity.clone()));
+    let shown =
+        shown_on_tcp(settings).chain(on_sockets).map(|identity| Credential::Tls(Audience::Clients, identity.clone()));
     let own = settings.msp.clone().map(Credential::Enrolment);
     shown.chain(own).chain([Credential::Tls(Audience::Dialled, settings.identity.clone())]).collect()
+}
+
+fn shown_on_tcp(settings: &Settings) -> impl Iterator<Item = &TlsIdentity> {
+    settings.listeners.iter().filter_map(|listener| match listener {
+        ListenerSettings::Tls { identity, .. } => Some(identity),
+        ListenerSettings::Unix(_) | ListenerSettings::Plain(_) => None,
+    })
 }

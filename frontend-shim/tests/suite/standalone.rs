@@ -21,13 +21,14 @@ use futures::StreamExt as _;
 use hyper_util::rt::TokioIo;
 use mod_smart::Answer;
 use prost::Message as _;
+use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, KeyPair};
 use replica_host::tls::{self, ALPN_FRONTEND, ALPN_GRPC, ClientAuth, ServerTrust, client_config, server_config};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::server::TlsStream;
 use tonic::transport::Endpoint;
 
 use crate::support::chain;
-use crate::support::network::{FakeNode, Network, TIMEOUT, Unsigned, channel_id, eventually, flat};
+use crate::support::network::{FakeNode, Network, TIMEOUT, Unsigned, authority, channel_id, eventually, flat, leaf};
 
 struct World {
     network: Network,
@@ -82,6 +83,37 @@ impl World {
         let stream = tls::accept(self.listeners[replica].accept().await.unwrap().0, config).await.unwrap();
         FakeNode::welcome(stream, replica, vec![self.network.opened()]).await
     }
+
+    fn write(&self, name: &str, content: impl AsRef<[u8]>) {
+        let path = self.dir.path().join(name);
+        std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+        std::fs::write(path, content).unwrap();
+    }
+
+    /// The frontend serves for as long as these nodes are kept.
+    async fn accept_all(&self) -> Vec<FakeNode<TlsStream<TcpStream>>> {
+        let nodes = futures::future::join_all((0..4).map(|replica| self.accept(replica))).await;
+        let deadline = Instant::now() + TIMEOUT;
+        while self.status().await.sections["service"][0]["state"] != "serving" {
+            assert!(Instant::now() < deadline, "the channel is not served");
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+        nodes
+    }
+
+    async fn status(&self) -> status::StatusReport {
+        status::fetch(&self.dir.path().join("status.sock")).await.unwrap()
+    }
+
+    /// Why this probe fails, if it does.
+    async fn unready(&self, route: &str) -> Option<String> {
+        status::query(&self.dir.path().join("status.sock"), route).await.unwrap().err()
+    }
+}
+
+/// A listener that shows the certificate of this name.
+fn listener_with(name: &str) -> String {
+    format!("[[listen]]\ntcp = '127.0.0.1:0'\ntls = {{ certificate = '{name}.crt', private_key = '{name}.key' }}\n")
 }
 
 async fn over_unix(path: &Path) -> AtomicBroadcastClient {
@@ -238,4 +270,33 @@ async fn it_starts_again_where_it_was_and_not_on_another_channel_of_that_name() 
     std::fs::write(world.dir.path().join("ch1.block"), world.network.genesis.encode_to_vec()).unwrap();
     let error = world.start_again().await.err().unwrap().to_string();
     assert!(error.contains("fork"), "{error}");
+}
+
+#[tokio::test]
+async fn a_frontend_that_listens_with_a_certificate_for_clients_is_not_ready() {
+    let (world, key) = (world(&listener_with("client")).await, KeyPair::generate().unwrap());
+    let mut params = CertificateParams::default();
+    params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
+    world.write("client.crt", params.signed_by(&key, &authority().1).unwrap().pem());
+    world.write("client.key", key.serialize_pem());
+    let (running, _nodes) = (world.start().await.unwrap(), world.accept_all().await);
+    let why = world.unready("/readyz").await.unwrap_or_default();
+    assert!(why.contains("serverAuth") && why.contains("listen.tls.certificate"), "{why:?}");
+    assert!(world.status().await.complaints.concat().contains("serverAuth"));
+    running.stop().await;
+}
+
+#[tokio::test]
+async fn a_frontend_says_when_no_listener_has_an_authority_of_the_channel_and_keeps_its_clients() {
+    for (listeners, is_refused) in [(&["foreign"][..], true), (&["foreign", "2"][..], false)] {
+        let listen: Vec<_> = listeners.iter().copied().map(listener_with).collect();
+        let (world, key) = (world(&listen.concat()).await, KeyPair::generate().unwrap());
+        world.write("foreign.crt", leaf(&key, &authority().1, "tls"));
+        world.write("foreign.key", key.serialize_pem());
+        let (running, _nodes) = (world.start().await.unwrap(), world.accept_all().await);
+        assert_eq!(world.unready("/readyz").await, None);
+        let why = world.unready("/readyz?all").await.unwrap_or_default();
+        assert_eq!(why.contains("no orderer organisation has the authority"), is_refused, "{listeners:?}: {why:?}");
+        running.stop().await;
+    }
 }

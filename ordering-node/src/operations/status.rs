@@ -93,6 +93,7 @@ impl NodeStatus {
         }
         let services: Vec<_> = self.registrar.services().iter().map(ServiceReport::of).collect();
         section(&mut client_side.sections, ServiceReport::SECTION, &services);
+        let refusals = self.registrar.refusals_by_peers();
         if self.registrar.is_frontend() {
             // Probes of its status socket have only the complaints to go by.
             let unserved = services.iter().filter(|it| !it.takes_envelopes());
@@ -102,7 +103,8 @@ impl NodeStatus {
                 .channels
                 .iter()
                 .filter_map(|it| Some(format!("channel {}: {}", it.id, it.damage.as_ref()?)));
-            client_side.complaints.extend(unserved.chain(damage));
+            let refused = refusals.iter().map(|(id, why)| format!("channel {id}: {why}"));
+            client_side.complaints.extend(unserved.chain(damage).chain(refused));
         }
         let omissions = self.registrar.omissions();
         let mut warnings = self.warnings(working.iter().map(|group| &***group));
@@ -117,7 +119,6 @@ impl NodeStatus {
         if !omissions.is_empty() {
             section(&mut client_side.sections, OMISSIONS, &omissions);
         }
-        let refusals = self.registrar.refusals_by_peers();
         let refusals: BTreeMap<_, _> = refusals.into_iter().map(|(id, it)| (id.to_string(), it)).collect();
         if !refusals.is_empty() {
             section(&mut client_side.sections, REFUSED_BY_PEERS, &refusals);

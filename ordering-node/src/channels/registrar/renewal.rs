@@ -58,6 +58,8 @@ pub(super) struct Renewals {
     found: Mutex<Found>,
     /// That of the first listener for peers, with its audience.
     shown_to_peers: OnceLock<(Audience, TlsIdentity)>,
+    /// Those of a standalone frontend's TCP listeners. Peers may use any one of them.
+    shown_on_tcp: OnceLock<Vec<TlsIdentity>>,
 }
 
 /// What the last look has found.
@@ -117,6 +119,11 @@ impl Registrar {
             read_at: Instant::now(),
             waiting: None,
         });
+    }
+
+    /// Notes what the TCP listeners of a standalone frontend show. For a Unix socket, a peer names an authority itself.
+    pub(crate) fn note_listeners(&self, shown: Vec<TlsIdentity>) {
+        self.0.renewals.shown_on_tcp.get_or_init(|| shown);
     }
 
     /// These certificates as they are after their renewals, and the authority on which peers accept this process.

@@ -56,6 +56,27 @@ impl Inner {
         Some(format!("this node's TLS certificate {fault}, so peers refuse it: {remedy}"))
     }
 
+    /// Why peers refuse every listener of a standalone frontend, whatever authorities they have.
+    pub(in crate::channels::registrar) fn lack_of_server_usage(&self) -> Option<String> {
+        let is_unfit = |file: &[Certificate]| file.first().is_some_and(|it| !it.may_authenticate_servers());
+        self.are_all_listeners(is_unfit).then(|| NO_SERVER_USAGE.to_owned())
+    }
+
+    /// The same for the peers of this channel, unless a proxy shows them another certificate.
+    pub(in crate::channels::registrar) fn distrust_of_listeners(&self, config: &ChannelConfig) -> Option<String> {
+        let is_foreign = |file: &[Certificate]| !file.is_empty() && !has_authority(config, file);
+        self.lack_of_server_usage().or_else(|| {
+            let remedy = "correct listen.tls.certificate, or add that authority to the channel";
+            self.are_all_listeners(is_foreign).then(|| format!("{NO_AUTHORITY}: {remedy}"))
+        })
+    }
+
+    /// False at a node, and at a frontend without TLS on TCP.
+    fn are_all_listeners(&self, is_so: impl Fn(&[Certificate]) -> bool) -> bool {
+        let shown = self.renewals.shown_on_tcp.get().filter(|shown| !shown.is_empty());
+        shown.is_some_and(|shown| shown.iter().all(|identity| is_so(&file_of(identity))))
+    }
+
     /// Beside a cluster port, a proxy may show peers another certificate than this node's.
     pub(in crate::channels::registrar) fn has_one_listener(&self) -> bool {
         matches!(self.renewals.shown_to_peers.get(), Some((Audience::Everybody, _)))
@@ -126,5 +147,8 @@ fn host_of(address: &str) -> Option<String> {
 
 const NO_AUTHORITY: &str =
     "no orderer organisation has the authority of this node's TLS certificate, so peers refuse it";
+
+const NO_SERVER_USAGE: &str = "this frontend's TLS certificate lacks the usage serverAuth, so peers refuse it: correct \
+                               listen.tls.certificate, which may be swapped with identity.certificate";
 
 const CORRECT: &str = "correct General.TLS.Certificate (node.toml: tls.certificate)";

@@ -32,7 +32,10 @@ impl Registrar {
         let unsent = inner.channels.list().into_iter();
         let unsent =
             unsent.filter_map(|it| Some((it.id().clone(), unsent_block(it.traffic().longest_unsent_block()?))));
-        let faults = unsent.chain(inner.hosting.failed_starts()).chain(hosted).chain(refused);
+        let distrusted = inner.channels.list().into_iter();
+        let distrusted =
+            distrusted.filter_map(|it| Some((it.id().clone(), inner.distrust_of_listeners(&it.config())?)));
+        let faults = unsent.chain(inner.hosting.failed_starts()).chain(hosted).chain(refused).chain(distrusted);
         // The last one of a channel counts, and `/ok-to-stop` goes by that about a former group.
         faults.chain(inner.omissions_as_follower()).chain(rejoining).collect()
     }
@@ -41,6 +44,9 @@ impl Registrar {
     /// and a wrong clock here would take the node from its clients.
     pub(crate) fn refusals_by_peers(&self) -> BTreeMap<ChannelId, String> {
         let (inner, mut refusals) = (&self.0, BTreeMap::new());
+        if let Some(why) = inner.lack_of_server_usage() {
+            return inner.channels.list().iter().map(|it| (it.id().clone(), why.clone())).collect();
+        }
         if !inner.has_one_listener() || !inner.hosting.collects() {
             return refusals;
         }
