@@ -105,6 +105,10 @@ impl World {
         status::fetch(&self.dir.path().join("status.sock")).await.unwrap()
     }
 
+    async fn warnings(&self) -> String {
+        self.status().await.sections.get("warnings").map(ToString::to_string).unwrap_or_default()
+    }
+
     /// Why this probe fails, if it does.
     async fn unready(&self, route: &str) -> Option<String> {
         status::query(&self.dir.path().join("status.sock"), route).await.unwrap().err()
@@ -299,4 +303,19 @@ async fn a_frontend_says_when_no_listener_has_an_authority_of_the_channel_and_ke
         assert_eq!(why.contains("no orderer organisation has the authority"), is_refused, "{listeners:?}: {why:?}");
         running.stop().await;
     }
+}
+
+#[tokio::test]
+async fn a_frontend_warns_when_handshakes_fail_and_no_peer_has_come() {
+    let world = world(&listener_with("2")).await;
+    let (running, deadline) = (world.start().await.unwrap(), Instant::now() + TIMEOUT);
+    let of_another = ServerTrust::Pinned(world.network.tls[1].spki().unwrap());
+    let config = client_config(None, ALPN_GRPC, of_another).unwrap();
+    assert!(!world.warnings().await.contains("TLS handshake"));
+    while !world.warnings().await.contains("failed in the TLS handshake") {
+        assert!(Instant::now() < deadline, "it does not warn");
+        assert!(tls::dial(&running.addresses()[0].to_string(), config.clone()).await.is_err());
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+    running.stop().await;
 }

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use replica_host::tls::accept;
+use replica_host::tls::{TlsError, accept};
 use rustls::{CommonState, ServerConfig};
 use rustls_pki_types::CertificateDer;
 use tokio::net::{TcpListener, UnixListener};
@@ -81,6 +81,8 @@ async fn serve(
                     let service = service.called_by(|| caller_showing(&client.address, chain, binding));
                     tokio::spawn(async move { service.serve_connection(stream, client, shutdown).await });
                 }
+                // A probe that only connects ends with another error.
+                Err(TlsError::Protocol(error)) => service.on_handshake_failed(&address, &error),
                 Err(error) => tracing::debug!("no TLS with {address}: {error}"),
             }
         });

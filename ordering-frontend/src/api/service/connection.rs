@@ -9,6 +9,7 @@ use std::time::Duration;
 use hyper::server::conn::http2;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
+use replica_host::log::printable::printable;
 use replica_host::net::{descriptors, tcp};
 use replica_host::stages::Stage;
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncWrite, BufReader};
@@ -88,6 +89,17 @@ impl Service {
             debug!(client = %client.address, %error, "a client's connection broke");
         }
         self.counters.on_connection_closed();
+    }
+
+    /// Once a peer has come in, the settings suit peers, and a failure is the client's own affair.
+    pub(crate) fn on_handshake_failed(&self, client: &str, error: &rustls::Error) {
+        let why = printable(&error.to_string()).into_owned();
+        let failed = self.counters.on_handshake_failed(why.clone());
+        if failed.is_power_of_two() && !self.counters.has_admitted_peer() {
+            warn!(client, failed, "a TLS handshake has failed, and no peer has asked for blocks yet: {why}");
+        } else {
+            debug!("no TLS with {client}: {why}");
+        }
     }
 
     fn drive<IO>(

@@ -1,8 +1,8 @@
 //! The counters of the client side over all channels.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use fabric_proto::common::Status;
 use serde::{Deserialize, Serialize};
@@ -23,6 +23,7 @@ pub struct Counters {
     connections_closed: AtomicU64,
     deliver_bytes_in_flight: AtomicU64,
     tls_hellos: AtomicU64,
+    failed_handshakes: Mutex<(u64, String)>,
     has_admitted_peer: AtomicBool,
     unknown: ChannelTraffic,
     calls: [Arc<CallCounts>; Method::ALL.len()],
@@ -82,6 +83,13 @@ impl Counters {
         add_one(&self.tls_hellos);
     }
 
+    /// One side has refused a TLS handshake, for this reason. Returns how many have failed.
+    pub(crate) fn on_handshake_failed(&self, why: String) -> u64 {
+        let mut failed = self.failed_handshakes.lock().unwrap_or_else(PoisonError::into_inner);
+        *failed = (failed.0 + 1, why);
+        failed.0
+    }
+
     /// A Deliver request was accepted. Other nodes try TLS first and then go without, so their attempts are forgotten.
     pub(crate) fn on_reader_admitted(&self) {
         self.tls_hellos.store(0, Ordering::Relaxed);
@@ -97,6 +105,13 @@ impl Counters {
     #[must_use]
     pub fn tls_hellos(&self) -> u64 {
         load(&self.tls_hellos)
+    }
+
+    /// How many TLS handshakes one side has refused at a standalone frontend, and the reason for the last.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn failed_handshakes(&self) -> (u64, String) {
+        self.failed_handshakes.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Has a peer asked for blocks that it may read?

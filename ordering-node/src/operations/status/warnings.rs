@@ -48,7 +48,10 @@ impl NodeStatus {
     /// Why connections fail, for as long as no peer has shown that the settings suit peers.
     fn shut_out(&self) -> Vec<Warning> {
         let anonymous: u64 = self.listeners.iter().map(ListenerHandle::anonymous_handshakes).sum();
-        let causes = [(self.counters.tls_hellos(), WANT_TLS), (anonymous, LACK_CERTIFICATE)];
+        let (failed, why) = self.counters.failed_handshakes();
+        let in_handshake = format!("failed in the TLS handshake, the last with `{why}`: {CHECK_LISTENER}");
+        let causes =
+            [(self.counters.tls_hellos(), WANT_TLS), (anonymous, LACK_CERTIFICATE), (failed, in_handshake.as_str())];
         let causes =
             causes.into_iter().filter(|(count, _)| *count >= FAILURES_MIN && !self.counters.has_admitted_peer());
         let warning = |(count, cause): (u64, &str)| Warning {
@@ -91,8 +94,10 @@ fn stalled_checkpoints(decisions: u64, interval: u64) -> Option<String> {
     })
 }
 
-const WANT_TLS: &str =
-    "began with TLS at a port without it: if peers use TLS, set General.TLS.Enabled (node.toml: [tls])";
+const WANT_TLS: &str = "began with TLS at a port without it: if peers use TLS, set General.TLS.Enabled (node.toml: [tls], \
+                        frontend.toml: [listen.tls])";
+const CHECK_LISTENER: &str = "if they are from peers, check that listen.tls.certificate is valid for the address that they \
+                              dial, that they use TLS, and that they have what listen.tls.client_certificates requires";
 const LACK_CERTIFICATE: &str = "showed no TLS client certificate: if they are from peers, set peer.tls.clientAuthRequired \
                                 there, or switch General.TLS.ClientAuthRequired off";
 
