@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use block_store::ledger::LedgerError;
 use bytes::Bytes;
+use fabric_channel::{ApplicationOrganizationProfile, MspMaterial};
 use fabric_proto::canonical;
 use fabric_proto::common::{Block, BlockData, HeaderType, Status};
 use fabric_proto::metadata::metadata_value;
@@ -38,12 +39,17 @@ struct World {
 
 /// Four nodes that listen, and a folder with a configuration that leads to them.
 async fn world(listen: &str) -> World {
+    world_with(listen, Vec::new()).await
+}
+
+/// The same, with organizations that run peers.
+async fn world_with(listen: &str, organizations: Vec<ApplicationOrganizationProfile>) -> World {
     let mut listeners = Vec::new();
     for _ in 0..4 {
         listeners.push(TcpListener::bind("127.0.0.1:0").await.unwrap());
     }
     let ports: Vec<u16> = listeners.iter().map(|listener| listener.local_addr().unwrap().port()).collect();
-    let network = Network::new(&ports);
+    let network = Network::with_organizations(&ports, organizations);
     let dir = tempfile::tempdir().unwrap();
     let write = |name: &str, bytes: &[u8]| std::fs::write(dir.path().join(name), bytes).unwrap();
     write("ch1.block", &network.genesis.encode_to_vec());
@@ -318,4 +324,36 @@ async fn a_frontend_warns_when_handshakes_fail_and_no_peer_has_come() {
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     running.stop().await;
+}
+
+#[tokio::test]
+async fn a_frontend_warns_of_an_identity_that_may_not_write_or_is_of_another_network() {
+    let ((root, issuer), key) = (authority(), KeyPair::generate().unwrap());
+    let msp = MspMaterial {
+        msp_id: "Org1MSP".to_owned(),
+        root_certs: vec![root.clone()],
+        tls_root_certs: vec![root.clone()],
+        node_ou_certifier: Some(root.clone()),
+        ..MspMaterial::default()
+    };
+    let organization = ApplicationOrganizationProfile { name: "Org1".to_owned(), msp, anchor_peers: Vec::new() };
+    // A frontend with an MSP pulls from the channel's endpoint.
+    let endpoint = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let detour = format!("[[node]]\nname = '127.0.0.1:7050'\naddress = '{}'\n", endpoint.local_addr().unwrap());
+    for (id, unit, organizations, remedy) in [
+        ("Org1MSP", "client", vec![organization.clone()], None),
+        ("Org1MSP", "peer", vec![organization], Some("/Channel/Writers")),
+        ("OrdererMSP", "orderer", Vec::new(), Some("msp.dir")),
+    ] {
+        let more = format!("[[listen]]\nunix = 'clients.sock'\n[msp]\ndir = 'msp'\nid = '{id}'\n{detour}");
+        let world = world_with(&more, organizations).await;
+        world.write("msp/cacerts/ca.pem", &root);
+        world.write("msp/signcerts/own.pem", leaf(&key, &issuer, unit));
+        world.write("msp/keystore/key.pem", key.serialize_pem());
+        let running = world.start().await.unwrap();
+        let warnings = world.warnings().await;
+        assert_eq!(warnings.contains("does not accept the identity"), remedy.is_some(), "{unit}: {warnings}");
+        assert!(remedy.is_none_or(|remedy| warnings.contains(remedy)), "{unit}: {warnings}");
+        running.stop().await;
+    }
 }

@@ -53,15 +53,23 @@ impl OurKeys {
 
     /// Refuses a renewed identity that a channel accepts less than the old one.
     pub(super) fn check_renewal(
+        &self,
         (old, new): (&SigningIdentity, &SigningIdentity),
         config: &ChannelConfig,
         is_member: bool,
     ) -> Result<(), String> {
-        let duty = if is_member { Duty::Order } else { Duty::Follow };
-        let is_worse = |new: &Rejection| {
-            rejection(old, config, duty).is_none_or(|old| new.bars_join(duty) && !old.bars_join(duty))
+        let duties: &[Duty] = match (is_member, self.may_vote) {
+            (true, _) => &[Duty::Order],
+            (false, true) => &[Duty::Follow],
+            (false, false) => &[Duty::Follow, Duty::Update],
         };
-        rejection(new, config, duty).filter(is_worse).map_or(Ok(()), |it| Err(format!("with it, {it}")))
+        let worse = duties.iter().find_map(|&duty| {
+            let is_worse = |new: &Rejection| {
+                rejection(old, config, duty).is_none_or(|old| new.bars_join(duty) && !old.bars_join(duty))
+            };
+            rejection(new, config, duty).filter(is_worse)
+        });
+        worse.map_or(Ok(()), |it| Err(format!("with it, {it}")))
     }
 }
 
@@ -167,7 +175,11 @@ impl Inner {
         }
         let is_forbidden = following.progress.is_forbidden.load(Ordering::Relaxed);
         let never_worked = is_forbidden && following.ledger.height().saturating_sub(1) <= following.join_number;
-        match self.keys.rejection(&config, Duty::Follow) {
+        // Its blocks are pushed, so no refusal shows a bad identity until it is needed, and its verdict never does.
+        let is_frontend = !self.keys.may_vote && following.relayed.is_some();
+        let of_updates = || is_frontend.then(|| self.keys.rejection(&config, Duty::Update)).flatten();
+        match self.keys.rejection(&config, Duty::Follow).or_else(of_updates) {
+            Some(rejection) if is_frontend => findings.add(false, rejection),
             Some(rejection) if is_forbidden || !rejection.is_stranger() => findings.add(never_worked, rejection),
             // The configuration that took the right away is not sent to this node.
             None if is_forbidden => findings.add(false, LOCKED_OUT),

@@ -13,6 +13,8 @@ pub(super) enum Duty {
     Order,
     /// Signing Deliver requests.
     Follow,
+    /// Signing the results of config updates alone, which a standalone frontend does besides following.
+    Update,
 }
 
 /// Why a channel does not accept the identity. The text names the setting to correct.
@@ -88,11 +90,10 @@ fn flaw(identity: &Identity, config: &ChannelConfig, duty: Duty, signs_as_itself
         if signs_as_itself && !policy.has_use_for(identity) && !policy.is_satisfied_by(alone) {
             return Some(Cause::NoSigner);
         }
-        if fails(WRITERS) {
-            return Some(Cause::NoWriter);
-        }
-    } else if fails(READERS) {
-        return Some(Cause::NoReader);
+    }
+    let (policy, cause) = if duty == Duty::Follow { (READERS, Cause::NoReader) } else { (WRITERS, Cause::NoWriter) };
+    if fails(policy) {
+        return Some(cause);
     }
     let end = identity.certificate().not_after_unix_s();
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
@@ -110,7 +111,7 @@ impl Rejection {
     pub(super) fn bars_join(&self, duty: Duty) -> bool {
         match duty {
             Duty::Order => self.spoils_blocks || !self.cause.is_of_valid_identity(),
-            Duty::Follow => !self.is_stranger() && !self.cause.is_of_valid_identity(),
+            Duty::Follow | Duty::Update => !self.is_stranger() && !self.cause.is_of_valid_identity(),
         }
     }
 }

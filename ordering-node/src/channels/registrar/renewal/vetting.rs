@@ -12,7 +12,6 @@ use rustls_pki_types::{CertificateDer, ServerName};
 
 use super::authorities::path_in;
 use super::{Audience, Credential, file_of};
-use crate::channels::registrar::join_block::OurKeys;
 use crate::channels::registrar::{Entry, Inner};
 
 /// The certificate in use, and the one that is to replace it.
@@ -56,7 +55,7 @@ impl Inner {
                 Credential::Enrolment(msp) => {
                     let old = msp.identity().current();
                     let new = SigningIdentity::new(old.msp_id(), new.clone(), Arc::clone(old.key()));
-                    OurKeys::check_renewal((&old, &new), config, level.is_some())
+                    self.keys.check_renewal((&old, &new), config, level.is_some())
                 }
                 Credential::Tls(Audience::Http(_), _) => Ok(()),
                 Credential::Tls(audience, identity) => {
