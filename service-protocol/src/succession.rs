@@ -26,6 +26,8 @@ use crate::tally::Tally;
 pub struct Lineage {
     earlier: VecDeque<Membership>,
     newest: Membership,
+    /// Only the file with which the node was started says that the newest was ordered.
+    is_presumed: bool,
 }
 
 /// A node was given a membership that contradicts those which it has stored.
@@ -37,15 +39,16 @@ impl Lineage {
     /// One that begins with this membership.
     #[must_use]
     pub const fn new(newest: Membership) -> Self {
-        Self { earlier: VecDeque::new(), newest }
+        Self { earlier: VecDeque::new(), newest, is_presumed: false }
     }
 
     /// The lineage of a node that has `stored` one and is started with `given`. A newer membership becomes the newest,
-    /// but may be an operator's mistake. So the host stores a lineage only when the supervisor says so.
+    /// but may be an operator's mistake. So the node neither stores it nor tells of it until the supervisor says so.
     ///
     /// # Errors
     /// The two contradict each other.
     pub fn resume(stored: Option<Self>, given: &Membership) -> Result<Self, Contradiction> {
+        let is_presumed = given.number() > stored.as_ref().map_or(0, |stored| stored.newest.number());
         let mut lineage = stored.unwrap_or_else(|| Self::new(given.clone()));
         if lineage.get(given.number()).is_some_and(|stored| stored != given) || lineage.newest.name() != given.name() {
             return Err(Contradiction(given.number()));
@@ -53,7 +56,13 @@ impl Lineage {
         if given.number() > lineage.newest.number() && !lineage.extend(given) {
             lineage = Self::new(given.clone());
         }
-        Ok(lineage)
+        Ok(Self { is_presumed, ..lineage })
+    }
+
+    /// The newest membership has turned out to be ordered. Returns the lineage to store.
+    pub(crate) fn confirm(&mut self) -> Self {
+        self.is_presumed = false;
+        self.clone()
     }
 
     /// The newest membership that is known.
@@ -93,8 +102,11 @@ impl Lineage {
     /// What a node says to a client that goes by `membership`. `serving` is the one under which it serves, if any.
     #[must_use]
     pub fn status(&self, membership: u64, serving: Option<u64>, calls: u64, folder: FolderId) -> Status {
-        let next = membership.checked_add(1).and_then(|next| self.get(next)).cloned();
-        Status { membership, is_serving: serving == Some(membership) && next.is_none(), calls, folder, next }
+        let next = membership.checked_add(1).and_then(|next| self.get(next));
+        let is_serving = serving == Some(membership) && next.is_none();
+        // Whoever believed a mistaken file would leave a group that still runs, and nodes would store that.
+        let next = next.filter(|next| !self.is_presumed || next.number() < self.newest.number());
+        Status { membership, is_serving, calls, folder, next: next.cloned() }
     }
 
     /// The manifest of the newest membership's founding state, if enough members of it or of the one before name it.
@@ -126,7 +138,7 @@ impl Lineage {
         let earlier = reader.list(MEMBERSHIPS_KEPT_MAX, 1, Membership::read)?.into();
         let newest = Membership::read(&mut reader)?;
         reader.finish()?;
-        Ok(Self { earlier, newest })
+        Ok(Self { earlier, newest, is_presumed: false })
     }
 }
 

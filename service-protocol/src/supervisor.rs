@@ -183,7 +183,7 @@ impl Supervisor {
         if let Some(previous) = self.retiring().filter(|_| is_known && self.has_begun()) {
             self.replicas.remove(&previous);
             // The node may only have been started with the newest membership, which is now known to be real.
-            let lineage = Step::StoreLineage(self.lineage.clone());
+            let lineage = Step::StoreLineage(self.lineage.confirm());
             steps.extend([Step::Stop(previous), lineage, Step::RemoveGroupsBefore(newest)]);
         }
         steps
@@ -225,9 +225,9 @@ impl Supervisor {
     }
 
     /// Without the stored lineage, a node that has removed a group's folder would take that group for a new one.
-    fn store_lineage(&self, steps: &mut Vec<Step>) {
+    fn store_lineage(&mut self, steps: &mut Vec<Step>) {
         let previous = self.lineage.newest().number().saturating_sub(1);
-        steps.extend([Step::StoreLineage(self.lineage.clone()), Step::RemoveGroupsBefore(previous)]);
+        steps.extend([Step::StoreLineage(self.lineage.confirm()), Step::RemoveGroupsBefore(previous)]);
     }
 
     fn begin(&mut self, founding: Founding, steps: &mut Vec<Step>) {

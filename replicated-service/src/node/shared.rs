@@ -28,7 +28,7 @@ pub(super) struct Shared {
     pub(super) offers: Offers,
     pub(super) census: Census,
     pub(super) probes: Probes,
-    /// Durable before it is shown here.
+    /// Durable before it is shown here, apart from a newer membership with which the node was started.
     pub(super) lineage: watch::Sender<Lineage>,
     /// The replica of the newest membership, once it runs.
     pub(super) group: watch::Sender<Option<Arc<Group>>>,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use replicated_service::{Error, Failure, Node, NodeConfig, SecretKey};
+use replicated_service::{Error, Failure, FaultModel, Node, NodeConfig, SecretKey, WrittenSettings};
 
 use crate::world::{Log, World, number, until};
 
@@ -220,5 +220,25 @@ async fn a_folder_that_lacks_a_part_is_refused_and_loses_nothing() {
     }
     world.start(1).await;
     assert_eq!(client.invoke("x").await.unwrap(), "2");
+    world.end().await;
+}
+
+/// Where members only crash, one is believed.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_starts_with_a_file_which_was_not_ordered_misleads_nobody() {
+    let settings = WrittenSettings { fault_model: Some(FaultModel::Crash), ..WrittenSettings::default() };
+    let mut world = World::of(3, |membership| membership.ordering(settings.try_into().unwrap())).await;
+    world.until_all_serve().await;
+    world.stop(3).await;
+    let draft = world.group.membership().next().any_client().build().unwrap();
+    let key = SecretKey::load(world.group.data_dir(3).with_extension("key")).unwrap();
+    let config = NodeConfig::new(draft.clone(), key, world.group.data_dir(3));
+    world.nodes.insert(3, Node::start(config, Log::default()).await.unwrap());
+    let client = world.client().await;
+    assert_eq!(client.invoke("x").await.unwrap(), "1");
+    assert_eq!(client.membership().number(), 0);
+
+    client.change_members(draft).await.unwrap();
+    until("it serves once its file is ordered", || world.nodes[&3].is_serving()).await;
     world.end().await;
 }

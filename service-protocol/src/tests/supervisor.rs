@@ -101,3 +101,20 @@ fn a_change_needs_every_member_that_joins_but_not_every_one_that_stays() {
     assert!(!can_begin(&membership(), &second(), &running(&[0, 1, 2])));
     assert!(!can_begin(&membership(), &second(), &running(&[0, 4])));
 }
+
+#[test]
+fn a_node_tells_of_a_membership_that_it_was_given_only_when_that_has_turned_out_to_be_ordered() {
+    let told = |lineage: &Lineage| lineage.status(0, None, 0, Key(1).folder()).next;
+    assert_eq!(told(&Lineage::resume(None, &second()).unwrap()), None);
+    let lineage = Lineage::resume(Some(Lineage::new(membership())), &second()).unwrap();
+    assert_eq!(told(&lineage), None);
+
+    let (folder, founding) = (Folder::new(Key(1).folder()), Some((0, Founding::InMemory(Member::new().0.image()))));
+    let found = Found { lineage, folder, founding, has_previous_group: true };
+    let steps = Supervisor::recover(Key(1).public(), found).unwrap().0.on_founded(founding_state(&[]));
+    let Some(Step::StoreLineage(stored)) = steps.into_iter().find(|it| matches!(it, Step::StoreLineage(_))) else {
+        panic!("it stores no lineage")
+    };
+    assert_eq!(told(&stored), Some(second()));
+    assert_eq!(told(&Lineage::resume(Some(stored), &second()).unwrap()), Some(second()));
+}
