@@ -2,6 +2,7 @@
 
 mod driver;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,11 +12,14 @@ use replica_host::keys::frontend::FrontendKey;
 use replica_host::session_number::session_of_now;
 use service_protocol::client::Credentials;
 use service_protocol::command::{Change, Operation};
+use service_protocol::folder::Folders;
 use service_protocol::identity::{Caller, Introduction, Peer};
-use service_protocol::membership::Membership;
+use service_protocol::membership::{Member, Membership};
+use service_protocol::message::Status;
 use service_protocol::outcome::Failure;
-use service_protocol::succession::can_begin;
-use tokio::time::timeout;
+use service_protocol::succession::{can_begin, can_follow};
+use service_protocol::supervisor::INQUIRY_INTERVAL;
+use tokio::time::{Instant, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
 use self::driver::{Driver, Work};
@@ -150,23 +154,40 @@ impl Client {
     ///
     /// # Errors
     /// Nothing is changed if the key is no administrator's, `next` does not follow the present membership, a member
-    /// that joins does not run, too few others do, or no quorum had equal snapshots at the last checkpoint. After an
-    /// [`Error::Timeout`] the change may be in progress: a large state takes long to fetch.
+    /// that joins does not run or goes by another membership, too few others run, or no quorum had equal snapshots at
+    /// the last checkpoint. After an [`Error::Timeout`] the change may be in progress: a large state takes long to fetch.
     pub async fn change_members(&self, next: Membership) -> Result<(), Error> {
-        let asked = next.members().iter().map(|member| status_at(member, &self.driver.key, next.number()));
         let present = self.membership();
+        let asked = next.members().iter().map(|member| self.newest_at(member, &present));
         let (answers, split) = join(join_all(asked), split_of(&present, &self.driver.key)).await;
         // Each member would found the next group with its own state, and the journal that leads back would go.
         if let Some(split) = split {
             return Err(Error::Node(format!("nothing was changed, because {split}")));
         }
-        let answers: Vec<_> = next.members().iter().zip(answers).collect();
-        let folders = answers.iter().filter_map(|(it, answer)| Some((it.key, answer.as_ref().ok()?.folder))).collect();
+        let (mut statuses, mut absent) = (BTreeMap::new(), Vec::new());
+        for (member, answer) in next.members().iter().zip(answers) {
+            match answer {
+                Ok(status) => _ = statuses.insert(member.key, status),
+                Err(error) => absent.push(format!("member {} at {}: {error:#}", member.id, member.address)),
+            }
+        }
+        let mut folders = Folders::new();
+        for member in next.members() {
+            let Some(status) = statuses.get(&member.key) else { continue };
+            match &status.next {
+                Some(known) if !can_follow(&present, &next, known, &statuses) => absent.push(format!(
+                    "member {} at {}: it goes by a membership that is not the present one (name {:?}, number {}), so \
+                     start it with the present file, and with a new folder if it joins",
+                    member.id,
+                    member.address,
+                    known.name(),
+                    known.number()
+                )),
+                _ => _ = folders.insert(member.key, status.folder),
+            }
+        }
         if !can_begin(&present, &next, &folders) {
-            let absent = answers.iter().filter_map(|(member, answer)| {
-                Some(format!("member {} at {}: {:#}", member.id, member.address, answer.as_ref().err()?))
-            });
-            let absent = absent.collect::<Vec<_>>().join("; ");
+            let absent = absent.join("; ");
             return Err(Error::Unreachable(format!(
                 "nothing was changed, because all members that join must run, and enough of the others: {absent}"
             )));
@@ -175,6 +196,19 @@ impl Client {
         self.perform(Work::Invoke(Operation::Change(Change { next, folders }))).await?;
         let late = |why| Error::Timeout(format!("the membership was changed, but {why}"));
         self.wait_until_served(number).await.map_err(late)
+    }
+
+    /// What a node says of its newest membership, once it has had the time to catch up with `present`.
+    async fn newest_at(&self, member: &Member, present: &Membership) -> anyhow::Result<Status> {
+        let deadline = Instant::now() + FOLLOWING_TIME_MAX;
+        loop {
+            let status = status_at(member, &self.driver.key, Status::NEWEST).await?;
+            let is_behind = status.next.as_ref().is_some_and(|known| known.number() < present.number());
+            if !is_behind || Instant::now() >= deadline {
+                return Ok(status);
+            }
+            tokio::time::sleep(INQUIRY_INTERVAL).await;
+        }
     }
 
     async fn perform(&self, work: Work) -> Result<Bytes, Error> {
@@ -192,3 +226,6 @@ impl Client {
         Err(format!("no quorum serves within {:?}; {}", self.timeout, self.driver.describe_members()))
     }
 }
+
+/// How long a change waits for a node that was started with an old file, and learns of one membership after another.
+const FOLLOWING_TIME_MAX: Duration = Duration::from_secs(30);

@@ -63,8 +63,14 @@ pub struct Status {
     pub calls: u64,
     /// The id of its data folder.
     pub folder: FolderId,
-    /// The membership that has replaced it.
+    /// The membership that has replaced it. See also [`Self::NEWEST`].
     pub next: Option<Membership>,
+}
+
+impl Status {
+    /// No membership has this number. A node that is asked about it names its newest as `next`, even one that it only
+    /// has from its file. One of release 23865a62 names none.
+    pub const NEWEST: u64 = u64::MAX;
 }
 
 impl ToMember {

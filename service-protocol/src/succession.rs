@@ -8,7 +8,7 @@
 //! new one. It keeps a founding state until the next change, because a member that has lost its disk may have to replay
 //! from it.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use mod_smart::codec::{CodecError, Reader, Writer};
@@ -102,7 +102,10 @@ impl Lineage {
     /// What a node says to a client that goes by `membership`. `serving` is the one under which it serves, if any.
     #[must_use]
     pub fn status(&self, membership: u64, serving: Option<u64>, calls: u64, folder: FolderId) -> Status {
-        let next = membership.checked_add(1).and_then(|next| self.get(next));
+        if membership == Status::NEWEST {
+            return Status { membership, is_serving: false, calls, folder, next: Some(self.newest.clone()) };
+        }
+        let next = self.get(membership + 1);
         let is_serving = serving == Some(membership) && next.is_none();
         // Whoever believed a mistaken file would leave a group that still runs, and nodes would store that.
         let next = next.filter(|next| !self.is_presumed || next.number() < self.newest.number());
@@ -172,6 +175,23 @@ impl Successor {
     pub(crate) fn is_widely_known(&self) -> bool {
         self.of.view().is_all_correct(self.told())
     }
+}
+
+/// Whether a node whose newest membership is `known` would learn of the change to `next`, and find its founding state.
+/// One that was started with `next` cannot ask the members that leave, so enough of those that stay must have answered,
+/// and go by one of the two. `answers` are to the question about [`Status::NEWEST`].
+#[must_use]
+pub fn can_follow(
+    present: &Membership,
+    next: &Membership,
+    known: &Membership,
+    answers: &BTreeMap<PublicKey, Status>,
+) -> bool {
+    let helping = answers.iter().filter(|(key, status)| {
+        present.replica_of(**key).is_some() && status.next.as_ref().is_none_or(|its| its == present || its == next)
+    });
+    let staying = helping.filter_map(|(key, _)| next.replica_of(*key)).collect();
+    known == present || known == next && next.view().is_believable(staying)
 }
 
 /// Whether an administrator may ask for `next`, if the members with these folders run. A change to a group that cannot

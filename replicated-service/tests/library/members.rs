@@ -2,9 +2,13 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
-use replicated_service::{Error, Failure, FaultModel, Node, NodeConfig, SecretKey, WrittenSettings};
+use replicated_service::{
+    At, BadState, Bytes, Error, Failure, FaultModel, Membership, Node, NodeConfig, SecretKey, Service, State,
+    WrittenSettings,
+};
 
 use crate::world::{Log, World, number, until};
 
@@ -110,6 +114,28 @@ async fn a_member_that_was_down_at_a_change_votes_at_once_although_another_never
     world.end().await;
 }
 
+/// Restores no state until the sender is dropped.
+struct Gated(Log, Receiver<()>);
+
+impl Service for Gated {
+    fn execute(&mut self, operation: Bytes, at: &At) -> Bytes {
+        self.0.execute(operation, at)
+    }
+
+    fn query(&self, operation: Bytes) -> Bytes {
+        self.0.query(operation)
+    }
+
+    fn snapshot(&self) -> State {
+        self.0.snapshot()
+    }
+
+    fn restore(&mut self, state: State) -> Result<(), BadState> {
+        _ = self.1.recv();
+        self.0.restore(state)
+    }
+}
+
 #[tokio::test]
 async fn a_start_with_a_membership_that_was_not_ordered_loses_nothing_and_the_old_group_waits_for_the_new() {
     let mut world = World::of(1, |membership| membership).await;
@@ -132,18 +158,13 @@ async fn a_start_with_a_membership_that_was_not_ordered_loses_nothing_and_the_ol
     let (config, second) = group.new_member(2, first.next().without_member(1)).unwrap();
     let (second, old_folder) = (second.build().unwrap(), group.data_dir(1).join("group-0"));
     assert!(start_with(2, second.clone()).await.is_err(), "with the new file it knows nobody who has the state");
-    // It does not learn of the change, because it takes the membership after the first for another one.
-    let elsewhere = first.next().any_client().build().unwrap();
-    let listen = second.members()[0].address.parse().unwrap();
-    let key = SecretKey::load(group.data_dir(2).with_extension("key")).unwrap();
-    let mistaken = NodeConfig::new(elsewhere, key, group.data_dir(2)).listen(listen);
-    let mistaken = Node::start(mistaken, Log::default()).await.unwrap();
+    let (closed, gate) = channel();
+    world.nodes.insert(2, Node::start(config, Gated(Log::default(), gate)).await.unwrap());
     let (changed, ()) = tokio::join!(client.change_members(second.clone()), async {
         until("the change is executed", || world.nodes[&1].membership() == second).await;
         tokio::time::sleep(Duration::from_millis(1500)).await;
         assert!(old_folder.exists(), "the new group has not begun");
-        mistaken.stop().await;
-        world.nodes.insert(2, Node::start(config, Log::default()).await.unwrap());
+        drop(closed);
     });
     assert_eq!((changed, client.invoke("x").await), (Ok(()), Ok("3".into())));
 
@@ -240,5 +261,24 @@ async fn a_member_that_starts_with_a_file_which_was_not_ordered_misleads_nobody(
 
     client.change_members(draft).await.unwrap();
     until("it serves once its file is ordered", || world.nodes[&3].is_serving()).await;
+    world.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_goes_by_another_membership_is_not_added() {
+    let mut world = World::of(4, |membership| membership).await;
+    let client = world.client().await;
+    world.until_all_serve().await;
+    let (config, next) = world.group.new_member(5, client.membership().next().without_member(4)).unwrap();
+    let (next, folder) = (next.build().unwrap(), world.group.data_dir(5));
+    let key = SecretKey::load(folder.with_extension("key")).unwrap();
+    let own = Membership::builder(next.name()).member(5, &next.members()[3].address, key.public()).build().unwrap();
+    let astray = Node::start(NodeConfig::new(own, key, folder.with_extension("other")), Log::default()).await.unwrap();
+    let Err(Error::Unreachable(why)) = client.change_members(next.clone()).await else { panic!("changed") };
+    assert!(why.contains("member 5 at") && why.contains("present file"), "{why}");
+
+    astray.stop().await;
+    world.nodes.insert(5, Node::start(config, Log::default()).await.unwrap());
+    client.change_members(next).await.unwrap();
     world.end().await;
 }

@@ -9,7 +9,7 @@ use crate::executor::Image;
 use crate::folder::{Folder, FolderId, Folders};
 use crate::membership::Membership;
 use crate::message::Status;
-use crate::succession::{Lineage, can_begin};
+use crate::succession::{Lineage, can_begin, can_follow};
 use crate::supervisor::{Found, Founding, Step, Supervisor};
 
 /// Member 3 is replaced by 4.
@@ -117,4 +117,36 @@ fn a_node_tells_of_a_membership_that_it_was_given_only_when_that_has_turned_out_
     };
     assert_eq!(told(&stored), Some(second()));
     assert_eq!(told(&Lineage::resume(Some(stored), &second()).unwrap()), Some(second()));
+}
+
+#[test]
+fn a_node_can_follow_a_change_from_the_present_membership_or_from_the_next_if_enough_members_stay() {
+    let (first, present) = (membership(), second());
+    let replaced = |ids: &[u8]| {
+        let builder = ids
+            .iter()
+            .fold(present.next(), |it, id| it.member((*id).into(), format!("new{id}:1"), Key(id + 10).public()));
+        builder.build().unwrap()
+    };
+    let (two_stay, one_stays) = (replaced(&[0, 1]), replaced(&[0, 1, 2]));
+    let edited = first.next().any_client().build().unwrap();
+    // Members 2 and 4 stay, or only 4. The nodes that join have the next file.
+    let follows = |next: &Membership, known: &Membership, staying: &[(u8, Option<Membership>)]| {
+        let joining = [10, 11].map(|id| (id, Some(next.clone())));
+        let answers = staying.iter().cloned().chain(joining);
+        let answers = answers.map(|(id, its)| (Key(id).public(), status(Status::NEWEST, its))).collect();
+        can_follow(&present, next, known, &answers)
+    };
+    let both = [(2, Some(second())), (4, Some(second()))];
+    assert!(follows(&one_stays, &present, &both[1..]));
+    assert!(follows(&two_stay, &two_stay, &both));
+    assert!(!follows(&one_stays, &one_stays, &both));
+    assert!(!follows(&two_stay, &first, &both), "those whom it asks may be gone");
+    assert!(!follows(&two_stay, &edited, &both), "its file was edited");
+
+    assert!(!follows(&two_stay, &two_stay, &both[1..]), "one that stays does not run");
+    let beside = |its: Option<Membership>| follows(&two_stay, &two_stay, &[(2, its), (4, Some(second()))]);
+    assert!(!beside(Some(edited)), "one that stays would not get the state either");
+    assert!(beside(Some(two_stay.clone())), "one that stays has the next file");
+    assert!(beside(None), "one that stays is of release 23865a62");
 }
