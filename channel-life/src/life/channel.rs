@@ -36,6 +36,8 @@ pub(super) struct Channel {
     /// How often the follower has been misled.
     attempt: usize,
     retry: Retry,
+    /// Has a removal set out to delete its blocks? One that fails leaves it stuck, which is no reason to keep them.
+    is_discarded: bool,
 }
 
 /// When a channel that has failed is taken up again.
@@ -88,6 +90,7 @@ impl Channel {
             before_join: None,
             attempt: 0,
             retry: Retry::Never,
+            is_discarded: false,
         }
     }
 
@@ -346,6 +349,8 @@ impl Turn<'_> {
 
     /// After a failure the name stays taken, and the administrator can ask again. `disposal` frees the ledger's place.
     pub(super) fn remove(&mut self, disposal: Do) {
+        self.channel.is_discarded |= disposal == Do::DeleteLedger;
+        let disposal = if self.channel.is_discarded { Do::DeleteLedger } else { disposal };
         let has_join_block = self.channel.not_taken_over.is_none();
         self.enter(Phase::Removing);
         self.take([Do::ShowRemoving, Do::SpendTakeover]);

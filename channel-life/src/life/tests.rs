@@ -349,6 +349,24 @@ fn a_removal_and_a_name_that_is_used_again() {
 }
 
 #[test]
+fn a_removal_that_is_repeated_keeps_no_blocks_that_an_earlier_one_was_to_delete() {
+    let (mut node, _) = Node::started(new_chain());
+    let keeping = || Input::RemoveKeepingBlocks(ch());
+    for (input, disposal) in [
+        (keeping(), "SetLedgerAside"),
+        (keeping(), "SetLedgerAside"),
+        (Input::Remove(ch()), "DeleteLedger"),
+        (keeping(), "DeleteLedger"),
+    ] {
+        let steps = format!(
+            "ShowRemoving; SpendTakeover; BeginRemoval; Leave; {disposal}; note the removal; EndRemoval; Forget"
+        );
+        node.on(input, &steps);
+        node.on(Input::Failed(ch(), Failure::System(String::new())), "Leave; ShowNotRemoved; Refuse");
+    }
+}
+
+#[test]
 fn a_vote_to_close_a_chain_is_withdrawn_when_the_chain_turns_up() {
     let (mut node, _) = Node::started(new_chain());
     node.at(1, &[GroupState { closing_votes: vec![ch()], ..idle(FIRST) }], "vote false");

@@ -531,6 +531,15 @@ fn onboarding_is_stuck_after_a_minute_without_a_block_and_goes_on_with_the_next(
 }
 
 #[test]
+fn a_removal_keeps_the_blocks_of_a_stuck_channel_only_if_the_disk_has_room() {
+    for reason in [Reason::Storage, Reason::Standstill, Reason::CatchingUp, Reason::Failed] {
+        let stuck = Verdict::Stuck(reason.into());
+        assert!(stuck.keeps_blocks_at_removal(None) && !stuck.keeps_blocks_at_removal(Some("no space")), "{stuck}");
+    }
+    assert!(!Verdict::Serving.keeps_blocks_at_removal(None));
+}
+
+#[test]
 fn the_manual_explains_every_reason() {
     let manual = include_str!("../../../docs/monitoring.md");
     let unexplained = Reason::ALL.map(Reason::label).into_iter().filter(|it| !manual.contains(&format!("`{it}`")));

@@ -107,11 +107,11 @@ impl Verdict {
     }
 
     /// Does a removal set the channel's blocks aside? A channel tends to be stuck at all nodes alike, so each may hold the
-    /// last copy. On a full disk, space is what the removal is for.
+    /// last copy. On a full disk, space is what the removal is for, though another reason may hide the lack of it.
     #[doc(hidden)]
     #[must_use]
-    pub const fn keeps_blocks_at_removal(&self) -> bool {
-        matches!(self, Self::Stuck(_)) && !matches!(self.reason(), Some(Reason::NoSpace))
+    pub const fn keeps_blocks_at_removal(&self, space_fault: Option<&str>) -> bool {
+        matches!(self, Self::Stuck(_)) && space_fault.is_none()
     }
 
     /// What is the matter, if anything is.

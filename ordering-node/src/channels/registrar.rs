@@ -304,7 +304,7 @@ impl Registrar {
     }
 
     /// Removes a channel and its blocks from this node. What its group orders goes on at the other nodes. The blocks of
-    /// a channel that is stuck are set aside.
+    /// a channel that is stuck are set aside, unless the disk is short of space.
     ///
     /// # Errors
     /// [`RemoveError`]. After a disk error it can be called again.
@@ -321,7 +321,9 @@ impl Registrar {
 
     async fn remove_in_turn(&self, id: &ChannelId, patience: Patience) -> Result<(), RemoveError> {
         let mut life = patience.lock(&self.0.life).await.map_err(RemoveError::Failed)?;
-        let keeps_blocks = self.0.service(id).is_some_and(|service| service.verdict.keeps_blocks_at_removal());
+        let space_fault = self.0.channels.room().lack().map(|lack| lack.reason.clone());
+        let keeps_blocks =
+            self.0.service(id).is_some_and(|it| it.verdict.keeps_blocks_at_removal(space_fault.as_deref()));
         let input = if keeps_blocks { Input::RemoveKeepingBlocks(id.clone()) } else { Input::Remove(id.clone()) };
         Performer::new(&self.0, &mut life).answer(input).await.map_err(|refusal| match refusal {
             Refusal::Removing => RemoveError::PendingRemoval,
