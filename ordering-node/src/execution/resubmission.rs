@@ -389,10 +389,11 @@ const UNWANTED_AFTER: Duration = Duration::from_secs(3600);
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
-    use std::io::ErrorKind;
+    use std::io::{self, ErrorKind};
+    use std::sync::atomic::{AtomicBool, Ordering};
 
     use futures::future::BoxFuture;
-    use replica_host::disk::MemDisk;
+    use replica_host::disk::{Disk, DiskFile, MemDisk};
     use tokio::time::timeout;
 
     use super::*;
@@ -589,6 +590,60 @@ mod tests {
             tokio::time::sleep(KEPT_AFTER).await;
         }
         assert_eq!(elsewhere.0.lock().unwrap().1, ["intact"]);
+    }
+
+    /// Answers the first attempt to open a file with EIO.
+    #[derive(Debug, Default)]
+    struct FailsOnce {
+        disk: MemDisk,
+        has_failed: AtomicBool,
+    }
+
+    impl Disk for FailsOnce {
+        fn list(&self) -> Result<Vec<String>, DiskError> {
+            self.disk.list()
+        }
+
+        fn create(&self, name: &str) -> Result<Arc<dyn DiskFile>, DiskError> {
+            self.disk.create(name)
+        }
+
+        fn open(&self, name: &str) -> Result<Arc<dyn DiskFile>, DiskError> {
+            const EIO: i32 = 5;
+            if self.has_failed.swap(true, Ordering::Relaxed) {
+                return self.disk.open(name);
+            }
+            Err(DiskError { operation: "open", path: name.into(), source: io::Error::from_raw_os_error(EIO) })
+        }
+
+        fn rename(&self, from: &str, to: &str) -> Result<(), DiskError> {
+            self.disk.rename(from, to)
+        }
+
+        fn remove(&self, name: &str) -> Result<(), DiskError> {
+            self.disk.remove(name)
+        }
+
+        fn sync_names(&self) -> Result<(), DiskError> {
+            self.disk.sync_names()
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_file_that_the_disk_fails_to_read_is_tried_again() {
+        let (disk, elsewhere) = (Arc::new(FailsOnce::default()), Elsewhere::default());
+        let spool = Arc::new(Spool::open(disk.clone(), KEPT_AFTER).unwrap());
+        let what = Envelopes { channel: ChannelId::new("ch").unwrap(), sequence: 0, envelopes: vec!["kept".into()] };
+        spool.keep(&what, &CancellationToken::new()).unwrap();
+        let (_resubmissions, queue) = resubmissions();
+        tokio::spawn(pass_on(queue, GroupId([1; 32]), Map::to(&elsewhere), Arc::clone(&spool)));
+        let deadline = Instant::now() + 10 * KEPT_AFTER;
+        while !spool.waiting().is_empty() {
+            assert!(Instant::now() < deadline, "{:?} still wait", spool.waiting());
+            tokio::time::sleep(KEPT_AFTER).await;
+        }
+        assert!(disk.has_failed.load(Ordering::Relaxed));
+        assert_eq!(elsewhere.0.lock().unwrap().1, ["kept"]);
     }
 
     const SOON: Duration = Duration::from_millis(20);

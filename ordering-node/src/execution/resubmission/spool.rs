@@ -8,6 +8,7 @@
 //! that follows. The bound acts before that: the node takes no request of a channel that is full here.
 
 use std::collections::BTreeMap;
+use std::io::ErrorKind;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -47,7 +48,15 @@ impl Spool {
                 continue;
             };
             next = next.max(number.saturating_add(1));
-            if let Some((envelopes, bytes)) = read_if_intact(&*disk, number)? {
+            let found = match read_if_intact(&*disk, number) {
+                // A bad sector must not keep the group from starting.
+                Err(error) if error.is_loss() => {
+                    tracing::error!(name, %error, "cannot read what a channel left over when it moved");
+                    None
+                }
+                found => found?,
+            };
+            if let Some((envelopes, bytes)) = found {
                 index.insert(envelopes.channel, number, Sha256::digest(&bytes).into(), bytes.len());
             }
         }
@@ -112,12 +121,12 @@ fn encode(envelopes: &Envelopes) -> Bytes {
     whole.finish()
 }
 
-/// Logs damage. An error is one that may pass.
+/// Logs damage. An error is one that may pass, as EIO does on a network disk.
 fn read_if_intact(disk: &dyn Disk, number: u64) -> Result<Option<(Envelopes, Bytes)>, DiskError> {
     let name = name_of(number);
     match read(disk, number) {
         Ok(None) => tracing::error!(name, "what a channel left over when it moved is damaged"),
-        Err(error) if error.is_loss() => {
+        Err(error) if matches!(error.source.kind(), ErrorKind::NotFound | ErrorKind::UnexpectedEof) => {
             tracing::error!(name, %error, "cannot read what a channel left over when it moved")
         }
         other => return other,
