@@ -204,7 +204,9 @@ impl Standalone {
         let mut service = Service::with_limits(channels.clone(), router, counters.clone(), limits)
             .authenticating(settings.authentication);
         credentials(&settings, &options).into_iter().for_each(|it| self.registrar.keep_current(it));
-        self.registrar.note_listeners(shown_on_tcp(&settings).cloned().collect());
+        if settings.listeners.iter().all(|listener| matches!(listener, ListenerSettings::Tls { .. })) {
+            self.registrar.note_listeners(shown_on_tcp(&settings).cloned().collect());
+        }
         match settings.msp {
             Some(msp) => service = service.signing_with(Arc::new(msp.identity().clone())),
             None => tracing::warn!(

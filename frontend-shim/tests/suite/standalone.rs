@@ -13,7 +13,7 @@ use fabric_proto::metadata::metadata_value;
 use fabric_proto::orderer::deliver_response::Type;
 use frontend_client::message::{Push, body_source};
 use frontend_shim::api::client::{AtomicBroadcastClient, broadcast_response, deliver_response};
-use frontend_shim::identity::signing::SigningIdentity;
+use frontend_shim::identity::signing::{SigningIdentity, SigningKey};
 use frontend_shim::links::frame::ToFrontend;
 use frontend_shim::process::config::Settings;
 use frontend_shim::process::standalone::{Standalone, StandaloneBuilder, StandaloneError};
@@ -23,6 +23,7 @@ use hyper_util::rt::TokioIo;
 use mod_smart::Answer;
 use prost::Message as _;
 use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, KeyPair};
+use replica_host::tls::identity::TlsIdentity;
 use replica_host::tls::{self, ALPN_FRONTEND, ALPN_GRPC, ClientAuth, ServerTrust, client_config, server_config};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::server::TlsStream;
@@ -148,10 +149,14 @@ async fn over_tls(
 
 /// A seek for block 1 by a client of the channel.
 fn seek_1(reader: &SigningIdentity, tls_cert_hash: &[u8]) -> Bytes {
+    seek(reader, (1, 1), tls_cert_hash)
+}
+
+fn seek(reader: &SigningIdentity, (start, stop): (u64, u64), tls_cert_hash: &[u8]) -> Bytes {
     use fabric_proto::common::ChannelHeader;
     use fabric_proto::orderer::{SeekInfo, SeekPosition, SeekSpecified, seek_position};
-    let position = || SeekPosition { r#type: Some(seek_position::Type::Specified(SeekSpecified { number: 1 })) };
-    let seek = SeekInfo { start: Some(position()), stop: Some(position()), ..SeekInfo::default() };
+    let position = |number| SeekPosition { r#type: Some(seek_position::Type::Specified(SeekSpecified { number })) };
+    let seek = SeekInfo { start: Some(position(start)), stop: Some(position(stop)), ..SeekInfo::default() };
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap();
     let header = ChannelHeader {
         r#type: HeaderType::DeliverSeekInfo.into(),
@@ -283,16 +288,56 @@ async fn it_starts_again_where_it_was_and_not_on_another_channel_of_that_name() 
 }
 
 #[tokio::test]
-async fn a_frontend_that_listens_with_a_certificate_for_clients_is_not_ready() {
-    let (world, key) = (world(&listener_with("client")).await, KeyPair::generate().unwrap());
-    let mut params = CertificateParams::default();
-    params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
-    world.write("client.crt", params.signed_by(&key, &authority().1).unwrap().pem());
-    world.write("client.key", key.serialize_pem());
+async fn a_frontend_that_listens_only_with_a_certificate_for_clients_is_not_ready() {
+    for other in ["", "[[listen]]\nunix = 'clients.sock'\n", "[[listen]]\ntcp = '127.0.0.1:0'\n"] {
+        let (world, key) = (world(&(listener_with("client") + other)).await, KeyPair::generate().unwrap());
+        let mut params = CertificateParams::default();
+        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
+        world.write("client.crt", params.signed_by(&key, &authority().1).unwrap().pem());
+        world.write("client.key", key.serialize_pem());
+        let (running, _nodes) = (world.start().await.unwrap(), world.accept_all().await);
+        let is_refused = other.is_empty();
+        for route in ["/readyz", "/readyz?all"] {
+            let why = world.unready(route).await.unwrap_or_default();
+            assert_eq!(why.contains("serverAuth"), is_refused, "{other}: {why:?}");
+            assert_eq!(why.contains("listen.tls.certificate"), is_refused, "{other}: {why:?}");
+        }
+        assert_eq!(world.status().await.complaints.concat().contains("serverAuth"), is_refused);
+        running.stop().await;
+    }
+}
+
+#[tokio::test]
+async fn a_foreign_authority_is_no_fault_once_a_peer_has_come_in() {
+    let ((root, issuer), key) = (authority(), KeyPair::generate().unwrap());
+    let msp = MspMaterial {
+        msp_id: "Org1MSP".to_owned(),
+        root_certs: vec![root.clone()],
+        tls_root_certs: vec![root.clone()],
+        node_ou_certifier: Some(root),
+        ..MspMaterial::default()
+    };
+    let organization = ApplicationOrganizationProfile { name: "Org1".to_owned(), msp, anchor_peers: Vec::new() };
+    let world = world_with(&listener_with("foreign"), vec![organization]).await;
+    let (foreign, key_pem) = (leaf(&key, &authority().1, "tls"), key.serialize_pem());
+    world.write("foreign.crt", &foreign);
+    world.write("foreign.key", &key_pem);
     let (running, _nodes) = (world.start().await.unwrap(), world.accept_all().await);
-    let why = world.unready("/readyz").await.unwrap_or_default();
-    assert!(why.contains("serverAuth") && why.contains("listen.tls.certificate"), "{why:?}");
-    assert!(world.status().await.complaints.concat().contains("serverAuth"));
+    let fault = "no orderer organisation has the authority";
+    assert!(world.unready("/readyz?all").await.unwrap_or_default().contains(fault));
+
+    let shown = TlsIdentity::from_pem(foreign.as_bytes(), key_pem.as_bytes()).unwrap();
+    let config = client_config(None, ALPN_GRPC, ServerTrust::Pinned(shown.spki().unwrap())).unwrap();
+    let mut proxy = over_tls(running.addresses()[0], config).await.unwrap();
+    let certificate = fabric_channel::Certificate::from_pem(leaf(&key, &issuer, "peer").as_bytes()).unwrap();
+    let peer =
+        SigningIdentity::new("Org1MSP", certificate, Arc::new(SigningKey::from_pem(key_pem.as_bytes()).unwrap()));
+    let requests = futures::stream::iter([seek(&peer, (0, u64::MAX), b"")]).chain(futures::stream::pending());
+    let mut answers = proxy.deliver(requests).await.unwrap();
+    let answer = deliver_response(answers.next().await.unwrap().unwrap()).unwrap();
+    assert!(matches!(answer.r#type, Some(Type::Block(_))), "{answer:?}");
+    assert!(!world.unready("/readyz?all").await.unwrap_or_default().contains(fault));
+    drop((answers, proxy));
     running.stop().await;
 }
 

@@ -106,7 +106,7 @@ impl NodeStatus {
             let refused = refusals.iter().map(|(id, why)| format!("channel {id}: {why}"));
             client_side.complaints.extend(unserved.chain(damage).chain(refused));
         }
-        let omissions = self.registrar.omissions();
+        let omissions = self.registrar.omissions(&self.counters);
         let mut warnings = self.warnings(working.iter().map(|group| &***group));
         warnings.extend(groups.iter().flat_map(|group| warnings::full_backlogs(group)));
         warnings.extend(omissions.iter().map(|(id, omission)| Warning::of_channel(id, omission.clone())));

@@ -121,7 +121,7 @@ impl Registrar {
         });
     }
 
-    /// Notes what the TCP listeners of a standalone frontend show. For a Unix socket, a peer names an authority itself.
+    /// Notes what the listeners of a standalone frontend show, if all have TLS on TCP. Otherwise peers may use another.
     pub(crate) fn note_listeners(&self, shown: Vec<TlsIdentity>) {
         self.0.renewals.shown_on_tcp.get_or_init(|| shown);
     }

@@ -8,6 +8,7 @@ use std::time::SystemTime;
 use fabric_channel::{Certificate, ChannelConfig, Consenter};
 use fabric_proto::ChannelId;
 use ordering_frontend::channels::Channel;
+use ordering_frontend::process::status::Counters;
 
 use super::vetting::{date_fault, is_valid_for, time, unix_s};
 use super::{Audience, authorities, file_of};
@@ -62,16 +63,21 @@ impl Inner {
         self.are_all_listeners(is_unfit).then(|| NO_SERVER_USAGE.to_owned())
     }
 
-    /// The same for the peers of this channel, unless a proxy shows them another certificate.
-    pub(in crate::channels::registrar) fn distrust_of_listeners(&self, config: &ChannelConfig) -> Option<String> {
+    /// The same for the peers of this channel, until one has come in: a proxy may show them another certificate.
+    pub(in crate::channels::registrar) fn distrust_of_listeners(
+        &self,
+        config: &ChannelConfig,
+        counters: &Counters,
+    ) -> Option<String> {
         let is_foreign = |file: &[Certificate]| !file.is_empty() && !has_authority(config, file);
         self.lack_of_server_usage().or_else(|| {
             let remedy = "correct listen.tls.certificate, or add that authority to the channel";
-            self.are_all_listeners(is_foreign).then(|| format!("{NO_AUTHORITY}: {remedy}"))
+            (!counters.has_admitted_peer() && self.are_all_listeners(is_foreign))
+                .then(|| format!("{NO_AUTHORITY}: {remedy}"))
         })
     }
 
-    /// False at a node, and at a frontend without TLS on TCP.
+    /// False at a node, and at a frontend with a Unix socket or a plain port for clients.
     fn are_all_listeners(&self, is_so: impl Fn(&[Certificate]) -> bool) -> bool {
         let shown = self.renewals.shown_on_tcp.get().filter(|shown| !shown.is_empty());
         shown.is_some_and(|shown| shown.iter().all(|identity| is_so(&file_of(identity))))

@@ -10,6 +10,7 @@ use channel_life::serving::Presence;
 use channel_life::{Signers, guard};
 use fabric_channel::{ChannelConfig, Consenter};
 use fabric_proto::ChannelId;
+use ordering_frontend::process::status::Counters;
 
 use crate::channels::registrar::{HostedGroup, Inner, Registrar};
 use crate::operations::status::REJOINING;
@@ -17,7 +18,7 @@ use crate::operations::status::subject::{Subject, Warning};
 
 impl Registrar {
     /// What is still to be done for each channel, with the remedy.
-    pub(crate) fn omissions(&self) -> BTreeMap<ChannelId, String> {
+    pub(crate) fn omissions(&self, counters: &Counters) -> BTreeMap<ChannelId, String> {
         let inner = &self.0;
         let rejoining =
             inner.remembered.expected().into_iter().filter_map(|(group, id)| match inner.hosting.standing(group) {
@@ -34,7 +35,7 @@ impl Registrar {
             unsent.filter_map(|it| Some((it.id().clone(), unsent_block(it.traffic().longest_unsent_block()?))));
         let distrusted = inner.channels.list().into_iter();
         let distrusted =
-            distrusted.filter_map(|it| Some((it.id().clone(), inner.distrust_of_listeners(&it.config())?)));
+            distrusted.filter_map(|it| Some((it.id().clone(), inner.distrust_of_listeners(&it.config(), counters)?)));
         let faults = unsent.chain(inner.hosting.failed_starts()).chain(hosted).chain(refused).chain(distrusted);
         // The last one of a channel counts, and `/ok-to-stop` goes by that about a former group.
         faults.chain(inner.omissions_as_follower()).chain(rejoining).collect()
