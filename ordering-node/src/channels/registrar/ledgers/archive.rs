@@ -65,22 +65,59 @@ pub(super) fn write(ledger: &Ledger, end: u64, dir: &Path) -> anyhow::Result<Str
 /// Writes what a ledger that waits for block `next` loses if it begins at block `first`, and returns the folders used.
 /// The blocks from `next` on get a folder of their own, because not all of them have certificates.
 pub(super) fn write_skipped(ledger: &Ledger, next: u64, first: u64, dir: &Path) -> anyhow::Result<Vec<PathBuf>> {
-    let mut written = Vec::new();
+    let (dir, mut written) = (folder_of_chain(ledger, dir)?, Vec::new());
     // The ledger waits for a fast-forward, so the others have pruned what it has lost.
     let is_intact = |number: &u64| !matches!(ledger.read_if_intact(*number), Ok(None));
     if next > ledger.first().max(1) {
-        write_blocks(ledger, &ledger.kept().into_iter().chain(ledger.first()..next).filter(is_intact), dir)?;
-        written.push(dir.to_owned());
+        write_blocks(ledger, &ledger.kept().into_iter().chain(ledger.first()..next).filter(is_intact), &dir)?;
+        written.push(dir.clone());
     }
     let later = next..first.min(ledger.height());
     if !later.is_empty() {
-        // No channel's name has an underscore.
-        let mut beside = dir.as_os_str().to_owned();
-        beside.push("_uncertified");
-        write_blocks(ledger, &later.filter(is_intact), Path::new(&beside))?;
-        written.push(beside.into());
+        let uncertified = beside(&dir, UNCERTIFIED);
+        write_blocks(ledger, &later.filter(is_intact), &uncertified)?;
+        written.push(uncertified);
     }
     Ok(written)
+}
+
+/// The first of `dir`, `dir_1` and so on that holds no other chain, so a repeated attempt completes its own folder. A
+/// channel's name may have been used before, and below a join block a source may have invented a chain.
+fn folder_of_chain(ledger: &Ledger, dir: &Path) -> anyhow::Result<PathBuf> {
+    let (mut folder, mut number) = (dir.to_owned(), 0_u64);
+    while holds_other_chain(ledger, &folder)? || holds_other_chain(ledger, &beside(&folder, UNCERTIFIED))? {
+        number += 1;
+        folder = beside(dir, &number.to_string());
+    }
+    Ok(folder)
+}
+
+/// Two chains may begin with the same blocks, so all are compared.
+fn holds_other_chain(ledger: &Ledger, dir: &Path) -> anyhow::Result<bool> {
+    if !presence::is_dir(dir)? {
+        return Ok(false);
+    }
+    let numbers = ledger.kept().into_iter().chain(ledger.first()..ledger.height());
+    for number in numbers.filter(|number| !lacks(dir, *number)) {
+        let path = file_of(dir, number);
+        let found = fs::read(&path).with_context(|| format!("cannot read {}", path.display()))?;
+        if ledger.read_if_intact(number)?.is_some_and(|block| is_other_block(&found, &block)) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// A file that a crash has left incomplete holds none.
+fn is_other_block(file: &[u8], block: &StoredBlock) -> bool {
+    Block::decode(file).ok().and_then(|found| found.header).is_some_and(|header| header != block.header)
+}
+
+/// No channel's name has an underscore.
+fn beside(dir: &Path, suffix: &str) -> PathBuf {
+    let mut name = dir.as_os_str().to_owned();
+    name.push(format!("_{suffix}"));
+    name.into()
 }
 
 fn write_blocks(ledger: &Ledger, numbers: &(impl Iterator<Item = u64> + Clone), dir: &Path) -> anyhow::Result<()> {
@@ -166,10 +203,7 @@ fn write_block(block: &StoredBlock, path: &Path) -> anyhow::Result<()> {
     let encoded = block.encoded();
     match fs::read(path) {
         Ok(found) if found == encoded => return Ok(()),
-        Ok(found) => {
-            let header = Block::decode(&found[..]).ok().and_then(|found| found.header);
-            ensure!(header.is_none_or(|header| header == block.header), "it holds a block of another chain");
-        }
+        Ok(found) => ensure!(!is_other_block(&found, block), "it holds a block of another chain"),
         Err(error) if error.kind() == ErrorKind::NotFound => {}
         Err(error) => return Err(error.into()),
     }
@@ -183,6 +217,8 @@ fn sync(path: &Path) -> anyhow::Result<()> {
 fn file_of(dir: &Path, number: u64) -> PathBuf {
     dir.join(format!("{number}.block"))
 }
+
+const UNCERTIFIED: &str = "uncertified";
 
 /// Files that are written before the first of them is synced, so that one commit of the file system covers many.
 const SYNCED_AT_ONCE: usize = 256;
@@ -265,6 +301,19 @@ mod tests {
         let written = write_skipped(&ledger, 3, 7, &dir).unwrap();
         let numbers = |dir: &PathBuf| (0..9).filter(|number| file_of(dir, *number).exists()).collect::<Vec<_>>();
         assert_eq!(written.iter().map(numbers).collect::<Vec<_>>(), [vec![0, 1, 2], vec![3, 4, 5, 6]]);
+    }
+
+    #[test]
+    fn a_fast_forward_gives_each_chain_of_one_name_its_own_folders() {
+        let (worlds, folder) = ([World::new(), World::new(), World::new()], tempfile::tempdir().unwrap());
+        for (world, name) in worlds.iter().zip(["one", "one_1", "one_2"]) {
+            let ledger = world.ledger();
+            world.grow(&ledger, 4, 2);
+            let own = [folder.path().join(name), folder.path().join(format!("{name}_uncertified"))];
+            for _attempt in 0..2 {
+                assert_eq!(write_skipped(&ledger, 2, 7, &folder.path().join("one")).unwrap(), own);
+            }
+        }
     }
 
     #[test]

@@ -224,16 +224,12 @@ impl Inner {
         let (next, last, configs) = (want.next, start.last, start.to_confirm.clone());
         let preparing = spawn_blocking(move || {
             let differs = |tip: &Tip| matches!(ledger.header_hash(tip.number), Ok(Some(it)) if it != tip.header_hash);
-            let is_other_chain = configs.iter().any(differs);
-            if is_other_chain {
+            if configs.iter().any(differs) {
                 inner.check_replaceable(&channel, &ledger)?;
             }
-            let join = JoinBlock::decode(inner.store.read(&channel)?).map_err(anyhow::Error::msg)?;
             // This may be the last node that has them, and its operator has not asked to drop them.
             if keeps_own {
-                // An archive takes one chain only, and below the join block a source may have invented this one.
-                let suffix = if is_other_chain && next <= join.number { "_other" } else { "" };
-                let dir = std::path::absolute(inner.data_dir.join(SKIPPED).join(format!("{channel}{suffix}")))?;
+                let dir = std::path::absolute(inner.data_dir.join(SKIPPED).join(channel.as_str()))?;
                 let written = archive::write_skipped(&ledger, next, last.number + 1, &dir);
                 for dir in written.context("cannot archive the blocks that are here")? {
                     tracing::warn!(%channel, "blocks that leave the ledger are archived in {}", dir.display());
