@@ -1,5 +1,6 @@
 //! Starts the HTTP services of a node or a standalone frontend.
 
+use std::net::SocketAddr;
 use std::num::NonZeroU32;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -155,8 +156,20 @@ async fn administer(
     let (address, tls) = (admin.address.to_string(), http_tls(("admin", admin), &administration.registrar)?);
     let handle = participation::serve(&address, tls.as_ref(), settings, administration, shutdown).await?;
     tracing::info!(address = %handle.address(), is_enabled = settings.is_enabled, "serving the channel participation API");
+    // Released configurations have this, and must keep starting.
+    if settings.is_enabled && is_open_to_network(handle.address(), tls.as_ref()) {
+        tracing::warn!(address = %handle.address(), "{OPEN_ADMIN}");
+    }
     Ok(())
 }
+
+fn is_open_to_network(address: SocketAddr, tls: Option<&HttpTls>) -> bool {
+    tls.is_none() && !address.ip().to_canonical().is_loopback()
+}
+
+const OPEN_ADMIN: &str = "the listener for osnadmin has no TLS, so whoever reaches it can remove channels: bind it to \
+                          loopback, or set Admin.TLS (TOML: certificate, key and client_root_cas in [admin], where \
+                          client_root_cas alone has no effect)";
 
 /// The source of this node's status snapshots.
 fn observer(
@@ -234,4 +247,17 @@ pub(super) fn authorities(files: &[PathBuf]) -> anyhow::Result<Vec<CertificateDe
         authorities.extend(load_certificates(file)?);
     }
     Ok(authorities)
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_listener_without_tls_is_open_to_the_network_unless_it_is_on_loopback() {
+        let is_open = |address: &str| is_open_to_network(address.parse().unwrap(), None);
+        assert_eq!(["0.0.0.0:9443", "[::]:9443", "192.0.2.1:9443"].map(is_open), [true; 3]);
+        assert_eq!(["127.0.0.1:9443", "[::1]:9443", "[::ffff:127.0.0.1]:9443"].map(is_open), [false; 3]);
+    }
 }
