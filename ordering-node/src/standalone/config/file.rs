@@ -167,7 +167,15 @@ impl Written {
         if channels.is_empty() && options.admin.is_none() {
             return Err(SettingsError::NoChannel);
         }
-        let addresses: BTreeMap<_, _> = self.node.into_iter().map(|node| (node.name, node.address)).collect();
+        let mut addresses = BTreeMap::<String, String>::new();
+        for WrittenNode { name, address } in self.node {
+            if let Some(earlier) = addresses.insert(name.clone(), address) {
+                tracing::warn!(
+                    "[[node]] {name:?} is repeated, so its address {earlier:?} is ignored: delete a section, or correct \
+                     its name"
+                );
+            }
+        }
         let consenters = || channels.values().flat_map(|channel| channel.group.consenters());
         // A later configuration may name it.
         for name in addresses
