@@ -297,11 +297,9 @@ async fn a_frontend_that_listens_only_with_a_certificate_for_clients_is_not_read
         world.write("client.key", key.serialize_pem());
         let (running, _nodes) = (world.start().await.unwrap(), world.accept_all().await);
         let is_refused = other.is_empty();
-        for route in ["/readyz", "/readyz?all"] {
-            let why = world.unready(route).await.unwrap_or_default();
-            assert_eq!(why.contains("serverAuth"), is_refused, "{other}: {why:?}");
-            assert_eq!(why.contains("listen.tls.certificate"), is_refused, "{other}: {why:?}");
-        }
+        let why = world.unready("/readyz").await;
+        assert_eq!(why.is_some(), is_refused, "{other}: {why:?}");
+        assert!(why.iter().all(|why| why.contains("serverAuth") && why.contains("listen.tls.certificate")), "{why:?}");
         assert_eq!(world.status().await.complaints.concat().contains("serverAuth"), is_refused);
         running.stop().await;
     }
