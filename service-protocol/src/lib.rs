@@ -8,11 +8,9 @@
 #![forbid(unsafe_code)]
 
 #[doc(hidden)]
-pub mod camps;
+pub mod checkpoints;
 pub mod client;
 pub mod command;
-#[doc(hidden)]
-pub mod dissent;
 pub mod executor;
 pub mod folder;
 pub mod identity;

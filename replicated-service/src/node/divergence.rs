@@ -7,8 +7,8 @@ use futures::future::join_all;
 use mod_smart::{InstanceId, MisbehaviourKind, ReplicaId};
 use replica_host::checkpoint::CheckpointStore;
 use replica_host::replica::misbehaviour::MisbehaviourCounts;
-use service_protocol::camps::Camps;
-use service_protocol::dissent::Divergences;
+use service_protocol::checkpoints::camps::Camps;
+use service_protocol::checkpoints::dissent::Divergences;
 use service_protocol::membership::{Member, Membership};
 use tokio::time::Instant;
 

@@ -20,7 +20,7 @@ use replica_host::replica::task::ReplicaStatus;
 use replica_host::replica::{CHECKPOINTS, ReplicaBuilder, ReplicaSetup};
 use replica_host::settings::handshake::HandshakeParameters;
 use replica_host::work_pool::WorkPool;
-use service_protocol::dissent::Dissent;
+use service_protocol::checkpoints::dissent::Dissent;
 use service_protocol::folder::FolderId;
 use service_protocol::membership::Membership;
 use service_protocol::server::last_accepted;

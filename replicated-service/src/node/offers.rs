@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use service_protocol::camps;
+use service_protocol::checkpoints::camps;
 use service_protocol::identity::PublicKey;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::time::timeout;

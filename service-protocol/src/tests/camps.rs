@@ -3,7 +3,7 @@
 use mod_smart::{Digest, InstanceId};
 
 use super::membership;
-use crate::camps::{Camps, encode};
+use crate::checkpoints::camps::{Camps, encode};
 
 /// What is shown and whether it is a split, if each member has these checkpoints with these states.
 fn verdict(members: [&[(u64, u8)]; 4]) -> (String, bool) {

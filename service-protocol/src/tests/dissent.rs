@@ -3,7 +3,7 @@
 use mod_smart::{InstanceId, ReplicaId};
 
 use super::membership;
-use crate::dissent::{Dissent, Divergences};
+use crate::checkpoints::dissent::{Dissent, Divergences};
 
 #[test]
 fn members_with_another_state_add_up_only_until_the_next_stable_checkpoint() {

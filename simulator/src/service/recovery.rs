@@ -9,7 +9,7 @@ use replica_host::disk::Disk;
 use replica_host::journal::JournalOptions;
 use replica_host::replica::own_requests::OwnRequests;
 use replica_host::replica::past::{self, Unusable};
-use service_protocol::dissent::Dissent;
+use service_protocol::checkpoints::dissent::Dissent;
 use service_protocol::executor::Image;
 use service_protocol::membership::Membership;
 
