@@ -76,10 +76,19 @@ async fn print_status(socket: PathBuf) -> anyhow::Result<()> {
 }
 
 async fn run(config: PathBuf) -> anyhow::Result<()> {
-    let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new("info"));
+    let wanted = std::env::var(EnvFilter::DEFAULT_ENV).ok().filter(|it| !it.is_empty());
+    let wanted = wanted.as_deref().unwrap_or("info");
+    let (filter, flaw) = match parse_filter(wanted) {
+        Ok(filter) => (filter, None),
+        // A target without a level is valid too, and keeps its effect.
+        Err(flaw) => (EnvFilter::try_new(format!("info,{wanted}")).unwrap_or_else(|_| "info".into()), Some(flaw)),
+    };
     let spec = Mutex::new(filter.to_string());
     let (log, adjust) = adjustable_log(filter, TARGETS, output::stderr);
     log.init();
+    if let Some(flaw) = flaw {
+        tracing::warn!("RUST_LOG may be misspelt, so the log also has the level info: {flaw}");
+    }
     let frontend = StandaloneBuilder::from_toml(&config)?.with_log(Arc::new(Levels { spec, adjust }));
     let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
     let mut stopped = std::pin::pin!(async {
@@ -121,16 +130,20 @@ impl<F: Fn(EnvFilter) -> Result<(), reload::Error> + Send + Sync + 'static> LogS
     }
 
     fn set(&self, spec: &str) -> Result<(), String> {
-        // The filter would take a misspelt level for a target, and log nothing else.
-        let has_level =
-            |part: &str| part.rsplit('=').next().is_some_and(|it| !it.is_empty() && it.parse::<LevelFilter>().is_ok());
-        let filter = EnvFilter::try_new(spec)
-            .ok()
-            .filter(|_| spec.split(',').all(has_level) && !spec.replace("::", "").contains(':'));
-        let filter = filter.ok_or_else(|| format!("{spec:?} is not like \"warn,frontend_shim::deliver=debug\""))?;
+        let filter = parse_filter(spec)?;
         let mut in_force = self.spec.lock().unwrap_or_else(PoisonError::into_inner);
         (self.adjust)(filter).map_err(|error| error.to_string())?;
         spec.clone_into(&mut in_force);
         Ok(())
     }
+}
+
+fn parse_filter(spec: &str) -> Result<EnvFilter, String> {
+    // The filter would take a misspelt level for a target, and log nothing else.
+    let has_level =
+        |part: &str| part.rsplit('=').next().is_some_and(|it| !it.is_empty() && it.parse::<LevelFilter>().is_ok());
+    let filter = EnvFilter::try_new(spec)
+        .ok()
+        .filter(|_| spec.split(',').all(has_level) && !spec.replace("::", "").contains(':'));
+    filter.ok_or_else(|| format!("{spec:?} is not like \"warn,frontend_shim::deliver=debug\""))
 }

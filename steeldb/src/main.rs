@@ -117,7 +117,10 @@ enum Command {
 /// A statement passes through several tasks that each do little, and on one thread none has to wake another.
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> ExitCode {
-    let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new("warn,steeldb=info"));
+    // A misspelt level counts as a target, and alone would silence the log. A level that is given replaces this one.
+    let wanted = std::env::var(EnvFilter::DEFAULT_ENV).ok().filter(|it| !it.is_empty());
+    let filter = wanted.and_then(|it| EnvFilter::try_new(format!("warn,{it}")).ok());
+    let filter = filter.unwrap_or_else(|| EnvFilter::new("warn,steeldb=info"));
     let is_terminal = std::io::stderr().is_terminal();
     tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).with_ansi(is_terminal).init();
     let result = match Command::parse() {

@@ -400,3 +400,14 @@ async fn a_frontend_warns_of_an_identity_that_may_not_write_or_is_of_another_net
         running.stop().await;
     }
 }
+
+#[test]
+fn a_misspelt_level_does_not_silence_the_log() {
+    let folder = tempfile::tempdir().unwrap();
+    for (spec, is_doubtful) in [("inof", true), ("frontend_shim=inof", true), ("", false), ("warn", false)] {
+        let mut program = std::process::Command::new(env!("CARGO_BIN_EXE_frontend-shim"));
+        program.env("RUST_LOG", spec).arg("--config").arg(folder.path().join("missing.toml"));
+        let log = String::from_utf8(program.output().unwrap().stderr).unwrap();
+        assert_eq!(log.contains("RUST_LOG may be misspelt"), is_doubtful, "{spec:?}: {log}");
+    }
+}
