@@ -176,8 +176,8 @@ impl Client {
             let Some(status) = statuses.get(&member.key) else { continue };
             match &status.next {
                 Some(known) if !can_follow(&present, &next, known, &statuses) => absent.push(format!(
-                    "member {} at {}: it goes by a membership that is not the present one (name {:?}, number {}), so \
-                     start it with the present file, and with a new folder if it joins",
+                    "member {} at {}: it goes by a membership (name {:?}, number {}) that is old or has other content \
+                     than the present one, so start it with the present file, and with a new folder if it joins",
                     member.id,
                     member.address,
                     known.name(),
