@@ -6,16 +6,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use blockcutter::command::{self, Command};
-use blockcutter::{Configurations, Level, Verification};
+use blockcutter::{Configurations, Level, Ordering, Verification};
 use bytes::Bytes;
 use fabric_channel::{ApplicationOrganizationProfile, OrdererOrganizationProfile};
+use fabric_proto::ChannelId;
 use fabric_proto::common::HeaderType;
 use frontend_client::message::{Bodies, RequestAnswer};
+use mod_smart::id::Sponsor;
 use mod_smart::{Answer, Client, Event, Limits, ReplicaId, Request, RequestId, Sealed, Sequence, SessionId};
 use ordering_frontend::links::frame::{Hello, ToFrontend, ToNode, VERSION};
 use ordering_frontend::links::frontend::{FrontendHandle, FrontendSetup, MemberFrontend, NodeAddress, NodeEndpoint};
 use ordering_frontend::links::hint::{Abridged, COOPERATES, Hint, reference};
 use ordering_frontend::release::Notice;
+use replica_host::disk::DirDisk;
 use replica_host::keys::frontend::{Credential, FrontendKey};
 use replica_host::net::framing::{FIRST_NOTICE, FRAME_BYTES_MAX, FrameReader};
 use replica_host::tls::identity::TlsIdentity;
@@ -25,7 +28,9 @@ use tokio::time::timeout;
 
 use crate::channels::catch_up::tests::world::{World, channel};
 use crate::execution::observer::Observer;
+use crate::execution::resubmission::{SPOOLED_BYTES_MAX, Spool, resubmissions};
 use crate::execution::validator::{BodyValidator, InForce};
+use crate::sessions::intake::Sender;
 use crate::sessions::{Caller, SessionHost, serve};
 
 /// The sessions and the frontend of replica [`ME`]. The test stands in for the replica.
@@ -33,7 +38,7 @@ struct Node {
     host: Arc<SessionHost>,
     frontend: FrontendHandle,
     inbox: mpsc::Receiver<Event>,
-    _in_force: InForce,
+    in_force: InForce,
 }
 
 /// Another frontend's end of a session.
@@ -75,7 +80,7 @@ impl Node {
         let hosts = [Arc::clone(&host)];
         tokio::spawn(async move { serve(&hosts, theirs, Caller::Embedded).await });
         let frontend = frontend.start(Box::new(move || Some(leader)));
-        Self { host, frontend, inbox, _in_force: in_force }
+        Self { host, frontend, inbox, in_force }
     }
 
     async fn session(&self, caller: &TlsIdentity) -> Session {
@@ -247,6 +252,43 @@ async fn of_an_arriving_request_exactly_the_envelopes_that_were_admitted_here_ar
     assert_eq!(refused(&[true, true, true, false]), Some(1));
     assert_eq!(refused(&[true, false, true, true]), Some(0));
     assert_eq!(refused(&[]), Some(0));
+}
+
+/// Both channels have moved, since only then does a group spool their envelopes.
+#[tokio::test]
+async fn a_request_is_not_taken_while_the_spool_of_its_channel_is_full() {
+    let world = World::new();
+    let mut node = Node::start(&world, ME);
+    let (session, host) = (node.session(&world.tls[2]).await, Arc::clone(&node.host));
+    let (full, other) = (channel(), ChannelId::new("ch2").unwrap());
+    let mut state = Ordering::new(host.view.clone());
+    world.open_and_move(&mut state, &full);
+    let config = world.open_and_move(&mut state, &other);
+    host.channels.insert(other.clone(), world.joined(ME.0, &world.ledger(), config));
+    node.in_force.set_rules(state.rules());
+
+    let sender = Sender { frontend: session.key.id(), is_ours: false, sponsor: Sponsor::named(["late"]) };
+    let permit = host.verify.client(world.tls[2].spki().unwrap()).room(1).await.unwrap();
+    let mut is_taken = async |channel: &ChannelId, number: u64| {
+        let envelopes = vec![world.writer_to(channel.clone()).transaction(b"late")];
+        let body = command::encode(&[Command::Envelopes { channel: channel.clone(), sequence: 0, envelopes }]);
+        let id =
+            RequestId { client: Client::Frontend(sender.frontend), session: SessionId(5), sequence: Sequence(number) };
+        let request = Request { id, body }.seal(world.group.id(), &session.key);
+        host.take(&permit, sender, request.bytes().clone().into()).await.unwrap();
+        // What is taken is in the inbox by now.
+        std::iter::from_fn(|| node.inbox.try_recv().ok())
+            .any(|event| matches!(event, Event::Request(it) if it.value().id == id))
+    };
+
+    let folder = tempfile::tempdir().unwrap();
+    let mut spool = Spool::open(Arc::new(DirDisk::open(folder.path().join("spool")).unwrap()), TIMEOUT).unwrap();
+    spool.index = host.spooled.clone();
+    spool.index.insert(full.clone(), 0, [0; 32], SPOOLED_BYTES_MAX);
+    assert!(!is_taken(&full, 1).await);
+    assert!(is_taken(&other, 2).await);
+    resubmissions().0.discard(&full, &spool).unwrap();
+    assert!(is_taken(&full, 1).await);
 }
 
 fn connect(host: &Arc<SessionHost>, caller: Caller) -> DuplexStream {

@@ -7,17 +7,23 @@ use std::time::Duration;
 
 use block_store::group::{OrderingGroup, ordering_group};
 use block_store::ledger::{Ledger, Tip};
-use blockcutter::Verification;
+use blockcutter::{Command, Ordering as GroupState, Verification, command};
 use bytes::Bytes;
+use fabric_channel::authoring::UpdateDraft;
+use fabric_channel::authoring::edit::{ConsenterSelector, remove_consenter};
 use fabric_channel::{
-    BatchSize, BftOptions, BlockVerifier, ChannelConfig, ConsenterProfile, GenesisCapabilities, GenesisProfile, Msp,
-    MspMaterial, OrdererOrganizationProfile,
+    BatchSize, BftOptions, BlockVerifier, ChannelConfig, ConfigChange, ConsenterProfile, ExpiryCheck,
+    GenesisCapabilities, GenesisProfile, Msp, MspMaterial, OrdererOrganizationProfile, config_transaction,
 };
 use fabric_proto::ChannelId;
 use fabric_proto::block::data_hash;
-use fabric_proto::common::{Block, BlockData, BlockHeader, ConfigEnvelope, Envelope, Payload};
+use fabric_proto::common::signature_policy::{self, NOutOf};
+use fabric_proto::common::{
+    Block, BlockData, BlockHeader, ConfigEnvelope, ConfigGroup, Envelope, Payload, Policy, SignaturePolicy,
+    SignaturePolicyEnvelope,
+};
 use fabric_proto::metadata::{block_metadata, metadata_value, ordered_by, parse_signatures_slot, signatures_slot};
-use mod_smart::ReplicaId;
+use mod_smart::{Client, InstanceId, ReplicaId};
 use ordering_frontend::channels::Channels;
 use ordering_frontend::identity::local_msp::LocalMsp;
 use prost::Message as _;
@@ -129,7 +135,12 @@ impl World {
 
     /// Signs as the first consenter, who may write to the channel.
     pub(crate) fn writer(&self) -> EnvelopeFactory {
-        EnvelopeFactory::load(channel(), &self.folder.path().join("msp1"), &self.profile.consenters[0].msp_id).unwrap()
+        self.writer_to(channel())
+    }
+
+    /// The same for a channel of any name.
+    pub(crate) fn writer_to(&self, channel: ChannelId) -> EnvelopeFactory {
+        EnvelopeFactory::load(channel, &self.folder.path().join("msp1"), &self.profile.consenters[0].msp_id).unwrap()
     }
 
     /// A writer whose unit is of a string type that the first release refuses.
@@ -157,6 +168,44 @@ impl World {
         *entry = envelope.encode_to_vec().into();
         let entry = entry.clone();
         (ChannelConfig::from_block(&block).unwrap(), entry)
+    }
+
+    /// Opens a channel in the group's state, and moves it away with block 1. Returns its first configuration.
+    pub(crate) fn open_and_move(&self, state: &mut GroupState, channel: &ChannelId) -> ChannelConfig {
+        let mut order = |replica, command| {
+            state.apply(
+                InstanceId(1),
+                Client::Replica(ReplicaId(replica)),
+                &command::encode(&[command]),
+                &mut Vec::new(),
+            );
+        };
+        let profile = GenesisProfile { channel_id: channel.clone(), ..self.profile.clone() };
+        let mut genesis = profile.block(1, [7; 24]).unwrap();
+        let entries = &mut genesis.data.as_mut().unwrap().data;
+        let mut envelope = Envelope::decode(entries[0].clone()).unwrap();
+        let mut payload = Payload::decode(envelope.payload).unwrap();
+        let mut content = ConfigEnvelope::decode(payload.data).unwrap();
+        ask_for_no_signature(content.config.as_mut().unwrap().channel_group.as_mut().unwrap());
+        payload.data = content.encode_to_vec().into();
+        envelope.payload = payload.encode_to_vec().into();
+        entries[0] = envelope.encode_to_vec().into();
+        genesis.header.as_mut().unwrap().data_hash = Bytes::copy_from_slice(&data_hash(&entries[..]));
+        for replica in 0..3 {
+            order(replica, Command::OpenChannel { channel: channel.clone(), genesis: genesis.encode_to_vec().into() });
+        }
+
+        let config = ChannelConfig::from_block(&genesis).unwrap();
+        let mut tree = config.bundle().tree().clone();
+        remove_consenter(&mut tree, &ConsenterSelector::Id(4)).unwrap();
+        let update = UpdateDraft::new(config.bundle(), &tree).unwrap().envelope();
+        let update = fabric_proto::Envelope::decode(update).unwrap();
+        let change = ConfigChange::evaluate(config.bundle(), &update, ExpiryCheck::Skip).unwrap();
+        let msp = LocalMsp::load(&self.folder.path().join("msp1"), &self.profile.consenters[0].msp_id).unwrap();
+        let envelope = config_transaction::wrap(&change, msp.identity(), [7; 24], 1).unwrap();
+        order(0, Command::Config { channel: channel.clone(), sequence: 0, envelope });
+        assert!(state.stretch(channel).expect("the channel has opened").is_moved);
+        config
     }
 
     /// A new ledger with the genesis block.
@@ -415,6 +464,16 @@ fn profile(organizations: &[Organization], consenters: Vec<ConsenterProfile>) ->
         batch_timeout: Duration::from_secs(2),
         options: BftOptions::default(),
     }
+}
+
+/// The world has no administrator. The policy for blocks must stay the one that follows from the consenters.
+fn ask_for_no_signature(group: &mut ConfigGroup) {
+    let rule = SignaturePolicy { r#type: Some(signature_policy::Type::NOutOf(NOutOf::default())) };
+    let policy = SignaturePolicyEnvelope { version: 0, rule: Some(rule), identities: Vec::new() };
+    for (_, entry) in group.policies.iter_mut().filter(|(name, _)| *name != "BlockValidation") {
+        entry.policy = Some(Policy { r#type: 1, value: policy.encode_to_vec().into() });
+    }
+    group.groups.values_mut().for_each(ask_for_no_signature);
 }
 
 fn write_msp(msp: &std::path::Path, organization: &Organization, key: &KeyPair, certificate_pem: &[u8]) {
