@@ -13,7 +13,7 @@ use self::replies::{Replies, Verdict};
 use crate::command::{Call, Change, Command, Operation, Reading};
 use crate::folder::Folders;
 use crate::identity::{Caller, Peer, PublicKey};
-use crate::limits::{CALL_BYTES_FULL, OPERATION_BYTES_MAX};
+use crate::limits::{CALL_BYTES_FULL, FOUNDING_BYTES_MAX, OPERATION_BYTES_MAX};
 use crate::membership::Membership;
 use crate::message::ToClient;
 use crate::outcome::{Failure, Outcome, result_bytes};
@@ -183,6 +183,10 @@ impl<S: Service> Executor<S> {
         }
         if !next.follows(self.membership()) {
             return Err(Failure::NotNext);
+        }
+        // Nothing undoes a change, and the next group cannot begin with a state that nobody can store.
+        if self.image().encode().bytes() as u64 > FOUNDING_BYTES_MAX {
+            return Err(Failure::StateTooLarge);
         }
         self.head.folders.extend(folders);
         self.head.folders.retain(|key, _| next.replica_of(*key).is_some());

@@ -1,5 +1,7 @@
 //! Every bound of the protocol between clients and members.
 
+use mod_smart::limits::{STATE_CHUNK_BYTES, STATE_CHUNKS_MAX};
+
 /// Most bytes of an operation, and of its result.
 pub const OPERATION_BYTES_MAX: usize = 16 << 20;
 
@@ -37,3 +39,12 @@ pub const NAME_BYTES_MAX: usize = 300;
 
 /// How many memberships a node remembers, to lead clients from an old one to the newest.
 pub const MEMBERSHIPS_KEPT_MAX: usize = 64;
+
+/// Most bytes of the replicated state at a change of members, which stores it as a checkpoint. The rest of a checkpoint
+/// is left for what the change adds: the reply to its call, and the next membership.
+///
+/// It decides the result of a change, so all members must have the same.
+pub(crate) const FOUNDING_BYTES_MAX: u64 = STATE_CHUNKS_MAX as u64 * STATE_CHUNK_BYTES as u64 - CHANGE_BYTES_MAX as u64;
+
+const CHANGE_BYTES_MAX: usize = 18 << 20;
+const _: () = assert!(MESSAGE_BYTES_MAX + (512 << 10) <= CHANGE_BYTES_MAX);

@@ -43,10 +43,14 @@ pub enum Failure {
     /// at all.
     #[error("the members give different results: the service is not deterministic, or is not the same at all members")]
     Disagreement,
+    /// The membership stays as it is.
+    #[error("the state in memory is too large for a change of members: shrink it to well below 4 GiB first")]
+    StateTooLarge,
 }
 
 /// The failures that members report, by their tag from 1.
-const REPORTED: [Failure; 3] = [Failure::ResultTooLarge, Failure::NotAdministrator, Failure::NotNext];
+const REPORTED: [Failure; 4] =
+    [Failure::ResultTooLarge, Failure::NotAdministrator, Failure::NotNext, Failure::StateTooLarge];
 
 impl Outcome {
     /// Its bytes, which are none for [`Self::Forgotten`].

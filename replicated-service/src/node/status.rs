@@ -116,7 +116,7 @@ impl NodeStatus {
              changed, keep those of the last membership running, or start them. Otherwise waiting does not help: see \
              \"Too many lost disks\" in the README"
         } else if self.is_too_large {
-            "its state is too large for a checkpoint, so its journal grows; shrink the state, and change no member before"
+            "its state is too large for a checkpoint, so its journal grows; shrink the state"
         } else if let Some(stall) = self.service_stall {
             stall
         } else if self.is_filling {

@@ -199,6 +199,24 @@ fn only_an_administrator_changes_the_membership_and_nothing_is_executed_after_th
 }
 
 #[test]
+fn a_change_is_refused_and_the_service_goes_on_if_its_state_is_too_large_to_hand_over() {
+    // The pages share one mebibyte.
+    let with_mebibytes = |count| {
+        let service = Log(vec![Bytes::from(vec![0; 1 << 20]); count]);
+        Member::from(Server::new(service, membership()).image())
+    };
+    let change = || call_of(&ADMINISTRATOR, (2, 1, None), vec![change_to(membership().next().build().unwrap())]);
+    let (mut large, mut fitting) = (with_mebibytes(4096), with_mebibytes(4096 - 20));
+    let Outcome::Results(results) = large.execute(change()) else { panic!("forgotten") };
+    assert!(matches!(&results[..], [Err(why)] if why.to_string().contains("too large")), "{results:?}");
+    assert!(large.0.is_in(0));
+    assert_eq!(large.execute(call(1, 1, None, "x")), result("4097"));
+
+    assert_eq!(fitting.execute(change()), result(""));
+    assert!(fitting.0.is_in(1));
+}
+
+#[test]
 fn nobody_speaks_for_another_client_or_another_clock() {
     let check = |request: &Request| validate(request, &membership(), &Keys, &mut None);
     let (good, of_another_caller) = (call(1, 1, None, "x"), call(2, 1, None, "x"));
