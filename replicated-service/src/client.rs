@@ -17,7 +17,7 @@ use service_protocol::identity::{Caller, Introduction, Peer};
 use service_protocol::membership::{Member, Membership};
 use service_protocol::message::Status;
 use service_protocol::outcome::Failure;
-use service_protocol::succession::{can_begin, can_follow};
+use service_protocol::succession::{awaited, can_begin, can_follow};
 use service_protocol::supervisor::INQUIRY_INTERVAL;
 use tokio::time::{Instant, timeout};
 use tokio_util::task::AbortOnDropHandle;
@@ -150,16 +150,43 @@ impl Client {
 
     /// Replaces the membership by one made with [`Membership::next`], and waits until the new members serve.
     ///
-    /// Start the nodes of new members first. Keep those of removed members running until this has returned.
+    /// Start the nodes of new members first. Keep those of removed members running until this has returned. If the next
+    /// quorum needs a member that is still catching up, as the last one that joined may be, it first waits for that.
     ///
     /// # Errors
     /// Nothing is changed if the key is no administrator's, `next` does not follow the present membership, a member
-    /// that joins does not run or goes by another membership, too few others run, or no quorum had equal snapshots at
-    /// the last checkpoint. After an [`Error::Timeout`] the change may be in progress: a large state takes long to fetch.
+    /// that joins does not run or goes by another membership, too few others run or catch up in time, the state is too
+    /// large, or no quorum had equal snapshots at the last checkpoint. After an [`Error::Timeout`] the change may be in
+    /// progress: a large state takes long to fetch.
     pub async fn change_members(&self, next: Membership) -> Result<(), Error> {
-        let present = self.membership();
-        let asked = next.members().iter().map(|member| self.newest_at(member, &present));
-        let (answers, split) = join(join_all(asked), split_of(&present, &self.driver.key)).await;
+        let (present, began, mut warning_due) = (self.membership(), Instant::now(), WARNING_DELAY);
+        let folders = loop {
+            let (folders, behind) = self.survey(&present, &next).await?;
+            if behind.is_empty() {
+                break folders;
+            }
+            let why = format!("the next quorum needs the members {behind:?}, which do not serve yet");
+            if began.elapsed() >= self.timeout {
+                return Err(Error::Unreachable(format!(
+                    "nothing was changed, because {why}; see what troubles them, and try again when they are well"
+                )));
+            }
+            if began.elapsed() >= warning_due {
+                warning_due = began.elapsed() + WARNING_PAUSE;
+                tracing::warn!("the change waits, because {why}");
+            }
+            tokio::time::sleep(SURVEY_PAUSE).await;
+        };
+        let number = next.number();
+        self.perform(Work::Invoke(Operation::Change(Change { next, folders }))).await?;
+        let late = |why| Error::Timeout(format!("the membership was changed, but {why}"));
+        self.wait_until_served(number).await.map_err(late)
+    }
+
+    /// The folders of the members of `next` that run, and the [`awaited`] members, unless the change is refused.
+    async fn survey(&self, present: &Membership, next: &Membership) -> Result<(Folders, Vec<u32>), Error> {
+        let asked = next.members().iter().map(|member| self.newest_at(member, present));
+        let (answers, split) = join(join_all(asked), split_of(present, &self.driver.key)).await;
         // Each member would found the next group with its own state, and the journal that leads back would go.
         if let Some(split) = split {
             return Err(Error::Node(format!("nothing was changed, because {split}")));
@@ -175,7 +202,7 @@ impl Client {
         for member in next.members() {
             let Some(status) = statuses.get(&member.key) else { continue };
             match &status.next {
-                Some(known) if !can_follow(&present, &next, known, &statuses) => absent.push(format!(
+                Some(known) if !can_follow(present, next, known, &statuses) => absent.push(format!(
                     "member {} at {}: it goes by a membership (name {:?}, number {}) that is old or has other content \
                      than the present one, so start it with the present file, and with a new folder if it joins",
                     member.id,
@@ -186,16 +213,21 @@ impl Client {
                 _ => _ = folders.insert(member.key, status.folder),
             }
         }
-        if !can_begin(&present, &next, &folders) {
+        if !can_begin(present, next, &folders) {
             let absent = absent.join("; ");
             return Err(Error::Unreachable(format!(
                 "nothing was changed, because all members that join must run, and enough of the others: {absent}"
             )));
         }
-        let number = next.number();
-        self.perform(Work::Invoke(Operation::Change(Change { next, folders }))).await?;
-        let late = |why| Error::Timeout(format!("the membership was changed, but {why}"));
-        self.wait_until_served(number).await.map_err(late)
+        // One that was started with the next file serves only after the change.
+        statuses.retain(|key, status| {
+            present.replica_of(*key).is_some() && status.next.as_ref().is_none_or(|known| known == present)
+        });
+        let staying: Vec<&Member> = next.members().iter().filter(|it| statuses.contains_key(&it.key)).collect();
+        let asked: Vec<_> = staying.iter().map(|it| status_at(it, &self.driver.key, present.number())).collect();
+        let answers = join_all(asked).await;
+        let answers = staying.iter().zip(answers).filter_map(|(it, answer)| Some((it.key, answer.ok()?))).collect();
+        Ok((folders, awaited(next, &answers)))
     }
 
     /// What a node says of its newest membership, once it has had the time to catch up with `present`.
@@ -229,3 +261,10 @@ impl Client {
 
 /// How long a change waits for a node that was started with an old file, and learns of one membership after another.
 const FOLLOWING_TIME_MAX: Duration = Duration::from_secs(30);
+
+/// How often a change that waits for members asks again.
+const SURVEY_PAUSE: Duration = Duration::from_secs(1);
+
+/// When it first logs why it waits, and how often then.
+const WARNING_DELAY: Duration = Duration::from_secs(5);
+const WARNING_PAUSE: Duration = Duration::from_secs(60);

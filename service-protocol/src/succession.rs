@@ -202,3 +202,21 @@ pub fn can_begin(present: &Membership, next: &Membership, running: &Folders) -> 
     let running = running.keys().filter_map(|key| next.replica_of(*key)).collect();
     next.members().iter().all(is_known) && next.view().is_founding_quorum(running)
 }
+
+/// The ids of the members for which a change to `next` should wait: they stay, run and do not serve yet, and with them
+/// the next group would have a quorum that needs no fill. Without them the service would halt, while the present group
+/// can go on. `answers` are what the members that stay say of the present membership.
+#[must_use]
+pub fn awaited(next: &Membership, answers: &BTreeMap<PublicKey, Status>) -> Vec<u32> {
+    // One that names a successor will never serve under the present membership.
+    let answer = |member: &Member| answers.get(&member.key).filter(|status| status.next.is_none());
+    let is_quorum = |holds: fn(&Status) -> bool| {
+        let those = next.places().filter(|(_, member)| answer(member).is_some_and(holds));
+        next.view().is_quorum(those.map(|(replica, _)| replica).collect())
+    };
+    if is_quorum(|status| status.is_serving) || !is_quorum(|_| true) {
+        return Vec::new();
+    }
+    let behind = next.members().iter().filter(|member| answer(member).is_some_and(|status| !status.is_serving));
+    behind.map(|member| member.id).collect()
+}

@@ -6,11 +6,11 @@ use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
 use replicated_service::{
-    At, BadState, Bytes, Error, Failure, FaultModel, Membership, Node, NodeConfig, SecretKey, Service, State,
+    At, BadState, Bytes, Client, Error, Failure, FaultModel, Membership, Node, NodeConfig, SecretKey, Service, State,
     WrittenSettings,
 };
 
-use crate::world::{Log, World, number, until};
+use crate::world::{Log, TIMEOUT, World, number, until};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn members_are_replaced_added_and_removed_under_load_and_each_operation_is_executed_once() {
@@ -134,6 +134,35 @@ impl Service for Gated {
         _ = self.1.recv();
         self.0.restore(state)
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_change_waits_for_the_last_newcomer_if_the_next_quorum_needs_it() {
+    let mut world = World::of(4, |membership| membership).await;
+    let client = world.client().await;
+    world.until_all_serve().await;
+    let (config, second) = world.group.new_member(5, client.membership().next().without_member(1)).unwrap();
+    let (second, (closed, gate)) = (second.build().unwrap(), channel());
+    world.nodes.insert(5, Node::start(config, Gated(Log::default(), gate)).await.unwrap());
+    client.change_members(second.clone()).await.unwrap();
+
+    let third = world.start_new(6, second.next().without_member(2)).await.build().unwrap();
+    let connecting = async {
+        loop {
+            if let Ok(client) = Client::connect(world.group.client().unwrap().timeout(Duration::from_secs(2))).await {
+                break client;
+            }
+        }
+    };
+    let impatient = tokio::time::timeout(TIMEOUT, connecting).await.unwrap();
+    let why = impatient.change_members(third.clone()).await.unwrap_err().to_string();
+    assert!(why.contains("nothing was changed") && why.contains("members [5]"), "{why}");
+    assert_eq!(client.invoke("x").await.unwrap(), "1");
+
+    drop(closed);
+    client.change_members(third).await.unwrap();
+    assert_eq!(client.invoke("x").await.unwrap(), "2");
+    world.end().await;
 }
 
 #[tokio::test]

@@ -9,7 +9,7 @@ use crate::executor::Image;
 use crate::folder::{Folder, FolderId, Folders};
 use crate::membership::Membership;
 use crate::message::Status;
-use crate::succession::{Lineage, can_begin, can_follow};
+use crate::succession::{Lineage, awaited, can_begin, can_follow};
 use crate::supervisor::{Found, Founding, Step, Supervisor};
 
 /// Member 3 is replaced by 4.
@@ -149,4 +149,16 @@ fn a_node_can_follow_a_change_from_the_present_membership_or_from_the_next_if_en
     assert!(!beside(Some(edited)), "one that stays would not get the state either");
     assert!(beside(Some(two_stay.clone())), "one that stays has the next file");
     assert!(beside(None), "one that stays is of release 23865a62");
+}
+
+#[test]
+fn a_change_waits_only_for_members_that_would_complete_the_next_quorum() {
+    let awaited_if = |serving: &[u8], behind: &[u8]| {
+        let answer = |id: &u8| (Key(*id).public(), Status { is_serving: serving.contains(id), ..status(0, None) });
+        awaited(&second(), &serving.iter().chain(behind).map(answer).collect())
+    };
+    assert_eq!(awaited_if(&[0, 1], &[2]), [2]);
+    assert_eq!(awaited_if(&[0], &[1, 2]), [1, 2]);
+    assert!(awaited_if(&[0, 1, 2], &[4]).is_empty(), "the others are a quorum");
+    assert!(awaited_if(&[0], &[1]).is_empty(), "the quorum needs one that joins anyway");
 }
