@@ -68,6 +68,18 @@ pub(super) struct Shortages {
     pub(super) executors: bool,
 }
 
+/// Whom a node finds at the address of its own member.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Occupant {
+    /// Itself, as far as it knows. Not every network lets a node reach its own address.
+    #[default]
+    Itself,
+    /// Another node with its key.
+    Twin,
+    /// Nobody, and the last change has moved the member there.
+    Nobody,
+}
+
 #[derive(Default)]
 pub(super) struct Census(Mutex<Poll>);
 
@@ -77,6 +89,7 @@ struct Poll {
     began: Option<Instant>,
     /// The last answer of each other member, and when it came.
     answers: BTreeMap<PublicKey, (Instant, Standing)>,
+    occupant: Occupant,
 }
 
 impl Census {
@@ -103,13 +116,21 @@ impl Census {
         self.lock().answers.insert(member, (Instant::now(), standing));
     }
 
+    pub(super) fn occupant(&self) -> Occupant {
+        self.lock().occupant
+    }
+
+    pub(super) fn note_occupant(&self, occupant: Occupant) {
+        self.lock().occupant = occupant;
+    }
+
     pub(super) fn forget(&self, member: PublicKey) {
         self.lock().answers.remove(&member);
     }
 
     /// The members of another membership are asked from now on.
     pub(super) fn begin(&self) {
-        *self.lock() = Poll { began: Some(Instant::now()), answers: BTreeMap::new() };
+        *self.lock() = Poll { began: Some(Instant::now()), ..Poll::default() };
     }
 
     fn lock(&self) -> MutexGuard<'_, Poll> {

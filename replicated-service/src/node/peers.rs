@@ -67,6 +67,10 @@ impl Peers {
         self.lock().range(first..=last).for_each(|(_, connection)| connection.send(message));
     }
 
+    pub(super) fn has(&self, peer: Peer) -> bool {
+        self.lock().contains_key(&peer)
+    }
+
     fn connection(&self, peer: Peer) -> Option<Arc<Connection>> {
         self.lock().get(&peer).cloned()
     }

@@ -1,16 +1,18 @@
-//! Keeps asking the other members how they are, for the [census](super::census).
+//! Asks the other members how they are, and who is at this member's address, for the [census](super::census).
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use service_protocol::identity::{Caller, Peer};
 use service_protocol::membership::{Member, Membership};
 use service_protocol::message::{ToClient, ToMember};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use super::census::{LATE, Pace, Standing};
+use super::census::{LATE, Occupant, Pace, Standing};
 use super::exchange::Question;
 use super::shared::Shared;
+use crate::key::random;
 use crate::link::Link;
 
 /// Asks each other member of the newest membership in a task, which ends with this future.
@@ -28,9 +30,39 @@ pub(super) async fn poll_members(shared: Arc<Shared>) {
 
 fn follow_all(shared: &Arc<Shared>, membership: &Membership) -> JoinSet<()> {
     let me = shared.host.key.public();
-    let is_member = membership.replica_of(me).is_some();
-    let others = membership.members().iter().filter(|it| is_member && it.key != me);
-    others.map(|it| follow(Arc::clone(shared), membership.number(), it.clone())).collect()
+    let Some(own) = membership.members().iter().find(|it| it.key == me) else { return JoinSet::new() };
+    let others = membership.members().iter().filter(|it| it.key != me);
+    let mut tasks: JoinSet<()> = others.map(|it| follow(Arc::clone(shared), membership.number(), it.clone())).collect();
+    // Only a change can move a member.
+    if membership.number() > 0 {
+        tasks.spawn(find_itself(Arc::clone(shared), membership.number(), own.clone()));
+    }
+    tasks
+}
+
+/// A node is a member by its key alone, so it runs on when its member has moved. Ends once the address leads here.
+async fn find_itself(shared: Arc<Shared>, membership: u64, own: Member) {
+    let was_elsewhere = |it: &Member| it.key == own.key && it.address != own.address;
+    let has_moved = shared.lineage.borrow().previous().is_some_and(|it| it.members().iter().any(was_elsewhere));
+    loop {
+        let occupant = match leads_here(&shared, membership, &own).await {
+            Ok(true) => return shared.census.note_occupant(Occupant::Itself),
+            Ok(false) => Occupant::Twin,
+            Err(_) if has_moved => Occupant::Nobody,
+            Err(_) => Occupant::Itself,
+        };
+        shared.census.note_occupant(occupant);
+        sleep(LATE).await;
+    }
+}
+
+/// Whether a connection to that address arrives at this node. Neither the address at which it listens nor the id of its
+/// folder would tell: one may be translated, and the other copied.
+async fn leads_here(shared: &Shared, membership: u64, own: &Member) -> anyhow::Result<bool> {
+    let caller = Caller(random()?);
+    let mut link = Link::dial(own, &shared.host.key, caller).await?;
+    link.ask(&ToMember::Ping { membership, awaited: None }).await?;
+    Ok(shared.host.peers.has(Peer { caller, client: own.key }))
 }
 
 async fn follow(shared: Arc<Shared>, membership: u64, member: Member) {

@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, SystemTime};
 
-use super::census::{LATE, Pace, Shortages, Standing};
+use super::census::{LATE, Occupant, Pace, Shortages, Standing};
 use super::divergence::UNCONFIRMED_MAX;
 use super::shared::Shared;
 
@@ -40,6 +40,7 @@ pub struct NodeStatus {
     /// Unlike one that replays its journal, it needs other nodes for its replica.
     lacks_founding: bool,
     has_failed: bool,
+    occupant: Occupant,
     shortages: Shortages,
     service_stall: Option<&'static str>,
     service_trouble: Option<&'static str>,
@@ -70,6 +71,7 @@ impl NodeStatus {
             has_replica: replica.is_some(),
             lacks_founding: replica.is_none() && founded < membership.number(),
             has_failed: progress.has_ended(),
+            occupant: shared.census.occupant(),
             shortages: Shortages::default(),
             service_stall: shared.probes.stall.as_ref().and_then(|probe| probe()),
             service_trouble: shared.probes.trouble.as_ref().and_then(|probe| probe()),
@@ -101,6 +103,9 @@ impl NodeStatus {
             "it has stopped; its log says why"
         } else if self.member.is_none() {
             "it is no member; an administrator adds it"
+        } else if self.occupant == Occupant::Twin {
+            "another node with its key runs at the address of its member; stop this one for good, since two with one \
+             key count as a faulty member"
         } else if self.has_two_histories {
             "too many members have signed another state than a quorum did, as after their return to copies of their \
              folders. Stop all members, delete nothing, and take the data of one that you trust to a new group"
@@ -121,6 +126,9 @@ impl NodeStatus {
             stall
         } else if self.is_filling {
             "its storage is being filled from the other members; keep those running"
+        } else if self.occupant == Occupant::Nobody && (!self.is_voting || is_late(self.lag)) {
+            "its member has moved to an address at which it does not find itself; stop it, and start it there. If it \
+             is there, check that a quorum runs, votes, and can reach each other"
         } else if !self.has_replica {
             "it lacks the state with which its membership begins; keep the members of the last one running, or start them"
         } else if !self.is_voting && self.shortages.answers {
@@ -211,6 +219,7 @@ mod tests {
             has_two_histories: false,
             lacks_founding: false,
             has_failed: false,
+            occupant: Occupant::Itself,
             shortages: Shortages::default(),
             service_stall: None,
             service_trouble: None,
@@ -263,6 +272,13 @@ mod tests {
     #[test]
     fn a_member_that_keeps_up_is_not_healthy_beside_a_second_history() {
         assert!(says(&NodeStatus { has_two_histories: true, ..well() }, "delete nothing"));
+    }
+
+    #[test]
+    fn a_move_to_an_address_where_nobody_answers_explains_a_lag_and_is_no_trouble_by_itself() {
+        let moved = NodeStatus { occupant: Occupant::Nobody, ..well() };
+        assert_eq!(moved.trouble(), None);
+        assert!(says(&NodeStatus { lag: None, ..moved }, "has moved"));
     }
 
     #[test]

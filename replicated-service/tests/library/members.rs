@@ -311,3 +311,22 @@ async fn a_node_that_goes_by_another_membership_is_not_added() {
     client.change_members(next).await.unwrap();
     world.end().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_runs_on_after_its_member_has_moved_says_so() {
+    let mut world = World::of(4, |membership| membership).await;
+    let client = world.client().await;
+    world.until_all_serve().await;
+    let (first, folder) = (client.membership(), world.group.data_dir(4));
+    let free = world.group.new_member(5, first.next()).unwrap().1.build().unwrap().members()[4].address.clone();
+    let key = SecretKey::load(folder.with_extension("key")).unwrap();
+    let next = first.next().member(4, &free, key.public()).build().unwrap();
+    client.change_members(next.clone()).await.unwrap();
+
+    let config = NodeConfig::new(next, key, folder.with_extension("moved"));
+    world.nodes.insert(5, Node::start(config, Log::default()).await.unwrap());
+    let says_so = |id: u32| world.nodes[&id].status().trouble().is_some_and(|it| it.contains("another node"));
+    until("the old node names the new one", || says_so(4)).await;
+    assert!(![1, 2, 3, 5].into_iter().any(says_so));
+    world.end().await;
+}
