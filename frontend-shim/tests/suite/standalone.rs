@@ -397,6 +397,7 @@ async fn a_frontend_warns_of_an_identity_that_may_not_write_or_is_of_another_net
         let warnings = world.warnings().await;
         assert_eq!(warnings.contains("does not accept the identity"), remedy.is_some(), "{unit}: {warnings}");
         assert!(remedy.is_none_or(|remedy| warnings.contains(remedy)), "{unit}: {warnings}");
+        assert!(!warnings.contains("node.toml") && !warnings.contains("General.LocalMSP"), "{unit}: {warnings}");
         running.stop().await;
     }
 }

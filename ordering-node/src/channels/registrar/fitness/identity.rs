@@ -17,10 +17,24 @@ pub(super) enum Duty {
     Update,
 }
 
+/// What the settings of the local MSP are called in this program's configuration.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct MspSettings {
+    id: &'static str,
+    dir: &'static str,
+}
+
+impl MspSettings {
+    pub(super) const OF_NODE: Self =
+        Self { id: "General.LocalMSPID (node.toml: msp.id)", dir: "General.LocalMSPDir (node.toml: msp.dir)" };
+    pub(super) const OF_FRONTEND: Self = Self { id: "msp.id", dir: "msp.dir" };
+}
+
 /// Why a channel does not accept the identity. The text names the setting to correct.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Rejection {
     msp_id: String,
+    settings: &'static MspSettings,
     cause: Cause,
     /// Does it spoil the blocks of this node? On type BFT their signatures name the identity that the configuration
     /// holds, and nobody checks their expiry.
@@ -46,7 +60,12 @@ enum Cause {
 }
 
 /// None if the identity is fit for this duty now.
-pub(super) fn rejection(ours: &SigningIdentity, config: &ChannelConfig, duty: Duty) -> Option<Rejection> {
+pub(super) fn rejection(
+    ours: &SigningIdentity,
+    config: &ChannelConfig,
+    duty: Duty,
+    settings: &'static MspSettings,
+) -> Option<Rejection> {
     let signs_as_itself = config.consenters().iter().all(|consenter| consenter.identity.is_none());
     let (cause, works) = match config.msps().deserialise(ours.serialised()) {
         Err(error) => (unknown(ours, config, error), false),
@@ -60,7 +79,7 @@ pub(super) fn rejection(ours: &SigningIdentity, config: &ChannelConfig, duty: Du
             (cause, works)
         }
     };
-    Some(Rejection { msp_id: ours.msp_id().to_owned(), cause, spoils_blocks: signs_as_itself && !works })
+    Some(Rejection { msp_id: ours.msp_id().to_owned(), settings, cause, spoils_blocks: signs_as_itself && !works })
 }
 
 fn unknown(ours: &SigningIdentity, config: &ChannelConfig, error: IdentityError) -> Cause {
@@ -124,7 +143,7 @@ impl Cause {
 
 impl fmt::Display for Rejection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let id = &self.msp_id;
+        let (id, MspSettings { id: id_key, dir: dir_key }) = (&self.msp_id, self.settings);
         if !matches!(self.cause, Cause::Expired(_)) {
             f.write_str("the channel does not accept the identity of this node: ")?;
         }
@@ -133,41 +152,41 @@ impl fmt::Display for Rejection {
                 let quotes = if id.contains(['"', '\'']) { ", with the quotes as part of it" } else { "" };
                 write!(
                     f,
-                    "its MSP ID is `{id}`{quotes}, but its certificate is one of {owner}: set {MSP_ID} to {owner}"
+                    "its MSP ID is `{id}`{quotes}, but its certificate is one of {owner}: set {id_key} to {owner}"
                 )
             }
             Cause::UnknownMsp(known) => write!(
                 f,
                 "the channel has no MSP `{id}` and none that issued the certificate, and its orderers are of {}: \
-                 correct {MSP_ID} and {MSP_DIR}",
+                 correct {id_key} and {dir_key}",
                 known.join(", ")
             ),
-            Cause::Unreadable(error) => write!(f, "in MSP {id}: {error}: put a certificate of {id} into {MSP_DIR}"),
+            Cause::Unreadable(error) => write!(f, "in MSP {id}: {error}: put a certificate of {id} into {dir_key}"),
             Cause::Invalid(invalid) => write!(
                 f,
-                "its certificate is not valid in MSP {id}, because {invalid}: put a valid one into {MSP_DIR}, with \
+                "its certificate is not valid in MSP {id}, because {invalid}: put a valid one into {dir_key}, with \
                  the orderers' organizational unit if the MSP has NodeOUs"
             ),
-            Cause::NoOrdererMsp => write!(f, "{id} is no orderer organisation: correct {MSP_ID} and {MSP_DIR}"),
+            Cause::NoOrdererMsp => write!(f, "{id} is no orderer organisation: correct {id_key} and {dir_key}"),
             Cause::NoWriter => write!(
                 f,
                 "its certificate does not satisfy {WRITERS}: put one with the orderers' organizational unit into \
-                 {MSP_DIR}, or change the policy Writers of {id}"
+                 {dir_key}, or change the policy Writers of {id}"
             ),
             Cause::NoSigner => write!(
                 f,
                 "its certificate does not satisfy BlockValidation, so its block signatures do not count: put the one \
-                 that it names, or one with the orderers' organizational unit, into {MSP_DIR}, or change that policy"
+                 that it names, or one with the orderers' organizational unit, into {dir_key}, or change that policy"
             ),
             Cause::NoReader => write!(
                 f,
-                "its certificate does not satisfy {READERS}: put one that does into {MSP_DIR}, or change the policy \
+                "its certificate does not satisfy {READERS}: put one that does into {dir_key}, or change the policy \
                  Readers of {id}"
             ),
             Cause::Expired(seconds) => write!(
                 f,
                 "the signing certificate of this node expired at {}, so its config updates and requests for blocks are \
-                 refused wherever General.Authentication.NoExpirationChecks is off: put a renewed one into {MSP_DIR}",
+                 refused wherever General.Authentication.NoExpirationChecks is off: put a renewed one into {dir_key}",
                 prost_types::Timestamp { seconds: *seconds, nanos: 0 }
             ),
         }
@@ -176,5 +195,3 @@ impl fmt::Display for Rejection {
 
 const READERS: &str = "/Channel/Readers";
 const WRITERS: &str = "/Channel/Writers";
-const MSP_ID: &str = "General.LocalMSPID (node.toml: msp.id)";
-const MSP_DIR: &str = "General.LocalMSPDir (node.toml: msp.dir)";
