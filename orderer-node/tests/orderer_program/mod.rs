@@ -154,6 +154,28 @@ fn a_node_that_is_told_to_stop_while_it_starts_stops_in_order() {
     assert!(rest.last().unwrap().contains("stopping signal=SIGTERM"), "{rest:#?}");
 }
 
+#[test]
+fn a_consenter_with_two_addresses_gets_a_warning_in_both_forms_of_the_configuration() {
+    let dir = tempfile::tempdir().unwrap();
+    // The MSP folder holds no keys, so each program ends after its remarks on the settings.
+    let section = |port| format!("[[node]]\nname = 'o2:7050'\naddress = '127.0.0.1:{port}'\n");
+    let toml = "listen_address = '127.0.0.1:0'\ndata_dir = 'data'\n[msp]\ndir = '.'\nid = 'OrdererMSP'\n";
+    std::fs::write(dir.path().join("node.toml"), format!("{toml}{}{}", section(1), section(2))).unwrap();
+    let mut of_toml = Command::new(env!("CARGO_BIN_EXE_orderer-node"));
+    of_toml.env_clear().args(["node", "--config"]).arg(dir.path().join("node.toml"));
+
+    let yaml = "General: {ListenPort: 0, LocalMSPDir: '.', TLS: {Enabled: true, Certificate: pem, PrivateKey: pem}}\n\
+                FileLedger: {Location: data}\n\
+                BFT: {AddressOverrides: ['o2:7050=127.0.0.1:1', 'o2:7050=127.0.0.1:2']}\n";
+    std::fs::write(dir.path().join("orderer.yaml"), yaml).unwrap();
+    std::fs::write(dir.path().join("pem"), "").unwrap();
+    std::fs::create_dir(dir.path().join("keystore")).unwrap();
+    for mut program in [of_toml, orderer(dir.path(), &[], &[])] {
+        let (_, text) = told(&program.output().unwrap());
+        assert!(text.contains(r#""o2:7050" is repeated, so its address "127.0.0.1:1" is ignored"#), "{text}");
+    }
+}
+
 fn tell(node: &Child, signal: Signal) {
     kill(Pid::from_raw(i32::try_from(node.id()).unwrap()), signal).unwrap();
 }

@@ -1,5 +1,6 @@
 //! The sections that `node.toml` and `frontend.toml` have in common.
 
+use std::collections::BTreeMap;
 use std::net::{Ipv6Addr, SocketAddr};
 use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};
@@ -103,6 +104,24 @@ pub struct WrittenNode {
     /// The address to dial instead.
     #[serde(deserialize_with = "address")]
     pub address: String,
+}
+
+/// The address to dial for each name that `key` lists, and a warning for each repetition of a name. The last one counts.
+///
+/// Two names may share an address: a proxy may stand there, or a node's endpoint beside its consenter address.
+pub(crate) fn address_overrides(
+    key: &str,
+    written: impl IntoIterator<Item = WrittenNode>,
+) -> (BTreeMap<String, String>, Vec<String>) {
+    let (mut addresses, mut warnings) = (BTreeMap::new(), Vec::new());
+    for WrittenNode { name, address } in written {
+        if let Some(earlier) = addresses.insert(name.clone(), address) {
+            warnings.push(format!(
+                "{key} {name:?} is repeated, so its address {earlier:?} is ignored: delete one, or correct its name"
+            ));
+        }
+    }
+    (addresses, warnings)
 }
 
 /// Only what cannot work is refused: on this machine even `0.0.0.0` can be dialled.

@@ -21,7 +21,8 @@ pub(crate) use self::http::WrittenHttp;
 use self::ordering::WrittenOrdering;
 use super::common::Common;
 use super::needed_files::needed_files;
-use super::sections::{WrittenAudit, WrittenMsp, WrittenNode};
+use super::orderer_yaml::Notice;
+use super::sections::{WrittenAudit, WrittenMsp, WrittenNode, address_overrides};
 use super::{
     CertificateFiles, ClusterListen, ListenAddress, LocalMspFiles, MetricsProvider, NO_AUDIT_LOG, NotAnAddress,
     Resolved, Sockets, TlsFiles,
@@ -89,7 +90,7 @@ impl Config {
     #[deprecated(since = "0.3.0", note = "use `NodeBuilder::from_toml`")]
     pub fn load_and_check(path: &Path) -> Result<Resolved, ConfigError> {
         match Self::load_to_start(path)? {
-            loaded @ (_, Extras { audit: None, .. }) => Ok(without_extras(loaded)),
+            loaded @ (_, Extras { audit: None, .. }, _) => Ok(without_extras(loaded)),
             _ => Err(Place { path }.wrong("audit.dir", NO_AUDIT_LOG)),
         }
     }
@@ -97,18 +98,18 @@ impl Config {
     #[doc(hidden)]
     #[deprecated(since = "0.3.0", note = "use `NodeBuilder::from_toml`")]
     pub fn load_with_extras(path: &Path) -> Result<(Resolved, Extras), ConfigError> {
-        Self::load_to_start(path)
+        Self::load_to_start(path).map(|(config, extras, _)| (config, extras))
     }
 
-    /// As [`Config::load`], with the extras, and fails for a file that the node needs and cannot open.
-    pub(crate) fn load_to_start(path: &Path) -> Result<(Resolved, Extras), ConfigError> {
-        let (config, mut extras) = resolve(&read(path)?, path)?;
+    /// As [`Config::load`], with the extras and notices, and fails for a file that the node needs and cannot open.
+    pub(crate) fn load_to_start(path: &Path) -> Result<(Resolved, Extras, Vec<Notice>), ConfigError> {
+        let (config, mut extras, notices) = resolve(&read(path)?, path)?;
         extras.traces = TraceSettings::from_environment();
         for file in needed_files(&config) {
             input_files::check_readable(file.path)
                 .map_err(|error| Place { path }.wrong(file.toml_key, format!("cannot read {error}")))?;
         }
-        Ok((config, extras))
+        Ok((config, extras, notices))
     }
 
     /// Resolves the text of a file that is, or would be, at `path`.
@@ -121,7 +122,7 @@ impl Config {
 }
 
 /// For a caller that takes no extras. The choice of the arithmetic must not be lost, so it takes effect at once.
-fn without_extras((config, extras): (Resolved, Extras)) -> Resolved {
+fn without_extras((config, extras, _): (Resolved, Extras, Vec<Notice>)) -> Resolved {
     extras.choose_arithmetic();
     config
 }
@@ -130,12 +131,14 @@ fn read(path: &Path) -> Result<String, ConfigError> {
     input_files::read_text(path).map_err(|error| ConfigError::Read { path: error.path, source: error.cause.into() })
 }
 
-fn resolve(text: &str, path: &Path) -> Result<(Resolved, Extras), ConfigError> {
+fn resolve(text: &str, path: &Path) -> Result<(Resolved, Extras, Vec<Notice>), ConfigError> {
     let mut written: Written = input_files::toml::read(text).map_err(|error| explain(error, path))?;
     let mut extras = Extras::default();
     extras.audit = written.audit.take().map(|audit| audit.resolve(path));
     extras.no_signature_tables = !written.signature_tables;
-    Ok((written.resolve(path)?, extras))
+    let (addresses, warnings) = address_overrides("[[node]]", std::mem::take(&mut written.node));
+    let notices = warnings.into_iter().map(Notice::warning).collect();
+    Ok((Resolved { addresses, ..written.resolve(path)? }, extras, notices))
 }
 
 /// What was written.
@@ -272,7 +275,6 @@ impl Written {
             mesh_client_identity: mesh_identity.clone(),
             mesh_identity,
             token,
-            addresses: self.node.into_iter().map(|node| (node.name, node.address)).collect(),
             admin: self.admin.map(|admin| admin.resolve(&place, "admin")).transpose()?,
             operations: self.operations.map(|operations| operations.resolve(&place, "operations")).transpose()?,
             metrics: self.metrics.resolve(),

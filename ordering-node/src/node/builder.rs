@@ -49,8 +49,8 @@ impl NodeBuilder {
     /// # Errors
     /// As [`Config::load`], and a file that the node needs and cannot open, with the key that names it.
     pub fn from_toml(path: &Path) -> Result<Self, ConfigError> {
-        let (config, extras) = Config::load_to_start(path)?;
-        Ok(Self { extras, file: Some(path.to_owned()), ..Self::new(config) })
+        let (config, extras, notices) = Config::load_to_start(path)?;
+        Ok(Self { extras, file: Some(path.to_owned()), notices, ..Self::new(config) })
     }
 
     /// The node that Fabric's `orderer.yaml` and these variables describe.

@@ -19,7 +19,7 @@ pub enum Weight {
 }
 
 impl Notice {
-    pub(super) fn warning(text: impl Into<String>) -> Self {
+    pub(in crate::config) fn warning(text: impl Into<String>) -> Self {
         Self { weight: Weight::Warning, text: text.into() }
     }
 

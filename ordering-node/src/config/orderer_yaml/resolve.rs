@@ -19,6 +19,7 @@ use super::keys::{KEY_STORE, KEY_STORE_PATH, LITERAL_KEYS, WAL_DIR};
 use super::notice::Notice;
 use super::settings::Settings;
 use crate::config::common::{Common, Ordering};
+use crate::config::sections::{self, WrittenNode};
 use crate::config::{
     Authentication, CERTIFICATE_EXPIRY_WARNING, GrpcLimits, HttpListener, Keepalive, ListenAddress, LocalMspFiles,
     MetricsProvider, Participation, Resolved, Sockets, Statsd, StatsdNetwork, Throttling,
@@ -70,7 +71,7 @@ pub(super) fn resolve(
         mesh_client_identity: Some(client),
         token,
         journal_dir,
-        addresses: address_overrides(settings)?,
+        addresses: address_overrides(settings, notices)?,
         admin: admin(settings, notices)?,
         operations: http_listener(settings, "Operations")?,
         metrics: metrics(settings, notices)?,
@@ -85,17 +86,22 @@ pub(super) fn resolve(
     })
 }
 
-fn address_overrides(settings: &Settings) -> Resolving<BTreeMap<String, String>> {
+fn address_overrides(settings: &Settings, notices: &mut Vec<Notice>) -> Resolving<BTreeMap<String, String>> {
     let key = "BFT.AddressOverrides";
     let pair = |item: &String| {
         let is_address = |text: &&str| !text.starts_with(':') && text.parse::<ListenAddress>().is_ok();
         let addresses: Vec<_> = value::unquoted(item).split('=').map(str::trim).collect();
         match addresses[..] {
-            [named, dialled] if addresses.iter().all(is_address) => Ok((named.to_owned(), dialled.to_owned())),
+            [named, dialled] if addresses.iter().all(is_address) => {
+                Ok(WrittenNode { name: named.to_owned(), address: dialled.to_owned() })
+            }
             _ => Err(settings.wrong(key, format!("= {item:?} is not like orderer2.example.com:7050=10.0.0.2:7050"))),
         }
     };
-    settings.items(key).iter().map(pair).collect()
+    let written = settings.items(key).iter().map(pair).collect::<Resolving<Vec<_>>>()?;
+    let (addresses, warnings) = sections::address_overrides(key, written);
+    notices.extend(warnings.into_iter().map(Notice::warning));
+    Ok(addresses)
 }
 
 /// A node that begins with a system channel is of the time before v2.3. Fabric v3 refuses it too.

@@ -20,7 +20,7 @@ use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
 
 use super::{ChannelSettings, ListenerSettings, Options, ServerTls, Settings, SettingsError, SocketOptions};
-use crate::config::sections::{WrittenAudit, WrittenMsp, WrittenNode, connections_max};
+use crate::config::sections::{WrittenAudit, WrittenMsp, WrittenNode, address_overrides, connections_max};
 use crate::config::toml_file::{Place, WrittenHttp, WrittenMetrics};
 use crate::config::{ConfigError, GroupLife};
 
@@ -167,14 +167,9 @@ impl Written {
         if channels.is_empty() && options.admin.is_none() {
             return Err(SettingsError::NoChannel);
         }
-        let mut addresses = BTreeMap::<String, String>::new();
-        for WrittenNode { name, address } in self.node {
-            if let Some(earlier) = addresses.insert(name.clone(), address) {
-                tracing::warn!(
-                    "[[node]] {name:?} is repeated, so its address {earlier:?} is ignored: delete a section, or correct \
-                     its name"
-                );
-            }
+        let (addresses, warnings) = address_overrides("[[node]]", self.node);
+        for warning in warnings {
+            tracing::warn!("{warning}");
         }
         let consenters = || channels.values().flat_map(|channel| channel.group.consenters());
         // A later configuration may name it.
