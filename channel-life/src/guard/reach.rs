@@ -36,6 +36,8 @@ pub enum Session {
     OtherClientKey,
     /// The node at its address has it as a member with another enrolment key.
     OtherSigningKey,
+    /// It is no member, and the server at its address shows another TLS key.
+    OtherServerKey,
 }
 
 /// Whether an update changes a member, an address or a TLS key.
@@ -105,9 +107,10 @@ fn check(
     };
     Err(format!(
         "it would leave the channel without a live quorum: of its {} consenters {} are in reach, which is too few; not in \
-         reach: {}. Start the nodes that do not run, and join new ones with the present config block first. Change keys or \
-         addresses of one consenter at a time, and restart its node with what the channel then names before you change \
-         the next. {last_resort}",
+         reach: {}. Where a node has another key, check the certificates and the address that the update names. Start the \
+         nodes that do not run, and join new ones with the present config block first. Change keys or addresses of one \
+         consenter at a time, and restart its node with what the channel then names before you change the next. \
+         {last_resort}",
         sightings.len(),
         sightings.len() - missing.len(),
         missing.join(", ")
@@ -126,6 +129,9 @@ impl Sighting {
             Session::UnknownClientKey => Some(" (its node has no link that shows its TLS client key)"),
             Session::OtherClientKey => Some(" (its node has another TLS client key)"),
             Session::OtherSigningKey => Some(" (its node has another enrolment key)"),
+            Session::OtherServerKey => {
+                Some(" (a server answers there, but with another key than that of the named TLS server certificate)")
+            }
             Session::Stands if !self.answers => Some(" (its node has another address or TLS server key)"),
             Session::None if !self.answers => Some(""),
             Session::None if self.is_unchanged => Some(" (its node answers, but is not in the present group)"),
@@ -153,6 +159,7 @@ mod tests {
     const UNLINKED: Sighting = Sighting { session: Session::UnknownClientKey, ..WELL };
     const UNPROVEN: Sighting = Sighting { is_unchanged: false, ..UNLINKED };
     const SIGNING_KEY: Sighting = Sighting { session: Session::OtherSigningKey, ..STARTED_FIRST };
+    const SERVER_KEY: Sighting = Sighting { session: Session::OtherServerKey, ..MISNAMED };
 
     type Check = fn(&View, &[(&Consenter, Sighting)]) -> Result<(), String>;
 
@@ -166,7 +173,7 @@ mod tests {
     #[test]
     fn a_new_group_counts_only_nodes_that_could_begin_it() {
         let check_move: Check = |view, sightings| check_move(view, Voters::NONE, sightings);
-        for absent in [DOWN, FOLLOWING, MISNAMED, MISNAMED_BEFORE, CLIENT_KEY, UNPROVEN, SIGNING_KEY] {
+        for absent in [DOWN, FOLLOWING, MISNAMED, MISNAMED_BEFORE, CLIENT_KEY, UNPROVEN, SIGNING_KEY, SERVER_KEY] {
             assert_eq!(judged(check_move, &[WELL, WELL, STARTED_FIRST, absent]), Ok(()));
             assert!(judged(check_move, &[WELL, WELL, absent]).is_err());
             let why = judged(check_move, &[WELL, WELL, SIGNING_KEY, absent]).unwrap_err();

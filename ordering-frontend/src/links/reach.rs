@@ -14,7 +14,7 @@ use futures::future::join_all;
 use mod_smart::{ReplicaId, Voters};
 use replica_host::net::directory::{Contact, Directory};
 use replica_host::tls::identity::TlsIdentity;
-use replica_host::tls::{ALPN_FRONTEND, Spki};
+use replica_host::tls::{ALPN_FRONTEND, Spki, TlsError};
 use tokio::time::{sleep, timeout};
 
 use crate::admission::order::Order;
@@ -112,8 +112,13 @@ impl Lookout<'_> {
                 member.identity.is_some() && consenter.identity.is_some() && self.is_at(replica, &contact)
             };
             let is_taken = self.member(in_its_place).is_some_and(NodeHandle::is_connected);
-            let session = if is_taken { Session::OtherSigningKey } else { Session::None };
-            return Sighting { answers: self.answers(&contact, None).await, is_unchanged: false, session };
+            let dialled = self.dial(&contact, None).await;
+            let session = match &dialled {
+                _ if is_taken => Session::OtherSigningKey,
+                Some(Err(error)) if error.is_other_key() => Session::OtherServerKey,
+                _ => Session::None,
+            };
+            return Sighting { answers: matches!(dialled, Some(Ok(()))), is_unchanged: false, session };
         };
         let known = self.directory.contacts(node.replica);
         let is_unchanged = known.contains(&contact);
@@ -158,8 +163,13 @@ impl Lookout<'_> {
     }
 
     async fn answers(&self, contact: &Contact, vouching: Option<&Spki>) -> bool {
+        matches!(self.dial(contact, vouching).await, Some(Ok(())))
+    }
+
+    /// None if the handshake does not end in time.
+    async fn dial(&self, contact: &Contact, vouching: Option<&Spki>) -> Option<Result<(), TlsError>> {
         let dialling = contact.dial_member(vouching, self.directory.shown(self.identity), ALPN_FRONTEND);
-        timeout(ANSWER_TIMEOUT, dialling).await.is_ok_and(|dialled| dialled.is_ok())
+        timeout(ANSWER_TIMEOUT, dialling).await.ok().map(|dialled| dialled.map(drop))
     }
 }
 

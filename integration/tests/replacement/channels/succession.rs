@@ -163,6 +163,10 @@ async fn the_second_consenter_of_an_etcdraft_channel_may_join_afterwards_if_it_r
     is_refused(&orderers, &own).await;
     orderers.start_again(2).await;
     is_refused(&orderers, &other).await;
+    let misnaming = ["consenter", "add", "--address", &address, "--client-tls", &other, "--server-tls", &other];
+    let update = orderers.update(&orderers.genesis, &misnaming);
+    let (_, why) = integration::client::answer(&orderers.endpoint(1), update).await.unwrap();
+    assert!(why.contains(&format!("{address} (a server answers there, but with another key than that of")), "{why}");
 
     broadcast(&orderers.endpoint(1), [orderers.update(&orderers.genesis, &adding(&own))]).await.unwrap();
     orderers.wait_until_not_ready(1).await;
