@@ -1,8 +1,10 @@
 //! The file `backlog`, which holds the blocks that wait behind missing ones.
 //!
 //! It is a sequence of the records of a segment, without a head. Of two records with one number the later one counts.
-//! It is removed once the ledger is durable beyond all of them.
+//! It is removed once the ledger is durable beyond all of them. An end that the disk fails to read may hold any block,
+//! and the next start may read it, so it is neither overwritten nor removed.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::ops::Range;
@@ -21,8 +23,9 @@ use crate::ledger::segment::{self, BadRecord, Kind, LENGTH_AND_CHECKSUM_BYTES, R
 pub(in crate::ledger) struct Spool {
     disk: Arc<dyn Disk>,
     file: Option<Arc<dyn DiskFile>>,
-    /// Where the last intact record ends.
+    /// Where the next record goes: behind the last intact one, and behind an unreadable end.
     len: u64,
+    has_unreadable_end: bool,
     is_dirty: bool,
     gaps: u64,
     blocks: BTreeMap<u64, Spooled>,
@@ -44,10 +47,20 @@ impl Spool {
             Err(error) if error.source.kind() == ErrorKind::NotFound => None,
             file => Some(file?),
         };
-        let mut spool = Self { disk, file: file.clone(), len: 0, is_dirty: false, gaps: 0, blocks: BTreeMap::new() };
+        let mut spool = Self {
+            disk,
+            file: file.clone(),
+            len: 0,
+            has_unreadable_end: false,
+            is_dirty: false,
+            gaps: 0,
+            blocks: BTreeMap::new(),
+        };
         let Some(file) = file else { return Ok(spool) };
         let (mut from, end) = (0, file.len()?);
-        while let Some((offset, len, header)) = next_block(&*file, from..end) {
+        let has_read_failed = Cell::new(false);
+        while let Some((offset, len, header)) = next_block(&*file, from..end, &has_read_failed) {
+            has_read_failed.set(false);
             if offset > from {
                 tracing::error!(from, to = offset, "the backlog of a ledger is damaged; check the disk");
                 spool.gaps += 1;
@@ -55,13 +68,22 @@ impl Spool {
             spool.note(&header, offset, len);
             from = spool.len;
         }
-        match write_again(&*file, (0, spool.len)).map_err(LedgerError::from) {
+        if has_read_failed.get() {
+            tracing::error!(
+                from,
+                to = end,
+                "the end of the backlog of a ledger cannot be read, so the file stays; check the disk"
+            );
+            (spool.len, spool.has_unreadable_end) = (end, true);
+            spool.gaps += 1;
+        }
+        match write_again(&*file, (0, from)).map_err(LedgerError::from) {
             Err(error) if !error.is_damage() => Err(error),
             _ => Ok(spool),
         }
     }
 
-    /// How many damaged places with intact blocks behind them the opening has found.
+    /// How many places the opening has found that cannot be a torn end: unreadable, or with intact blocks behind them.
     pub const fn gaps(&self) -> u64 {
         self.gaps
     }
@@ -108,7 +130,7 @@ impl Spool {
 
     /// Removes the file if all its blocks are below this height.
     pub fn clear_below(&mut self, height: u64) -> Result<(), DiskError> {
-        if self.file.is_some() && self.blocks.range(height..).next().is_none() {
+        if self.file.is_some() && !self.has_unreadable_end && self.blocks.range(height..).next().is_none() {
             self.disk.remove(NAME)?;
             (self.file, self.len, self.blocks) = (None, 0, BTreeMap::new());
         }
@@ -123,17 +145,28 @@ impl Spool {
 }
 
 /// The first intact record in these bytes, with its offset and length. Behind damage it is searched for.
-fn next_block(file: &dyn DiskFile, bytes: Range<u64>) -> Option<(u64, usize, BlockHeader)> {
+fn next_block(
+    file: &dyn DiskFile,
+    bytes: Range<u64>,
+    has_read_failed: &Cell<bool>,
+) -> Option<(u64, usize, BlockHeader)> {
     let pages = (bytes.start / PAGE_BYTES..bytes.end.div_ceil(PAGE_BYTES)).map(|page| page * PAGE_BYTES);
     let heads = pages.flat_map(|page| {
         let start = page.max(bytes.start);
         let mut read = vec![0; (bytes.end.min(page + PAGE_BYTES + HEAD_BYTES as u64 - 1) - start) as usize];
-        let read = if file.read_at(start, &mut read).is_ok() { read } else { Vec::new() };
+        if file.read_at(start, &mut read).is_err() {
+            has_read_failed.set(true);
+            read.clear();
+        }
         (0..read.len().saturating_sub(HEAD_BYTES - 1))
             .filter_map(move |at| Some((start + at as u64, declared_len(&read[at..])?)))
     });
     heads.filter(|(offset, len)| offset + *len as u64 <= bytes.end).take(CANDIDATES_MAX).find_map(|(offset, len)| {
-        let mut block = Block::decode(segment::read_record(file, offset, len).ok()?.payload).ok()?;
+        let record = segment::read_record(file, offset, len);
+        if matches!(record, Err(BadRecord::Io(_))) {
+            has_read_failed.set(true);
+        }
+        let mut block = Block::decode(record.ok()?.payload).ok()?;
         // An envelope may hold bytes that look like a record, with the header of a true block.
         let header = block.header.take().filter(|header| header.data_hash == data_hash(block.entries())[..])?;
         Some((offset, len, header))

@@ -1,10 +1,14 @@
 //! Blocks that wait behind missing ones are as safe as stored ones.
 
+use std::path::Path;
+use std::sync::Arc;
+
 use bytes::Bytes;
 use replica_host::disk::{Disk as _, MemDisk};
 
 use super::chain::make;
-use super::pruning::{HEIGHT, grow, open, whole};
+use super::pruning::{HEIGHT, OPTIONS, grow, open, whole};
+use super::unreadable::Unreadable;
 use crate::ledger::{Ledger, Missing, Tip};
 
 fn tip(truth: &Ledger, number: u64) -> Tip {
@@ -84,4 +88,27 @@ fn blocks_that_waited_count_for_nothing_in_a_chain_that_goes_on_otherwise() {
     let later = Tip { number: 20, header_hash: [1; 32] };
     ledger.expect(later).unwrap();
     assert_eq!(ledger.missing(), Some(Missing { from: 11, tip: later }));
+}
+
+#[test]
+fn waiting_blocks_that_one_start_cannot_read_are_reported_and_there_for_the_next() {
+    let (_, truth) = whole();
+    for from in [0, 10 * 4096] {
+        let disk = stuck(&truth);
+        let failing = Arc::new(Unreadable { disk: disk.clone(), name: "backlog".to_owned(), from });
+        let ledger = Ledger::open_mending_on(failing, Path::new("ledger"), OPTIONS).unwrap();
+        let repairs = ledger.damage_report().repairs;
+        ledger.expect(tip(&truth, HEIGHT - 1)).unwrap();
+        give(&truth, &ledger, 3..25);
+        let later = make(HEIGHT, &tip(&truth, HEIGHT - 1).header_hash, vec![Bytes::from(vec![7; 100_000])]);
+        // With nothing readable the file would be deleted, and otherwise its end would be overwritten.
+        if from > 0 {
+            ledger.append(HEIGHT, later).unwrap();
+        }
+        ledger.sync().unwrap();
+        drop(ledger);
+        let ledger = open(&disk);
+        ledger.expect(tip(&truth, HEIGHT - 1)).unwrap();
+        assert_eq!((ledger.tip(), repairs), (truth.tip(), 1), "{from}");
+    }
 }
