@@ -41,10 +41,16 @@ pub(super) struct Base {
 impl Base {
     /// The base on this disk; `None` if the ledger is not pruned.
     pub fn load(disk: &dyn Disk, dir: &Path) -> Result<Option<Self>, LedgerError> {
-        match disk.open(BASE_NAME) {
-            Err(error) if error.source.kind() == ErrorKind::NotFound => Ok(None),
-            file => Self::read(file?, &dir.join(BASE_NAME)).map(Some),
+        let path = dir.join(BASE_NAME);
+        let base = match disk.open(BASE_NAME) {
+            Err(error) if error.source.kind() == ErrorKind::NotFound => return Ok(None),
+            file => Self::read(file?, &path)?,
+        };
+        if newest_block_below(disk, base.dropped.end)?.is_some_and(|number| number > base.last.number) {
+            let what = "it would drop segments with later blocks, so it belongs to another copy of the ledger";
+            return Err(LedgerError::Damaged { file: path, offset: 0, what });
         }
+        Ok(Some(base))
     }
 
     /// Writes a base of these certified blocks, syncs it and reads it back. It counts after [`commit`].
@@ -115,6 +121,28 @@ impl Base {
             }
         }
     }
+}
+
+/// The newest block that the segments below this one still hold. They are emptied upwards, so the search usually ends at
+/// the first file.
+fn newest_block_below(disk: &dyn Disk, end: u32) -> Result<Option<u64>, DiskError> {
+    for number in (0..end).rev() {
+        let file = match disk.open(&segment::segment_name(number)) {
+            Err(error) if error.source.kind() == ErrorKind::NotFound => continue,
+            file => file?,
+        };
+        let len = file.len()?;
+        if len == 0 {
+            break;
+        }
+        let mut scanner = segment::scanner(file, len);
+        let records = std::iter::from_fn(|| scanner.next().ok().flatten());
+        let newest = records.filter(|(record, _)| record.kind == Kind::Block).map(|(record, _)| record.number).max();
+        if newest.is_some() {
+            return Ok(newest);
+        }
+    }
+    Ok(None)
 }
 
 /// Frees the space of a base that could not be completed, perhaps on a full disk.

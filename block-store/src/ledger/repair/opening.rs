@@ -105,6 +105,7 @@ impl Opening<'_> {
         let (segment, last) = match self.first_block()? {
             Some(Found { number: 0, position, .. }) => {
                 // The segments have every block that it had.
+                tracing::warn!("a ledger has its blocks from block 0 on, and goes on without a file: {what}");
                 self.disk.remove(BASE_NAME)?;
                 self.flaws.repairs += 1;
                 return Ok(Some(Start { segment: position.segment, ..Start::default() }));

@@ -12,7 +12,7 @@ use super::chain::{follow, make};
 use super::pruning::{HEIGHT, OPTIONS, grow, open, whole};
 use super::unreadable::Unreadable;
 use crate::ledger::segment::{self, BASE_NAME, HEAD_BYTES, Kind, Position, segment_name};
-use crate::ledger::{Ledger, LedgerError, Scrub};
+use crate::ledger::{Ledger, LedgerError, LedgerOptions, Scrub};
 
 /// Who meets the damage first.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -351,6 +351,27 @@ fn a_damaged_or_missing_base_costs_no_later_block() {
             drop(found);
             assert!(blocks(&open(&disk))[19..] == truth[19..] && open(&disk).kept().starts_with(&[0, 6, 7, 8]));
         }
+    }
+}
+
+#[test]
+fn the_base_of_a_node_that_numbers_its_segments_otherwise_costs_no_later_block() {
+    let (other, options) = (MemDisk::default(), LedgerOptions { segment_bytes: 5_000, ..OPTIONS });
+    let theirs = Ledger::open_on(Arc::new(other.clone()), Path::new("other"), options).unwrap();
+    grow(&theirs, HEIGHT);
+    theirs.prune(20, b"").unwrap();
+    for first in [0_usize, 10] {
+        let (disk, ledger) = whole();
+        let truth = blocks(&ledger);
+        if first > 0 {
+            ledger.prune(first as u64, b"").unwrap();
+        }
+        drop(ledger);
+        disk.plant(BASE_NAME, &other.content(BASE_NAME).unwrap());
+        let found = mending(&disk);
+        assert_eq!(found.height(), HEIGHT, "{first}");
+        assert!(blocks(&found)[first..] == truth[first..], "{first}");
+        assert_ne!(found.damage_report(), Default::default(), "{first}");
     }
 }
 
