@@ -401,6 +401,10 @@ impl CheckpointStore {
                 (Version::Whole, (layout, content))
             }
         };
+        // On a disk that was full, this state may fit only into the space of the one that did not.
+        for name in self.disk.list()?.iter().filter(|name| file::is_left_behind(name)) {
+            self.disk.remove(name)?;
+        }
         let file = Kind::State.write(&*self.disk, self.group, about, (version, &content))?;
         self.kept().states.insert(instance, StateFile { file, layout: Arc::new(layout) });
         Ok(self.forget_old()?)

@@ -214,6 +214,18 @@ fn a_saving_that_is_interrupted_leaves_the_old_one_or_the_new_one() {
 }
 
 #[test]
+fn savings_that_find_the_disk_full_do_not_pile_up() {
+    let disk = saved(&[150]);
+    for instance in [300, 450, 600] {
+        let (store, _) = open(&disk);
+        disk.fail_after(4, io::ErrorKind::StorageFull);
+        store.save(&checkpoint(instance)).unwrap_err();
+        disk.heal();
+    }
+    assert_eq!(disk.list().unwrap(), [state_name(150), format!("{}.new", state_name(600))]);
+}
+
+#[test]
 fn an_unsynced_rename_may_be_lost_but_not_half_done() {
     let disk = saved(&[150]);
     let (store, _) = open(&disk);
