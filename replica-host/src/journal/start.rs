@@ -15,7 +15,7 @@ use mod_smart::GroupId;
 use crate::disk::{Disk, DiskError};
 use crate::journal::error::JournalError;
 use crate::journal::limits::DAMAGED_KEPT_MAX;
-use crate::journal::segment;
+use crate::journal::{segment, segment_name};
 
 /// The first segment of a journal.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -140,7 +140,8 @@ fn prefix(incident: u32) -> String {
 
 /// Which damaged journal this file belonged to, named by the segment with which the next one began.
 fn incident(name: &str) -> Option<u32> {
-    name.strip_prefix("damaged-")?.split_once('-')?.0.parse().ok()
+    let (number, rest) = name.strip_prefix("damaged-")?.split_once('-')?;
+    segment_name::parse(rest).and(number.parse().ok())
 }
 
 pub(super) const START_NAME: &str = "journal.start";

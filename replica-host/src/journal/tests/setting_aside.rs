@@ -42,6 +42,16 @@ fn a_damaged_journal_is_moved_aside_whole_and_only_the_newest_of_these_are_kept(
     }
 }
 
+#[test]
+fn files_of_the_operator_are_not_taken_for_journals_that_were_moved_aside() {
+    let (disk, _journal) = written(4);
+    let archives = ["damaged-2026-10-01.tar", "damaged-2027-01-02.tar", "damaged-2028-notes"];
+    archives.iter().for_each(|name| disk.plant(name, b"kept"));
+    let prefix = set_aside(&disk, GROUP).unwrap();
+    assert!(disk.content(&format!("{prefix}{}", segment::name(0))).is_some());
+    assert!(archives.iter().all(|name| disk.content(name).is_some()));
+}
+
 /// A journal of which only a part was moved must never be taken for a journal: votes would be forgotten.
 #[test]
 fn moving_aside_that_is_interrupted_leaves_the_damaged_journal_or_an_empty_one() {
