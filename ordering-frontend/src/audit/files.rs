@@ -9,6 +9,8 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, FileExt as _, MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
+use replica_host::disk::presence::may_exist;
+
 /// A bounded number of files of bounded size. None stays open, so an operator may move them away at any time.
 #[derive(Debug)]
 pub(super) struct Files {
@@ -94,7 +96,7 @@ impl Files {
     /// Renames only up to the first gap, so that repeating a rotation that failed halfway drops no further file.
     fn rotate(&self) -> io::Result<()> {
         let oldest = self.count - 1;
-        let gap = (1..oldest).find(|age| !self.path(*age).exists()).unwrap_or(oldest);
+        let gap = (1..oldest).find(|age| !may_exist(&self.path(*age))).unwrap_or(oldest);
         (0..gap).rev().try_for_each(|age| fs::rename(self.path(age), self.path(age + 1)))
     }
 

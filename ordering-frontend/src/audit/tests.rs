@@ -193,3 +193,13 @@ fn a_folder_that_cannot_be_used_is_named() {
     let below_a_file = dir.path().join("others.log/audit");
     assert!(refusal(below_a_file.clone()).starts_with(&format!("cannot use {}", below_a_file.display())));
 }
+
+#[test]
+fn rotation_overwrites_no_file_that_it_cannot_look_at() {
+    let dir = tempfile::tempdir().unwrap();
+    let cycle = dir.path().join("test.log.1");
+    std::os::unix::fs::symlink(&cycle, &cycle).unwrap();
+    let mut lines = ["first\n", "second\n"].map(str::to_owned).into();
+    Files::new(dir.path(), "test", 3, 8).append(&mut lines).unwrap();
+    assert!(dir.path().join("test.log.2").is_symlink());
+}
