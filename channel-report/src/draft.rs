@@ -2,11 +2,10 @@
 //!
 //! The update is computed, validated by the orderers' rules, explained and written.
 
-use std::fs;
 use std::path::Path;
 
 use anyhow::Context as _;
-use fabric_channel::authoring::{Outcome, UpdateDraft};
+use fabric_channel::authoring::{Outcome, SignedUpdate, UpdateDraft};
 use fabric_channel::config_tree::ConfigTree;
 use fabric_channel::{Bundle, ExpiryCheck};
 use fabric_proto::Envelope;
@@ -40,7 +39,11 @@ pub fn write_update(
     describe_authorisation(current, outcome.changed(), &Signers::default(), report);
     check_consenters(current, next, report);
     check_members(current, next, report);
+    let dropped = signatures_in(out).unwrap_or_default();
     replace_file(out, &bytes)?;
+    if dropped > 0 {
+        line!(report, "note: it replaces an update with {dropped} signatures, and has none: have it signed again");
+    }
     line!(
         report,
         "written to {}, for config sequence {} of channel {}",
@@ -51,10 +54,13 @@ pub fn write_update(
     Ok(())
 }
 
-/// Replaces a file atomically: a concurrent reader sees the old or the new content.
+/// Writes a file as [`input_files::output::write`] does, with its name in the error.
 pub fn replace_file(path: &Path, bytes: &[u8]) -> anyhow::Result<()> {
-    let mut temporary = path.as_os_str().to_owned();
-    temporary.push(".new");
-    fs::write(&temporary, bytes).with_context(|| path.display().to_string())?;
-    fs::rename(&temporary, path).with_context(|| path.display().to_string())
+    input_files::output::write(path, bytes).with_context(|| path.display().to_string())
+}
+
+fn signatures_in(path: &Path) -> Option<usize> {
+    // Reading a pipe would wait for its writer.
+    let bytes = path.is_file().then(|| input_files::read(path))?.ok()?;
+    Some(SignedUpdate::read(&bytes.into()).ok()?.content().signatures.len())
 }

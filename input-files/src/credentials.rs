@@ -95,6 +95,18 @@ fn for_fabric(bytes: &[u8], wanted: &Wanted) -> Result<Vec<u8>, CredentialError>
     Ok(blocks.collect::<String>().into_bytes())
 }
 
+/// Whether this is a file in which a private key is kept, be it encrypted or damaged.
+pub(crate) fn holds_private_key(bytes: &[u8]) -> bool {
+    // No text has these bytes. A configuration into which a key has slipped is not where that key is kept.
+    let is_message = der_items(bytes).is_empty() && bytes.iter().any(|byte| (1..=8).contains(byte));
+    let is_key = |item: &Item| {
+        PRIVATE_KEY.matches(item)
+            || item.label.ends_with(PRIVATE_KEY.label)
+            || matches!(item.kind, Some(Kind::EncryptedKey | Kind::Pkcs12 | Kind::JavaKeystore))
+    };
+    !is_message && items(bytes).iter().any(is_key)
+}
+
 /// A key need not be a block that can be found: it may be damaged, printed as text, or appended in DER or UTF-16.
 fn may_hide_key(bytes: &[u8]) -> bool {
     let text = String::from_utf8_lossy(bytes).to_ascii_uppercase();

@@ -9,6 +9,8 @@ pub mod address;
 pub mod credentials;
 mod der;
 mod file;
+#[doc(hidden)]
+pub mod output;
 mod pem;
 #[cfg(all(test, feature = "yaml"))]
 mod properties;

@@ -1,8 +1,11 @@
 //! The files in which the measuring tools keep their results.
 
+use std::fs::File;
+use std::io;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, ensure};
+use input_files::output;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -12,6 +15,8 @@ pub fn check_paths(files: &[&Option<PathBuf>]) -> anyhow::Result<()> {
         ensure!(!file.is_dir(), "cannot write {}: it is a folder; name a file", file.display());
         let missing = file.parent().filter(|folder| !folder.as_os_str().is_empty() && !folder.is_dir());
         ensure!(missing.is_none(), "cannot write {}: its folder does not exist; create it first", file.display());
+        let checked = check_writable(file).and_then(|()| output::check(file));
+        checked.with_context(|| format!("cannot write {}", file.display()))?;
     }
     Ok(())
 }
@@ -22,7 +27,13 @@ pub fn write_json(value: &impl Serialize, file: &Path) -> anyhow::Result<()> {
 }
 
 pub fn write_text(text: &str, file: &Path) -> anyhow::Result<()> {
-    std::fs::write(file, text).with_context(|| format!("cannot write {}", file.display()))
+    let written = check_writable(file).and_then(|()| output::write(file, text.as_bytes()));
+    written.with_context(|| format!("cannot write {}", file.display()))
+}
+
+/// A result that was made read-only is to be kept, but replacing it would need only a right to its folder.
+fn check_writable(file: &Path) -> io::Result<()> {
+    if file.is_file() { File::options().append(true).open(file).map(drop) } else { Ok(()) }
 }
 
 /// Reads a file that should be what `expected` says, as in "a report".

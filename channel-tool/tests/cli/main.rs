@@ -4,6 +4,7 @@
 
 mod explain;
 mod inspect;
+mod output;
 mod saved_forms;
 mod update;
 mod verify;

@@ -11,7 +11,7 @@
 //! Numbers are big-endian. The file appears under its name when it is complete. It is good for one run on a channel:
 //! what was ordered once is not ordered again.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{BufReader, BufWriter, Read, Seek as _, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
@@ -110,22 +110,23 @@ impl Replay {
 /// It cannot be written.
 #[doc(hidden)]
 pub fn write(path: &Path, channel: &ChannelId, envelopes: impl Iterator<Item = Bytes>) -> anyhow::Result<u64> {
-    let unfinished = path.with_extension("unfinished");
-    let context = || format!("cannot write {}", unfinished.display());
-    let mut file = BufWriter::new(File::create(&unfinished).with_context(context)?);
     let mut header = FileHeader { channel: channel.clone(), count: 0, record_bytes: 0 };
-    file.write_all(&header.encode()).with_context(context)?;
-    for envelope in envelopes {
-        let length = u32::try_from(envelope.len()).context("an envelope of more than 4 GiB")?;
-        file.write_all(&length.to_be_bytes()).with_context(context)?;
-        file.write_all(&envelope).with_context(context)?;
-        header.count += 1;
-        header.record_bytes += (LENGTH_BYTES + envelope.len()) as u64;
-    }
-    file.seek(SeekFrom::Start(0)).with_context(context)?;
-    file.write_all(&header.encode()).with_context(context)?;
-    file.flush().with_context(context)?;
-    fs::rename(&unfinished, path).with_context(|| format!("cannot write {}", path.display()))?;
+    let written = input_files::output::write_with(path, |file| {
+        let mut file = BufWriter::new(file);
+        file.write_all(&header.encode())?;
+        for envelope in envelopes {
+            let length =
+                u32::try_from(envelope.len()).map_err(|_| std::io::Error::other("an envelope of more than 4 GiB"))?;
+            file.write_all(&length.to_be_bytes())?;
+            file.write_all(&envelope)?;
+            header.count += 1;
+            header.record_bytes += (LENGTH_BYTES + envelope.len()) as u64;
+        }
+        file.seek(SeekFrom::Start(0))?;
+        file.write_all(&header.encode())?;
+        file.flush()
+    });
+    written.with_context(|| format!("cannot write {}", path.display()))?;
     Ok(header.count)
 }
 
@@ -181,6 +182,8 @@ const LENGTH_BYTES: usize = 4;
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     fn channel() -> ChannelId {
@@ -204,6 +207,18 @@ mod tests {
         assert_eq!(taken, ["one", "", "three"]);
         assert_eq!((replay.take(), replay.failure()), (None, None));
         assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 1, "nothing unfinished is left");
+    }
+
+    #[test]
+    fn files_that_differ_in_their_extension_can_be_written_at_once() {
+        let folder = tempfile::tempdir().unwrap();
+        let (first, second) = (folder.path().join("load.1"), folder.path().join("load.2"));
+        let envelopes = std::iter::once_with(|| {
+            write(&second, &channel(), std::iter::empty()).unwrap();
+            Bytes::from_static(b"one")
+        });
+        write(&first, &channel(), envelopes).unwrap();
+        assert_eq!([first, second].map(|path| Replay::open(&path, &channel()).unwrap().count()), [1, 0]);
     }
 
     #[test]

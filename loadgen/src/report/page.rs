@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use anyhow::Context as _;
+use anyhow::{Context as _, ensure};
 use report_pages::{Axis, BarPart, Chart, Mark, Page, Part, Section, Series, StackedBars, Table};
 
 use super::{ProcessCost, Report};
@@ -27,6 +27,9 @@ pub fn render_report(args: &ReportArgs) -> anyhow::Result<()> {
     for file in &args.runs {
         runs.extend(read(file)?);
     }
+    // As after `--out *.json`.
+    let is_measurement = args.out.is_file() && read(&args.out).is_ok();
+    ensure!(!is_measurement, "{} holds the figures of a load; name another file with --out", args.out.display());
     write_text(&page(&runs).render(), &args.out)?;
     println!("{} loads in {}", runs.len(), args.out.display());
     Ok(())
@@ -245,6 +248,8 @@ mod tests {
     use crate::metrics::timeline::Event;
     use crate::report::text::tests::report;
 
+    const KEY: &str = "-----BEGIN ENCRYPTED PRIVATE KEY-----\nAAAA\n-----END ENCRYPTED PRIVATE KEY-----\n";
+
     fn run() -> Report {
         let process = ProcessShare { name: "o1".to_owned(), processors: Some(0.5), resident_mib: Some(20.0) };
         let tick = |at_s| Tick {
@@ -283,6 +288,22 @@ mod tests {
         let page = std::fs::read_to_string(&args.out).unwrap();
         for text in ["3 loads", "rates 500/s", "o1 &lt;killed&gt;", "verify_client", "(ms)", "(envelopes/s)", "(MiB)"] {
             assert!(page.contains(text), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_page_replaces_a_page_but_no_measurement_or_key() {
+        let folder = tempfile::tempdir().unwrap();
+        let (figures, key) = (serde_json::to_string(&run()).unwrap(), KEY.to_owned());
+        let one = written(folder.path(), "one.json", &figures);
+        let render = |out: &Path| render_report(&ReportArgs { runs: vec![one.clone()], out: out.to_owned() });
+        for (name, text) in [("one.json", &figures), ("two.json", &figures), ("key.pem", &key)] {
+            let out = written(folder.path(), name, text);
+            assert!(render(&out).is_err(), "{name}");
+            assert_eq!(&std::fs::read_to_string(&out).unwrap(), text);
+        }
+        for _ in 0..2 {
+            render(&folder.path().join("page.html")).unwrap();
         }
     }
 
