@@ -79,8 +79,9 @@ impl SecretKey {
         let path = path.as_ref();
         let write = || {
             let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?;
-            file.write_all(pem_of(&self.0.seed).as_bytes())?;
-            file.sync_all()
+            let written = file.write_all(pem_of(&self.0.seed).as_bytes()).and_then(|()| file.sync_all());
+            // Half a key would refuse the next attempt.
+            written.inspect_err(|_| drop(std::fs::remove_file(path)))
         };
         write().map_err(|cause| Error::config(format_args!("cannot write the key {}: {cause}", path.display())))
     }

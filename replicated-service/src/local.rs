@@ -1,5 +1,6 @@
 //! A service on one machine, for tutorials and tests.
 
+use std::fs;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 
@@ -52,10 +53,20 @@ impl LocalGroup {
             taken.push(listener);
         }
         let membership = change(membership).build()?;
+        if has_member(&dir) {
+            let dir = dir.display();
+            return Err(Error::config(format_args!("{dir} holds a group already; name another folder for a new one")));
+        }
         // Only now, because a key that is there refuses the next attempt.
         replica_host::disk::DirDisk::open_shared(&dir).map_err(Error::config)?;
-        keys.iter().try_for_each(|(path, key)| key.save(path))?;
-        write_membership(dir.join(MEMBERSHIP), &membership)?;
+        let mut saved = Vec::new();
+        let written = keys.iter().try_for_each(|(path, key)| key.save(path).map(|()| saved.push(path)));
+        if let Err(error) = written.and_then(|()| write_membership(dir.join(MEMBERSHIP), &membership)) {
+            for path in saved {
+                drop(fs::remove_file(path));
+            }
+            return Err(error);
+        }
         Ok(Self { dir, membership })
     }
 
@@ -108,6 +119,13 @@ impl LocalGroup {
 
 fn key_path(dir: &Path, id: u32) -> PathBuf {
     dir.join(format!("member-{id}.key"))
+}
+
+/// The machine of a member has the membership and only its own key, whose number a new group need not have.
+fn has_member(dir: &Path) -> bool {
+    let is_key = |name: &str| name.starts_with("member-") && name.ends_with(".key");
+    let mut entries = fs::read_dir(dir).into_iter().flatten().flatten();
+    dir.join(MEMBERSHIP).is_file() && entries.any(|entry| entry.file_name().to_str().is_some_and(is_key))
 }
 
 fn new_key(path: &Path) -> Result<SecretKey, Error> {

@@ -47,3 +47,26 @@ fn a_local_group_that_is_refused_leaves_its_folder_to_the_next_attempt() {
     LocalGroup::create(&folder, 4).unwrap();
     LocalGroup::create(&folder, 4).unwrap_err();
 }
+
+#[test]
+fn a_local_group_leaves_the_folder_of_a_member_as_it_is() {
+    for member in [2, 5] {
+        let folder = tempfile::tempdir().unwrap();
+        let membership = folder.path().join("membership.toml");
+        std::fs::write(&membership, "in use").unwrap();
+        SecretKey::generate().unwrap().save(folder.path().join(format!("member-{member}.key"))).unwrap();
+        LocalGroup::create(&folder, 4).unwrap_err();
+        assert_eq!(std::fs::read_to_string(&membership).unwrap(), "in use");
+        assert_eq!(std::fs::read_dir(&folder).unwrap().count(), 2);
+    }
+}
+
+#[test]
+fn a_local_group_that_cannot_be_written_leaves_no_keys() {
+    let folder = tempfile::tempdir().unwrap();
+    let obstacle = folder.path().join("membership.toml");
+    std::fs::create_dir(&obstacle).unwrap();
+    LocalGroup::create(&folder, 4).unwrap_err();
+    std::fs::remove_dir(&obstacle).unwrap();
+    LocalGroup::create(&folder, 4).unwrap();
+}
