@@ -1,8 +1,8 @@
 //! The registry of this node's channels, which `osnadmin` changes at run time
 //! (fabric-channel/CONTRACT.md#joining-a-channel).
 //!
-//! Its [`Life`] decides what becomes of each channel, and the module `performer` does it. Changes are serialised; reads
-//! do not wait for them.
+//! Its [`Life`](channel_life::life::Life) decides what becomes of each channel, and the module `performer` does it.
+//! Changes are serialised; reads do not wait for them.
 
 mod destinations;
 mod fitness;
@@ -11,6 +11,7 @@ mod guarding;
 mod hosting;
 mod join_block;
 mod ledgers;
+mod life_lock;
 pub(crate) mod migration;
 mod move_detection;
 mod opening;
@@ -39,7 +40,7 @@ use block_store::group::{OrderingGroup, ordering_group_after};
 use block_store::ledger::Ledger;
 use blockcutter::Level;
 use bytes::Bytes;
-use channel_life::life::{Input, Life, Refusal, Scope};
+use channel_life::life::{Input, Refusal, Scope};
 use channel_life::serving::Verdict;
 use fabric_channel::ChannelConfig;
 use fabric_proto::ChannelId;
@@ -57,6 +58,7 @@ pub use self::hosting::{HostedGroup, Hosting, HostingSetup};
 use self::join_block::{JoinBlock, OurKeys, check_type};
 pub(crate) use self::ledgers::empty_removed;
 use self::ledgers::{ChannelLocks, OpenLedgers};
+use self::life_lock::{LifeLock, Work};
 pub(crate) use self::performer::Patience;
 use self::performer::{Performer, Remembered};
 use self::relays::Relayed;
@@ -111,7 +113,7 @@ struct Inner {
     /// How long it took at this start to copy what an orderer of Fabric left.
     took_over_in: OnceLock<Duration>,
     /// Its lock serialises all changes of channels and groups.
-    life: Arc<tokio::sync::Mutex<Life>>,
+    life: Arc<LifeLock>,
     /// Keep the folder of a ledger in place. Pruning and long readings hold one shared, and whatever deletes the folder
     /// holds it exclusively. All take it under the lock of `life`, so only a deletion ever waits.
     folders: ChannelLocks,
@@ -262,6 +264,11 @@ impl Registrar {
         warnings
     }
 
+    /// The work for which all joins, removals and moves have had to wait too long.
+    pub(crate) fn hold_up(&self) -> Option<String> {
+        self.0.life.hold_up()
+    }
+
     /// Joins the channel of this config block.
     ///
     /// # Errors
@@ -275,7 +282,7 @@ impl Registrar {
         // In a task, so that a caller that goes away leaves nothing half done.
         let registrar = self.clone();
         let joining = spawn(async move { registrar.join_in_turn(block, patience).await });
-        patience.outcome(joining).await.map_err(JoinError::Refused)?
+        patience.outcome(&self.0.life, joining).await.map_err(JoinError::Refused)?
     }
 
     async fn join_in_turn(&self, block: Bytes, patience: Patience) -> Result<ChannelInfo, JoinError> {
@@ -288,10 +295,11 @@ impl Registrar {
             Refusal::Failed(why) => JoinError::Refused(why),
             Refusal::Exists | Refusal::NotFound => JoinError::AlreadyExists,
         };
-        patience.lock(&inner.life).await.map_err(JoinError::Refused)?.may_join(&id).map_err(refused)?;
+        let work = || Work::Channel(id.clone(), "checking its join");
+        patience.lock(&inner.life, work()).await.map_err(JoinError::Refused)?.may_join(&id).map_err(refused)?;
         // A member that does not answer must not hold up the other channels' moves.
         let first_group = inner.check_first_group(&join).await;
-        let mut life = patience.lock(&inner.life).await.map_err(JoinError::Refused)?;
+        let mut life = patience.lock(&inner.life, work()).await.map_err(JoinError::Refused)?;
         life.may_join(&id).map_err(refused)?;
         if join.number == 0 {
             life.may_join_at_genesis(&id, inner.lone_logs().get(&id).map(String::as_str)).map_err(refused)?;
@@ -316,11 +324,12 @@ impl Registrar {
     pub(crate) async fn remove_within(&self, id: &ChannelId, patience: Patience) -> Result<(), RemoveError> {
         let (registrar, id) = (self.clone(), id.clone());
         let removing = spawn(async move { registrar.remove_in_turn(&id, patience).await });
-        patience.outcome(removing).await.map_err(RemoveError::Failed)?
+        patience.outcome(&self.0.life, removing).await.map_err(RemoveError::Failed)?
     }
 
     async fn remove_in_turn(&self, id: &ChannelId, patience: Patience) -> Result<(), RemoveError> {
-        let mut life = patience.lock(&self.0.life).await.map_err(RemoveError::Failed)?;
+        let work = Work::Channel(id.clone(), "beginning its removal");
+        let mut life = patience.lock(&self.0.life, work).await.map_err(RemoveError::Failed)?;
         let space_fault = self.0.channels.room().lack().map(|lack| lack.reason.clone());
         let keeps_blocks =
             self.0.service(id).is_some_and(|it| it.verdict.keeps_blocks_at_removal(space_fault.as_deref()));

@@ -11,13 +11,15 @@ use serde::{Deserialize, Serialize};
 
 use super::Snapshot;
 use super::health::short;
-use super::status::{GroupReport, HUNG_DISK, OMISSIONS, OrderingReport, REFUSED_BY_PEERS, REJOINING, ServiceReport};
+use super::status::{
+    GroupReport, HOLD_UP, HUNG_DISK, OMISSIONS, OrderingReport, REFUSED_BY_PEERS, REJOINING, ServiceReport,
+};
 use crate::channels::participation::{ChannelStatus, ConsensusRelation};
 
 /// The readiness of one part of the node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Component {
-    /// Which part: `disk`, `token ...`, `group ...` or `channel ...`.
+    /// Which part: `disk`, `changes`, `token ...`, `group ...` or `channel ...`.
     pub component: String,
     /// Is it ready?
     pub ready: bool,
@@ -62,6 +64,8 @@ impl Question {
         // Among all omissions there may be a graver one.
         if *self != Self::All {
             add_to_channels(&mut parts, refused.clone());
+        } else {
+            parts.extend(changes(snapshot));
         }
         let not_joined = |part: String, why: &str| Component::new(part, vec![why.to_owned()]);
         match (self, ServiceReport::all_in(&snapshot.node.client_side)) {
@@ -172,6 +176,12 @@ fn disk(snapshot: &Snapshot) -> Component {
     let few = few.map(|(free, what)| format!("{free} bytes are free{what}, fewer than {least}"));
     let hang = snapshot.node.client_side.sections.get(HUNG_DISK).and_then(|it| String::deserialize(it).ok());
     Component::new("disk".to_owned(), hang.into_iter().chain(few).collect())
+}
+
+/// Listed only while they are held up. That keeps no client away: the channels that need no change go on.
+fn changes(snapshot: &Snapshot) -> Option<Component> {
+    let hold_up = String::deserialize(snapshot.node.client_side.sections.get(HOLD_UP)?).ok()?;
+    Some(Component::new("changes".to_owned(), vec![hold_up]))
 }
 
 fn token(snapshot: &Snapshot) -> Option<Component> {

@@ -126,6 +126,10 @@ impl NodeStatus {
         if let Some(hang) = hung_disk() {
             section(&mut client_side.sections, HUNG_DISK, &hang);
         }
+        if let Some(hold_up) = self.registrar.hold_up() {
+            section(&mut client_side.sections, HOLD_UP, &hold_up);
+            warnings.push(Warning::of_node(hold_up));
+        }
         warnings::add_to(&mut client_side.sections, &warnings);
         let pruned: Vec<_> = self.registrar.pruned().into_iter().map(PrunedReport::of).collect();
         if !pruned.is_empty() {
@@ -201,6 +205,9 @@ impl GroupReport {
 
 /// The section that names a file for which the process has waited too long, or a folder that it cannot look at.
 pub(crate) const HUNG_DISK: &str = "hung_disk";
+
+/// The section that names the work for which all joins, removals and moves have had to wait too long.
+pub(super) const HOLD_UP: &str = "hold_up";
 
 /// The section that maps addresses in channels to those that are dialled.
 const ADDRESS_OVERRIDES: &str = "address_overrides";

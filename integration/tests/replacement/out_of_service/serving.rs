@@ -14,6 +14,8 @@ use integration::site::wait_until;
 use integration::skip::say_skipped;
 use integration::standalone::StandaloneFrontend;
 use nix::sys::signal::Signal;
+use nix::sys::stat::Mode;
+use nix::unistd::mkfifo;
 use orderer_node::client::{DeliverClient, EnvelopeFactory, Seek};
 use serde_json::Value;
 
@@ -276,6 +278,36 @@ async fn nobody_counts_on_a_consenter_whose_disk_hangs_while_the_channel_is_idle
     // A join uses the disk, and needs no decision.
     tokio::time::timeout(Duration::from_secs(5), join(orderers.admin(4), &orderers.genesis_of(OTHER))).await.ok();
     wait_until("node 1 is needed", async || Ok(!may_stop().await?)).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
+async fn a_step_that_holds_up_all_changes_is_named_with_its_channel_until_it_ends() {
+    let mut orderers = Orderers::prepare_with_spare_keys(1).await;
+    orderers.genesis = orderers.bft_genesis(&[1]);
+    orderers.start_and_join(&[1]).await;
+    assert_eq!(orderers.wait_for_page(1, "/readyz?all", "\"OK\"").await, 200);
+    let (folder, genesis) = (orderers.data(1).join("ledger").join(OTHER), orderers.genesis_of(OTHER));
+    fs::create_dir(&folder).unwrap();
+    // Whoever opens it to write waits for a reader.
+    let fifo = folder.join("lock");
+    mkfifo(&fifo, Mode::S_IRWXU).unwrap();
+    let watching = async {
+        let words = format!("channel {OTHER}: opening its ledger has taken");
+        assert_eq!(orderers.wait_for_page(1, "/readyz?all", &words).await, 503);
+        assert!(orderers.section(1, "warnings").await.to_string().contains(&words));
+        orderers.wait_for_log(1, &words).await;
+        // The node keeps its clients.
+        assert_eq!(orderers.readyz(1, [""]).await, [200]);
+        orderers.check_chain_at(&[1], &orderers.order(1, 1).await).await;
+        fs::File::options().read(true).write(true).open(&fifo).unwrap()
+    };
+    let (joined, _reader) = tokio::join!(join(orderers.admin(1), &genesis), watching);
+    assert_eq!(joined.status, 201, "{}", joined.text());
+    // It has too few consenters to become ready.
+    assert_eq!(delete(orderers.admin(1), OTHER).await.status, 204);
+    assert_eq!(orderers.wait_for_page(1, "/readyz?all", "\"OK\"").await, 200);
+    orderers.wait_for_log(1, "joins, removals and moves go on").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -18,6 +18,7 @@ use ordering_frontend::identity::signing::SigningIdentity;
 use self::identity::{Duty, MspSettings, Rejection, rejection};
 pub(super) use self::seat::{Seat, TlsKeys};
 use super::join_block::{JoinBlock, OurKeys, group_of};
+use super::life_lock::Work;
 use super::{Entry, Following, Inner, stored_settings};
 use crate::execution::joined::JoinedChannel;
 
@@ -271,7 +272,7 @@ pub(super) async fn watch_follower(registrar: Weak<Inner>, following: Following)
                 let found = registrar.upgrade().map(|it| (it.hosting.dialled(seat.address()), Arc::clone(&it.life)));
                 if let Some((address, life)) = found {
                     // Until the step that has begun this task ends, this node would not know its own probe.
-                    drop(life.lock().await);
+                    drop(life.hold(Work::Node("looking for its seat")).await);
                     keys.find_holder(&seat, &address, config.channel_id()).await;
                 }
             }

@@ -28,6 +28,7 @@ pub(super) use self::repair::OpenLedgers;
 use self::repair::REMEDY;
 pub(super) use self::upkeep::watch;
 use super::join_block::JoinBlock;
+use super::life_lock::Work;
 use super::{Entry, Inner};
 use crate::config::orderer_yaml::group_folders;
 use crate::tasks::spawn_blocking;
@@ -71,7 +72,7 @@ impl Inner {
         change: impl FnOnce(&Ledger) -> anyhow::Result<()> + Send + 'static,
     ) -> anyhow::Result<()> {
         // No blocking thread waits for the `Life`, which needs such threads itself.
-        let turn = Arc::clone(&self.life).lock_owned().await;
+        let turn = self.life.hold(Work::Channel(id.clone(), "rewriting its ledger")).await;
         anyhow::ensure!(self.is_open(id, ledger), "channel {id} has been removed meanwhile");
         let in_use = self.folders.of(id).read_owned().await;
         let (locks, ledger) = ((in_use, (kind == Change::NewestBlocks).then_some(turn)), Arc::clone(ledger));

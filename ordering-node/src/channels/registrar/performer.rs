@@ -1,4 +1,4 @@
-//! Performs the steps of the node's [`Life`], and tells it what happens. Nothing is decided here.
+//! Performs the steps of the node's `Life`, and tells it what happens. Nothing is decided here.
 //!
 //! Whoever holds the lock of the `Life` performs, so steps never overlap.
 
@@ -18,7 +18,7 @@ use std::sync::{Arc, Weak};
 use anyhow::Context as _;
 use block_store::consenter_history::ConsenterSpan;
 use block_store::ledger::LedgerError;
-use channel_life::life::{ChannelStep, Event, Failure, Input, Life, Occasion, Refusal, Step, Stint};
+use channel_life::life::{ChannelStep, Event, Failure, GroupStep, Input, Occasion, Refusal, Step, Stint};
 use fabric_proto::ChannelId;
 use mod_smart::GroupId;
 use ordering_frontend::identity::token::TokenError;
@@ -31,6 +31,7 @@ pub(crate) use self::patience::Patience;
 use self::survey::Material;
 use super::hosting::Joining;
 use super::join_block::JoinBlock;
+use super::life_lock::{Held, Work};
 use super::{Entry, Inner};
 use crate::channels::participation::ConsensusRelation;
 use crate::execution::group::LOST_END_REMEDY;
@@ -41,7 +42,7 @@ use crate::tasks::{aside, spawn};
 /// The steps that follow from one input.
 pub(super) struct Performer<'a> {
     inner: &'a Arc<Inner>,
-    life: &'a mut Life,
+    life: &'a mut Held,
     /// The block of the join that is in progress.
     joining: Option<JoinBlock>,
     /// What the last survey of each channel has read.
@@ -71,13 +72,13 @@ impl Reporter {
 impl Inner {
     /// Gives an input that nobody waits for an answer to.
     pub(super) async fn tell(self: Arc<Self>, input: Input) {
-        let mut life = self.life.lock().await;
+        let mut life = self.life.hold(Work::Node(DECIDING)).await;
         drop(Performer::new(&self, &mut life).run(input).await);
     }
 }
 
 impl<'a> Performer<'a> {
-    pub(super) const fn new(inner: &'a Arc<Inner>, life: &'a mut Life) -> Self {
+    pub(super) const fn new(inner: &'a Arc<Inner>, life: &'a mut Held) -> Self {
         Self { inner, life, joining: None, materials: BTreeMap::new(), gathered: None, refusal: None }
     }
 
@@ -99,6 +100,7 @@ impl<'a> Performer<'a> {
         let is_start = matches!(input, Input::Start(_) | Input::ResumeRemoval(_));
         let mut steps = VecDeque::from(self.decide(input));
         while let Some(step) = steps.pop_front() {
+            self.life.begin(work_of(&step));
             let mut answer = None;
             match step {
                 Step::Channel(id, step) => match aside(self.perform(&id, step)).await {
@@ -292,6 +294,44 @@ impl<'a> Performer<'a> {
         entries.insert(id.clone(), Entry::Failed { relation, height, why });
     }
 }
+
+/// What the operator is told if the step lasts too long.
+fn work_of(step: &Step) -> Work {
+    match step {
+        Step::Channel(id, step) => Work::Channel(id.clone(), describe(step)),
+        Step::Group(group, GroupStep::Sleep { .. }) => Work::Group(*group, "stopping it"),
+        Step::Group(group, GroupStep::Rejoin) => Work::Group(*group, "starting it"),
+        Step::Group(group, _) => Work::Group(*group, "noting its state"),
+        Step::StartGathered => Work::Node("starting the groups"),
+        Step::Gather | Step::Refuse(_) => Work::Node(DECIDING),
+    }
+}
+
+const fn describe(step: &ChannelStep) -> &'static str {
+    match step {
+        ChannelStep::KeepJoinBlock
+        | ChannelStep::ForgetJoinBlock
+        | ChannelStep::BeginRemoval
+        | ChannelStep::EndRemoval
+        | ChannelStep::Note(_)
+        | ChannelStep::TryNote(_)
+        | ChannelStep::EndTakeover
+        | ChannelStep::SpendTakeover => "writing to the folder `joined`",
+        ChannelStep::NoteLeft(_) => "syncing its ledger and noting its move",
+        ChannelStep::OpenLedger => "opening its ledger",
+        ChannelStep::CloseLedger => "closing its ledger",
+        ChannelStep::DeleteLedger | ChannelStep::SetLedgerAside => "moving its ledger away",
+        ChannelStep::Survey => "reading its ledger",
+        ChannelStep::Order { .. } | ChannelStep::StartGroup(_) => "taking it to its ordering group",
+        ChannelStep::Assist(_) => "starting a former group of it",
+        ChannelStep::Follow { .. } => "beginning to follow it",
+        ChannelStep::LetMove(_) | ChannelStep::Leave => "taking it from its ordering group",
+        ChannelStep::DropBacklog(_) => "deleting its backlog",
+        _ => "noting its state",
+    }
+}
+
+const DECIDING: &str = "deciding on the next step";
 
 /// If data of a later release were shown as failed, the operator would remove it. Without disk space the node waits.
 fn ends_start(error: &anyhow::Error) -> bool {

@@ -22,6 +22,7 @@ use super::fitness::TlsKeys;
 use super::hosting::{Hosting, HostingSetup, Site};
 use super::join_block::OurKeys;
 use super::ledgers::{self, ChannelLocks, OpenLedgers};
+use super::life_lock::{LifeLock, Work, log_hold_ups};
 use super::performer::{self, Performer, Remembered};
 use super::relays::Relays;
 use super::renewal::{self, Renewals};
@@ -146,7 +147,7 @@ impl Registrar {
     pub(crate) async fn stop_frontend(self) {
         let Self(inner) = self;
         // Events that are still in flight find no channel.
-        *inner.life.lock().await = Life::new(Duration::MAX, inner.scope);
+        *inner.life.hold(Work::Node("stopping")).await = Life::new(Duration::MAX, inner.scope);
         inner.entries().clear();
         inner.hosting.relays.stop().await;
         let store = Arc::downgrade(&inner.store);
@@ -188,7 +189,7 @@ impl Parts {
             lanes: trial::Lanes::default(),
             entries: Mutex::default(),
             took_over_in: OnceLock::new(),
-            life: Arc::new(tokio::sync::Mutex::new(Life::new(life.rest_time, scope))),
+            life: Arc::new(LifeLock::new(Life::new(life.rest_time, scope))),
             folders: ChannelLocks::default(),
             prunings: ChannelLocks::default(),
             open_ledgers: OpenLedgers::default(),
@@ -201,7 +202,7 @@ impl Parts {
         inner.channels.set_expected(move |name| {
             asked.upgrade().is_some_and(|inner| inner.entries().get(name).is_some_and(is_expected))
         });
-        Performer::new(&inner, &mut *inner.life.lock().await).start(joins).await?;
+        Performer::new(&inner, &mut inner.life.hold(Work::Node("starting")).await).start(joins).await?;
         for (id, why) in inner.lone_logs() {
             tracing::warn!(channel = %id, "{why}");
         }
@@ -209,6 +210,7 @@ impl Parts {
         faults.spawn_vital("judging", serving::watch(weak()));
         spawn(serving::sample_chains(weak()));
         spawn(renewal::watch(weak()));
+        spawn(log_hold_ups(Arc::downgrade(&inner.life)));
         faults.spawn_vital("registrar", performer::tick(weak(), life.rest_time));
         faults.spawn_vital("upkeep", ledgers::watch(weak(), life, faults.clone()));
         Ok(Registrar(inner))

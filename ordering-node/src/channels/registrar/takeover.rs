@@ -27,6 +27,7 @@ use mod_smart::GroupId;
 use tokio::time::{sleep, timeout};
 
 use super::Inner;
+use super::life_lock::Work;
 use super::migration::export;
 use super::migration::stock::{self, Found};
 use super::opening::take_up_at;
@@ -226,12 +227,12 @@ impl Asking {
     }
 
     async fn mark(&self, inner: &Inner, tip: Tip) -> anyhow::Result<()> {
-        let _change = inner.life.lock().await;
+        let _change = inner.life.hold(Work::Channel(self.id.clone(), "noting its takeover")).await;
         Ok(inner.store.mark(&self.id, Mark::Asking(tip.number))?)
     }
 
     async fn is_open(&self, inner: &Inner) -> anyhow::Result<()> {
-        let _change = inner.life.lock().await;
+        let _change = inner.life.hold(Work::Channel(self.id.clone(), "noting its takeover")).await;
         inner.end_asking(&self.id)
     }
 }

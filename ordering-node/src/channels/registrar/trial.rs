@@ -25,6 +25,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::hosting::Joining;
 use super::join_block::JoinBlock;
+use super::life_lock::Work;
 use super::{Entry, HostedGroup, Inner, Registrar};
 use crate::sessions::rights::{self, Right};
 use crate::sessions::{Caller, Greeting, SessionEnd};
@@ -178,7 +179,7 @@ impl Inner {
         ensure!(group == inquiry.group, "it has other shared settings in its configuration than the node that asks");
         ensure!(!self.is_fenced(joining.group.plain_id()), "it has given the group up in a recovery");
         let hosted = {
-            let _change = self.life.lock().await;
+            let _change = self.life.hold(Work::Channel(id.clone(), "starting its next group for a trial")).await;
             self.hosting.attach(joining).await?;
             self.hosting.find(group).context("the group has ended")?
         };
@@ -217,7 +218,7 @@ impl Inner {
     /// Reads most of what the vote to open the channel in this group needs.
     async fn read_ahead(&self, hosted: &HostedGroup, id: &ChannelId) -> anyhow::Result<()> {
         let ledger = {
-            let _change = self.life.lock().await;
+            let _change = self.life.hold(Work::Channel(id.clone(), "waiting for its ledger")).await;
             (self.held(id).context("it does not have the channel")?.1, self.folders.of(id).read_owned().await)
         };
         let reading = hosted.read_ahead.read(id, ledger, hosted.group.sessions.view.n());

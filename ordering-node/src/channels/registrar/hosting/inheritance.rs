@@ -18,6 +18,7 @@ use replica_host::disk::{DirDisk, Disk as _, DiskError, presence};
 
 use super::{HostedGroup, Hosting, Running};
 use crate::channels::registrar::Registrar;
+use crate::channels::registrar::life_lock::Work;
 use crate::keys::LevelMessage;
 use crate::tasks::{spawn, spawn_blocking};
 
@@ -28,7 +29,7 @@ impl Registrar {
             level > Level::FIRST,
             "every group has level 1: to hold a new one there, set BFT.Ordering.Level"
         );
-        let (change, inner) = (Arc::clone(&self.0.life).lock_owned().await, Arc::clone(&self.0));
+        let (change, inner) = (self.0.life.hold(Work::Node("consenting to a level")).await, Arc::clone(&self.0));
         // In a task, so that a consent on the disk is in force even if the operator hangs up.
         let consenting = spawn(async move {
             let (_change, hosting, store) = (change, &inner.hosting, Arc::clone(&inner.hosting.store));

@@ -13,6 +13,7 @@ use tokio::time::Instant;
 
 use super::Performer;
 use crate::channels::registrar::hosting::holds_requests;
+use crate::channels::registrar::life_lock::Work;
 use crate::channels::registrar::{HostedGroup, Inner};
 use crate::tasks::spawn;
 
@@ -75,7 +76,7 @@ pub(in crate::channels::registrar) async fn tick(registrar: Weak<Inner>, quiesce
     loop {
         tokio::time::sleep(TICK_INTERVAL).await;
         let Some(inner) = registrar.upgrade() else { return };
-        let mut life = inner.life.lock().await;
+        let mut life = inner.life.hold(Work::Node("looking after the running groups")).await;
         let running = inner.hosting.list();
         running.iter().for_each(|hosted| hosted.update_quiescence());
         // A group that falls asleep waits until nobody holds it.
@@ -88,6 +89,7 @@ pub(in crate::channels::registrar) async fn tick(registrar: Weak<Inner>, quiesce
         inner.hosting.announce_levels().await;
         inner.hosting.relays.stop_idle().await;
         drop(Performer::new(&inner, &mut life).run(Input::Tick(epoch.elapsed(), states)).await);
+        life.begin(Work::Node("starting a group that has slept or failed"));
         inner.hosting.start_unstarted().await;
         inner.hosting.start_wanted((quiescence_time / 4).clamp(RESTART_DELAY_MIN, RESTART_DELAY_MAX)).await;
     }

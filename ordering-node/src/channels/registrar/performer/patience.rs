@@ -4,9 +4,10 @@
 
 use std::time::Duration;
 
-use tokio::sync::{Mutex, MutexGuard};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout_at};
+
+use crate::channels::registrar::life_lock::{Held, LifeLock, REMEDY, Work};
 
 /// How long the caller of a change waits.
 #[derive(Clone, Copy, Debug)]
@@ -18,20 +19,26 @@ pub(crate) enum Patience {
 
 impl Patience {
     /// Waits for the turn. A change that does not get it is dropped, so that it cannot take effect hours later.
-    pub(in crate::channels::registrar) async fn lock<T>(self, life: &Mutex<T>) -> Result<MutexGuard<'_, T>, String> {
-        self.wait(TURN_WAIT_MAX, life.lock()).await.ok_or_else(|| {
-            let seconds = TURN_WAIT_MAX.as_secs();
-            format!("other changes have kept this node busy for {seconds} s, so this one was not begun; {REMEDY}, and try again")
+    pub(in crate::channels::registrar) async fn lock<T>(
+        self,
+        life: &LifeLock<T>,
+        work: Work,
+    ) -> Result<Held<T>, String> {
+        self.wait(TURN_WAIT_MAX, life.hold(work)).await.ok_or_else(|| {
+            let (seconds, advice) = (TURN_WAIT_MAX.as_secs(), advice(life));
+            format!("other changes have kept this node busy for {seconds} s, so this one was not begun; {advice}. Then try again")
         })
     }
 
     /// Waits for the end of a change. One that takes longer goes on, so that nothing is left half done.
-    pub(in crate::channels::registrar) async fn outcome<T>(self, change: JoinHandle<T>) -> Result<T, String> {
+    pub(in crate::channels::registrar) async fn outcome<T, L>(
+        self,
+        life: &LifeLock<L>,
+        change: JoinHandle<T>,
+    ) -> Result<T, String> {
         let ended = self.wait(OUTCOME_WAIT_MAX, change).await.ok_or_else(|| {
-            let seconds = OUTCOME_WAIT_MAX.as_secs();
-            format!(
-                "it is not finished after {seconds} s, and goes on; {REMEDY}, and list the channel to see the outcome"
-            )
+            let (seconds, advice) = (OUTCOME_WAIT_MAX.as_secs(), advice(life));
+            format!("it is not finished after {seconds} s, and goes on; {advice}. List the channel to see the outcome")
         })?;
         ended.map_err(|error| error.to_string())
     }
@@ -44,13 +51,15 @@ impl Patience {
     }
 }
 
+fn advice<T>(life: &LifeLock<T>) -> String {
+    life.work().map_or_else(|| REMEDY.to_owned(), |work| format!("{work}: {REMEDY}"))
+}
+
 /// Long, because a healthy node may replay the journal of a group in one turn.
 const TURN_WAIT_MAX: Duration = Duration::from_secs(90);
 
 /// Ends before the HTTP server gives up on the request.
 const OUTCOME_WAIT_MAX: Duration = Duration::from_secs(100);
-
-const REMEDY: &str = "see whether `status` names a hung disk or a failed token, correct that";
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
@@ -64,35 +73,35 @@ mod tests {
     use crate::tasks::spawn;
 
     /// Counts a change that takes so long once it has the turn.
-    async fn change(patience: Patience, changes: &Arc<Mutex<u32>>, takes: Duration) -> Result<(), String> {
-        let changes = Arc::clone(changes);
+    async fn change(patience: Patience, changes: &Arc<LifeLock<u32>>, takes: Duration) -> Result<(), String> {
+        let shared = Arc::clone(changes);
         let changing = spawn(async move {
-            let mut count = patience.lock(&changes).await?;
+            let mut count = patience.lock(&shared, Work::Node("counting")).await?;
             sleep(takes).await;
             *count += 1;
             Ok::<(), String>(())
         });
-        patience.outcome(changing).await?
+        patience.outcome(changes, changing).await?
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_change_that_hangs_is_answered_and_goes_on_and_one_behind_it_is_refused_for_good() {
-        let (changes, limits) = (Arc::new(Mutex::new(0)), HttpLimits::default());
+        let (changes, limits) = (Arc::new(LifeLock::new(0)), HttpLimits::default());
         for answer in ["goes on", "was not begun"] {
             let asked = Instant::now();
             let why = change(Patience::Since(asked), &changes, HANG).await.unwrap_err();
-            assert!(why.contains(answer), "{why}");
+            assert!(why.contains(answer) && why.contains("counting has taken"), "{why}");
             assert!(limits.read_time_max + asked.elapsed() < limits.write_time_max);
         }
-        assert_eq!(*changes.lock().await, 1);
+        assert_eq!(*changes.hold(Work::Node("reading")).await, 1);
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_caller_without_a_limit_outwaits_a_hang() {
-        let changes = Arc::new(Mutex::new(0));
+        let changes = Arc::new(LifeLock::new(0));
         change(Patience::Since(Instant::now()), &changes, HANG).await.unwrap_err();
         change(Patience::Unlimited, &changes, HANG).await.unwrap();
-        assert_eq!(*changes.lock().await, 2);
+        assert_eq!(*changes.hold(Work::Node("reading")).await, 2);
     }
 
     const HANG: Duration = Duration::from_secs(3600);
