@@ -22,6 +22,8 @@ pub(super) struct Follower {
     turns: Turns,
     next: u64,
     pub why: Why,
+    /// Has it yet to report that a group has continued the chain of Fabric's orderers?
+    pub is_taking_over: bool,
     /// The beginning of the present turn, or of the next one.
     turn_at: Time,
     block_at: Time,
@@ -30,7 +32,7 @@ pub(super) struct Follower {
 impl Follower {
     pub fn new(join: Rc<Block>, why: Why, next: u64, attempt: usize, now: Time) -> Self {
         let turns = Turns::new(join.tip, join.era.group.view().f(), attempt, next);
-        Self { join, turns, next, why, turn_at: now, block_at: now }
+        Self { join, turns, next, why, is_taking_over: false, turn_at: now, block_at: now }
     }
 }
 

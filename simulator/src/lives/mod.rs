@@ -59,31 +59,14 @@ use crate::trace::Trace;
 pub const WORLDS: Worlds = Worlds { flag: "--lives", run };
 
 fn run(seed: u64, tells_story: bool) -> Outcome {
-    let mut random = fastrand::Rng::with_seed(seed);
-    let mut world = World {
-        consents: [if random.u8(..4) == 0 { Level(4) } else { Level::HIGHEST }; NODES],
-        quiescence_time: Duration::from_secs(random.u64(5..15)),
-        delay_max_us: if random.bool() { 1_500 } else { 10_000 },
-        random,
-        now: Time(0),
-        began: Instant::now(),
-        queue: Queue::default(),
-        trace: if tells_story { Trace::written(usize::MAX) } else { Trace::hashed() },
-        nodes: Default::default(),
-        blocks: BTreeMap::new(),
-        histories: BTreeMap::new(),
-        forgotten_at: BTreeMap::new(),
-        peers: BTreeMap::new(),
-        late: None,
-        faulty: None,
-        hanging: None,
-        cut_link: None,
-        submissions: BTreeMap::new(),
-        numbers: 0,
-        counts: BTreeMap::new(),
-        violation: None,
-    };
-    let result = world.operate(seed % 4 == 3);
+    let trace = if tells_story { Trace::written(usize::MAX) } else { Trace::hashed() };
+    let mut world = World::new(seed, trace, BTreeMap::new());
+    let mut result = world.operate(seed % 4 == 3);
+    if result.is_ok() && world.violation.is_none() {
+        // It has draws of its own, so a change of it leaves a seed what it has found in the long world.
+        world = World::new(!seed, world.trace, world.counts);
+        result = world.operate_briefly();
+    }
     let violation = world.violation.or(result.err());
     let (counts, hash) = (world.counts, world.trace.hash());
     Outcome { counts, violation, hash, story: world.trace.into_lines().collect(), ..Outcome::default() }
@@ -155,6 +138,33 @@ enum Happening {
 }
 
 impl World {
+    fn new(seed: u64, trace: Trace, counts: BTreeMap<&'static str, u64>) -> Self {
+        let mut random = fastrand::Rng::with_seed(seed);
+        Self {
+            consents: [if random.u8(..4) == 0 { Level(4) } else { Level::HIGHEST }; NODES],
+            quiescence_time: Duration::from_secs(random.u64(5..15)),
+            delay_max_us: if random.bool() { 1_500 } else { 10_000 },
+            random,
+            now: Time(0),
+            began: Instant::now(),
+            queue: Queue::default(),
+            trace,
+            nodes: Default::default(),
+            blocks: BTreeMap::new(),
+            histories: BTreeMap::new(),
+            forgotten_at: BTreeMap::new(),
+            peers: BTreeMap::new(),
+            late: None,
+            faulty: None,
+            hanging: None,
+            cut_link: None,
+            submissions: BTreeMap::new(),
+            numbers: 0,
+            counts,
+            violation: None,
+        }
+    }
+
     /// Lets time pass until the condition holds. Returns whether it does.
     fn run_until(&mut self, limit: Duration, mut is_done: impl FnMut(&mut Self) -> bool) -> bool {
         let end = self.now.after(limit);

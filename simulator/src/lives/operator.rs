@@ -88,6 +88,12 @@ impl World {
         Ok(())
     }
 
+    /// A procedure that needs new nodes.
+    pub(super) fn operate_briefly(&mut self) -> Done {
+        let id = ChannelId::new("a").map_err(mishap)?;
+        self.migrate_with_a_follower(&id)
+    }
+
     fn take_a_procedure(&mut self, drawer: &mut Drawer, has_frontends: bool, procedures_per_update: u8) -> Done {
         let (name, place) = (["a", "a", "b", "b", "c"][self.random.usize(..5)], self.random.usize(..NODES));
         let id = ChannelId::new(name).map_err(mishap)?;

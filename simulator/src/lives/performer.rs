@@ -153,6 +153,7 @@ impl World {
                     .for_each(|it| drop(it.remembered.insert(era.group.id(), Rc::clone(&era))));
             }
             ChannelStep::Follow { why, next, attempt, relay, stint } => {
+                let is_taking_over = Mark::is_asking(disk.marks.get(id).copied());
                 let follower = disk.joined.get(id).map(|join| Follower::new(Rc::clone(join), why, next, attempt, now));
                 let stint = Some(stint);
                 self.set_role(
@@ -160,7 +161,8 @@ impl World {
                     id,
                     relay.map_or(Role::Following { stint }, |span| Role::Relaying { span, stint }),
                 );
-                if let Some((process, follower)) = self.process_mut(place).zip(follower) {
+                if let Some((process, mut follower)) = self.process_mut(place).zip(follower) {
+                    follower.is_taking_over = is_taking_over;
                     process.followers.insert(id.clone(), follower);
                     if why == Why::NoMember {
                         process.destinations.set_elsewhere(id);

@@ -3,13 +3,14 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use channel_life::life::Found;
+use channel_life::life::{Event, Found, Input};
 use channel_life::notes::Mark;
 use channel_life::takeover;
 use fabric_proto::ChannelId;
 
 use super::chain::Ledger;
-use super::node::Disk;
+use super::memory::Role;
+use super::node::{Disk, Node};
 use super::{Seat, World};
 use crate::queue::Place;
 
@@ -60,6 +61,22 @@ impl World {
         let newest = ledger.newest.as_ref().filter(|_| wait.is_over(now, era.group.view(), level, Duration::ZERO))?;
         node.disk.marks.insert(id.clone(), Mark::Asking(newest.tip.number));
         channel.vote = Some(newest.opening_vote());
+        Some(())
+    }
+
+    /// A follower reports the first block of a group once, and its stint goes on.
+    pub(super) fn look_for_continuation(&mut self, place: Place, id: &ChannelId) -> Option<()> {
+        let (Role::Following { stint: Some(stint) } | Role::Relaying { stint: Some(stint), .. }) =
+            *self.role(place, id)?
+        else {
+            return None;
+        };
+        let Node { disk, process, .. } = &mut self.nodes[place];
+        let follower = process.as_mut()?.followers.get_mut(id).filter(|it| it.is_taking_over)?;
+        disk.ledgers.get(id)?.newest.as_ref().filter(|newest| newest.is_ordered())?;
+        follower.is_taking_over = false;
+        self.count("followers that saw a takeover end");
+        self.tell_after(Duration::ZERO, place, Input::Event(id.clone(), stint, Event::Continued));
         Some(())
     }
 }

@@ -34,6 +34,7 @@ impl World {
                 Role::Relaying { span, stint: Some(_) } => _ = self.relay(place, &id, span),
                 _ => {}
             }
+            self.look_for_continuation(place, &id);
             self.judge(place, &id);
         }
         let states = seats.into_iter().filter_map(|seat| self.group_state(seat)).collect();

@@ -21,6 +21,7 @@ fn channels_go_on_whatever_their_operator_does_by_the_manual() {
         "envelopes spooled",
         "false blocks given to followers",
         "followers misled",
+        "followers that saw a takeover end",
         "former groups rejoined",
         "joins refused",
         "fast-forwards",

@@ -1,11 +1,15 @@
 //! The operators replace Fabric's orderers, which have stopped at different blocks. One may have left damaged files.
 
 use std::rc::Rc;
+use std::time::Duration;
 
 use bytes::Bytes;
+use channel_life::notes::Mark;
 use fabric_proto::ChannelId;
 
+use super::updates::Change;
 use super::{Done, mishap};
+use crate::checkers::Violation;
 use crate::lives::checks::Peer;
 use crate::lives::{NODES, World};
 
@@ -35,6 +39,42 @@ impl World {
             self.check_complaint(place, id)?;
             self.join_existing(place, id)?;
         }
+        self.settle()
+    }
+
+    /// Fabric's orderers had removed a consenter, which follows. Only the blocks tell it that its takeover is over.
+    pub(super) fn migrate_with_a_follower(&mut self, id: &ChannelId) -> Done {
+        let (genesis, [follower, members @ ..]) = (self.genesis(id, None)?, self.in_some_order());
+        let (change, number) = (Change::Consenters { leaves: Some(follower), comes: None }, self.next_number());
+        let (envelope, config) = self.config_envelope(&genesis.era, change, number).map_err(mishap)?;
+        let mut newest = genesis.made_by_others(envelope, Bytes::new(), Some(config)).map_err(mishap)?;
+        for _ in 0..self.random.usize(..3) {
+            newest = newest.made_by_others(self.new_envelope(id), Bytes::new(), None).map_err(mishap)?;
+        }
+        self.blocks.extend(newest.chain().map(|block| (block.tip.header_hash, Rc::clone(block))));
+        self.peers.insert(id.clone(), Peer::new(&newest));
+        for node in &mut self.nodes[..NODES] {
+            node.disk.old_chains.insert(id.clone(), Some(Rc::clone(&newest)));
+        }
+        self.begin("channels taken over with a follower");
+        let has_ended = |world: &mut Self| matches!(world.nodes[follower].disk.marks.get(id), Some(Mark::Open(_)));
+        self.start(follower);
+        if self.run_until(Duration::from_secs(1), has_ended) {
+            let what = format!("node {follower} ends its takeover of {id} before a group has gone on");
+            return Err(Violation { property: "takeover", what });
+        }
+        for place in members {
+            self.start(place);
+            self.pause();
+        }
+        if self.random.bool() {
+            self.nodes[follower].fuse = Some(self.random.u32(..3));
+        }
+        self.settle()?;
+        self.wait_for("takeover", "the follower has ended its takeover, and may prune", |world| {
+            has_ended(world) && world.prune(follower, id).is_some()
+        })?;
+        self.crash(follower);
         self.settle()
     }
 }
