@@ -88,7 +88,8 @@ impl Life {
         let mut steps = Vec::new();
         match input {
             Input::ResumeRemoval(id) => {
-                let rest = finish_removal(&id, ChannelStep::DeleteLedger, true);
+                // The disk does not tell whether the blocks were to be kept.
+                let rest = finish_removal(&id, ChannelStep::SetLedgerAside, true);
                 steps.extend(rest.map(|it| Step::Channel(id.clone(), it)));
             }
             Input::Start(found) => self.on_start(found, &mut steps),

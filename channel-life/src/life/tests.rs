@@ -367,6 +367,12 @@ fn a_removal_that_is_repeated_keeps_no_blocks_that_an_earlier_one_was_to_delete(
 }
 
 #[test]
+fn a_removal_that_a_start_finishes_keeps_the_blocks() {
+    let mut node = Node(Life::new(QUIESCENCE_TIME, Scope::Ordered));
+    node.on(Input::ResumeRemoval(ch()), "SetLedgerAside; note the removal; EndRemoval");
+}
+
+#[test]
 fn a_vote_to_close_a_chain_is_withdrawn_when_the_chain_turns_up() {
     let (mut node, _) = Node::started(new_chain());
     node.at(1, &[GroupState { closing_votes: vec![ch()], ..idle(FIRST) }], "vote false");

@@ -531,12 +531,19 @@ fn onboarding_is_stuck_after_a_minute_without_a_block_and_goes_on_with_the_next(
 }
 
 #[test]
-fn a_removal_keeps_the_blocks_of_a_stuck_channel_only_if_the_disk_has_room() {
+fn a_removal_keeps_the_blocks_of_a_channel_that_does_not_work_if_the_disk_has_room() {
     for reason in [Reason::Storage, Reason::Standstill, Reason::CatchingUp, Reason::Failed] {
         let stuck = Verdict::Stuck(reason.into());
-        assert!(stuck.keeps_blocks_at_removal(None) && !stuck.keeps_blocks_at_removal(Some("no space")), "{stuck}");
+        assert!(
+            stuck.keeps_blocks_at_removal(0, None) && !stuck.keeps_blocks_at_removal(9, Some("no space")),
+            "{stuck}"
+        );
     }
-    assert!(!Verdict::Serving.keeps_blocks_at_removal(None));
+    for reason in [Reason::NoQuorum, Reason::TooFewSign, Reason::Starting, Reason::NoSource] {
+        let waiting = Verdict::Waiting(reason.into());
+        assert!(waiting.keeps_blocks_at_removal(2, None) && !waiting.keeps_blocks_at_removal(1, None), "{waiting}");
+    }
+    assert!(!Verdict::Serving.keeps_blocks_at_removal(9, None) && !Verdict::Following.keeps_blocks_at_removal(9, None));
 }
 
 #[test]

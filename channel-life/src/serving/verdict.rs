@@ -106,12 +106,15 @@ impl Verdict {
         matches!(self.reason(), Some(Reason::Blocked))
     }
 
-    /// Does a removal set the channel's blocks aside? A channel tends to be stuck at all nodes alike, so each may hold the
-    /// last copy. On a full disk, space is what the removal is for, though another reason may hide the lack of it.
+    /// Does a removal set a ledger of this height aside? Unless the channel works here, it may be the last copy: nodes
+    /// tend to be stuck alike, and those that have lost the channel look like those that have removed it. A new channel
+    /// has nothing to lose, but the height of a stuck one may be unknown. On a full disk, space is what the removal is
+    /// for, though another reason may hide the lack of it.
     #[doc(hidden)]
     #[must_use]
-    pub const fn keeps_blocks_at_removal(&self, space_fault: Option<&str>) -> bool {
-        matches!(self, Self::Stuck(_)) && space_fault.is_none()
+    pub const fn keeps_blocks_at_removal(&self, height: u64, space_fault: Option<&str>) -> bool {
+        let may_have_blocks = height > 1 || matches!(self, Self::Stuck(_));
+        !self.is_well() && may_have_blocks && space_fault.is_none()
     }
 
     /// What is the matter, if anything is.

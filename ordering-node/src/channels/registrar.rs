@@ -259,6 +259,7 @@ impl Registrar {
             warnings.extend(self.0.guard_warnings(&id));
         }
         warnings.extend(self.0.idle_consenters());
+        warnings.extend(self.0.ledgers_aside());
         warnings.extend(self.0.unserved_endpoints());
         warnings.extend(self.0.lone_logs().into_iter().map(|(id, text)| Warning::of_channel(&id, text)));
         warnings
@@ -312,7 +313,7 @@ impl Registrar {
     }
 
     /// Removes a channel and its blocks from this node. What its group orders goes on at the other nodes. The blocks of
-    /// a channel that is stuck are set aside, unless the disk is short of space.
+    /// a channel that does not work here are set aside, unless the disk is short of space.
     ///
     /// # Errors
     /// [`RemoveError`]. After a disk error it can be called again.
@@ -331,8 +332,11 @@ impl Registrar {
         let work = Work::Channel(id.clone(), "beginning its removal");
         let mut life = patience.lock(&self.0.life, work).await.map_err(RemoveError::Failed)?;
         let space_fault = self.0.channels.room().lack().map(|lack| lack.reason.clone());
-        let keeps_blocks =
-            self.0.service(id).is_some_and(|it| it.verdict.keeps_blocks_at_removal(space_fault.as_deref()));
+        let stored = self.0.held(id).map_or(0, |(_, ledger)| ledger.height());
+        let keeps_blocks = self
+            .0
+            .service(id)
+            .is_some_and(|it| it.verdict.keeps_blocks_at_removal(stored.max(it.info.height), space_fault.as_deref()));
         let input = if keeps_blocks { Input::RemoveKeepingBlocks(id.clone()) } else { Input::Remove(id.clone()) };
         Performer::new(&self.0, &mut life).answer(input).await.map_err(|refusal| match refusal {
             Refusal::Removing => RemoveError::PendingRemoval,

@@ -50,6 +50,8 @@ pub(super) struct Disk {
     /// What Fabric's orderer has left; none where its files are damaged.
     pub old_chains: BTreeMap<ChannelId, Option<Rc<Block>>>,
     pub ledgers: BTreeMap<ChannelId, Ledger>,
+    /// The last ledger that was set aside under each name.
+    pub set_aside: BTreeMap<ChannelId, Ledger>,
     pub groups: BTreeMap<GroupId, Folder>,
 }
 

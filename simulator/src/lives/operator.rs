@@ -14,6 +14,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use block_store::group::OrderingGroup;
+use blockcutter::Tip;
 use channel_life::incarnation;
 use channel_life::life::{Input, Refusal};
 use channel_life::notes::Notes;
@@ -21,7 +22,7 @@ use channel_life::serving::Verdict;
 use fabric_proto::ChannelId;
 use mod_smart::GroupId;
 
-use super::chain::{Block, MEMORY, Route};
+use super::chain::{Block, Ledger, MEMORY, Route};
 use super::checks::Peer;
 use super::node::Disk;
 use super::{FRONTENDS, Happening, NODES, World};
@@ -91,7 +92,7 @@ impl World {
     /// A procedure that needs new nodes.
     pub(super) fn operate_briefly(&mut self) -> Done {
         let id = ChannelId::new("a").map_err(mishap)?;
-        self.migrate_with_a_follower(&id)
+        if self.random.bool() { self.migrate_with_a_follower(&id) } else { self.remove_without_a_quorum(&id) }
     }
 
     fn take_a_procedure(&mut self, drawer: &mut Drawer, has_frontends: bool, procedures_per_update: u8) -> Done {
@@ -366,9 +367,28 @@ impl World {
         Ok(if let Some(Err(Refusal::Failed(why))) = answer { Err(why) } else { Ok(()) })
     }
 
+    /// What the node has set out to keep must be there afterwards, even if it has crashed meanwhile.
     fn remove(&mut self, place: Place, id: &ChannelId) -> Done {
+        let mut kept = None;
         self.wait_for("liveness", "a node answers a removal", |world| {
-            world.tell(place, Input::Remove(id.clone()), None).is_some()
+            let ledger = world.ledger(place, id);
+            let verdict = world.verdict(place, id).cloned().unwrap_or_else(Verdict::starting);
+            let keeps_blocks = verdict.keeps_blocks_at_removal(ledger.height(), None);
+            if world.process(place).is_some_and(|process| process.life.may_join(id).is_err()) {
+                kept = ledger.newest.filter(|_| keeps_blocks).map(|newest| newest.tip);
+            }
+            let input = if keeps_blocks { Input::RemoveKeepingBlocks(id.clone()) } else { Input::Remove(id.clone()) };
+            world.tell(place, input, None).is_some()
+        })?;
+        let Some(tip) = kept else { return Ok(()) };
+        self.count("removals that kept the blocks");
+        self.ledger_aside(place, id, tip).map(drop)
+    }
+
+    fn ledger_aside(&self, place: Place, id: &ChannelId, tip: Tip) -> Result<Ledger, Violation> {
+        self.nodes[place].disk.set_aside.get(id).filter(|ledger| ledger.has(tip)).cloned().ok_or_else(|| Violation {
+            property: "durability",
+            what: format!("node {place} has deleted what may be the last copy of {id}"),
         })
     }
 

@@ -106,6 +106,9 @@ impl World {
             ChannelStep::NoteLeft(left) => drop(disk.left.insert(id.clone(), left)),
             ChannelStep::OpenLedger => drop(disk.ledgers.entry(id.clone()).or_default()),
             ChannelStep::DeleteLedger | ChannelStep::SetLedgerAside => {
+                if matches!(step, ChannelStep::SetLedgerAside) {
+                    disk.set_aside.extend(disk.ledgers.get(id).map(|ledger| (id.clone(), ledger.clone())));
+                }
                 // A replay may have stored blocks of a closed chain with the same genesis block.
                 let is_live = |ledger: &Ledger| {
                     self.peers.get(id).is_some_and(|it| ledger.leads_to(&it.newest) || ledger.has(it.newest.tip))

@@ -185,6 +185,26 @@ async fn a_stuck_channel_that_is_removed_leaves_its_blocks() {
     assert_eq!(Ledger::open(&aside).unwrap().height(), height);
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_channel_that_is_removed_without_a_quorum_leaves_its_blocks_and_a_warning_until_they_are_deleted() {
+    let mut orderers = Orderers::prepare_cutting(1, false).await;
+    orderers.start_and_join(&[1, 2, 3, 4]).await;
+    let height = orderers.check_chain(&orderers.order(1, 1).await).await;
+    (2..=4).for_each(|id| orderers.kill(id));
+    orderers.wait_for_page(1, "/readyz?all", "no quorum of its consenters answers").await;
+    assert_eq!(delete(orderers.admin(1), CHANNEL).await.status, 204);
+    let aside = orderers.data(1).join("set-aside").join(format!("{CHANNEL}.0"));
+    assert!(aside.exists());
+    orderers.kill(1);
+    assert_eq!(Ledger::open(&aside).unwrap().height(), height);
+
+    orderers.start_again(1).await;
+    orderers.wait_for_page(1, "/status.json", "are set aside in").await;
+    fs::remove_dir_all(&aside).unwrap();
+    let is_quiet = async || Ok(!get(orderers.operations(1), "/status.json").await.text().contains("are set aside in"));
+    wait_until("the warning ends", is_quiet).await.unwrap();
+}
+
 /// Returns the nodes, which are all stuck, and the height of their ledgers.
 async fn come_back_from_backups(first: Option<usize>) -> (Orderers, u64) {
     let mut orderers = Orderers::prepare_cutting(1, false).await;

@@ -31,6 +31,7 @@ use super::join_block::JoinBlock;
 use super::life_lock::Work;
 use super::{Entry, Inner};
 use crate::config::orderer_yaml::group_folders;
+use crate::operations::status::subject::{Subject, Warning};
 use crate::tasks::spawn_blocking;
 
 /// What a change of a ledger's files affects.
@@ -170,6 +171,18 @@ impl Inner {
             "the blocks that were here are now in {}: keep that folder for as long as it may hold the only copy of any",
             to.display());
         Ok(())
+    }
+
+    /// Nothing else would tell the operator that a removal has freed no space: its answer has no body. Reads a folder.
+    pub(super) fn ledgers_aside(&self) -> Option<Warning> {
+        let folder = self.data_dir.join(SET_ASIDE);
+        std::fs::read_dir(&folder).ok()?.flatten().find(|entry| entry.path().is_dir())?;
+        let text = format!(
+            "blocks that may be the only copy are set aside in {}. Delete each folder there once its channel works again or \
+             is given up, or move it elsewhere",
+            folder.display()
+        );
+        Some(Warning { subject: Subject::SetAside, text })
     }
 
     /// Lets go of a ledger whose folder is about to go. Blocks may still be on their way to it.

@@ -25,6 +25,8 @@ pub(crate) enum Subject {
     /// Whether peers reach this node, in this channel or in all. A sound setup or a stranger can cause such a warning,
     /// so nothing fails for it.
     Reach(Option<String>),
+    /// Ledgers that wait for the operator to delete them. They harm no channel, so no check fails for it.
+    SetAside,
 }
 
 impl Warning {
@@ -41,7 +43,7 @@ impl fmt::Display for Warning {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let text = &self.text;
         match &self.subject {
-            Subject::Node | Subject::Reach(None) => f.write_str(text),
+            Subject::Node | Subject::Reach(None) | Subject::SetAside => f.write_str(text),
             Subject::Group(digits) => write!(f, "group {digits}: {text}"),
             Subject::Channel(id) | Subject::WeakPolicy(id) | Subject::Reach(Some(id)) => {
                 write!(f, "channel {id}: {text}")

@@ -8,7 +8,7 @@ use channel_life::notes::Notes;
 use channel_life::serving::{Reason, Verdict};
 use fabric_proto::ChannelId;
 
-use super::Done;
+use super::{Done, Drawer};
 use crate::checkers::Violation;
 use crate::lives::{NODES, World};
 use crate::queue::Place;
@@ -34,6 +34,31 @@ impl World {
             }
         }
         Ok(())
+    }
+
+    /// He removes a new channel at the one node that still runs, which cannot know whether the others will return.
+    /// When they have, he joins it again, perhaps with the blocks that it has kept.
+    pub(super) fn remove_without_a_quorum(&mut self, id: &ChannelId) -> Done {
+        (0..NODES).for_each(|place| self.start(place));
+        self.create(id, &Drawer::default())?;
+        self.settle()?;
+        self.announce("channels removed without a quorum");
+        let ([place, others @ ..], tip) = (self.in_some_order(), self.peers[id].newest.tip);
+        others.into_iter().for_each(|other| self.stop(other));
+        self.wait_for("serving", "a node misses its quorum", |world| {
+            world.verdict(place, id).and_then(Verdict::reason) == Some(Reason::NoQuorum)
+        })?;
+        self.nodes[place].fuse = Some(self.random.u32(..12));
+        self.remove(place, id)?;
+        let kept = self.ledger_aside(place, id, tip)?;
+        if self.random.bool() {
+            self.count("ledgers that were set aside and put back");
+            self.stop(place);
+            self.nodes[place].disk.ledgers.insert(id.clone(), kept);
+        }
+        (0..NODES).for_each(|place| self.start(place));
+        self.join_existing(place, id)?;
+        self.settle()
     }
 
     /// He restores one ledger from a rehearsal of the same channel, sees that it is not served, and joins it again.
