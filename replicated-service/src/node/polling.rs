@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use service_protocol::identity::{Caller, Peer};
 use service_protocol::membership::{Member, Membership};
-use service_protocol::message::{ToClient, ToMember};
+use service_protocol::message::{Status, ToClient, ToMember};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
@@ -62,7 +62,15 @@ async fn leads_here(shared: &Shared, membership: u64, own: &Member) -> anyhow::R
     let caller = Caller(random()?);
     let mut link = Link::dial(own, &shared.host.key, caller).await?;
     link.ask(&ToMember::Ping { membership, awaited: None }).await?;
-    Ok(shared.host.peers.has(Peer { caller, client: own.key }))
+    if shared.host.peers.has(Peer { caller, client: own.key }) {
+        return Ok(true);
+    }
+    // It may have arrived here and ended since. Statuses come unasked, so only the answer to a later question tells.
+    let mut answer = link.ask(&ToMember::Ping { membership: Status::NEWEST, awaited: None }).await?;
+    while !matches!(&answer, ToClient::Status(status) if status.membership == Status::NEWEST) {
+        answer = link.incoming.next().await?;
+    }
+    Ok(false)
 }
 
 async fn follow(shared: Arc<Shared>, membership: u64, member: Member) {
