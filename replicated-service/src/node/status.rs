@@ -104,8 +104,9 @@ impl NodeStatus {
         } else if self.member.is_none() {
             "it is no member; an administrator adds it"
         } else if self.occupant == Occupant::Twin {
-            "another node with its key runs at the address of its member; stop this one for good, since two with one \
-             key count as a faulty member"
+            // Around a move the two may go by different memberships, and each find the other.
+            "another node with its key runs at the address of its member, and two with one key count as a faulty \
+             member; stop the one that is not at the address in the newest membership"
         } else if self.has_two_histories {
             "too many members have signed another state than a quorum did, as after their return to copies of their \
              folders. Stop all members, delete nothing, and take the data of one that you trust to a new group"
