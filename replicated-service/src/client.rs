@@ -168,7 +168,8 @@ impl Client {
             let why = format!("the next quorum needs the members {behind:?}, which do not serve yet");
             if began.elapsed() >= self.timeout {
                 return Err(Error::Unreachable(format!(
-                    "nothing was changed, because {why}; see what troubles them, and try again when they are well"
+                    "nothing was changed, because {why}; see what troubles them, and try again when they are well, or \
+                     replace them in the same change"
                 )));
             }
             if began.elapsed() >= warning_due {
