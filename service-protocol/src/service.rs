@@ -25,6 +25,8 @@ pub trait Service: Send + 'static {
     fn query(&self, operation: Bytes) -> Bytes;
 
     /// The whole state. Equal histories must give equal pages, also across a [`Service::restore`].
+    ///
+    /// It may be called between any two operations, and not every snapshot becomes a checkpoint.
     fn snapshot(&self) -> State;
 
     /// Replaces the state by a snapshot, after which the operations since then are executed. This happens at every
