@@ -107,7 +107,13 @@ async fn run(config: PathBuf) -> anyhow::Result<()> {
     tokio::select! {
         // An orderly stop would wait for the disk that has failed.
         fault = running.fault() => return Err(fault),
-        () = stopped => tokio::time::timeout(STOP_TIME_MAX, running.stop()).await.unwrap_or_default(),
+        () = stopped => {}
+    }
+    if tokio::time::timeout(STOP_TIME_MAX, running.stop()).await.is_err() {
+        tracing::warn!(
+            "the orderly stop is given up after {} s: check the disk and the token",
+            STOP_TIME_MAX.as_secs()
+        );
     }
     Ok(())
 }

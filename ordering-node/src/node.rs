@@ -49,6 +49,7 @@ use crate::keys::VoteSecret;
 use crate::operations::disk_space::Disks;
 use crate::operations::status::NodeStatus;
 use crate::operations::{LogSpec, WatchedCertificate, hand_over, level, prune};
+use crate::runtime::begin_start_step;
 use crate::tasks::{spawn, spawn_blocking};
 
 /// What is read before the first socket opens.
@@ -140,6 +141,7 @@ impl Node {
         for (named, dialled) in &config.addresses {
             tracing::info!("where a channel names {named}, this node dials {dialled}");
         }
+        begin_start_step("resolving and binding the listen addresses");
         let listener = Listener::bind(config.listen_address.resolve().await?).await?;
         let cluster = match &config.cluster {
             Some(cluster) => Some(Listener::bind(cluster.listen_address.resolve().await?).await?),
@@ -148,6 +150,7 @@ impl Node {
         let (mesh_acceptor, router) = (MeshAcceptor::new(), Arc::new(Router::new()));
         let registrar = self.registrar(config, (&mesh_acceptor, &router), faults.clone()).await?;
 
+        begin_start_step("opening the endpoints");
         self.credentials(config).into_iter().for_each(|credential| registrar.keep_current(credential));
 
         let counters = Arc::new(Counters::default());
@@ -245,12 +248,14 @@ impl Node {
             channels: self.channels.clone(),
             hosting,
         };
+        begin_start_step("checking the journal folder");
         // Only now, because an empty folder outdates the journals of the last start, even if no group gets to run.
         let (data_dir, journal_dir) = (config.data_dir.clone(), config.journal_dir.clone());
         spawn_blocking(move || journal_folder::pair(&data_dir, journal_dir.as_deref())).await??;
         drop(self.alone.take());
         let registrar = Registrar::resume(setup, config.group_life, self.fabrics_wal.take()).await?;
         for (path, block) in std::mem::take(&mut self.join_blocks) {
+            begin_start_step(format!("joining the channel of {}", path.display()));
             if registrar.would_begin_again(block.clone()) {
                 tracing::warn!(file = %path.display(),
                     "the configured genesis block is not joined, because its channel was removed here and could begin \

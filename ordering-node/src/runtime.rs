@@ -1,6 +1,17 @@
-//! The runtime of the process of a node or frontend.
+//! The runtime of the process of a node or frontend, and the watch over its start and its end.
+//!
+//! A start may wait for a disk or a token at any point, and no endpoint answers before it is over. So it runs in a task
+//! of its own, while its caller hears signals and logs the step that it has come to.
 
-use std::time::Duration;
+use std::fmt::Display;
+use std::time::{Duration, Instant};
+
+use replica_host::disk;
+use tokio::sync::{RwLock, watch};
+use tokio::time::timeout;
+use tokio_util::task::AbortOnDropHandle;
+
+use crate::tasks::{aside, spawn};
 
 /// Runs a program to its end. Blocking work gets only a while longer, because no supervisor restarts a process that has
 /// stopped serving and waits for a mount that hangs.
@@ -10,8 +21,67 @@ use std::time::Duration;
 pub fn block_on(program: impl Future<Output = anyhow::Result<()>>) -> anyhow::Result<()> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     let outcome = runtime.block_on(program);
-    runtime.shutdown_timeout(BLOCKING_WORK_MAX);
+    let ended = Instant::now();
+    // A start that was given up goes on until it next waits, and would take the loss of the runtime for a fault.
+    runtime.block_on(async { drop(timeout(BLOCKING_WORK_MAX, STARTS.write()).await) });
+    runtime.shutdown_timeout(BLOCKING_WORK_MAX.saturating_sub(ended.elapsed()));
+    if ended.elapsed() >= BLOCKING_WORK_MAX {
+        let (seconds, disk) = (BLOCKING_WORK_MAX.as_secs(), disk_wait(BLOCKING_WORK_MAX));
+        tracing::warn!(
+            disk,
+            "work on a disk or a token has not ended within {seconds} s, so the process ends without it"
+        );
+    }
     outcome
 }
 
+/// Runs a start, and logs its step for as long as it lasts too long. Dropping this gives the start up.
+pub(crate) async fn watch_start<T: Send + 'static>(start: impl Future<Output = T> + Send + 'static) -> T {
+    let began = Instant::now();
+    let (sender, step) = watch::channel(("looking at the data folder".to_owned(), began));
+    let start = aside(start);
+    let mut task = AbortOnDropHandle::new(spawn(STEP.scope(sender, async move {
+        let _starting = STARTS.read().await;
+        start.await
+    })));
+    loop {
+        match timeout(START_LOG_INTERVAL, &mut task).await {
+            Ok(Ok(started)) => return started,
+            Ok(Err(error)) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+            // The runtime is ending.
+            Ok(Err(_)) => return std::future::pending().await,
+            Err(_) => {
+                let (what, since) = step.borrow().clone();
+                tracing::warn!(
+                    disk = disk_wait(START_LOG_INTERVAL / 2),
+                    "still starting after {} s: {what} has taken {} s so far",
+                    began.elapsed().as_secs(),
+                    since.elapsed().as_secs()
+                );
+            }
+        }
+    }
+}
+
+/// Names what the start does from now on, such as `loading the keys`. Does nothing in any other task.
+pub(crate) fn begin_start_step(what: impl Display) {
+    _ = STEP.try_with(|step| drop(step.send_replace((what.to_string(), Instant::now()))));
+}
+
+/// Names the file for which this process has waited at least so long.
+pub(crate) fn disk_wait(at_least: Duration) -> Option<String> {
+    let ((operation, path), lasted) = disk::longest_wait().filter(|(_, lasted)| *lasted >= at_least)?;
+    Some(format!("the disk has taken {} s so far to {operation} {}: check it", lasted.as_secs(), path.display()))
+}
+
+tokio::task_local! {
+    /// What the start does, and since when.
+    static STEP: watch::Sender<(String, Instant)>;
+}
+
+/// Each start holds it shared.
+static STARTS: RwLock<()> = RwLock::const_new(());
+
 const BLOCKING_WORK_MAX: Duration = Duration::from_secs(10);
+
+const START_LOG_INTERVAL: Duration = Duration::from_secs(20);

@@ -42,6 +42,7 @@ use crate::node::services::Services;
 use crate::operations::disk_space::{Disks, has_ended_full};
 use crate::operations::status::NodeStatus;
 use crate::operations::{FixedLogSpec, LogSpec, WatchedCertificate, prune};
+use crate::runtime::{begin_start_step, watch_start};
 use crate::tasks::spawn_blocking;
 
 /// A running standalone frontend.
@@ -103,7 +104,7 @@ impl StandaloneBuilder {
     #[inline(never)]
     pub fn start(self) -> BoxFuture<'static, Result<Standalone, StandaloneError>> {
         // Boxed, or each program would compile much of the node a second time.
-        Box::pin(Standalone::open(self))
+        Box::pin(watch_start(Box::pin(Standalone::open(self))))
     }
 }
 
@@ -146,6 +147,7 @@ impl Standalone {
             faults,
             disks,
         };
+        begin_start_step("opening the endpoints");
         running.spawn(report_unsynced(channels.clone(), reports));
         if let Err(error) = running.serve((settings, options), (channels, router), log).await {
             running.stop().await;
@@ -263,6 +265,7 @@ async fn registrar(
     let (stamp, dir) = (Stamp::read(&settings.data_dir)?, configured::own_dir(settings));
     let (mut configured, mut own_heights) = (BTreeMap::new(), BTreeMap::new());
     for (id, channel) in settings.channels.iter().filter(|(id, _)| !Registrar::has_stored(&dir, id)) {
+        begin_start_step(format!("channel {id}: reading its ledger"));
         let (block, own_height) = match configured::prepare(settings, id, &channel.genesis).await {
             Err(error) if is_unknown_format(&error) => {
                 return Err(other(anyhow::anyhow!("{}: {error}", stamp.advice())));

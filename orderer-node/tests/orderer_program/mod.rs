@@ -1,11 +1,15 @@
 //! The `orderer` program from outside: its commands, what it says, how it ends.
 
+use std::fs::File;
 use std::io::{BufRead as _, BufReader};
 use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::time::Duration;
 
 use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
+use nix::sys::stat::Mode;
+use nix::unistd::{Pid, mkfifo};
 
 /// The program in a folder, with nothing in its environment but these variables.
 fn orderer(dir: &Path, arguments: &[&str], variables: &[(&str, &str)]) -> Command {
@@ -148,10 +152,38 @@ fn a_node_that_is_told_to_stop_while_it_starts_stops_in_order() {
     let mut lines = BufReader::new(node.stderr.take().unwrap()).lines().map(Result::unwrap);
     assert!(lines.any(|line| line.contains("verification: every envelope")), "it is about to open its first socket");
     tell(&node, Signal::SIGTERM);
-    // A start that was quicker than the signal has spawned the task that logs these.
-    let rest: Vec<_> = lines.filter(|line| !line.contains("certificate will expire on")).collect();
+    // The start goes on beside the stop until it next waits.
+    let rest: Vec<_> = lines.collect();
     assert!(node.wait().unwrap().success(), "{rest:#?}");
-    assert!(rest.last().unwrap().contains("stopping signal=SIGTERM"), "{rest:#?}");
+    assert!(rest.iter().any(|line| line.contains("stopping signal=SIGTERM")), "{rest:#?}");
+    assert!(!rest.iter().any(|line| line.starts_with("ERRO") || line.contains("panicked")), "{rest:#?}");
+}
+
+#[test]
+fn a_node_whose_start_hangs_stops_when_it_is_told_to_and_says_that_it_leaves_work() {
+    let dir = tempfile::tempdir().unwrap();
+    let fifo = dir.path().join("data/release.toml");
+    std::fs::create_dir(dir.path().join("data")).unwrap();
+    mkfifo(&fifo, Mode::S_IRWXU).unwrap();
+    let mut node = start(dir.path());
+    // It opens when the node opens the other end, and the node then waits for what is never written.
+    let writer = in_time(move || File::options().write(true).open(fifo).unwrap());
+    tell(&node, Signal::SIGTERM);
+    let log = node.stderr.take().unwrap();
+    let said = in_time(move || std::io::read_to_string(log).unwrap());
+    if said.is_err() {
+        node.kill().unwrap();
+    }
+    let status = node.wait().unwrap();
+    assert!(writer.is_ok() && status.success(), "{status}: {said:?}");
+    let said = said.unwrap();
+    assert!(said.contains("stopping signal=SIGTERM") && said.contains("the process ends without it"), "{said}");
+}
+
+fn in_time<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, RecvTimeoutError> {
+    let (sender, outcome) = mpsc::channel();
+    std::thread::spawn(move || drop(sender.send(work())));
+    outcome.recv_timeout(Duration::from_secs(60))
 }
 
 #[test]

@@ -21,6 +21,7 @@ use crate::config::{Config, ConfigError, Resolved};
 use crate::fault::{Faults, is_of_later_release};
 use crate::operations::disk_space::Disks;
 use crate::operations::{FixedLogSpec, LogSpec};
+use crate::runtime::{begin_start_step, watch_start};
 use crate::stop_signals::{StopSignals, Terminal, ignore_other_signals};
 use crate::tasks::spawn_blocking;
 
@@ -111,11 +112,16 @@ impl NodeBuilder {
     /// What keeps it from starting.
     #[inline(never)]
     pub fn start(self, faults: Faults, shutdown: CancellationToken) -> BoxFuture<'static, anyhow::Result<Registrar>> {
+        Box::pin(watch_start(self.open(faults, shutdown)))
+    }
+
+    fn open(self, faults: Faults, shutdown: CancellationToken) -> BoxFuture<'static, anyhow::Result<Registrar>> {
         Box::pin(async move {
             let Self { config, extras, log, notices, fabrics_wal, .. } = self;
             notices.iter().for_each(Notice::log);
             let stamp = Stamp::read(&config.data_dir)?;
             let owned = config.clone();
+            begin_start_step("loading the keys and checking the folders");
             // A token may take long to answer.
             let node = spawn_blocking(move || Node::prepare(&owned, &extras, fabrics_wal)).await??;
             let started = node.start(&config, log, faults, shutdown).await;
@@ -136,11 +142,14 @@ impl NodeBuilder {
         // Installed now: a supervisor may stop the node as soon as it serves, and recovery may take long.
         let mut signals = StopSignals::hear(Terminal::Outlive)?;
         let disks = Disks::of(&self.config);
-        // That may be the space that the node is about to wait for.
-        empty_removed(&self.config.data_dir);
+        let starting = watch_start(async move {
+            // That may be the space that the node is about to wait for.
+            empty_removed(&self.config.data_dir);
+            Disks::of(&self.config).wait_for_room_answering(self.config.operations.as_ref()).await;
+            self.open(faults, shutdown).await
+        });
         let serving = async {
-            disks.wait_for_room_answering(self.config.operations.as_ref()).await;
-            if let Err(error) = self.start(faults, shutdown.clone()).await {
+            if let Err(error) = starting.await {
                 // The start error may only be the consequence of a fault.
                 return Err(fault.try_recv().map_or(error, |fault| {
                     fault.log();

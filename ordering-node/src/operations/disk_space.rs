@@ -26,6 +26,7 @@ use super::routes;
 use crate::config::{HttpListener, Resolved};
 use crate::fault::Fault;
 use crate::operations::DiskSpace;
+use crate::runtime::begin_start_step;
 
 /// The folders whose disks a node writes to.
 #[derive(Clone, Debug)]
@@ -69,6 +70,7 @@ impl Disks {
     pub(crate) async fn wait_for_room_answering(&self, endpoint: Option<&HttpListener>) {
         let quarters = if has_ended_full() { CLOSED_AT } else { STARTED_AT };
         let Some(lack) = self.lack(quarters) else { return };
+        begin_start_step("waiting for disk space");
         let (reason, stop) = (watch::Sender::new(lack), CancellationToken::new());
         let stopping = stop.clone().drop_guard();
         let serving = async {

@@ -331,6 +331,24 @@ async fn a_step_that_holds_up_all_changes_is_named_with_its_channel_until_it_end
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
+async fn a_ledger_that_holds_up_the_start_is_named_in_the_log() {
+    let mut orderers = Orderers::prepare_with_spare_keys(1).await;
+    orderers.genesis = orderers.bft_genesis(&[1]);
+    orderers.start_and_join(&[1]).await;
+    orderers.stop(1, Signal::SIGTERM).await;
+    // Whoever opens it to write waits for a reader.
+    let fifo = orderers.data(1).join("ledger").join(CHANNEL).join("lock");
+    fs::remove_file(&fifo).unwrap();
+    mkfifo(&fifo, Mode::S_IRWXU).unwrap();
+    orderers.launch(1, Command::new(integration::binary::orderer().unwrap()));
+    orderers.wait_for_log(1, &format!("channel {CHANNEL}: reading its ledger has taken")).await;
+    let mut readers = Vec::new();
+    orderers.serves_again(1, || readers.push(fs::File::options().read(true).write(true).open(&fifo).unwrap())).await;
+    assert_eq!(orderers.wait_for_page(1, "/readyz?all", "\"OK\"").await, 200);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_slow_deletion_holds_up_neither_probes_nor_other_channels() {
     let mut orderers = Orderers::prepare_with_spare_keys(1).await;
     orderers.genesis = orderers.bft_genesis(&[1]);

@@ -15,6 +15,8 @@ use mod_smart::GroupId;
 use tokio::sync::{Mutex, OwnedMutexGuard};
 use tokio::time::{Instant, sleep};
 
+use crate::runtime::begin_start_step;
+
 #[derive(Debug)]
 pub(super) struct LifeLock<T = Life> {
     life: Arc<Mutex<T>>,
@@ -86,6 +88,7 @@ pub(super) async fn log_hold_ups(lock: Weak<LifeLock>) {
 impl<T> Held<T> {
     /// The holder goes on to other work.
     pub(super) fn begin(&self, work: Work) {
+        begin_start_step(&work);
         self.current.store(Some(Arc::new(Begun { work, at: Instant::now() })));
     }
 }
@@ -118,12 +121,17 @@ impl Begun {
 
 impl fmt::Display for Begun {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match &self.work {
-            Work::Channel(id, what) => write!(f, "channel {id}: {what}")?,
-            Work::Group(group, what) => write!(f, "group {group}: {what}")?,
-            Work::Node(what) => f.write_str(what)?,
+        write!(f, "{} has taken {} s so far", self.work, self.at.elapsed().as_secs())
+    }
+}
+
+impl fmt::Display for Work {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Channel(id, what) => write!(f, "channel {id}: {what}"),
+            Self::Group(group, what) => write!(f, "group {group}: {what}"),
+            Self::Node(what) => f.write_str(what),
         }
-        write!(f, " has taken {} s so far", self.at.elapsed().as_secs())
     }
 }
 

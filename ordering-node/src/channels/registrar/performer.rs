@@ -244,7 +244,8 @@ impl<'a> Performer<'a> {
 
     /// A group that all its channels have left, perhaps years ago, must not keep the others from starting.
     async fn start_gathered(&mut self) -> anyhow::Result<()> {
-        for joining in self.gathered.take().unwrap_or_default().into_values() {
+        for (group, joining) in self.gathered.take().unwrap_or_default() {
+            self.life.begin(Work::Group(group, "reading its journal and starting it"));
             if !joining.channels.is_empty() || joining.left_by.is_empty() {
                 self.inner.hosting.attach(joining).await?;
             } else if let Some(error) = self.inner.hosting.attach_former(joining).await.err().filter(ends_start) {

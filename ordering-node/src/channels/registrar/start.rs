@@ -33,6 +33,7 @@ use super::{Entry, Inner, JOINED, Registrar, RegistrarSetup, trial};
 use crate::config::GroupLife;
 use crate::config::orderer_yaml::fabrics_logs;
 use crate::fault::Faults;
+use crate::runtime::begin_start_step;
 use crate::tasks::spawn;
 
 /// What the registrar of a standalone frontend begins with.
@@ -169,6 +170,7 @@ impl Parts {
         let cluster = keys.tls.load().as_ref().map(|key| key.spki_der().to_vec().into());
         let puller =
             Puller::new(keys.identity.clone(), &site.mesh_identity, tls.as_ref()).with_detours(site.addresses.clone());
+        begin_start_step("reading the folder `joined`");
         let (store, mut joins) = JoinStore::open(&data_dir.join(JOINED))?;
         joins.joined.extend(configured.clone());
         let (store, router) = (Arc::new(store.with_configured(configured)), site.router.clone().unwrap_or_default());

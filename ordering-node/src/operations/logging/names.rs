@@ -83,6 +83,7 @@ const NODE_TARGETS: TargetTable = &[
     ("ordering_node::operations::disk_space", "orderer_node::room"),
     ("ordering_node::operations::http_server", "orderer_node::http_server"),
     ("ordering_node::operations::logging", "orderer_node::logging"),
+    ("ordering_node::runtime", "orderer_node::node"),
     ("ordering_node::sessions::block_server", "orderer_node::block_catch_up::door"),
     ("ordering_node::sessions::credential_store", "orderer_node::credential_store"),
     ("ordering_node::sessions::dispatch_messages", "orderer_node::sessions::hints"),

@@ -2,12 +2,11 @@
 
 use std::time::Duration;
 
-use replica_host::disk;
+use crate::runtime::disk_wait;
 
 /// Names the file for which this process has waited too long.
 pub(crate) fn hung_disk() -> Option<String> {
-    let ((operation, path), lasted) = disk::longest_wait().filter(|(_, lasted)| *lasted >= DISK_WAIT_MAX)?;
-    Some(format!("the disk has taken {} s so far to {operation} {}: check it", lasted.as_secs(), path.display()))
+    disk_wait(DISK_WAIT_MAX)
 }
 
 /// Logs when a disk begins to hang, and when it goes on. Never ends.

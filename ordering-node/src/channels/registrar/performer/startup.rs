@@ -1,18 +1,20 @@
 //! Gives the `Life` what the node finds at its start.
 
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use anyhow::Context as _;
 use bytes::Bytes;
 use channel_life::life::{Found, Input, Survey};
 use fabric_proto::ChannelId;
+use tokio::sync::Semaphore;
+use tokio_util::task::AbortOnDropHandle;
 
 use super::survey::Material;
 use super::{Performer, ends_start, failure};
+use crate::channels::registrar::empty_removed;
+use crate::channels::registrar::life_lock::Work;
 use crate::channels::registrar::store::StoredJoins;
-use crate::channels::registrar::{Inner, empty_removed};
-use crate::tasks::spawn_blocking;
+use crate::tasks::{spawn, spawn_blocking};
 
 type Surveyed = (ChannelId, anyhow::Result<(Survey, Material)>);
 
@@ -24,11 +26,10 @@ impl Performer<'_> {
             self.run(Input::ResumeRemoval(id.clone())).await?;
         }
         let inner = Arc::clone(self.inner);
-        let reading = spawn_blocking(move || {
-            let failed = inner.take_over(&mut joins)?;
-            anyhow::Ok((failed, inner.survey_all(&joins.joined)))
-        });
-        let (failed, surveyed) = reading.await.context("reading the ledgers")??;
+        self.life.begin(Work::Node("taking over the chains of the orderer that was here before"));
+        let taking = spawn_blocking(move || inner.take_over(&mut joins).map(|failed| (failed, joins.joined)));
+        let (failed, joined) = taking.await.context("reading the ledgers")??;
+        let surveyed = self.survey_all(joined).await?;
         let mut all: Vec<_> = failed.into_iter().map(|(id, why)| (id, Found::NotTakenOver(why))).collect();
         for (id, surveyed) in surveyed {
             let found = match surveyed {
@@ -43,24 +44,27 @@ impl Performer<'_> {
         }
         self.run(Input::Start(all)).await
     }
-}
 
-impl Inner {
-    /// Surveys these channels in parallel, and returns them in the same order. Blocks the thread.
-    fn survey_all(&self, joined: &[(ChannelId, Bytes)]) -> Vec<Surveyed> {
-        let (next, surveyed) = (AtomicUsize::new(0), Mutex::new(Vec::with_capacity(joined.len())));
-        let survey_some = || {
-            while let Some((at, (id, block))) = joined.iter().enumerate().nth(next.fetch_add(1, Ordering::Relaxed)) {
-                let opened = self.open_joined(id, block.clone());
-                let channel = opened.and_then(|(join, ledger)| self.survey_checked(join, ledger));
-                surveyed.lock().unwrap_or_else(PoisonError::into_inner).push((at, (id.clone(), channel)));
-            }
-        };
-        let threads = SURVEYED_AT_ONCE.min(joined.len());
-        std::thread::scope(|scope| (0..threads).for_each(|_| drop(scope.spawn(survey_some))));
-        let mut surveyed = surveyed.into_inner().unwrap_or_else(PoisonError::into_inner);
-        surveyed.sort_unstable_by_key(|(at, _)| *at);
-        surveyed.into_iter().map(|(_, channel)| channel).collect()
+    /// Surveys these channels in parallel, and returns them in the same order.
+    async fn survey_all(&mut self, joined: Vec<(ChannelId, Bytes)>) -> anyhow::Result<Vec<Surveyed>> {
+        let (turns, mut surveys) = (Arc::new(Semaphore::new(SURVEYED_AT_ONCE)), Vec::new());
+        for (id, block) in joined {
+            let (inner, turns, channel) = (Arc::clone(self.inner), Arc::clone(&turns), id.clone());
+            let read = move || {
+                inner.open_joined(&channel, block).and_then(|(join, ledger)| inner.survey_checked(join, ledger))
+            };
+            let survey = spawn(async move {
+                let _turn = turns.acquire().await;
+                spawn_blocking(read).await
+            });
+            surveys.push((id, AbortOnDropHandle::new(survey)));
+        }
+        let mut surveyed = Vec::new();
+        for (id, survey) in surveys {
+            self.life.begin(Work::Channel(id.clone(), "reading its ledger"));
+            surveyed.push((id, survey.await?.context("reading the ledgers")?));
+        }
+        Ok(surveyed)
     }
 }
 
