@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand};
-use frontend_shim::process::log::{FRONTEND_TARGETS, TargetTable, adjustable_log};
+use frontend_shim::process::log::{FRONTEND_TARGETS, TargetTable, adjustable_log, lenient_filter, parse_filter};
 use frontend_shim::process::standalone::StandaloneBuilder;
 use frontend_shim::process::status;
 use mimalloc::MiMalloc;
@@ -17,7 +17,6 @@ use ordering_node::stop_signals::ignore_other_signals;
 use replica_host::log::output;
 use replica_host::net::descriptors;
 use tokio::signal::unix::{SignalKind, signal};
-use tracing::level_filters::LevelFilter;
 use tracing_subscriber::util::SubscriberInitExt as _;
 use tracing_subscriber::{EnvFilter, reload};
 
@@ -76,13 +75,7 @@ async fn print_status(socket: PathBuf) -> anyhow::Result<()> {
 }
 
 async fn run(config: PathBuf) -> anyhow::Result<()> {
-    let wanted = std::env::var(EnvFilter::DEFAULT_ENV).ok().filter(|it| !it.is_empty());
-    let wanted = wanted.as_deref().unwrap_or("info");
-    let (filter, flaw) = match parse_filter(wanted) {
-        Ok(filter) => (filter, None),
-        // A target without a level is valid too, and keeps its effect.
-        Err(flaw) => (EnvFilter::try_new(format!("info,{wanted}")).unwrap_or_else(|_| "info".into()), Some(flaw)),
-    };
+    let (filter, flaw) = lenient_filter(&std::env::var(EnvFilter::DEFAULT_ENV).unwrap_or_default());
     let spec = Mutex::new(filter.to_string());
     let (log, adjust) = adjustable_log(filter, TARGETS, output::stderr);
     log.init();
@@ -142,14 +135,4 @@ impl<F: Fn(EnvFilter) -> Result<(), reload::Error> + Send + Sync + 'static> LogS
         spec.clone_into(&mut in_force);
         Ok(())
     }
-}
-
-fn parse_filter(spec: &str) -> Result<EnvFilter, String> {
-    // The filter would take a misspelt level for a target, and log nothing else.
-    let has_level =
-        |part: &str| part.rsplit('=').next().is_some_and(|it| !it.is_empty() && it.parse::<LevelFilter>().is_ok());
-    let filter = EnvFilter::try_new(spec)
-        .ok()
-        .filter(|_| spec.split(',').all(has_level) && !spec.replace("::", "").contains(':'));
-    filter.ok_or_else(|| format!("{spec:?} is not like \"warn,frontend_shim::deliver=debug\""))
 }

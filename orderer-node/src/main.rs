@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{Arg, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
-use frontend_shim::process::log::plain_log;
+use frontend_shim::process::log::{lenient_filter, plain_log};
 use mimalloc::MiMalloc;
 use orderer_node::node::NodeBuilder;
 use orderer_node::operations::logging::names::TARGETS;
@@ -15,7 +15,6 @@ use ordering_node::runtime::block_on;
 use ordering_node::{commands, migration, procedures};
 use replica_host::log::output;
 use replica_host::net::descriptors;
-use tracing_subscriber::EnvFilter;
 use tracing_subscriber::util::SubscriberInitExt as _;
 
 /// Keeps memory use flat in a process that runs for months.
@@ -123,8 +122,11 @@ fn main() -> ExitCode {
 
 fn run_node(config: &std::path::Path) -> anyhow::Result<()> {
     let node = NodeBuilder::from_toml(config)?;
-    let filter = EnvFilter::try_new(&node.config().log)?;
+    let (filter, flaw) = lenient_filter(&node.config().log);
     plain_log(filter, TARGETS, output::stderr).init();
+    if let Some(flaw) = flaw {
+        tracing::warn!("the setting `log` may be misspelt, so the log also has the level info: {flaw}");
+    }
     block_on(node.run())
 }
 

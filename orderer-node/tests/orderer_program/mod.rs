@@ -208,6 +208,20 @@ fn a_consenter_with_two_addresses_gets_a_warning_in_both_forms_of_the_configurat
     }
 }
 
+#[test]
+fn a_misspelt_level_in_the_toml_file_does_not_silence_the_log() {
+    let dir = tempfile::tempdir().unwrap();
+    // The MSP folder holds no keys, so the program ends after its remarks on the settings.
+    let rest = "listen_address = '127.0.0.1:0'\ndata_dir = 'data'\n[msp]\ndir = '.'\nid = 'OrdererMSP'\n";
+    for (spec, is_doubtful) in [("inof", true), ("orderer_node=inof", true), ("", false), ("warn", false)] {
+        std::fs::write(dir.path().join("node.toml"), format!("log = '{spec}'\n{rest}")).unwrap();
+        let mut program = Command::new(env!("CARGO_BIN_EXE_orderer-node"));
+        program.env_clear().args(["node", "--config"]).arg(dir.path().join("node.toml"));
+        let (_, text) = told(&program.output().unwrap());
+        assert_eq!(text.contains("`log` may be misspelt"), is_doubtful, "{spec:?}: {text}");
+    }
+}
+
 fn tell(node: &Child, signal: Signal) {
     kill(Pid::from_raw(i32::try_from(node.id()).unwrap()), signal).unwrap();
 }

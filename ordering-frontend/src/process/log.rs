@@ -66,6 +66,33 @@ pub fn released_target<'a>(tables: &[TargetTable], module: &'a str) -> Cow<'a, s
     }
 }
 
+/// The filter with which a program starts. A doubtful one gets the level `info` too, and comes with its flaw, for the
+/// caller to log.
+#[doc(hidden)]
+#[must_use]
+pub fn lenient_filter(spec: &str) -> (EnvFilter, Option<String>) {
+    match parse_filter(if spec.is_empty() { "info" } else { spec }) {
+        Ok(filter) => (filter, None),
+        // A target without a level is valid too, and keeps its effect.
+        Err(flaw) => (EnvFilter::try_new(format!("info,{spec}")).unwrap_or_else(|_| "info".into()), Some(flaw)),
+    }
+}
+
+/// A filter in which every part has a level.
+///
+/// # Errors
+/// What is wrong, with an example.
+#[doc(hidden)]
+pub fn parse_filter(spec: &str) -> Result<EnvFilter, String> {
+    // The filter would take a misspelt level for a target, and log nothing else.
+    let has_level =
+        |part: &str| part.rsplit('=').next().is_some_and(|it| !it.is_empty() && it.parse::<LevelFilter>().is_ok());
+    let filter = EnvFilter::try_new(spec)
+        .ok()
+        .filter(|_| spec.split(',').all(has_level) && !spec.replace("::", "").contains(':'));
+    filter.ok_or_else(|| format!("{spec:?} is not like \"warn,frontend_shim::deliver=debug\""))
+}
+
 /// A subscriber that writes one line for each event that the filter lets through.
 pub fn plain_log<W>(filter: EnvFilter, tables: &'static [TargetTable], writer: W) -> impl Subscriber + Send + Sync
 where
