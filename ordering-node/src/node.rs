@@ -159,7 +159,9 @@ impl Node {
             .signing_with(Arc::new(self.msp.identity().clone()))
             .authenticating(config.authentication);
         let service = services::bounded(service, config);
-        let (grpc, accepted_grpc) = acceptor(descriptors::connections(config.connections_max));
+        // With a place to spare, it is the service that refuses a client, and that says why.
+        let places = descriptors::connections(config.connections_max).max(limits.connections_max + 1);
+        let (grpc, accepted_grpc) = acceptor(places);
         let (mesh, accepted_mesh) = acceptor(MESH_CONNECTIONS_MAX);
         let (frontend, accepted_frontends) = frontend_acceptor(registrar.clone());
         let private = Acceptors { grpc: None, mesh: Some(mesh), frontend: Some(frontend) };

@@ -402,6 +402,24 @@ async fn a_frontend_warns_of_an_identity_that_may_not_write_or_is_of_another_net
     }
 }
 
+#[tokio::test]
+async fn a_frontend_names_the_limit_at_which_it_refuses_connections_and_stays_ready() {
+    let world = world("[[listen]]\ntcp = '127.0.0.1:0'\n").await;
+    let config = std::fs::read_to_string(world.dir.path().join("frontend.toml")).unwrap();
+    world.write("frontend.toml", format!("connections_max = 2\n{config}"));
+    let (running, _nodes) = (world.start().await.unwrap(), world.accept_all().await);
+    let (address, deadline) = (running.addresses()[0], Instant::now() + TIMEOUT);
+    while !world.warnings().await.contains("connections_max") {
+        assert!(Instant::now() < deadline, "it does not warn");
+        let _both = (TcpStream::connect(address).await.unwrap(), TcpStream::connect(address).await.unwrap());
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+    assert!(world.warnings().await.contains("one IP address"));
+    assert!(world.status().await.sections["refused_connections"]["address"].as_u64().unwrap() > 0);
+    assert_eq!(world.unready("/readyz").await, None);
+    running.stop().await;
+}
+
 #[test]
 fn a_misspelt_level_does_not_silence_the_log() {
     let folder = tempfile::tempdir().unwrap();

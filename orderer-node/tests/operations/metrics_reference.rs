@@ -101,11 +101,12 @@ fn stages() -> String {
 }
 
 /// Labels of which every value is always exported, by the beginning of the family's name.
-const FIXED_LABELS: [(&str, &str); 7] = [
+const FIXED_LABELS: [(&str, &str); 8] = [
     ("cluster_comm_", "msg_type"),
     ("consensus_smartbft_pool_count_of_fail_add_request", "reason"),
     ("deliver_", "filtered"),
     ("deliver_", "data_type"),
+    ("ordering_client_connections_refused", "limit"),
     ("ordering_frontend_faults", "kind"),
     ("ordering_listener_connections", "outcome"),
     ("ordering_mesh_refused", "reason"),
@@ -161,7 +162,7 @@ const SECTIONS: [Section; 9] = [
     },
     Section {
         title: "Clients",
-        prefixes: &["broadcast_", "deliver_", "grpc_", "ordering_trace_"],
+        prefixes: &["broadcast_", "deliver_", "grpc_", "ordering_client_connections_", "ordering_trace_"],
         remark: "The streams of gRPC are Broadcast, Deliver and health watches. The unary calls are `Check` and `List` of \
                  the health service. Links between nodes are not gRPC.",
     },
@@ -181,7 +182,7 @@ const SECTIONS: [Section; 9] = [
 
 const INTRODUCTION: &str = "\
 [Monitoring](docs/monitoring.md) says how to collect the metrics. A standalone frontend exports the same ones, without \
-those of consensus.
+those of consensus and of links between nodes.
 
 A metric has Fabric's name where it has Fabric's meaning. The others begin with `ordering_`. As in Fabric, counters have \
 no suffix `_total`. A summary has the series `_sum` and `_count`, and a histogram also has `_bucket`.

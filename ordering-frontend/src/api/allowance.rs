@@ -65,8 +65,7 @@ impl Allowance {
     pub(crate) fn take(self: &Arc<Self>, host: Host, amount: usize) -> Result<Share, Lack> {
         let mut taken = self.lock();
         let of_host = taken.by_host.get(&host).copied().unwrap_or(0);
-        let host_max = if host == Host::Here { self.total_max } else { self.total_max.div_ceil(2) };
-        if amount > host_max.saturating_sub(of_host) {
+        if amount > self.bound(Lack::OfHost(host)).saturating_sub(of_host) {
             return Err(Lack::OfHost(host));
         }
         if amount > self.total_max.saturating_sub(taken.total) {
@@ -75,6 +74,14 @@ impl Allowance {
         taken.total += amount;
         taken.by_host.insert(host, of_host + amount);
         Ok(Share { allowance: Arc::clone(self), host, amount })
+    }
+
+    /// The amount at which this lack begins.
+    pub(crate) const fn bound(&self, lack: Lack) -> usize {
+        match lack {
+            Lack::OfAll | Lack::OfHost(Host::Here) => self.total_max,
+            Lack::OfHost(Host::At(_)) => self.total_max.div_ceil(2),
+        }
     }
 
     // No code panics while it holds the lock, so the sums are right.

@@ -18,6 +18,7 @@
 //! | `resting_groups`, `ended_groups` | groups without a channel of this node, and those of them that have ended |
 //! | `left_over`, `block_catch_up` | envelopes of moved channels that wait, and blocks that are being fetched |
 //! | `mesh`, `mesh_door`, `listeners` | links to each node, refused links, and handshakes |
+//! | `refused_connections` | how many connections of clients each limit has refused, if any |
 //! | `address_overrides` | what is dialled in place of addresses that channels name, if anything is |
 //! | `unmatched_address_overrides` | those of these addresses that no channel or group that runs here names |
 //! | `journal`, `disk`, `pruned` | commits and syncs, free space, and the latest statement of each pruning |
@@ -123,6 +124,10 @@ impl NodeStatus {
         if !refusals.is_empty() {
             section(&mut client_side.sections, REFUSED_BY_PEERS, &refusals);
         }
+        let refused_connections = self.counters.refused_connections();
+        if !refused_connections.is_empty() {
+            section(&mut client_side.sections, REFUSED_CONNECTIONS, &refused_connections);
+        }
         if let Some(hang) = hung_disk() {
             section(&mut client_side.sections, HUNG_DISK, &hang);
         }
@@ -205,6 +210,9 @@ impl GroupReport {
 
 /// The section that names a file for which the process has waited too long, or a folder that it cannot look at.
 pub(crate) const HUNG_DISK: &str = "hung_disk";
+
+/// The section that counts the refused connections of clients, by limit.
+pub(crate) const REFUSED_CONNECTIONS: &str = "refused_connections";
 
 /// The section that names the work for which all joins, removals and moves have had to wait too long.
 pub(super) const HOLD_UP: &str = "hold_up";

@@ -68,12 +68,16 @@ impl Service {
     where
         IO: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
-        let Some(place) = self.connections.enter(Host::of(&client.address), &shutdown).await else {
-            let refused = self.connections.count_refused();
-            if refused.is_power_of_two() {
-                warn!(client = %client.address, refused, "refused a connection: too many are open");
+        let place = match self.connections.enter(Host::of(&client.address), &shutdown).await {
+            Ok(place) => place,
+            Err(lack) => {
+                let (limit, why) = self.connections.limit(lack);
+                let refused = self.counters.on_connection_refused(limit, format!("of {}: {why}", client.address));
+                if refused.is_power_of_two() {
+                    warn!(client = %client.address, refused, "refused a connection: {why}");
+                }
+                return;
             }
-            return;
         };
         let ending = &place.connection.ending;
         let mut io = BufReader::with_capacity(FIRST_READ_BYTES, io);

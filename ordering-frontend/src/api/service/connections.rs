@@ -7,7 +7,6 @@
 //! of others.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -26,7 +25,6 @@ pub(super) struct Connections {
     places: Arc<Allowance>,
     streams: Arc<Allowance>,
     served: Mutex<Served>,
-    refused: AtomicU64,
 }
 
 #[derive(Debug, Default)]
@@ -76,13 +74,12 @@ impl Connections {
             places: Allowance::new(limits.connections_max),
             streams: Allowance::new(limits.streams_max),
             served: Mutex::default(),
-            refused: AtomicU64::new(0),
         })
     }
 
-    /// Gives a connection a slot, if necessary by evicting the one that has been idle longest. `None` if all are in
+    /// Gives a connection a slot, if necessary by evicting the one that has been idle longest. Fails if all are in
     /// use.
-    pub async fn enter(self: &Arc<Self>, host: Host, shutdown: &CancellationToken) -> Option<Place> {
+    pub async fn enter(self: &Arc<Self>, host: Host, shutdown: &CancellationToken) -> Result<Place, Lack> {
         let place = take_place(&self.places, host, |lack| self.evict_idlest(lack)).await?;
         let (since, sender) = (Instant::now(), Sender::at(host));
         let streams = Mutex::new(Streams { open: 0, idle_since: since });
@@ -92,21 +89,28 @@ impl Connections {
         served.last += 1;
         let number = served.last;
         served.by_number.insert(number, Arc::clone(&connection));
-        Some(Place { connections: Arc::clone(self), number, connection, _place: place })
+        Ok(Place { connections: Arc::clone(self), number, connection, _place: place })
     }
 
     /// Gives a stream a slot, if necessary by evicting the unauthorised connection with most streams. `None` if all are
     /// in use.
     pub async fn open_stream(&self, connection: Arc<Connection>) -> Option<OpenStream> {
         let make_space = |lack| self.evict_unauthorised_for(&connection, lack);
-        let place = take_place(&self.streams, connection.sender.host, make_space).await?;
+        let place = take_place(&self.streams, connection.sender.host, make_space).await.ok()?;
         connection.streams().open += 1;
         Some(OpenStream { connection, _place: place })
     }
 
-    /// Counts a refused connection, and returns the total.
-    pub fn count_refused(&self) -> u64 {
-        self.refused.fetch_add(1, Ordering::Relaxed) + 1
+    /// The limit at which a connection is refused: its label, and its description for the operator.
+    pub fn limit(&self, lack: Lack) -> (&'static str, String) {
+        let (label, whose) = match lack {
+            Lack::OfHost(Host::At(_)) => ("address", "from one IP address, which gets half of the places"),
+            Lack::OfAll | Lack::OfHost(Host::Here) => ("all", "in all"),
+        };
+        let bound = self.places.bound(lack);
+        let remedy =
+            "Unless they are unwanted, raise BFT.ConnectionsMax (connections_max), and the limit of open files";
+        (label, format!("too many are open {whose} (at most {bound}). {remedy}"))
     }
 
     /// Ends the connection that has been idle for longest, of those whose end would help.
@@ -138,16 +142,16 @@ impl Connections {
 }
 
 /// A free slot, or one that is freed soon because `make_space` has evicted a connection.
-async fn take_place(places: &Arc<Allowance>, host: Host, make_space: impl FnOnce(Lack) -> bool) -> Option<Share> {
+async fn take_place(places: &Arc<Allowance>, host: Host, make_space: impl FnOnce(Lack) -> bool) -> Result<Share, Lack> {
     match places.take(host, 1) {
-        Ok(place) => return Some(place),
-        Err(lack) => make_space(lack).then_some(())?,
+        Ok(place) => return Ok(place),
+        Err(lack) => make_space(lack).then_some(()).ok_or(lack)?,
     }
     let begun = Instant::now();
     loop {
         sleep(PLACE_SOUGHT_EVERY).await;
-        let place = places.take(host, 1).ok();
-        if place.is_some() || begun.elapsed() > PLACE_TIMEOUT {
+        let place = places.take(host, 1);
+        if place.is_ok() || begun.elapsed() > PLACE_TIMEOUT {
             return place;
         }
     }

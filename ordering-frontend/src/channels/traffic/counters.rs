@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
 
 use fabric_proto::common::Status;
 use serde::{Deserialize, Serialize};
@@ -24,9 +25,16 @@ pub struct Counters {
     deliver_bytes_in_flight: AtomicU64,
     tls_hellos: AtomicU64,
     failed_handshakes: Mutex<(u64, String)>,
+    refused_connections: Mutex<RefusedConnections>,
     has_admitted_peer: AtomicBool,
     unknown: ChannelTraffic,
     calls: [Arc<CallCounts>; Method::ALL.len()],
+}
+
+#[derive(Debug, Default)]
+struct RefusedConnections {
+    by_limit: BTreeMap<&'static str, u64>,
+    last: Option<(Instant, String)>,
 }
 
 impl Counters {
@@ -76,6 +84,28 @@ impl Counters {
     #[doc(hidden)]
     pub fn on_connection_closed(&self) {
         add_one(&self.connections_closed);
+    }
+
+    /// A connection has found no place. Returns how many this limit has refused.
+    pub(crate) fn on_connection_refused(&self, limit: &'static str, whose_and_why: String) -> u64 {
+        let mut refused = self.refused_connections.lock().unwrap_or_else(PoisonError::into_inner);
+        refused.last = Some((Instant::now(), whose_and_why));
+        *refused.by_limit.entry(limit).and_modify(|count| *count += 1).or_insert(1)
+    }
+
+    /// How many connections each limit has refused, if any: `all`, or that of one `address`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn refused_connections(&self) -> BTreeMap<&'static str, u64> {
+        self.refused_connections.lock().unwrap_or_else(PoisonError::into_inner).by_limit.clone()
+    }
+
+    /// Whose connection was refused last and why, unless that was longer ago.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn connection_refused_within(&self, time: Duration) -> Option<String> {
+        let refused = self.refused_connections.lock().unwrap_or_else(PoisonError::into_inner);
+        refused.last.as_ref().filter(|(at, _)| at.elapsed() < time).map(|(_, text)| text.clone())
     }
 
     /// A connection has begun with a TLS handshake where HTTP/2 was due.

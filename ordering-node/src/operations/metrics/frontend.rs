@@ -5,7 +5,7 @@ use ordering_frontend::channels::traffic::{BroadcastSnapshot, TrafficSnapshot};
 use ordering_frontend::links::counters::{FrontendCounters, NodeCounters};
 
 use super::families::{Families, Sample};
-use crate::operations::status::NodeReport;
+use crate::operations::status::{NodeReport, REFUSED_CONNECTIONS};
 
 pub(super) fn render(families: &mut Families, report: &NodeReport) {
     clients(families, report);
@@ -22,6 +22,12 @@ fn clients(families: &mut Families, report: &NodeReport) {
     families.counter("deliver_streams_closed", "Deliver streams that ended.", one(counters.deliver_streams_closed));
     families.counter("grpc_comm_conn_opened", "Connections of clients that began.", one(counters.connections_opened));
     families.counter("grpc_comm_conn_closed", "Connections of clients that ended.", one(counters.connections_closed));
+    let refused = |limit: &str| report.client_side.sections.get(REFUSED_CONNECTIONS)?.get(limit)?.as_u64();
+    families.counter(
+        "ordering_client_connections_refused",
+        "Connections of clients that were refused, because too many were open in all or from one IP address.",
+        ["all", "address"].map(|limit| Sample::new(refused(limit).unwrap_or(0)).label("limit", limit)),
+    );
 }
 
 /// What is answered to envelopes, under Fabric's names. What names no channel of this node counts as `unknown`.

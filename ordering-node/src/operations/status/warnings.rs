@@ -1,6 +1,7 @@
 //! What an operator should correct, although the channels are served.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use mod_smart::ReplicaId;
 use ordering_frontend::process::status::StatusReport;
@@ -42,7 +43,14 @@ impl NodeStatus {
             let subject = Subject::Group(short(&hosted.id().to_string()).to_owned());
             doubled_nodes(hosted).into_iter().chain(stalled).map(move |text| Warning { subject: subject.clone(), text })
         };
-        self.registrar.warnings().into_iter().chain(groups.flat_map(of_group)).chain(self.shut_out()).collect()
+        let of_clients = self.shut_out().into_iter().chain(self.crowded_out());
+        self.registrar.warnings().into_iter().chain(groups.flat_map(of_group)).chain(of_clients).collect()
+    }
+
+    /// Anyone can open connections, so nothing fails for this.
+    fn crowded_out(&self) -> Option<Warning> {
+        let last = self.counters.connection_refused_within(REFUSAL_SHOWN_FOR)?;
+        Some(Warning { subject: Subject::Reach(None), text: format!("refused a connection {last}") })
     }
 
     /// Why connections fail, for as long as no peer has shown that the settings suit peers.
@@ -103,6 +111,9 @@ const LACK_CERTIFICATE: &str = "showed no TLS client certificate: if they are fr
 
 /// A peer that is shut out tries again.
 const FAILURES_MIN: u64 = 3;
+
+/// Longer than the two minutes that gRPC clients wait at most before they try again.
+const REFUSAL_SHOWN_FOR: Duration = Duration::from_secs(5 * 60);
 
 const LINES: &str = "warnings";
 const DETAILS: &str = "warning_details";
