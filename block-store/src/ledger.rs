@@ -93,6 +93,8 @@ pub struct Ledger {
     taken: watch::Sender<u64>,
     /// The first damage that a read has found.
     damage: OnceLock<String>,
+    /// Why a block or certificate could not be written, until the ledger has advanced.
+    write_fault: Mutex<Option<String>>,
     /// Locked after the state.
     flaws: Mutex<repair::flaws::Flaws>,
     /// Does a read set a changed bit back?
@@ -165,6 +167,7 @@ impl Ledger {
             certified: watch::Sender::new(heights.certified),
             taken: watch::Sender::new(0),
             damage: OnceLock::new(),
+            write_fault: Mutex::default(),
             flaws: Mutex::default(),
             is_mending: false,
             store_time: Histogram::default(),
@@ -271,7 +274,8 @@ impl Ledger {
         let plain = self.read_entry(&mut state, number, entry)?;
         check_size(number, plain.encoded_len() + slot0.len())?;
         let block = plain.certify(&slot0).map_err(|source| LedgerError::Malformed { number, source })?;
-        let position = state.files.append(Kind::Certificate, number, slot0)?;
+        let position =
+            state.files.append(Kind::Certificate, number, slot0).inspect_err(|it| self.note_write_fault(it))?;
         state.index.certify(number, position);
         self.cache().insert(&block);
         self.publish(&state.index);
@@ -291,6 +295,14 @@ impl Ledger {
     pub fn has_failed_sync(&self) -> bool {
         let files = &self.state().files;
         !files.is_retired && files.refuse_after_failure().is_err()
+    }
+
+    /// Why a block or certificate could not be written, unless the ledger has advanced since. It does not wait for the
+    /// disk.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn write_fault(&self) -> Option<String> {
+        self.write_fault.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Makes everything durable, and begins a new segment. The next start then reads summaries and no block.
@@ -369,18 +381,25 @@ impl Ledger {
             return Err(LedgerError::WrongTip { number });
         }
         let since = Instant::now();
-        let position = state.files.append(Kind::Block, number, encoded.clone())?;
+        let position =
+            state.files.append(Kind::Block, number, encoded.clone()).inspect_err(|it| self.note_write_fault(it))?;
         state.index.append(position, tip);
         self.cache().insert(block);
         self.store_time.observe(since.elapsed());
         Ok(())
     }
 
+    fn note_write_fault(&self, error: &LedgerError) {
+        *self.write_fault.lock().unwrap_or_else(PoisonError::into_inner) = Some(format!("cannot write {error}"));
+    }
+
     /// Notifies the watchers. Called under the lock, so that they never see a height fall.
     fn publish(&self, index: &Index) {
         let heights = Heights { height: index.height(), certified: index.certified() };
         *self.tip.lock().unwrap_or_else(PoisonError::into_inner) = index.tip();
-        self.heights.send_replace(heights);
+        if self.heights.send_replace(heights) != heights {
+            *self.write_fault.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        }
         self.certified.send_if_modified(|certified| {
             let is_news = *certified != heights.certified;
             *certified = heights.certified;

@@ -547,3 +547,18 @@ fn a_retired_ledger_fails_nobody_and_leaves_the_next_folder_of_its_name_alone() 
     assert!(ledger.close_segment().is_err());
     assert_eq!(fs::read_dir(&place).unwrap().count(), 0);
 }
+
+#[test]
+fn a_failed_write_is_told_until_the_ledger_advances() {
+    let dir = dir();
+    let ledger = small(dir.path());
+    ledger.append(0, real(0)).unwrap();
+    // Unlike permissions, this stops root too.
+    fs::create_dir(segment(dir.path(), 1)).unwrap();
+    let append = || ledger.append(ledger.height(), follow(&ledger, 30_000));
+    assert!((0..10).any(|_| append().is_err()));
+    assert!(ledger.write_fault().unwrap().contains("blocks-000001.seg"));
+    fs::remove_dir(segment(dir.path(), 1)).unwrap();
+    append().unwrap();
+    assert_eq!(ledger.write_fault(), None);
+}

@@ -171,6 +171,8 @@ pub struct Relay {
     pub has_storage_failed: bool,
     /// Why no envelopes are taken for lack of space.
     pub space_fault: Option<String>,
+    /// Why its next block could not be written. That is tried again.
+    pub write_fault: Option<String>,
     /// Why the last attempt to pull blocks gave none.
     pub pull_fault: Option<String>,
     /// See [`Follower::votes`].

@@ -279,7 +279,10 @@ impl Reason {
             Self::NoSpace => "Free space (docs/backup-and-recovery.md#a-full-disk)",
             Self::Identity => "See docs/troubleshooting.md#the-channel-does-not-accept-the-node",
             Self::Token => "Repair the token or the connection to it (docs/keys.md#when-the-token-fails)",
-            Self::Storage => "Keep the log, and restart the node",
+            Self::Storage => {
+                "If a file cannot be written, repair its disk or the permissions of its folder, and the node goes on by \
+                 itself. Otherwise keep the log, and restart the node"
+            }
             Self::Onboarding => "Wait. If the height does not grow, check that the channel's orderers are in reach",
             Self::NoSource => {
                 "If this node's organisation was removed from the channel, or the channel has ended, remove the channel \

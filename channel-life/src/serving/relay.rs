@@ -74,9 +74,12 @@ impl Pace {
                 (self.linked_at, self.lag) = Default::default();
                 Some(obstacle)
             }
-            None => self.lag.is_behind(now, claimed, height).then(|| relay.behind(height, claimed.max(height + 1))),
+            None => {
+                let is_behind = self.lag.is_behind(now, claimed, height);
+                relay.unwritable().or_else(|| is_behind.then(|| relay.behind(height, claimed.max(height + 1))))
+            }
         };
-        let is_hindered = obstacle.as_ref().is_some_and(|it| it.reason != Reason::Storage);
+        let is_hindered = obstacle.is_some() && !relay.has_storage_failed;
         self.hindered_since = is_hindered.then(|| self.hindered_since.unwrap_or(now));
         // It comes last, because probes get past it.
         let blocked = || relay.is_blocked.then(|| Obstacle::from(Reason::Blocked));
@@ -132,6 +135,12 @@ impl Relay {
         let away: Vec<_> = away.map(|(id, _)| format!("node {id}")).collect();
         let cause = reason.cause();
         if away.is_empty() { cause.to_owned() } else { format!("{cause}: no session with {}", away.join(", ")) }
+    }
+
+    /// A full disk has a remedy of its own.
+    fn unwritable(&self) -> Option<Obstacle> {
+        let fault = self.write_fault.as_ref().filter(|_| self.space_fault.is_none())?;
+        Some(Obstacle::new(Reason::Storage, fault))
     }
 
     fn behind(&self, height: u64, claimed: u64) -> Obstacle {

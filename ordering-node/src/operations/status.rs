@@ -128,8 +128,8 @@ impl NodeStatus {
         if !refused_connections.is_empty() {
             section(&mut client_side.sections, REFUSED_CONNECTIONS, &refused_connections);
         }
-        if let Some(hang) = hung_disk() {
-            section(&mut client_side.sections, HUNG_DISK, &hang);
+        if let Some(fault) = hung_disk().or_else(|| self.write_fault()) {
+            section(&mut client_side.sections, HUNG_DISK, &fault);
         }
         if let Some(hold_up) = self.registrar.hold_up() {
             section(&mut client_side.sections, HOLD_UP, &hold_up);
@@ -176,6 +176,12 @@ impl NodeStatus {
         }
     }
 
+    /// That of any ledger, unless a lack of space explains it.
+    fn write_fault(&self) -> Option<String> {
+        let fault = self.channels.list().iter().find_map(|channel| channel.ledger().write_fault());
+        fault.filter(|_| self.channels.room().lack().is_none())
+    }
+
     /// Overrides also apply to the endpoints from which blocks are pulled, and to the members of former groups.
     fn unmatched_overrides(&self, groups: &[Arc<HostedGroup>]) -> Vec<String> {
         let mut unmatched: Vec<_> = self.registrar.hosting().address_overrides().keys().cloned().collect();
@@ -208,7 +214,7 @@ impl GroupReport {
     }
 }
 
-/// The section that names a file for which the process has waited too long, or a folder that it cannot look at.
+/// The section that names a file that hangs or cannot be written, or a folder that the process cannot look at.
 pub(crate) const HUNG_DISK: &str = "hung_disk";
 
 /// The section that counts the refused connections of clients, by limit.

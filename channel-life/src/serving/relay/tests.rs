@@ -13,6 +13,7 @@ struct Frontend {
     group: u8,
     is_unserved: bool,
     is_blocked: bool,
+    write_fault: Option<String>,
 }
 
 impl Frontend {
@@ -23,6 +24,7 @@ impl Frontend {
             group: 1,
             is_unserved: false,
             is_blocked: false,
+            write_fault: None,
         }
     }
 
@@ -42,6 +44,7 @@ impl Frontend {
             is_blocked: self.is_blocked,
             has_storage_failed: false,
             space_fault: None,
+            write_fault: self.write_fault.clone(),
             pull_fault: None,
             votes: false,
         });
@@ -181,4 +184,14 @@ fn probes_get_past_a_blockage_and_past_no_other_obstacle() {
     assert!(frontend.judge.verdict().takes_probes() && !frontend.judge.verdict().takes_envelopes());
     assert_eq!(frontend.after(15, 5, [Lacks; 4]), "unserved, pulls");
     assert!(!frontend.judge.verdict().takes_probes());
+}
+
+#[test]
+fn a_block_that_cannot_be_written_is_a_fault_of_storage_until_it_is() {
+    let mut frontend = Frontend::serving();
+    frontend.write_fault = Some("cannot write".to_owned());
+    assert_eq!(frontend.after(2, 5, [Has(6); 4]), "storage, pulls");
+    assert_eq!((frontend.judge.verdict().state(), frontend.judge.verdict().cause()), ("stuck", Some("cannot write")));
+    frontend.write_fault = None;
+    assert_eq!(frontend.after(1, 6, [Has(6); 4]), "serving");
 }

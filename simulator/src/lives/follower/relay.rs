@@ -63,6 +63,7 @@ impl World {
             has_storage_failed: false,
             // The disk is full by a quota, of which the frontend sees nothing.
             space_fault: None,
+            write_fault: None,
             pull_fault: None,
             // It is in no group.
             votes: false,

@@ -70,6 +70,7 @@ impl Inner {
                 is_blocked: relayed.frontend.is_blocked(channel),
                 has_storage_failed: relayed.channel.state() == ChannelState::Errored,
                 space_fault: relayed.channel.room().lack().map(|lack| lack.reason.clone()),
+                write_fault: relayed.channel.ledger().write_fault(),
                 pull_fault: progress.fault.load().as_deref().cloned(),
                 votes: self.votes_for(channel),
             }),
