@@ -420,6 +420,14 @@ async fn a_frontend_names_the_limit_at_which_it_refuses_connections_and_stays_re
     running.stop().await;
 }
 
+#[tokio::test]
+async fn a_frontend_makes_no_ledger_in_the_data_folder_of_another() {
+    let world = world("[[listen]]\nunix = 'clients.sock'\n").await;
+    let _of_another = replica_host::disk::DirDisk::open(world.dir.path().join("data/frontend/joined")).unwrap();
+    assert!(world.start().await.is_err());
+    assert!(!world.dir.path().join("data/channels").exists());
+}
+
 #[test]
 fn a_misspelt_level_does_not_silence_the_log() {
     let folder = tempfile::tempdir().unwrap();

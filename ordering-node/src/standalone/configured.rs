@@ -10,11 +10,12 @@ use bytes::Bytes;
 use fabric_proto::ChannelId;
 use fabric_proto::common::Block;
 use prost::Message as _;
-use replica_host::disk::{DirDisk, Disk as _};
+use replica_host::disk::{DirDisk, Disk as _, DiskError};
 
 use super::config::Settings;
 use super::error::{StandaloneError, other};
 use super::repair::repair;
+use crate::channels::registrar::Registrar;
 
 /// Where the ledgers are.
 pub(super) fn ledgers_dir(settings: &Settings) -> PathBuf {
@@ -32,6 +33,7 @@ pub(super) async fn prepare(
     id: &ChannelId,
     block: &Bytes,
 ) -> Result<(Bytes, Option<u64>), StandaloneError> {
+    let _lock = lock(settings, id)?;
     let dir = ledgers_dir(settings).join(id.as_str());
     let failed = |source| {
         if matches!(source, LedgerError::Fork { .. }) {
@@ -57,6 +59,19 @@ pub(super) async fn prepare(
     repair(id, &ledger, settings).await;
     // Copies of one block may differ in their metadata.
     Ok((ledger.read(number).ok().flatten().map_or_else(|| block.clone(), |stored| stored.encoded()), own_height))
+}
+
+/// The ledger's own lock does not show a frontend that runs in this data folder with other channels.
+fn lock(settings: &Settings, id: &ChannelId) -> Result<Option<DirDisk>, StandaloneError> {
+    Registrar::lock_if_used(&own_dir(settings)).map_err(|error| {
+        let kind = error.downcast_ref::<DiskError>().map(|error| error.source.kind());
+        if kind != Some(std::io::ErrorKind::ResourceBusy) {
+            return other(error);
+        }
+        let dir = settings.data_dir.clone();
+        tracing::error!("another process uses {}: let it end, or give each frontend its own data_dir", dir.display());
+        StandaloneError::Ledger { channel: id.clone(), source: LedgerError::InUse { dir } }
+    })
 }
 
 /// Only the join block vouches for what is pulled below it. So a note keeps an earlier block from taking its place before

@@ -10,6 +10,8 @@ use ordering_frontend::channels::ChannelsError;
 use ordering_frontend::links::frontend::FrontendError;
 use replica_host::tls::TlsError;
 
+use crate::error_text::describe;
+
 /// Why the process cannot start.
 #[derive(Debug, thiserror::Error)]
 pub enum StandaloneError {
@@ -64,5 +66,18 @@ pub enum ServeError {
 
 /// For a cause that the released variants do not name.
 pub(super) fn other(error: impl Into<anyhow::Error>) -> StandaloneError {
-    io::Error::other(format!("{:#}", error.into())).into()
+    io::Error::other(describe(&error.into())).into()
+}
+
+#[cfg(test)]
+mod tests {
+    use replica_host::disk::DiskError;
+
+    use super::*;
+
+    #[test]
+    fn a_cause_is_told_once() {
+        let error = DiskError { operation: "lock", path: "folder".into(), source: io::Error::other("it is held") };
+        assert_eq!(other(error).to_string(), "cannot lock folder: it is held");
+    }
 }
