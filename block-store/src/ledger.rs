@@ -93,7 +93,7 @@ pub struct Ledger {
     taken: watch::Sender<u64>,
     /// The first damage that a read has found.
     damage: OnceLock<String>,
-    /// Why a block or certificate could not be written, until the ledger has advanced.
+    /// Why a block or certificate could not be written, until one has been.
     write_fault: Mutex<Option<String>>,
     /// Locked after the state.
     flaws: Mutex<repair::flaws::Flaws>,
@@ -274,8 +274,7 @@ impl Ledger {
         let plain = self.read_entry(&mut state, number, entry)?;
         check_size(number, plain.encoded_len() + slot0.len())?;
         let block = plain.certify(&slot0).map_err(|source| LedgerError::Malformed { number, source })?;
-        let position =
-            state.files.append(Kind::Certificate, number, slot0).inspect_err(|it| self.note_write_fault(it))?;
+        let position = self.note_write(state.files.append(Kind::Certificate, number, slot0))?;
         state.index.certify(number, position);
         self.cache().insert(&block);
         self.publish(&state.index);
@@ -297,8 +296,7 @@ impl Ledger {
         !files.is_retired && files.refuse_after_failure().is_err()
     }
 
-    /// Why a block or certificate could not be written, unless the ledger has advanced since. It does not wait for the
-    /// disk.
+    /// Why a block or certificate could not be written, unless one has been since. It does not wait for the disk.
     #[doc(hidden)]
     #[must_use]
     pub fn write_fault(&self) -> Option<String> {
@@ -381,25 +379,24 @@ impl Ledger {
             return Err(LedgerError::WrongTip { number });
         }
         let since = Instant::now();
-        let position =
-            state.files.append(Kind::Block, number, encoded.clone()).inspect_err(|it| self.note_write_fault(it))?;
+        let position = self.note_write(state.files.append(Kind::Block, number, encoded.clone()))?;
         state.index.append(position, tip);
         self.cache().insert(block);
         self.store_time.observe(since.elapsed());
         Ok(())
     }
 
-    fn note_write_fault(&self, error: &LedgerError) {
-        *self.write_fault.lock().unwrap_or_else(PoisonError::into_inner) = Some(format!("cannot write {error}"));
+    fn note_write<T>(&self, written: Result<T, LedgerError>) -> Result<T, LedgerError> {
+        let fault = written.as_ref().err().map(|error| format!("cannot write {error}"));
+        *self.write_fault.lock().unwrap_or_else(PoisonError::into_inner) = fault;
+        written
     }
 
     /// Notifies the watchers. Called under the lock, so that they never see a height fall.
     fn publish(&self, index: &Index) {
         let heights = Heights { height: index.height(), certified: index.certified() };
         *self.tip.lock().unwrap_or_else(PoisonError::into_inner) = index.tip();
-        if self.heights.send_replace(heights) != heights {
-            *self.write_fault.lock().unwrap_or_else(PoisonError::into_inner) = None;
-        }
+        self.heights.send_replace(heights);
         self.certified.send_if_modified(|certified| {
             let is_news = *certified != heights.certified;
             *certified = heights.certified;

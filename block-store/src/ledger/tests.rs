@@ -562,3 +562,18 @@ fn a_failed_write_is_told_until_the_ledger_advances() {
     append().unwrap();
     assert_eq!(ledger.write_fault(), None);
 }
+
+/// The heights do not move then, and an idle channel has no next block.
+#[test]
+fn a_failed_write_of_a_certificate_above_a_gap_is_not_told_once_it_is_made_good() {
+    let disk = MemDisk::default();
+    let ledger = Ledger::open_on(Arc::new(disk.clone()), Path::new("ledger"), LedgerOptions::default()).unwrap();
+    for number in 0..3 {
+        ledger.append(number, bare(&real(number))).unwrap();
+    }
+    disk.fail_once_after(0, io::ErrorKind::StorageFull);
+    assert!(ledger.certify(2, slot0(&real(2))).is_err());
+    assert!(ledger.write_fault().is_some());
+    ledger.certify(2, slot0(&real(2))).unwrap();
+    assert_eq!((ledger.certified_height(), ledger.write_fault()), (1, None));
+}
