@@ -10,6 +10,7 @@ use replica_host::disk;
 use tokio::sync::{RwLock, watch};
 use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
+use tracing::instrument::{Instrument as _, WithSubscriber as _};
 
 use crate::tasks::{aside, spawn};
 
@@ -39,11 +40,13 @@ pub fn block_on(program: impl Future<Output = anyhow::Result<()>>) -> anyhow::Re
 pub(crate) async fn watch_start<T: Send + 'static>(start: impl Future<Output = T> + Send + 'static) -> T {
     let began = Instant::now();
     let (sender, step) = watch::channel(("looking at the data folder".to_owned(), began));
-    let start = aside(start);
-    let mut task = AbortOnDropHandle::new(spawn(STEP.scope(sender, async move {
+    // A program that embeds several nodes tells their lines apart by its span or its subscriber.
+    let start = aside(start).in_current_span();
+    let start = async move {
         let _starting = STARTS.read().await;
         start.await
-    })));
+    };
+    let mut task = AbortOnDropHandle::new(spawn(STEP.scope(sender, start.with_current_subscriber())));
     loop {
         match timeout(START_LOG_INTERVAL, &mut task).await {
             Ok(Ok(started)) => return started,
@@ -85,3 +88,17 @@ static STARTS: RwLock<()> = RwLock::const_new(());
 const BLOCKING_WORK_MAX: Duration = Duration::from_secs(10);
 
 const START_LOG_INTERVAL: Duration = Duration::from_secs(20);
+
+#[cfg(test)]
+mod tests {
+    use tracing::instrument::{Instrument, WithSubscriber};
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_start_logs_to_the_subscriber_and_in_the_span_of_its_caller() {
+        let caller = async {
+            let start = super::watch_start(async { tracing::Span::current().metadata().map(tracing::Metadata::name) });
+            Instrument::instrument(start, tracing::info_span!("embedded")).await
+        };
+        assert_eq!(WithSubscriber::with_subscriber(caller, tracing_subscriber::registry()).await, Some("embedded"));
+    }
+}
