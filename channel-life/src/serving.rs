@@ -320,6 +320,10 @@ fn of_follower(follower: &Follower, height: u64, was_well: bool, keeps_up: bool)
         Sources::Silent if was_well => return None,
         Sources::Silent => Reason::NoSource,
     };
-    let space_fault = follower.space_fault.as_ref().filter(|_| matches!(reason, Reason::Onboarding | Reason::Pulling));
-    Some(space_fault.map_or_else(|| reason.into(), |fault| Obstacle::new(Reason::NoSpace, fault)))
+    Some(match (&follower.space_fault, &follower.pull_fault) {
+        _ if !matches!(reason, Reason::Onboarding | Reason::Pulling) => reason.into(),
+        (Some(fault), _) => Obstacle::new(Reason::NoSpace, fault),
+        (None, Some(fault)) => Obstacle::new(reason, format!("{}; {fault}", reason.cause())),
+        (None, None) => reason.into(),
+    })
 }

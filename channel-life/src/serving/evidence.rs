@@ -152,6 +152,8 @@ pub struct Follower {
     pub fault: Option<String>,
     /// Why it pulls no blocks for lack of space.
     pub space_fault: Option<String>,
+    /// See [`Relay::pull_fault`].
+    pub pull_fault: Option<String>,
 }
 
 /// What a frontend knows about a channel, or a follower that serves clients.

@@ -182,7 +182,7 @@ impl Reason {
             | Self::OtherChain
             | Self::NotCertified => Some(OVERDUE),
             Self::NotVoting => Some(READMISSION_MAX),
-            Self::Onboarding | Self::CatchingUp => Some(ONBOARDING_STALL_MAX),
+            Self::Onboarding | Self::Pulling | Self::CatchingUp => Some(ONBOARDING_STALL_MAX),
             _ => None,
         }
     }
@@ -332,6 +332,10 @@ impl Reason {
             Self::Onboarding => {
                 "No orderer gives them. Check that the channel's orderers are in reach, and that one of them serves the \
                  channel (docs/troubleshooting.md#a-channel-is-stuck)"
+            }
+            Self::Pulling => {
+                "Its orderers have later blocks, and none arrives. Remove the cause for which pulling ends, and this node \
+                 goes on by itself"
             }
             Self::CatchingUp => "See docs/frontends.md#a-frontend-is-stuck",
             Self::NotVoting => "Keep all other nodes running, and restart this one",

@@ -531,6 +531,29 @@ fn onboarding_is_stuck_after_a_minute_without_a_block_and_goes_on_with_the_next(
 }
 
 #[test]
+fn a_follower_that_gets_none_of_the_blocks_of_its_sources_is_stuck_after_a_minute() {
+    let mut judge = Judge::resumed(Duration::ZERO);
+    let mut at = |seconds, height| {
+        let role = Role::Follower(Follower { sources: Sources::Have(20), ..Follower::default() });
+        let verdict = judge.judge(Duration::from_secs(seconds), &Evidence { height, role });
+        (shown(verdict), verdict.remedy() == Some("Wait"))
+    };
+    let (waiting, stuck) = (("waiting pulling".to_owned(), true), ("stuck pulling".to_owned(), false));
+    assert_eq!([at(0, 10), at(59, 10)], [waiting.clone(), waiting.clone()]);
+    assert_eq!([at(60, 10), at(61, 11)], [stuck, waiting]);
+}
+
+#[test]
+fn a_follower_that_lacks_blocks_says_why_its_last_attempt_gave_none() {
+    let said = |newest| {
+        let pull_fault = Some("FORBIDDEN".to_owned());
+        let role = Role::Follower(Follower { sources: Sources::Have(newest), pull_fault, ..Follower::default() });
+        Judge::resumed(Duration::ZERO).judge(Duration::ZERO, &Evidence { height: 10, role }).to_string()
+    };
+    assert_eq!([said(9), said(10)], ["following", "this follower has not caught up yet; FORBIDDEN. Wait"]);
+}
+
+#[test]
 fn a_removal_keeps_the_blocks_of_a_channel_that_does_not_work_if_the_disk_has_room() {
     for reason in [Reason::Storage, Reason::Standstill, Reason::CatchingUp, Reason::Failed] {
         let stuck = Verdict::Stuck(reason.into());

@@ -135,6 +135,7 @@ impl Inner {
             sources: progress.sources(),
             fault: self.follower_fault(following),
             space_fault: progress.space_fault.load().as_deref().cloned(),
+            pull_fault: progress.fault.load().as_deref().cloned(),
         }
     }
 
