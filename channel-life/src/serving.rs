@@ -307,6 +307,10 @@ fn of_follower(follower: &Follower, height: u64, was_well: bool, keeps_up: bool)
     if follower.is_member && follower.is_fenced {
         return Some(Reason::Fenced.into());
     }
+    // It shows a block to come before the sources do, which are asked only now and then.
+    if let Some(obstacle) = Obstacle::unwritable(follower.write_fault.as_deref(), follower.space_fault.as_deref()) {
+        return Some(obstacle);
+    }
     let needs_blocks = follower.is_member || follower.is_onboarding;
     let reason = match follower.sources {
         _ if needs_blocks && follower.is_starved => Reason::BlocksUnavailable,

@@ -61,6 +61,7 @@ impl Progress {
             (stored < taken_up.min(cut)).then(|| Obstacle::new(reason, blocks()))
         };
         let own_fault = when(consenter.has_storage_failed, Reason::Storage)
+            .or_else(|| Obstacle::unwritable(consenter.write_fault.as_deref(), consenter.space_fault.as_deref()))
             .or_else(|| given(Reason::Identity, &consenter.identity_fault))
             .or_else(|| given(Reason::Token, &consenter.token_fault));
         let Some(group) = consenter.group else { return own_fault.or(Some(Reason::Starting.into())) };

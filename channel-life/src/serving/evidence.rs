@@ -72,6 +72,8 @@ pub struct Consenter<'a> {
     pub token_fault: Option<String>,
     /// Why no envelopes are taken for lack of space.
     pub space_fault: Option<String>,
+    /// Why a file that it needs to go on could not be written. That is tried again.
+    pub write_fault: Option<String>,
 }
 
 /// Numbers of blocks at the stages of their path through a node.
@@ -152,6 +154,8 @@ pub struct Follower {
     pub fault: Option<String>,
     /// Why it pulls no blocks for lack of space.
     pub space_fault: Option<String>,
+    /// See [`Relay::write_fault`].
+    pub write_fault: Option<String>,
     /// See [`Relay::pull_fault`].
     pub pull_fault: Option<String>,
 }

@@ -137,10 +137,8 @@ impl Relay {
         if away.is_empty() { cause.to_owned() } else { format!("{cause}: no session with {}", away.join(", ")) }
     }
 
-    /// A full disk has a remedy of its own.
     fn unwritable(&self) -> Option<Obstacle> {
-        let fault = self.write_fault.as_ref().filter(|_| self.space_fault.is_none())?;
-        Some(Obstacle::new(Reason::Storage, fault))
+        Obstacle::unwritable(self.write_fault.as_deref(), self.space_fault.as_deref())
     }
 
     fn behind(&self, height: u64, claimed: u64) -> Obstacle {

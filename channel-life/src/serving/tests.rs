@@ -102,6 +102,7 @@ impl World {
             link_fault: None,
             token_fault: None,
             space_fault: None,
+            write_fault: None,
         };
         (self.change)(&mut consenter);
         let evidence = Evidence { height: self.heights.certified, role: Role::Consenter(Box::new(consenter)) };
@@ -551,6 +552,28 @@ fn a_follower_that_lacks_blocks_says_why_its_last_attempt_gave_none() {
         Judge::resumed(Duration::ZERO).judge(Duration::ZERO, &Evidence { height: 10, role }).to_string()
     };
     assert_eq!([said(9), said(10)], ["following", "this follower has not caught up yet; FORBIDDEN. Wait"]);
+}
+
+#[test]
+fn a_consenter_that_cannot_write_is_stuck_until_it_can_and_a_full_disk_keeps_its_remedy() {
+    let mut world = World::serving();
+    world.change = |it| it.write_fault = Some("cannot write".to_owned());
+    assert_eq!(world.after(0), "stuck storage");
+    assert_eq!(world.judge.verdict().cause(), Some("cannot write"));
+    world.change = |it| (it.write_fault, it.space_fault) = (Some("cannot write".to_owned()), Some("full".to_owned()));
+    assert_eq!(world.after(0), "stuck no_space");
+    world.change = |_| {};
+    assert_eq!(world.after(0), "serving");
+}
+
+#[test]
+fn a_follower_that_cannot_write_is_stuck_whatever_its_sources_have_said() {
+    for (is_member, sources) in [(false, Sources::Have(9)), (false, Sources::Silent), (true, Sources::Have(20))] {
+        let write_fault = Some("cannot write".to_owned());
+        let role = Role::Follower(Follower { is_member, sources, write_fault, ..Follower::default() });
+        let mut judge = Judge::resumed(Duration::ZERO);
+        assert_eq!(shown(judge.judge(Duration::ZERO, &Evidence { height: 10, role })), "stuck storage");
+    }
 }
 
 #[test]

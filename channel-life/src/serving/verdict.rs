@@ -32,6 +32,11 @@ impl Obstacle {
     pub(super) fn new(reason: Reason, cause: impl Into<String>) -> Self {
         Self { reason, cause: cause.into() }
     }
+
+    /// For a write that fails, unless a lack of space explains it. That has a remedy of its own.
+    pub(super) fn unwritable(write_fault: Option<&str>, space_fault: Option<&str>) -> Option<Self> {
+        write_fault.filter(|_| space_fault.is_none()).map(|fault| Self::new(Reason::Storage, fault))
+    }
 }
 
 impl From<Reason> for Obstacle {

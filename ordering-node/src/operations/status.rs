@@ -178,8 +178,7 @@ impl NodeStatus {
 
     /// That of any ledger, unless a lack of space explains it.
     fn write_fault(&self) -> Option<String> {
-        let fault = self.channels.list().iter().find_map(|channel| channel.ledger().write_fault());
-        fault.filter(|_| self.channels.room().lack().is_none())
+        self.registrar.write_fault().filter(|_| self.channels.room().lack().is_none())
     }
 
     /// Overrides also apply to the endpoints from which blocks are pulled, and to the members of former groups.

@@ -144,6 +144,7 @@ impl World {
             link_fault: None,
             token_fault: None,
             space_fault: None,
+            write_fault: None,
         })
     }
 

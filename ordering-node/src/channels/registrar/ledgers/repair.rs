@@ -45,6 +45,11 @@ impl OpenLedgers {
 }
 
 impl Registrar {
+    /// Why some ledger cannot be written, whatever this node's role in its channel is.
+    pub(crate) fn write_fault(&self) -> Option<String> {
+        self.0.open_ledgers.all().values().find_map(|ledger| ledger.write_fault())
+    }
+
     /// The damage and the repairs of each channel's ledger, whatever this node's role in it is.
     pub(crate) fn damage(&self) -> Vec<(ChannelId, DamageReport)> {
         let unopened = |entry: &Entry| match entry {

@@ -120,6 +120,7 @@ impl Inner {
             link_fault: us.and_then(|us| self.link_fault(us)),
             token_fault: self.token_fault(),
             space_fault: served.room().lack().map(|lack| lack.reason.clone()),
+            write_fault: channel.ledger.write_fault(),
             config,
         }
     }
@@ -135,6 +136,7 @@ impl Inner {
             sources: progress.sources(),
             fault: self.follower_fault(following),
             space_fault: progress.space_fault.load().as_deref().cloned(),
+            write_fault: following.ledger.write_fault(),
             pull_fault: progress.fault.load().as_deref().cloned(),
         }
     }
