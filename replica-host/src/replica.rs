@@ -311,7 +311,8 @@ async fn launch<A: Application, E: From<A::Fault>>(
     faults.spawn_vital("effects", Stage::Perform.follow(performer.run(Inputs { durable, requests, orphans, bodies })));
     faults.spawn_vital("execution", Stage::Perform.follow(execute(executor, faults.clone())));
 
-    let vote_guard = VoteGuard { votes, retreat: Retreat::new(me, view.clone()), lost_votes, faults: faults.clone() };
+    let (retreat, damage) = (Retreat::new(me, view.clone()), Arc::clone(&handle.damage));
+    let vote_guard = VoteGuard { votes, retreat, lost_votes, damage, faults: faults.clone() };
     let links = mesh.clone();
     let send_early = move |message: Message| links.send_others(&message.encode());
     let outbox = Outbox { send_early, batches, deferred, orphans: orphan_sender, no_ops, vote_guard };

@@ -5,6 +5,7 @@
 use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use mod_smart::InstanceId;
@@ -12,6 +13,7 @@ use mod_smart::own_votes::{OwnVotes, Retreat};
 
 use crate::disk::presence;
 use crate::fault::{Faults, HostFault};
+use crate::replica::serving::DamageSeen;
 
 /// Checks a replica's actions for lost votes before they reach the journal.
 #[derive(Debug)]
@@ -21,6 +23,7 @@ pub(crate) struct VoteGuard<F> {
     /// Decides whether the group can tolerate this replica's leaving.
     pub retreat: Retreat,
     pub lost_votes: LostVotesMarker,
+    pub damage: Arc<DamageSeen>,
     pub faults: Faults<F>,
 }
 
@@ -35,6 +38,13 @@ impl<F: From<HostFault>> VoteGuard<F> {
         // The fault restarts the process at once, and without the marker it would vote by the same journal.
         while let Err(error) = self.lost_votes.note(instance) {
             tracing::error!(%error, "it cannot be noted that this replica has forgotten votes, so it stays silent. If you restart it, set its journal aside first");
+            self.damage.unwritten_marker.get_or_init(|| {
+                format!(
+                    "cannot write {}: {error}. It would note that this node has forgotten votes, so set the journal of \
+                     that group aside before any restart",
+                    self.lost_votes.0.display()
+                )
+            });
             tokio::time::sleep(RETRY_AFTER).await;
         }
         self.faults.report(HostFault::Forgotten(instance).into());
@@ -100,14 +110,17 @@ mod tests {
     async fn a_replica_that_has_forgotten_votes_restarts_only_once_that_is_noted() {
         let (dir, me) = (tempfile::tempdir().unwrap(), ReplicaId(0));
         let folder = dir.path().join("away");
+        let damage = Arc::<DamageSeen>::default();
         let mut guard = VoteGuard::<HostFault> {
             votes: OwnVotes::new(me),
             retreat: Retreat::new(me, View::flat(GroupId([0; 32]), 4).unwrap()),
             lost_votes: LostVotesMarker::of(&folder),
+            damage: Arc::clone(&damage),
             faults: Faults::channel().0,
         };
         let mut ending = std::pin::pin!(guard.end(InstanceId(7)));
         assert!(timeout(10 * RETRY_AFTER, &mut ending).await.is_err());
+        assert!(damage.write_fault().unwrap().contains("away/forgotten"));
         fs::create_dir(&folder).unwrap();
         assert!(timeout(2 * RETRY_AFTER, ending).await.unwrap() && LostVotesMarker::of(&folder).is_noted());
     }

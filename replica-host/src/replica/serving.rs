@@ -43,6 +43,8 @@ pub struct DamageSeen {
     is_journal_lost: AtomicBool,
     /// The journal, once the replica runs.
     journal: OnceLock<JournalReader>,
+    /// Why the marker of lost votes could not be written. The replica ends once it is.
+    pub(super) unwritten_marker: OnceLock<String>,
 }
 
 // Released programs may rely on both, and the journal's `dyn Disk` would take them away. The journal is only read from here.
@@ -65,6 +67,13 @@ impl DamageSeen {
         let outdated_after = *self.outdated_after.lock().unwrap_or_else(PoisonError::into_inner);
         let is_needed = outdated_after.is_some_and(|after| kept.iter().filter(|it| **it > after).count() < KEPT);
         self.read().1.filter(|_| is_needed || is_silent && self.is_journal_lost.load(Ordering::Relaxed))
+    }
+
+    /// Why a replica that has forgotten votes cannot note that, so that it neither votes nor restarts.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn write_fault(&self) -> Option<String> {
+        self.unwritten_marker.get().cloned()
     }
 
     /// Reads one of the files that the next start needs, and notes its damage. A round counts `step` up from 0. Returns

@@ -352,6 +352,7 @@ mod tests {
             votes: OwnVotes::new(me),
             retreat: Retreat::new(me, view),
             lost_votes: LostVotesMarker::of(std::path::Path::new("nowhere")),
+            damage: Arc::default(),
             faults: crate::Faults::channel().0,
         }
     }

@@ -16,6 +16,7 @@ use replica_host::keys::{VoteBinding, VoteKey, VoteKeys};
 use replica_host::mesh::{Mesh, MeshAcceptor, MeshHandle, MeshLimits, MeshSetup};
 use replica_host::net::directory::Directory;
 use replica_host::replica::misbehaviour::MisbehaviourCounts;
+use replica_host::replica::serving::DamageSeen;
 use replica_host::replica::task::ReplicaStatus;
 use replica_host::replica::{CHECKPOINTS, ReplicaBuilder, ReplicaSetup};
 use replica_host::settings::handshake::HandshakeParameters;
@@ -61,6 +62,8 @@ pub(super) struct Group {
     accepted: Arc<AtomicU64>,
     /// Weak, because the store locks its folder.
     checkpoints: Weak<CheckpointStore>,
+    /// Weak, because it holds the journal's folder.
+    damage: Weak<DamageSeen>,
     misbehaviour: Arc<MisbehaviourCounts>,
     dissent: Mutex<Dissent>,
 }
@@ -77,6 +80,11 @@ impl Group {
 
     pub(super) fn unconfirmed_checkpoints(&self) -> u64 {
         self.checkpoints().map_or(0, |checkpoints| unconfirmed(&checkpoints, &self.membership))
+    }
+
+    /// See [`DamageSeen::write_fault`].
+    pub(super) fn has_write_fault(&self) -> bool {
+        self.damage.upgrade().is_some_and(|damage| damage.write_fault().is_some())
     }
 
     /// Have more than `f` members contradicted a quorum's checkpoint?
@@ -186,6 +194,7 @@ impl Replica {
             has_past,
             accepted: hosted.accepted,
             checkpoints: Arc::downgrade(&checkpoints),
+            damage: Arc::downgrade(&handle.damage),
             misbehaviour: Arc::clone(&misbehaviour),
             dissent: Mutex::new(Dissent::new(checkpoints.stable_instance())),
         });

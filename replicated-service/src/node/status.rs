@@ -37,6 +37,7 @@ pub struct NodeStatus {
     /// Its group had made a decision before this start.
     has_past: bool,
     has_two_histories: bool,
+    has_write_fault: bool,
     /// Unlike one that replays its journal, it needs other nodes for its replica.
     lacks_founding: bool,
     has_failed: bool,
@@ -65,6 +66,7 @@ impl NodeStatus {
             is_too_large: group.as_ref().and_then(|group| group.checkpoints()).is_some_and(|it| it.is_outgrown()),
             has_past: group.as_ref().is_some_and(|group| group.has_past),
             has_two_histories: group.as_ref().is_some_and(|group| group.has_two_histories()),
+            has_write_fault: group.as_ref().is_some_and(|group| group.has_write_fault()),
             unconfirmed_checkpoints: group.map_or(0, |group| group.unconfirmed_checkpoints()),
             is_filling: progress.is_filling.load(Ordering::Relaxed),
             since_decision: replica.and_then(|replica| replica.progressed).map(|at| at.elapsed()),
@@ -107,6 +109,9 @@ impl NodeStatus {
             // Around a move the two may go by different memberships, and each find the other.
             "another node with its key runs at the address of its member, and two with one key count as a faulty \
              member; stop the one that is not at the address in the newest membership"
+        } else if self.has_write_fault {
+            "it has forgotten votes, and cannot note that in its folder; repair the disk or the permissions. Do not \
+             restart it with this journal before that"
         } else if self.has_two_histories {
             "too many members have signed another state than a quorum did, as after their return to copies of their \
              folders. Stop all members, delete nothing, and take the data of one that you trust to a new group"
@@ -218,6 +223,7 @@ mod tests {
             has_replica: true,
             has_past: false,
             has_two_histories: false,
+            has_write_fault: false,
             lacks_founding: false,
             has_failed: false,
             occupant: Occupant::Itself,
@@ -280,6 +286,11 @@ mod tests {
         let moved = NodeStatus { occupant: Occupant::Nobody, ..well() };
         assert_eq!(moved.trouble(), None);
         assert!(says(&NodeStatus { lag: None, ..moved }, "has moved"));
+    }
+
+    #[test]
+    fn a_member_that_cannot_note_its_lost_votes_awaits_no_readmission() {
+        assert!(says(&NodeStatus { is_voting: false, has_write_fault: true, ..well() }, "repair the disk"));
     }
 
     #[test]

@@ -120,7 +120,9 @@ impl Inner {
             link_fault: us.and_then(|us| self.link_fault(us)),
             token_fault: self.token_fault(),
             space_fault: served.room().lack().map(|lack| lack.reason.clone()),
-            write_fault: channel.ledger.write_fault(),
+            write_fault: hosted
+                .and_then(|it| it.group.replica.damage.write_fault())
+                .or_else(|| channel.ledger.write_fault()),
             config,
         }
     }
