@@ -85,7 +85,7 @@ pub fn run(
         };
     };
     for (name, dir) in entries(&data_dir.join("ledger"))?.into_iter().chain(entries(&data_dir.join("channels"))?) {
-        if presence::is_dir(&dir).unwrap_or(true) {
+        if ChannelId::new(&name).is_ok() && presence::is_dir(&dir).unwrap_or(true) {
             let outcome = open_ledger(&dir).and_then(|(opened, torn_bytes)| {
                 chains.extend(chain_of(&opened, &groups));
                 heights.insert(name.clone(), opened.height());
@@ -261,6 +261,7 @@ fn entries(dir: &Path) -> anyhow::Result<Vec<(String, PathBuf)>> {
     };
     let all = all.with_context(|| format!("cannot read {}", dir.display()))?;
     let mut all: Vec<_> = all.iter().map(|it| (it.file_name().to_string_lossy().into_owned(), it.path())).collect();
+    all.retain(|(name, _)| !presence::is_foreign(name));
     all.sort();
     Ok(all)
 }
@@ -270,3 +271,21 @@ const WITHOUT_NOTES: &str = "joined/NOTES, which says which groups have begun, i
                              is started from a copy without it may begin the chain again, and so fork it. Back up all of \
                              `joined` again once the node has ordered with this release, and use a backup only through \
                              `orderer restore` (docs/backup-and-recovery.md#restore-a-node)";
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn strays_are_neither_channels_nor_damage() {
+        let data = tempfile::tempdir().unwrap();
+        for folder in ["joined", "ledger/lost+found", "ledger/.snapshot", "ledger/ch (copy)"] {
+            std::fs::create_dir_all(data.path().join(folder)).unwrap();
+        }
+        std::fs::write(data.path().join("joined/._ch.block"), "Mac OS X").unwrap();
+        let arguments = VerifyArgs { data_dir: None, journal_dir: None };
+        let error = run(arguments, || Ok((data.path().to_owned(), None))).unwrap_err().to_string();
+        assert!(error.contains("holds no channel"), "{error}");
+    }
+}

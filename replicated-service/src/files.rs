@@ -4,6 +4,7 @@ use std::fs::File;
 use std::io::Write as _;
 use std::path::Path;
 
+use replica_host::disk::presence;
 use service_protocol::membership::Membership;
 
 use crate::error::Error;
@@ -41,15 +42,32 @@ pub fn write_membership(path: impl AsRef<Path>, membership: &Membership) -> Resu
     write().map_err(|cause| Error::config(format_args!("cannot write {}: {cause}", path.display())))
 }
 
-/// Whether the folder is missing, or holds only what a new file system does.
+/// Whether the folder is missing, or holds only what file systems and file servers keep for themselves.
 ///
 /// # Errors
 /// The folder cannot be read.
 #[doc(hidden)]
 pub fn is_empty_folder(folder: &Path) -> Result<bool, Error> {
     match std::fs::read_dir(folder) {
-        Ok(mut entries) => Ok(entries.all(|entry| entry.is_ok_and(|it| it.file_name() == "lost+found"))),
+        Ok(mut entries) => Ok(entries.all(|entry| entry.is_ok_and(|it| presence::is_foreign(it.file_name())))),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(true),
         Err(cause) => Err(Error::node(format_args!("cannot read {}: {cause}", folder.display()))),
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_a_file_server_leaves_does_not_make_a_folder_used() {
+        let volume = tempfile::tempdir().unwrap();
+        for name in ["lost+found", ".snapshot", ".nfs0001"] {
+            File::create(volume.path().join(name)).unwrap();
+        }
+        assert!(is_empty_folder(volume.path()).unwrap());
+        File::create(volume.path().join("lock")).unwrap();
+        assert!(!is_empty_folder(volume.path()).unwrap());
     }
 }

@@ -10,6 +10,7 @@ use blockcutter::Level;
 use mod_smart::ReplicaId;
 use ordering_frontend::identity::signing::SigningKey;
 use ordering_frontend::identity::token::{Secret, SecretSource};
+use replica_host::disk::presence;
 use replica_host::keys::{VoteBinding, VoteKey, VotePublicKey, stored_vote_keys};
 
 use super::keyring::NodeKeyring;
@@ -119,13 +120,15 @@ impl OwnMember {
     }
 }
 
-/// What a folder holds; nothing if it does not exist.
+/// What a folder holds of ours; nothing if it does not exist.
 fn entries(folder: &Path) -> anyhow::Result<Vec<PathBuf>> {
     let listed = match fs::read_dir(folder) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
         listed => listed.and_then(|entries| entries.map(|entry| Ok(entry?.path())).collect()),
     };
-    listed.with_context(|| format!("cannot read {}", folder.display()))
+    let mut listed: Vec<PathBuf> = listed.with_context(|| format!("cannot read {}", folder.display()))?;
+    listed.retain(|path| !path.file_name().is_some_and(presence::is_foreign));
+    Ok(listed)
 }
 
 #[cfg(test)]

@@ -165,6 +165,7 @@ mod tests {
         check(&data, Some(&wal), None).expect("all channels were removed, by a release that kept no notes");
         fs::remove_dir_all(data.join(JOINED)).unwrap();
         fs::create_dir_all(data.join(JOINED).join("lost+found")).unwrap();
+        fs::write(data.join(JOINED).join(".nfs0001"), "").unwrap();
         assert!(Registrar::lock_if_used(&data).unwrap().is_none(), "a lock would be a file in it");
         assert!(check(&data, Some(&wal), None).unwrap_err().to_string().contains("missing or empty"));
     }

@@ -1,6 +1,7 @@
 //! Whether something is on the disk. [`Path::exists`] and its kin answer no if they cannot look, and whoever then goes
 //! on without it may lose data or vote twice.
 
+use std::ffi::OsStr;
 use std::fs::{self, Metadata};
 use std::io::ErrorKind;
 use std::path::Path;
@@ -32,6 +33,14 @@ pub fn may_exist(path: &Path) -> bool {
 /// Is a folder there?
 pub fn is_dir(path: &Path) -> Result<bool, DiskError> {
     Ok(find(path)?.is_some_and(|it| it.is_dir()))
+}
+
+/// Is this the name of something that a file system, a file server or an archiver keeps for itself, such as `.snapshot`,
+/// `.nfs0001` or `._name`? Nothing that we read back has such a name, and it may be unreadable.
+#[must_use]
+pub fn is_foreign(name: impl AsRef<OsStr>) -> bool {
+    let name = name.as_ref();
+    name.as_encoded_bytes().starts_with(b".") || name == "lost+found"
 }
 
 /// The names in a folder. One that is not there has none.

@@ -10,7 +10,6 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
-use replicated_service::is_empty_folder;
 
 use super::{FORMAT_FILE, write_atomically};
 
@@ -36,12 +35,20 @@ pub(super) fn check_origin(folder: &Path) -> Result<()> {
     }
     let is_former = fs::read_to_string(data.join("postgresql.auto.conf")).is_ok_and(|it| it.contains(FORMER_SETTINGS));
     ensure!(
-        is_former || is_empty_folder(&data)?,
+        is_former || holds_nothing(&data).with_context(|| format!("cannot read {}", data.display()))?,
         "{} lacks the file steeldb-format, so it is another program's cluster, or pg_upgrade has made it. Put this \
          replica's own cluster back, or move that one away at this replica alone, and the others fill a new one",
         data.display()
     );
     Ok(())
+}
+
+/// The folder is about to be deleted, so hidden entries count: they may be snapshots.
+fn holds_nothing(data: &Path) -> io::Result<bool> {
+    match fs::read_dir(data) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(true),
+        entries => Ok(entries?.all(|entry| entry.is_ok_and(|it| it.file_name() == "lost+found"))),
+    }
 }
 
 /// For root, who gives the folder to `user`. That one could not run another's cluster, whose owner would be locked out.
@@ -184,6 +191,13 @@ mod tests {
         assert!(check_origin(folder).unwrap_err().to_string().contains("pg_upgrade"));
         fs::write(folder.join("data/postgresql.auto.conf"), FORMER_SETTINGS).unwrap();
         check_origin(folder).unwrap();
+    }
+
+    #[test]
+    fn snapshots_in_the_place_of_a_cluster_are_not_deleted() {
+        let machine = tempfile::tempdir().unwrap();
+        fs::create_dir_all(machine.path().join("data/.snapshot")).unwrap();
+        check_origin(machine.path()).unwrap_err();
     }
 
     #[test]

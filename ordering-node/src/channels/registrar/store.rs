@@ -69,10 +69,10 @@ impl JoinStore {
     }
 
     /// Has a store been opened at `dir`? In every release that leaves a file, the lock, which stays when all channels are
-    /// removed. An empty volume or its mount point has at most folders, such as `lost+found`.
+    /// removed. An empty volume or its mount point has at most folders and hidden files.
     pub(crate) fn is_used(dir: &Path) -> Result<bool, DiskError> {
         for name in presence::names(dir)? {
-            if !presence::is_dir(&dir.join(name))? {
+            if !presence::is_foreign(&name) && !presence::is_dir(&dir.join(name))? {
                 return Ok(true);
             }
         }

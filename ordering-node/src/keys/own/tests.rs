@@ -139,6 +139,18 @@ fn a_node_that_began_with_a_token_starts_without_a_stored_binding() {
 }
 
 #[test]
+fn a_new_group_starts_beside_what_the_file_system_keeps_for_itself() {
+    let node = Node::new();
+    fs::create_dir_all(node.folder(0).join("journal")).unwrap();
+    fs::write(node.folder(0).join("journal/.DS_Store"), "").unwrap();
+    // Not even root can look into a cycle.
+    for name in ["lost+found", ".snapshot"] {
+        symlink(name, node.path("data/groups").join(name)).unwrap();
+    }
+    node.enter(0, KeyIn::Token).unwrap();
+}
+
+#[test]
 fn a_new_group_stores_no_secret_that_would_displace_that_of_another() {
     let mut node = Node::new();
     let voted = node.enter(0, KeyIn::File).unwrap();

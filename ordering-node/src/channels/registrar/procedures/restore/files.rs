@@ -172,7 +172,9 @@ fn entries(dir: &Path) -> anyhow::Result<Vec<PathBuf>> {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
         all => all.and_then(|all| all.map(|entry| Ok(entry?.path())).collect()),
     };
-    all.with_context(|| format!("cannot read {}", dir.display()))
+    let mut all: Vec<PathBuf> = all.with_context(|| format!("cannot read {}", dir.display()))?;
+    all.retain(|path| !path.file_name().is_some_and(presence::is_foreign));
+    Ok(all)
 }
 
 fn files(dir: &Path) -> anyhow::Result<Vec<PathBuf>> {
@@ -215,6 +217,14 @@ const STAGING: &str = "restoring";
 #[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn what_the_tar_of_a_mac_adds_to_a_backup_is_no_join_block() {
+        let backup = tempfile::tempdir().unwrap();
+        fs::create_dir(backup.path().join(JOINED)).unwrap();
+        fs::write(backup.path().join(JOINED).join("._ch.block"), "Mac OS X").unwrap();
+        assert!(Backup::of_stopped_node(backup.path()).unwrap().joins.is_empty());
+    }
 
     #[test]
     fn a_group_is_set_aside_without_leaving_the_volume_of_the_groups() {
