@@ -293,10 +293,18 @@ fn usable(dir: &Path, mut lists: Vec<Bytes>) -> Vec<Bytes> {
     lists
 }
 
-/// A key that cannot be used is named only if the certificate's is not found, because it may be that one.
+/// A key that cannot be read or used is named only if the certificate's is not found, because it may be that one.
 fn find_key(keystore: &Path, certificate: &Certificate, path: &Path) -> Result<SigningKey, KeyError> {
     let (mut keys, mut unusable) = (0, None);
-    for (file, content) in files(keystore)? {
+    for file in paths_in(keystore)? {
+        let content = match content_of(&file) {
+            Ok(Some(content)) => content,
+            Ok(None) => continue,
+            Err(error) => {
+                unusable = unusable.or(Some(error));
+                continue;
+            }
+        };
         match SigningKey::all_in(&content) {
             Ok(found) => {
                 keys += found.len();
@@ -321,7 +329,17 @@ fn parsed_files<T>(
     parse: fn(&[u8]) -> Result<T, CredentialError>,
 ) -> Result<Vec<(PathBuf, T)>, KeyError> {
     let (mut found, mut unusable) = (Vec::new(), Vec::new());
-    for (path, content) in files(folder)? {
+    for path in paths_in(folder)? {
+        let content = match content_of(&path) {
+            Ok(Some(content)) => content,
+            Ok(None) => continue,
+            // Editors, rsync and Kubernetes leave hidden files. Any other may be a new certificate or a revocation.
+            Err(error) if path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b".")) => {
+                tracing::debug!(%error, "passed over");
+                continue;
+            }
+            Err(error) => return Err(error),
+        };
         match parse(&content) {
             Ok(parsed) => found.push((path, parsed)),
             Err(CredentialError::Missing { .. }) => {}
@@ -335,18 +353,14 @@ fn parsed_files<T>(
     Ok(found)
 }
 
-/// The files of a folder that are small enough to hold certificates or keys, ordered by name.
-fn files(folder: &Path) -> Result<Vec<(PathBuf, Vec<u8>)>, KeyError> {
-    let mut found = Vec::new();
-    for path in paths_in(folder)? {
-        let unreadable = |source| KeyError::Unreadable { path: path.clone(), source };
-        let metadata = std::fs::metadata(&path).map_err(unreadable)?;
-        if metadata.is_file() && metadata.len() <= FILE_BYTES_MAX {
-            let content = input_files::read(&path).map_err(|error| unreadable(error.cause.into()))?;
-            found.push((path, content));
-        }
+/// None unless it is a file that is small enough to hold certificates or keys.
+fn content_of(path: &Path) -> Result<Option<Vec<u8>>, KeyError> {
+    let unreadable = |source| KeyError::Unreadable { path: path.to_owned(), source };
+    let metadata = std::fs::metadata(path).map_err(unreadable)?;
+    if !metadata.is_file() || metadata.len() > FILE_BYTES_MAX {
+        return Ok(None);
     }
-    Ok(found)
+    input_files::read(path).map(Some).map_err(|error| unreadable(error.cause.into()))
 }
 
 fn paths_in(folder: &Path) -> Result<Vec<PathBuf>, KeyError> {

@@ -145,6 +145,22 @@ fn folders_as_kubernetes_mounts_them_and_the_roles_of_config_yaml_are_tolerated(
 }
 
 #[test]
+fn an_unreadable_file_is_refused_only_if_it_may_be_needed() {
+    let copy = copy();
+    // Not even root can read these.
+    let dangle = |name: &str| std::os::unix::fs::symlink("nowhere", copy.path().join(name)).unwrap();
+    for name in ["keystore/priv_sk.bak", "signcerts/.#cert.pem", "cacerts/..data_tmp"] {
+        dangle(name);
+    }
+    LocalMsp::load(copy.path(), "OrdererMSP").unwrap();
+    fs::remove_file(copy.path().join("keystore/priv_sk")).unwrap();
+    assert!(refusal(copy.path()).contains("priv_sk.bak"));
+    fs::create_dir(copy.path().join("crls")).unwrap();
+    dangle("crls/list.pem");
+    assert!(refusal(copy.path()).contains("list.pem"));
+}
+
+#[test]
 fn a_revocation_list_without_an_authority_key_identifier_is_ignored() {
     let copy = copy();
     fs::create_dir(copy.path().join("crls")).unwrap();
