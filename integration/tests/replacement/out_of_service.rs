@@ -43,6 +43,17 @@ async fn clients_of_a_channel_that_cannot_be_opened_are_sent_to_another_node() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_join_block_under_another_name_makes_no_channel_of_that_name() {
+    let mut orderers = Orderers::prepare_with_spare_keys(5).await;
+    orderers.start_and_join(&[1]).await;
+    orderers.kill(1);
+    let joined = orderers.data(1).join("joined");
+    fs::rename(joined.join(format!("{CHANNEL}.block")), joined.join(format!("{CHANNEL}.old.block"))).unwrap();
+    orderers.start_again(1).await;
+    orderers.wait_for_reason(1, &format!("{CHANNEL}.old.block is a block of channel {CHANNEL}")).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_join_whose_group_cannot_start_leaves_nothing_behind() {
     let mut orderers = Orderers::prepare_with_spare_keys(5).await;
     orderers.genesis = orderers.bft_genesis(&[1]);

@@ -129,6 +129,15 @@ impl Inner {
         };
         let join = JoinBlock::decode(block).map_err(anyhow::Error::msg);
         let join = join.context("the join block that was kept cannot be read")?;
+        let named = join.config.channel_id();
+        if named != id {
+            // Closed, so that the next attempt comes here again.
+            self.close_ledger(id);
+            anyhow::bail!(
+                "joined/{id}.block is a block of channel {named}. If it is a copy, move it and ledger/{id} out of the data \
+                 folder, or else put the right block there. Then restart"
+            );
+        }
         // A node that is restored from join blocks alone has no groups either.
         if join.number == 0 && group_folders(&self.data_dir.join("groups")).is_ok_and(|all| !all.is_empty()) {
             ledger.note_former_height(1);
