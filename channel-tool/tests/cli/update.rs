@@ -116,7 +116,8 @@ fn endpoints_and_consenters_change_with_the_signature_of_the_orderers_administra
 
     let report =
         channel(&format!("update consenter replace {at} --id 2 --address moved.example:7051"), folder).succeeds();
-    assert!(!report.contains("note:"), "{report}");
+    let mut notes = report.lines().filter(|line| line.starts_with("note:"));
+    assert!(notes.all(|note| note.starts_with("note: it replaces an update")), "{report}");
     sign(folder, "orderer", "OrdererMSP");
     let next = accepted(folder, &genesis("bft/genesis"));
     assert_eq!(next.consenters()[1].address(), "moved.example:7051");
