@@ -43,9 +43,8 @@ impl DirDisk {
     /// It cannot be made or written, or another process holds it.
     pub fn open(root: impl Into<PathBuf>) -> Result<Self, DiskError> {
         let Self { root, folder, .. } = Self::open_shared(root)?;
-        let path = root.join(LOCK_NAME);
-        let lock =
-            OpenOptions::new().create(true).truncate(false).write(true).open(&path).map_err(fault("open", &path))?;
+        let path: Arc<Path> = root.join(LOCK_NAME).into();
+        let lock = call("open", &path, || OpenOptions::new().create(true).truncate(false).write(true).open(&path))?;
         lock.try_lock().map_err(|error| match error {
             TryLockError::WouldBlock => busy(&path),
             TryLockError::Error(error) => fault("lock", &path)(error),
@@ -58,20 +57,24 @@ impl DirDisk {
     /// # Errors
     /// It cannot be made or read.
     pub fn open_shared(root: impl Into<PathBuf>) -> Result<Self, DiskError> {
-        let root = root.into();
-        let absent: Vec<PathBuf> = root.ancestors().take_while(|path| !path.exists()).map(Path::to_owned).collect();
-        fs::create_dir_all(&root).map_err(fault("create", &root))?;
+        let root: PathBuf = root.into();
+        let watched: Arc<Path> = root.as_path().into();
+        let absent = call("create", &watched, || {
+            let absent: Vec<PathBuf> = root.ancestors().take_while(|path| !path.exists()).map(Path::to_owned).collect();
+            fs::create_dir_all(&root).map(|()| absent)
+        })?;
         for parent in absent.iter().filter_map(|path| path.parent()) {
             sync_directory(if parent.as_os_str().is_empty() { Path::new(".") } else { parent })?;
         }
-        let folder = File::open(&root).map_err(fault("open", &root))?;
+        let folder = call("open", &watched, || File::open(&root))?;
         Ok(Self { root, folder, _lock: None })
     }
 
     /// Opens a directory that exists, without writing to it. It keeps writers out, and only [`Self::read`] may be used.
     pub(super) fn open_to_read(root: &Path) -> Result<Self, DiskError> {
-        let (folder, path) = (File::open(root).map_err(fault("open", root))?, root.join(LOCK_NAME));
-        let lock = File::open(&path).ok();
+        let folder = call("open", &root.into(), || File::open(root))?;
+        let path: Arc<Path> = root.join(LOCK_NAME).into();
+        let lock = call("open", &path, || File::open(&path)).ok();
         if let Some(Err(TryLockError::WouldBlock)) = lock.as_ref().map(File::try_lock_shared) {
             return Err(busy(&path));
         }

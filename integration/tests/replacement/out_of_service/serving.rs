@@ -317,6 +317,8 @@ async fn a_step_that_holds_up_all_changes_is_named_with_its_channel_until_it_end
         assert_eq!(orderers.wait_for_page(1, "/readyz?all", &words).await, 503);
         assert!(orderers.section(1, "warnings").await.to_string().contains(&words));
         orderers.wait_for_log(1, &words).await;
+        let file = format!("ledger/{OTHER}/lock: check it");
+        assert_eq!(orderers.wait_for_page(1, "/readyz?all", &file).await, 503);
         // The node keeps its clients.
         assert_eq!(orderers.readyz(1, [""]).await, [200]);
         orderers.check_chain_at(&[1], &orderers.order(1, 1).await).await;
@@ -343,6 +345,7 @@ async fn a_ledger_that_holds_up_the_start_is_named_in_the_log() {
     mkfifo(&fifo, Mode::S_IRWXU).unwrap();
     orderers.launch(1, Command::new(integration::binary::orderer().unwrap()));
     orderers.wait_for_log(1, &format!("channel {CHANNEL}: reading its ledger has taken")).await;
+    orderers.wait_for_log(1, &format!("ledger/{CHANNEL}/lock: check it")).await;
     let mut readers = Vec::new();
     orderers.serves_again(1, || readers.push(fs::File::options().read(true).write(true).open(&fifo).unwrap())).await;
     assert_eq!(orderers.wait_for_page(1, "/readyz?all", "\"OK\"").await, 200);
