@@ -13,6 +13,7 @@ use anyhow::{Context as _, anyhow, bail, ensure};
 use block_store::consenter_history::consenter_spans;
 use block_store::group::OrderingGroup;
 use block_store::ledger::Ledger;
+use fabric_channel::ChannelConfig;
 use fabric_proto::ChannelId;
 use fabric_proto::common::Block;
 use mod_smart::GroupId;
@@ -115,7 +116,7 @@ pub fn run(
             let height = has_ledgers.then(|| heights.get(channel).copied().unwrap_or(0));
             let has_folder =
                 ["ledger", "channels"].iter().any(|all| presence::may_exist(&data_dir.join(all).join(channel)));
-            tell(&format_args!("join block of channel {channel}"), join_block(&file, height, has_folder));
+            tell(&format_args!("join block of channel {channel}"), join_block(channel, &file, height, has_folder));
         }
     }
     for (name, dir) in entries(&groups)? {
@@ -197,11 +198,14 @@ fn check_join_block_is_in(ledger: &Ledger, file: &Path) -> anyhow::Result<()> {
 }
 
 /// `height` is that of the channel's ledger, if the folder keeps ledgers.
-fn join_block(file: &Path, height: Option<u64>, has_folder: bool) -> anyhow::Result<String> {
+fn join_block(channel: &str, file: &Path, height: Option<u64>, has_folder: bool) -> anyhow::Result<String> {
     let bytes = std::fs::read(file).with_context(|| format!("cannot read {}", file.display()))?;
     let block = Block::decode(&bytes[..]).unwrap_or_default();
     let is_whole = block.header.as_ref().is_some_and(|header| header.fits_trusted(block.entries()));
     ensure!(is_whole, "{} is damaged: copy it from a backup, or from a node that joined with it", file.display());
+    if let Ok(config) = ChannelConfig::from_past_block(&block) {
+        JoinStore::check_name(channel, config.channel_id())?;
+    }
     let number = block.header.as_ref().map_or(0, |header| header.number);
     // A join makes the folder at once, and stores a genesis block in it.
     ensure!(

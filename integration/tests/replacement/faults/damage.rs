@@ -89,6 +89,10 @@ async fn verify_passes_no_folder_that_it_has_not_checked_or_that_cannot_be_resto
     assert!(verify(&orderers.data(1)).unwrap_err().contains("--journal-dir"));
     let backup = orderers.backup(1);
     assert!(!verify(&backup).unwrap().contains("WARNING"));
+    let copy = backup.join(format!("joined/{CHANNEL}.old.block"));
+    fs::copy(backup.join(format!("joined/{CHANNEL}.block")), &copy).unwrap();
+    assert!(verify(&backup).unwrap_err().contains(&format!("{CHANNEL}.old.block is a block of channel {CHANNEL}")));
+    fs::remove_file(copy).unwrap();
     fs::remove_file(backup.join("joined/NOTES")).unwrap();
     assert!(verify(&backup).unwrap().contains("WARNING: joined/NOTES"));
     fs::write(backup.join("joined").join(format!("{CHANNEL}.block")), orderers.bft_genesis(&[2])).unwrap();

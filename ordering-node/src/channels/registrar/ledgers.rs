@@ -29,6 +29,7 @@ use self::repair::REMEDY;
 pub(super) use self::upkeep::watch;
 use super::join_block::JoinBlock;
 use super::life_lock::Work;
+use super::store::JoinStore;
 use super::{Entry, Inner};
 use crate::config::orderer_yaml::group_folders;
 use crate::operations::status::subject::{Subject, Warning};
@@ -129,15 +130,8 @@ impl Inner {
         };
         let join = JoinBlock::decode(block).map_err(anyhow::Error::msg);
         let join = join.context("the join block that was kept cannot be read")?;
-        let named = join.config.channel_id();
-        if named != id {
-            // Closed, so that the next attempt comes here again.
-            self.close_ledger(id);
-            anyhow::bail!(
-                "joined/{id}.block is a block of channel {named}. If it is a copy, move it and ledger/{id} out of the data \
-                 folder, or else put the right block there. Then restart"
-            );
-        }
+        // Closed, so that the next attempt comes here again.
+        JoinStore::check_name(id.as_str(), join.config.channel_id()).inspect_err(|_| self.close_ledger(id))?;
         // A node that is restored from join blocks alone has no groups either.
         if join.number == 0 && group_folders(&self.data_dir.join("groups")).is_ok_and(|all| !all.is_empty()) {
             ledger.note_former_height(1);

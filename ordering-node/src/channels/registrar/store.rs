@@ -84,6 +84,16 @@ impl JoinStore {
         [State::Joined, State::Removing].iter().any(|state| presence::may_exist(&dir.join(file_name(channel, *state))))
     }
 
+    /// Fails if the join block that is kept for `channel` is of another one, which it has `named`.
+    pub(crate) fn check_name(channel: &str, named: &ChannelId) -> anyhow::Result<()> {
+        anyhow::ensure!(
+            named.as_str() == channel,
+            "joined/{channel}.block is a block of channel {named}. If it is a copy, move it and any ledger/{channel} out \
+             of the data folder, or else put the right block there. Then start the node again"
+        );
+        Ok(())
+    }
+
     /// The notes of the store at `dir`, which may be in use. Whoever opens it hears if they cannot be read.
     pub(super) fn notes_in(dir: &Path) -> Notes {
         std::fs::read(dir.join(NOTES)).map(|bytes| read_notes(&bytes)).unwrap_or_default()
