@@ -12,6 +12,7 @@ use crate::channels::registrar::recovery::{
     AsOwner, Done, Request, Step, StoppedNode, is_busy, note_finished, recovered_channels,
 };
 use crate::config::Resolved;
+use crate::error_text::describe;
 use crate::operations::socket::waiting::tell;
 use crate::operations::socket::{ShortPath, status_socket};
 use crate::operations::status::ServiceReport;
@@ -97,9 +98,7 @@ fn work<T>(
     if let Some(token) = node.identity().key().token() {
         token.close();
     }
-    taken
-        .inspect(|_| stamp.renew())
-        .inspect_err(|error| record(entry(step, Answer::new("failed", &format!("{error:#}")))))
+    taken.inspect(|_| stamp.renew()).inspect_err(|error| record(entry(step, Answer::new("failed", &describe(error)))))
 }
 
 fn entry(step: Option<Step>, answer: Answer) -> Entry {

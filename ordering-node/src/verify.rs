@@ -26,6 +26,7 @@ use replica_host::settings::GroupSettings;
 
 use crate::channels::registrar::store::{JoinStore, NOTES};
 use crate::channels::registrar::stored_settings;
+use crate::error_text::describe;
 use crate::execution::group::{FRONTENDS, empty_state};
 use crate::node::journal_folder::check_named;
 use crate::sessions::credential_store::CredentialStore;
@@ -82,7 +83,7 @@ pub fn run(
         // A closed output changes no verdict.
         let _ = match outcome {
             Ok(text) => writeln!(std::io::stdout(), "{subject}: {text}"),
-            Err(error) => writeln!(std::io::stdout(), "{subject}: FAILED: {error:#}"),
+            Err(error) => writeln!(std::io::stdout(), "{subject}: FAILED: {}", describe(&error)),
         };
     };
     for (name, dir) in entries(&data_dir.join("ledger"))?.into_iter().chain(entries(&data_dir.join("channels"))?) {

@@ -65,6 +65,9 @@ async fn a_join_whose_group_cannot_start_leaves_nothing_behind() {
     let second = join(orderers.admin(1), &orderers.genesis).await;
     assert_eq!((first.status, first.text()), (400, second.text()));
     assert!(first.text().contains("wal"), "{}", first.text());
+    for cause in ["Not a directory", "File exists"] {
+        assert!(!first.text().contains(&format!("): {cause}")), "the cause is told twice: {}", first.text());
+    }
     orderers.assert_nothing_is_joined(1).await;
 
     fs::remove_file(&journals).unwrap();

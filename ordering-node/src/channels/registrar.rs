@@ -70,6 +70,7 @@ pub(crate) use self::start::FrontendSetup;
 use self::store::JoinStore;
 use crate::channels::participation::{ChannelInfo, ConsensusRelation, JOIN_LATER, JoinError, RemoveError};
 use crate::config::GroupLife;
+use crate::error_text::describe;
 use crate::execution::joined::JoinedChannel;
 use crate::operations::status::subject::Warning;
 use crate::tasks::spawn;
@@ -307,7 +308,7 @@ impl Registrar {
         }
         inner.check_join(&join).map_err(JoinError::Refused)?;
         inner.check_genesis(&join).map_err(JoinError::Refused)?;
-        first_group.map_err(|error| JoinError::Refused(format!("{error:#}")))?;
+        first_group.map_err(|error| JoinError::Refused(describe(&error)))?;
         Performer::new(inner, &mut life).join(join).await.map_err(refused)?;
         self.info(&id).ok_or(JoinError::PendingRemoval)
     }

@@ -22,6 +22,7 @@ use ordering_frontend::process::status::order;
 
 use crate::channels::registrar::Registrar;
 use crate::channels::registrar::renewal::InUse;
+use crate::error_text::describe;
 use crate::operations::prune::admit_owner;
 use crate::operations::settings::config_in_force;
 use crate::operations::socket::Socket;
@@ -68,7 +69,7 @@ impl RenewArgs {
                 Ok(is_needed) => updates += usize::from(is_needed),
                 Err(error) => {
                     failed += 1;
-                    tell(format!("{channel}: FAILED: {error:#}"));
+                    tell(format!("{channel}: FAILED: {}", describe(&error)));
                 }
             }
         }
@@ -146,10 +147,7 @@ pub(crate) fn routes(registrar: Registrar) -> Router {
 
 async fn on_renew(State(registrar): State<Registrar>) -> Result<String, (StatusCode, String)> {
     let reading = spawn_blocking(move || anyhow::Ok(serde_json::to_string(&registrar.renew_now()?)?));
-    reading
-        .await
-        .unwrap_or_else(|error| Err(error.into()))
-        .map_err(|error| (StatusCode::CONFLICT, format!("{error:#}")))
+    reading.await.unwrap_or_else(|error| Err(error.into())).map_err(|error| (StatusCode::CONFLICT, describe(&error)))
 }
 
 const SERVES_WITHIN: Duration = Duration::from_secs(30);

@@ -18,6 +18,8 @@ use replica_host::disk::presence;
 use replica_host::keys::VoteKey;
 use sha2::{Digest as _, Sha256};
 
+use crate::error_text::describe;
+
 /// The vote secret of one pinned key.
 pub(crate) struct VoteSecret<'a> {
     key: &'a SigningKey,
@@ -39,7 +41,7 @@ impl<'a> VoteSecret<'a> {
     /// secret, so only a group that needs it ends the start.
     pub(crate) fn check_at_start(&self) {
         if let Err(error) = self.check_home() {
-            tracing::error!("this node is not ready for BFT channels: {error:#}");
+            tracing::error!("this node is not ready for BFT channels: {}", describe(&error));
         }
     }
 

@@ -20,6 +20,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::channels::registrar::Registrar;
 use crate::config::Resolved;
+use crate::error_text::describe;
 use crate::operations::socket::{ShortPath, default_socket, socket_note};
 use crate::sessions::{self, Caller, Greeting, SessionEnd, priority};
 use crate::tasks::spawn;
@@ -101,7 +102,9 @@ pub(super) fn bind_status(config: &Resolved) -> anyhow::Result<Option<UnixListen
     }
     let private = |socket| Ok(fs::set_permissions(&path, Permissions::from_mode(0o600)).map(|()| socket)?);
     let bound = bind_unix(ShortPath::to(&path).path()).and_then(private);
-    Ok(bound.inspect_err(|error| tracing::warn!("there is no status socket; set BFT.Sockets.Status: {error:#}")).ok())
+    Ok(bound
+        .inspect_err(|error| tracing::warn!("there is no status socket; set BFT.Sockets.Status: {}", describe(error)))
+        .ok())
 }
 
 /// A Unix socket at this path. One that a dead process left behind is replaced; a living one is not.

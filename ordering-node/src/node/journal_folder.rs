@@ -12,6 +12,7 @@ use anyhow::{Context as _, bail, ensure};
 use replica_host::disk::DirDisk;
 
 use crate::config::orderer_yaml::{group_folders, holds_journals};
+use crate::error_text::describe;
 
 /// Checks that the journals are those of the last start, and records their folder for the next.
 ///
@@ -25,7 +26,7 @@ pub(crate) fn pair(data_dir: &Path, journal_dir: Option<&Path>) -> anyhow::Resul
         Err(error) if has_groups => return Err(error),
         // A node without channels needs no journal yet.
         Err(error) => {
-            tracing::warn!("no channel can be joined until Consensus.WALDir can be written: {error:#}");
+            tracing::warn!("no channel can be joined until Consensus.WALDir can be written: {}", describe(&error));
             return if_exists(fs::remove_file(&record), &record).map(drop);
         }
     };

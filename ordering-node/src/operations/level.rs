@@ -11,6 +11,7 @@ use axum::routing::post;
 use super::prune::admit_owner;
 use crate::channels::registrar::Registrar;
 use crate::config::GroupLife;
+use crate::error_text::describe;
 
 /// What the status socket answers beside the status.
 pub(crate) fn routes(registrar: Registrar) -> Router {
@@ -24,6 +25,6 @@ async fn on_consent(
 ) -> Result<String, (StatusCode, String)> {
     let refuse = |why: String| (StatusCode::CONFLICT, why);
     let level = GroupLife::level(Some(level)).map_err(refuse)?;
-    let now = registrar.consent_to(level).await.map_err(|error| refuse(format!("{error:#}")))?;
+    let now = registrar.consent_to(level).await.map_err(|error| refuse(describe(&error)))?;
     Ok(format!("this node consents to level {now}; a group rises a few seconds after its last member has consented"))
 }

@@ -17,6 +17,7 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
 
 use crate::channels::registrar::Registrar;
+use crate::error_text::describe;
 use crate::tasks::spawn;
 
 /// The route that asks for a pruning.
@@ -57,11 +58,11 @@ async fn on_prune(State(registrar): State<Registrar>, Path(asked): Path<Asked>) 
     let pruning = spawn(async move {
         let channel = ChannelId::new(&asked.channel)?;
         let pruned = registrar.prune(channel.clone(), asked.first, asked.archive.map(PathBuf::from)).await;
-        pruned.inspect_err(|error| tracing::info!(%channel, error = format!("{error:#}"), "the ledger is not pruned"))
+        pruned.inspect_err(|error| tracing::info!(%channel, error = describe(error), "the ledger is not pruned"))
     });
     match pruning.await.unwrap_or_else(|error| Err(error.into())) {
         Ok(done) => (StatusCode::OK, done),
-        Err(error) => (StatusCode::CONFLICT, format!("{error:#}")),
+        Err(error) => (StatusCode::CONFLICT, describe(&error)),
     }
 }
 

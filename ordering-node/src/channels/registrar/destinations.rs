@@ -18,6 +18,7 @@ use replica_host::settings::GroupSettings;
 use tokio::sync::watch;
 
 use super::stored_settings::former_group;
+use crate::error_text::describe;
 use crate::execution::embedded::EmbeddedFrontend;
 use crate::execution::joined::JoinedChannel;
 use crate::execution::resubmission::Destinations;
@@ -159,7 +160,7 @@ impl Destinations for ChannelDestinations {
         match looking.await {
             Ok(Ok(envelopes)) => envelopes,
             Ok(Err(error)) => {
-                tracing::warn!(%channel, error = format!("{error:#}"), "cannot look for what the channel has ordered since it moved");
+                tracing::warn!(%channel, error = describe(&error), "cannot look for what the channel has ordered since it moved");
                 given
             }
             Err(_) => given,

@@ -31,6 +31,7 @@ use super::join_block::group_of;
 use super::performer::Reporter;
 use super::sources::Source;
 use crate::client::{Content, DeliverClient, Position, Seek};
+use crate::error_text::describe;
 use crate::execution::joined::JoinedChannel;
 use crate::tasks::spawn_blocking;
 
@@ -54,7 +55,7 @@ pub(super) async fn watch_for_move(reporter: Reporter, group: GroupId, channel: 
                 return reporter.report(Event::Ended);
             }
             Err(error) => {
-                tracing::warn!(channel = %id, error = format!("{error:#}"), "cannot look where the channel is ordered")
+                tracing::warn!(channel = %id, error = describe(&error), "cannot look where the channel is ordered")
             }
         }
     }

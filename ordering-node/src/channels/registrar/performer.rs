@@ -34,6 +34,7 @@ use super::join_block::JoinBlock;
 use super::life_lock::{Held, Work};
 use super::{Entry, Inner};
 use crate::channels::participation::ConsensusRelation;
+use crate::error_text;
 use crate::execution::group::LOST_END_REMEDY;
 use crate::fault::{Fault, is_of_later_release};
 use crate::operations::disk_space::is_lack_of_room;
@@ -90,7 +91,7 @@ impl<'a> Performer<'a> {
     }
 
     pub(super) async fn answer(mut self, input: Input) -> Result<(), Refusal> {
-        self.run(input).await.map_err(|error| Refusal::Failed(format!("{error:#}")))?;
+        self.run(input).await.map_err(|error| Refusal::Failed(error_text::describe(&error)))?;
         self.refusal.map_or(Ok(()), Err)
     }
 
@@ -168,7 +169,7 @@ impl<'a> Performer<'a> {
             }
             ChannelStep::Assist(span) => {
                 if let Err(error) = self.assist(id, span).await {
-                    tracing::warn!(channel = %id, error = format!("{error:#}"), "a group that has ordered the channel before does not take it back");
+                    tracing::warn!(channel = %id, error = error_text::describe(&error), "a group that has ordered the channel before does not take it back");
                 }
             }
             ChannelStep::StartGroup(span) => self.start_group(id, span).await?,
@@ -340,7 +341,8 @@ fn ends_start(error: &anyhow::Error) -> bool {
 }
 
 fn failure(error: &anyhow::Error) -> Failure {
-    let (why, mut of_token) = (format!("{error:#}"), error.chain().filter_map(|it| it.downcast_ref::<TokenError>()));
+    let (why, mut of_token) =
+        (error_text::describe(error), error.chain().filter_map(|it| it.downcast_ref::<TokenError>()));
     match error.downcast_ref::<Fault>() {
         Some(fault) if fault.isolation().spares_other_channels() => Failure::OtherChain(why),
         _ if of_token.any(|error| error.cause.is_transient()) => Failure::Token(why),

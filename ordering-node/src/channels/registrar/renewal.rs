@@ -23,6 +23,7 @@ use serde::{Deserialize, Serialize};
 
 use super::join_block::group_of;
 use super::{Inner, Registrar};
+use crate::error_text::describe;
 use crate::operations::WatchedCertificate;
 use crate::tasks::spawn_blocking;
 
@@ -188,7 +189,7 @@ impl Inner {
             // A failure to read may pass while the files stay as they are.
             if *stamps != now || matches!(waiting, Some(Err(_))) && read_at.elapsed() >= READ_AGAIN_AFTER {
                 *read_at = Instant::now();
-                (*stamps, *waiting) = (now, credential.read().map_err(|error| format!("{error:#}")).transpose());
+                (*stamps, *waiting) = (now, credential.read().map_err(|error| describe(&error)).transpose());
             }
             // Channels change and clocks advance, so what waits is judged each time.
             let taken = waiting.as_ref().map(|read| self.take(credential, read.as_ref().map_err(Clone::clone)?));

@@ -34,6 +34,7 @@ use super::opening::take_up_at;
 use super::store::StoredJoins;
 use crate::channels::catch_up::TipAnswers;
 use crate::config::orderer_yaml::holds_fabrics_log;
+use crate::error_text::describe;
 use crate::execution::joined::JoinedChannel;
 use crate::tasks::spawn_blocking;
 
@@ -107,7 +108,7 @@ impl Inner {
     fn import(&self, id: &ChannelId, dir: &Path) -> anyhow::Result<Bytes> {
         let (began, genesis) = (Instant::now(), stock::genesis(dir)?);
         if let Err(error) = stock::adopt_copy(&stock::copy_dir(&self.data_dir, id), dir, &self.ledger_dir(id)) {
-            tracing::warn!(channel = %id, error = format!("{error:#}"), "the copy of the rehearsal is not used");
+            tracing::warn!(channel = %id, error = describe(&error), "the copy of the rehearsal is not used");
         }
         let ledger = self.open_ledger(id)?;
         self.close_ledger(id);
@@ -153,12 +154,12 @@ pub(super) async fn ask_to_go_on(inner: Weak<Inner>, id: ChannelId, group: Group
         if let Some(inner) = inner.upgrade().filter(|_| !*open.borrow())
             && let Err(error) = asking.turn(&inner).await
         {
-            tracing::error!(channel = %asking.id, error = format!("{error:#}"), "cannot ask the group to go on with the channel");
+            tracing::error!(channel = %asking.id, error = describe(&error), "cannot ask the group to go on with the channel");
         }
         if let Ok(is_open) = timeout(TURN_INTERVAL, open.wait_for(|open| *open)).await.map(|open| open.is_ok()) {
             let Some(inner) = inner.upgrade().filter(|_| is_open) else { return };
             let Err(error) = asking.is_open(&inner).await else { return };
-            tracing::error!(channel = %asking.id, error = format!("{error:#}"), "cannot note that the channel goes on");
+            tracing::error!(channel = %asking.id, error = describe(&error), "cannot note that the channel goes on");
             drop(inner);
             sleep(PROGRESS_INTERVAL).await;
         }

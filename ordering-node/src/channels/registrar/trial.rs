@@ -27,6 +27,7 @@ use super::hosting::Joining;
 use super::join_block::JoinBlock;
 use super::life_lock::Work;
 use super::{Entry, HostedGroup, Inner, Registrar};
+use crate::error_text::describe;
 use crate::sessions::rights::{self, Right};
 use crate::sessions::{Caller, Greeting, SessionEnd};
 use crate::tasks::{aside, spawn, spawn_blocking};
@@ -83,7 +84,7 @@ impl Registrar {
         let Some(frame) = timeout_at(deadline, reader.read_frame()).await.unwrap_or(Ok(None))? else { return Ok(()) };
         let proposal = Proposal::decode(frame.payload).map_err(|_| garbage())?;
         let trying = aside(self.0.try_move(&inquiry, (proposal, turn), deadline));
-        let outcome = Outcome(trying.await.map_err(|error| format!("{error:#}")));
+        let outcome = Outcome(trying.await.map_err(|error| describe(&error)));
         writer.write_frame(encode_frame(Inquiry::KIND, &[&outcome.encode()])).await?;
         Ok(writer.flush().await?)
     }

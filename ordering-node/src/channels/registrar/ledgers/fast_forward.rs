@@ -29,6 +29,7 @@ use crate::channels::registrar::move_detection::the_one;
 use crate::channels::registrar::sources::{Source, better_answers, witnesses};
 use crate::channels::registrar::{Entry, Inner};
 use crate::client::{Content, Position, Seek};
+use crate::error_text::describe;
 use crate::tasks::spawn_blocking;
 
 /// A ledger that waits for a block.
@@ -56,14 +57,14 @@ pub(super) async fn look(registrar: Weak<Inner>, id: ChannelId, first_want: Want
         let Some(want) = inner.want(&id).filter(|want| want.next == next) else { return };
         if let Some(group) = want.group.as_ref().filter(|_| next < want.ledger.height()) {
             if let Err(error) = inner.fetch_certificates((&id, &want.ledger), group, &want.config).await {
-                tracing::debug!(channel = %id, error = format!("{error:#}"), "no orderer gives all missing certificates");
+                tracing::debug!(channel = %id, error = describe(&error), "no orderer gives all missing certificates");
             }
             if want.ledger.certified_height() > next {
                 return;
             }
         }
         if let Err(error) = inner.fast_forward(&id, &want, (&mut rules, &mut limit), keeps_own).await {
-            tracing::warn!(channel = %id, next, error = format!("{error:#}"),
+            tracing::warn!(channel = %id, next, error = describe(&error),
                 "other orderers say that they have pruned the next block, and \
                  this node cannot begin at their start yet (docs/pruning.md#a-node-that-is-stuck)");
         }
@@ -155,7 +156,7 @@ impl Inner {
             let start = match fetched.context("it takes too long").and_then(|fetched| fetched) {
                 Ok(start) => start,
                 Err(error) => {
-                    attempt.on_failed(name, format!("{error:#}"));
+                    attempt.on_failed(name, describe(&error));
                     continue;
                 }
             };

@@ -27,6 +27,7 @@ use super::repair::{hashes_of, verify};
 use crate::channels::registrar::Inner;
 use crate::channels::registrar::sources::Source;
 use crate::client::Seek;
+use crate::error_text::describe;
 use crate::tasks::spawn_blocking;
 
 impl Inner {
@@ -49,7 +50,7 @@ impl Inner {
                 tracing::info!(channel = %id, from, source, "an endpoint has given the blocks that the consenters lack");
                 return true;
             };
-            tracing::warn!(channel = %id, from, source, error = format!("{error:#}"),
+            tracing::warn!(channel = %id, from, source, error = describe(&error),
                 "an endpoint does not give the blocks that the consenters lack");
         }
         false

@@ -32,6 +32,7 @@ use crate::channels::registrar::move_detection::the_one;
 use crate::channels::registrar::sources::{Source, witnesses};
 use crate::channels::registrar::{Entry, Inner, Registrar};
 use crate::client::{Content, Seek};
+use crate::error_text::describe;
 use crate::tasks::{spawn, spawn_blocking};
 
 /// The ledger that was last opened for each channel. That of a failed channel is held nowhere else.
@@ -86,7 +87,7 @@ pub(super) async fn run(registrar: Weak<Inner>, id: ChannelId, ledger: Weak<Ledg
             drop(spawn(Arc::clone(&inner).tell(Input::Repaired(id.clone()))).await);
         }
         let Err(error) = outcome else { return };
-        ledger.note_obstacle(format!("this node keeps trying to repair it: {error:#}; {REMEDY}"));
+        ledger.note_obstacle(format!("this node keeps trying to repair it: {}; {REMEDY}", describe(&error)));
         if attempt.is_power_of_two() {
             tracing::error!(channel = %id, damage = ledger.damage_report().damage, "the ledger cannot be repaired yet");
         }
@@ -141,7 +142,7 @@ impl Inner {
         let mut failures = Vec::new();
         for source in sources {
             let Err(error) = self.fetch_run(of, run.clone(), source).await else { return Ok(()) };
-            failures.push(format!("{}: {error:#}", source.name()));
+            failures.push(format!("{}: {}", source.name(), describe(&error)));
         }
         // Those that have pruned the run's first blocks may still have its last ones.
         let firsts = if run.end - run.start > 1 { join_all(sources.iter().map(first_of)).await } else { Vec::new() };
@@ -226,7 +227,9 @@ impl Inner {
                     };
                     return self.change_ledger((id, ledger), Change::OldBlocks, replace).await;
                 }
-                Err(error) => failures.push(format!("{}: {error:#}", source.map_or("this node", Source::name))),
+                Err(error) => {
+                    failures.push(format!("{}: {}", source.map_or("this node", Source::name), describe(&error)))
+                }
             }
         }
         anyhow::bail!("nobody gives the blocks that are kept below block {first} ({})", failures.join("; "))

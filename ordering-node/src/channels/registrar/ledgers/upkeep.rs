@@ -13,6 +13,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::{fast_forward, repair};
 use crate::channels::registrar::Inner;
 use crate::config::GroupLife;
+use crate::error_text::describe;
 use crate::fault::{Fault, Faults};
 use crate::operations::status::log_hangs;
 use crate::tasks::{spawn, spawn_blocking};
@@ -107,7 +108,7 @@ async fn keep_bound(registrar: Weak<Inner>, id: ChannelId, ledger: Weak<Ledger>,
         let (Some(inner), Some(open)) = (registrar.upgrade(), ledger.upgrade()) else { return };
         let Err(error) = inner.prune_to(&id, &open, bytes_max).await else { return };
         if attempt.is_power_of_two() {
-            tracing::warn!(channel = %id, mib = open.bytes() >> 20, why = format!("{error:#}"),
+            tracing::warn!(channel = %id, mib = open.bytes() >> 20, why = describe(&error),
                 "the ledger is larger than BFT.Ordering.LedgerMiBMax allows");
         }
         drop((inner, open));

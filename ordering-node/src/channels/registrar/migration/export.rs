@@ -29,6 +29,7 @@ use crate::channels::registrar::stopped::journals::Journals;
 use crate::channels::registrar::stopped::owner::AsOwner;
 use crate::channels::registrar::stopped::{LoadedKeys, lock_if_used, say};
 use crate::config::Resolved;
+use crate::error_text::describe;
 use crate::node::folders;
 
 /// What an operator asks for.
@@ -87,7 +88,7 @@ pub fn export(config: &Resolved, extras: &Extras, arguments: &ExportArgs) -> any
                 }
                 anyhow::Ok(chain)
             };
-            examine().map_or_else(|error| obstacles.add(id, error), |chain| chains.push(chain));
+            examine().map_or_else(|error| obstacles.add(id, describe(&error)), |chain| chains.push(chain));
         }
         // The updates that are to do only add blocks.
         if arguments.ahead { Ok(()) } else { obstacles.check() }
@@ -96,7 +97,7 @@ pub fn export(config: &Resolved, extras: &Extras, arguments: &ExportArgs) -> any
     let unfinished = open_target(&arguments.to, &joins.joined, &chains)?;
     for chain in &chains {
         let written = chain.write(&unfinished.join(chain.id.as_str()));
-        written.unwrap_or_else(|error| obstacles.add(chain.id, error));
+        written.unwrap_or_else(|error| obstacles.add(chain.id, describe(&error)));
     }
     obstacles.check()?;
     if arguments.ahead { Ok(()) } else { hand_over(data_dir, &arguments.to) }

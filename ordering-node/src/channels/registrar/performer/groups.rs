@@ -15,6 +15,7 @@ use super::Performer;
 use crate::channels::registrar::hosting::holds_requests;
 use crate::channels::registrar::life_lock::Work;
 use crate::channels::registrar::{HostedGroup, Inner};
+use crate::error_text::describe;
 use crate::tasks::spawn;
 
 /// The former groups that this node may have to rejoin.
@@ -121,7 +122,7 @@ impl Performer<'_> {
                 let Some(span) = inner.remembered.span(group) else { return };
                 let starting = async { hosting.attach(inner.joining(&span, hosting.former_group(&span)?)?).await };
                 if let Err(error) = starting.await {
-                    tracing::warn!(%group, error = format!("{error:#}"), "a former group cannot be started");
+                    tracing::warn!(%group, error = describe(&error), "a former group cannot be started");
                 }
             }
             GroupStep::VoteOnClosing(id, closes) => {

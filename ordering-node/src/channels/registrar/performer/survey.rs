@@ -17,6 +17,7 @@ use super::Performer;
 use crate::channels::registrar::Inner;
 use crate::channels::registrar::join_block::JoinBlock;
 use crate::channels::registrar::ledgers::repair::REMEDY;
+use crate::error_text::describe;
 use crate::operations::disk_space::is_lack_of_room;
 use crate::tasks::spawn_blocking;
 
@@ -63,7 +64,8 @@ impl Inner {
             Ok((survey, spans)) => Ok((survey, Material { join, ledger, spans })),
             Err(error) if ledger.damage_report().damage.is_some() && !is_lack_of_room(&error) => {
                 anyhow::bail!(
-                    "it needs a block that is damaged ({error:#}). It goes on once that is repaired: {REMEDY}"
+                    "it needs a block that is damaged ({}). It goes on once that is repaired: {REMEDY}",
+                    describe(&error)
                 )
             }
             Err(error) => Err(error),

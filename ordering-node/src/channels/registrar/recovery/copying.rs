@@ -21,6 +21,7 @@ use crate::channels::registrar::ledgers::kept_blocks::KeptBlocks;
 use crate::channels::registrar::ledgers::statement;
 use crate::channels::registrar::sources::{Source, has_status};
 use crate::channels::registrar::stopped::peers::FORBIDDEN;
+use crate::error_text::describe;
 
 /// Two chains that cannot both be the channel's.
 #[derive(Debug, thiserror::Error)]
@@ -152,7 +153,7 @@ impl StoppedNode {
                 Err(error) if error.is::<Fork>() || error.is::<LedgerError>() || error.is::<HistoryError>() => {
                     return Err(error);
                 }
-                Err(error) => chain.say(format!("left out: {error:#}")),
+                Err(error) => chain.say(format!("left out: {}", describe(&error))),
                 Ok(()) => {}
             }
         }

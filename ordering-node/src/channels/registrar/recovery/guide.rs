@@ -27,6 +27,7 @@ use super::{Done, Request, Step, StoppedNode, is_busy};
 use crate::channels::registrar::join_block::group_of;
 use crate::channels::registrar::stopped::running;
 use crate::config::Resolved;
+use crate::error_text::describe;
 use crate::operations::socket::waiting::{StartArgs, Wait, tell};
 
 /// The flags that only a recovery without a step has.
@@ -256,12 +257,12 @@ impl StoppedNode {
             return Ok(seen);
         }
         if let Some(Err(error)) = admin.map(|admin| self.authorise(chain, &end.config, admin)) {
-            *refusal = format!("this administrator does not sign it: {error:#}; ");
+            *refusal = format!("this administrator does not sign it: {}; ", describe(&error));
         }
         let update = chain.exchange.update()?.context("the folder holds no update: run this command again")?;
         match self.wrap(&end, &update) {
             Ok(_) => progress.is_authorised = true,
-            Err(error) => refusal.push_str(&format!("{error:#}")),
+            Err(error) => refusal.push_str(&describe(&error)),
         }
         Ok(seen)
     }

@@ -15,6 +15,7 @@ use super::origins::BlockReader;
 use crate::channels::registrar::ledgers::kept_blocks::KeptBlocks;
 use crate::channels::registrar::ledgers::repair::{ends_of, verify};
 use crate::channels::registrar::ledgers::statement;
+use crate::error_text::describe;
 
 impl StoppedNode {
     /// Takes what this source has. Another one may have the rest.
@@ -24,7 +25,7 @@ impl StoppedNode {
         }
         let tell = |what: String, outcome: anyhow::Result<()>| match outcome {
             Ok(()) => chain.say(format!("{name} has replaced {what}")),
-            Err(error) => chain.say(format!("{name} cannot replace {what}: {error:#}")),
+            Err(error) => chain.say(format!("{name} cannot replace {what}: {}", describe(&error))),
         };
         if let Some(first) = chain.ledger.first_after_repair() {
             tell(format!("what is kept below block {first}"), self.mend_base(chain, origin, first).await);

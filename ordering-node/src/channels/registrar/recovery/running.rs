@@ -16,6 +16,7 @@ use ordering_frontend::process::status::query;
 use super::Request;
 use super::exchange::Exchange;
 use crate::channels::registrar::Registrar;
+use crate::error_text::describe;
 use crate::operations::socket::ShortPath;
 use crate::tasks::spawn_blocking;
 
@@ -59,7 +60,7 @@ async fn on_block_hash(
     let reading = spawn_blocking(move || block_hash(&registrar, &channel, number));
     match reading.await.unwrap_or_else(|error| Err(error.into())) {
         Ok(hash) => (StatusCode::OK, hash.map(hex::encode).unwrap_or_default()),
-        Err(error) => (StatusCode::CONFLICT, format!("{error:#}")),
+        Err(error) => (StatusCode::CONFLICT, describe(&error)),
     }
 }
 
