@@ -29,6 +29,7 @@ fn sources() -> String {
         "ordering-node/src",
         "devnet/src",
         "ordering-frontend/src",
+        "frontend-client/src",
         "replica-host/src",
         "block-store/src",
         "channel-life/src",
