@@ -17,7 +17,7 @@ use service_protocol::identity::{Caller, Introduction, Peer};
 use service_protocol::membership::{Member, Membership};
 use service_protocol::message::Status;
 use service_protocol::outcome::Failure;
-use service_protocol::succession::{awaited, can_begin, can_follow};
+use service_protocol::succession::{SURVEY_PAUSE, awaited, can_begin, can_follow};
 use service_protocol::supervisor::INQUIRY_INTERVAL;
 use tokio::time::{Instant, timeout};
 use tokio_util::task::AbortOnDropHandle;
@@ -220,15 +220,11 @@ impl Client {
                 "nothing was changed, because all members that join must run, and enough of the others: {absent}"
             )));
         }
-        // One that was started with the next file serves only after the change.
-        statuses.retain(|key, status| {
-            present.replica_of(*key).is_some() && status.next.as_ref().is_none_or(|known| known == present)
-        });
-        let staying: Vec<&Member> = next.members().iter().filter(|it| statuses.contains_key(&it.key)).collect();
-        let asked: Vec<_> = staying.iter().map(|it| status_at(it, &self.driver.key, present.number())).collect();
+        let running: Vec<&Member> = next.members().iter().filter(|it| folders.contains_key(&it.key)).collect();
+        let asked: Vec<_> = running.iter().map(|it| status_at(it, &self.driver.key, present.number())).collect();
         let answers = join_all(asked).await;
-        let answers = staying.iter().zip(answers).filter_map(|(it, answer)| Some((it.key, answer.ok()?))).collect();
-        Ok((folders, awaited(next, &answers)))
+        let answers = running.iter().zip(answers).filter_map(|(it, answer)| Some((it.key, answer.ok()?))).collect();
+        Ok((folders, awaited(present, next, &statuses, &answers)))
     }
 
     /// What a node says of its newest membership, once it has had the time to catch up with `present`.
@@ -263,9 +259,6 @@ impl Client {
 /// How long a change waits for a node that was started with an old file, and learns of one membership after another.
 const FOLLOWING_TIME_MAX: Duration = Duration::from_secs(30);
 
-/// How often a change that waits for members asks again.
-const SURVEY_PAUSE: Duration = Duration::from_secs(1);
-
-/// When it first logs why it waits, and how often then.
+/// When a change that waits for members first logs why, and how often then.
 const WARNING_DELAY: Duration = Duration::from_secs(5);
 const WARNING_PAUSE: Duration = Duration::from_secs(60);

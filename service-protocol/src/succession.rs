@@ -9,6 +9,7 @@
 //! from it.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
 
 use bytes::Bytes;
 use mod_smart::codec::{CodecError, Reader, Writer};
@@ -205,18 +206,36 @@ pub fn can_begin(present: &Membership, next: &Membership, running: &Folders) -> 
 
 /// The ids of the members for which a change to `next` should wait: they stay, run and do not serve yet, and with them
 /// the next group would have a quorum that needs no fill. Without them the service would halt, while the present group
-/// can go on. `answers` are what the members that stay say of the present membership.
+/// can go on. The members of `next` have said `newest` of [`Status::NEWEST`], and `answers` of the present membership.
+#[doc(hidden)]
 #[must_use]
-pub fn awaited(next: &Membership, answers: &BTreeMap<PublicKey, Status>) -> Vec<u32> {
-    // One that names a successor will never serve under the present membership.
-    let answer = |member: &Member| answers.get(&member.key).filter(|status| status.next.is_none());
-    let is_quorum = |holds: fn(&Status) -> bool| {
-        let those = next.places().filter(|(_, member)| answer(member).is_some_and(holds));
-        next.view().is_quorum(those.map(|(replica, _)| replica).collect())
-    };
-    if is_quorum(|status| status.is_serving) || !is_quorum(|_| true) {
-        return Vec::new();
+pub fn awaited(
+    present: &Membership,
+    next: &Membership,
+    newest: &BTreeMap<PublicKey, Status>,
+    answers: &BTreeMap<PublicKey, Status>,
+) -> Vec<u32> {
+    let (mut serving, mut able, mut behind) = (Voters::NONE, Voters::NONE, Vec::new());
+    for (replica, member) in next.places() {
+        let Some(before) = present.members().iter().find(|it| it.key == member.key) else { continue };
+        let Some((known, status)) = newest.get(&member.key).zip(answers.get(&member.key)) else { continue };
+        // One that has another file, or names a successor, will never serve under the present membership.
+        if known.next.as_ref().is_some_and(|its| its != present) || status.next.is_some() {
+            continue;
+        }
+        if status.is_serving {
+            serving.insert(replica);
+        } else if member.address == before.address {
+            behind.push(member.id);
+        } else {
+            // The others send to its old address until the change, so it cannot catch up before.
+            continue;
+        }
+        able.insert(replica);
     }
-    let behind = next.members().iter().filter(|member| answer(member).is_some_and(|status| !status.is_serving));
-    behind.map(|member| member.id).collect()
+    if next.view().is_quorum(able) && !next.view().is_quorum(serving) { behind } else { Vec::new() }
 }
+
+/// How often a change that waits for the [`awaited`] members asks again.
+#[doc(hidden)]
+pub const SURVEY_PAUSE: Duration = Duration::from_secs(1);

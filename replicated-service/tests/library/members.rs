@@ -165,6 +165,24 @@ async fn a_change_waits_for_the_last_newcomer_if_the_next_quorum_needs_it() {
     world.end().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_change_does_not_wait_for_a_member_that_the_others_reach_only_after_it() {
+    let mut world = World::of(4, |membership| membership).await;
+    let client = world.client().await;
+    world.until_all_serve().await;
+    let first = client.membership();
+    let free = world.group.new_member(6, first.next()).unwrap().1.build().unwrap().members()[4].address.clone();
+    world.stop(3).await;
+    let config = world.group.node(3).unwrap().listen(free.parse().unwrap());
+    world.nodes.insert(3, Node::start(config, Log::default()).await.unwrap());
+
+    let moved = first.next().member(3, &free, first.members()[2].key);
+    let next = world.start_new(5, moved.without_member(4)).await.build().unwrap();
+    client.change_members(next).await.unwrap();
+    assert_eq!(client.invoke("x").await.unwrap(), "1");
+    world.end().await;
+}
+
 #[tokio::test]
 async fn a_start_with_a_membership_that_was_not_ordered_loses_nothing_and_the_old_group_waits_for_the_new() {
     let mut world = World::of(1, |membership| membership).await;

@@ -151,14 +151,37 @@ fn a_node_can_follow_a_change_from_the_present_membership_or_from_the_next_if_en
     assert!(beside(None), "one that stays is of release 23865a62");
 }
 
+/// Whom a change from the first membership waits for, if these members answer and have these newest memberships.
+fn awaited_among(
+    next: &Membership,
+    serving: &[u8],
+    behind: &[u8],
+    known: impl Fn(u8) -> Option<Membership>,
+) -> Vec<u32> {
+    let newest = |id: &u8| (Key(*id).public(), status(Status::NEWEST, known(*id)));
+    let answer = |id: &u8| (Key(*id).public(), Status { is_serving: serving.contains(id), ..status(0, None) });
+    let running = [serving, behind].concat();
+    awaited(&membership(), next, &running.iter().map(newest).collect(), &running.iter().map(answer).collect())
+}
+
 #[test]
 fn a_change_waits_only_for_members_that_would_complete_the_next_quorum() {
-    let awaited_if = |serving: &[u8], behind: &[u8]| {
-        let answer = |id: &u8| (Key(*id).public(), Status { is_serving: serving.contains(id), ..status(0, None) });
-        awaited(&second(), &serving.iter().chain(behind).map(answer).collect())
-    };
-    assert_eq!(awaited_if(&[0, 1], &[2]), [2]);
-    assert_eq!(awaited_if(&[0], &[1, 2]), [1, 2]);
+    let awaited_if = |serving: &[u8], behind: &[u8]| awaited_among(&second(), serving, behind, |_| Some(membership()));
+    assert_eq!(awaited_if(&[0, 1], &[2, 4]), [2]);
+    assert_eq!(awaited_if(&[0], &[1, 2, 4]), [1, 2]);
     assert!(awaited_if(&[0, 1, 2], &[4]).is_empty(), "the others are a quorum");
-    assert!(awaited_if(&[0], &[1]).is_empty(), "the quorum needs one that joins anyway");
+    assert!(awaited_if(&[0], &[1, 4]).is_empty(), "the quorum needs one that joins anyway");
+    assert!(awaited_if(&[0, 1], &[3, 4]).is_empty(), "one that leaves holds nothing back");
+    assert_eq!(awaited_among(&second(), &[0, 1], &[2], |_| None), [2], "they are of release 23865a62");
+}
+
+#[test]
+fn a_change_waits_for_no_member_that_can_serve_only_after_it() {
+    let known = |id: u8| Some(if id == 2 { second() } else { membership() });
+    assert!(awaited_among(&second(), &[0, 1], &[2], known).is_empty(), "it has the next file");
+
+    let moved = membership().next().without_member(3).member(4, "node4:1", Key(4).public());
+    let moved = moved.member(2, "elsewhere:1", Key(2).public()).build().unwrap();
+    assert!(awaited_among(&moved, &[0, 1], &[2], |_| Some(membership())).is_empty(), "nobody sends to it yet");
+    assert_eq!(awaited_among(&moved, &[0, 2], &[1], |_| Some(membership())), [1], "both addresses lead to it");
 }
