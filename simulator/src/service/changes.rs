@@ -1,13 +1,16 @@
 //! The administrator adds, removes and replaces members, one change at a time, and starts the new nodes.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use mod_smart::FaultModel;
 use service_protocol::client::Ticket;
 use service_protocol::command::{Change, Operation};
-use service_protocol::folder::FolderId;
+use service_protocol::folder::{FolderId, Folders};
+use service_protocol::identity::PublicKey;
 use service_protocol::membership::Membership;
-use service_protocol::succession::can_begin;
+use service_protocol::message::{Status, ToClient};
+use service_protocol::succession::{SURVEY_PAUSE, awaited, can_begin};
 
 use super::World;
 use super::adversaries::Adversary;
@@ -62,20 +65,53 @@ impl World {
         if !self.tolerates(&next, None) {
             return false;
         }
-        // A real administrator asks, and waits for the answers.
+        // Places are few, so no node is made for a change that would be refused.
         let is_ready = |place: &Place| self.nodes.get(*place).is_none_or(|node| node.process.is_some());
-        let running = members.iter().copied().filter(is_ready).collect::<Vec<_>>();
-        if !can_begin(&last, &next, &running.iter().map(|place| (key_of(*place), FolderId([0; 32]))).collect()) {
+        let running = members.iter().copied().filter(is_ready).map(|place| (key_of(place), FolderId([0; 32])));
+        if !can_begin(&last, &next, &running.collect()) {
             return false;
         }
         self.enlist(&next, &last).into_iter().for_each(|place| self.start(place));
-        let folder_of = |place: &Place| Some((key_of(*place), self.nodes[*place].process.as_ref()?.folder));
-        let folders = running.iter().filter_map(folder_of).collect();
-        self.proposed = Some(next.clone());
-        let ticket = self.next_number();
-        self.users[0].client.invoke(ticket, Operation::Change(Change { next, folders }));
-        self.poll_user(0, None);
+        self.proposed = Some(next);
+        self.survey();
         true
+    }
+
+    /// Sends the proposed change, holds it back, or gives it up, by what its members say.
+    pub(super) fn survey(&mut self) {
+        let Some(next) = self.proposed.clone() else { return };
+        let present = self.newest().clone();
+        let (newest, answers) = (self.statuses(&next, Status::NEWEST), self.statuses(&next, present.number()));
+        let folders: Folders = newest.iter().map(|(key, status)| (*key, status.folder)).collect();
+        let behind = awaited(&present, &next, &newest, &answers);
+        // Only an adversary makes the administrator time out, so an endless wait for a correct member breaks liveness.
+        let is_in_vain = !behind.is_empty() && behind.iter().all(|id| self.nodes[*id as Place].adversary.is_some());
+        if is_in_vain || !can_begin(&present, &next, &folders) {
+            self.trace.say(self.now, || format!("=== the change to m{} is given up", next.number()));
+            self.counts.note("changes given up");
+            self.proposed = None;
+        } else if behind.is_empty() {
+            self.check_continuity(&next);
+            let ticket = self.next_number();
+            self.users[0].client.invoke(ticket, Operation::Change(Change { next, folders }));
+            self.poll_user(0, None);
+        } else {
+            self.trace.say(self.now, || format!("=== the change to m{} waits for {behind:?}", next.number()));
+            self.counts.note("waits before a change");
+            self.queue.after(self.now, SURVEY_PAUSE, Happening::Survey);
+        }
+    }
+
+    /// What the members of `next` that run say of the membership with the number `asked`. No answer is lost or late.
+    fn statuses(&mut self, next: &Membership, asked: u64) -> BTreeMap<PublicKey, Status> {
+        let mut statuses = BTreeMap::new();
+        for place in places(next) {
+            let Some(status) = self.nodes[place].process.as_ref().map(|it| it.status(asked)) else { continue };
+            if let Some(ToClient::Status(said)) = self.distort(place, ToClient::Status(status)) {
+                statuses.insert(key_of(place), said);
+            }
+        }
+        statuses
     }
 
     /// Makes and returns the nodes that are new, with the membership `given`. As many lie as the group tolerates, or

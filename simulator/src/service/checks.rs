@@ -7,6 +7,7 @@
 //! | agreement | all nodes have the same decisions, executions, checkpoints and founding states |
 //! | time | the agreed time never goes back, and lies between the correct clocks at the start and now |
 //! | succession | nodes and clients believe only in memberships that were executed |
+//! | continuity | unless a member that stays lies, no change is sent while its quorum needs one that catches up |
 //! | uniqueness | a replica is told that it is new only if it has never run in that group, with any disk |
 //! | one history | no correct member says that the group has two histories, whatever states `f` others sign |
 //! | liveness | after the faults, every client finishes, and every correct member serves, votes and has the time |
@@ -15,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::Duration;
 
-use mod_smart::{Decision, Digest, InstanceId, Manifest, Sealed};
+use mod_smart::{Decision, Digest, InstanceId, Manifest, Sealed, Voters};
 use service_protocol::membership::Membership;
 
 use super::World;
@@ -152,6 +153,26 @@ impl World {
     pub(super) fn check_membership(&mut self, place: Place, believed: &Membership) {
         if self.memberships.get(believed.number() as usize) != Some(believed) {
             self.fail("succession", format!("{place} believes in an m{} that nobody asked for", believed.number()));
+        }
+    }
+
+    /// Judges a change that is being sent by what the nodes are, not by what they say.
+    pub(super) fn check_continuity(&mut self, next: &Membership) {
+        let present = self.newest();
+        let (mut running, mut serving) = (Voters::NONE, Voters::NONE);
+        for (replica, member) in next.places().filter(|(_, member)| present.replica_of(member.key).is_some()) {
+            let node = &self.nodes[member.id as Place];
+            if node.adversary.is_some() {
+                return;
+            }
+            let Some(process) = node.process.as_ref().filter(|it| it.lineage.newest() == present) else { continue };
+            running.insert(replica);
+            if process.status(present.number()).is_serving {
+                serving.insert(replica);
+            }
+        }
+        if next.view().is_quorum(running) && !next.view().is_quorum(serving) {
+            self.fail("continuity", format!("m{} is asked for while its quorum still catches up", next.number()));
         }
     }
 

@@ -36,6 +36,8 @@ pub(super) enum Happening {
     Invoke(usize),
     UserWake(usize),
     Change,
+    /// The administrator asks again whether its change must wait.
+    Survey,
     Fault,
     /// One more fault, at this node.
     FaultAt(Place),

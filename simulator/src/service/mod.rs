@@ -57,7 +57,7 @@ struct World {
     users: Vec<User>,
     /// All that a node has reached by execution, by their numbers.
     memberships: Vec<Membership>,
-    /// The one that the administrator has asked for, until it has the result.
+    /// The one that the administrator wants, until it has the result or gives up.
     proposed: Option<Membership>,
     /// Since when no fault is injected.
     calm_since: Option<Time>,
@@ -178,6 +178,7 @@ impl World {
             Happening::Invoke(at) => self.invoke_any(at),
             Happening::UserWake(at) => self.poll_user(at, None),
             Happening::Change => self.change(),
+            Happening::Survey => self.survey(),
             Happening::Fault => self.strike_again(),
             Happening::FaultAt(place) => self.strike(place),
             Happening::Relief(relief) => self.relieve(relief),

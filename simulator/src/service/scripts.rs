@@ -11,7 +11,7 @@ use super::{World, isolator};
 use crate::counts::Counts;
 use crate::{Options, Outcome};
 
-/// What clients got done under an attack, and how the world ended.
+/// What clients got done under an attack or in an accident, and how the world ended.
 #[derive(Debug)]
 pub struct Attacked {
     /// The counts of the time of the attack alone.
@@ -70,6 +70,26 @@ pub fn change_known_by_hearsay() -> anyhow::Result<Outcome> {
     let knows = |place: usize| world.nodes[place].process.as_ref().is_some_and(|it| it.lineage.newest().number() == 1);
     ensure!([one, other].into_iter().all(|place| knows(place) && !has_state(&world, place)), "there was no hearsay");
     Ok(world.finish())
+}
+
+/// Two of four members are replaced, one right after the other. Neither newcomer catches up before the faults end.
+///
+/// # Errors
+/// The accident did not take place as described.
+pub fn change_before_the_last_newcomer_serves() -> anyhow::Result<Attacked> {
+    let mut world = calm_world(4)?;
+    ensure!(world.propose(&[0, 1, 2, 4]), "the first change was refused");
+    world.nodes[4].is_deaf = true;
+    // Long enough for a leader change, since the newcomer may lead.
+    world.pass(Duration::from_secs(15));
+    ensure!(world.newest().number() == 1, "the first change was not made");
+    ensure!(world.propose(&[0, 1, 4, 5]), "the second change was refused");
+    world.nodes[5].is_deaf = true;
+    // A change that was sent has ended the group's work by then.
+    world.pass(Duration::from_secs(1));
+    world.counts = Counts::default();
+    world.pass(Duration::from_secs(3));
+    Ok(Attacked { during: world.counts.clone(), outcome: world.finish() })
 }
 
 /// So many correct members that have begun to serve.

@@ -154,6 +154,14 @@ fn an_old_group_runs_until_the_next_has_begun_although_all_have_heard_of_the_cha
 }
 
 #[test]
+fn writes_go_on_while_a_change_waits_for_the_last_newcomer_and_the_change_is_made_afterwards() {
+    let scripts::Attacked { during, outcome } = scripts::change_before_the_last_newcomer_serves().unwrap();
+    assert_eq!(outcome.violation, None);
+    assert!(during.service.get("writes").is_some_and(|writes| *writes >= 5), "{:?}", during.service);
+    assert!(outcome.counts.service.contains_key("changes of the members"), "{:?}", outcome.counts.service);
+}
+
+#[test]
 fn a_single_seed_reports_the_time_that_it_took() {
     let output = std::process::Command::new(env!("CARGO_BIN_EXE_simulator")).args(["--seed", "17"]).output().unwrap();
     let report = String::from_utf8(output.stdout).unwrap();
