@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod camps;
+mod circumstances;
 mod client;
 mod dissent;
 mod formats;
