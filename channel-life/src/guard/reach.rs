@@ -9,7 +9,7 @@ use mod_smart::{ReplicaId, View, Voters};
 use super::Known;
 use super::certifying::check_without;
 use super::roll::name;
-use crate::trial::can_begin;
+use crate::trial::{can_begin, founders};
 
 /// What a frontend has found out about a consenter of the next configuration.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -60,18 +60,24 @@ pub fn check_move(view: &View, founders: Voters, sightings: &[(&Consenter, Sight
 }
 
 /// Checks a move that gets no trial, as beside an earlier release: those who are seen must also be able to certify
-/// blocks. On type BFT a new node shows only its TLS key here.
+/// blocks. On type BFT a new node shows only its TLS key here, so blocks must not need its signature.
 ///
 /// # Errors
 /// Who is missing, and the remedy.
 pub fn check_untried(
     view: &View,
-    next: &ChannelConfig,
+    (current, next): (&ChannelConfig, &ChannelConfig),
     known: Known<'_>,
     sightings: &[(&Consenter, Sighting)],
 ) -> Result<(), String> {
     check_move(view, Voters::NONE, sightings)?;
-    let absent = sightings.iter().filter_map(|(it, seen)| Some((it.id, name(it) + seen.absence_from_move()?)));
+    // A change to type BFT pins other keys of the same nodes, and has a check of its own.
+    let is_bft = current.consenters().iter().chain(next.consenters()).all(|it| it.identity.is_some());
+    let staying = founders(current, next);
+    let absent = view.replicas().zip(sightings).filter_map(|(member, (it, seen))| {
+        let unchecked = (is_bft && !staying.contains(member)).then_some(UNCHECKED_KEY);
+        Some((it.id, name(it) + seen.absence_from_move().or(unchecked)?))
+    });
     let (ids, reasons): (Vec<u32>, Vec<String>) = absent.unzip();
     check_without(next, known, &ids, &reasons)
 }
@@ -139,6 +145,9 @@ impl Sighting {
         }
     }
 }
+
+const UNCHECKED_KEY: &str = " (its enrolment key cannot be checked beside an earlier release: upgrade all nodes first, or \
+                             bring in one new key at a time while all other consenters run)";
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]

@@ -66,7 +66,7 @@ impl Lookout<'_> {
             (served.signers(), served.settings().map(|noted| noted.settings.clone()).unwrap_or_default());
         let known = Known { signers: &signers, settings: &settings };
         if census.has_older() {
-            return reach::check_untried(view, next, known, &sightings);
+            return reach::check_untried(view, (current, next), known, &sightings);
         }
         let (sequence, envelope) = (update.sequence(), update.envelope().clone());
         let proposal = Proposal { may_be_new: census.may_be_new(), sequence, envelope };

@@ -434,7 +434,7 @@ fn a_move_may_do_without_a_consenter_that_has_not_shown_its_key_only_if_the_othe
             |last| check_outcomes(&view, &next, known, &[passed(), passed(), passed(), last], SystemTime::UNIX_EPOCH);
         let seen = |last| {
             let sightings: Vec<_> = next.consenters().iter().zip([well, well, well, last]).collect();
-            check_untried(&view, &next, known, &sightings)
+            check_untried(&view, (&next, &next), known, &sightings)
         };
         assert_eq!((tried(passed()), seen(well)), (Ok(()), Ok(())));
         for (verdict, reason) in [
@@ -445,6 +445,43 @@ fn a_move_may_do_without_a_consenter_that_has_not_shown_its_key_only_if_the_othe
             assert_eq!(verdict.err().map(|why| why.contains(reason)), is_needed.then_some(true), "{reason}");
         }
     }
+}
+
+#[test]
+fn a_move_without_a_trial_does_not_count_on_the_enrolment_key_of_a_newcomer() {
+    let (bft, raft) = (Model::new(Kind::Bft), Model::new(Kind::Raft));
+    let known = Known { signers: &Signers::default(), settings: &GroupSettings::default() };
+    let well = Sighting { answers: true, is_unchanged: true, session: Session::Stands };
+    let down = Sighting { answers: false, session: Session::None, ..well };
+    let new = Sighting { is_unchanged: false, session: Session::None, ..well };
+    let judged = |current: &ChannelConfig, next: &ChannelConfig, seen: &[Sighting]| {
+        let view = mod_smart::View::flat(mod_smart::GroupId([1; 32]), seen.len()).unwrap();
+        let sightings: Vec<_> = next.consenters().iter().zip(seen.iter().copied()).collect();
+        check_untried(&view, (current, next), known, &sightings)
+    };
+    for (before, after, seen, is_refused) in [
+        (1, 2, &[well, new][..], true),
+        (2, 3, &[well, well, new][..], false),
+        (2, 4, &[well, well, new, new][..], true),
+        (3, 4, &[well, well, well, new][..], false),
+        (3, 4, &[well, well, down, new][..], true),
+    ] {
+        let verdict = judged(&with_first(&bft, before), &with_first(&bft, after), seen);
+        let reason = format!("700{after} (its enrolment key cannot be checked beside an earlier release: upgrade");
+        assert_eq!(verdict.err().map(|why| why.contains(&reason)), is_refused.then_some(true), "{seen:?}");
+    }
+    let by_tls_keys = judged(&with_first(&raft, 2), &raft.config, &[well, well, new, new]);
+    assert_eq!(by_tls_keys, Ok(()), "etcdraft names no enrolment keys");
+    assert_eq!(judged(&bft.edited(make_raft), &bft.config, &[new; 4]), Ok(()), "a change of the type");
+}
+
+/// The configuration with only so many of its consenters.
+fn with_first(model: &Model, count: u32) -> ChannelConfig {
+    model.edited(|tree| {
+        for id in (count + 1..=4).rev() {
+            remove_consenter(tree, &ConsenterSelector::Id(id)).unwrap();
+        }
+    })
 }
 
 /// The etcdraft configuration with other TLS certificates for the last consenter.
