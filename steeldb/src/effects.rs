@@ -3,7 +3,7 @@
 //! A row is its text, and a table a multiset of rows. So no table needs a key, and equal effects do not depend on the
 //! order in which a replica has met the rows.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, VecDeque};
 
 use bytes::Bytes;
 use prost::Message;
@@ -52,6 +52,9 @@ pub struct Table {
     /// FOR UPDATE would not fail.
     #[prost(bytes = "bytes", repeated, tag = "5")]
     pub touched: Vec<Bytes>,
+    /// Advice: the rows in the order of writing, as places in `new` followed by `touched`. Empty if `new` has that order.
+    #[prost(uint32, repeated, tag = "6")]
+    pub order: Vec<u32>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -160,10 +163,40 @@ impl Effects {
         for table in canonical.segments.iter_mut().flat_map(|segment| &mut segment.tables) {
             table.old.sort_unstable();
             table.new.sort_unstable();
-            table.pairs = 0;
+            (table.pairs, table.order) = (0, Vec::new());
         }
         let encoded = canonical.encode_to_vec();
         (Bytes::copy_from_slice(&Sha256::digest(&encoded)), encoded.len() as u64)
+    }
+}
+
+impl Table {
+    pub fn has_advice(&self) -> bool {
+        self.pairs > 0 || !self.order.is_empty()
+    }
+
+    /// Old and new rows that make the same change, and leave the rows in the order of writing. Nobody has endorsed that
+    /// order, so it counts only if it names every new row, and none twice.
+    pub fn as_written(&self) -> Option<Self> {
+        if self.order.is_empty() {
+            return None;
+        }
+        let mut unnamed: Vec<Option<&Bytes>> = self.new.iter().chain(&self.touched).map(Some).collect();
+        let (mut old, mut new) = (self.old.clone(), Vec::new());
+        for place in self.order.iter().map(|place| *place as usize) {
+            let row = unnamed.get_mut(place)?.take()?;
+            old.extend((place >= self.new.len()).then(|| row.clone()));
+            new.push(row.clone());
+        }
+        unnamed[..self.new.len()].iter().all(Option::is_none).then(|| Self { old, new, ..Self::default() })
+    }
+
+    fn places_of(&self, rows: &[Bytes]) -> Vec<u32> {
+        let mut places = HashMap::<&[u8], VecDeque<u32>>::new();
+        for (place, row) in (0..).zip(self.new.iter().chain(&self.touched)) {
+            places.entry(&row[..]).or_default().push_back(place);
+        }
+        rows.iter().filter_map(|row| places.get_mut(&row[..])?.pop_front()).collect()
     }
 }
 
@@ -196,6 +229,7 @@ impl Rows {
     }
 
     fn into_table(mut self, name: String) -> Option<Table> {
+        let in_order: Vec<Bytes> = self.changes.iter().filter_map(|(_, new)| new.clone()).collect();
         for index in 0..self.changes.len() {
             if let Some(later) = self.changes[index].0.as_ref().and_then(|old| self.written.get_mut(old)?.pop()) {
                 (self.changes[index].0, self.changes[later].1) = (None, None);
@@ -211,6 +245,9 @@ impl Rows {
         for (old, new) in pairs.into_iter().chain(others) {
             table.old.extend(old);
             table.new.extend(new);
+        }
+        if table.new != in_order {
+            table.order = table.places_of(&in_order);
         }
         [&table.old, &table.new, &table.touched].iter().any(|rows| !rows.is_empty()).then_some(table)
     }
@@ -242,19 +279,36 @@ mod tests {
                 after.extend(new);
                 changes.push((old, new));
             }
-            let (effects, mut applied) = (of(&changes), before);
-            for table in effects.segments.iter().flat_map(|segment| &segment.tables) {
-                for old in &table.old {
-                    let found = applied.iter().position(|row| *row == old[0]).expect("an old row was there before");
-                    applied.swap_remove(found);
-                }
-                applied.extend(table.new.iter().map(|new| new[0]));
-            }
-            applied.sort_unstable();
             after.sort_unstable();
-            assert_eq!(applied, after, "{changes:?}");
+            let effects = of(&changes);
+            for follows_order in [false, true] {
+                let mut applied = before.clone();
+                for table in effects.segments.iter().flat_map(|segment| &segment.tables) {
+                    let written = table.as_written();
+                    assert_eq!(written.is_none(), table.order.is_empty(), "{changes:?}");
+                    let table = written.as_ref().filter(|_| follows_order).unwrap_or(table);
+                    for old in &table.old {
+                        let found = applied.iter().position(|row| *row == old[0]).expect("an old row was there before");
+                        applied.swap_remove(found);
+                    }
+                    applied.extend(table.new.iter().map(|new| new[0]));
+                }
+                applied.sort_unstable();
+                assert_eq!(applied, after, "{changes:?}");
+            }
             random.shuffle(&mut changes);
             assert_eq!(of(&changes).digest(), effects.digest(), "{changes:?}");
+        }
+    }
+
+    #[test]
+    fn no_order_adds_a_row_or_leaves_one_out() {
+        let rows = |texts: &[&'static str]| texts.iter().copied().map(Bytes::from).collect::<Vec<_>>();
+        let table = Table { old: rows(&["a"]), new: rows(&["b", "c"]), touched: rows(&["d"]), ..Table::default() };
+        let written = |order: &[u32]| Table { order: order.to_vec(), ..table.clone() }.as_written();
+        assert_eq!(written(&[1, 2, 0]).map(|it| (it.old, it.new)), Some((rows(&["a", "d"]), rows(&["c", "d", "b"]))));
+        for order in [&[0, 2][..], &[0, 1, 1], &[0, 1, 2, 2], &[0, 1, 3]] {
+            assert!(written(order).is_none(), "{order:?}");
         }
     }
 

@@ -85,6 +85,7 @@ struct Plan {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Updates {
+    /// As the effects advise. A table without a unique key gets its rows in the order of writing instead.
     InPlace,
     /// Deletions, and then insertions. No key is ever there twice, so this fails only if the result breaks a
     /// constraint.
@@ -118,9 +119,9 @@ impl Database {
 
     /// Gives the reason if the effects do not apply, and then changes nothing.
     pub async fn commit(&mut self, entry: &Entry, effects: &Effects, rivals: Rivals) -> Result<Option<Report>> {
-        let has_pairs = effects.segments.iter().flat_map(|segment| &segment.tables).any(|table| table.pairs > 0);
+        let has_advice = effects.segments.iter().flat_map(|segment| &segment.tables).any(Table::has_advice);
         // Whether a new index covers the old version of an updated row depends on the free space in its page.
-        let is_in_place = has_pairs && effects.statements().next().is_none();
+        let is_in_place = has_advice && effects.statements().next().is_none();
         if is_in_place && self.try_commit(entry, effects, rivals, Updates::InPlace).await?.is_none() {
             return Ok(None);
         }
@@ -347,6 +348,8 @@ pub fn sequence(row: &[Option<Bytes>]) -> Result<Sequence> {
 
 /// Queues the statements for a table, and notes the tags that they must give.
 fn queue_rows(connection: &mut Connection, plan: &Plan, table: &Table, updates: Updates, expected: &mut Vec<String>) {
+    let written = if updates == Updates::InPlace && plan.updating.is_none() { table.as_written() } else { None };
+    let table = written.as_ref().unwrap_or(table);
     let updating = plan.updating.as_ref().filter(|_| updates == Updates::InPlace);
     let pairs = updating.map_or(0, |_| (table.pairs as usize).min(table.old.len()).min(table.new.len()));
     let ((mut updated, deleted), (replacing, inserted)) = (table.old.split_at(pairs), table.new.split_at(pairs));

@@ -24,6 +24,7 @@ fn applications_meet_what_postgres_gives_them() {
     crate::drivers::drivers_are_told_the_truth(&group);
     crate::connections::connections_can_be_cancelled_and_are_bounded(&group);
     many_rows_with_one_value_in_an_index_are_deleted_in_one_scan(&group);
+    a_table_without_a_key_gets_its_rows_in_the_order_of_writing(&group);
     unreleased_savepoints_are_bounded(&group);
     cursors_and_prepared_statements_work(&group);
     the_locks_of_a_killed_proxy_end_with_it(&mut group);
@@ -313,6 +314,20 @@ fn many_rows_with_one_value_in_an_index_are_deleted_in_one_scan(group: &Group) {
     group.connect().ok("INSERT INTO marks VALUES ('4')");
     assert_eq!(psql.ok("COMMIT; SELECT count(*), count(k) FROM lines"), "3|1");
     psql.ok("DROP TABLE marks, lines");
+}
+
+fn a_table_without_a_key_gets_its_rows_in_the_order_of_writing(group: &Group) {
+    let mut psql = group.connect();
+    psql.ok("CREATE TABLE queue (n int) WITH (autovacuum_enabled = off); INSERT INTO queue VALUES (1), (2), (3)");
+    for (change, rows) in [
+        ("BEGIN; INSERT INTO queue VALUES (4); UPDATE queue SET n = 5 WHERE n = 1; COMMIT", "2 3 4 5"),
+        ("UPDATE queue SET n = 2 * n - 3 WHERE n < 4", "4 5 1 3"),
+        ("BEGIN; DELETE FROM queue WHERE n = 4; INSERT INTO queue VALUES (4); COMMIT", "5 1 3 4"),
+        ("UPDATE queue SET n = n * n WHERE n IN (1, 3)", "5 4 1 9"),
+    ] {
+        assert_eq!(psql.ok(&format!("{change}; TABLE queue")), rows, "{change}");
+    }
+    psql.ok("DROP TABLE queue");
 }
 
 fn unreleased_savepoints_are_bounded(group: &Group) {
