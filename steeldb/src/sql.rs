@@ -113,8 +113,7 @@ pub fn kind(sql: &str) -> Result<Kind, Report> {
         {
             Kind::Replicated(Scope::Schema)
         }
-        _ if parse(sql).is_some_and(|tree| tree.is_err()) => return Err(Report::new("42601", "syntax error")),
-        _ => return Err(refusal(&words)),
+        _ => return Err(syntax_error(sql).unwrap_or_else(|| refusal(&words))),
     };
     let stores_text = || words[0] == "comment" || matches!(object(&words[1..]), Some("function" | "procedure"));
     let mut previous = None;
@@ -177,6 +176,20 @@ fn stays_text(sql: &str, literal: Token) -> bool {
 /// The syntax tree by PostgreSQL's grammar, or an error. `None` if the parser cannot tell.
 fn parse(sql: &str) -> Option<Result<ResolvedNode, ParserError>> {
     fits_parser(sql).then(|| std::panic::catch_unwind(|| postgresql_cst_parser::parse(sql)).ok())?
+}
+
+/// In PostgreSQL's words. No replica may be asked, since its grammar could take the text for a statement.
+fn syntax_error(sql: &str) -> Option<Report> {
+    let (start, end) = match parse(sql)?.err()? {
+        ParserError::ParseError { start_byte_pos, end_byte_pos, .. } => (start_byte_pos, end_byte_pos),
+        ParserError::ScanError { message } => return Some(Report::new("42601", message)),
+        ParserError::ScanReport(report) => return Some(Report::new("42601", report.message)),
+    };
+    let message = match sql.get(start..end)? {
+        "" => "syntax error at end of input".to_owned(),
+        token => format!("syntax error at or near \"{token}\""),
+    };
+    Some(Report::new("42601", message).with_position(1).behind(sql.get(..start)?))
 }
 
 fn fits_parser(sql: &str) -> bool {

@@ -59,6 +59,20 @@ impl Report {
         self
     }
 
+    /// It counts characters from 1.
+    pub fn with_position(mut self, position: usize) -> Self {
+        self.fields.insert(b'P'.into(), position.to_string());
+        self
+    }
+
+    /// For a statement that this text precedes.
+    pub fn behind(self, text: &str) -> Self {
+        match self.field(b'P').and_then(|position| position.parse::<usize>().ok()) {
+            Some(position) => self.with_position(position.saturating_add(text.chars().count())),
+            None => self,
+        }
+    }
+
     pub fn without_position(mut self) -> Self {
         self.fields.remove(&b'P'.into());
         self

@@ -324,8 +324,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
         }
         self.is_one_of_several = statements.len() > 1;
         self.leaves_ties &= !self.is_one_of_several;
-        for sql in statements {
-            let answer = self.run(Step::run(sql)).await?;
+        for statement in statements {
+            let before = &sql[..statement.as_ptr().addr() - sql.as_ptr().addr()];
+            let answer = self.run(Step::run(statement)).await.map_err(|error| error.behind(before))?;
             if let Some(columns) = &answer.columns {
                 wire::put(&mut self.output, b'T', &[columns]);
             }

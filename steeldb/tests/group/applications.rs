@@ -185,6 +185,11 @@ fn errors_have_their_fields_and_a_savepoint_outlasts_a_conflict(group: &Group) {
         ("INSERT INTO person VALUES (1)", "none_each"),
         ("INSERT INTO pet VALUES (9)", "nhas_owner"),
         ("TABLE nobody", "P7"),
+        ("/* é */ SELECT 1; TABLE nobody", "P25"),
+        ("SELEKT 1", "Msyntax error at or near \"SELEKT\""),
+        ("NOTIFY a, 'é' 'it''s'", "Msyntax error at or near \"'it''s'\""),
+        ("NOTIFY a, 'é' 'it''s'", "P15"),
+        ("LISTEN", "Msyntax error at end of input"),
     ] {
         driver.query(sql);
         assert!(driver.error.split('\0').any(|found| found == field), "{}", driver.error);
