@@ -87,8 +87,10 @@ fn time_limit(shown: &str) -> Option<Duration> {
     Some(Duration::from_millis(millis) * number.parse().ok()?)
 }
 
-pub fn unlocks_all(sql: &str) -> bool {
-    first_call(sql).is_some_and(|(_, name, _)| name.name() == "pg_advisory_unlock_all")
+/// The statement that the replicas get, if this one begins with a call that releases all locks.
+pub fn unlocking_all(sql: &str) -> Option<String> {
+    let (head, _, rest) = first_call(sql).filter(|(_, name, _)| name.name() == "pg_advisory_unlock_all")?;
+    Some(format!("{head} steeldb.pg_advisory_unlock_all{rest}"))
 }
 
 /// The text up to the end of a query's word SELECT, the function that follows, and the text from its parenthesis on.

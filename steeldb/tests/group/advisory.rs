@@ -34,6 +34,13 @@ fn they_are_counted_and_have_modes(group: &Group) {
     one.ok("DISCARD ALL");
     assert_eq!(other.ok(TRY), "t");
     assert_eq!(one.code("SELECT 1, pg_try_advisory_lock(2)"), "42501");
+    for sql in ["SELECT 1, pg_advisory_unlock_all()", "DO 'BEGIN PERFORM pg_advisory_unlock_all(); END'"] {
+        assert_eq!(one.code(sql), "42501", "{sql}");
+    }
+    let mut driver = group.driver();
+    driver.parse("SELECT pg_catalog.pg_advisory_unlock_all()").bind().send(b'D', "Pp\0");
+    assert_eq!(driver.sync(), "1 2 T");
+    assert!(driver.last[&b'T'].starts_with(b"\0\x01pg_advisory_unlock_all\0"));
     drop(other);
     group.await_that("the lock ends with its connection", || one.ok(TRY) == "t");
     one.ok(UNLOCK);

@@ -27,7 +27,7 @@ BEGIN
                 OR (proname = 'age' AND pronargs = 1))
             AND proname !~ '^(pg_sleep|pg_advisory_xact_lock|pg_partition_|pg_(table|indexes|relation|total_relation)_size$)'
             AND proname NOT IN ('nextval', 'currval', 'setval', 'set_config', 'pg_sequence_last_value')
-            AND proname NOT IN ('pg_is_in_recovery', 'pg_advisory_unlock_all')
+            AND proname <> 'pg_is_in_recovery'
     LOOP
         EXECUTE format('REVOKE EXECUTE ON FUNCTION %s FROM PUBLIC', name);
     END LOOP;
@@ -111,6 +111,8 @@ CREATE FUNCTION steeldb.advisory_key(key int8) RETURNS text STABLE
     ) || ' ' || current_setting('statement_timeout');
 CREATE FUNCTION steeldb.advisory_key(high int4, low int4) RETURNS text STABLE
     RETURN steeldb.advisory_key((high::int8 << 32) | (low::int8 & 4294967295)) || ' pair';
+-- A proxy calls this one where it will release the locks. The original is refused, since it would release none.
+CREATE FUNCTION steeldb.pg_advisory_unlock_all() RETURNS void LANGUAGE plpgsql AS 'BEGIN END';
 
 -- Settings. No transaction commits on a client's connection, so `steeldb.session` notes those that outlast it, and the
 -- proxy sends them with the next one.

@@ -55,6 +55,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
         Ok(answer)
     }
 
+    pub(super) async fn run_unlocking_all(&mut self, statement: Step) -> Result<Answer, Report> {
+        let (is_run, has_relied_on_them) = (statement.mode() == Mode::Run, self.block.has_begun());
+        let answer = self.send(statement).await.map_err(Report::without_position)?;
+        let unlocked = if is_run && !answer.rows.is_empty() { self.unlock_all().await } else { Ok(()) };
+        if has_relied_on_them { unlocked.map(|()| answer).map_err(|loss| self.doom(loss)) } else { Ok(answer) }
+    }
+
     /// If the transaction has no snapshot yet, it gets one only after the lock, and so sees what the last holder has done.
     async fn ask_for_key(&mut self, query: Step) -> Result<Answer, Report> {
         if self.block.has_begun() {

@@ -54,6 +54,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
         if let Some(call) = Call::parse(&statement.sql) {
             return self.run_locking(call, statement).await;
         }
+        if let Some(sql) = advisory::unlocking_all(&statement.sql) {
+            return self.run_unlocking_all(messages::Step { sql, ..statement }).await;
+        }
         if matches!(first[..], ["fetch" | "move" | "close" | "declare" | "copy" | "prepare", ..]) {
             self.block.check_sound()?;
         }
@@ -111,16 +114,6 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
                     self.block.notices.extend(is_run.then(|| Report::new("01000", message)));
                     statement.sql.replace_range(range, "");
                 }
-            }
-            ["select" | "with", _] if is_run && advisory::unlocks_all(&statement.sql) => {
-                let has_relied_on_them = self.block.has_begun();
-                let answer = self.send(statement).await?;
-                let unlocked = if answer.rows.is_empty() { Ok(()) } else { self.unlock_all().await };
-                return if has_relied_on_them {
-                    unlocked.map(|()| answer).map_err(|loss| self.doom(loss))
-                } else {
-                    Ok(answer)
-                };
             }
             ["close", "all"] if is_run => self.cursors.clear(),
             ["copy", _] if is_run => return self.copy(statement).await,
