@@ -92,6 +92,10 @@ fn sequences_give_each_value_once(group: &Group) {
         &["--client=3", "--transactions=5", &format!("--port={PROXY_TO_ALL}")],
     );
     assert_eq!(one.ok("SELECT count(DISTINCT n) FROM s"), "17");
+    one.ok("CREATE TABLE l (k int GENERATED ALWAYS AS IDENTITY, seen int8)");
+    assert_eq!(one.ok("BEGIN; INSERT INTO l DEFAULT VALUES; UPDATE l SET seen = lastval(); COMMIT; TABLE l"), "1|1");
+    assert_eq!(one.code("INSERT INTO l (seen) VALUES (lastval())"), "0A000");
+    one.ok("DROP TABLE l");
 }
 
 fn each_transaction_has_a_later_time_and_other_random_numbers(group: &Group) {

@@ -26,7 +26,7 @@ BEGIN
                 OR proname IN ('now', 'transaction_timestamp', 'statement_timestamp')
                 OR (proname = 'age' AND pronargs = 1))
             AND proname !~ '^(pg_sleep|pg_advisory_xact_lock|pg_partition_|pg_(table|indexes|relation|total_relation)_size$)'
-            AND proname NOT IN ('nextval', 'currval', 'setval', 'set_config', 'pg_sequence_last_value')
+            AND proname NOT IN ('nextval', 'currval', 'setval', 'lastval', 'set_config', 'pg_sequence_last_value')
             AND proname <> 'pg_is_in_recovery'
     LOOP
         EXECUTE format('REVOKE EXECUTE ON FUNCTION %s FROM PUBLIC', name);

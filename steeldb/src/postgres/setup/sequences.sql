@@ -127,7 +127,15 @@ CREATE FUNCTION pg_catalog.currval(regclass) RETURNS int8 STRICT SET search_path
         format('currval of sequence "%s"', $1)
     );
 END;
-CREATE FUNCTION pg_catalog.lastval() RETURNS int8 RETURN steeldb.defined(current_setting('steeldb.lastval', true), 'lastval');
+-- `steeldb.pending` locks its sequence, so it is asked only of those that `steeldb.draw_identity` has met.
+CREATE FUNCTION pg_catalog.lastval() RETURNS int8 BEGIN ATOMIC
+    SELECT steeldb.refuse('lastval cannot give the value of an identity column before its row is written',
+        'Use RETURNING, a trigger, or a serial column.')
+    FROM pg_sequence, current_setting('steeldb.doubtful' || seqrelid, true) doubtful
+    WHERE CASE WHEN doubtful IS NULL THEN false
+        WHEN steeldb.pending(seqrelid)::text <> doubtful THEN steeldb.pending(seqrelid) = local_lastval() END;
+    SELECT steeldb.defined(current_setting('steeldb.lastval', true), 'lastval');
+END;
 
 -- A query reads this in place of a sequence.
 CREATE FUNCTION steeldb.sequence_row(regclass) RETURNS TABLE (last_value int8, log_cnt int8, is_called bool) BEGIN ATOMIC
@@ -159,11 +167,11 @@ BEGIN
         WHERE classid = 'pg_class'::regclass AND deptype = 'i' ORDER BY attname
     LOOP
         counted := steeldb.pending(relation);
-        CONTINUE WHEN counted IS NULL;
         IF tg_level = 'STATEMENT' THEN
-            PERFORM local_set_config('steeldb.doubtful' || relation::oid, counted::text, true);
+            PERFORM local_set_config('steeldb.doubtful' || relation::oid, coalesce(counted::text, 'none'), true);
             CONTINUE;
         END IF;
+        CONTINUE WHEN counted IS NULL;
         EXECUTE format('SELECT ($1).%1$I, ($2).%1$I', name) INTO value, was USING new, old;
         CONTINUE WHEN value IS DISTINCT FROM counted;
         IF counted::text = current_setting('steeldb.doubtful' || relation::oid, true) THEN
