@@ -214,6 +214,7 @@ async fn resubmit_or_spool(
     let Resubmission { what, is_replay, discarded, _permit } = resubmission;
     let mut attempt = Attempt::new(what, is_replay);
     let mut limit = time_in_memory(spool.after, spool.index.has(&attempt.what.channel));
+    let mut _warning = None;
     loop {
         if !limit.is_zero() && or_discarded(attempt.pass_on(limit, group, destinations), &discarded).await {
             return;
@@ -227,8 +228,11 @@ async fn resubmit_or_spool(
                 tracing::info!(%channel, envelopes = envelopes.len(), "left over by a channel that moved, and its new ordering group does not take it: kept on the disk until it does");
                 return;
             }
-            Ok(Err(error)) => tracing::error!(%channel, %error,
-                "cannot keep what a channel has left over, so its former group may have to wait: correct that, and it goes on by itself"),
+            Ok(Err(error)) => {
+                tracing::error!(%channel, %error,
+                    "cannot keep what a channel has left over, so its former group may have to wait: correct that, and it goes on by itself");
+                _warning = Some(spool.note_unkept(channel, &error));
+            }
             Err(_) => {}
         }
     }
@@ -254,6 +258,7 @@ async fn resubmit_spooled(group: GroupId, destinations: &impl Destinations, spoo
                 }
                 Err(error) => {
                     tracing::error!(%channel, %error, "cannot read what the channel has left over");
+                    spool.index.note_fault(&channel, number, Some(error.to_string()));
                     stuck.insert(channel);
                     continue;
                 }
@@ -261,6 +266,7 @@ async fn resubmit_spooled(group: GroupId, destinations: &impl Destinations, spoo
         };
         let is_passed_on = or_discarded(attempt.pass_on(spool.after, group, destinations), &discarded).await;
         if !is_passed_on && destinations.absent_for(&channel).is_none_or(|absent| absent < UNWANTED_AFTER) {
+            spool.index.note_fault(&channel, number, None);
             // The others may pass them on before the next attempt.
             begun.insert(number, Attempt::new(attempt.what, true));
             stuck.insert(channel);
@@ -272,6 +278,7 @@ async fn resubmit_spooled(group: GroupId, destinations: &impl Destinations, spoo
         }
         if let Err(error) = on_disk(spool, (channel.clone(), number), Spool::remove).await {
             tracing::error!(%channel, %error, "cannot delete what the channel has left over, and has taken");
+            spool.index.note_fault(&channel, number, Some(error.to_string()));
             stuck.insert(channel);
         }
     }
@@ -471,7 +478,8 @@ mod tests {
         let ((resubmissions, queue), elsewhere) = (resubmissions(), Elsewhere::default());
         let (disk, has_moved) = (MemDisk::default(), watch::Sender::new(false));
         let map = Arc::new(Map(elsewhere.clone(), has_moved.subscribe()));
-        tokio::spawn(pass_on(queue, GroupId([1; 32]), map, spool(&disk, KEPT_AFTER)));
+        let spool = spool(&disk, KEPT_AFTER);
+        tokio::spawn(pass_on(queue, GroupId([1; 32]), map, Arc::clone(&spool)));
         // One byte fills the queue.
         assert_eq!(resubmissions.quota.forget_permits(QUEUED_BYTES_MAX - 1), QUEUED_BYTES_MAX - 1);
         disk.fail_after(0, ErrorKind::StorageFull);
@@ -484,10 +492,11 @@ mod tests {
             }
         });
         assert!(timeout(30 * KEPT_AFTER, resubmissions.are_passed_on(1)).await.is_err());
-        assert_eq!(resubmissions.taken(), 1);
+        assert_eq!((resubmissions.taken(), spool.unkept().len()), (1, 1));
 
         disk.heal();
         timeout(5 * KEPT_AFTER, resubmissions.are_passed_on(3)).await.unwrap();
+        assert!(spool.unkept().is_empty());
         has_moved.send_replace(true);
         tokio::time::sleep(5 * KEPT_AFTER).await;
         assert_eq!(elsewhere.0.lock().unwrap().1, ["a", "b", "c"]);
@@ -644,6 +653,22 @@ mod tests {
         }
         assert!(disk.has_failed.load(Ordering::Relaxed));
         assert_eq!(elsewhere.0.lock().unwrap().1, ["kept"]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_file_that_cannot_be_read_is_told_until_it_can() {
+        let (disk, never) = (MemDisk::default(), watch::Sender::new(false));
+        let spool = spool(&disk, KEPT_AFTER);
+        let what = Envelopes { channel: ChannelId::new("ch").unwrap(), sequence: 0, envelopes: vec!["kept".into()] };
+        spool.keep(&what, &CancellationToken::new()).unwrap();
+        disk.run_out_of_descriptors();
+        let ((_resubmissions, queue), map) = (resubmissions(), Map(Elsewhere::default(), never.subscribe()));
+        tokio::spawn(pass_on(queue, GroupId([1; 32]), Arc::new(map), Arc::clone(&spool)));
+        tokio::time::sleep(5 * KEPT_AFTER).await;
+        assert!(spool.index.faults()[&what.channel].contains(".left-over"));
+        disk.heal();
+        tokio::time::sleep(5 * KEPT_AFTER).await;
+        assert!(spool.index.faults().is_empty() && !spool.waiting().is_empty());
     }
 
     const SOON: Duration = Duration::from_millis(20);

@@ -109,7 +109,7 @@ impl NodeStatus {
         }
         let omissions = self.registrar.omissions(&self.counters);
         let mut warnings = self.warnings(working.iter().map(|group| &***group));
-        warnings.extend(groups.iter().flat_map(|group| warnings::full_backlogs(group)));
+        warnings.extend(groups.iter().flat_map(|group| warnings::of_backlogs(group)));
         warnings.extend(omissions.iter().map(|(id, omission)| Warning::of_channel(id, omission.clone())));
         warnings.extend(
             services

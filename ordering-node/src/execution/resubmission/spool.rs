@@ -9,7 +9,7 @@
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
 use blockcutter::{Command, command};
@@ -31,6 +31,8 @@ pub struct Spool {
     pub(crate) index: SpoolIndex,
     /// The number of the next file. Locked while that file is written.
     next: Mutex<u64>,
+    /// One for each command in progress that could not be written: its channel, and the error.
+    unkept: Mutex<Vec<Weak<(ChannelId, String)>>>,
 }
 
 impl Spool {
@@ -60,13 +62,29 @@ impl Spool {
                 index.insert(envelopes.channel, number, Sha256::digest(&bytes).into(), bytes.len());
             }
         }
-        Ok(Self { after, disk, index, next: Mutex::new(next) })
+        Ok(Self { after, disk, index, next: Mutex::new(next), unkept: Mutex::default() })
     }
 
     /// The channels that wait, with how many files each.
     #[must_use]
     pub fn waiting(&self) -> BTreeMap<ChannelId, usize> {
         self.index.counts()
+    }
+
+    /// The channels with envelopes that wait in memory because they cannot be written, with the error. Does no I/O.
+    pub(crate) fn unkept(&self) -> BTreeMap<ChannelId, String> {
+        let unkept = self.unkept.lock().unwrap_or_else(PoisonError::into_inner);
+        unkept.iter().filter_map(Weak::upgrade).map(Arc::unwrap_or_clone).collect()
+    }
+
+    /// The note lasts as long as the result. Envelopes may yet be passed on from memory, and then no write follows that
+    /// could end it.
+    pub(super) fn note_unkept(&self, channel: &ChannelId, error: &DiskError) -> Arc<(ChannelId, String)> {
+        let note = Arc::new((channel.clone(), error.to_string()));
+        let mut unkept = self.unkept.lock().unwrap_or_else(PoisonError::into_inner);
+        unkept.retain(|earlier| earlier.strong_count() > 0);
+        unkept.push(Arc::downgrade(&note));
+        note
     }
 
     /// Makes envelopes durable, unless they are discarded.

@@ -25,6 +25,8 @@ struct File {
     bytes: usize,
     /// Ends an attempt that has read the file already.
     discarded: CancellationToken,
+    /// Why its last attempt could not read or delete it.
+    fault: Option<String>,
 }
 
 impl SpoolIndex {
@@ -32,7 +34,7 @@ impl SpoolIndex {
         let bytes = length.next_multiple_of(DISK_BLOCK_BYTES);
         let mut backlogs = self.backlogs();
         let backlog = backlogs.entry(channel).or_default();
-        backlog.files.insert(number, File { digest, bytes, discarded: CancellationToken::new() });
+        backlog.files.insert(number, File { digest, bytes, discarded: CancellationToken::new(), fault: None });
         backlog.digests.insert(digest);
         backlog.bytes += bytes;
     }
@@ -54,6 +56,18 @@ impl SpoolIndex {
         let Some(backlog) = backlogs.get(channel) else { return Vec::new() };
         backlog.files.values().for_each(|file| file.discarded.cancel());
         backlog.files.keys().copied().collect()
+    }
+
+    pub(super) fn note_fault(&self, channel: &ChannelId, number: u64, fault: Option<String>) {
+        if let Some(file) = self.backlogs().get_mut(channel).and_then(|backlog| backlog.files.get_mut(&number)) {
+            file.fault = fault;
+        }
+    }
+
+    /// The channels whose oldest file fails, with the error. Their later files wait for it.
+    pub(crate) fn faults(&self) -> BTreeMap<ChannelId, String> {
+        let of_oldest = |backlog: &Backlog| backlog.files.first_key_value()?.1.fault.clone();
+        self.backlogs().iter().filter_map(|(channel, backlog)| Some((channel.clone(), of_oldest(backlog)?))).collect()
     }
 
     /// Must the node stop acknowledging envelopes of this channel in the group?

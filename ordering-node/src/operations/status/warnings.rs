@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use fabric_proto::ChannelId;
 use mod_smart::ReplicaId;
 use ordering_frontend::process::status::StatusReport;
 use replica_host::net::listener::ListenerHandle;
@@ -71,17 +72,18 @@ impl NodeStatus {
 }
 
 /// Also of a group that is quiescent.
-pub(super) fn full_backlogs(hosted: &HostedGroup) -> Vec<Warning> {
-    let text = || {
-        format!(
-            "its backlog in the former group {} has reached {} MiB, so this node takes no more of its envelopes there. \
-             Get the channel served here (docs/troubleshooting.md#other-symptoms)",
-            short(&hosted.id().to_string()),
-            SPOOLED_BYTES_MAX >> 20
-        )
+pub(super) fn of_backlogs(hosted: &HostedGroup) -> Vec<Warning> {
+    let (spool, group, mib) = (&hosted.spool, hosted.id().to_string(), SPOOLED_BYTES_MAX >> 20);
+    let full = spool.waiting().into_keys().filter(|id| spool.index.is_full(id));
+    let full = full.map(|id| (id, format!("has reached {mib} MiB, {NO_MORE_TAKEN}")));
+    let unkept = spool.unkept().into_iter().map(|(id, error)| (id, format!("{UNKEPT}: {error}. {REPAIR}")));
+    let stuck = spool.index.faults().into_iter().map(|(id, error)| (id, format!("{STUCK}: {error}. {REPAIR}")));
+    let warning = |(id, what): (ChannelId, String)| {
+        let group = short(&group);
+        let text = format!("its backlog in the former group {group} {what} (docs/troubleshooting.md#other-symptoms)");
+        Warning::of_channel(&id, text)
     };
-    let full = hosted.spool.waiting().into_keys().filter(|id| hosted.spool.index.is_full(id));
-    full.map(|id| Warning::of_channel(&id, text())).collect()
+    full.chain(unkept).chain(stuck).map(warning).collect()
 }
 
 fn doubled_nodes(hosted: &HostedGroup) -> Vec<String> {
@@ -101,6 +103,11 @@ fn stalled_checkpoints(decisions: u64, interval: u64) -> Option<String> {
         )
     })
 }
+
+const NO_MORE_TAKEN: &str = "so this node takes no more of its envelopes there. Get the channel served here";
+const UNKEPT: &str = "cannot be stored, so that group may have to wait, with its other channels";
+const STUCK: &str = "is stuck on the disk, so this node does not pass acknowledged envelopes on";
+const REPAIR: &str = "Repair the disk or the permissions, and it goes on by itself";
 
 const WANT_TLS: &str = "began with TLS at a port without it: if peers use TLS, set General.TLS.Enabled (node.toml: [tls], \
                         frontend.toml: [listen.tls])";
