@@ -421,6 +421,18 @@ async fn a_frontend_names_the_limit_at_which_it_refuses_connections_and_stays_re
 }
 
 #[tokio::test]
+async fn a_frontend_without_channels_is_not_ready_for_clients() {
+    let world = world("[[listen]]\nunix = 'clients.sock'\n").await;
+    let file = world.dir.path().join("frontend.toml");
+    let (config, admin) = (std::fs::read_to_string(&file).unwrap(), "[admin]\nlisten_address = '127.0.0.1:0'");
+    world.write("frontend.toml", config.replace("[[channel]]\ngenesis = \"ch1.block\"", admin));
+    let running = StandaloneBuilder::from_toml(&file).unwrap().start().await.unwrap();
+    assert!(world.unready("/readyz").await.unwrap_or_default().contains("no channel is joined"));
+    assert!(world.status().await.complaints.concat().contains("no channel is joined"));
+    running.stop().await;
+}
+
+#[tokio::test]
 async fn a_frontend_makes_no_ledger_in_the_data_folder_of_another() {
     let world = world("[[listen]]\nunix = 'clients.sock'\n").await;
     let _of_another = replica_host::disk::DirDisk::open(world.dir.path().join("data/frontend/joined")).unwrap();

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::Snapshot;
 use super::health::short;
 use super::status::{
-    GroupReport, HOLD_UP, HUNG_DISK, OMISSIONS, OrderingReport, REFUSED_BY_PEERS, REJOINING, ServiceReport,
+    GroupReport, HOLD_UP, HUNG_DISK, NO_CHANNEL, OMISSIONS, OrderingReport, REFUSED_BY_PEERS, REJOINING, ServiceReport,
 };
 use crate::channels::participation::{ChannelStatus, ConsensusRelation};
 
@@ -69,6 +69,10 @@ impl Question {
         }
         let not_joined = |part: String, why: &str| Component::new(part, vec![why.to_owned()]);
         match (self, ServiceReport::all_in(&snapshot.node.client_side)) {
+            // Only a frontend complains so. Released deployments may wait for an empty node before they join it.
+            (Self::Any, _) if snapshot.node.client_side.complaints.iter().any(|it| it == NO_CHANNEL) => {
+                parts.push(not_joined("channels".to_owned(), NO_CHANNEL));
+            }
             (Self::Any, Some(services)) => {
                 return (token(snapshot).is_none_or(|it| it.ready) && is_of_use(&services, &refused), parts);
             }

@@ -106,6 +106,7 @@ impl NodeStatus {
                 .filter_map(|it| Some(format!("channel {}: {}", it.id, it.damage.as_ref()?)));
             let refused = refusals.iter().map(|(id, why)| format!("channel {id}: {why}"));
             client_side.complaints.extend(unserved.chain(damage).chain(refused));
+            client_side.complaints.extend(services.is_empty().then(|| NO_CHANNEL.to_owned()));
         }
         let omissions = self.registrar.omissions(&self.counters);
         let mut warnings = self.warnings(working.iter().map(|group| &***group));
@@ -233,6 +234,10 @@ pub(super) const OMISSIONS: &str = "omissions";
 
 /// The section that says, by channel, why its peers refuse the node's TLS certificate.
 pub(super) const REFUSED_BY_PEERS: &str = "refused_by_peers";
+
+/// The complaint of a standalone frontend that would refuse every client.
+pub(super) const NO_CHANNEL: &str =
+    "no channel is joined. Join one with osnadmin; if there were some, check data_dir and its volume";
 
 /// How the one omission begins that a stop would prolong.
 pub(crate) const REJOINING: &str = "this node does not vote yet";
