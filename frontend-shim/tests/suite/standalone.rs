@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use block_store::ledger::LedgerError;
+use block_store::limits::LEDGER_SEGMENT_BYTES;
 use bytes::Bytes;
 use fabric_channel::{ApplicationOrganizationProfile, MspMaterial};
 use fabric_proto::canonical;
@@ -416,6 +417,46 @@ async fn a_frontend_names_the_limit_at_which_it_refuses_connections_and_stays_re
     }
     assert!(world.warnings().await.contains("one IP address"));
     assert!(world.status().await.sections["refused_connections"]["address"].as_u64().unwrap() > 0);
+    assert_eq!(world.unready("/readyz").await, None);
+    running.stop().await;
+}
+
+#[tokio::test]
+async fn a_write_that_fails_is_the_verdict_storage_until_its_cause_is_gone() {
+    let world = world("[[listen]]\nunix = 'clients.sock'\n").await;
+    // It fills the first file, so its certificate needs the next. A file that is open already cannot be made to fail.
+    let block = world.network.chain(1, LEDGER_SEGMENT_BYTES as usize).remove(0);
+    let pushes: Vec<Push> = (0..4).map(|replica| world.network.push(replica, &block)).collect();
+    let (running, mut nodes) = (world.start().await.unwrap(), world.accept_all().await);
+    // Unlike permissions, this stops root too.
+    let in_the_way = world.dir.path().join("data/channels/ch1/blocks-000001.seg");
+    std::fs::create_dir(&in_the_way).unwrap();
+    let source = body_source(running.frontends()[0].id(), 1, &flat(4)).index();
+    nodes[source].send(ToFrontend::Push(Push { body: Some(block.body), ..pushes[source].clone() })).await;
+
+    // The nodes repeat their signatures, because the frontend would give up silent ones.
+    let mut wait_for = async |key: &str, value: &str| {
+        let deadline = Instant::now() + TIMEOUT;
+        loop {
+            for (node, push) in nodes.iter_mut().zip(&pushes) {
+                node.send(ToFrontend::Push(push.clone())).await;
+            }
+            let service = world.status().await.sections["service"][0].clone();
+            if service[key] == value {
+                return service;
+            }
+            assert!(Instant::now() < deadline, "its {key} is not {value}: {service}");
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    };
+    let service = wait_for("reason", "storage").await;
+    assert_eq!(service["state"], "stuck");
+    let why = world.unready("/readyz").await.unwrap_or_default();
+    assert!(why.contains("channel ch1: cannot write") && why.contains("blocks-000001.seg"), "{why}");
+
+    std::fs::remove_dir(&in_the_way).unwrap();
+    wait_for("state", "serving").await;
+    assert_eq!(world.status().await.channels[0].certified_height, 2);
     assert_eq!(world.unready("/readyz").await, None);
     running.stop().await;
 }
