@@ -10,16 +10,23 @@
 //! - A commit lies in one segment, and a segment is durable in full before the next one is made.
 //! - Nothing that was durable is ever changed, or overwritten but by the same bytes (see
 //!   [`write_again`](crate::disk::write_again)), and removed only in whole segments from the front, after
-//!   `journal.start` says durably that they are no part of the journal. Only what follows the last durable byte of the
-//!   last segment can be cut off, when the journal is opened.
+//!   `journal.start` says durably that they are no part of the journal. Only the end of the last segment can be cut
+//!   off, when the journal is opened, and only if no frame shows that it was durable.
 //! - A body precedes every record that refers to it. A decision carries the positions of its bodies.
 //! - A packed body names only certificates that precede it in its own segment.
 //! - After a failed write or sync nothing more is taken: what the disk holds is unknown until it is read again.
 //! - Memory is bounded by [`limits`], whatever the length of the journal. Only the opening holds more: a position for
 //!   each body that is undecided or precedes the checkpoint without being settled by it, until the replay ends.
 //!
-//! One thing cannot be told apart from the files: damage to the very last commit looks like a commit that was torn by a
-//! loss of power.
+//! The files cannot show that their end is lost, because only a later commit proves that an earlier one was durable.
+//! Damage that no such frame follows looks like a commit that a loss of power has torn, and is cut off. A shortened last
+//! segment, missing last segments and an old copy all look like a journal that ends there. So any number of commits can
+//! be lost without an error, with votes that were sent and requests that were acknowledged.
+//!
+//! The replica notices that only from outside: if the journal has no record left, if it lacks the mark of the replica's
+//! own newest checkpoint ([`crate::replica::past`]), or if a proof has an ACCEPT that it lacks
+//! ([`mod_smart::own_votes`]). Until then it may contradict itself, and counts among the `f` faulty ones
+//! (docs/internals/recovery.md).
 
 mod bodies;
 mod correction;
