@@ -193,7 +193,13 @@ fn syntax_error(sql: &str) -> Option<Report> {
 }
 
 fn fits_parser(sql: &str) -> bool {
-    Tokens::new(sql).nth(TOKENS_MAX).is_none()
+    let mut follows_literal = false;
+    Tokens::new(sql).enumerate().all(|(count, token)| {
+        // The parser may take it for a string of its own, without escapes, and find tokens where we count none.
+        let is_doubtful = follows_literal && token.text.contains('\\');
+        follows_literal = token.class == Class::Literal;
+        count < TOKENS_MAX && !is_doubtful
+    })
 }
 
 fn object<'a>(words: &[&'a str]) -> Option<&'a str> {

@@ -365,4 +365,13 @@ mod tests {
             }
         }
     }
+
+    #[test]
+    fn no_list_exhausts_the_stack_from_within_what_looks_like_a_string() {
+        for gap in [" ", " --\n"] {
+            let sql = format!("do E'a'{gap}'\\'; select {}1 --' select order", "1,".repeat(100 * TOKENS_MAX));
+            assert_eq!(break_ties(&sql, &Names::default()), sql);
+            assert!(crate::sql::kind(&format!(";{sql}")).is_err());
+        }
+    }
 }
