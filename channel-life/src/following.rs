@@ -1,22 +1,23 @@
 //! Which source a follower asks for blocks, for how long, and what it concludes from the answers.
 //!
 //! Nothing anchors a pulled chain before the join block, so it is valid only once it contains exactly that block. Until
-//! then a source can only waste time: when `f + 1` sources send a block that does not fit, the pulled chain is
+//! then a source can only waste time: when `f + 1` orderers send a block that does not fit, the pulled chain is
 //! discarded (fabric-channel/CONTRACT.md#onboarding).
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use fabric_proto::block::Tip;
+use frontend_client::late_start::Witnesses;
 
 use crate::serving::Sources;
 
-/// The turns of a follower's sources, which are known by their names.
+/// The turns of a follower's sources, which are known by their addresses.
 #[derive(Clone, Debug)]
 pub struct Turns {
     join: Tip,
-    /// How many of the sources may be malicious.
-    faults: usize,
+    /// Who stands behind the addresses. Without them, any source is believed.
+    witnesses: Option<Witnesses>,
     /// How often this follower has been misled before.
     attempt: usize,
     taken: usize,
@@ -96,11 +97,11 @@ pub enum Next {
 impl Turns {
     /// For a follower that lacks the blocks from `next` on. Each attempt begins with another source.
     #[must_use]
-    pub fn new(join: Tip, faults: usize, attempt: usize, next: u64) -> Self {
+    pub fn new(join: Tip, witnesses: Option<Witnesses>, attempt: usize, next: u64) -> Self {
         let (unfitting, newest_from, wait) = Default::default();
         Self {
             join,
-            faults,
+            witnesses,
             attempt,
             taken: 0,
             next,
@@ -148,14 +149,14 @@ impl Turns {
         }
     }
 
-    /// So many sources may be malicious under the newest configuration.
-    pub const fn on_faults(&mut self, faults: usize) {
-        self.faults = faults;
+    /// These stand behind the addresses under the newest configuration, if that forms a group.
+    pub fn on_witnesses(&mut self, witnesses: Option<Witnesses>) {
+        self.witnesses = witnesses;
     }
 
     /// The ledger begins at this later block now.
     pub fn on_fast_forward(&mut self, first: u64) {
-        *self = Self { taken: self.taken, ..Self::new(self.join, self.faults, self.attempt, first) };
+        *self = Self { taken: self.taken, ..Self::new(self.join, self.witnesses.take(), self.attempt, first) };
     }
 
     /// The same orderers have other names from now on, and none may count twice.
@@ -191,7 +192,7 @@ impl Turns {
                 self.unfitting.insert(source.to_owned());
                 // The source of the pulled chain need never contradict it.
                 let giver = self.newest_from.iter().filter(|giver| !self.unfitting.contains(*giver)).count();
-                if self.unfitting.len() > self.faults || self.wait.is_hopeless(self.unfitting.len() + giver, sources) {
+                if self.suffice(&self.unfitting) || self.wait.is_hopeless(self.unfitting.len() + giver, sources) {
                     return self.misled_by(self.newest_from.as_deref().unwrap_or("an earlier source"));
                 }
             }
@@ -199,7 +200,7 @@ impl Turns {
                 // When a source comes a second time, all have had their turn, and none continued our chain.
                 let is_again = !self.wait.contradicting.insert(source.to_owned());
                 let against = self.wait.contradicting.len();
-                if is_again && against > self.faults || self.wait.is_hopeless(against, sources) {
+                if is_again && self.suffice(&self.wait.contradicting) || self.wait.is_hopeless(against, sources) {
                     return Next::Lost;
                 }
             }
@@ -230,9 +231,15 @@ impl Turns {
         self.wait.is_lacked && self.wait.turns >= sources
     }
 
-    /// Do more sources forbid this node to read than may be faulty, or all that there are?
+    /// Do more orderers forbid this node to read than may be faulty, or all sources that there are?
     pub fn is_forbidden<'a>(&self, mut sources: impl Iterator<Item = &'a str>) -> bool {
-        self.wait.forbidding.len() > self.faults || sources.all(|source| self.wait.forbidding.contains(source))
+        self.suffice(&self.wait.forbidding) || sources.all(|source| self.wait.forbidding.contains(source))
+    }
+
+    /// Do these sources stand for more orderers than may be faulty?
+    fn suffice(&self, sources: &BTreeSet<String>) -> bool {
+        let sources: Vec<&str> = sources.iter().map(String::as_str).collect();
+        !sources.is_empty() && self.witnesses.as_ref().is_none_or(|it| it.seem_to_include_correct(&sources))
     }
 
     fn misled_by(&self, source: &str) -> Next {
@@ -265,10 +272,33 @@ pub const PAUSE_MAX: Duration = Duration::from_secs(10);
 
 #[cfg(test)]
 mod tests {
+    use mod_smart::{GroupId, View};
+
     use super::*;
 
+    /// Of so many consenters. An address without a port is a frontend's.
+    fn witnesses(n: usize) -> Option<Witnesses> {
+        let hosts = ["a", "b", "c", "d", "e", "f", "g"].map(|host| (host.to_owned(), None));
+        let addresses = ["a", "b", "c", "d", "a:7050", "a:7051", "b:7050"].map(|address| (address.to_owned(), None));
+        Some(Witnesses::new(View::flat(GroupId([0; 32]), n).ok()?, hosts[..n].to_vec(), addresses.into()))
+    }
+
     fn turns(next: u64) -> Turns {
-        Turns::new(Tip { number: 5, header_hash: [5; 32] }, 1, 0, next)
+        Turns::new(Tip { number: 5, header_hash: [5; 32] }, witnesses(4), 0, next)
+    }
+
+    #[test]
+    fn one_consenter_at_two_addresses_neither_locks_a_follower_out_nor_makes_it_give_up() {
+        for (next, end) in [(1, End::Unfit), (6, End::Contradicts), (6, End::Forbidden)] {
+            let mut turns = turns(next);
+            let mut believes = |source| {
+                let goes_on = matches!(turns.on_end((source, 8), next, end), Next::Turn(_));
+                !goes_on || turns.is_forbidden(["c"].into_iter())
+            };
+            assert_eq!(["a:7050", "a:7051", "a:7050"].map(&mut believes), [false; 3], "{end:?}");
+            believes("b:7050");
+            assert!(believes("b:7050"), "{end:?}");
+        }
     }
 
     #[test]
@@ -280,7 +310,7 @@ mod tests {
         turns.on_end(("b", 4), 1, End::Forbidden);
         assert!(turns.is_forbidden(all()));
         let mut grown = turns.clone();
-        grown.on_faults(2);
+        grown.on_witnesses(witnesses(7));
         assert!(!grown.is_forbidden(all()));
         turns.on_end(("b", 4), 1, End::Silent);
         assert!(!turns.is_forbidden(all()));
@@ -301,9 +331,9 @@ mod tests {
     #[test]
     fn a_source_does_not_count_again_under_another_address() {
         let mut turns = turns(1);
-        turns.on_end(("a:7050", 4), 2, End::Unfit);
+        turns.on_end(("a", 4), 2, End::Unfit);
         turns.on_other_addresses();
-        assert!(matches!(turns.on_end(("a:7051", 4), 2, End::Unfit), Next::Turn(_)));
+        assert!(matches!(turns.on_end(("b", 4), 2, End::Unfit), Next::Turn(_)));
     }
 
     #[test]

@@ -1,9 +1,11 @@
 //! What a node knows about one of its channels at one moment.
 
+use std::cmp::Reverse;
 use std::sync::Arc;
 
 use fabric_channel::ChannelConfig;
 use fabric_proto::block::Tip;
+use frontend_client::late_start::Witnesses;
 use mod_smart::{GroupId, InstanceId, ReplicaId, View, Voters};
 
 use crate::report::MemberReport;
@@ -227,10 +229,19 @@ pub enum Sources {
 }
 
 impl Sources {
-    /// From the newest block of each source that has answered, where so many may lie.
+    /// From the newest block at each address that has answered: the highest that a correct orderer has, or else the
+    /// lowest. Without `witnesses`, any source is believed.
     #[must_use]
-    pub fn of(mut newest: Vec<u64>, faults: usize) -> Self {
-        newest.sort_unstable_by(|one, other| other.cmp(one));
-        newest.get(faults).or(newest.last()).map_or(Self::Silent, |number| Self::Have(*number))
+    pub fn of(mut newest: Vec<(&str, u64)>, witnesses: Option<&Witnesses>) -> Self {
+        newest.sort_unstable_by_key(|(_, number)| Reverse(*number));
+        let (mut having, mut shown) = (Vec::new(), Self::Silent);
+        for (address, number) in newest {
+            having.push(address);
+            shown = Self::Have(number);
+            if witnesses.is_none_or(|witnesses| witnesses.seem_to_include_correct(&having)) {
+                break;
+            }
+        }
+        shown
     }
 }

@@ -113,6 +113,18 @@ fn an_organisation_counts_for_no_more_than_its_consenters_and_for_one_under_any_
 }
 
 #[test]
+fn a_follower_counts_the_frontends_of_an_organisation_up_to_the_number_of_its_consenters() {
+    let addresses = ["a:1@1", "a:2@1", "b:1@1", "x:1@1", "x:2@1", "y:1@2", "z:1@2"];
+    let witnesses = witnesses(&["a@1", "b@1", "c@1", "d@2"], &addresses);
+    for one in [["a:1", "a:2"], ["a:1", "x:1"], ["y:1", "z:1"], ["x:1", "unlisted:1"]] {
+        assert!(!witnesses.seem_to_include_correct(&one), "{one:?}");
+    }
+    for two in [["a:1", "b:1"], ["x:1", "x:2"], ["a:1", "y:1"]] {
+        assert!(witnesses.seem_to_include_correct(&two), "{two:?}");
+    }
+}
+
+#[test]
 fn the_consenters_of_one_host_count_each() {
     assert!(witnesses(&["a@1"; 4], &["a:1@1", "a:2@1"]).include_correct(["a:1", "a:2"]));
 }

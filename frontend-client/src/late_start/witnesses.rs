@@ -8,7 +8,7 @@ use mod_smart::{ReplicaId, View, Voters};
 ///
 /// Several addresses may lead to one node, as those of a load balancer do. So an address stands for a consenter on its
 /// own host. An organisation's other addresses prove only that one of its nodes has answered.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Witnesses {
     view: View,
     consenters: Vec<(String, Option<String>)>,
@@ -37,12 +37,9 @@ impl Witnesses {
     pub fn include_correct<'a>(&self, addresses: impl IntoIterator<Item = &'a str>) -> bool {
         let (mut counted, mut owners) = (Voters::NONE, BTreeSet::new());
         let consenters = || self.view.replicas().zip(&self.consenters);
-        let listed = |address| self.addresses.iter().find(|(listed, _)| listed == address);
-        for (address, owner) in addresses.into_iter().filter_map(listed) {
-            let host = address.rsplit_once(':').map_or("", |(host, _)| host);
+        for (host, owner) in addresses.into_iter().filter_map(|address| self.host_and_owner(address)) {
             let behind = consenters().find(|(replica, (its_host, msp))| {
-                let may_be_theirs = owner.is_none() || msp.is_none() || msp == owner;
-                may_be_theirs && its_host.eq_ignore_ascii_case(host) && !counted.contains(*replica)
+                may_be_same(msp, owner) && its_host.eq_ignore_ascii_case(host) && !counted.contains(*replica)
             });
             match behind {
                 Some((replica, _)) => _ = counted.insert(replica),
@@ -58,4 +55,34 @@ impl Witnesses {
         }
         self.view.is_any_correct(counted)
     }
+
+    /// The same, or do more than `f` of them lie on no consenter's host? An organisation counts for no more of those
+    /// than it has consenters.
+    ///
+    /// They may all lead to one node. But if an organisation lists only frontends, or its nodes under other names, a
+    /// follower has nobody else to learn from that it is behind, misled or locked out. Nothing may be stored on this.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn seem_to_include_correct(&self, addresses: &[&str]) -> bool {
+        let is_elsewhere = |host: &str| !self.consenters.iter().any(|(its, _)| its.eq_ignore_ascii_case(host));
+        let listed = addresses.iter().filter_map(|address| self.host_and_owner(address));
+        let mut counted = Voters::NONE;
+        for (_, owner) in listed.filter(|(host, _)| is_elsewhere(host)) {
+            let mut consenters = self.view.replicas().zip(&self.consenters);
+            let behind = consenters.find(|(replica, (_, msp))| may_be_same(msp, owner) && !counted.contains(*replica));
+            if let Some((replica, _)) = behind {
+                counted.insert(replica);
+            }
+        }
+        self.view.is_any_correct(counted) || self.include_correct(addresses.iter().copied())
+    }
+
+    fn host_and_owner(&self, address: &str) -> Option<(&str, &Option<String>)> {
+        let (address, owner) = self.addresses.iter().find(|(listed, _)| listed == address)?;
+        Some((address.rsplit_once(':').map_or("", |(host, _)| host), owner))
+    }
+}
+
+fn may_be_same(msp: &Option<String>, other: &Option<String>) -> bool {
+    msp.is_none() || other.is_none() || msp == other
 }

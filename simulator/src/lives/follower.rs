@@ -9,11 +9,12 @@ use channel_life::following::{End, Next, Turns};
 use channel_life::life::{Event, Failure, Role, Why};
 use channel_life::serving::Sources;
 use fabric_proto::ChannelId;
+use frontend_client::late_start::Witnesses;
 use mod_smart::Time;
 
-use super::chain::Block;
+use super::chain::{Block, Era};
 use super::faults::Deed;
-use super::{NODES, World};
+use super::{FRONTENDS, NODES, World};
 use crate::queue::Place;
 
 #[derive(Clone)]
@@ -31,7 +32,7 @@ pub(super) struct Follower {
 
 impl Follower {
     pub fn new(join: Rc<Block>, why: Why, next: u64, attempt: usize, now: Time) -> Self {
-        let turns = Turns::new(join.tip, join.era.group.view().f(), attempt, next);
+        let turns = Turns::new(join.tip, Some(witnesses(&join.era)), attempt, next);
         Self { join, turns, next, why, is_taking_over: false, turn_at: now, block_at: now }
     }
 }
@@ -48,14 +49,13 @@ impl World {
             follower.next = first;
             follower.turns.on_fast_forward(first);
         }
-        let faults = self.faults_known_to(place, &follower);
-        let tips = sources.iter().filter_map(|source| self.served(*source, id)?.next.checked_sub(1));
-        follower.turns.on_sources(Sources::of(tips.collect(), faults));
-        follower.turns.on_faults(faults);
+        let witnesses = self.witnesses_known_to(place, &follower);
+        follower.turns.on_sources(self.newest_at(sources.iter().copied(), id, &witnesses));
+        follower.turns.on_witnesses(Some(witnesses));
         let source = *follower.turns.source(&sources)?;
         if let Some(end) = self.pull(place, source, &mut follower) {
             self.note(|| format!("{place} {id}: the turn of {source} ends before block {}: {end:?}", follower.next));
-            match follower.turns.on_end((&source.to_string(), sources.len()), follower.next, end) {
+            match follower.turns.on_end((ADDRESSES[source], sources.len()), follower.next, end) {
                 Next::Turn(pause) => {
                     (follower.turn_at, follower.block_at) = (self.now.after(pause), self.now.after(pause))
                 }
@@ -70,11 +70,22 @@ impl World {
         Some(())
     }
 
+    /// What these sources answer when they are asked for their newest block.
+    pub(super) fn newest_at(
+        &self,
+        sources: impl Iterator<Item = Place>,
+        id: &ChannelId,
+        witnesses: &Witnesses,
+    ) -> Sources {
+        let newest = sources.filter_map(|it| Some((ADDRESSES[it], self.served(it, id)?.next.checked_sub(1)?)));
+        Sources::of(newest.collect(), Some(witnesses))
+    }
+
     /// Before the join block has matched, a configuration in the ledger may be a source's forgery.
-    fn faults_known_to(&self, place: Place, follower: &Follower) -> usize {
+    fn witnesses_known_to(&self, place: Place, follower: &Follower) -> Witnesses {
         let (ledger, join) = (self.ledger(place, follower.join.era.channel()), &follower.join);
         let newest = ledger.at(follower.next.saturating_sub(1)).filter(|it| it.tip.number > join.tip.number);
-        newest.unwrap_or(join).era.group.view().f()
+        witnesses(&newest.unwrap_or(join).era)
     }
 
     fn sources(&self, place: Place, id: &ChannelId) -> Vec<Place> {
@@ -177,6 +188,14 @@ impl World {
         Some(())
     }
 }
+
+/// Every process has one endpoint, on no consenter's host, so each counts.
+pub(super) fn witnesses(era: &Era) -> Witnesses {
+    let (hosts, addresses) = (era.members().map(|_| (String::new(), None)), ADDRESSES.map(|it| (it.to_owned(), None)));
+    Witnesses::new(era.group.view().clone(), hosts.collect(), addresses.into())
+}
+
+const ADDRESSES: [&str; FRONTENDS.end] = ["0:1", "1:1", "2:1", "3:1", "4:1", "5:1"];
 
 /// Far more than the signatures of any group take.
 const PADDING_BYTES: usize = 2 << 20;

@@ -6,12 +6,11 @@ use std::time::Duration;
 use channel_life::forks;
 use channel_life::life::Why;
 use channel_life::report::MemberReport;
-use channel_life::serving::{
-    self, Consenter, Evidence, Follower, Group, Heights, Judge, Member, Presence, Sources, Verdict,
-};
+use channel_life::serving::{self, Consenter, Evidence, Follower, Group, Heights, Judge, Member, Presence, Verdict};
 use fabric_proto::ChannelId;
 
 use super::faults::Deed;
+use super::follower::witnesses;
 use super::memory::Role;
 use super::{NODES, Seat, World};
 use crate::checkers::Violation;
@@ -174,12 +173,11 @@ impl World {
         let (join, ledger) = (self.nodes[place].disk.joined.get(id)?, self.ledger(place, id));
         let is_onboarding = ledger.next <= join.tip.number;
         let era = &ledger.newest.as_ref().filter(|_| !is_onboarding).unwrap_or(join).era;
-        let newest = era.members().filter(|it| *it != place).filter_map(|it| self.served(it, id)?.next.checked_sub(1));
         Some(Follower {
             is_member: era.replica_at(place).is_some(),
             is_onboarding,
             is_fenced: self.process(place)?.followers.get(id)?.why == Why::Fenced,
-            sources: Sources::of(newest.collect(), era.group.view().f()),
+            sources: self.newest_at(era.members().filter(|it| *it != place), id, &witnesses(era)),
             ..Follower::default()
         })
     }

@@ -237,8 +237,8 @@ impl Follower {
         self.progress.on_advanced(&position, &self.join);
         let channel = self.join.config.channel_id().clone();
         let join = Tip { number: self.join.number, header_hash: self.join.header_hash };
-        let (mut turns, mut failures) = (Turns::new(join, faults(&self.join.config), self.attempt, self.next), 0_u64);
-        let mut avoids_endpoints = false;
+        let mut turns = Turns::new(join, witnesses(&self.join.config).ok(), self.attempt, self.next);
+        let (mut failures, mut avoids_endpoints) = (0_u64, false);
         loop {
             let uncounted = self.progress.uncounted_endpoints.load_full();
             let counts = |source: &str| uncounted.as_ref().is_none_or(|uncounted| !uncounted.contains(source));
@@ -259,7 +259,7 @@ impl Follower {
             }
             let sources = self.sources(&mut position, uncounted.as_deref()).await?;
             turns.on_sources(self.progress.sources());
-            turns.on_faults(faults(&self.progress.config.borrow()));
+            turns.on_witnesses(witnesses(&self.progress.config.borrow()).ok());
             let Some((source, last)) = turns.source(&sources) else {
                 anyhow::bail!("the configuration of the channel names no orderer that blocks could be had from");
             };
@@ -447,15 +447,12 @@ fn compare(tips: &BTreeMap<String, Tip>, ledger: &Ledger, config: &ChannelConfig
     let differing: BTreeSet<_> = differing.map(|(address, _)| address.as_str()).collect();
     let are_all =
         !tips.is_empty() && tips.keys().map(String::as_str).chain(config.endpoints()).all(|it| differing.contains(it));
-    match witnesses(config).is_ok_and(|witnesses| witnesses.include_correct(differing)) {
+    let (witnesses, newest) =
+        (witnesses(config).ok(), tips.iter().map(|(address, tip)| (address.as_str(), tip.number)));
+    match witnesses.as_ref().is_some_and(|witnesses| witnesses.include_correct(differing)) {
         true => (Sources::Contradict, are_all),
-        false => (Sources::of(tips.values().map(|tip| tip.number).collect(), faults(config)), are_all),
+        false => (Sources::of(newest.collect(), witnesses.as_ref()), are_all),
     }
-}
-
-/// How many of the channel's consenters may be malicious.
-fn faults(config: &ChannelConfig) -> usize {
-    group_of(config).map_or(0, |group| group.view().f())
 }
 
 async fn tips_of(sources: Vec<Source>) -> BTreeMap<String, Tip> {
@@ -530,6 +527,19 @@ mod tests {
             verify(&block, &channel(), &VerifiedChain::below(&theirs, 1).unwrap(), None).is_ok()
         };
         assert_eq!([0, 1, 2].map(passes), [true, false, false]);
+    }
+
+    #[test]
+    fn one_consenter_at_two_addresses_does_not_make_a_follower_seem_behind() {
+        // The endpoint, at port 7050, is of the first organisation, whose only consenter is at port 7051.
+        let world = World::of_two_organizations(&[2, 3, 4]);
+        let ledger = world.ledger();
+        let shown = |ahead: [u16; 2]| {
+            let (ours, later) = (ledger.tip().unwrap(), Tip { number: 99, header_hash: [9; 32] });
+            let tip = |port: u16| (format!("127.0.0.1:{port}"), if ahead.contains(&port) { later } else { ours });
+            compare(&(7050..=7054).map(tip).collect(), &ledger, &world.config).0
+        };
+        assert_eq!([[7050, 7051], [7050, 7052]].map(shown), [Sources::Have(0), Sources::Have(99)]);
     }
 
     #[tokio::test]

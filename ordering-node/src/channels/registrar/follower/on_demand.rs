@@ -15,8 +15,8 @@ use fabric_proto::metadata::parse_signatures_slot;
 use futures::future::join_all;
 use replica_host::settings::GroupSettings;
 
-use super::{Follower, faults, newest_of};
-use crate::channels::registrar::sources::Source;
+use super::{Follower, newest_of};
+use crate::channels::registrar::sources::{Source, witnesses};
 
 /// Verifies the certificates of pulled blocks.
 #[derive(Debug)]
@@ -71,7 +71,9 @@ impl Follower {
                 Some(error) => format!("no orderer offers block {next} ({error})"),
                 None => format!("no orderer offers block {next}"),
             };
-            let shown = Sources::of(answers.iter().flatten().copied().collect(), faults(&config));
+            let newest =
+                sources.iter().zip(&answers).filter_map(|(it, answer)| Some((it.name(), *answer.as_ref().ok()?)));
+            let shown = Sources::of(newest.collect(), witnesses(&config).ok().as_ref());
             let offers = sources.into_iter().zip(answers.into_iter().map(Result::ok));
             let offers: Vec<_> = offers.filter(|(_, newest)| *newest >= Some(next)).collect();
             if !offers.is_empty() {
