@@ -168,8 +168,7 @@ async fn replica(folder: &Path, member: u32, listen: Option<SocketAddr>, metrics
         Some(cause) => Some(anyhow!("{cause}. That folder is {}", cluster.display())),
         None => (needs_copy() || node.is_some_and(Node::has_diverged)).then(|| {
             anyhow!(
-                "{error}. {DUMP_FIRST}. {NOT_ALONE}. Otherwise move {} away, and start it again for new tables, \
-                 which deletes these",
+                "{error}. {DUMP_FIRST}. {NOT_ALONE}. Otherwise move {} away, and start it again for new tables",
                 past.display()
             )
         }),

@@ -106,8 +106,6 @@ pub struct Server {
     lock: File,
     /// A shell that stops the server when its input ends, which it does with this process.
     watcher: Option<Child>,
-    /// The cluster that this start has set aside.
-    replaced: Option<PathBuf>,
     is_dropped: Arc<AtomicBool>,
     /// Whether the answer to the last probe is overdue.
     is_silent: Arc<AtomicBool>,
@@ -122,7 +120,7 @@ impl Server {
     }
 
     /// Starts the cluster that goes with the folder `member`. If that is empty, a new cluster starts, and an earlier one
-    /// stays until the new one is filled.
+    /// is set aside.
     #[doc(hidden)]
     pub async fn start_for(folder: &Path, member: &Path) -> Result<Self> {
         Self::start_with(folder, Some(std::path::absolute(member)?)).await
@@ -184,15 +182,6 @@ impl Server {
 
     pub(crate) fn silence_flag(&self) -> Arc<AtomicBool> {
         Arc::clone(&self.is_silent)
-    }
-
-    /// Deletes the cluster that this one has replaced, if there is one.
-    pub(crate) fn forget_replaced(&mut self) {
-        if let Some(replaced) = self.replaced.take()
-            && let Err(error) = fs::remove_dir_all(&replaced)
-        {
-            tracing::warn!("cannot delete {}, which is no longer needed: {error}", replaced.display());
-        }
     }
 
     /// Members that have all lost their folders begin a new history, and would serve an empty database as if all were
@@ -266,7 +255,6 @@ impl Server {
             user,
             lock,
             watcher: None,
-            replaced: None,
             is_dropped: Arc::default(),
             is_silent: Arc::default(),
             is_same_history: Arc::default(),
@@ -304,12 +292,14 @@ impl Server {
             );
         }
         // Deleting or emptying the member's folder is how an operator has its tables replaced.
-        if let Some(member) = member.filter(|_| format.is_some())
+        let mut has_cluster = format.is_some();
+        if let Some(member) = member.filter(|_| has_cluster)
             && replicated_service::is_empty_folder(member)?
         {
-            server.replaced = Some(clusters::begin_trial(folder, member)?);
+            clusters::begin_trial(folder, member)?;
+            has_cluster = false;
         }
-        if format.is_none() || server.replaced.is_some() {
+        if !has_cluster {
             clusters::begin_making(folder)?;
             // It outlives a replica that is killed. So it shares the lock, as its input, and the next start waits for it.
             let arguments = ["--username=owner", "--auth=trust", "--locale=C", "--encoding=UTF8"];

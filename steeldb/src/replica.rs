@@ -147,7 +147,6 @@ impl Service for Replica {
             (Stage::Former(engine), _) => engine.state(),
             (Stage::Current(engine), Some(database)) => {
                 or_stop(runtime.run(engine.sync(database)).inspect_err(|error| core.diagnosis.note(error)));
-                core.server.forget_replaced();
                 engine.books.state()
             }
             _ => former::engine::initial_state(),

@@ -13,7 +13,8 @@ use anyhow::{Context, Result, ensure};
 
 use super::{FORMAT_FILE, write_atomically};
 
-/// How the name of a cluster begins that waits until the one that replaces it is filled.
+/// How the name of a cluster begins that is set aside. Nothing compares it with the group's, so only an operator
+/// deletes it.
 pub(super) const REPLACED: &str = "data.replaced-";
 
 /// The file with two names: that of the cluster which waits, and that of a mark in the new member's folder.
@@ -101,7 +102,8 @@ pub(super) fn begin_trial(folder: &Path, member: &Path) -> Result<PathBuf> {
         .and_then(|_| sync(member))
         .with_context(|| format!("cannot write to {}", member.display()))?;
     tracing::warn!(
-        "the member has no folder, so its tables wait in {} until the others have filled new ones",
+        "the member has no folder, so the others fill new tables. The old ones stay in {}: delete that once this \
+         replica is healthy, and the group has your latest commits",
         aside.display()
     );
     Ok(aside)

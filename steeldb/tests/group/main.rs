@@ -75,6 +75,7 @@ fn replicas_keep_equal_tables_through_conflicts_lies_and_crashes() {
     group.await_that("the journals no longer have that commit", || {
         [1, 3, 4].into_iter().all(|member| group.stable_checkpoint(member) > Some(before + 50))
     });
+    assert!(group.postgres(1).join("data.replaced-1").exists(), "tables that were set aside stay");
     group.start_replica(2);
     group.await_equal_tables();
     group
