@@ -81,11 +81,14 @@ const FORMAT: &str = "10\n";
 /// The file that names the history of which these tables are. It outlasts a cluster that is replaced.
 const HISTORY_FILE: &str = "history";
 
+/// The ending of its copy beside the member's folder, which is still there if neither folder is mounted.
+const NOTE_ENDING: &str = "history";
+
 const BEGUN_ANEW: &str = "this replica's folder postgres-MEMBER has tables of another history: it is another group's, \
                           or the group has begun anew. If a folder is the wrong one or was not mounted, stop all \
                           replicas and correct that. Otherwise dump the tables as \"Dump one replica\" in steeldb's \
                           README says: they may be in that folder's data.replaced-N. To go on without them, \
-                          stop the replica and move that folder away";
+                          stop the replica and move only that folder away";
 
 const SILENT: &str = "its PostgreSQL does not answer; see whether its processes are stopped, or its machine lacks \
                       memory or waits for a disk. If that cannot be mended, kill them, and start this replica again";
@@ -106,6 +109,8 @@ pub struct Server {
     lock: File,
     /// A shell that stops the server when its input ends, which it does with this process.
     watcher: Option<Child>,
+    /// Where the history is noted outside the folder.
+    note: Option<PathBuf>,
     is_dropped: Arc<AtomicBool>,
     /// Whether the answer to the last probe is overdue.
     is_silent: Arc<AtomicBool>,
@@ -198,7 +203,27 @@ impl Server {
             }
             _ => write_atomically(&path, history)?,
         }
+        // The group's folder may be read-only.
+        if let Some(note) = self.note.as_ref().filter(|note| !fs::read(note).is_ok_and(|noted| noted == history))
+            && let Err(error) = write_atomically(note, history)
+        {
+            tracing::warn!("a start with neither of this replica's folders mounted would not be noticed: {error:#}");
+        }
         clusters::end_trial(&self.folder)
+    }
+
+    /// A replica that has neither folder expects the history in which it last ran. One that lacks only its tables does
+    /// not: its journal names the history, and that is how an operator accepts a new one.
+    fn recall_history(&self, member: &Path) -> Result<()> {
+        let Some(note) = &self.note else { return Ok(()) };
+        let path = self.folder.join(HISTORY_FILE);
+        if path.try_exists()? || !replicated_service::is_empty_folder(member)? {
+            return Ok(());
+        }
+        match fs::read(note) {
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
+            noted => write_atomically(&path, &noted.with_context(|| format!("cannot read {}", note.display()))?),
+        }
     }
 
     /// Whether these tables are known to be of another history than this one.
@@ -255,6 +280,7 @@ impl Server {
             user,
             lock,
             watcher: None,
+            note: member.map(|it| it.with_extension(NOTE_ENDING)),
             is_dropped: Arc::default(),
             is_silent: Arc::default(),
             is_same_history: Arc::default(),
@@ -268,6 +294,7 @@ impl Server {
         }
         if let Some(member) = member {
             clusters::undo_other_trial(folder, member)?;
+            server.recall_history(member)?;
         }
         // The lock of a server that died with its machine could name a process of today.
         let _ = fs::remove_file(folder.join(".s.PGSQL.5432.lock"));

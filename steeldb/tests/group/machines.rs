@@ -58,6 +58,35 @@ fn a_group_that_has_begun_anew_is_not_healthy_and_names_the_remedy() {
 
 #[test]
 #[ignore = "long tier: slow"]
+fn a_group_whose_inner_folders_are_both_empty_is_not_healthy() {
+    let Some(mut group) = Group::start() else {
+        return skips::missing("steeldb: PostgreSQL 15 or later is not installed");
+    };
+    group.connect().ok("CREATE TABLE t (k int)");
+    group.await_equal("SELECT count(*) FROM t");
+    for process in [PROXY, PROXY_TO_ALL, 1, 2, 3, 4] {
+        group.end(process, Signal::SIGTERM);
+    }
+    for member in 1..=4 {
+        group.empty(member);
+        group.wipe(member, "postgres");
+    }
+    // At the second start the folders are no longer empty.
+    for _ in 0..2 {
+        (1..=4).for_each(|member| group.start_replica(member));
+        let says_so = |member| group.http(member, "/healthz").is_some_and(|it| it.contains("begun anew"));
+        group.await_that("all say so", || (1..=4).all(says_so));
+        (1..=4).for_each(|member| group.end(member, Signal::SIGTERM));
+    }
+    for member in 1..=4 {
+        group.wipe(member, "postgres");
+        group.start_replica(member);
+    }
+    group.await_health();
+}
+
+#[test]
+#[ignore = "long tier: slow"]
 fn a_start_with_wrong_folders_costs_no_tables() {
     let Some(mut group) = Group::start() else {
         return skips::missing("steeldb: PostgreSQL 15 or later is not installed");
