@@ -30,6 +30,13 @@ impl FabricChainWriter {
         Ok((Self { dir: dir.to_owned(), number, waiting: Vec::new(), file_bytes_max: FILE_BYTES_MAX }, newest))
     }
 
+    /// The newest whole block in the file that [`Self::resume`] would drop.
+    pub fn newest_to_drop(dir: &Path) -> Result<Option<Block>, FabricLedgerError> {
+        let last_file = FabricBlocks { dir: dir.to_owned(), number: count_files(dir).saturating_sub(1), file: None };
+        let mut whole = last_file.take_while(|block| !matches!(block, Err(FabricLedgerError::Malformed { .. })));
+        whole.try_fold(None, |_, block| block.map(Some))
+    }
+
     /// Adds the next block.
     pub fn append(&mut self, block: &Block) -> Result<(), FabricLedgerError> {
         let bytes = serialise(block);

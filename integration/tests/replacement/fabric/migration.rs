@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use block_store::fabric_ledger::FabricBlocks;
+use block_store::fabric_ledger::{FabricBlocks, FabricChainWriter};
 use blockcutter::command::{Command, encode};
 use integration::binary;
 use integration::client::broadcast;
@@ -157,6 +157,60 @@ async fn an_export_is_whole_or_says_what_it_lacks_and_its_node_stays_down() {
     does_not_start(&mut orderers, 4, "this data folder would fork them").await;
     orderers.set(4..=4, "ORDERER_FILELEDGER_LOCATION", &to);
     says(&orderers.command(4, &["rehearse"]).unwrap_err(), "it needs a new group");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_export_keeps_the_chain_of_a_channel_that_its_node_lacks() {
+    let (orderers, to) = exported_once().await;
+    let other = Path::new(&to).join("chains/other");
+    fs::create_dir(&other).unwrap();
+    fs::write(other.join("blockfile_000000"), "the only copy").unwrap();
+    says(&export_anyway(&orderers, &to).unwrap_err(), "chains/other is no channel of this node");
+    assert!(other.join("blockfile_000000").exists());
+    fs::remove_dir_all(other).unwrap();
+    fs::write(Path::new(&to).join("chains/.DS_Store"), "").unwrap();
+    export_anyway(&orderers, &to).unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_export_keeps_another_chain_of_the_same_name() {
+    let (orderers, to) = exported_once().await;
+    let chain = Path::new(&to).join("chains").join(CHANNEL);
+    let mut other = FabricBlocks::open(&chain).next().unwrap().unwrap();
+    other.header.as_mut().unwrap().data_hash = vec![7; 32].into();
+    let (mut writer, _) = FabricChainWriter::resume(&chain).unwrap();
+    writer.append(&other).unwrap();
+    writer.finish().unwrap();
+    says(&export_anyway(&orderers, &to).unwrap_err(), "holds another chain");
+    assert!(FabricBlocks::open(&chain).map(Result::unwrap).eq([other]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_export_begins_only_in_an_empty_folder() {
+    let (orderers, to) = exported_once().await;
+    // It looks like the chains of Fabric's orderer, which would take a new folder there for a channel.
+    let chains = format!("{to}/chains");
+    says(&export_anyway(&orderers, &chains).unwrap_err(), "name a new folder");
+    assert_eq!(fs::read_dir(chains).unwrap().count(), 1);
+    let volume = orderers.file("volume");
+    fs::create_dir_all(Path::new(&volume).join("lost+found")).unwrap();
+    export_anyway(&orderers, &volume).unwrap();
+}
+
+/// An only consenter that is stopped, and the folder of its export.
+async fn exported_once() -> (Orderers, String) {
+    let mut orderers = Orderers::prepare_with_spare_keys(1).await;
+    orderers.genesis = orderers.bft_genesis(&[1]);
+    orderers.start_and_join(&[1]).await;
+    orderers.wait_until_ready(1).await;
+    orderers.stop(1, Signal::SIGTERM).await;
+    let to = orderers.file("export");
+    export_anyway(&orderers, &to).unwrap();
+    (orderers, to)
+}
+
+fn export_anyway(orderers: &Orderers, to: &str) -> Result<String, String> {
+    orderers.command(1, &["export", "--to", to, "--abandon-waiting"])
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -94,7 +94,8 @@ pub fn export(config: &Resolved, extras: &Extras, arguments: &ExportArgs) -> any
         if arguments.ahead { Ok(()) } else { obstacles.check() }
     })?;
     check_not_outdated(data_dir, &chains)?;
-    let unfinished = open_target(&arguments.to, &joins.joined, &chains)?;
+    check_target(&arguments.to, &joins.joined, &chains)?;
+    let unfinished = open_target(&arguments.to)?;
     for chain in &chains {
         let written = chain.write(&unfinished.join(chain.id.as_str()));
         written.unwrap_or_else(|error| obstacles.add(chain.id, describe(&error)));
@@ -136,30 +137,36 @@ fn check_not_outdated(data_dir: &Path, ours: &[Chain<'_>]) -> anyhow::Result<()>
     Ok(())
 }
 
-/// Returns the folder to write the chains to.
-fn open_target(to: &Path, joined: &[(ChannelId, Bytes)], ours: &[Chain<'_>]) -> anyhow::Result<PathBuf> {
-    let (unfinished, chains) = (to.join(UNFINISHED), to.join(CHAINS));
-    let has = |name: &str| presence::exists(&to.join(name));
-    let has_chains = has(CHAINS)?;
-    let is_used = has(INDEX)? || has(JOINED)? || has_chains && !has(OURS)?;
-    ensure!(!is_used, "an orderer has used {}: name a new folder", to.display());
-    for Chain { id, ledger, .. } in ours {
-        let next_in = |dir: &PathBuf| block_at(&dir.join(id.as_str()), ledger.certified_height());
-        ensure!(
-            next_in(&chains)?.is_none() && next_in(&unfinished)?.is_none(),
-            "{} has more blocks of channel {id} than this node, and is left as it is",
-            to.display()
-        );
-    }
-    let open = || {
-        if has_chains { fs::rename(&chains, &unfinished) } else { fs::create_dir_all(&unfinished) }?;
-        fs::write(to.join(OURS), "")?;
-        for entry in fs::read_dir(&unfinished)? {
-            let entry = entry?;
-            if joined.iter().all(|(id, _)| entry.file_name() != id.as_str()) {
-                fs::remove_dir_all(entry.path())?;
-            }
+/// Refuses a folder in which the export would destroy something, or pass something on to Fabric's orderer unchecked.
+fn check_target(to: &Path, joined: &[(ChannelId, Bytes)], ours: &[Chain<'_>]) -> anyhow::Result<()> {
+    let names = |dir: &Path| presence::names(dir).map(|all| all.into_iter().filter(|it| !presence::is_foreign(it)));
+    let found: Vec<String> = names(to)?.collect();
+    let has = |name: &str| found.iter().any(|it| it == name);
+    ensure!(!has(INDEX) && !has(JOINED), "an orderer has used {}: name a new folder", to.display());
+    ensure!(found.is_empty() || has(OURS), "{} is neither empty nor an export: name a new folder", to.display());
+    for chains in [CHAINS, UNFINISHED].map(|name| to.join(name)) {
+        if let Some(name) = names(&chains)?.find(|name| joined.iter().all(|(id, _)| id.as_str() != name.as_str())) {
+            anyhow::bail!(
+                "{} is no channel of this node, and is left as it is: move it out of the export, or name a new folder",
+                chains.join(name).display()
+            );
         }
+        for chain in ours {
+            chain.check_replaces(&chains.join(chain.id.as_str()))?;
+        }
+    }
+    Ok(())
+}
+
+/// Returns the folder to write the chains to.
+fn open_target(to: &Path) -> anyhow::Result<PathBuf> {
+    let (unfinished, chains) = (to.join(UNFINISHED), to.join(CHAINS));
+    let has_chains = presence::exists(&chains)?;
+    let open = || {
+        // The mark comes first, so that an interrupted export is known as one.
+        fs::create_dir_all(to)?;
+        fs::write(to.join(OURS), "")?;
+        if has_chains { fs::rename(&chains, &unfinished) } else { fs::create_dir_all(&unfinished) }?;
         sync_dir(to)
     };
     open().with_context(|| format!("cannot write to {}", to.display()))?;
@@ -247,6 +254,29 @@ impl<'a> Chain<'a> {
         Ok(found)
     }
 
+    /// [`Self::write`] drops the last file in the folder, so this chain must have the blocks of that file.
+    fn check_replaces(&self, dir: &Path) -> anyhow::Result<()> {
+        ensure!(
+            block_at(dir, self.ledger.certified_height())?.is_none(),
+            "{} has more blocks than this node, and is left as it is",
+            dir.display()
+        );
+        if let Some(newest) = FabricChainWriter::newest_to_drop(dir)? {
+            ensure!(
+                self.has(&newest)?,
+                "{} holds another chain, and is left as it is: move it out of the export, or name a new folder",
+                dir.display()
+            );
+        }
+        Ok(())
+    }
+
+    /// The hash of a block covers all before it.
+    fn has(&self, block: &Block) -> anyhow::Result<bool> {
+        let number = block.header.as_ref().map_or(0, |header| header.number);
+        Ok(number < self.ledger.certified_height() && self.block(number)?.header == block.header)
+    }
+
     /// Verifies each block as a peer does.
     fn write(&self, dir: &Path) -> anyhow::Result<()> {
         let (mut writer, newest) = FabricChainWriter::resume(dir)?;
@@ -273,9 +303,7 @@ impl<'a> Chain<'a> {
     /// The chain up to a block that was exported before.
     fn after(&self, exported: &Block) -> anyhow::Result<VerifiedChain> {
         let header = exported.header.clone().unwrap_or_default();
-        let is_ours =
-            header.number < self.ledger.certified_height() && self.block(header.number)?.header == exported.header;
-        ensure!(is_ours, "it holds another chain, or a longer one");
+        ensure!(self.has(exported)?, "it holds another chain, or a longer one");
         let (tip, config_block) =
             (Tip { number: header.number, header_hash: header.hash() }, last_config_index(exported)?);
         Ok(VerifiedChain::after(tip, config_block, config_of(&self.ledger, config_block)?))
