@@ -35,6 +35,12 @@ pub(super) struct Groups(Vec<PathBuf>);
 
 impl Backup {
     pub(super) fn open(dir: &Path, data_dir: &Path) -> anyhow::Result<Self> {
+        let staging = data_dir.join(STAGING);
+        ensure!(
+            !fs::canonicalize(dir).is_ok_and(|dir| fs::canonicalize(&staging).is_ok_and(|it| dir.starts_with(it))),
+            "the backup is in {}, which this command deletes: move it elsewhere",
+            staging.display()
+        );
         let backup = Self::of_stopped_node(dir)?;
         ensure!(
             !backup.joins.is_empty(),
@@ -224,6 +230,15 @@ mod tests {
         fs::create_dir(backup.path().join(JOINED)).unwrap();
         fs::write(backup.path().join(JOINED).join("._ch.block"), "Mac OS X").unwrap();
         assert!(Backup::of_stopped_node(backup.path()).unwrap().joins.is_empty());
+    }
+
+    #[test]
+    fn a_backup_is_refused_where_the_restore_would_delete_it() {
+        let data = tempfile::tempdir().unwrap();
+        let backup = data.path().join(STAGING).join("monday");
+        fs::create_dir_all(backup.join(JOINED)).unwrap();
+        let error = Backup::open(&backup, data.path()).err().unwrap().to_string();
+        assert!(error.contains("which this command deletes"), "{error}");
     }
 
     #[test]
