@@ -16,6 +16,7 @@ use crate::error_text::describe;
 use crate::operations::socket::waiting::tell;
 use crate::operations::socket::{ShortPath, status_socket};
 use crate::operations::status::ServiceReport;
+use crate::runtime::watch_command;
 
 /// The arguments of the command.
 #[derive(Clone, Debug, clap::Args)]
@@ -29,6 +30,7 @@ pub struct RecoverArgs {
 /// # Errors
 /// The node runs, or refuses a step. The text names the remedy.
 pub fn run(config: Resolved, extras: &Extras, arguments: RecoverArgs) -> anyhow::Result<()> {
+    let _watch = watch_command();
     extras.choose_arithmetic();
     let (request, runtime) = (arguments.request, Builder::new_current_thread().enable_all().build()?);
     Stamp::read(&config.data_dir)?;

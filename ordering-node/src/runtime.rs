@@ -1,9 +1,11 @@
-//! The runtime of the process of a node or frontend, and the watch over its start and its end.
+//! The runtime of the process of a node or frontend, and the watch over its start, its end and its commands.
 //!
 //! A start may wait for a disk or a token at any point, and no endpoint answers before it is over. So it runs in a task
 //! of its own, while its caller hears signals and logs the step that it has come to.
 
 use std::fmt::Display;
+use std::io::Write as _;
+use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
 use replica_host::disk;
@@ -77,6 +79,22 @@ pub(crate) fn disk_wait(at_least: Duration) -> Option<String> {
     Some(format!("the disk has taken {} s so far to {operation} {}: check it", lasted.as_secs(), path.display()))
 }
 
+/// Tells the user of a command which file it hangs on, until the result is dropped. A command has no log.
+#[must_use]
+pub(crate) fn watch_command() -> mpsc::Sender<()> {
+    let (watching, ended) = mpsc::channel::<()>();
+    let watch = move || {
+        while ended.recv_timeout(COMMAND_LOG_INTERVAL) == Err(RecvTimeoutError::Timeout) {
+            if let Some(wait) = disk_wait(COMMAND_LOG_INTERVAL / 2) {
+                let _ = writeln!(std::io::stderr(), "WARNING: {wait}");
+            }
+        }
+    };
+    // The command works without the thread too.
+    drop(std::thread::Builder::new().name("disk-watch".to_owned()).spawn(watch));
+    watching
+}
+
 tokio::task_local! {
     /// What the start does, and since when.
     static STEP: watch::Sender<(String, Instant)>;
@@ -88,6 +106,8 @@ static STARTS: RwLock<()> = RwLock::const_new(());
 const BLOCKING_WORK_MAX: Duration = Duration::from_secs(10);
 
 const START_LOG_INTERVAL: Duration = Duration::from_secs(20);
+
+const COMMAND_LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 #[cfg(test)]
 mod tests {

@@ -29,6 +29,7 @@ use crate::channels::registrar::stored_settings;
 use crate::error_text::describe;
 use crate::execution::group::{FRONTENDS, empty_state};
 use crate::node::journal_folder::check_named;
+use crate::runtime::watch_command;
 use crate::sessions::credential_store::CredentialStore;
 
 /// The arguments of the command.
@@ -57,16 +58,19 @@ pub fn run(
     arguments: VerifyArgs,
     configured: impl FnOnce() -> anyhow::Result<(PathBuf, Option<PathBuf>)>,
 ) -> anyhow::Result<()> {
+    let _watch = watch_command();
     let (data_dir, journal_dir) = match arguments.data_dir {
         Some(data_dir) => (data_dir, arguments.journal_dir),
         None => configured()?,
     };
-    let is_ours = ["ledger", "channels", "groups", "joined"].iter().any(|name| data_dir.join(name).is_dir());
-    ensure!(is_ours, "{} is not the data folder of a node or a frontend", data_dir.display());
     let (joined, groups) = (data_dir.join("joined"), data_dir.join("groups"));
     let of_frontend = data_dir.join("frontend").join("joined");
-    // A process holds its lock even without a channel, and none starts while these are held.
-    let _locks = (open(&joined)?, open(&of_frontend)?);
+    // A process holds its lock even without a channel, and none starts while these are held. They come first, because
+    // the watch sees them hang on a dead mount.
+    let locks = (open(&joined), open(&of_frontend));
+    let is_ours = ["ledger", "channels", "groups", "joined"].iter().any(|name| data_dir.join(name).is_dir());
+    ensure!(is_ours, "{} is not the data folder of a node or a frontend", data_dir.display());
+    let _locks = (locks.0?, locks.1?);
     if groups.is_dir() && journal_dir.is_none() {
         check_named(
             &data_dir,

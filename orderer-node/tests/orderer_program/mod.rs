@@ -180,6 +180,20 @@ fn a_node_whose_start_hangs_stops_when_it_is_told_to_and_says_that_it_leaves_wor
     assert!(said.contains("stopping signal=SIGTERM") && said.contains("the process ends without it"), "{said}");
 }
 
+#[test]
+fn a_command_names_the_file_that_it_hangs_on() {
+    let dir = tempfile::tempdir().unwrap();
+    std::fs::create_dir_all(dir.path().join("data/joined")).unwrap();
+    // Opening it waits for a writer.
+    mkfifo(&dir.path().join("data/joined/lock"), Mode::S_IRWXU).unwrap();
+    let mut command = orderer(dir.path(), &["verify", "data"], &[]).stderr(Stdio::piped()).spawn().unwrap();
+    let log = BufReader::new(command.stderr.take().unwrap());
+    let said = in_time(move || log.lines().next().unwrap().unwrap());
+    command.kill().unwrap();
+    command.wait().unwrap();
+    assert!(said.as_ref().is_ok_and(|line| line.contains("so far to open data/joined/lock")), "{said:?}");
+}
+
 fn in_time<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, RecvTimeoutError> {
     let (sender, outcome) = mpsc::channel();
     std::thread::spawn(move || drop(sender.send(work())));

@@ -45,7 +45,8 @@ impl DirDisk {
         let Self { root, folder, .. } = Self::open_shared(root)?;
         let path: Arc<Path> = root.join(LOCK_NAME).into();
         let lock = call("open", &path, || OpenOptions::new().create(true).truncate(false).write(true).open(&path))?;
-        lock.try_lock().map_err(|error| match error {
+        // A file server may never answer.
+        call("lock", &path, || Ok(lock.try_lock()))?.map_err(|error| match error {
             TryLockError::WouldBlock => busy(&path),
             TryLockError::Error(error) => fault("lock", &path)(error),
         })?;
@@ -75,7 +76,9 @@ impl DirDisk {
         let folder = call("open", &root.into(), || File::open(root))?;
         let path: Arc<Path> = root.join(LOCK_NAME).into();
         let lock = call("open", &path, || File::open(&path)).ok();
-        if let Some(Err(TryLockError::WouldBlock)) = lock.as_ref().map(File::try_lock_shared) {
+        if let Some(Err(TryLockError::WouldBlock)) =
+            call("lock", &path, || Ok(lock.as_ref().map(File::try_lock_shared)))?
+        {
             return Err(busy(&path));
         }
         Ok(Self { root: root.to_owned(), folder, _lock: lock.map(Lock) })

@@ -31,6 +31,7 @@ use crate::channels::registrar::stopped::{LoadedKeys, lock_if_used, say};
 use crate::config::Resolved;
 use crate::error_text::describe;
 use crate::node::folders;
+use crate::runtime::watch_command;
 
 /// What an operator asks for.
 #[derive(Clone, Debug, clap::Args)]
@@ -54,6 +55,7 @@ pub struct ExportArgs {
 /// # Errors
 /// The folder is not ready for Fabric's orderer.
 pub fn export(config: &Resolved, extras: &Extras, arguments: &ExportArgs) -> anyhow::Result<()> {
+    let _watch = watch_command();
     extras.choose_arithmetic();
     let data_dir = &config.data_dir;
     Stamp::read(data_dir)?;

@@ -30,12 +30,14 @@ use crate::channels::registrar::stopped::{LoadedKeys, say};
 use crate::config::Resolved;
 use crate::config::orderer_yaml::fabrics_logs;
 use crate::node::NodeBuilder;
+use crate::runtime::watch_command;
 
 /// Prints a verdict for each channel.
 ///
 /// # Errors
 /// Something must be done before the takeover.
 pub fn rehearse(node: &NodeBuilder) -> anyhow::Result<()> {
+    let _watch = watch_command();
     let config = node.config();
     node.extras().choose_arithmetic();
     let (location, found) = (config.data_dir.display(), stock::channels(&config.data_dir)?);

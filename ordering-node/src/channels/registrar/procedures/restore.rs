@@ -37,6 +37,7 @@ use crate::client::{Content, Position, Seek};
 use crate::config::Resolved;
 use crate::operations::socket::status_socket;
 use crate::operations::socket::waiting::{StartArgs, tell};
+use crate::runtime::watch_command;
 
 /// The arguments of the command.
 #[derive(Clone, Debug, clap::Args)]
@@ -62,6 +63,7 @@ pub struct RestoreArgs {
 /// # Errors
 /// The node could not return, or must not. The text names the remedy.
 pub fn restore(config: &Resolved, arguments: &RestoreArgs) -> anyhow::Result<()> {
+    let _watch = watch_command();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let read = |files: &[PathBuf]| files.iter().map(|file| read_join_block(file)).collect::<anyhow::Result<Vec<_>>>();
     let (mut given, mut configured) = (read(&arguments.join)?, read(&config.channels)?);

@@ -47,8 +47,8 @@ impl Backup {
             "{} holds no joined/*.block: name the folder that `joined` was copied into, or give blocks with --join",
             dir.display()
         );
-        let lock = File::open(dir.join(JOINED).join(LOCK)).ok().filter(|_| !backup.is_at(data_dir));
-        let is_in_use = lock.is_some_and(|lock| matches!(lock.try_lock_shared(), Err(fs::TryLockError::WouldBlock)));
+        let is_in_use = !backup.is_at(data_dir)
+            && OverlayDisk::open(&dir.join(JOINED)).is_err_and(|error| error.source.kind() == ErrorKind::ResourceBusy);
         ensure!(!is_in_use, "a node runs on {}: name a copy that was made while it was stopped", dir.display());
         Ok(backup)
     }
