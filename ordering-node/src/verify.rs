@@ -113,7 +113,7 @@ pub fn run(
         tell(&"promises of recoveries", Err(error));
     }
     let in_joined = entries(&joined)?;
-    if lacks_notes(&in_joined) {
+    if lacks_notes(&in_joined, &chains) {
         tell(&"WARNING", Ok(WITHOUT_NOTES.to_owned()));
     }
     for (name, file) in in_joined.into_iter().chain(entries(&of_frontend)?) {
@@ -138,9 +138,11 @@ pub fn run(
     Ok(())
 }
 
-fn lacks_notes(in_joined: &[(String, PathBuf)]) -> bool {
+/// A node that has ordered nothing has none, so they are missed only if it may be a channel's only consenter.
+fn lacks_notes(in_joined: &[(String, PathBuf)], chains: &[Chain]) -> bool {
     let names = || in_joined.iter().map(|(name, _)| name.as_str());
-    names().any(|name| name.strip_suffix(".block").is_some()) && names().all(|name| name != NOTES)
+    let has_several = |channel: &str| chains.iter().any(|it| it.channel.as_str() == channel && it.group.view().n() > 1);
+    names().all(|name| name != NOTES) && !names().filter_map(|name| name.strip_suffix(".block")).all(has_several)
 }
 
 /// Also how many bytes a start would cut off its end.
@@ -275,11 +277,9 @@ fn entries(dir: &Path) -> anyhow::Result<Vec<(String, PathBuf)>> {
     Ok(all)
 }
 
-const WITHOUT_NOTES: &str = "joined/NOTES, which says which groups have begun, is missing. That is normal for data of 0.2.0 \
-                             or earlier, and for a node that has ordered nothing yet. But a channel's only consenter that \
-                             is started from a copy without it may begin the chain again, and so fork it. Back up all of \
-                             `joined` again once the node has ordered with this release, and use a backup only through \
-                             `orderer restore` (docs/backup-and-recovery.md#restore-a-node)";
+const WITHOUT_NOTES: &str = "joined/NOTES is missing. If this is a channel's only consenter, a start from this copy may \
+                             fork the chain: back up again once it has ordered with this release \
+                             (docs/backup-and-recovery.md#back-up)";
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]

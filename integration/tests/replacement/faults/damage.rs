@@ -110,6 +110,18 @@ async fn verify_passes_no_folder_that_it_has_not_checked_or_that_cannot_be_resto
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn verify_has_no_warning_for_a_healthy_follower() {
+    let mut orderers = Orderers::prepare_with_spare_keys(1).await;
+    orderers.genesis = orderers.bft_genesis(&[1, 2, 3]);
+    orderers.start_again(4).await;
+    assert_eq!(join(orderers.admin(4), &orderers.genesis).await.status, 201);
+    orderers.wait_for_relation(4, "follower", "active").await;
+    orderers.stop(4, Signal::SIGTERM).await;
+    let said = verify(&orderers, 4).unwrap();
+    assert!(!said.contains("WARNING"), "{said}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_ledger_that_is_gone_or_cut_short_fails_verify_and_raises_the_alert() {
     let (mut orderers, mut sent) = four_with_blocks().await;
     for id in [2, 3] {
