@@ -20,7 +20,7 @@ use super::failure::Failure;
 use super::limits::{FIRST_BLOCK_BYTES, SECTION_BLOCKS, STUCK_LOG_INTERVAL, TURN};
 use super::reading::{Reading, ReadingError};
 use super::section::Section;
-use super::source::SourceChoice;
+use super::source::{SourceChoice, Wanted};
 use super::store::BlockStore;
 use crate::execution::signer::SignatureStyle;
 use crate::fault::Fault;
@@ -186,8 +186,13 @@ impl ChannelCatchUp {
     /// sources may have pruned only what is no longer needed.
     async fn link(&mut self, from: u64, top: Tip) -> Result<Option<Section>, Fault> {
         let mut section = Section::new(from, top);
-        while section.wanted().is_some() {
-            if let Err(failure) = self.ask_links(&mut section).await {
+        self.choice.turn_to(Wanted::Links);
+        while let Some(wanted) = section.wanted() {
+            self.choose_source().await;
+            let since = Instant::now();
+            let asked = self.ask_links(&mut section, wanted).await;
+            self.choice.on_timed(self.source, since.elapsed());
+            if let Err(failure) = asked {
                 self.leave(failure)?;
                 if self.ledger.height() > from {
                     return Ok(None);
@@ -197,23 +202,18 @@ impl ChannelCatchUp {
         Ok(Some(section))
     }
 
-    async fn ask_links(&mut self, section: &mut Section) -> Result<(), Failure> {
-        let Some((last, count)) = section.wanted() else { return Ok(()) };
-        self.choose_source().await;
-        let until = Instant::now() + self.answer_timeout;
-        self.ask(&Ask::Links { channel: self.channel.clone(), last, count: count.min(LINKS_MAX as u64) as u16 })
-            .await?;
+    async fn ask_links(&mut self, section: &mut Section, (last, count): (u64, u64)) -> Result<(), Failure> {
+        let (until, count) = (Instant::now() + self.answer_timeout, count.min(LINKS_MAX as u64) as usize);
+        self.ask(&Ask::Links { channel: self.channel.clone(), last, count: count as u16 }).await?;
         let Told::Links(links) = self.next(until).await? else { return Err(out_of_place()) };
-        if links.is_empty() {
-            return Err(Failure::Lacks);
-        }
-        for link in links.iter().take(count as usize) {
+        for link in links.iter().take(count) {
             section
                 .push(link)
                 .map_err(|broken| Failure::Misbehaved((Misbehaviour::WrongHeader, broken.to_string())))?;
             self.on_progress();
         }
-        Ok(())
+        // A correct source stops early only where it lacks the next block.
+        if links.len() < count { Err(Failure::Lacks) } else { Ok(()) }
     }
 
     /// Asks the chosen source.

@@ -76,15 +76,26 @@ impl BlockSource {
 
 /// Chooses a source by its past answers. Reads no clock.
 #[derive(Debug)]
-pub(super) struct SourceChoice(Vec<SourceState>);
+pub(super) struct SourceChoice {
+    states: Vec<SourceState>,
+    wanted: Wanted,
+}
+
+/// What the sources are asked for. Each has a pace of its own, or quick headers would make up for slow blocks.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Wanted {
+    Links,
+    Blocks,
+}
 
 #[derive(Clone, Copy, Debug, Default)]
 struct SourceState {
     avoided_until: Option<Instant>,
     /// Set if it has lacked a block: the others go first.
     last_until: Option<Instant>,
-    /// Time per block of its last answer. Zero before the first, so that every source is tried once.
-    pace: Duration,
+    /// By [`Wanted`], its recent time for all links of a request, and for one block. Zero at first, so that every source
+    /// is tried once.
+    paces: [Duration; 2],
 }
 
 impl SourceState {
@@ -95,44 +106,56 @@ impl SourceState {
 
 impl SourceChoice {
     pub(super) fn new(sources: usize) -> Self {
-        Self(vec![SourceState::default(); sources])
+        Self { states: vec![SourceState::default(); sources], wanted: Wanted::Blocks }
+    }
+
+    pub(super) fn turn_to(&mut self, wanted: Wanted) {
+        self.wanted = wanted;
     }
 
     /// The fastest source that is neither avoided nor put last. The current one stays unless another is much faster,
     /// because a new connection takes time.
     pub(super) fn best(&self, current: usize, now: Instant) -> Option<usize> {
-        let free = self.0.iter().enumerate().filter(|(_, state)| state.is_free(now));
-        let (best, fastest) = free.min_by_key(|(_, state)| (state.last_until, state.pace))?;
-        let stays = self.0.get(current).is_some_and(|known| {
-            known.is_free(now) && known.last_until <= fastest.last_until && known.pace <= fastest.pace * 2
+        let pace = |state: &SourceState| state.paces[self.wanted as usize];
+        let free = self.states.iter().enumerate().filter(|(_, state)| state.is_free(now));
+        let (best, fastest) = free.min_by_key(|(_, state)| (state.last_until, pace(state)))?;
+        let stays = self.states.get(current).is_some_and(|known| {
+            known.is_free(now) && known.last_until <= fastest.last_until && pace(known) <= pace(fastest) * 2
         });
         Some(if stays { current } else { best })
     }
 
     /// When a source may be asked again that is avoided now.
     pub(super) fn next_free(&self) -> Option<Instant> {
-        self.0.iter().filter_map(|state| state.avoided_until).min()
+        self.states.iter().filter_map(|state| state.avoided_until).min()
     }
 
     pub(super) fn avoid(&mut self, source: usize, until: Instant) {
-        self.0[source].avoided_until = Some(until);
+        self.states[source].avoided_until = Some(until);
     }
 
     /// Lets all others go first, up to the first progress after `until`. Otherwise two fast sources that have pruned a
     /// block could take turns for ever.
     pub(super) fn put_last(&mut self, source: usize, until: Instant) {
-        self.0[source].last_until = Some(until);
+        self.states[source].last_until = Some(until);
     }
 
     /// Some source has given something. One that was merely behind must get its place back, or a slow one keeps it.
     pub(super) fn on_progress(&mut self, now: Instant) {
-        for state in &mut self.0 {
+        for state in &mut self.states {
             state.last_until = state.last_until.filter(|until| *until > now);
         }
     }
 
     pub(super) fn on_answered(&mut self, source: usize, pace: Duration) {
-        self.0[source] = SourceState { pace, ..SourceState::default() };
+        self.states[source] = SourceState { paces: self.states[source].paces, ..SourceState::default() };
+        self.on_timed(source, pace);
+    }
+
+    /// A bad pace fades only by halves: a source can make the last of its pipelined answers seem to take no time.
+    pub(super) fn on_timed(&mut self, source: usize, pace: Duration) {
+        let known = &mut self.states[source].paces[self.wanted as usize];
+        *known = pace.max(*known / 2);
     }
 }
 
@@ -163,6 +186,22 @@ mod tests {
         assert_eq!(choice.best(1, now), Some(1));
         choice.on_progress(later);
         assert_eq!(choice.best(1, later), Some(0));
+    }
+
+    #[test]
+    fn a_slow_source_keeps_its_place_neither_by_a_quick_last_answer_nor_by_quick_answers_of_the_other_kind() {
+        for (slow, quick) in [(Wanted::Links, Wanted::Blocks), (Wanted::Blocks, Wanted::Links)] {
+            let (now, mut choice) = (Instant::now(), SourceChoice::new(2));
+            choice.turn_to(slow);
+            choice.on_answered(1, Duration::from_millis(10));
+            choice.on_answered(0, Duration::from_secs(1));
+            choice.on_answered(0, Duration::ZERO);
+            choice.turn_to(quick);
+            (0..20).for_each(|_| choice.on_answered(0, Duration::ZERO));
+            assert_eq!(choice.best(0, now), Some(0));
+            choice.turn_to(slow);
+            assert_eq!(choice.best(0, now), Some(1));
+        }
     }
 
     #[test]

@@ -15,6 +15,7 @@ use crate::channels::catch_up::failure::Failure;
 use crate::channels::catch_up::flow::{Flow, VerifyResult};
 use crate::channels::catch_up::reading::Reading;
 use crate::channels::catch_up::section::{Expected, Section};
+use crate::channels::catch_up::source::Wanted;
 use crate::channels::catch_up::store::{BlockStore, Rules, Stored};
 use crate::fault::Fault;
 use crate::tasks::{spawn, spawn_blocking};
@@ -22,6 +23,7 @@ use crate::tasks::{spawn, spawn_blocking};
 impl ChannelCatchUp {
     /// Fetches the blocks of a section that the ledger does not have.
     pub(super) async fn fetch(&mut self, section: &Section) -> Result<(), Fault> {
+        self.choice.turn_to(Wanted::Blocks);
         while self.ledger.height() <= section.top() {
             match self.fetch_from_best(section).await {
                 Ok(()) => {}
@@ -123,9 +125,10 @@ impl ChannelCatchUp {
             } else if self.choice.best(self.source, Instant::now()) != Some(self.source) {
                 return Ok(());
             }
-            let count = (blocks.end - blocks.start) as u16;
+            let (count, since) = ((blocks.end - blocks.start) as u16, Instant::now());
             self.ask(&Ask::Blocks { channel: self.channel.clone(), from: blocks.start, count }).await?;
-            flow.on_asked(blocks, Instant::now(), self.answer_timeout);
+            // The time for connecting counts for the pace, or a source could stall there unnoticed.
+            flow.on_asked(blocks, since, since.elapsed() + self.answer_timeout);
         }
         Ok(())
     }

@@ -1,6 +1,7 @@
 //! Tests of a node that fetches missing blocks from sources of every kind.
 #![allow(clippy::unwrap_used)]
 
+mod just_in_time;
 mod sources;
 mod verified_chain;
 pub(crate) mod world;

@@ -43,6 +43,10 @@ pub(super) enum Manners {
     Silent,
     /// One block, and no more for a long time.
     Slow,
+    /// One true header in each answer, after a while.
+    DripsLinks,
+    /// One true block without signatures in each answer, after a while.
+    DripsVotes,
     /// Blocks that were not asked for.
     OutOfOrder,
     /// Bytes that are no message.
@@ -128,6 +132,14 @@ async fn tell_lies(io: DuplexStream, ledger: &Ledger, manners: Manners) -> Optio
         answer = match (ask, &manners) {
             (_, Manners::Silent) => Vec::new(),
             (_, Manners::Garbage) => vec![encode_frame(250, &[b"garbage"])],
+            (Ask::Links { last, .. }, Manners::DripsLinks) => {
+                tokio::time::sleep(DRIP).await;
+                vec![Told::Links(ledger.links(last, 1).ok()?).encode()]
+            }
+            (Ask::Blocks { from, .. }, Manners::DripsVotes) => {
+                tokio::time::sleep(DRIP).await;
+                vec![twisted(ledger, from, &manners).encode(), Told::End(from + 1).encode()]
+            }
             (Ask::Links { last, count, .. }, _) => {
                 let mut links = ledger.links(last, count.into()).ok()?;
                 if let (Manners::OtherChain, Some(link)) = (&manners, links.last_mut()) {
@@ -183,6 +195,7 @@ fn twisted(ledger: &Ledger, number: u64, manners: &Manners) -> Told {
             slot0.signatures.push(more);
             given.signatures = slot0.encode_to_vec().into();
         }
+        Manners::DripsVotes => given.signatures = Bytes::new(),
         Manners::OutOfOrder => given.number += 1,
         _ => {}
     }
@@ -261,3 +274,4 @@ impl AsyncWrite for Counting {
 
 const PIPE_BYTES: usize = 64 << 10;
 const FAR: Duration = Duration::from_millis(50);
+const DRIP: Duration = Duration::from_millis(500);
