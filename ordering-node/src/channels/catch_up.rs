@@ -30,6 +30,7 @@ mod store;
 #[cfg(test)]
 pub(crate) mod tests;
 mod tip_sync;
+mod votes;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

@@ -1,22 +1,21 @@
 //! The pipeline that takes the blocks of one section from a source into the ledger.
 
-use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use block_store::fetch::{Ask, BLOCKS_MAX, GivenBlock, Told};
+use block_store::fetch::{Ask, GivenBlock, Told};
 use futures::FutureExt as _;
 use mod_smart::ReplicaId;
 use replica_host::work_pool::WorkPool;
-use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio::time::Instant;
 
 use super::{ChannelCatchUp, out_of_place};
 use crate::channels::catch_up::failure::Failure;
 use crate::channels::catch_up::flow::{Flow, VerifyResult};
-use crate::channels::catch_up::reading::Reading;
 use crate::channels::catch_up::section::{Expected, Section};
 use crate::channels::catch_up::source::Wanted;
 use crate::channels::catch_up::store::{BlockStore, Rules, Stored};
+use crate::channels::catch_up::votes;
 use crate::fault::Fault;
 use crate::tasks::{spawn, spawn_blocking};
 
@@ -27,62 +26,16 @@ impl ChannelCatchUp {
         while self.ledger.height() <= section.top() {
             match self.fetch_from_best(section).await {
                 Ok(()) => {}
-                Err(Failure::Unclear) => self.collect_votes(self.ledger.height()..section.top() + 1).await,
+                Err(Failure::Unclear) => {
+                    // The answers to pipelined requests are no longer needed.
+                    self.hang_up();
+                    let blocks = self.ledger.height()..section.top() + 1;
+                    votes::collect(&self.shared, &self.store, blocks, self.answer_timeout).await;
+                }
                 Err(failure) => self.leave(failure)?,
             }
         }
         Ok(())
-    }
-
-    /// Asks one source after another for the metadata values of these blocks, until the values are known. A source that
-    /// fails is asked once more.
-    async fn collect_votes(&mut self, blocks: Range<u64>) {
-        // The answers to pipelined requests are no longer needed.
-        self.hang_up();
-        let mut failed: Vec<usize> = (0..self.shared.sources.len()).collect();
-        for round in 0..VOTE_ROUNDS {
-            if round > 0 && !failed.is_empty() {
-                sleep(self.shared.limits.silent_avoided).await;
-            }
-            for source in std::mem::take(&mut failed) {
-                let Some(from) = self.store.votes().first_unclear(blocks.clone()) else { return };
-                if self.ask_for_votes(source, from..blocks.end, false).await.is_none() {
-                    failed.push(source);
-                }
-            }
-        }
-        // A source that has pruned the first still counts for later ones, which may need our signature.
-        for source in (0..self.shared.sources.len()).filter(|source| !failed.contains(source)) {
-            let Some(from) = self.store.votes().first_unclear(blocks.clone()) else { return };
-            self.ask_for_votes(source, from..blocks.end, true).await;
-        }
-        self.store.votes().settle(blocks);
-    }
-
-    /// None if the source gives nothing, or not in time. To pass over a gap costs a round trip for each block.
-    async fn ask_for_votes(&mut self, source: usize, mut blocks: Range<u64>, passes_gaps: bool) -> Option<()> {
-        let (source, group) = (&self.shared.sources[source], self.shared.group.id());
-        let beginning = async { Reading::begin(source.dial().await?, group).await };
-        let mut reading = timeout(self.answer_timeout, beginning).await.ok()?.ok()?;
-        while !blocks.is_empty() {
-            let (from, count) = (blocks.start, (blocks.end - blocks.start).min(BLOCKS_MAX as u64) as u16);
-            let (ask, until) =
-                (Ask::Blocks { channel: self.channel.clone(), from, count }, Instant::now() + self.answer_timeout);
-            timeout_at(until, reading.ask(&ask)).await.ok()?.ok()?;
-            while let Told::Block(given) = timeout_at(until, reading.next()).await.ok()?.ok()? {
-                if given.number != blocks.start || blocks.is_empty() {
-                    return None;
-                }
-                self.store.votes().record(given.number, source.record().replica(), &given.signatures);
-                blocks.start += 1;
-            }
-            if blocks.start == from && !passes_gaps {
-                break;
-            }
-            blocks.start = blocks.start.max(from + 1);
-        }
-        reading.close().await;
-        Some(())
     }
 
     /// Fetches from the source that does best, until all is stored or another does better.
@@ -201,9 +154,6 @@ impl ChannelCatchUp {
         }
     }
 }
-
-/// How often a failing source is asked for metadata values.
-const VOTE_ROUNDS: usize = 2;
 
 /// Hashing and verifying cost most of the processor time here, and blocks are independent of each other.
 async fn verify_block(

@@ -1,0 +1,75 @@
+//! Asks the sources for the metadata values of blocks that came without a certificate.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use block_store::fetch::{Ask, BLOCKS_MAX, Told};
+use futures::stream::{FuturesUnordered, StreamExt as _};
+use tokio::sync::Semaphore;
+use tokio::time::{sleep, timeout};
+
+use super::Shared;
+use super::reading::Reading;
+use super::source::BlockSource;
+use super::store::BlockStore;
+
+/// Asks until the values of these blocks are known, or nobody is left to ask.
+pub(super) async fn collect(shared: &Shared, store: &BlockStore, blocks: Range<u64>, answer_timeout: Duration) {
+    let poll = Poll { shared, store, answer_timeout, places: Semaphore::new(shared.group.view().f() + 1) };
+    let mut asked = FuturesUnordered::new();
+    for source in &shared.sources {
+        asked.push(poll.ask_twice(source, blocks.clone()));
+    }
+    while poll.first_unclear(&blocks).is_some() {
+        if asked.next().await.is_none() {
+            store.votes().settle(blocks);
+            return;
+        }
+    }
+}
+
+struct Poll<'a> {
+    shared: &'a Shared,
+    store: &'a BlockStore,
+    answer_timeout: Duration,
+    /// Each source that is read costs the memory of a block. The faulty ones cannot hold all of `f + 1` places.
+    places: Semaphore,
+}
+
+impl Poll<'_> {
+    fn first_unclear(&self, blocks: &Range<u64>) -> Option<u64> {
+        self.store.votes().first_unclear(blocks.clone())
+    }
+
+    async fn ask_twice(&self, source: &BlockSource, mut blocks: Range<u64>) {
+        if self.ask(source, &mut blocks).await.is_none() {
+            sleep(self.shared.limits.silent_avoided).await;
+            self.ask(source, &mut blocks).await;
+        }
+    }
+
+    /// None if the source fails. `blocks` are then those that it has yet to answer for.
+    async fn ask(&self, source: &BlockSource, blocks: &mut Range<u64>) -> Option<()> {
+        let _place = self.places.acquire().await.ok()?;
+        let group = self.shared.group.id();
+        let beginning = async { Reading::begin(source.dial().await?, group).await };
+        let mut reading = timeout(self.answer_timeout, beginning).await.ok()?.ok()?;
+        while let Some(from) = self.first_unclear(blocks) {
+            blocks.start = from;
+            let count = (blocks.end - from).min(BLOCKS_MAX as u64) as u16;
+            let ask = Ask::Blocks { channel: self.store.channel.clone(), from, count };
+            timeout(self.answer_timeout, reading.ask(&ask)).await.ok()?.ok()?;
+            while let Told::Block(given) = timeout(self.answer_timeout, reading.next()).await.ok()?.ok()? {
+                if given.number != blocks.start || blocks.start == blocks.end {
+                    return None;
+                }
+                self.store.votes().record(given.number, source.record().replica(), &given.signatures);
+                blocks.start += 1;
+            }
+            // A source that has pruned this block still counts for later ones, which may need our signature.
+            blocks.start = blocks.start.max(from + 1);
+        }
+        reading.close().await;
+        Some(())
+    }
+}
