@@ -2,7 +2,7 @@
 //!
 //! It asks over Deliver, whether this node orders the channel, follows it, or could not take it up for the damage.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
@@ -127,8 +127,9 @@ impl Inner {
             }
         }
         // Lowest first: a config block must be back before the blocks under it can be verified.
+        let mut shares = TimeShares::new(sources.len());
         for run in ledger.lost() {
-            outcome = outcome.and(self.repair_run((id, ledger), run, &sources).await);
+            outcome = outcome.and(self.repair_run((id, ledger), run, (&sources[..], &mut shares), limit).await);
         }
         outcome.and(self.change_ledger((id, ledger), Change::OldBlocks, |ledger| Ok(ledger.mend_files()?)).await)
     }
@@ -136,42 +137,67 @@ impl Inner {
     async fn repair_run(
         self: &Arc<Self>,
         of: (&ChannelId, &Arc<Ledger>),
-        run: Range<u64>,
-        sources: &[Source],
+        mut run: Range<u64>,
+        (sources, shares): (&[Source], &mut TimeShares),
+        limit: &GrowingTimeout,
     ) -> anyhow::Result<()> {
-        let mut failures = Vec::new();
-        for source in sources {
-            let Err(error) = self.fetch_run(of, run.clone(), source).await else { return Ok(()) };
-            failures.push(format!("{}: {}", source.name(), describe(&error)));
-        }
+        let Err(error) = self.fetch_run(of, &mut run, (sources, &mut *shares), limit).await else { return Ok(()) };
         // Those that have pruned the run's first blocks may still have its last ones.
         let firsts = if run.end - run.start > 1 { join_all(sources.iter().map(first_of)).await } else { Vec::new() };
-        let mut later: Vec<_> = firsts.into_iter().zip(sources).filter_map(|(it, at)| Some((it.ok()?, at))).collect();
-        later.retain(|(first, _)| (run.start + 1..run.end).contains(first));
-        later.sort_by_key(|(first, _)| *first);
-        for (first, source) in later {
-            if self.fetch_run(of, first..run.end, source).await.is_ok() {
+        let mut later: BTreeSet<u64> = firsts.into_iter().flatten().collect();
+        later.retain(|first| (run.start + 1..run.end).contains(first));
+        for first in later {
+            let mut rest = first..run.end;
+            if self.fetch_run(of, &mut rest, (sources, &mut *shares), limit).await.is_ok() {
                 break;
             }
         }
+        Err(error)
+    }
+
+    /// The sources take turns until `run` is empty, or each has failed.
+    async fn fetch_run(
+        self: &Arc<Self>,
+        of: (&ChannelId, &Arc<Ledger>),
+        run: &mut Range<u64>,
+        (sources, shares): (&[Source], &mut TimeShares),
+        limit: &GrowingTimeout,
+    ) -> anyhow::Result<()> {
+        let (mut hashes, mut failures) = (Vec::new(), BTreeMap::<usize, String>::new());
+        while let Some(at) = shares.next_turn(&failures) {
+            let (source, since) = (&sources[at], Instant::now());
+            if let Err(error) = self.fetch_batch(of, (&mut *run, &mut hashes), source, limit).await {
+                failures.insert(at, format!("{}: {}", source.name(), describe(&error)));
+            }
+            shares.charge(at, since.elapsed());
+            if run.start == run.end {
+                return Ok(());
+            }
+        }
         ensure!(!failures.is_empty(), "the channel has no other orderer to fetch block {} from", run.start);
+        let failures: Vec<String> = failures.into_values().collect();
         anyhow::bail!("no other orderer gives block {} ({})", run.start, failures.join("; "))
     }
 
-    /// The headers come first: the block behind the run vouches for the last one, and each for the one before it.
-    async fn fetch_run(
+    /// Replaces the first blocks of `run`, and takes them off it and off its `hashes`. Those are fetched first, unless an
+    /// earlier turn has: the block behind the run vouches for the last header, and each for the one before it.
+    async fn fetch_batch(
         self: &Arc<Self>,
         (id, ledger): (&ChannelId, &Arc<Ledger>),
-        run: Range<u64>,
+        (run, hashes): (&mut Range<u64>, &mut Vec<[u8; 32]>),
         source: &Source,
+        limit: &GrowingTimeout,
     ) -> anyhow::Result<()> {
         let (read, numbers) = (Arc::clone(ledger), run.clone());
-        let (mut chain, last_hash) = spawn_blocking(move || ends_of(&read, &numbers)).await??;
-        let (_, hashes) = hashes_of(source, run.start, Tip { number: run.end - 1, header_hash: last_hash }).await?;
-        let seek = Seek::range(run.start, run.end - 1);
-        let (mut turn, mut since) = (ONE_AT_A_TIME.acquire().await?, Instant::now());
-        let (mut blocks, mut batch, mut bytes) = (source.open(seek, ANSWER_TIMEOUT).await?, Vec::new(), 0);
-        for (number, hash) in run.clone().zip(hashes) {
+        let (mut chain, header_hash) = spawn_blocking(move || ends_of(&read, &numbers)).await??;
+        let (from, top) = (run.start, Tip { number: run.end - 1, header_hash });
+        if hashes.is_empty() {
+            *hashes = limit.run(hashes_of(source, from, top)).await.context("its headers come too slowly")??.1;
+        }
+        let (_turn, since) = (ONE_AT_A_TIME.acquire().await?, Instant::now());
+        let mut blocks = source.open(Seek::range(from, top.number), ANSWER_TIMEOUT).await?;
+        let (mut batch, mut bytes) = (Vec::new(), 0);
+        for (number, &hash) in (from..).zip(hashes.iter()) {
             let block = timeout(FETCH_TIMEOUT, blocks.next()).await??.context("no block")?;
             let channel = id.clone();
             let verifying = spawn_blocking(move || verify(&mut chain, &channel, &block, hash).map(|it| (chain, it)));
@@ -179,17 +205,15 @@ impl Inner {
             (chain, encoded) = verifying.await?.with_context(|| format!("block {number}"))?;
             bytes += encoded.len() as u64;
             batch.push(encoded);
-            let is_last = number + 1 == run.end;
-            if bytes >= LEDGER_SEGMENT_BYTES || is_last || since.elapsed() > TURN_MAX {
-                let batch = std::mem::take(&mut batch);
-                self.change_ledger((id, ledger), Change::OldBlocks, move |ledger| Ok(ledger.mend(&batch)?)).await?;
-                if !is_last {
-                    drop(turn);
-                    (turn, since, bytes) = (ONE_AT_A_TIME.acquire().await?, Instant::now(), 0);
-                }
+            if bytes >= LEDGER_SEGMENT_BYTES || since.elapsed() > TURN_MAX {
+                break;
             }
         }
-        tracing::warn!(channel = %id, from = run.start, to = run.end - 1, source = source.name(),
+        let count = batch.len();
+        self.change_ledger((id, ledger), Change::OldBlocks, move |ledger| Ok(ledger.mend(&batch)?)).await?;
+        hashes.drain(..count);
+        run.start += count as u64;
+        tracing::warn!(channel = %id, from, to = run.start - 1, source = source.name(),
             "damaged blocks are replaced; check the disk");
         Ok(())
     }
@@ -233,6 +257,24 @@ impl Inner {
             }
         }
         anyhow::bail!("nobody gives the blocks that are kept below block {first} ({})", failures.join("; "))
+    }
+}
+
+/// The time that each source has cost in one attempt. Whoever has cost the least goes next, so a faulty one that answers
+/// just in time gets one turn more than its share at most.
+struct TimeShares(Vec<Duration>);
+
+impl TimeShares {
+    fn new(sources: usize) -> Self {
+        Self(vec![Duration::ZERO; sources])
+    }
+
+    fn next_turn(&self, failures: &BTreeMap<usize, String>) -> Option<usize> {
+        (0..self.0.len()).filter(|source| !failures.contains_key(source)).min_by_key(|source| self.0[*source])
+    }
+
+    fn charge(&mut self, source: usize, time: Duration) {
+        self.0[source] += time;
     }
 }
 
@@ -325,8 +367,25 @@ pub(in crate::channels::registrar) const REMEDY: &str = "start an orderer that h
 /// Bounds the memory for fetched blocks, however many ledgers are damaged.
 static ONE_AT_A_TIME: Semaphore = Semaphore::const_new(1);
 
-/// After so long a repair stores what it has, and lets that of another channel have a turn.
+/// After so long a repair stores what it has, and lets another source or another channel have a turn.
 const TURN_MAX: Duration = Duration::from_secs(30);
 
 /// The pause between attempts grows up to this.
 const PAUSE_MAX: Duration = Duration::from_secs(30);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_slow_source_gets_another_turn_only_when_the_others_have_failed_or_cost_as_much() {
+        let (mut shares, none) = (TimeShares::new(2), BTreeMap::new());
+        shares.charge(0, FETCH_TIMEOUT);
+        assert_eq!(shares.next_turn(&BTreeMap::from([(1, "it is down".to_owned())])), Some(0));
+        for _ in 0..FETCH_TIMEOUT.as_secs() {
+            assert_eq!(shares.next_turn(&none), Some(1));
+            shares.charge(1, Duration::from_secs(1));
+        }
+        assert_eq!(shares.next_turn(&none), Some(0));
+    }
+}
