@@ -199,7 +199,7 @@ impl Client {
         } else if !status.is_serving {
             self.on_disconnected(member);
         } else if self.serving.insert(member) {
-            self.calls.resend([member].into_iter().collect(), self.membership.number(), &mut self.outputs);
+            self.calls.on_serving(member, self.membership.number(), &mut self.outputs);
         }
     }
 

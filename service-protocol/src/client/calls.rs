@@ -49,6 +49,8 @@ struct Flight {
     request: Option<Bytes>,
     round: Round,
     replies: Tally<Bytes>,
+    /// The members that have got the request because of their status since it last went to all.
+    caught_up: Voters,
     resend_at: Time,
     pause: Duration,
 }
@@ -152,7 +154,7 @@ impl Calls {
         } else {
             return;
         }
-        flight.resend_at = now.after(flight.pause);
+        (flight.resend_at, flight.caught_up) = (now.after(flight.pause), Voters::NONE);
         self.resend(serving, membership.number(), outputs);
     }
 
@@ -173,8 +175,15 @@ impl Calls {
             .extend(news.into_iter().filter(|(to, _)| !to.is_empty()).map(|(to, message)| Output::Send(to, message)));
     }
 
+    /// A member has begun to serve. A faulty one can say so without end, and each request may be large.
+    pub(super) fn on_serving(&mut self, member: ReplicaId, membership: u64, outputs: &mut Vec<Output>) {
+        if self.flight.as_mut().is_some_and(|flight| flight.caught_up.insert(member)) {
+            self.resend([member].into_iter().collect(), membership, outputs);
+        }
+    }
+
     /// Sends the request, also to members that have replied: it may take them to say that the session has ended.
-    pub(super) fn resend(&self, members: Voters, membership: u64, outputs: &mut Vec<Output>) {
+    fn resend(&self, members: Voters, membership: u64, outputs: &mut Vec<Output>) {
         if let Some(Flight { request: Some(request), .. }) = &self.flight {
             outputs.push(Output::Send(members, ToMember::Request { membership, request: request.clone() }));
         }
@@ -195,7 +204,8 @@ impl Calls {
         let call = Call { introduction, number: self.number, repeated_since: None, operations };
         let (since, replies) = (self.executed, Tally::default());
         let round = self.responders.begin(now, serving, |members| view.is_believable(members));
-        Flight { call, tickets, since, request: None, round, replies, resend_at: now, pause: RESEND_PAUSE_MIN }
+        let (caught_up, pause) = (Voters::NONE, RESEND_PAUSE_MIN);
+        Flight { call, tickets, since, request: None, round, replies, caught_up, resend_at: now, pause }
     }
 
     pub(super) fn on_reply(

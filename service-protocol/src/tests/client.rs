@@ -187,6 +187,22 @@ fn a_request_without_a_result_is_sent_again_to_members_that_have_replied_too() {
 }
 
 #[test]
+fn a_member_that_keeps_changing_its_status_gets_the_request_once_between_two_resends() {
+    let mut client = connected();
+    client.invoke(1, execute("a"));
+    let resting = Status { membership: 0, is_serving: false, calls: 7, folder: Key(0).folder(), next: None };
+    for now in [Time(0), Time(60_000_000_000)] {
+        client.poll(now);
+        for member in [0, 1, 0, 0, 1].map(ReplicaId) {
+            client.on_message(now, member, ToClient::Status(resting.clone()));
+            client.on_message(now, member, status(0, None));
+        }
+        let outputs = client.poll(now);
+        assert_eq!(outputs.iter().filter(|it| matches!(it, Output::Send(_, ToMember::Request { .. }))).count(), 2);
+    }
+}
+
+#[test]
 fn members_that_serve_are_pinged_every_five_seconds_and_every_second_while_a_call_is_stuck() {
     let mut client = connected();
     let pinged = |client: &mut Client, second: u64| {
