@@ -71,7 +71,8 @@ impl Incoming {
 
 /// Asks a member once what has become of a membership.
 pub(crate) async fn status_at(member: &Member, key: &SecretKey, membership: u64) -> anyhow::Result<Status> {
-    match Link::visit(member, key).await?.ask(&ToMember::Ping { membership, awaited: None }).await? {
+    let asking = async { Link::visit(member, key).await?.ask(&ToMember::Ping { membership, awaited: None }).await };
+    match timeout(VISIT_TIMEOUT, asking).await.context("its answer takes too long")?? {
         ToClient::Status(status) => Ok(status),
         _ => bail!("it answers a ping with something else"),
     }
@@ -87,5 +88,8 @@ const FRAME_BYTES_MAX: usize = MESSAGE_BYTES_MAX + 1024;
 
 /// Clients ping every five seconds at least, and members answer at once.
 pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(20);
+
+/// For a connection with one small question. Without it, a member could draw out a large answer for many minutes.
+pub(crate) const VISIT_TIMEOUT: Duration = Duration::from_secs(30);
 
 const PROGRESS_BYTES_MIN: usize = 256 << 10;

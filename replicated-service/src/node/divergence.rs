@@ -10,12 +10,12 @@ use replica_host::replica::misbehaviour::MisbehaviourCounts;
 use service_protocol::checkpoints::camps::Camps;
 use service_protocol::checkpoints::dissent::Divergences;
 use service_protocol::membership::{Member, Membership};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use super::exchange::Question;
 use crate::error::Error;
 use crate::key::SecretKey;
-use crate::link::Link;
+use crate::link::{Link, VISIT_TIMEOUT};
 
 /// Why a node or a replica cannot go on. Users match a divergence as [`Error::Node`], so it has no variant there.
 #[derive(Clone, Debug)]
@@ -115,8 +115,8 @@ pub(crate) async fn split_of(membership: &Membership, key: &SecretKey) -> Option
 
 async fn camps<'a>(membership: &'a Membership, key: &SecretKey) -> Camps<'a> {
     let ask = async |member: &Member| {
-        let mut link = Link::visit(member, key).await.ok()?;
-        Question::Unconfirmed.ask(&mut link).await.ok()?
+        let asking = async { Question::Unconfirmed.ask(&mut Link::visit(member, key).await?).await };
+        timeout(VISIT_TIMEOUT, asking).await.ok()?.ok()?
     };
     Camps::of(membership, &join_all(membership.members().iter().map(&ask)).await)
 }
