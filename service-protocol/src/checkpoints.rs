@@ -1,4 +1,5 @@
-//! What the checkpoints of the members tell when they differ.
+//! What the checkpoints of the members tell when they differ, and which copy fills a storage that is behind one.
 
+pub mod aim;
 pub mod camps;
 pub mod dissent;

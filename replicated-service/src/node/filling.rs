@@ -4,15 +4,16 @@
 //! chunk, and passes on the first that enough of them give alike. So the service never sees a byte that no correct
 //! member has. If the others have dropped what the checkpoint needs, a later one takes its place.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use bytes::{Buf as _, Bytes};
-use mod_smart::InstanceId;
+use mod_smart::{InstanceId, Time};
 use replica_host::checkpoint::CheckpointStore;
+use service_protocol::checkpoints::aim::Aim;
 use service_protocol::executor::Image;
 use service_protocol::identity::PublicKey;
 use service_protocol::membership::{Member, Membership};
@@ -34,6 +35,9 @@ pub(super) struct Filler {
     pub(super) lineage: watch::Receiver<Lineage>,
     pub(super) runtime: Handle,
     pub(super) stop: CancellationToken,
+    /// How many downloads have used up their [reserve](Sources::reserve) since the storage was last filled. It outlives
+    /// a state that is forgone, or members that are merely slow would never get enough time.
+    pub(super) stalls: Arc<AtomicU32>,
 }
 
 /// How a fill has ended.
@@ -104,6 +108,7 @@ struct Wanted {
     position: Position,
     /// How many downloads for this state have broken off.
     breaks: u32,
+    stalls: u32,
 }
 
 /// What a download hands to the service's thread: the first alone, or the others in this order.
@@ -137,8 +142,17 @@ impl Filler {
             let (from, (sender, parts)) = (storage.version(), mpsc::channel(1));
             tracing::info!(from, needed, "filling the storage from the other members");
             let (memberships, key) = (self.memberships(image.membership(), image.delivered()), self.key.clone());
-            let wanted = Wanted { from, needed, position, breaks };
-            self.spawn(async move { Sources::new(memberships, &key).download(wanted, &sender).await });
+            let stalls = Arc::clone(&self.stalls);
+            let wanted = Wanted { from, needed, position, breaks, stalls: stalls.load(Ordering::SeqCst) };
+            self.spawn(async move {
+                let mut sources = Sources::new(memberships, &key);
+                let ended = sources.download(wanted, &sender).await;
+                if ended.is_none() && sources.reserve.is_zero() {
+                    tracing::warn!("a member that the fill needs is slow: look at the others' disks and links");
+                    stalls.fetch_add(1, Ordering::SeqCst);
+                }
+                ended
+            });
             let mut download = Download { parts, chunk: Bytes::new(), has_ended: false, is_broken: false };
             let filled = match download.parts.blocking_recv() {
                 Some(Part::Outdated) => {
@@ -154,6 +168,7 @@ impl Filler {
             };
             match filled {
                 Ok(()) if storage.version() >= needed => {
+                    self.stalls.store(0, Ordering::SeqCst);
                     tracing::info!(version = storage.version(), "the storage is filled")
                 }
                 Ok(()) => return Err(BadState::new(format!("its storage was filled, and lacks version {needed}"))),
@@ -220,12 +235,17 @@ impl Read for Download {
     }
 }
 
+/// Those of the members that have answered one question. `None` declines.
+type Answers = BTreeMap<PublicKey, Option<Bytes>>;
+
 /// The other members. Each has a task that puts the newest question to it, so that a slow one holds up no other.
 struct Sources {
     memberships: Vec<Membership>,
     keys: Vec<PublicKey>,
     question: watch::Sender<Question>,
     answers: mpsc::Receiver<(PublicKey, Question, Option<Bytes>)>,
+    /// How long the download may still wait for members that it cannot do without.
+    reserve: Duration,
     _tasks: JoinSet<()>,
 }
 
@@ -237,7 +257,7 @@ impl Sources {
         let keys = others.keys().copied().collect();
         let tasks =
             others.into_values().map(|it| consult(it, key.clone(), question.subscribe(), sender.clone())).collect();
-        Self { memberships, keys, question, answers, _tasks: tasks }
+        Self { memberships, keys, question, answers, reserve: Duration::MAX, _tasks: tasks }
     }
 
     async fn download(&mut self, wanted: Wanted, parts: &mpsc::Sender<Part>) -> Option<()> {
@@ -246,7 +266,11 @@ impl Sources {
             return parts.send(Part::Outdated).await.ok();
         };
         parts.send(Part::Opened(export)).await.ok()?;
+        // A faulty member looks like a slow one. So the next download may do without it, or else waits twice as long.
+        let factor = 2_u32.saturating_pow(wanted.stalls);
+        self.reserve = LEASE * factor;
         for index in 0.. {
+            self.reserve = self.reserve.saturating_add(RESERVE_PER_CHUNK * factor);
             let chunk = self.chunk((number, version), index, CHUNK_TIMEOUT).await?;
             let is_last = chunk.len() < CHUNK_BYTES;
             parts.send(Part::Chunk(chunk)).await.ok()?;
@@ -294,34 +318,46 @@ impl Sources {
     /// Tries until enough members have opened an export of one version. Gives up if too few offer any copy, or after
     /// several failures, which a Byzantine member can cause once a correct one declines. It does so only if they have a
     /// later checkpoint: otherwise nobody might ever reach a later state.
-    async fn open(&mut self, Wanted { from, needed, position, breaks }: Wanted) -> Option<(u64, Export, u64)> {
+    async fn open(&mut self, wanted: Wanted) -> Option<(u64, Export, u64)> {
+        let Wanted { from, needed, position, breaks, stalls } = wanted;
         if breaks >= BREAKS_MAX && self.have_checkpoint_after(position).await {
             return None;
         }
-        let (mut at, mut have_moved_on, mut warning_due) = (0, false, Instant::now() + WARNING_PAUSE);
-        for round in 0_u32.. {
-            // A member may have missed the question for the changes only because it was busy.
-            let export =
-                if round % 4 == 0 { Export::Changes { from, to: needed } } else { Export::Copy { since: needed, at } };
+        let (mut aim, mut have_moved_on, start) = (Aim::default(), false, Instant::now());
+        let mut warning_due = start + WARNING_PAUSE;
+        let time = |instant: Instant| Time(instant.duration_since(start).as_nanos() as u64);
+        // Every other stall leads to a copy, which a member that lacks the changes can give too.
+        for round in (stalls % 2).. {
             let number = fastrand::u64(..);
-            let is_enough = |answer: &Bytes| version_in(answer) >= Some(needed);
-            let answers = match self.agreed(Question::Open(number, export), OPEN_TIMEOUT, is_enough).await {
-                Ok(answer) => return Some((number, export, version_in(&answer).unwrap_or(needed))),
-                Err(answers) => answers,
-            };
-            let versions = answers.values().flatten().filter_map(|answer| version_in(answer));
-            let is_reached =
-                |version: &u64| self.is_believable(&answers, |answer| version_in(answer) >= Some(*version));
-            let reached = versions.filter(is_reached).max();
-            // Ahead of the busy members, by more with each round. A Byzantine member can only make them copy the
-            // present version.
-            at = reached.map_or(0, |version| version.saturating_add(16 << (round % 16)));
-            if matches!(export, Export::Copy { .. }) && (reached.is_none() || round >= ROUNDS_MAX) {
-                // From an earlier round, since they may have started only after the question for the copy.
-                if have_moved_on {
-                    return None;
+            // A member may have missed the question for the changes only because it was busy.
+            if round % 4 == 0 {
+                let export = Export::Changes { from, to: needed };
+                let is_enough = |answer: &Bytes| version_in(answer) >= Some(needed);
+                if let Ok(answer) = self.agreed(Question::Open(number, export), OPEN_TIMEOUT, is_enough).await {
+                    return Some((number, export, version_in(&answer).unwrap_or(needed)));
                 }
-                have_moved_on = self.have_checkpoint_after(position).await;
+            } else {
+                let export = Export::Copy { since: needed, at: aim.version(time(Instant::now())) };
+                let (answers, offered_at) = self.offers(Question::Open(number, export), needed).await;
+                let versions = answers.values().flatten().filter_map(|answer| version_in(answer));
+                let versions: BTreeSet<u64> = versions.filter(|version| *version >= needed).collect();
+                let is_shared = |version: &u64| self.is_believable(&answers, |it| version_in(it) == Some(*version));
+                // If correct members differ, a faulty one that sides with one of them is needed for every chunk.
+                if let Some(version) = versions.iter().copied().rfind(is_shared)
+                    && (versions.len() == 1 || round >= CONTESTED_ROUNDS_MAX)
+                {
+                    return Some((number, export, version));
+                }
+                let is_reached = |version: &u64| self.is_believable(&answers, |it| version_in(it) >= Some(*version));
+                let reached = versions.iter().copied().rfind(is_reached);
+                aim.on_round(offered_at.map(time).zip(reached));
+                if reached.is_none() || round >= ROUNDS_MAX {
+                    // From an earlier round, since they may have started only after the question for the copy.
+                    if have_moved_on {
+                        return None;
+                    }
+                    have_moved_on = self.have_checkpoint_after(position).await;
+                }
             }
             if Instant::now() >= warning_due {
                 warning_due = Instant::now() + WARNING_PAUSE;
@@ -342,35 +378,59 @@ impl Sources {
         }
     }
 
+    /// All answers to the question for a copy, and when enough had offered one, which no faulty member can put off.
+    async fn offers(&mut self, question: Question, needed: u64) -> (Answers, Option<Instant>) {
+        self.question.send_replace(question);
+        let (deadline, mut answers, mut offered_at) = (Instant::now() + OPEN_TIMEOUT, Answers::new(), None);
+        while self.hear(question, &mut answers, deadline).await.is_some() {
+            if offered_at.is_none() && self.is_believable(&answers, |it| version_in(it) >= Some(needed)) {
+                offered_at = Some(Instant::now());
+            }
+        }
+        (answers, offered_at)
+    }
+
     /// The first valid answer that enough members give. Otherwise all answers that came.
     async fn agreed(
         &mut self,
         question: Question,
         time_limit: Duration,
         is_valid: impl Fn(&Bytes) -> bool,
-    ) -> Result<Bytes, BTreeMap<PublicKey, Option<Bytes>>> {
+    ) -> Result<Bytes, Answers> {
         self.question.send_replace(question);
-        let (mut deadline, mut answers) = (Instant::now() + time_limit, BTreeMap::new());
-        while answers.len() < self.keys.len()
-            && let Ok(Some((member, asked, answer))) = timeout_at(deadline, self.answers.recv()).await
-        {
-            if asked != question {
-                continue;
-            }
-            answers.insert(member, answer.clone());
-            if let Some(answer) = answer.filter(|it| is_valid(it) && self.is_believable(&answers, |other| other == it))
-            {
-                return Ok(answer);
+        let (mut deadline, mut answers) = (Instant::now() + time_limit, Answers::new());
+        let mut held_since: Option<Instant> = None;
+        let agreed = loop {
+            let Some(answer) = self.hear(question, &mut answers, deadline).await else { break None };
+            if answer.as_ref().is_some_and(|it| is_valid(it) && self.is_believable(&answers, |other| other == it)) {
+                break answer;
             }
             if matches!(question, Question::Chunk(..)) {
-                deadline = deadline.min(Instant::now() + self.patience(&answers, &is_valid));
+                let (now, mut patience) = (Instant::now(), self.patience(&answers, &is_valid));
+                if patience == LEASE {
+                    (held_since, patience) = (held_since.or(Some(now)), LEASE.min(self.reserve));
+                }
+                deadline = deadline.min(now + patience);
+            }
+        };
+        self.reserve = self.reserve.saturating_sub(held_since.map_or(Duration::ZERO, |since| since.elapsed()));
+        agreed.ok_or(answers)
+    }
+
+    /// Adds the next answer to this question and returns it, unless all have answered or the time is up.
+    async fn hear(&mut self, question: Question, answers: &mut Answers, deadline: Instant) -> Option<Option<Bytes>> {
+        while answers.len() < self.keys.len() {
+            let (member, asked, answer) = timeout_at(deadline, self.answers.recv()).await.ok()??;
+            if asked == question {
+                answers.insert(member, answer.clone());
+                return Some(answer);
             }
         }
-        Err(answers)
+        None
     }
 
     /// How long the missing answers can still be of use to a download. A member may say "not ready" for ever.
-    fn patience(&self, answers: &BTreeMap<PublicKey, Option<Bytes>>, is_valid: impl Fn(&Bytes) -> bool) -> Duration {
+    fn patience(&self, answers: &Answers, is_valid: impl Fn(&Bytes) -> bool) -> Duration {
         let awaited: Vec<_> = self.keys.iter().copied().filter(|key| !answers.contains_key(key)).collect();
         let may_win =
             |chunk: &Bytes| self.suffice(&[agreeing(answers, |other| other == chunk), awaited.clone()].concat());
@@ -384,7 +444,7 @@ impl Sources {
         }
     }
 
-    fn is_believable(&self, answers: &BTreeMap<PublicKey, Option<Bytes>>, agrees: impl Fn(&Bytes) -> bool) -> bool {
+    fn is_believable(&self, answers: &Answers, agrees: impl Fn(&Bytes) -> bool) -> bool {
         self.suffice(&agreeing(answers, agrees))
     }
 
@@ -395,7 +455,7 @@ impl Sources {
     }
 }
 
-fn agreeing(answers: &BTreeMap<PublicKey, Option<Bytes>>, agrees: impl Fn(&Bytes) -> bool) -> Vec<PublicKey> {
+fn agreeing(answers: &Answers, agrees: impl Fn(&Bytes) -> bool) -> Vec<PublicKey> {
     answers.iter().filter(|(_, it)| it.as_ref().is_some_and(&agrees)).map(|it| *it.0).collect()
 }
 
@@ -456,6 +516,9 @@ const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
 /// A member may sort a large table before its next chunk.
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(1800);
 
+/// Correct members differ a little in their speed, which adds up in a large download.
+const RESERVE_PER_CHUNK: Duration = Duration::from_secs(5);
+
 /// A member keeps its export through a break of the connection, and a missing chunk can cost the whole download.
 const REDIAL_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -473,112 +536,11 @@ const CHECKPOINT_CHUNK_TIMEOUT: Duration = Duration::from_secs(15);
 const ROUNDS_MAX: u32 = 8;
 const BREAKS_MAX: u32 = 2;
 
+/// The rounds in which a copy is refused if a member offers another version. A faulty one can always do that.
+const CONTESTED_ROUNDS_MAX: u32 = 4;
+
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
 const WARNING_PAUSE: Duration = Duration::from_secs(20);
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
-mod tests {
-    use mod_smart::GroupId;
-    use mod_smart::checkpoint::{Chunking, Snapshot};
-    use replica_host::checkpoint::SharedCheckpoint;
-    use replica_host::disk::MemDisk;
-
-    use super::*;
-
-    /// How long one of four members waits for a chunk if the others give these answers, and then no more.
-    async fn time_to_give_up(given: &[Option<Bytes>]) -> Duration {
-        let keys: Vec<_> = (0..4).map(|_| SecretKey::generate().unwrap().public()).collect();
-        let mut builder = Membership::builder("test");
-        for (id, key) in (1..).zip(&keys) {
-            builder = builder.member(id, format!("127.0.0.1:{id}"), *key);
-        }
-        let (memberships, keys) = (vec![builder.build().unwrap()], keys[1..].to_vec());
-        let (question, (sender, answers)) = (watch::Sender::new(Question::Close), mpsc::channel(keys.len()));
-        for (key, answer) in keys.iter().zip(given) {
-            sender.try_send((*key, Question::Chunk(1, 0), answer.clone())).unwrap();
-        }
-        let (mut sources, start) =
-            (Sources { memberships, keys, question, answers, _tasks: JoinSet::new() }, Instant::now());
-        assert_eq!(sources.chunk((1, 7), 0, CHUNK_TIMEOUT).await, None);
-        start.elapsed()
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_chunk_is_awaited_only_while_the_download_can_go_on() {
-        let chunk = |version: u64| Some(Bytes::copy_from_slice(&version.to_be_bytes()));
-        for (given, time) in [
-            (vec![None, None], Duration::ZERO),
-            (vec![None, chunk(8)], Duration::ZERO),
-            (vec![None, chunk(7)], LEASE),
-            (vec![chunk(7)], CHUNK_TIMEOUT),
-        ] {
-            assert_eq!(time_to_give_up(&given).await.as_secs(), time.as_secs(), "{given:?}");
-        }
-    }
-
-    #[tokio::test]
-    async fn a_failed_dial_does_not_decline_a_chunk() {
-        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let (address, key) = (listener.local_addr().unwrap().to_string(), SecretKey::generate().unwrap().public());
-        let membership = Membership::builder("test").member(1, address, key).build().unwrap();
-        let mut sources = Sources::new(vec![membership], &SecretKey::generate().unwrap());
-        sources.question.send_replace(Question::Chunk(1, 0));
-        drop(listener.accept().await.unwrap());
-        let dials_again = tokio::select! {
-            biased;
-            dialled = listener.accept() => dialled.is_ok(),
-            _ = sources.answers.recv() => false,
-        };
-        assert!(dials_again);
-    }
-
-    #[test]
-    fn a_fill_does_not_wait_for_a_checkpoint_that_was_left_out() {
-        let (saved, start) = (Saved::default(), Instant::now());
-        saved.on_offered(InstanceId(10));
-        saved.on_decision();
-        saved.on_offered(InstanceId(20));
-        saved.on_taken();
-        saved.on_decision();
-        assert_eq!(saved.left_out.load(Ordering::SeqCst), 10);
-        assert!(!saved.wait_for(InstanceId(10), SAVE_TIMEOUT, &CancellationToken::new()));
-        assert!(start.elapsed() < SAVE_TIMEOUT);
-    }
-
-    #[test]
-    fn a_fill_does_not_wait_for_a_checkpoint_that_is_too_large() {
-        let store = Arc::new(CheckpointStore::open_shared(Arc::new(MemDisk::default()), GroupId([4; 32])).unwrap().0);
-        let saved = Saved::default();
-        saved.on_started(&store);
-        let application = Snapshot { pieces: vec![vec![0; 1 << 20].into(); 4097], chunking: Chunking::ByPiece };
-        let checkpoint = SharedCheckpoint { instance: InstanceId(10), sessions: Bytes::new(), application };
-        assert!(store.save_shared(&checkpoint).is_err());
-        let start = Instant::now();
-        assert!(!saved.wait_for(InstanceId(10), SAVE_TIMEOUT, &CancellationToken::new()));
-        assert!(start.elapsed() < SAVE_TIMEOUT);
-    }
-
-    #[test]
-    fn a_fill_waits_until_its_checkpoint_is_durable_or_the_replica_has_ended() {
-        let (saved, stop) = (Saved::default(), CancellationToken::new());
-        let may_begin = |time_limit| saved.wait_for(InstanceId(20), time_limit, &stop);
-        assert!(!may_begin(Duration::ZERO));
-        let store = Arc::new(CheckpointStore::open_shared(Arc::new(MemDisk::default()), GroupId([4; 32])).unwrap().0);
-        let save = |instance| {
-            let application = Bytes::from_static(b"state").into();
-            let checkpoint = SharedCheckpoint { instance: InstanceId(instance), sessions: Bytes::new(), application };
-            store.save_shared(&checkpoint).unwrap();
-        };
-        saved.on_started(&store);
-        save(10);
-        assert!(!may_begin(Duration::ZERO));
-        std::thread::scope(|scope| {
-            scope.spawn(|| save(20));
-            assert!(may_begin(SAVE_TIMEOUT));
-        });
-        drop(store);
-        let start = Instant::now();
-        assert!(!may_begin(SAVE_TIMEOUT) && start.elapsed() < SAVE_TIMEOUT);
-    }
-}
+mod tests;

@@ -69,7 +69,7 @@ impl Running {
         let (runtime, stop) = (tokio::runtime::Handle::current(), CancellationToken::new());
         // A start that is given up must end the fill, for which the replica's tasks may be waiting.
         let giving_up = stop.clone().drop_guard();
-        let filler = Filler { key: key.clone(), lineage: shown.subscribe(), runtime, stop };
+        let filler = Filler { key: key.clone(), lineage: shown.subscribe(), runtime, stop, stalls: Arc::default() };
         let execution = Arc::new(Execution::start(service, first, Arc::clone(&peers), filler)?);
         let rewound = drops_unconfirmed.then_some(lineage.newest().number());
         let host =
