@@ -17,7 +17,7 @@ use service_protocol::identity::{Caller, Introduction, Peer};
 use service_protocol::membership::{Member, Membership};
 use service_protocol::message::Status;
 use service_protocol::outcome::Failure;
-use service_protocol::succession::{SURVEY_PAUSE, awaited, can_begin, can_follow};
+use service_protocol::succession::{SURVEY_PAUSE, awaited, can_begin, can_follow, missed};
 use service_protocol::supervisor::INQUIRY_INTERVAL;
 use tokio::time::{Instant, timeout};
 use tokio_util::task::AbortOnDropHandle;
@@ -151,7 +151,8 @@ impl Client {
     /// Replaces the membership by one made with [`Membership::next`], and waits until the new members serve.
     ///
     /// Start the nodes of new members first. Keep those of removed members running until this has returned. If the next
-    /// quorum needs a member that is still catching up, as the last one that joined may be, it first waits for that.
+    /// quorum needs a member that is still catching up, as the last one that joined may be, it first waits for that,
+    /// also if the member stops meanwhile.
     ///
     /// # Errors
     /// Nothing is changed if the key is no administrator's, `next` does not follow the present membership, a member
@@ -160,12 +161,16 @@ impl Client {
     /// progress: a large state takes long to fetch.
     pub async fn change_members(&self, next: Membership) -> Result<(), Error> {
         let (present, began, mut warning_due) = (self.membership(), Instant::now(), WARNING_DELAY);
+        let mut before = Vec::new();
         let folders = loop {
-            let (folders, behind) = self.survey(&present, &next).await?;
+            let (folders, behind) = self.survey(&present, &next, &before).await?;
             if behind.is_empty() {
                 break folders;
             }
+            let down = missed(&present, &next, &folders);
             let why = format!("the next quorum needs the members {behind:?}, which do not serve yet");
+            let why =
+                if down.is_empty() { why } else { format!("{why} ({down:?} must be started, or replaced first)") };
             if began.elapsed() >= self.timeout {
                 return Err(Error::Unreachable(format!(
                     "nothing was changed, because {why}; see what troubles them, and try again when they are well, or \
@@ -176,8 +181,16 @@ impl Client {
                 warning_due = began.elapsed() + WARNING_PAUSE;
                 tracing::warn!("the change waits, because {why}");
             }
+            before = behind;
             tokio::time::sleep(SURVEY_PAUSE).await;
         };
+        let down = missed(&present, &next, &folders);
+        if !down.is_empty() {
+            tracing::warn!(
+                "the service will pause until the new members have fetched the state, because the members {down:?} \
+                 stay and are down; start them if you can. To avoid such a pause, replace a dead member first"
+            );
+        }
         let number = next.number();
         self.perform(Work::Invoke(Operation::Change(Change { next, folders }))).await?;
         let late = |why| Error::Timeout(format!("the membership was changed, but {why}"));
@@ -185,7 +198,12 @@ impl Client {
     }
 
     /// The folders of the members of `next` that run, and the [`awaited`] members, unless the change is refused.
-    async fn survey(&self, present: &Membership, next: &Membership) -> Result<(Folders, Vec<u32>), Error> {
+    async fn survey(
+        &self,
+        present: &Membership,
+        next: &Membership,
+        before: &[u32],
+    ) -> Result<(Folders, Vec<u32>), Error> {
         let asked = next.members().iter().map(|member| self.newest_at(member, present));
         let (answers, split) = join(join_all(asked), split_of(present, &self.driver.key)).await;
         // Each member would found the next group with its own state, and the journal that leads back would go.
@@ -224,7 +242,7 @@ impl Client {
         let asked: Vec<_> = running.iter().map(|it| status_at(it, &self.driver.key, present.number())).collect();
         let answers = join_all(asked).await;
         let answers = running.iter().zip(answers).filter_map(|(it, answer)| Some((it.key, answer.ok()?))).collect();
-        Ok((folders, awaited(present, next, &statuses, &answers)))
+        Ok((folders, awaited(present, next, &statuses, &answers, before)))
     }
 
     /// What a node says of its newest membership, once it has had the time to catch up with `present`.

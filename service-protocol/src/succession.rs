@@ -207,6 +207,9 @@ pub fn can_begin(present: &Membership, next: &Membership, running: &Folders) -> 
 /// The ids of the members for which a change to `next` should wait: they stay, run and do not serve yet, and with them
 /// the next group would have a quorum that needs no fill. Without them the service would halt, while the present group
 /// can go on. The members of `next` have said `newest` of [`Status::NEWEST`], and `answers` of the present membership.
+///
+/// `before` is the last result for this change. Once it has waited, only a quorum that serves ends the wait: a member
+/// that falls silent may just be restarting, and without it the change would be worse than the one that was held back.
 #[doc(hidden)]
 #[must_use]
 pub fn awaited(
@@ -214,10 +217,14 @@ pub fn awaited(
     next: &Membership,
     newest: &BTreeMap<PublicKey, Status>,
     answers: &BTreeMap<PublicKey, Status>,
+    before: &[u32],
 ) -> Vec<u32> {
+    if !before.is_empty() {
+        return lacking(present, next, |key| answers.get(key).is_some_and(|status| status.is_serving));
+    }
     let (mut serving, mut able, mut behind) = (Voters::NONE, Voters::NONE, Vec::new());
     for (replica, member) in next.places() {
-        let Some(before) = present.members().iter().find(|it| it.key == member.key) else { continue };
+        let Some(old) = present.members().iter().find(|it| it.key == member.key) else { continue };
         let Some((known, status)) = newest.get(&member.key).zip(answers.get(&member.key)) else { continue };
         // One that has another file, or names a successor, will never serve under the present membership.
         if known.next.as_ref().is_some_and(|its| its != present) || status.next.is_some() {
@@ -225,7 +232,7 @@ pub fn awaited(
         }
         if status.is_serving {
             serving.insert(replica);
-        } else if member.address == before.address {
+        } else if member.address == old.address {
             behind.push(member.id);
         } else {
             // The others send to its old address until the change, so it cannot catch up before.
@@ -234,6 +241,25 @@ pub fn awaited(
         able.insert(replica);
     }
     if next.view().is_quorum(able) && !next.view().is_quorum(serving) { behind } else { Vec::new() }
+}
+
+/// The ids of the members that stay and are not `running`, if only for that the next quorum needs one that joins. The
+/// service then pauses for its fill. That is no reason to refuse the change, since they may never come back.
+#[doc(hidden)]
+#[must_use]
+pub fn missed(present: &Membership, next: &Membership, running: &Folders) -> Vec<u32> {
+    lacking(present, next, |key| running.contains_key(key))
+}
+
+/// The ids of the members that stay and are not fit, if those that stay are a quorum of `next` only with some of them.
+fn lacking(present: &Membership, next: &Membership, is_fit: impl Fn(&PublicKey) -> bool) -> Vec<u32> {
+    let staying = || next.places().filter(|(_, member)| present.replica_of(member.key).is_some());
+    let all: Voters = staying().map(|(replica, _)| replica).collect();
+    let fit: Voters = staying().filter(|(_, member)| is_fit(&member.key)).map(|(replica, _)| replica).collect();
+    if !next.view().is_quorum(all) || next.view().is_quorum(fit) {
+        return Vec::new();
+    }
+    staying().filter(|(replica, _)| !fit.contains(*replica)).map(|(_, member)| member.id).collect()
 }
 
 /// How often a change that waits for the [`awaited`] members asks again.

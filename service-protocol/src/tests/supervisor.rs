@@ -9,7 +9,7 @@ use crate::executor::Image;
 use crate::folder::{Folder, FolderId, Folders};
 use crate::membership::Membership;
 use crate::message::Status;
-use crate::succession::{Lineage, awaited, can_begin, can_follow};
+use crate::succession::{Lineage, awaited, can_begin, can_follow, missed};
 use crate::supervisor::{Found, Founding, Step, Supervisor};
 
 /// Member 3 is replaced by 4.
@@ -161,7 +161,32 @@ fn awaited_among(
     let newest = |id: &u8| (Key(*id).public(), status(Status::NEWEST, known(*id)));
     let answer = |id: &u8| (Key(*id).public(), Status { is_serving: serving.contains(id), ..status(0, None) });
     let running = [serving, behind].concat();
-    awaited(&membership(), next, &running.iter().map(newest).collect(), &running.iter().map(answer).collect())
+    awaited(&membership(), next, &running.iter().map(newest).collect(), &running.iter().map(answer).collect(), &[])
+}
+
+#[test]
+fn a_change_that_has_waited_takes_no_silence_for_a_quorum() {
+    let awaited_if = |serving: &[u8], before: &[u32]| {
+        let newest = serving.iter().map(|id| (Key(*id).public(), status(Status::NEWEST, Some(membership()))));
+        let answers = serving.iter().map(|id| (Key(*id).public(), status(0, None)));
+        awaited(&membership(), &second(), &newest.collect(), &answers.collect(), before)
+    };
+    assert_eq!(awaited_if(&[0, 1], &[2]), [2]);
+    assert_eq!(awaited_if(&[0, 2], &[2]), [1], "another has died meanwhile");
+    assert!(awaited_if(&[0, 1, 2], &[2]).is_empty());
+    assert!(awaited_if(&[0, 1], &[]).is_empty(), "it was down from the start");
+}
+
+#[test]
+fn a_member_that_is_down_is_missed_if_it_would_spare_the_service_a_pause() {
+    let missed_if = |next: &Membership, running: &[u8]| {
+        missed(&membership(), next, &running.iter().map(|id| (Key(*id).public(), Key(*id).folder())).collect())
+    };
+    assert_eq!(missed_if(&second(), &[0, 1, 4]), [2]);
+    assert!(missed_if(&second(), &[0, 1, 2, 4]).is_empty(), "it leaves");
+    let two_join = membership().next().without_member(2).without_member(3).member(4, "node4:1", Key(4).public());
+    let two_join = two_join.member(5, "node5:1", Key(5).public()).build().unwrap();
+    assert!(missed_if(&two_join, &[0, 4, 5]).is_empty(), "the quorum needs one that joins anyway");
 }
 
 #[test]

@@ -73,17 +73,17 @@ impl World {
         }
         self.enlist(&next, &last).into_iter().for_each(|place| self.start(place));
         self.proposed = Some(next);
-        self.survey();
+        self.survey(&[]);
         true
     }
 
-    /// Sends the proposed change, holds it back, or gives it up, by what its members say.
-    pub(super) fn survey(&mut self) {
+    /// Sends the proposed change, holds it back, or gives it up, by what its members say. It has waited for `before`.
+    pub(super) fn survey(&mut self, before: &[u32]) {
         let Some(next) = self.proposed.clone() else { return };
         let present = self.newest().clone();
         let (newest, answers) = (self.statuses(&next, Status::NEWEST), self.statuses(&next, present.number()));
         let folders: Folders = newest.iter().map(|(key, status)| (*key, status.folder)).collect();
-        let behind = awaited(&present, &next, &newest, &answers);
+        let behind = awaited(&present, &next, &newest, &answers, before);
         // Only an adversary makes the administrator time out, so an endless wait for a correct member breaks liveness.
         let is_in_vain = !behind.is_empty() && behind.iter().all(|id| self.nodes[*id as Place].adversary.is_some());
         if is_in_vain || !can_begin(&present, &next, &folders) {
@@ -91,14 +91,14 @@ impl World {
             self.counts.note("changes given up");
             self.proposed = None;
         } else if behind.is_empty() {
-            self.check_continuity(&next);
+            self.check_continuity(&next, before);
             let ticket = self.next_number();
             self.users[0].client.invoke(ticket, Operation::Change(Change { next, folders }));
             self.poll_user(0, None);
         } else {
             self.trace.say(self.now, || format!("=== the change to m{} waits for {behind:?}", next.number()));
             self.counts.note("waits before a change");
-            self.queue.after(self.now, SURVEY_PAUSE, Happening::Survey);
+            self.queue.after(self.now, SURVEY_PAUSE, Happening::Survey(behind));
         }
     }
 

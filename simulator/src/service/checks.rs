@@ -7,7 +7,7 @@
 //! | agreement | all nodes have the same decisions, executions, checkpoints and founding states |
 //! | time | the agreed time never goes back, and lies between the correct clocks at the start and now |
 //! | succession | nodes and clients believe only in memberships that were executed |
-//! | continuity | unless a member that stays lies, no change is sent while its quorum needs one that catches up |
+//! | continuity | unless one that stays lies, no change is sent whose quorum needs a member that lags or was awaited |
 //! | uniqueness | a replica is told that it is new only if it has never run in that group, with any disk |
 //! | one history | no correct member says that the group has two histories, whatever states `f` others sign |
 //! | liveness | after the faults, every client finishes, and every correct member serves, votes and has the time |
@@ -156,8 +156,8 @@ impl World {
         }
     }
 
-    /// Judges a change that is being sent by what the nodes are, not by what they say.
-    pub(super) fn check_continuity(&mut self, next: &Membership) {
+    /// Judges a change that is being sent by what the nodes are, not by what they say. It has waited for `awaited`.
+    pub(super) fn check_continuity(&mut self, next: &Membership, awaited: &[u32]) {
         let present = self.newest();
         let (mut running, mut serving) = (Voters::NONE, Voters::NONE);
         for (replica, member) in next.places().filter(|(_, member)| present.replica_of(member.key).is_some()) {
@@ -171,7 +171,7 @@ impl World {
                 serving.insert(replica);
             }
         }
-        if next.view().is_quorum(running) && !next.view().is_quorum(serving) {
+        if (next.view().is_quorum(running) || !awaited.is_empty()) && !next.view().is_quorum(serving) {
             self.fail("continuity", format!("m{} is asked for while its quorum still catches up", next.number()));
         }
     }

@@ -36,8 +36,8 @@ pub(super) enum Happening {
     Invoke(usize),
     UserWake(usize),
     Change,
-    /// The administrator asks again whether its change must wait.
-    Survey,
+    /// The administrator asks again whether its change must wait for these members.
+    Survey(Vec<u32>),
     Fault,
     /// One more fault, at this node.
     FaultAt(Place),

@@ -178,7 +178,7 @@ impl World {
             Happening::Invoke(at) => self.invoke_any(at),
             Happening::UserWake(at) => self.poll_user(at, None),
             Happening::Change => self.change(),
-            Happening::Survey => self.survey(),
+            Happening::Survey(before) => self.survey(&before),
             Happening::Fault => self.strike_again(),
             Happening::FaultAt(place) => self.strike(place),
             Happening::Relief(relief) => self.relieve(relief),
