@@ -17,7 +17,7 @@ use service_protocol::identity::{Caller, Introduction, Peer};
 use service_protocol::membership::{Member, Membership};
 use service_protocol::message::Status;
 use service_protocol::outcome::Failure;
-use service_protocol::succession::{SURVEY_PAUSE, awaited, can_begin, can_follow, missed};
+use service_protocol::succession::{SURVEY_PAUSE, Successor, awaited, can_begin, can_follow, missed};
 use service_protocol::supervisor::INQUIRY_INTERVAL;
 use tokio::time::{Instant, timeout};
 use tokio_util::task::AbortOnDropHandle;
@@ -160,14 +160,19 @@ impl Client {
     /// large, or no quorum had equal snapshots at the last checkpoint. After an [`Error::Timeout`] the change may be in
     /// progress: a large state takes long to fetch.
     pub async fn change_members(&self, next: Membership) -> Result<(), Error> {
-        let (present, began, mut warning_due) = (self.membership(), Instant::now(), WARNING_DELAY);
-        let mut before = Vec::new();
-        let folders = loop {
-            let (folders, behind) = self.survey(&present, &next, &before).await?;
-            if behind.is_empty() {
-                break folders;
+        let (began, mut warning_due, mut before) = (Instant::now(), WARNING_DELAY, Vec::new());
+        let (folders, down) = loop {
+            let present = self.membership();
+            let surveyed = self.survey(&present, &next, &before).await;
+            // After another change, what the members have said is no fault of theirs.
+            if self.membership().number() >= next.number() {
+                return Err(Failure::NotNext.into());
             }
+            let (folders, behind) = surveyed?;
             let down = missed(&present, &next, &folders);
+            if behind.is_empty() {
+                break (folders, down);
+            }
             let why = format!("the next quorum needs the members {behind:?}, which do not serve yet");
             let why =
                 if down.is_empty() { why } else { format!("{why} ({down:?} must be started, or replaced first)") };
@@ -184,7 +189,6 @@ impl Client {
             before = behind;
             tokio::time::sleep(SURVEY_PAUSE).await;
         };
-        let down = missed(&present, &next, &folders);
         if !down.is_empty() {
             tracing::warn!(
                 "the service will pause until the new members have fetched the state, because the members {down:?} \
@@ -233,6 +237,11 @@ impl Client {
             }
         }
         if !can_begin(present, next, &folders) {
+            let is_any_ahead =
+                statuses.values().any(|it| it.next.as_ref().is_some_and(|its| its.number() > present.number()));
+            if is_any_ahead && next.follows(present) && self.is_replaced(present).await {
+                return Err(Failure::NotNext.into());
+            }
             let absent = absent.join("; ");
             return Err(Error::Unreachable(format!(
                 "nothing was changed, because all members that join must run, and enough of the others: {absent}"
@@ -243,6 +252,19 @@ impl Client {
         let answers = join_all(asked).await;
         let answers = running.iter().zip(answers).filter_map(|(it, answer)| Some((it.key, answer.ok()?))).collect();
         Ok((folders, awaited(present, next, &statuses, &answers, before)))
+    }
+
+    /// Whether enough members name a successor. This client may not have heard of it yet, and a node that knows a newer
+    /// membership may just have a mistaken file.
+    async fn is_replaced(&self, present: &Membership) -> bool {
+        let asked: Vec<_> =
+            present.members().iter().map(|it| status_at(it, &self.driver.key, present.number())).collect();
+        let answers = join_all(asked).await;
+        let mut successor = Successor::of(present.clone());
+        present
+            .places()
+            .zip(answers)
+            .any(|((replica, _), answer)| answer.is_ok_and(|status| successor.on_status(replica, &status).is_some()))
     }
 
     /// What a node says of its newest membership, once it has had the time to catch up with `present`.

@@ -5,8 +5,8 @@ use std::path::Path;
 use std::str::FromStr;
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
-use replicated_service::{Client, LocalGroup, Membership, PublicKey, SecretKey, write_membership};
+use anyhow::{Context, Result, bail, ensure};
+use replicated_service::{Client, Error, Failure, LocalGroup, Membership, PublicKey, SecretKey, write_membership};
 
 /// New replicas fetch the state and build their databases meanwhile.
 const CHANGE_TIME_MAX: Duration = Duration::from_secs(3600);
@@ -52,7 +52,12 @@ pub async fn change(folder: &Path, added: &[Newcomer], removed: &[u32]) -> Resul
     let mut membership = client.membership();
     if (!added.is_empty() || !removed.is_empty()) && !is_done(&membership, added, removed) {
         membership = next(&membership, added, removed)?;
-        client.change_members(membership.clone()).await?;
+        match client.change_members(membership.clone()).await {
+            Err(Error::Failure(Failure::NotNext)) => {
+                bail!("the members were changed meanwhile by another command; run this one again if you still want it")
+            }
+            changed => changed?,
+        }
     }
     for member in membership.members() {
         println!("{},{},{}", member.id, member.address, member.key);

@@ -166,6 +166,24 @@ async fn a_change_waits_for_the_last_newcomer_if_the_next_quorum_needs_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_waiting_change_that_another_overtakes_blames_no_member() {
+    let mut world = World::of(4, |membership| membership).await;
+    let client = world.client().await;
+    world.until_all_serve().await;
+    let (config, second) = world.group.new_member(5, client.membership().next().without_member(1)).unwrap();
+    let (second, (closed, gate)) = (second.build().unwrap(), channel());
+    world.nodes.insert(5, Node::start(config, Gated(Log::default(), gate)).await.unwrap());
+    client.change_members(second.clone()).await.unwrap();
+
+    let waiting = world.start_new(6, second.next().without_member(2)).await.build().unwrap();
+    let overtaking = second.next().any_client().build().unwrap();
+    let results = tokio::join!(client.change_members(waiting), client.change_members(overtaking));
+    drop(closed);
+    assert_eq!(results, (Err(Failure::NotNext.into()), Ok(())));
+    world.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_change_does_not_wait_for_a_member_that_the_others_reach_only_after_it() {
     let mut world = World::of(4, |membership| membership).await;
     let client = world.client().await;
