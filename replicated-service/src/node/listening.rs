@@ -69,7 +69,8 @@ async fn own_address(lineage: &Lineage, key: &SecretKey) -> Result<SocketAddr, E
     let key = key.public();
     let Some(member) = lineage.last_two().flat_map(Membership::members).find(|member| member.key == key) else {
         return Err(Error::config(format_args!(
-            "no member has the key {key}; a node that waits to be added needs an address to listen at"
+            "no member has the key {key}; a node that waits to be added needs an address to listen at, and one that \
+             was added needs the newest membership file"
         )));
     };
     let found = tokio::net::lookup_host(&member.address).await.map(|mut addresses| addresses.next());

@@ -32,6 +32,8 @@ pub struct NodeStatus {
     /// The time since its last decision, unless it has had none since it started.
     pub since_decision: Option<Duration>,
     clock_offset: Duration,
+    /// The membership before the newest names it.
+    was_member: bool,
     is_too_large: bool,
     has_replica: bool,
     /// Its group had made a decision before this start.
@@ -51,12 +53,15 @@ impl NodeStatus {
     pub(super) fn of(shared: &Shared) -> Self {
         let (membership, progress) = (shared.lineage.borrow().newest().clone(), &shared.host.execution.progress);
         let member = membership.members().iter().find(|it| it.key == shared.host.key.public()).map(|it| it.id);
+        let was_member =
+            shared.lineage.borrow().previous().is_some_and(|it| it.replica_of(shared.host.key.public()).is_some());
         let group = shared.group(membership.number());
         let replica = group.as_ref().map(|group| *group.status.borrow());
         let read = Some(progress.reading.load(Ordering::Relaxed)).filter(|micros| *micros > 0);
         let founded = shared.founding.borrow().as_ref().map_or(0, |founding| founding.membership);
         let own = Self {
             member,
+            was_member,
             membership: membership.number(),
             is_voting: replica.is_some_and(|replica| !replica.is_silent),
             leader: group.as_ref().and_then(|group| group.leader()),
@@ -103,8 +108,11 @@ impl NodeStatus {
     pub fn trouble(&self) -> Option<&'static str> {
         Some(if self.has_failed {
             "it has stopped; its log says why"
+        } else if self.member.is_none() && self.was_member {
+            "it is no member any more; stop it once the new members are well"
         } else if self.member.is_none() {
-            "it is no member; an administrator adds it"
+            "it is no member; an administrator adds it. If it was added, start it with the newest membership file; if \
+             it was removed, stop it"
         } else if self.occupant == Occupant::Twin {
             // Around a move the two may go by different memberships, and each find the other.
             "another node with its key runs at the address of its member, and two with one key count as a faulty \
@@ -146,7 +154,8 @@ impl NodeStatus {
             "members that a quorum needs answer, but say that their services hang; see what troubles them, and start \
              those that are down"
         } else if is_late(self.since_decision) && is_late(self.lag) {
-            "it has had no decision for five seconds; check that a quorum runs, votes, and can reach each other"
+            "it has had no decision for five seconds; check that a quorum runs, votes, and can reach each other. If it \
+             has missed changes of the members, start it with the newest membership file"
         } else if is_late(self.lag) || is_late(self.since_decision) {
             "its service is more than five seconds behind; wait until it has caught up"
         } else if self.unconfirmed_checkpoints >= UNCONFIRMED_MAX {
@@ -219,6 +228,7 @@ mod tests {
             is_filling: false,
             since_decision: Some(Duration::ZERO),
             clock_offset: Duration::ZERO,
+            was_member: false,
             is_too_large: false,
             has_replica: true,
             has_past: false,
@@ -274,6 +284,12 @@ mod tests {
         assert!(says(&status, "reach each other"));
         status.shortages.executors = true;
         assert!(says(&status, "their services hang"));
+    }
+
+    #[test]
+    fn a_node_that_was_removed_is_not_told_to_wait_for_an_administrator() {
+        assert!(says(&NodeStatus { member: None, was_member: true, ..well() }, "no member any more"));
+        assert!(says(&NodeStatus { member: None, ..well() }, "newest membership file"));
     }
 
     #[test]
