@@ -3,6 +3,8 @@
 use std::io;
 use std::path::PathBuf;
 
+use rustls::CertificateError;
+
 use super::HANDSHAKE_TIMEOUT;
 
 /// What goes wrong around TLS.
@@ -43,6 +45,23 @@ pub enum TlsError {
     #[error("no answer within {} s", HANDSHAKE_TIMEOUT.as_secs())]
     TimedOut,
     /// The other side violated TLS, or failed authentication.
-    #[error(transparent)]
-    Protocol(#[from] rustls::Error),
+    #[error("{}", plain(.0))]
+    Protocol(rustls::Error),
+}
+
+/// Not derived, since that would make it the source too, and a chain of causes would show it twice.
+impl From<rustls::Error> for TlsError {
+    fn from(error: rustls::Error) -> Self {
+        Self::Protocol(error)
+    }
+}
+
+/// rustls wraps the reason of a verifier in the names of its own types.
+fn plain(error: &rustls::Error) -> String {
+    match error {
+        rustls::Error::InvalidCertificate(CertificateError::Other(why)) => {
+            format!("invalid peer certificate: {}", why.0)
+        }
+        _ => error.to_string(),
+    }
 }

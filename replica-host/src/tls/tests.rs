@@ -209,6 +209,7 @@ async fn an_address_that_leads_to_another_server_or_a_silent_one_hides_no_other(
     dead.bind("127.0.0.1:0".parse().unwrap()).unwrap();
     let error = dial_among(vec![dead.local_addr().unwrap(), stale]).await.unwrap_err();
     assert!(error.is_other_key(), "{error}");
+    assert!(error.to_string().starts_with("invalid peer certificate: the server's key "), "{error}");
     let dialling = tokio::time::timeout(Duration::from_secs(60), dial_among(vec![stale, silent.local_addr().unwrap()]));
     assert!(dialling.await.expect("no time is left to ask for a delegate").unwrap_err().is_other_key());
 }

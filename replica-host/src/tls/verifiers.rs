@@ -128,7 +128,7 @@ impl TlsError {
 
 /// The server's key is not the pinned one.
 #[derive(thiserror::Error)]
-#[error("the server's key {presented} is not {pinned}, which the channel configuration names")]
+#[error("the server's key {presented} is not {pinned}; check the address and the key that are configured for it")]
 struct PinMismatch {
     pinned: Spki,
     presented: Spki,
