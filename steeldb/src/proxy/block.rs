@@ -339,8 +339,15 @@ mod tests {
             assert_eq!(block.commit().await.unwrap_err().code, told);
 
             let failures_left = |member| {
-                let later = |count: u32| Instant::now() + TIMEOUT * count;
-                (1..1000).find(|count| group.records().is_starving(member, TIMEOUT, later(*count))).unwrap()
+                let trips = |count: &u32| {
+                    let (mut records, later) = (group.records(), Instant::now() + TIMEOUT * 100 * *count);
+                    if told == "40001" {
+                        return records.is_starving(member, TIMEOUT, later);
+                    }
+                    records.on_refusal(member, later);
+                    records.is_refusing(member, TIMEOUT, TIMEOUT, later)
+                };
+                (1..1000).find(trips).unwrap()
             };
             assert_eq!(failures_left(1) + 1, failures_left(2), "{code}");
             node.stop().await;

@@ -7,6 +7,11 @@ use std::time::{Duration, Instant};
 /// for longer than the timeout, with no write committed between them.
 const FAILURES_MAX: u32 = 20;
 
+/// Nor can any confirm a refusal: a timeout, a lock that is taken, a lack of memory, a limit on size. But applications
+/// bring those about all day, so they must last for this many timeouts. By default that is as long as one application
+/// takes to fail `FAILURES_MAX` times by waiting for a lock.
+const REFUSING_TIMEOUTS: u32 = 40;
+
 /// How long a member that has failed gets no transaction. It doubles with each time, to about 17 hours.
 const SHUNNED_MIN: Duration = Duration::from_secs(60);
 const DOUBLINGS_MAX: u32 = 10;
@@ -33,12 +38,28 @@ pub struct Records {
 struct Record {
     open: usize,
     last_turn: u64,
-    /// The count of failures in a row, and when the first was.
-    failures: Option<(u32, Instant)>,
+    conflicts: Streak,
+    refusals: Streak,
     shunned_until: Option<Instant>,
     offences: u32,
     /// When it last left a check unanswered for long.
     late_at: Option<Instant>,
+}
+
+/// The count of failures in a row, and when the first was.
+#[derive(Default)]
+struct Streak(Option<(u32, Instant)>);
+
+impl Streak {
+    fn add(&mut self, now: Instant) {
+        let (count, _) = self.0.get_or_insert((0, now));
+        *count = count.saturating_add(1);
+    }
+
+    /// Ends it if the failures are too many, over more than this time.
+    fn trips(&mut self, time: Duration, now: Instant) -> bool {
+        self.0.take_if(|(count, since)| *count >= FAILURES_MAX && now - *since > time).is_some()
+    }
 }
 
 impl Records {
@@ -72,14 +93,27 @@ impl Records {
     }
 
     pub fn on_write(&mut self, member: u32) {
-        self.members.entry(member).or_default().failures = None;
+        let record = self.members.entry(member).or_default();
+        (record.conflicts, record.refusals) = (Streak::default(), Streak::default());
     }
 
-    /// Counts a failure, and says whether they are too many.
+    /// Counts a conflict, and says whether they are too many.
     pub fn is_starving(&mut self, member: u32, timeout: Duration, now: Instant) -> bool {
-        let failures = &mut self.members.entry(member).or_default().failures;
-        failures.get_or_insert((0, now)).0 += 1;
-        failures.take_if(|(count, since)| *count >= FAILURES_MAX && now - *since > timeout).is_some()
+        let conflicts = &mut self.members.entry(member).or_default().conflicts;
+        conflicts.add(now);
+        conflicts.trips(timeout, now)
+    }
+
+    /// Counts any other failure that only this member vouches for.
+    pub fn on_refusal(&mut self, member: u32, now: Instant) {
+        self.members.entry(member).or_default().refusals.add(now);
+    }
+
+    /// Whether those are too many, for a transaction that has just entered. Another one may hold the lock that they
+    /// were about, and would lose it to the next master. So it gets the time that a transaction may take, `age_max`.
+    pub fn is_refusing(&mut self, member: u32, timeout: Duration, age_max: Duration, now: Instant) -> bool {
+        let (record, time) = (self.members.entry(member).or_default(), timeout.saturating_mul(REFUSING_TIMEOUTS));
+        record.refusals.trips(if record.open > 1 { time.max(age_max) } else { time }, now)
     }
 
     /// All transactions that meet one fault count as one offence. Restarts over the years do not add up.
@@ -114,6 +148,28 @@ mod tests {
         let later = start + 2 * FORGIVEN_AFTER;
         records.shun(2, later);
         assert_eq!(records.enter(2..=2, 9, later + SHUNNED_MIN), 2, "a day without an offence forgives the others");
+    }
+
+    #[test]
+    fn refusals_take_long_to_replace_a_master_and_spare_the_holder_of_a_lock() {
+        let (mut records, start) = (Records::default(), Instant::now());
+        let (timeout, age_max) = (Duration::from_secs(5), Duration::from_secs(3600));
+        let refuse = |records: &mut Records| (0..FAILURES_MAX).for_each(|_| records.on_refusal(1, start));
+        let is_refusing = |records: &mut Records, seconds: u64| {
+            records.is_refusing(1, timeout, age_max, start + Duration::from_secs(seconds))
+        };
+        records.enter(1..=1, 1, start);
+        refuse(&mut records);
+        assert!(!records.is_starving(1, timeout, start + 2 * timeout), "they are no conflicts");
+        assert_eq!([200, 201, 202].map(|seconds| is_refusing(&mut records, seconds)), [false, true, false]);
+
+        records.enter(1..=1, 1, start);
+        refuse(&mut records);
+        assert_eq!([3600, 3601].map(|seconds| is_refusing(&mut records, seconds)), [false, true]);
+
+        refuse(&mut records);
+        records.on_write(1);
+        assert!(!is_refusing(&mut records, 3601));
     }
 
     #[test]

@@ -4,6 +4,8 @@
 //! check at its end, and to go on where a master has lost the transaction, or has failed.
 
 mod ending;
+#[cfg(test)]
+mod tests;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -96,11 +98,22 @@ impl Transaction {
                 None => (group.order.begin().await?, None),
             };
             let mut transaction = Self::new(Arc::clone(group), begun, Arc::clone(cancellation), session.clone());
+            if transaction.meets_refusing_master() {
+                tracing::warn!(
+                    "the master, member {}, has long failed statements and let no write commit",
+                    begun.master
+                );
+                // It may well be correct, so it is not shunned.
+                transaction.end_term().await;
+                continue;
+            }
             let is_fresh =
                 async { if let Some(doubt) = doubt { group.order.is_fresh(begun, doubt).await } else { true } };
             match tokio::join!(is_fresh, transaction.answer(step.clone())) {
                 (false, _) => {}
                 (true, Err(Stop::Closed(_))) if beginning < BEGINNINGS_MAX => {}
+                // Changes of the schema hardly end so many new transactions in a row.
+                (true, Err(Stop::Closed(why))) => return Err(transaction.count(Report::retry(why)).await),
                 (true, answer) => return Ok((transaction, answer?)),
             }
         }
@@ -134,6 +147,12 @@ impl Transaction {
             abort_within: Some(ABORT_DELAY),
             group,
         }
+    }
+
+    fn meets_refusing_master(&self) -> bool {
+        let (patience, age_max) = (self.group.order.timeout, self.group.transaction_timeout);
+        self.master == self.begun.master
+            && self.group.records().is_refusing(self.master, patience, age_max, Instant::now())
     }
 
     /// Gives the first piece of the master's answer, which is unconfirmed. After an `Err` the transaction is of no use.
@@ -290,6 +309,8 @@ impl Transaction {
         let failure = match status {
             Status::Lost => return Ok(()),
             Status::Closed => {
+                // It is no conflict, since one change of the schema ends all open transactions.
+                self.count_refusal();
                 return Err(Stop::Closed(
                     "a change of the schema, or a long pause of the group, has ended the transaction",
                 ));
@@ -358,25 +379,42 @@ impl Transaction {
         }
     }
 
+    /// Holds a failure that no other replica confirms against the master, and gives the error for the application.
     pub async fn count(&mut self, failure: Report) -> Report {
         if let Err(overdue) = self.check_age() {
             return overdue;
         }
+        if !failure.is_conflict() {
+            self.count_refusal();
+            return failure;
+        }
         let is_starving = self.group.records().is_starving(self.master, self.group.order.timeout, Instant::now());
-        if is_starving && failure.is_conflict() { self.depose("lets no write commit").await } else { failure }
+        if is_starving { self.depose("lets no write commit").await } else { failure }
+    }
+
+    /// Too many of them replace the master when a transaction begins, so that each keeps its own error.
+    fn count_refusal(&self) {
+        if self.cancellation.check().is_ok() {
+            self.group.records().on_refusal(self.master, Instant::now());
+        }
     }
 
     async fn depose(&mut self, why: &str) -> Report {
         let complaint = format!("the master, member {}, {why}", self.master);
         tracing::warn!("{complaint}");
         self.group.records().shun(self.master, Instant::now());
+        self.end_term().await;
+        Report::retry(&complaint)
+    }
+
+    /// Open transactions go on at their master, but their locks do not hold back those at the next.
+    async fn end_term(&mut self) {
         // If this fails, the next transaction meets the same master and asks again.
         if self.master == self.begun.master
             && let Ok(outcome) = self.group.order.invoke(Action::Depose(self.begun.term)).await
         {
             (self.begun.master, self.begun.term) = (outcome.master, outcome.term);
         }
-        Report::retry(&complaint)
     }
 }
 
@@ -384,6 +422,10 @@ const RELEASE_TIME_MAX: Duration = Duration::from_secs(1);
 
 impl Drop for Transaction {
     fn drop(&mut self) {
+        // No check has seen an answer that was given up, as it is at each limit on size.
+        if self.answering.is_some() || self.bytes > SCRIPT_BYTES_MAX {
+            self.count_refusal();
+        }
         self.group.records().leave(self.master);
         self.group.order.leave(self.begun.transaction, self.abort_within);
     }
