@@ -16,6 +16,7 @@ pub struct Ballot<'a> {
     expected: &'a [Bytes],
     master: Option<ReplicaId>,
     votes: Vec<(ReplicaId, Reply)>,
+    heard: Voters,
 }
 
 /// Why too few confirm.
@@ -33,18 +34,23 @@ pub enum Finding {
 
 impl<'a> Ballot<'a> {
     pub const fn new(view: &'a View, expected: &'a [Bytes], master: Option<ReplicaId>) -> Self {
-        Self { view, expected, master, votes: Vec::new() }
+        Self { view, expected, master, votes: Vec::new(), heard: Voters::NONE }
     }
 
     /// Returns whether it confirms the answers.
     pub fn add(&mut self, replica: ReplicaId, reply: Reply) -> bool {
         let confirms = reply.status() == Status::Done && reply.fingerprints == self.expected;
+        // A member that is silent is among the faulty, so the others are worth waiting for.
+        if reply.status() != Status::Unfit {
+            self.heard.insert(replica);
+        }
         self.votes.extend((reply.status() == Status::Done).then_some((replica, reply)));
         confirms
     }
 
-    pub fn heard(&self) -> Voters {
-        self.votes.iter().map(|(replica, _)| *replica).collect()
+    /// Those that have replied, with a vote or without.
+    pub const fn heard(&self) -> Voters {
+        self.heard
     }
 
     /// The votes of enough replicas that confirm the answers, and end the transaction alike.

@@ -189,9 +189,9 @@ impl Transaction {
                 let sources = votes.iter().map(|(replica, reply)| (id(*replica), reply.effects.clone())).collect();
                 return Ok((ballot.endorsement(&votes), sources));
             }
-            // The others may never answer.
+            // The others may never answer. A refusal comes at once, so they get the time to run the statements.
             if view.is_all_correct(ballot.heard()) {
-                deadline = deadline.min(Instant::now() + began.elapsed().max(self.group.order.timeout));
+                deadline = deadline.min(Instant::now() + began.elapsed().max(self.group.order.timeout + self.busy));
             }
         }
         Err(ballot.finding(|step, commits| {
@@ -217,7 +217,8 @@ impl Transaction {
         }
         let reply = ask(wish, script).await;
         // A replica that leaves out its endorsement must not agree with another that does.
-        if wish != Wish::Confirm && reply.endorsement.is_none() { Status::Unfit.into() } else { reply }
+        let is_bare = wish != Wish::Confirm && reply.status() == Status::Done && reply.endorsement.is_none();
+        if is_bare { Status::Unfit.into() } else { reply }
     }
 
     /// The effects with this digest, from the first of these members that has them.
