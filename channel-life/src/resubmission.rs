@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
-use fabric_proto::ChannelId;
+use fabric_proto::{ChannelId, Envelope};
 use mod_smart::GroupId;
 
 /// Which group orders each channel at this node, with whatever the host needs to submit there.
@@ -117,6 +117,23 @@ pub struct Search {
     pub memory: usize,
 }
 
+/// What the searches around one move have read, so that no block is read twice. It holds the digests of at most five
+/// times what a group remembers, and of two more blocks.
+#[doc(hidden)]
+#[derive(Debug, Default)]
+pub struct Seen {
+    digests: BTreeSet<[u8; 32]>,
+    after: Progress,
+    before: Progress,
+}
+
+/// How much has been read in one direction.
+#[derive(Debug, Default)]
+struct Progress {
+    blocks: usize,
+    envelopes: usize,
+}
+
 impl Search {
     /// Whether the former group still takes envelopes of the channel. A later one would enter the chain beyond the
     /// blocks that are searched, and so come again after every start. Or those blocks are pruned, and a start would
@@ -134,26 +151,32 @@ impl Search {
     pub fn not_ordered<E>(
         self,
         mut envelopes: Vec<Bytes>,
+        seen: &mut Seen,
         mut read: impl FnMut(u64) -> Result<Option<Vec<Bytes>>, E>,
     ) -> Result<Vec<Bytes>, E> {
-        let Self { last, height, per_block, memory } = self;
-        let mut left: BTreeSet<Bytes> = envelopes.iter().cloned().collect();
-        let mut look = |numbers: &mut dyn Iterator<Item = u64>, most: usize| {
-            let mut seen = 0;
-            while let Some(number) = numbers.next().filter(|_| seen < most && !left.is_empty())
+        let (Self { last, height, per_block, memory }, Seen { digests, after, before }) = (self, seen);
+        let digest_of = |envelope: &Bytes| Envelope::digest_of(envelope);
+        let mut left: BTreeSet<_> = envelopes.iter().map(digest_of).filter(|it| !digests.contains(it)).collect();
+        let mut look = |numbers: &mut dyn Iterator<Item = u64>, done: &mut Progress, most: usize| -> Result<(), E> {
+            let mut numbers = numbers.skip(done.blocks);
+            while let Some(number) = numbers.next().filter(|_| done.envelopes < most && !left.is_empty())
                 && let Some(ordered) = read(number)?
             {
-                seen += ordered.len();
-                ordered.iter().for_each(|envelope| _ = left.remove(envelope));
+                for digest in ordered.iter().map(digest_of) {
+                    left.remove(&digest);
+                    digests.insert(digest);
+                }
+                done.blocks += 1;
+                done.envelopes += ordered.len();
             }
             Ok(())
         };
-        look(&mut (last + 1..height), MEMORIES_AFTER_A_MOVE * memory)?;
+        look(&mut (last + 1..height), after, MEMORIES_AFTER_A_MOVE * memory)?;
         // Each later envelope has displaced one of those that the new group was told of.
         if height.saturating_sub(last).saturating_mul(per_block) > memory as u64 / 2 {
-            look(&mut (1..=last).rev(), memory)?;
+            look(&mut (1..=last).rev(), before, memory)?;
         }
-        envelopes.retain(|envelope| left.contains(envelope));
+        envelopes.retain(|envelope| left.contains(&digest_of(envelope)));
         Ok(envelopes)
     }
 }
@@ -185,9 +208,29 @@ mod tests {
     fn a_backlog_that_was_ordered_since_is_not_passed_on_again() {
         let of = |numbers: &[u64]| numbers.iter().map(|number| Bytes::from(number.to_string())).collect::<Vec<_>>();
         let read = |number| Ok::<_, ()>(Some(of(&[number, 10 + number])));
-        let search =
-            |memory| Search { last: 3, height: 6, per_block: 2, memory }.not_ordered(of(&[5, 9, 1, 12, 5]), read);
+        let search = |memory| {
+            Search { last: 3, height: 6, per_block: 2, memory }.not_ordered(
+                of(&[5, 9, 1, 12, 5]),
+                &mut Seen::default(),
+                read,
+            )
+        };
         assert_eq!(search(6), Ok(of(&[9])));
         assert_eq!(search(100), Ok(of(&[9, 1, 12])), "the new group drops those from before the move");
+    }
+
+    #[test]
+    fn later_searches_read_only_new_blocks() {
+        let of = |numbers: &[u64]| numbers.iter().map(|number| Bytes::from(number.to_string())).collect::<Vec<_>>();
+        let (mut seen, mut blocks) = (Seen::default(), Vec::new());
+        for (height, left) in [(6, of(&[6, 9])), (6, of(&[6, 9])), (7, of(&[9]))] {
+            let read = |number: u64| {
+                blocks.push(number);
+                Ok::<_, ()>(Some(of(&[number])))
+            };
+            let search = Search { last: 3, height, per_block: 1, memory: 2 };
+            assert_eq!(search.not_ordered(of(&[2, 5, 6, 9]), &mut seen, read), Ok(left));
+        }
+        assert_eq!(blocks, [4, 5, 3, 2, 6]);
     }
 }

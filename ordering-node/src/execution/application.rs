@@ -23,7 +23,7 @@ use crate::channels::catch_up::BlockCatchUp;
 use crate::execution::cut_times::CutTimes;
 use crate::execution::joined::{JoinedChannel, JoinedChannels};
 use crate::execution::observer::{self, Observer};
-use crate::execution::resubmission::Resubmissions;
+use crate::execution::resubmission::{Resubmissions, merge_left_overs};
 use crate::execution::signer::SigningJob;
 use crate::execution::tentative::Permissions;
 use crate::execution::validator::InForce;
@@ -255,7 +255,7 @@ impl Application {
         if !self.ordering.closings().is_same(&self.closings) {
             self.on_closings()?;
         }
-        for output in std::mem::take(&mut self.outputs) {
+        for output in merge_left_overs(std::mem::take(&mut self.outputs)) {
             match output {
                 Output::Opened { channel, .. } => self.on_opened(&channel)?,
                 Output::TakenUp { channel, config, .. } => {

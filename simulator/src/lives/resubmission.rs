@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use channel_life::resubmission::{Onward, Search, time_in_memory};
+use channel_life::resubmission::{Onward, Search, Seen, time_in_memory};
 
 use super::chain::{Ledger, MEMORY};
 use super::memory::BacklogEntry;
@@ -62,7 +62,7 @@ impl World {
         let read = |number| {
             Ok::<_, Infallible>(ledger.at(number).filter(|_| number >= ledger.first).map(|block| block.data.clone()))
         };
-        let Ok(mut due) = search.not_ordered(vec![left.envelope.clone()], read);
+        let Ok(mut due) = search.not_ordered(vec![left.envelope.clone()], &mut Seen::default(), read);
         let Some(envelope) = due.pop() else { return Some(()) };
         left.submission = Some(self.submit(&route, route.envelopes(left.sequence, envelope)));
         None

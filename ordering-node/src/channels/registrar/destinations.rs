@@ -9,20 +9,21 @@ use block_store::body::read_body;
 use block_store::consenter_history::consenter_spans;
 use block_store::ledger::Ledger;
 use bytes::Bytes;
-use channel_life::resubmission::{self, Onward};
+use channel_life::resubmission::{self, Onward, Seen};
 use fabric_proto::ChannelId;
 use mod_smart::GroupId;
 use ordering_frontend::admission::order::Submit;
 use ordering_frontend::links::router::Router;
 use replica_host::settings::GroupSettings;
-use tokio::sync::watch;
+use tokio::sync::{OwnedMutexGuard, watch};
+use tokio::task::JoinHandle;
 
 use super::stored_settings::former_group;
 use crate::error_text::describe;
 use crate::execution::embedded::EmbeddedFrontend;
 use crate::execution::joined::JoinedChannel;
 use crate::execution::resubmission::Destinations;
-use crate::tasks::spawn_blocking;
+use crate::tasks::{spawn, spawn_blocking};
 
 /// The groups of the channels. Clones share them.
 #[derive(Clone)]
@@ -46,11 +47,23 @@ pub(super) struct Destination {
 struct History {
     channel: Arc<JoinedChannel>,
     last_blocks: Mutex<BTreeMap<GroupId, u64>>,
+    searches: Arc<tokio::sync::Mutex<Searches>>,
+}
+
+/// What has been read around a channel's moves, by the group that it has left.
+#[derive(Default)]
+struct Searches {
+    seen: BTreeMap<GroupId, Seen>,
+    /// Frees that memory when no search has come for a while.
+    forgetting: Option<JoinHandle<()>>,
 }
 
 impl Destination {
     pub(super) fn new(submitter: Option<Arc<dyn Submit>>, channel: Arc<JoinedChannel>) -> Self {
-        Self { submitter, history: Arc::new(History { channel, last_blocks: Mutex::default() }) }
+        Self {
+            submitter,
+            history: Arc::new(History { channel, last_blocks: Mutex::default(), searches: Arc::default() }),
+        }
     }
 }
 
@@ -68,6 +81,21 @@ impl History {
             }
         }
         Ok(None)
+    }
+
+    /// Waits for the turn of a search. One that its caller has given up keeps its thread, and those must not pile up.
+    async fn begin_search(&self) -> OwnedMutexGuard<Searches> {
+        let (mut turn, searches) = (Arc::clone(&self.searches).lock_owned().await, Arc::clone(&self.searches));
+        let forgetting = spawn(async move {
+            // The time counts from the end of this search.
+            drop(searches.lock().await);
+            tokio::time::sleep(SEEN_KEPT).await;
+            searches.lock().await.seen.clear();
+        });
+        if let Some(earlier) = turn.forgetting.replace(forgetting) {
+            earlier.abort();
+        }
+        turn
     }
 }
 
@@ -150,11 +178,12 @@ impl Destinations for ChannelDestinations {
     async fn not_ordered(&self, channel: &ChannelId, group: GroupId, envelopes: Vec<Bytes>) -> Vec<Bytes> {
         let Some(history) = self.history(channel) else { return envelopes };
         let (given, groups, settings) = (envelopes.clone(), self.groups.clone(), self.settings.clone());
+        let mut searches = history.begin_search().await;
         let looking = spawn_blocking(move || {
             // Without such a block they belong to another chain of this name.
             let Some(last) = history.last_block_of(group, &groups, &settings)? else { return Ok(Vec::new()) };
-            let joined = &history.channel;
-            joined.search_after(last).not_ordered(envelopes, |number| envelopes_of(&joined.ledger, number))
+            let (joined, seen) = (&history.channel, searches.seen.entry(group).or_default());
+            joined.search_after(last).not_ordered(envelopes, seen, |number| envelopes_of(&joined.ledger, number))
         });
         // A duplicate is better than a lost envelope.
         match looking.await {
@@ -172,6 +201,9 @@ fn envelopes_of(ledger: &Ledger, number: u64) -> anyhow::Result<Option<Vec<Bytes
     let Some(block) = ledger.read(number)? else { return Ok(None) };
     Ok(Some(read_body(&block.data()).map_err(anyhow::Error::msg)?.data))
 }
+
+/// For how long after a search its digests are kept. Much longer than the pauses between attempts from the spool.
+const SEEN_KEPT: Duration = Duration::from_secs(60);
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]

@@ -1,0 +1,73 @@
+//! Merges what one decision leaves over of a channel.
+//!
+//! Each piece may cost a synced file, and a decision can hold thousands of commands. The result depends only on the
+//! decision, so the spool recognises it after a restart.
+
+use std::collections::BTreeMap;
+
+use blockcutter::Output;
+use blockcutter::limits::{BODY_BYTES_MAX, ENVELOPES_MAX};
+use bytes::Bytes;
+use fabric_proto::ChannelId;
+
+/// Appends each [`Output::LeftOver`] to the channel's previous one, as long as the spool can read that as one command.
+pub(crate) fn merge_left_overs(outputs: Vec<Output>) -> Vec<Output> {
+    // For each channel, the place and the bytes of its newest piece.
+    let mut newest = BTreeMap::<ChannelId, (usize, usize)>::new();
+    let mut merged: Vec<Output> = Vec::with_capacity(outputs.len());
+    for output in outputs {
+        if let Output::LeftOver { channel, sequence, envelopes } = &output {
+            let added: usize = envelopes.iter().map(Bytes::len).sum();
+            if let Some((place, bytes)) = newest.get_mut(channel)
+                && let Some(Output::LeftOver { sequence: lowest, envelopes: earlier, .. }) = merged.get_mut(*place)
+                && earlier.len() + envelopes.len() <= ENVELOPES_MAX
+                && *bytes + added <= MERGED_BYTES_MAX
+            {
+                // An earlier sequence only makes the new group validate them at delivery.
+                *lowest = u64::min(*lowest, *sequence);
+                earlier.extend_from_slice(envelopes);
+                *bytes += added;
+                continue;
+            }
+            newest.insert(channel.clone(), (merged.len(), added));
+        }
+        merged.push(output);
+    }
+    merged
+}
+
+/// A piece that times out is submitted again as a whole, so it stays small.
+const MERGED_BYTES_MAX: usize = 1 << 20;
+
+const _: () = assert!(MERGED_BYTES_MAX < BODY_BYTES_MAX / 2);
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    /// Merges commands of a channel and a sequence, with so many envelopes of so many bytes.
+    fn merged(commands: &[(&str, u64, usize, usize)]) -> Vec<String> {
+        let outputs = commands.iter().map(|&(name, sequence, count, bytes)| Output::LeftOver {
+            channel: ChannelId::new(name).unwrap(),
+            sequence,
+            envelopes: vec![Bytes::from(vec![0; bytes]); count],
+        });
+        let describe = |output: Output| match output {
+            Output::LeftOver { channel, sequence, envelopes } => format!("{channel} {sequence} {}", envelopes.len()),
+            other => panic!("{other:?}"),
+        };
+        merge_left_overs(outputs.collect()).into_iter().map(describe).collect()
+    }
+
+    #[test]
+    fn the_commands_of_a_channel_become_one_under_their_lowest_sequence() {
+        assert_eq!(merged(&[("a", 2, 1, 1), ("b", 0, 1, 1), ("a", 1, 2, 1), ("a", 3, 1, 1)]), ["a 1 4", "b 0 1"]);
+    }
+
+    #[test]
+    fn what_is_merged_stays_within_the_limits_of_a_command() {
+        assert_eq!(merged(&[("a", 0, ENVELOPES_MAX, 1), ("a", 0, 1, 1), ("a", 0, 1, 1)]), ["a 0 4096", "a 0 2"]);
+        assert_eq!(merged(&[("a", 0, 1, 1), ("a", 0, 1, MERGED_BYTES_MAX)]), ["a 0 1", "a 0 1"]);
+    }
+}
