@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
 use block_store::body::read_body;
@@ -11,11 +11,13 @@ use block_store::ledger::Ledger;
 use bytes::Bytes;
 use channel_life::resubmission::{self, Onward, Seen};
 use fabric_proto::ChannelId;
+use frontend_client::limits::{ENVELOPE_OVERHEAD_BYTES, SUBMITTED_BYTES_MAX};
+use futures::future::BoxFuture;
 use mod_smart::GroupId;
-use ordering_frontend::admission::order::Submit;
+use ordering_frontend::admission::order::{Order, Submit, SubmitError};
 use ordering_frontend::links::router::Router;
 use replica_host::settings::GroupSettings;
-use tokio::sync::{OwnedMutexGuard, watch};
+use tokio::sync::{OwnedMutexGuard, Semaphore, watch};
 use tokio::task::JoinHandle;
 
 use super::stored_settings::former_group;
@@ -34,6 +36,8 @@ pub(super) struct ChannelDestinations {
     settings: GroupSettings,
     /// Where the folders of groups are.
     groups: PathBuf,
+    /// For each group that backlogs are on their way to, the bytes that they may still take there.
+    quotas: Arc<Mutex<BTreeMap<GroupId, Weak<Semaphore>>>>,
 }
 
 /// A channel in the group that orders it.
@@ -101,7 +105,7 @@ impl History {
 
 impl ChannelDestinations {
     pub(super) fn new(settings: GroupSettings, groups: PathBuf) -> Self {
-        Self { known: watch::Sender::default(), began: Instant::now(), settings, groups }
+        Self { known: watch::Sender::default(), began: Instant::now(), settings, groups, quotas: Arc::default() }
     }
 
     pub(super) fn set(&self, channel: ChannelId, group: GroupId, destination: Destination) {
@@ -122,6 +126,15 @@ impl ChannelDestinations {
 
     fn history(&self, channel: &ChannelId) -> Option<Arc<History>> {
         self.known.borrow().get(channel).map(|(_, now)| Arc::clone(&now.history))
+    }
+
+    fn quota_of(&self, group: GroupId) -> Arc<Semaphore> {
+        let mut quotas = self.quotas.lock().unwrap_or_else(PoisonError::into_inner);
+        quotas.retain(|_, quota| quota.strong_count() > 0);
+        let quota = quotas.get(&group).and_then(Weak::upgrade);
+        let quota = quota.unwrap_or_else(|| Arc::new(Semaphore::new(RESUBMITTED_BYTES_MAX)));
+        quotas.insert(group, Arc::downgrade(&quota));
+        quota
     }
 
     /// Lets the envelopes that wait for a channel go to its new group, once enough members of it are in reach.
@@ -147,14 +160,14 @@ impl std::fmt::Debug for ChannelDestinations {
 impl Destinations for ChannelDestinations {
     async fn after(&self, channel: &ChannelId, group: GroupId) -> Option<Arc<dyn Submit>> {
         let mut changes = self.known.subscribe();
-        let (submitter, joined) = {
+        let (frontend, joined, next) = {
             let known = changes.wait_for(|known| !matches!(known.after(channel, group), Onward::Unknown)).await.ok()?;
             let Onward::To(now) = known.after(channel, group) else { return None };
-            (now.submitter.clone()?, Arc::clone(&now.history.channel))
+            (now.submitter.clone()?, Arc::clone(&now.history.channel), known.get(channel)?.0)
         };
         // Until then the members drop its requests, which would fill the frontend's window for all channels of the group.
         drop(joined.open.subscribe().wait_for(|is_open| *is_open).await);
-        Some(submitter)
+        Some(Arc::new(Rationed { frontend, quota: self.quota_of(next) }))
     }
 
     fn absent_for(&self, channel: &ChannelId) -> Option<Duration> {
@@ -197,10 +210,38 @@ impl Destinations for ChannelDestinations {
     }
 }
 
+/// Submits backlogs within a part of the quota that the frontend's clients need too. A faulty member of a former group
+/// can add to them without end.
+struct Rationed {
+    frontend: Arc<dyn Submit>,
+    quota: Arc<Semaphore>,
+}
+
+impl Submit for Rationed {
+    fn submit(&self, channel: &ChannelId, order: Order) -> BoxFuture<'static, Result<(), SubmitError>> {
+        // An envelope above the whole bound takes all of it.
+        let bytes = (order.envelope().len() + ENVELOPE_OVERHEAD_BYTES).min(RESUBMITTED_BYTES_MAX);
+        let Ok(permit) = Arc::clone(&self.quota).try_acquire_many_owned(bytes as u32) else {
+            return Box::pin(std::future::ready(Err(SubmitError::Overloaded)));
+        };
+        let submitted = self.frontend.submit(channel, order);
+        // The frontend keeps the envelope even if the caller stops waiting, so the permit must outlive the caller.
+        let outcome = spawn(async move {
+            let outcome = submitted.await;
+            drop(permit);
+            outcome
+        });
+        Box::pin(async move { outcome.await.unwrap_or(Err(SubmitError::Closed)) })
+    }
+}
+
 fn envelopes_of(ledger: &Ledger, number: u64) -> anyhow::Result<Option<Vec<Bytes>>> {
     let Some(block) = ledger.read(number)? else { return Ok(None) };
     Ok(Some(read_body(&block.data()).map_err(anyhow::Error::msg)?.data))
 }
+
+/// Bytes of all backlogs that one group has been given and has not acknowledged.
+const RESUBMITTED_BYTES_MAX: usize = SUBMITTED_BYTES_MAX / 4;
 
 /// For how long after a search its digests are kept. Much longer than the pauses between attempts from the spool.
 const SEEN_KEPT: Duration = Duration::from_secs(60);
@@ -209,8 +250,6 @@ const SEEN_KEPT: Duration = Duration::from_secs(60);
 #[allow(clippy::unwrap_used)]
 mod tests {
     use futures::FutureExt as _;
-    use futures::future::BoxFuture;
-    use ordering_frontend::admission::order::{Order, SubmitError};
 
     use super::*;
     use crate::channels::catch_up::tests::world::{World, channel};
@@ -234,5 +273,33 @@ mod tests {
         assert!(after.as_mut().now_or_never().is_none());
         joined.open.send_replace(true);
         assert!(after.await.is_some());
+    }
+
+    /// Never acknowledges, and counts the bytes that it is given.
+    #[derive(Default)]
+    struct Slow(Mutex<usize>);
+
+    impl Submit for Slow {
+        fn submit(&self, _: &ChannelId, order: Order) -> BoxFuture<'static, Result<(), SubmitError>> {
+            *self.0.lock().unwrap() += order.envelope().len();
+            Box::pin(std::future::pending())
+        }
+    }
+
+    #[tokio::test]
+    async fn backlogs_leave_most_of_the_quota_of_a_group_to_its_clients() {
+        let (world, id, slow) = (World::new(), channel(), Arc::new(Slow::default()));
+        let joined = world.joined(0, &world.ledger(), world.config.clone());
+        joined.open.send_replace(true);
+        let destinations = ChannelDestinations::new(GroupSettings::default(), PathBuf::new());
+        destinations.set(id.clone(), world.group.id(), Destination::new(Some(slow.clone()), joined));
+        let envelope = Bytes::from(vec![0; SUBMITTED_BYTES_MAX / 64]);
+        for former in 0..64 {
+            let submitter = destinations.after(&id, GroupId([former; 32])).await.unwrap();
+            // The frontend keeps an envelope although nobody waits for it.
+            drop(submitter.submit(&id, Order::Envelope { sequence: 0, envelope: envelope.clone() }));
+        }
+        let taken = *slow.0.lock().unwrap();
+        assert!((1..=SUBMITTED_BYTES_MAX / 4).contains(&taken), "{taken} bytes");
     }
 }
