@@ -51,7 +51,7 @@ pub struct Application {
     observer: Observer,
     counts: ApplicationCounts,
     outputs: Vec<Output>,
-    /// The last hand-over that was delivered and that the replica was not told of yet.
+    /// The hand-over that was delivered and that the replica was not told of yet.
     hand_over: Option<(Regency, ReplicaId)>,
 }
 
@@ -277,6 +277,8 @@ impl Application {
                     }
                     self.timers.open(self.clock.now(), channel, number, timeout);
                 }
+                // Any member leads some regency, and must not displace the command of the present leader.
+                Output::HandOver { regency, .. } if self.hand_over.is_some() && decision.epoch != regency.into() => {}
                 Output::HandOver { regency, to } => self.hand_over = Some((regency, to)),
                 Output::LevelRaised(level) => self.on_raised(level),
                 Output::LevelUnknown(level) => return Err(Fault::Level(level)),

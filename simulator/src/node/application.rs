@@ -95,6 +95,7 @@ impl Application {
             match output {
                 Output::Block(block) => new.extend(self.store(block)?),
                 Output::CutOpened { channel, number, timeout } => self.timers.open(now, channel, number, timeout),
+                Output::HandOver { regency, .. } if self.hand_over.is_some() && decision.epoch != regency.into() => {}
                 Output::HandOver { regency, to } => self.hand_over = Some((regency, to)),
                 Output::Skipped { reason: SkipReason::Malformed(error), .. } => {
                     panic!("a body was ordered that would stop every node: {error}")
