@@ -4,6 +4,7 @@ use std::fs;
 use std::sync::Arc;
 
 use block_store::ledger::Ledger;
+use bytes::Bytes;
 use fabric_proto::block::data_hash;
 use fabric_proto::common::{Block, BlockData, BlockHeader};
 use fabric_proto::metadata::{block_metadata, metadata_value, ordered_by};
@@ -76,15 +77,20 @@ async fn only_one_certified_chain_is_gathered_and_signers_start_over_when_a_high
 }
 
 /// A new block after this one, which so many consenters have signed.
-fn after(orderers: &Orderers, block: &Block, signers: u32) -> Block {
-    let (before, data) = (block.header.as_ref().unwrap(), vec![orderers.user.transaction_of_size(10)]);
+pub(super) fn after(orderers: &Orderers, block: &Block, signers: u32) -> Block {
+    with_entry(orderers, block, signers, (orderers.user.transaction_of_size(10), 0))
+}
+
+/// The same with this entry, and this number of its config block.
+pub(super) fn with_entry(orderers: &Orderers, block: &Block, signers: u32, (entry, config): (Bytes, u64)) -> Block {
+    let (before, data) = (block.header.as_ref().unwrap(), vec![entry]);
     let (previous_hash, data_hash) = (before.hash().to_vec().into(), data_hash(&data).to_vec().into());
     let header = BlockHeader { number: before.number + 1, previous_hash, data_hash };
     let sign = |id: u32| {
         let msp = LocalMsp::load(&orderers.keys.orderer(id).join("msp"), ORDERER_MSP_ID).unwrap();
         let signer = BlockSigner::new(Arc::new(msp.identity().clone()));
-        signer.sign(SignatureStyle::Identifier(id), &metadata_value(0, ordered_by(1)), &header.der()).unwrap()
+        signer.sign(SignatureStyle::Identifier(id), &metadata_value(config, ordered_by(1)), &header.der()).unwrap()
     };
-    let metadata = block_metadata(0, ordered_by(1), (1..=signers).map(sign).collect());
+    let metadata = block_metadata(config, ordered_by(1), (1..=signers).map(sign).collect());
     Block { header: Some(header), data: Some(BlockData { data }), metadata: Some(metadata) }
 }

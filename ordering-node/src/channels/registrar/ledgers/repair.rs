@@ -279,7 +279,11 @@ impl TimeShares {
 }
 
 /// The hash of the block before `from`, and those of the blocks from there to a trusted one, by the source's headers.
-pub(super) async fn hashes_of(source: &Source, from: u64, top: Tip) -> anyhow::Result<(Bytes, Vec<[u8; 32]>)> {
+pub(in crate::channels::registrar) async fn hashes_of(
+    source: &Source,
+    from: u64,
+    top: Tip,
+) -> anyhow::Result<(Bytes, Vec<[u8; 32]>)> {
     let seek = Seek::range(from, top.number).with_content(Content::HeadersWithSignatures);
     let mut blocks = source.open(seek, ANSWER_TIMEOUT).await?;
     let (mut before, mut hashes) = (None, Vec::<[u8; 32]>::new());

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
+use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
 use block_store::consenter_history::HistoryError;
@@ -12,12 +13,14 @@ use fabric_proto::common::Block;
 use futures::future::join_all;
 use prost::Message as _;
 use replica_host::disk::presence;
+use tokio::time::timeout;
 
 use super::StoppedNode;
 use super::chain::Chain;
 use super::exchange::check_plain;
 use super::origins::{BlockReader, is_not_found};
 use crate::channels::registrar::ledgers::kept_blocks::KeptBlocks;
+use crate::channels::registrar::ledgers::repair::{hashes_of, verify};
 use crate::channels::registrar::ledgers::statement;
 use crate::channels::registrar::sources::{Source, has_status};
 use crate::channels::registrar::stopped::peers::FORBIDDEN;
@@ -135,27 +138,48 @@ impl StoppedNode {
         Ok(orderers.chain(peers).collect())
     }
 
-    /// Reads from the endpoints in the channel's configuration. They may be down, and may lie.
-    pub(super) async fn read_endpoints(&self, chain: &Chain) -> anyhow::Result<()> {
-        self.read_unnamed(chain, &self.puller.endpoints(&newest_config(chain)?)).await
+    /// Reads from the endpoints and anchor peers in the channel's configuration. They may be down, and may lie.
+    pub(super) async fn read_unnamed(&self, chain: &Chain) -> anyhow::Result<()> {
+        self.read_in_turns(chain, &self.puller.endpoints(&newest_config(chain)?)).await?;
+        self.read_in_turns(chain, &self.unnamed_peers(chain)?).await
     }
 
-    pub(super) async fn read_unnamed(&self, chain: &Chain, sources: &[Source]) -> anyhow::Result<()> {
+    /// A source that answers just in time would keep the others waiting, so each is cut off at the end of its turn. The
+    /// turns grow, because a repair and a proof begin anew in each.
+    async fn read_in_turns(&self, chain: &Chain, sources: &[Source]) -> anyhow::Result<()> {
         let sources: BTreeMap<&str, &Source> = sources.iter().rev().map(|source| (source.name(), source)).collect();
         let answers =
             join_all(sources.values().map(async |source| BlockReader::Deliver(source, None).newest().await)).await;
+        let (mut unfinished, mut turn) = (Vec::new(), TURN_MIN);
         for ((name, source), answer) in sources.into_iter().zip(answers) {
-            if let Err(error) = answer {
-                chain.say(format!("{name} does not answer: {error:#}"));
-                continue;
+            match answer {
+                Ok(_) => unfinished.push(source),
+                Err(error) => chain.say(format!("{name} does not answer: {error:#}")),
             }
-            match self.read(chain, name, &mut BlockReader::Deliver(source, None)).await {
-                Err(error) if error.is::<Fork>() || error.is::<LedgerError>() || error.is::<HistoryError>() => {
-                    return Err(error);
+        }
+        while !unfinished.is_empty() {
+            let height = chain.ledger.certified_height();
+            for source in std::mem::take(&mut unfinished) {
+                let reading = async {
+                    take_genesis(chain, source).await.with_context(|| source.name().to_owned())?;
+                    self.read(chain, source.name(), &mut BlockReader::Deliver(source, None)).await
+                };
+                match timeout(turn, reading).await {
+                    Err(_) => unfinished.push(source),
+                    Ok(Ok(())) => {}
+                    Ok(Err(error)) if error.is::<Fork>() || error.is::<LedgerError>() || error.is::<HistoryError>() => {
+                        return Err(error);
+                    }
+                    Ok(Err(error)) => chain.say(format!("left out: {}", describe(&error))),
                 }
-                Err(error) => chain.say(format!("left out: {}", describe(&error))),
-                Ok(()) => {}
             }
+            if turn == TURN_MAX && chain.ledger.certified_height() == height {
+                break;
+            }
+            turn = TURN_MAX.min(turn * 2);
+        }
+        for name in unfinished.into_iter().map(Source::name) {
+            chain.say(format!("left out: {name} is too slow. To wait for it, name it with --orderer or --peer"));
         }
         Ok(())
     }
@@ -251,6 +275,20 @@ impl StoppedNode {
     }
 }
 
+/// Anybody can make a block 0, and sign blocks under it. So an empty ledger takes it only with headers that lead from
+/// it to the join block.
+async fn take_genesis(chain: &Chain, source: &Source) -> anyhow::Result<()> {
+    if chain.ledger.certified_height() > 0 {
+        return Ok(());
+    }
+    let join = Tip { number: chain.join.number, header_hash: chain.join.header_hash };
+    let unproven = "it does not show a chain from block 0 to the join block";
+    let (_, hashes) = hashes_of(source, 0, join).await.context(unproven)?;
+    let genesis = vouched_for(chain, BlockReader::Deliver(source, None).block(0, 0).await?)?;
+    let encoded = verify(&mut VerifiedChain::default(), chain.id(), &genesis, hashes[0]).context("block 0")?;
+    Ok(chain.ledger.append(0, encoded)?)
+}
+
 /// Nothing vouches for a chain until it holds the join block.
 pub(super) fn check_anchor(chain: &Chain) -> anyhow::Result<()> {
     chain.check_damage()?;
@@ -320,3 +358,7 @@ fn folders_of(chain: &Chain, named: &[PathBuf]) -> Vec<PathBuf> {
 async fn lacks_channel(source: &Source) -> bool {
     BlockReader::Deliver(source, None).newest().await.is_err_and(|error| is_not_found(&error))
 }
+
+/// How long a source that the operator has not named is read at a time.
+const TURN_MIN: Duration = Duration::from_secs(5);
+const TURN_MAX: Duration = Duration::from_secs(600);

@@ -3,17 +3,16 @@
 use super::StoppedNode;
 use super::chain::Chain;
 use super::copying::newest_config;
+use crate::channels::registrar::sources::Source;
 use crate::channels::registrar::stopped::peers::anchor_peers;
 
 impl StoppedNode {
-    /// Reads from the anchor peers in the channel's configuration, if the operator has given an identity for peers.
-    pub(super) async fn read_anchor_peers(&self, chain: &Chain) -> anyhow::Result<()> {
+    /// The anchor peers in the channel's configuration, if the operator has given an identity for peers.
+    pub(super) fn unnamed_peers(&self, chain: &Chain) -> anyhow::Result<Vec<Source>> {
         let (peers, config) = (&self.request.peers, newest_config(chain)?);
         let unnamed =
             anchor_peers(&config).into_iter().filter(|it| peers.reader_msp_dir.is_some() && !peers.peer.contains(it));
-        let sources: Vec<_> =
-            unnamed.map(|address| self.reader.source(&address, &config, |_| true).of_peer()).collect();
-        self.read_unnamed(chain, &sources).await
+        Ok(unnamed.map(|address| self.reader.source(&address, &config, |_| true).of_peer()).collect())
     }
 }
 

@@ -149,8 +149,7 @@ impl StoppedNode {
     pub(super) async fn read_all(&self, chain: &Chain) -> anyhow::Result<Option<Tip>> {
         if chain.recovered()?.is_none() {
             self.read_named(chain).await?;
-            self.read_endpoints(chain).await?;
-            self.read_anchor_peers(chain).await?;
+            self.read_unnamed(chain).await?;
         }
         check_anchor(chain)?;
         let recovered = chain.recovered()?;
