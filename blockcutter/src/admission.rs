@@ -5,7 +5,8 @@
 //! configuration permits the content, under the config sequence that the body names. A replica does not store a body
 //! that fails, so it never acknowledges it, proposes it or votes for it. A body that names an outdated sequence is
 //! validated when it is executed, because an acknowledgement cannot be withdrawn. A command that is too costly to read
-//! passes too, and is skipped when it is executed: see `level/cost.rs`.
+//! passes too, and is skipped when it is executed: see `level/cost.rs`. From level 5 on, a member's vote to open a
+//! channel passes unread, because its block matters only once a quorum has voted for it.
 //!
 //! The ordering application validates each envelope again when it executes it: an ordered envelope must be well formed
 //! even if another node admitted it.
@@ -467,11 +468,7 @@ fn read_command(
             let is_agreed = members.is_some_and(|members| members.all_consent(level, &consents));
             if is_agreed { Ok(None) } else { Err(CommandReject::Consents) }
         }
-        (Command::OpenChannel { genesis: block, .. } | Command::TakeUpChannel { config_block: block, .. }, _)
-            if cost::check_block(level, &block).is_err() =>
-        {
-            Ok(None)
-        }
+        (Command::OpenChannel { .. } | Command::TakeUpChannel { .. }, _) if level >= Level::GUARDED => Ok(None),
         (Command::OpenChannel { channel, genesis }, Client::Replica(_)) => ConfigBlock::genesis(&channel, genesis)
             .and_then(|block| marks.admit(&block.config))
             .map(|()| None)

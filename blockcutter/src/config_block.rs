@@ -138,6 +138,11 @@ impl ConfigBlock {
     }
 }
 
+/// The header of a marshalled block, whatever its data is.
+pub(crate) fn header_of(encoded: &Bytes) -> Option<BlockHeader> {
+    Outline::decode(encoded.clone()).ok()?.header
+}
+
 /// A `Block` with only the last entry of each list. It parses exactly if the block does, in which an empty entry of two
 /// bytes would take 32.
 #[derive(Clone, PartialEq, prost::Message)]

@@ -11,7 +11,7 @@ use fabric_proto::ChannelId;
 use fabric_proto::block::Tip;
 use sha2::{Digest as _, Sha256};
 
-use crate::config_block::{ConfigBlock, ConfigBlockReject};
+use crate::config_block::{ConfigBlock, ConfigBlockReject, header_of};
 use crate::opening_votes::{GenesisDigest, genesis_digest};
 use crate::ordered::{EnvelopeDigest, OrderedDigests};
 
@@ -83,16 +83,25 @@ impl Mode {
         }
     }
 
-    pub(crate) fn read(self, channel: &ChannelId) -> Result<Opening, ConfigBlockReject> {
+    /// The block after which the group would order the channel. Reads no configuration.
+    pub(crate) fn tip(&self) -> Option<Tip> {
         match self {
+            Self::Genesis(genesis) => header_of(genesis).map(|it| Tip { number: it.number, header_hash: it.hash() }),
+            Self::AtTip { tip, .. } => Some(*tip),
+        }
+    }
+
+    pub(crate) fn read(self, channel: &ChannelId, marks: Marks) -> Result<Opening, ConfigBlockReject> {
+        let opening = match self {
             Self::Genesis(genesis) => {
-                let block = ConfigBlock::genesis(channel, Bytes::copy_from_slice(&genesis))?;
-                Ok(Opening { block, at_tip: None })
+                Opening { block: ConfigBlock::genesis(channel, Bytes::copy_from_slice(&genesis))?, at_tip: None }
             }
             Self::AtTip { config_block, tip, ordered } => {
-                Opening::at_tip(channel, Bytes::copy_from_slice(&config_block), tip, ordered)
+                Opening::at_tip(channel, Bytes::copy_from_slice(&config_block), tip, ordered)?
             }
-        }
+        };
+        marks.admit(opening.config())?;
+        Ok(opening)
     }
 }
 
@@ -117,13 +126,5 @@ impl Opening {
 
     pub(crate) fn config(&self) -> &ChannelConfig {
         &self.block.config
-    }
-
-    /// The block after which the group orders the channel.
-    pub(crate) fn tip(&self) -> Tip {
-        match &self.at_tip {
-            Some((tip, _)) => *tip,
-            None => Tip { number: self.block.header.number, header_hash: self.block.header.hash() },
-        }
     }
 }

@@ -22,10 +22,11 @@ pub fn genesis_digest(genesis: &[u8]) -> GenesisDigest {
     Sha256::digest(genesis).into()
 }
 
-/// The votes for channels that are not open. Every listed channel has at least one vote.
+/// The votes for channels that are not open. Every listed replica has at least one vote.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct OpeningVotes {
-    channels: BTreeMap<ChannelId, BTreeMap<ReplicaId, GenesisDigest>>,
+    /// By replica first, so that the cost of a vote does not grow with the number of channels.
+    replicas: BTreeMap<ReplicaId, BTreeMap<ChannelId, GenesisDigest>>,
 }
 
 /// One replica's vote to open one channel.
@@ -45,46 +46,49 @@ impl OpeningVotes {
     /// outstanding votes.
     pub fn on_vote(&mut self, vote: OpeningVote) -> Option<Voters> {
         let OpeningVote { channel, replica, genesis } = vote;
-        let is_replacement = self.channels.get(&channel).is_some_and(|votes| votes.contains_key(&replica));
-        if !is_replacement && self.count_of(replica) >= OPENING_VOTES_PER_REPLICA_MAX {
+        let own = self.replicas.entry(replica).or_default();
+        if own.len() >= OPENING_VOTES_PER_REPLICA_MAX && !own.contains_key(&channel) {
             return None;
         }
-        let votes = self.channels.entry(channel).or_default();
-        votes.insert(replica, genesis);
-        Some(votes.iter().filter(|(_, other)| **other == genesis).map(|(&replica, _)| replica).collect())
+        own.insert(channel.clone(), genesis);
+        let agreeing = self.replicas.iter().filter(|(_, votes)| votes.get(&channel) == Some(&genesis));
+        Some(agreeing.map(|(&replica, _)| replica).collect())
     }
 
     /// Whether this vote is recorded already.
     #[must_use]
     pub fn contains(&self, vote: &OpeningVote) -> bool {
-        self.channels.get(&vote.channel).and_then(|votes| votes.get(&vote.replica)) == Some(&vote.genesis)
+        self.replicas.get(&vote.replica).and_then(|votes| votes.get(&vote.channel)) == Some(&vote.genesis)
     }
 
     /// Drops the votes for a channel that has opened.
     pub fn remove(&mut self, channel: &ChannelId) {
-        self.channels.remove(channel);
+        self.replicas.retain(|_, votes| {
+            votes.remove(channel);
+            !votes.is_empty()
+        });
     }
 
     /// Drops all votes of a replica that has reached its limit. The replica repeats those that its administrator has
     /// not withdrawn.
     pub(crate) fn make_space(&mut self, replica: ReplicaId) {
-        if self.count_of(replica) >= OPENING_VOTES_PER_REPLICA_MAX {
-            self.channels.retain(|_, votes| {
-                votes.remove(&replica);
-                !votes.is_empty()
-            });
+        if self.replicas.get(&replica).is_some_and(|votes| votes.len() >= OPENING_VOTES_PER_REPLICA_MAX) {
+            self.replicas.remove(&replica);
         }
     }
 
     /// All votes, sorted by channel and replica.
     pub fn iter(&self) -> impl Iterator<Item = OpeningVote> {
-        self.channels.iter().flat_map(|(channel, votes)| {
-            votes.iter().map(|(&replica, &genesis)| OpeningVote { channel: channel.clone(), replica, genesis })
+        let votes = self
+            .replicas
+            .iter()
+            .flat_map(|(&replica, votes)| votes.iter().map(move |(channel, &genesis)| ((channel, replica), genesis)));
+        let sorted: BTreeMap<_, _> = votes.collect();
+        sorted.into_iter().map(|((channel, replica), genesis)| OpeningVote {
+            channel: channel.clone(),
+            replica,
+            genesis,
         })
-    }
-
-    fn count_of(&self, replica: ReplicaId) -> usize {
-        self.channels.values().filter(|votes| votes.contains_key(&replica)).count()
     }
 }
 

@@ -330,31 +330,45 @@ impl Ordering {
     }
 
     /// Records a vote to open a channel. Returns the opening once a quorum has voted for it.
+    ///
+    /// A home-made block can take minutes to read. So from level 5 on it is read only when a quorum has voted for it,
+    /// which includes a correct member.
     fn count_opening_vote(
         &mut self,
         channel: &ChannelId,
         replica: ReplicaId,
         mode: Mode,
     ) -> Result<Option<Opening>, SkipReason> {
+        if let Some(stretch) = self.stretch(channel) {
+            let is_same = mode.tip() == Some(stretch.opened_at);
+            return Err(if is_same { SkipReason::ChannelOpen } else { SkipReason::OtherGenesis });
+        }
         let vote = OpeningVote { channel: channel.clone(), replica, genesis: mode.digest() };
         if self.opening_votes.contains(&vote) {
             return Ok(None);
         }
+        // Earlier releases record only a vote whose block they can read.
+        if self.level < Level::GUARDED {
+            let opening = mode.read(channel, self.marks)?;
+            return Ok(self.record_opening_vote(vote)?.then_some(opening));
+        }
         let (Mode::Genesis(block) | Mode::AtTip { config_block: block, .. }) = &mode;
         cost::check_block(self.level, block).map_err(ConfigBlockReject::from)?;
-        let opening = mode.read(channel)?;
-        self.marks.admit(opening.config())?;
-        if let Some(stretch) = self.stretch(channel) {
-            let is_same = stretch.opened_at == opening.tip();
-            return Err(if is_same { SkipReason::ChannelOpen } else { SkipReason::OtherGenesis });
+        if !self.record_opening_vote(vote)? {
+            return Ok(None);
         }
+        Ok(Some(mode.read(channel, self.marks)?))
+    }
+
+    /// Says whether a quorum has now cast this vote.
+    fn record_opening_vote(&mut self, vote: OpeningVote) -> Result<bool, SkipReason> {
         if self.level >= Level::FORGETTING {
-            self.opening_votes.make_space(replica);
+            self.opening_votes.make_space(vote.replica);
         } else if self.chains.len() >= CHANNELS_MAX {
             return Err(SkipReason::TooManyChannels);
         }
         let voters = self.opening_votes.on_vote(vote).ok_or(SkipReason::TooManyAsks)?;
-        Ok(self.view.is_quorum(voters).then_some(opening))
+        Ok(self.view.is_quorum(voters))
     }
 
     fn open(&mut self, at: InstanceId, opening: Opening, out: &mut Vec<Output>) {

@@ -1,7 +1,7 @@
-//! From level 5 on, a configuration that is too costly to read is skipped. Lower levels judge it as earlier releases
-//! do.
+//! From level 5 on, a configuration that is too costly to read is skipped, and one that no quorum has voted for stays
+//! unread. Lower levels judge them as earlier releases do.
 
-use blockcutter::{Command, Level, Ordering, Output, Verification, command};
+use blockcutter::{Command, Level, Ordering, Output, SkipReason, Verification, command};
 use bytes::Bytes;
 use fabric_channel::authoring::UpdateDraft;
 use fabric_channel::config_tree::Value;
@@ -10,8 +10,10 @@ use fabric_proto::common::{ConfigSignature, ConfigUpdateEnvelope, Payload};
 use fabric_proto::{Envelope, canonical, wire};
 use prost::Message as _;
 
+use crate::succession::{moved, take_up};
 use crate::world::{
-    FRONTEND, Genesis, bftch, block_of, blocks, count_update, next_config, opened, order, replica, skips, view, wrap,
+    FRONTEND, Genesis, ask_open, bftch, block_of, blocks, count_update, next_config, opened, order, replica, skips,
+    view, wrap,
 };
 
 #[test]
@@ -36,6 +38,47 @@ fn a_costly_genesis_block_opens_its_channel_at_level_4_and_is_skipped_unread_at_
         let mut ordering = raised(Ordering::new(view(1)), level);
         vote_and_order(&mut ordering, level, Command::OpenChannel { channel: bftch(), genesis: genesis.clone() });
         assert_eq!(ordering.chain(&bftch()).is_some(), level < Level::GUARDED);
+    }
+}
+
+#[test]
+fn at_level_5_only_the_vote_that_completes_a_quorum_has_its_block_read() {
+    let open = Command::OpenChannel { channel: bftch(), genesis: Genesis::free().block() };
+    for vote in [open, take_up(&moved().1)] {
+        let mut ordering = raised(Ordering::new(view(4)), Level::GUARDED);
+        let (body, before) = (command::encode(std::slice::from_ref(&vote)), hashed_bytes());
+        for by in 0..3 {
+            assert_eq!(ordering.rules().validate(&body, replica(by), None, Verification::Full), Ok(()));
+            assert_eq!(hashed_bytes(), before, "reading it hashes its certificates");
+            assert_eq!(skips(&order(&mut ordering, replica(by), vote.clone())), []);
+            assert_eq!(ordering.chain(&bftch()).is_some(), by == 2);
+        }
+    }
+}
+
+#[test]
+fn at_level_5_a_quorum_for_an_invalid_block_opens_nothing_and_can_vote_again() {
+    let mut ordering = raised(Ordering::new(view(4)), Level::GUARDED);
+    let junk = Bytes::from_static(b"\xff");
+    let out: Vec<_> = (0..3).flat_map(|by| ask_open(&mut ordering, by, &bftch(), &junk)).collect();
+    assert!(matches!(&out[..], [Output::Skipped { reason: SkipReason::ConfigBlock(_), .. }]), "{out:?}");
+    let mut ordering = ordering.successor(ordering.snapshot()).unwrap();
+    for by in 0..3 {
+        assert_eq!(skips(&ask_open(&mut ordering, by, &bftch(), &Genesis::free().block())), []);
+        assert_eq!(ordering.chain(&bftch()).is_some(), by == 2);
+    }
+}
+
+#[test]
+fn a_vote_for_an_open_channel_is_executed_unread_at_every_level() {
+    let (same, other) = (Genesis::free().block(), Genesis::default().block());
+    for level in (Level::FIRST.0..=Level::HIGHEST.0).map(Level) {
+        let mut ordering = raised(opened(&same), level);
+        let (state, before) = (ordering.snapshot(), hashed_bytes());
+        assert_eq!(skips(&ask_open(&mut ordering, 3, &bftch(), &same)), [SkipReason::ChannelOpen]);
+        assert_eq!(skips(&ask_open(&mut ordering, 3, &bftch(), &other)), [SkipReason::OtherGenesis]);
+        assert_eq!(hashed_bytes(), before, "reading it hashes its certificates");
+        assert_eq!(ordering.snapshot(), state);
     }
 }
 

@@ -31,7 +31,7 @@ pub fn moved() -> (Ordering, Vec<CutBlock>) {
 }
 
 /// How a member of the new group asks for the channel.
-fn take_up(cut: &[CutBlock]) -> Command {
+pub fn take_up(cut: &[CutBlock]) -> Command {
     let last = cut.last().unwrap();
     let config_block = without_signatures(last.header.clone(), last.data.clone());
     let tip = Tip { number: last.header.number, header_hash: last.header_hash };
