@@ -182,7 +182,11 @@ impl Session {
         let pusher = self.pusher(channel.clone(), joined);
         spawn(Stage::Push.follow(async move {
             if number > 0 {
-                pusher.push_again(number).await;
+                // The next session has permits of its own, so nothing of this one may go on waiting.
+                tokio::select! {
+                    () = pusher.push_again(number) => {}
+                    () = pusher.pushes.closed() => {}
+                }
             }
             drop(permit);
         }));

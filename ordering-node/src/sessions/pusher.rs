@@ -283,7 +283,13 @@ impl Pusher {
         // A frontend does not subscribe again within a session, so a token that fails is waited for.
         while !self.pushes.is_closed() {
             let (signer, value, der) = (signer.clone(), value.clone(), block.header.der());
-            match self.host.sign.run(move || Stage::SignBlock.within(|| signer.sign(style, &value, &der))).await? {
+            // The job outlives a push that is given up, so it has the turn.
+            let turn = SIGNATURES.acquire().await;
+            let sign = move || {
+                let _turn = turn;
+                Stage::SignBlock.within(|| signer.sign(style, &value, &der))
+            };
+            match self.host.sign.run(sign).await? {
                 Err(Fault::Token(_)) => tokio::time::sleep(TOKEN_PAUSE).await,
                 signed => return signed.ok(),
             }
@@ -302,6 +308,11 @@ static READS: Semaphore = Semaphore::const_new(PUSH_READS_MAX);
 /// The reads from files that the pushers of a process make at a time.
 const PUSH_READS_MAX: usize = 32;
 
+static SIGNATURES: Semaphore = Semaphore::const_new(PUSH_SIGNATURES_MAX);
+
+/// The jobs that the pushers of a process have in the signing pool at a time. New blocks wait behind them.
+const PUSH_SIGNATURES_MAX: usize = 8;
+
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
@@ -309,12 +320,13 @@ mod tests {
 
     use block_store::ledger::Ledger;
     use fabric_proto::common::IdentifierHeader;
+    use futures::FutureExt as _;
     use replica_host::net::framing::FrameReader;
 
     use super::*;
     use crate::channels::catch_up::tests::world::{World, channel};
     use crate::execution::signer::BlockSigner;
-    use crate::keys::test_token::failing_once;
+    use crate::keys::test_token::{failing_once, in_file};
     use crate::sessions::Caller;
 
     /// What this replica, which has the chain of `ledger`, pushes of a block: the signature and the number of its
@@ -390,6 +402,28 @@ mod tests {
         }
         // One may be in the queue already, and one on its way.
         assert!(numbers.len() <= 4 && numbers.last() == Some(&15), "{numbers:?}");
+    }
+
+    #[tokio::test]
+    async fn pushes_that_are_given_up_leave_few_signatures_ahead_of_new_blocks() {
+        let world = World::new();
+        let ledger = world.ledger();
+        world.grow(&ledger, 2, 0);
+        let (mut host, identity) = (world.host(2, &ledger), Arc::new(in_file()));
+        Arc::get_mut(&mut host).unwrap().signer = BlockSigner::new(Arc::clone(&identity));
+        let (done, working) = std::sync::mpsc::channel::<()>();
+        assert!(host.sign.run(move || working.recv()).now_or_never().is_none());
+
+        let ((pusher, _queue), block) = (pusher_of(host), ledger.read(1).unwrap().unwrap());
+        for _ in 0..100 {
+            assert!(pusher.push_of(&block, false).now_or_never().is_none());
+        }
+        // Each job in the queue holds the identity.
+        let holders = Arc::strong_count(&identity);
+        assert!(holders < 20, "{holders}");
+        drop(done);
+        let pushing = tokio::time::timeout(Duration::from_secs(20), pusher.push_of(&block, false));
+        assert!(pushing.await.unwrap().is_some());
     }
 
     #[tokio::test]

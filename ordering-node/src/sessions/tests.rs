@@ -10,6 +10,7 @@ use block_store::ledger::Ledger;
 use bytes::Bytes;
 use fabric_proto::ChannelId;
 use frontend_client::message::{Bodies, Push};
+use futures::FutureExt as _;
 use ordering_frontend::links::frame::{HEARTBEAT, HEARTBEATS_WANTED, Hello, Read, ToFrontend, ToNode, VERSION};
 use replica_host::keys::frontend::{Credential, FrontendKey};
 use replica_host::net::framing::{FRAME_BYTES_MAX, Frame, FrameReader, FrameWriter};
@@ -393,6 +394,31 @@ async fn heartbeats_come_on_request_and_go_on_while_a_frame_is_incomplete() {
     for _ in 0..3 {
         assert_eq!(session.receive().await, ToFrontend::Pong(HEARTBEAT));
     }
+}
+
+/// Otherwise a frontend that connects again and again would pile them up, each with its block.
+#[tokio::test]
+async fn fetches_that_wait_for_a_signature_end_with_their_session() {
+    let world = World::new();
+    let ledger = world.ledger();
+    world.grow(&ledger, 2, 0);
+    let hosts = [world.host(2, &ledger)];
+    let (host, caller) = (&hosts[0], &world.tls[0]);
+    let (_done, working) = std::sync::mpsc::channel::<()>();
+    assert!(host.sign.run(move || working.recv()).now_or_never().is_none());
+
+    let (group, terms) = (host.view.group(), Box::new(host.parameters.clone()));
+    let credential = Credential::issue(group, FrontendKey::generate().unwrap().id(), caller).unwrap();
+    let hello = ToNode::Hello(Hello { version: VERSION, group, credential, bodies: Bodies::Pushed, terms });
+    let frames = [hello.encode(), ToNode::FetchBlock { channel: channel(), number: 1 }.encode()];
+    let connection = tokio::io::join(Cursor::new(frames.concat()), tokio::io::sink());
+    serve(&hosts, connection, Caller::Tls(caller.certificate().clone())).await.unwrap();
+    let ending = async {
+        while Arc::strong_count(host) > 1 {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    timeout(TIMEOUT, ending).await.expect("nothing of the session is left");
 }
 
 /// A node that is killed leaves its connections so, and an operator must not take it for a faulty one.
