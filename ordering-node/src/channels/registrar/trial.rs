@@ -11,7 +11,7 @@ use block_store::ledger::Ledger;
 use blockcutter::limits::CONFIG_BLOCK_BYTES_MAX;
 use channel_life::notes::Note;
 use channel_life::trial::{self, Census, FirstGroup, Inquiry, Outcome, Proposal, Reply, Standing, TRIAL_TIME};
-use fabric_channel::{ChannelConfig, bounds, config_transaction, consenter_set};
+use fabric_channel::{Certificate, ChannelConfig, bounds, config_transaction, consenter_set};
 use fabric_proto::{ChannelId, Envelope};
 use futures::future::join_all;
 use mod_smart::GroupId;
@@ -32,8 +32,8 @@ use crate::sessions::rights::{self, Right};
 use crate::sessions::{Caller, Greeting, SessionEnd};
 use crate::tasks::{aside, spawn, spawn_blocking};
 
-/// The proposals of one consenter are read and verified one at a time, and so are those of all standalone frontends. So
-/// a faulty member delays only its own.
+/// The proposals of one consenter are read and verified one at a time, and so are those of one organisation's
+/// standalone frontends. So a faulty party delays only its own, and the configurations bound the proposals in memory.
 #[derive(Debug, Default)]
 pub(super) struct Lanes(Mutex<BTreeMap<Lane, Arc<tokio::sync::Mutex<()>>>>);
 
@@ -41,19 +41,26 @@ pub(super) struct Lanes(Mutex<BTreeMap<Lane, Arc<tokio::sync::Mutex<()>>>>);
 enum Lane {
     Own,
     Consenter(Option<Spki>),
-    Frontends,
+    /// By the organisations that have issued the certificate, which can make any number of keys.
+    Frontends(Vec<String>),
 }
 
 impl Lanes {
-    fn of(&self, caller: &Caller, right: Right) -> Arc<tokio::sync::Mutex<()>> {
-        let lane = match (caller, right) {
+    /// None if the caller has no right in this channel.
+    fn of(&self, caller: &Caller, config: &ChannelConfig) -> Option<Arc<tokio::sync::Mutex<()>>> {
+        let lane = match (caller, rights::right_of(caller, config)?) {
             (Caller::Embedded, _) => Lane::Own,
             (Caller::Tls(certificate), Right::Consenter) => Lane::Consenter(Spki::of_owner(certificate).ok()),
-            (Caller::Tls(_), _) => Lane::Frontends,
+            (Caller::Tls(certificate), _) => {
+                let certificate = Certificate::from_der(certificate).ok();
+                let organisations = config.msps().iter().filter(|msp| config.is_orderer_msp(msp.id()));
+                let issuers = organisations.filter(|msp| certificate.as_ref().is_some_and(|it| msp.has_issued_tls(it)));
+                Lane::Frontends(issuers.map(|msp| msp.id().to_owned()).collect())
+            }
         };
         let mut lanes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         lanes.retain(|_, lane| Arc::strong_count(lane) > 1);
-        Arc::clone(lanes.entry(lane).or_default())
+        Some(Arc::clone(lanes.entry(lane).or_default()))
     }
 }
 
@@ -67,19 +74,19 @@ impl Registrar {
         let garbage = || SessionEnd::Garbage("a malformed trial".to_owned());
         let inquiry = Inquiry::decode(first.payload).ok_or_else(garbage)?;
         self.0.on_inquiry(&inquiry);
-        let right = self.0.held(&inquiry.channel).and_then(|(config, _)| rights::right_of(caller, &config));
+        let lane = self.0.held(&inquiry.channel).and_then(|(config, _)| self.0.lanes.of(caller, &config));
         let standing = aside(async { self.0.standing_to_tell(inquiry.group, inquiry.members) }).await;
         let Some(standing) = standing else {
             // An empty answer counts as none. Closing without one would pass for an earlier release with its journal.
             writer.write_frame(encode_frame(Inquiry::KIND, &[])).await?;
             return Ok(writer.flush().await?);
         };
-        let standing = Standing { holds_channel: right.is_some(), ..standing };
+        let standing = Standing { holds_channel: lane.is_some(), ..standing };
         writer.write_frame(encode_frame(Inquiry::KIND, &[&standing.encode()])).await?;
         writer.flush().await?;
-        let Some(right) = right else { return Ok(()) };
+        let Some(lane) = lane else { return Ok(()) };
         let deadline = Instant::now() + TRIAL_TIME;
-        let Ok(turn) = timeout_at(deadline, self.0.lanes.of(caller, right).lock_owned()).await else { return Ok(()) };
+        let Ok(turn) = timeout_at(deadline, lane.lock_owned()).await else { return Ok(()) };
         reader.allow(CONFIG_BLOCK_BYTES_MAX + HELLO_FRAME_BYTES_MAX);
         let Some(frame) = timeout_at(deadline, reader.read_frame()).await.unwrap_or(Ok(None))? else { return Ok(()) };
         let proposal = Proposal::decode(frame.payload).map_err(|_| garbage())?;
@@ -282,3 +289,22 @@ async fn free_name(hosted: &HostedGroup, id: &ChannelId) -> u64 {
 }
 
 const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(250);
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+    use crate::channels::catch_up::tests::world::World;
+
+    #[tokio::test]
+    async fn a_frontend_holds_up_only_the_proposals_of_its_own_organisation() {
+        let (world, lanes) = (World::of_two_organizations(&[]), Lanes::default());
+        let turn_of_new_key = |organisation| {
+            let caller = Caller::Tls(world.tls_of(organisation).certificate().clone());
+            lanes.of(&caller, &world.config).unwrap().try_lock_owned()
+        };
+        let _silent = turn_of_new_key(0).unwrap();
+        assert!(turn_of_new_key(1).is_ok());
+        assert!(turn_of_new_key(0).is_err(), "more keys take no more memory");
+    }
+}
