@@ -3,10 +3,11 @@
 //! Only a consenter of the channel's newest configuration may read ([`super::rights`]), or a removed one whose removal is
 //! not certified yet; this is checked after each read of the ledger. Requests are answered one at a time, straight from the ledger to the socket, so a reader
 //! costs a few hundred kilobytes of memory, or one block. Its pipelined requests wait in its socket. A reader that
-//! stalls is disconnected.
+//! stalls is disconnected. The connections of one key take turns at the disk.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use block_store::fetch::{ANSWER_BYTES_MAX, Ask, BLOCKS_MAX, GivenBlock, LINKS_MAX, Told};
@@ -16,7 +17,9 @@ use fabric_proto::common::BlockMetadata;
 use ordering_frontend::links::frame::{Read, VERSION};
 use prost::Message as _;
 use replica_host::net::framing::{FrameReader, FrameWriter};
+use replica_host::tls::Spki;
 use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use crate::execution::joined::JoinedChannel;
@@ -40,7 +43,9 @@ where
         _ if read.version != VERSION => format!("this node speaks version {VERSION}, not {}", read.version),
         None => format!("this node does not serve ordering group {}", read.group),
         Some(host) => match Reader::new(host, caller) {
-            Ok(caller) => return Visit { host, caller: Arc::new(caller), writer }.serve(reader).await,
+            Ok(known) => {
+                return Visit { host, caller: Arc::new(known), turns: turns_of(caller), writer }.serve(reader).await;
+            }
             Err(error) => error.to_string(),
         },
     };
@@ -62,6 +67,7 @@ async fn refuse<W: AsyncWrite + Unpin>(writer: &mut FrameWriter<W>, reason: Stri
 struct Visit<'a, W> {
     host: &'a SessionHost,
     caller: Arc<Reader>,
+    turns: Arc<Semaphore>,
     writer: FrameWriter<W>,
 }
 
@@ -101,7 +107,7 @@ impl<W: AsyncWrite + Unpin> Visit<'_, W> {
         reading: impl FnOnce(&Ledger) -> Result<T, LedgerError> + Send + 'static,
     ) -> Result<T, SessionEnd> {
         let (caller, joined) = (Arc::clone(&self.caller), self.host.channels.get(channel));
-        let permitted = off_task(move || {
+        let permitted = off_task(Arc::clone(&self.turns), move || {
             let Some(joined) = joined else { return Ok(Err("it is not joined".to_owned())) };
             if let Err(why) = check(&caller, &joined) {
                 return Ok(Err(why));
@@ -188,10 +194,30 @@ fn awaits_last_certificate(channel: &JoinedChannel) -> bool {
     last.is_some_and(|last| ledger.height() == last + 1 && ledger.certified_height() <= last)
 }
 
-/// Reads files on a blocking thread.
+/// The turns at the disk that all connections with the caller's key share, whichever group they name.
+fn turns_of(caller: &Caller) -> Arc<Semaphore> {
+    static TURNS: Mutex<BTreeMap<Option<Spki>, Arc<Semaphore>>> = Mutex::new(BTreeMap::new());
+    let key = match caller {
+        Caller::Tls(certificate) => Spki::of_owner(certificate).ok(),
+        Caller::Embedded => None,
+    };
+    let mut turns = TURNS.lock().unwrap_or_else(PoisonError::into_inner);
+    turns.retain(|_, turns| Arc::strong_count(turns) > 1);
+    Arc::clone(turns.entry(key).or_insert_with(|| Arc::new(Semaphore::new(READS_PER_KEY_MAX))))
+}
+
+/// Reads files on a blocking thread. That goes on when the connection has ended, so it has the turn.
 async fn off_task<T: Send + 'static>(
+    turns: Arc<Semaphore>,
     reading: impl FnOnce() -> Result<T, LedgerError> + Send + 'static,
 ) -> Result<T, SessionEnd> {
+    // A wait does not notice that its connection is closed, so those behind a disk that hangs would pile up.
+    let late = |_| std::io::Error::new(std::io::ErrorKind::TimedOut, "the disk has not finished its earlier reads");
+    let turn = timeout(READER_STALLED_MAX, turns.acquire_owned()).await.map_err(late)?;
+    let reading = move || {
+        let _turn = turn;
+        reading()
+    };
     let read = spawn_blocking(reading).await.map_err(std::io::Error::other)?;
     Ok(read.map_err(|error| {
         tracing::error!(%error, "cannot read blocks for another node");
@@ -206,8 +232,37 @@ fn stalled() -> std::io::Error {
 /// Bytes of blocks that are read from the ledger at a time for a reader, unless a single block is larger.
 const READ_AT_ONCE_BYTES: usize = 256 << 10;
 
+/// The blocking threads that read for one key at a time. A turn is not held while the answer is sent.
+const READS_PER_KEY_MAX: usize = 16;
+
 /// An idle reader is disconnected after this long.
 const READER_IDLE_MAX: Duration = Duration::from_secs(60);
 
-/// How long a reader may take to make space for the next part of an answer.
+/// How long a reader may take to make space for the next part of an answer, or wait for its turn at the disk.
 const READER_STALLED_MAX: Duration = Duration::from_secs(60);
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use futures::FutureExt as _;
+
+    use super::*;
+    use crate::channels::catch_up::tests::world::World;
+
+    #[tokio::test]
+    async fn a_key_occupies_few_threads_even_with_connections_that_have_ended_and_holds_up_no_other() {
+        let world = World::new();
+        let [busy, other] = [0, 1].map(|member| Caller::Tls(world.tls[member].certificate().clone()));
+        let begin_read = |_| {
+            let (done, disk) = std::sync::mpsc::channel::<()>();
+            assert!(off_task(turns_of(&busy), move || Ok(disk.recv())).now_or_never().is_none());
+            done
+        };
+        let reads: Vec<_> = (0..2 * READS_PER_KEY_MAX).map(begin_read).collect();
+        assert_eq!(reads.iter().filter(|done| done.send(()).is_ok()).count(), READS_PER_KEY_MAX);
+        off_task(turns_of(&busy), || Ok(())).await.unwrap();
+
+        let _all = turns_of(&busy).acquire_many_owned(READS_PER_KEY_MAX as u32).await.unwrap();
+        off_task(turns_of(&other), || Ok(())).await.unwrap();
+    }
+}
