@@ -88,6 +88,8 @@ pub struct SessionHost {
     pub(crate) signer: BlockSigner,
     /// The pool that signs them.
     pub(crate) sign: WorkPool,
+    /// Has [`PUSH_SIGNATURES_MAX`] permits.
+    pub(crate) sign_turns: Arc<Semaphore>,
     /// The pool that verifies requests.
     pub(crate) verify: WorkPool,
     pub(crate) validator: BodyValidator,
@@ -99,6 +101,9 @@ pub struct SessionHost {
     /// Our own frontend, which follows the requests of the others.
     pub(crate) observer: Observer,
 }
+
+/// The jobs that the pushers of a group have in the signing pool at a time. New blocks wait behind them.
+pub(crate) const PUSH_SIGNATURES_MAX: usize = 8;
 
 /// Why a session ended.
 #[derive(Debug, thiserror::Error)]

@@ -21,7 +21,7 @@ use replica_host::net::directory::Directory;
 use replica_host::replica::clock::Clock;
 use replica_host::replica::{ReplicaBuilder, ReplicaHandle, ReplicaSetup};
 use replica_host::work_pool::WorkPool;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{Semaphore, mpsc, watch};
 
 use super::application::{Application, ApplicationCounts};
 use super::cut_times::CutTimes;
@@ -37,7 +37,7 @@ use crate::channels::catch_up::{BlockCatchUp, BlockSource, CatchUpLimits, CatchU
 use crate::fault::Faults;
 use crate::keys::NodeKeyring;
 use crate::sessions::credential_store::CredentialStore;
-use crate::sessions::{SessionHost, SessionTable};
+use crate::sessions::{PUSH_SIGNATURES_MAX, SessionHost, SessionTable};
 use crate::tasks::spawn;
 
 /// What hosting a group needs.
@@ -203,6 +203,7 @@ pub(crate) async fn start_in_node(
         spooled,
         signer,
         sign,
+        sign_turns: Arc::new(Semaphore::new(PUSH_SIGNATURES_MAX)),
         verify,
         validator,
         inbox: replica.inbox.clone(),

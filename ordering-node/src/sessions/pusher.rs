@@ -284,7 +284,7 @@ impl Pusher {
         while !self.pushes.is_closed() {
             let (signer, value, der) = (signer.clone(), value.clone(), block.header.der());
             // The job outlives a push that is given up, so it has the turn.
-            let turn = SIGNATURES.acquire().await;
+            let turn = Arc::clone(&self.host.sign_turns).acquire_owned().await;
             let sign = move || {
                 let _turn = turn;
                 Stage::SignBlock.within(|| signer.sign(style, &value, &der))
@@ -307,11 +307,6 @@ static READS: Semaphore = Semaphore::const_new(PUSH_READS_MAX);
 
 /// The reads from files that the pushers of a process make at a time.
 const PUSH_READS_MAX: usize = 32;
-
-static SIGNATURES: Semaphore = Semaphore::const_new(PUSH_SIGNATURES_MAX);
-
-/// The jobs that the pushers of a process have in the signing pool at a time. New blocks wait behind them.
-const PUSH_SIGNATURES_MAX: usize = 8;
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]

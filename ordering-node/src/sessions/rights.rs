@@ -194,7 +194,10 @@ pub(crate) fn right_of(caller: &Caller, config: &ChannelConfig) -> Option<Right>
 }
 
 /// The orderer organisations whose TLS authority has issued a certificate.
-fn issuers<'a>(certificate: Option<&'a Certificate>, config: &'a ChannelConfig) -> impl Iterator<Item = &'a str> {
+pub(crate) fn issuers<'a>(
+    certificate: Option<&'a Certificate>,
+    config: &'a ChannelConfig,
+) -> impl Iterator<Item = &'a str> {
     let organisations = config.msps().iter().filter(|msp| config.is_orderer_msp(msp.id()));
     organisations.filter(move |msp| certificate.is_some_and(|it| msp.has_issued_tls(it))).map(|msp| msp.id())
 }

@@ -53,9 +53,7 @@ impl Lanes {
             (Caller::Tls(certificate), Right::Consenter) => Lane::Consenter(Spki::of_owner(certificate).ok()),
             (Caller::Tls(certificate), _) => {
                 let certificate = Certificate::from_der(certificate).ok();
-                let organisations = config.msps().iter().filter(|msp| config.is_orderer_msp(msp.id()));
-                let issuers = organisations.filter(|msp| certificate.as_ref().is_some_and(|it| msp.has_issued_tls(it)));
-                Lane::Frontends(issuers.map(|msp| msp.id().to_owned()).collect())
+                Lane::Frontends(rights::issuers(certificate.as_ref(), config).map(str::to_owned).collect())
             }
         };
         let mut lanes = self.0.lock().unwrap_or_else(PoisonError::into_inner);

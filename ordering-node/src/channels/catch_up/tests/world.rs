@@ -44,7 +44,7 @@ use crate::execution::validator::{BodyValidator, InForce};
 use crate::fault::{Fault, Faults};
 use crate::keys::NodeKeyring;
 use crate::sessions::credential_store::CredentialStore;
-use crate::sessions::{Caller, NewestConfig, SessionHost, SessionTable};
+use crate::sessions::{Caller, NewestConfig, PUSH_SIGNATURES_MAX, SessionHost, SessionTable};
 
 /// The group, with everybody's keys. We are replica 0.
 pub(crate) struct World {
@@ -310,6 +310,7 @@ impl World {
             channels: JoinedChannels::from_iter([(channel(), joined)]),
             signer: self.signers[usize::from(replica)].clone(),
             sign: WorkPool::start("sign", 1, 16).unwrap(),
+            sign_turns: Arc::new(tokio::sync::Semaphore::new(PUSH_SIGNATURES_MAX)),
             verify: WorkPool::start("verify", 1, 16).unwrap(),
             validator,
             inbox: idle_replica(),
