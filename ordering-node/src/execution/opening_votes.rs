@@ -1,7 +1,7 @@
 //! Schedules the votes to open a channel or to raise the level: at once when new, then with exponential back-off.
 //!
 //! The replicas keep a vote until it is ordered. Without a quorum, each repeat would wait beside the first, at its full
-//! size. Every member parses the block in each vote, so many channels are voted for a few at a time.
+//! size. Every member hashes the block in each vote, and below level 5 parses it, so many channels are voted for a few at a time.
 
 use std::time::Duration;
 

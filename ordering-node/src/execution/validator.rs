@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use blockcutter::closing::ClosingVote;
 use blockcutter::level::Members;
-use blockcutter::{Command, Configurations, EnvelopeReject, Level, Objection, Rules, Verification};
+use blockcutter::{Command, CommandReject, Configurations, EnvelopeReject, Level, Objection, Rules, Verification};
 use bytes::Bytes;
 use fabric_proto::ChannelId;
 use mod_smart::{Client, Request, Sealed};
@@ -176,6 +176,7 @@ impl Validator for BodyValidator {
             return Err(early(Level::GUARDED));
         }
         self.validate_all(requests).map_err(|objection| match objection {
+            Objection::Form(CommandReject::Genesis { .. }) if level < Level::GUARDED => early(Level::GUARDED),
             Objection::Form(reject) => Rejection::Malformed(reject.to_string()),
             Objection::NotPermitted { reject: EnvelopeReject::FirstMark, .. } => {
                 early(if level < Level::GROUP_MARKS { Level::GROUP_MARKS } else { Level::GUARDED })
