@@ -331,7 +331,7 @@ pub enum EnvelopeReject {
     /// Its header names another channel than its command does.
     #[error("its header names the channel {named:?}")]
     OtherChannel {
-        /// The name in its header.
+        /// The name in its header, cut if it is longer than that of any channel.
         named: String,
     },
     /// The header type is CONFIG_UPDATE or ORDERER_TRANSACTION, or does not match the command (CONFIG or ordinary).
@@ -497,7 +497,8 @@ fn admit(channel: &ChannelId, envelope: Bytes) -> Result<Envelope, EnvelopeRejec
     let envelope = Envelope::decode(envelope)?;
     envelope.check_canonical()?;
     if envelope.channel_id() != channel.as_str() {
-        return Err(EnvelopeReject::OtherChannel { named: envelope.channel_id().to_owned() });
+        let named = envelope.channel_id().chars().take(ChannelId::BYTES_MAX).collect();
+        return Err(EnvelopeReject::OtherChannel { named });
     }
     Ok(envelope)
 }

@@ -10,8 +10,8 @@ use fabric_proto::canonical::CanonicalError;
 use mod_smart::Client;
 
 use crate::world::{
-    FRONTEND, Genesis, bend, bftch, block_of, channel, envelope, envelope_of, next_config, opened, order_config,
-    real_genesis, replica,
+    FRONTEND, Genesis, bend, bftch, block_of, channel, envelope, envelope_of, envelope_with, next_config, opened,
+    order_config, real_genesis, replica,
 };
 
 fn check_one(command: Command, origin: Client) -> Result<(), CommandReject> {
@@ -45,6 +45,12 @@ fn envelopes_must_be_canonical_and_name_their_channel() {
     assert_eq!(check_envelope(trailing.into()), Err(other_spelling));
     let elsewhere = envelope_of(&channel("elsewhere"), 3, 2, 8);
     assert_eq!(check_envelope(elsewhere), Err(EnvelopeReject::OtherChannel { named: "elsewhere".to_owned() }));
+}
+
+#[test]
+fn a_refusal_quotes_no_more_of_a_name_than_a_channel_can_have() {
+    let endless = envelope_with(&"€".repeat(10_000), 3, 2, vec![0xda; 8]);
+    assert_eq!(check_envelope(endless), Err(EnvelopeReject::OtherChannel { named: "€".repeat(249) }));
 }
 
 #[test]

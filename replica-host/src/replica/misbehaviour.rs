@@ -11,7 +11,7 @@ use crate::net::directory::MemberIds;
 /// Misbehaviour by replica and kind, for log lines, status displays and counters.
 #[derive(Debug, Default)]
 pub struct MisbehaviourCounts {
-    counts: Mutex<BTreeMap<(ReplicaId, String), u64>>,
+    counts: Mutex<BTreeMap<ReplicaId, BTreeMap<String, u64>>>,
     double_votes: DoubleVotes,
     ids: MemberIds,
 }
@@ -22,12 +22,14 @@ impl MisbehaviourCounts {
     }
 
     /// Counts one occurrence, and logs it with the replica whenever the count is a power of two.
+    ///
+    /// The text may quote what the replica sent. So a long one is cut, and the kinds of one replica are bounded.
     pub fn note(&self, replica: ReplicaId, what: &str) {
+        let what = what.char_indices().nth(KIND_CHARACTERS_MAX).map_or(what, |(end, _)| &what[..end]);
         let mut counts = self.counts.lock().unwrap_or_else(PoisonError::into_inner);
-        if counts.len() >= MISBEHAVIOURS_MAX && !counts.contains_key(&(replica, what.to_owned())) {
-            return;
-        }
-        let count = counts.entry((replica, what.to_owned())).or_default();
+        let kinds = counts.entry(replica).or_default();
+        let kind = if kinds.len() < MISBEHAVIOUR_KINDS_MAX || kinds.contains_key(what) { what } else { FURTHER_KINDS };
+        let count = kinds.entry(kind.to_owned()).or_default();
         *count += 1;
         if count.is_power_of_two() {
             let member = self.ids.of(replica);
@@ -39,7 +41,11 @@ impl MisbehaviourCounts {
     #[must_use]
     pub fn read(&self) -> Vec<(ReplicaId, String, u64)> {
         let counts = self.counts.lock().unwrap_or_else(PoisonError::into_inner);
-        counts.iter().map(|((replica, what), count)| (*replica, what.clone(), *count)).collect()
+        let mut rows = Vec::new();
+        for (replica, kinds) in counts.iter() {
+            rows.extend(kinds.iter().map(|(what, count)| (*replica, what.clone(), *count)));
+        }
+        rows
     }
 
     /// The proofs that other members have voted twice.
@@ -49,5 +55,37 @@ impl MisbehaviourCounts {
     }
 }
 
-/// The most pairs of replica and kind that are counted; further ones are ignored.
-const MISBEHAVIOURS_MAX: usize = 4096;
+/// The kinds that are counted apart for one replica. Later ones are counted together, as [`FURTHER_KINDS`].
+const MISBEHAVIOUR_KINDS_MAX: usize = 64;
+
+const FURTHER_KINDS: &str = "further kinds of misbehaviour";
+
+/// Enough for a cause and the longest name of a channel.
+const KIND_CHARACTERS_MAX: usize = 512;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_beginning_of_a_long_text_is_kept() {
+        let counts = MisbehaviourCounts::default();
+        counts.note(ReplicaId(1), &"€".repeat(100_000));
+        let kept = counts.read().remove(0).1;
+        assert!(kept.starts_with("€€€") && kept.len() < 2000, "{} bytes", kept.len());
+    }
+
+    #[test]
+    fn a_member_with_ever_new_texts_is_counted_in_few_rows_and_hides_no_other() {
+        let counts = MisbehaviourCounts::default();
+        for number in 0..5000 {
+            counts.note(ReplicaId(1), &format!("text {number}"));
+        }
+        counts.note(ReplicaId(1), "text 0");
+        counts.note(ReplicaId(2), "double vote");
+        let mut rows = counts.read();
+        assert_eq!(rows.pop(), Some((ReplicaId(2), "double vote".to_owned(), 1)));
+        assert!(rows.len() < 100 && rows.contains(&(ReplicaId(1), "text 0".to_owned(), 2)));
+        assert_eq!(rows.iter().map(|(_, _, count)| count).sum::<u64>(), 5001);
+    }
+}

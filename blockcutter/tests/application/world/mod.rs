@@ -243,7 +243,7 @@ pub fn envelope_of(channel: &ChannelId, header_type: i32, number: u64, data_byte
     envelope_with(channel, header_type, number, vec![0xda; data_bytes])
 }
 
-fn envelope_with(channel: &ChannelId, header_type: i32, number: u64, data: Vec<u8>) -> Bytes {
+pub fn envelope_with(channel: &impl ToString, header_type: i32, number: u64, data: Vec<u8>) -> Bytes {
     let channel_header =
         ChannelHeader { r#type: header_type, channel_id: channel.to_string(), ..ChannelHeader::default() };
     let signature_header =
