@@ -237,7 +237,8 @@ impl Node {
             settings: config.group_settings.clone(),
             // One thread is always free of large jobs.
             verify: WorkPool::start("verify", threads().max(2), VERIFY_JOBS_MAX)?,
-            hear: WorkPool::start("hear", threads(), MEMBER_JOBS_MAX)?,
+            // One member may take every processor, and a thread is still free for the others.
+            hear: WorkPool::start("hear", threads() + 1, VERIFY_JOBS_MAX)?,
             sign: BlockSigner::new(identity).start_pool(threads())?,
             mesh_door: mesh_acceptor.clone(),
             router: config.embedded_frontend.then(|| Arc::clone(router)),
@@ -359,9 +360,6 @@ fn threads() -> usize {
     std::thread::available_parallelism().map_or(2, std::num::NonZero::get)
 }
 
-/// Fetched blocks that may be in the verify pool or on their way out of it. Clients' jobs there have their own bounds:
-/// [`replica_host::work_pool::ClientWork`].
+/// Fetched blocks that may be in the verify pool or on their way out of it. The jobs of clients and members have their
+/// own bounds: [`replica_host::work_pool::ClientWork`].
 const VERIFY_JOBS_MAX: usize = 1024;
-
-/// The same for messages of other members.
-const MEMBER_JOBS_MAX: usize = 1024;

@@ -247,6 +247,13 @@ impl MeshHandle {
         &self.shared.keyring
     }
 
+    /// A key by which this peer is known in other groups too. Every peer that has sent something has one.
+    pub(crate) fn key_of(&self, peer: ReplicaId) -> Option<crate::tls::Spki> {
+        let directory = &self.shared.peers.get(&peer)?.directory;
+        let of_tls = || directory.contacts(peer).into_iter().next().map(|contact| contact.client_key);
+        directory.long_term_key(peer).cloned().or_else(of_tls)
+    }
+
     pub(crate) fn ids(&self) -> &MemberIds {
         &self.shared.ids
     }

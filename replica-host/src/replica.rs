@@ -97,7 +97,8 @@ pub struct ReplicaSetup<F> {
     /// The pool in which the caller verifies its clients' requests. Leader timeouts stretch while it is overloaded.
     pub client_pool: WorkPool,
     /// Verifies the members' messages. It needs threads of its own: a proposal that waits behind the requests of
-    /// clients makes a group slower the more it has to do.
+    /// clients makes a group slower the more it has to do. One member gets all of them but one, so give it one thread
+    /// more than there are processors.
     pub member_pool: WorkPool,
     /// Gets the first fault, after which the caller must stop.
     pub faults: Faults<F>,

@@ -49,7 +49,7 @@ pub struct PoolError {
 }
 
 impl WorkPool {
-    /// Starts the threads. At most `jobs_max` jobs are in progress or waiting at any time.
+    /// Starts the threads. At most `jobs_max` jobs have [room](Self::room) at any time.
     ///
     /// # Errors
     /// The system gives no threads.

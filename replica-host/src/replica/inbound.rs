@@ -1,14 +1,16 @@
 //! Verifies the messages of other members in a pool of threads before the replica gets them.
 //!
 //! Longer messages always go to the pool, because even a short request may hold a configuration, which costs
-//! milliseconds.
+//! milliseconds. Each member has a task and a share of the pool, so that it delays only itself.
 
 use std::collections::BTreeMap;
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures::FutureExt as _;
 use mod_smart::{Event, Message, Reject, ReplicaId, Sealed, View};
-use tokio::sync::{OwnedSemaphorePermit, mpsc};
+use tokio::sync::mpsc;
 
 use super::misbehaviour::MisbehaviourCounts;
 use super::vote_arrivals::VoteArrivals;
@@ -18,9 +20,10 @@ use crate::double_vote::Ballot;
 use crate::fault::{Faults, HostFault};
 use crate::journal::JournalError;
 use crate::keys::store::VoteKeyStore;
-use crate::mesh::{MeshEvent, MeshHandle};
+use crate::mesh::{Credit, MeshEvent, MeshHandle};
 use crate::stages::Stage;
-use crate::work_pool::WorkPool;
+use crate::tls::Spki;
+use crate::work_pool::{ClientWork, WorkPool};
 
 pub(super) struct Inbound<F> {
     pub view: View,
@@ -34,14 +37,20 @@ pub(super) struct Inbound<F> {
     pub faults: Faults<F>,
 }
 
+/// What the messages of one member may use.
+struct Share {
+    work: ClientWork,
+    waiting: WaitingRoom,
+}
+
 /// An authenticated message, with the result of validating the requests in it.
 type Opened = (Sealed<Message>, Result<(), Rejection>);
 
 impl<F: From<HostFault> + Send + 'static> Inbound<F> {
-    /// Handles the mesh's events until it closes. This waits while the pool is full, and a peer is blocked in turn once
-    /// it has used up its share of the mesh's credit.
+    /// Handles the mesh's events until it closes. This never waits for the pool: a peer is blocked once it has used up
+    /// its share of the mesh's credit.
     pub(super) async fn run(self: Arc<Self>, mut events: mpsc::Receiver<MeshEvent>) {
-        let waiting: BTreeMap<_, _> = self.view.replicas().map(|peer| (peer, WaitingRoom::default())).collect();
+        let mut lines: BTreeMap<ReplicaId, mpsc::UnboundedSender<(Bytes, Credit)>> = BTreeMap::new();
         while let Some(event) = events.recv().await {
             match event {
                 MeshEvent::Connected(peer) => {
@@ -52,28 +61,44 @@ impl<F: From<HostFault> + Send + 'static> Inbound<F> {
                     tracing::info!(replica = %peer, member = self.mesh.ids().of(peer), "disconnected")
                 }
                 MeshEvent::Frame { from, message, credit } => {
-                    let Some(permit) = self.pool.room().await else { return };
-                    let waiting = waiting.get(&from).cloned().unwrap_or_default();
-                    let receiving = Arc::clone(&self).receive(from, message, waiting, (permit, credit));
-                    tokio::spawn(Stage::Intake.follow(receiving));
+                    let line = lines.entry(from).or_insert_with(|| {
+                        let (line, frames) = mpsc::unbounded_channel();
+                        tokio::spawn(Stage::Intake.follow(Arc::clone(&self).hear(from, frames)));
+                        line
+                    });
+                    drop(line.send((message, credit)));
                 }
             }
         }
     }
 
-    /// `credit` is held until the replica has the message, or the message moves to the sender's [`WaitingRoom`]. The
-    /// pool's permit is held only for the check: other groups need the pool while this replica waits for its disk.
-    async fn receive(
-        self: Arc<Self>,
-        from: ReplicaId,
-        message: Bytes,
-        waiting: WaitingRoom,
-        (permit, credit): (OwnedSemaphorePermit, impl Send),
-    ) {
+    /// Takes one member's messages, which their credit bounds. Short ones are checked here, so a flood of them takes
+    /// only one of the runtime's threads. A message that has to wait goes on in a task of its own.
+    async fn hear(self: Arc<Self>, from: ReplicaId, mut frames: mpsc::UnboundedReceiver<(Bytes, Credit)>) {
+        let key = self.mesh.key_of(from).unwrap_or_else(|| Spki::from_der(Bytes::new()));
+        let share = Arc::new(Share { work: self.pool.client(key), waiting: WaitingRoom::default() });
+        while let Some((message, credit)) = frames.recv().await {
+            let receiving = Arc::clone(&self).receive(from, message, Arc::clone(&share), credit);
+            // A panic must not make the replica deaf to this member.
+            let mut receiving = Box::pin(AssertUnwindSafe(receiving).catch_unwind().map(drop));
+            if futures::poll!(&mut receiving).is_pending() {
+                tokio::spawn(Stage::Intake.follow(receiving));
+            }
+        }
+    }
+
+    /// `credit` is held until the replica has the message, or the message moves to the sender's [`WaitingRoom`].
+    async fn receive(self: Arc<Self>, from: ReplicaId, message: Bytes, share: Arc<Share>, credit: Credit) {
         let (bytes, knew_all, this) = (message.len(), self.mesh.keyring().knows_all(), Arc::clone(&self));
         let check = move || Stage::Decode.within(|| this.open(message, from));
-        let opened = if bytes <= CHECKED_AT_ONCE_BYTES_MAX { Some(check()) } else { self.pool.run(check).await };
-        drop(permit);
+        let opened = if self.mesh.keyring().is_convicted(from) {
+            // It is reported below, as is a member that is convicted during the check.
+            None
+        } else if bytes <= CHECKED_AT_ONCE_BYTES_MAX {
+            Some(check())
+        } else {
+            share.work.check_message(check).await
+        };
         match self.vote_keys.keep().await {
             Ok(true) => {}
             Ok(false) => return,
@@ -97,10 +122,10 @@ impl<F: From<HostFault> + Send + 'static> Inbound<F> {
             Some(Ok((message, Err(Rejection::Early(is_reached))))) => {
                 // The state that it waits for may need other messages of this peer.
                 drop(credit);
-                if let Some(_place) = waiting.enter(bytes)
+                if let Some(_place) = share.waiting.enter(bytes)
                     && is_reached.await
                 {
-                    self.validate_again(message).await;
+                    self.validate_again(message, &share.work).await;
                 }
             }
             Some(Ok((_, Err(Rejection::NotPermitted(objection))))) => {
@@ -131,17 +156,15 @@ impl<F: From<HostFault> + Send + 'static> Inbound<F> {
     }
 
     /// A message that fails again is dropped: the replica asks for the bodies that it still needs.
-    async fn validate_again(self: Arc<Self>, message: Sealed<Message>) {
-        let Some(permit) = self.pool.room().await else { return };
+    async fn validate_again(self: Arc<Self>, message: Sealed<Message>, work: &ClientWork) {
         let this = Arc::clone(&self);
-        let validated = self.pool.run(move || this.validate(message)).await;
-        drop(permit);
+        let validated = work.check_message(move || this.validate(message)).await;
         if let Some((message, Ok(()))) = validated {
             drop(self.inbox.send(Event::Message(message)).await);
         }
     }
 }
 
-/// Messages up to this length are verified in the receiving task. They hold at most two signatures, and the round trip
+/// Messages up to this length are verified in the member's task. They hold at most two signatures, and the round trip
 /// to another thread costs as much as verifying one.
 const CHECKED_AT_ONCE_BYTES_MAX: usize = 256;

@@ -11,6 +11,7 @@ use super::*;
 use crate::application::Rejection;
 use crate::disk::{DirDisk, DiskError};
 use crate::journal::JournalError;
+use crate::keys::VoteBinding;
 use crate::keys::frontend::FrontendKey;
 use crate::mesh::tests::world::{GROUP, Node, World, until};
 
@@ -217,6 +218,97 @@ async fn a_replica_that_reads_nothing_leaves_the_pool_to_other_groups() {
     }
     send(&[1, 1]);
     until(|| !seen.read().is_empty()).await;
+}
+
+/// Counts the checks of [`COSTLY`] requests, which last for as long as the test holds the gate.
+#[derive(Default)]
+struct Gated {
+    begun: AtomicU64,
+    gate: tokio::sync::Mutex<()>,
+}
+
+const COSTLY: &[u8] = &[7; 1000];
+
+impl Validator for Gated {
+    fn validate(&self, requests: &[Sealed<Request>]) -> Result<(), Rejection> {
+        if requests.iter().any(|request| request.value().body == COSTLY) {
+            self.begun.fetch_add(1, Ordering::SeqCst);
+            drop(self.gate.blocking_lock());
+        }
+        Ok(())
+    }
+}
+
+/// Lets a node hear the others without a replica. Returns what a replica would get, and what is reported.
+fn hear(
+    node: &mut Node,
+    dir: &TempDir,
+    pool: WorkPool,
+    validator: Arc<dyn Validator>,
+) -> (mpsc::Receiver<Event>, Arc<MisbehaviourCounts>) {
+    let events = std::mem::replace(&mut node.events, mpsc::channel(1).1);
+    let (view, mesh) = (View::flat(node.mesh.group(), 4).unwrap(), node.mesh.clone());
+    let vote_keys = Arc::new(VoteKeyStore::open(dir.path(), Arc::clone(mesh.keyring())).unwrap());
+    let ((inbox, heard), seen) = (mpsc::channel(256), Arc::<MisbehaviourCounts>::default());
+    let (misbehaviour, vote_arrivals, faults) = (Arc::clone(&seen), Arc::default(), Faults::<HostFault>::channel().0);
+    let inbound = Inbound { view, mesh, validator, pool, inbox, misbehaviour, vote_arrivals, vote_keys, faults };
+    tokio::spawn(Arc::new(inbound).run(events));
+    (heard, seen)
+}
+
+async fn next_sender(heard: &mut mpsc::Receiver<Event>) -> u16 {
+    loop {
+        let event = tokio::time::timeout(std::time::Duration::from_secs(30), heard.recv()).await;
+        if let Event::Message(message) = event.expect("a message in time").unwrap() {
+            return message.sender().0;
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_member_with_costly_messages_takes_all_threads_but_one_and_holds_up_no_other() {
+    let (world, key, dir) = (World::new(4), FrontendKey::generate().unwrap(), TempDir::new().unwrap());
+    let (mut nodes, validator) = (world.all().await, Arc::new(Gated::default()));
+    let pool = WorkPool::start("test", 3, 8).unwrap();
+    let (mut heard, _) = hear(&mut nodes[0], &dir, pool.clone(), validator.clone());
+    let send = |from: usize, body| {
+        nodes[from].mesh.send(ReplicaId(0), &Message::Bodies(vec![request(&key, 1, body)]).encode());
+    };
+    let shut = validator.gate.lock().await;
+    for _ in 0..100 {
+        send(1, COSTLY);
+    }
+    until(|| nodes[0].counters(1).frames_in >= 100 && validator.begun.load(Ordering::SeqCst) >= 2).await;
+
+    // One that is checked at once, and one that needs the pool.
+    for body in [&[1_u8; 1][..], &[1; 1000][..]] {
+        send(2, body);
+        assert_eq!(next_sender(&mut heard).await, 2);
+    }
+    assert_eq!(validator.begun.load(Ordering::SeqCst), 2);
+
+    // The member may be a correct leader, so the replica's clock must know that its messages are late.
+    let late = pool.time_in_arrears();
+    until(|| pool.time_in_arrears() > late).await;
+    drop(shut);
+    for _ in 0..100 {
+        assert_eq!(next_sender(&mut heard).await, 1);
+    }
+}
+
+#[tokio::test]
+async fn the_messages_of_a_member_with_two_vote_keys_are_not_checked() {
+    let (world, key, dir) = (World::new(4), FrontendKey::generate().unwrap(), TempDir::new().unwrap());
+    let (mut nodes, validator) = (world.all().await, Arc::new(Gated::default()));
+    let (_heard, seen) = hear(&mut nodes[0], &dir, WorkPool::start("test", 1, 8).unwrap(), validator.clone());
+    let other_key = VoteKey::derive(&world.members[2].pinned);
+    let second = VoteBinding::sign(GROUP, ReplicaId(1), &other_key, &world.members[1].pinned);
+    nodes[0].keyring.bind(&world.binding(1)).unwrap();
+    nodes[0].keyring.bind(&second).unwrap_err();
+    nodes[1].mesh.send(ReplicaId(0), &Message::Bodies(vec![request(&key, 1, COSTLY)]).encode());
+    until(|| !seen.read().is_empty()).await;
+    assert_eq!(seen.read(), [(ReplicaId(1), "two vote keys".to_owned(), 1)]);
+    assert_eq!(validator.begun.load(Ordering::SeqCst), 0);
 }
 
 #[tokio::test]

@@ -36,6 +36,8 @@ pub(super) struct Clients {
 struct Share {
     quota: Arc<Semaphore>,
     large_frames: Arc<Semaphore>,
+    /// The threads that its messages as a member may take, in all groups together.
+    threads: Arc<Semaphore>,
     seats: Mutex<BTreeMap<(GroupId, FrontendId), Arc<CancellationToken>>>,
 }
 
@@ -81,7 +83,7 @@ impl Clients {
         }
     }
 
-    fn share(&self, owner: &Spki) -> Arc<Share> {
+    fn share(&self, owner: &Spki, threads: usize) -> Arc<Share> {
         let mut shares = lock(&self.shares);
         if let Some(share) = shares.get(owner).and_then(Weak::upgrade) {
             return share;
@@ -90,6 +92,7 @@ impl Clients {
         let share = Arc::new(Share {
             quota: Arc::new(Semaphore::new(CLIENT_BYTES_MAX)),
             large_frames: Arc::new(Semaphore::new(LARGE_FRAMES_MAX)),
+            threads: Arc::new(Semaphore::new(threads.saturating_sub(1).max(1))),
             seats: Mutex::default(),
         });
         shares.insert(owner.clone(), Arc::downgrade(&share));
@@ -99,7 +102,7 @@ impl Clients {
 
 impl ClientWork {
     pub(super) fn new(pool: WorkPool, owner: Spki) -> Self {
-        let share = pool.clients.share(&owner);
+        let share = pool.clients.share(&owner, pool.threads.count());
         let common_frames = Some(Arc::clone(&pool.clients.large_frames));
         Self { pool, owner, share, common_frames }
     }
@@ -122,6 +125,24 @@ impl ClientWork {
         let of_all = wait_for(&self.pool.clients.quota, CLIENTS_BYTES_MAX).await?;
         let (pool, owner) = (self.pool.clone(), self.owner.clone());
         Some(ClientRoom { pool, owner, bytes, _of_client: of_client, _of_all: of_all })
+    }
+
+    /// Checks a message of this member. `None` if the job panicked. The caller bounds the bytes that wait.
+    ///
+    /// A job can take seconds and cannot be interrupted, so one member's jobs never take the last thread.
+    pub(crate) async fn check_message<T: Send + 'static>(&self, job: impl FnOnce() -> T + Send + 'static) -> Option<T> {
+        let thread = match Arc::clone(&self.share.threads).try_acquire_owned() {
+            Ok(thread) => thread,
+            Err(_) => {
+                let _late = self.pool.threads.hold_back();
+                Arc::clone(&self.share.threads).acquire_owned().await.ok()?
+            }
+        };
+        let holding = move || {
+            let _thread = thread;
+            job()
+        };
+        self.pool.run(holding).await
     }
 
     /// The next frame of a session. A client has few large ones in memory that wait for capacity, whatever number of

@@ -33,9 +33,39 @@ struct Shared {
 struct Queue {
     /// With when each came.
     jobs: VecDeque<(Instant, Job)>,
+    /// How many jobs are [`HeldBack`], and since when there have been any.
+    held_back: usize,
+    held_back_since: Option<Instant>,
     arrears: Arrears,
     sleeping: usize,
     is_closed: bool,
+}
+
+impl Queue {
+    fn waits_since(&self) -> Option<Instant> {
+        self.jobs.front().map(|(since, _)| *since).into_iter().chain(self.held_back_since).min()
+    }
+
+    /// To be called before a job stops waiting.
+    fn count_arrears(&mut self) {
+        if let Some(since) = self.waits_since() {
+            self.arrears.on_taken(since, Instant::now());
+        }
+    }
+}
+
+/// A job that waits outside the queue for a thread. It is late like one within.
+pub(super) struct HeldBack<'a>(&'a Shared);
+
+impl Drop for HeldBack<'_> {
+    fn drop(&mut self) {
+        let mut queue = self.0.lock();
+        queue.count_arrears();
+        queue.held_back -= 1;
+        if queue.held_back == 0 {
+            queue.held_back_since = None;
+        }
+    }
 }
 
 impl WorkThreads {
@@ -64,7 +94,14 @@ impl WorkThreads {
     #[must_use]
     pub fn time_in_arrears(&self) -> Duration {
         let queue = self.shared.lock();
-        queue.arrears.total(queue.jobs.front().map(|(since, _)| *since), Instant::now())
+        queue.arrears.total(queue.waits_since(), Instant::now())
+    }
+
+    pub(super) fn hold_back(&self) -> HeldBack<'_> {
+        let mut queue = self.shared.lock();
+        queue.held_back += 1;
+        queue.held_back_since.get_or_insert_with(Instant::now);
+        HeldBack(&self.shared)
     }
 
     /// Has a job done by one of the threads, first come, first served. A job that panics ends itself alone, with a line
@@ -100,8 +137,8 @@ impl Shared {
     fn next(&self) -> Option<Job> {
         let mut queue = self.lock();
         loop {
-            if let Some((since, job)) = queue.jobs.pop_front() {
-                queue.arrears.on_taken(since, Instant::now());
+            queue.count_arrears();
+            if let Some((_, job)) = queue.jobs.pop_front() {
                 return Some(job);
             }
             if queue.is_closed {

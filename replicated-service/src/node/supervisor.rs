@@ -58,8 +58,10 @@ impl Running {
         let (me, address, peers) = (key.public(), listener.address(), Arc::new(Peers::default()));
         let first = lineage.get(0).unwrap_or(lineage.newest()).clone();
         let threads = std::thread::available_parallelism().map_or(1, |count| count.get().min(POOL_THREADS_MAX));
-        let pool = |name| WorkPool::start(name, threads, POOL_JOBS_MAX).map_err(Error::node);
-        let (client_pool, member_pool, meshes) = (pool("clients")?, pool("members")?, MeshAcceptor::new());
+        let pool = |name, threads| WorkPool::start(name, threads, POOL_JOBS_MAX).map_err(Error::node);
+        // One member may take `threads`, and a thread is still free for the others.
+        let (client_pool, member_pool) = (pool("clients", threads)?, pool("members", threads + 1)?);
+        let meshes = MeshAcceptor::new();
         if drops_unconfirmed {
             let newest = lineage.newest().clone();
             store.blocking(move |store| store.drop_unconfirmed_checkpoints(&newest)).await?;
