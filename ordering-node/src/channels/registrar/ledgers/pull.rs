@@ -140,7 +140,7 @@ const SECTION_BLOCKS_MIN: u64 = 8;
 
 /// Any source has the newest headers. One that only claims to have the old blocks could give those drop by drop, and the
 /// fast-forward waits meanwhile.
-const HEADER_TIME_MAX: Duration = Duration::from_millis(50);
+pub(super) const HEADER_TIME_MAX: Duration = Duration::from_millis(50);
 
 /// Bounds the hashes in memory.
 const SECTION_BLOCKS_MAX: u64 = 65_536;

@@ -25,6 +25,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::fast_forward::{ANSWER_TIMEOUT, FETCH_TIMEOUT, confirm, first_of};
 use super::kept_blocks::KeptBlocks;
+use super::pull::HEADER_TIME_MAX;
 use super::{Change, statement};
 use crate::channels::growing_timeout::GrowingTimeout;
 use crate::channels::registrar::join_block::JoinBlock;
@@ -129,7 +130,7 @@ impl Inner {
         // Lowest first: a config block must be back before the blocks under it can be verified.
         let mut shares = TimeShares::new(sources.len());
         for run in ledger.lost() {
-            outcome = outcome.and(self.repair_run((id, ledger), run, (&sources[..], &mut shares), limit).await);
+            outcome = outcome.and(self.repair_run((id, ledger), run, (&sources[..], &mut shares)).await);
         }
         outcome.and(self.change_ledger((id, ledger), Change::OldBlocks, |ledger| Ok(ledger.mend_files()?)).await)
     }
@@ -139,16 +140,15 @@ impl Inner {
         of: (&ChannelId, &Arc<Ledger>),
         mut run: Range<u64>,
         (sources, shares): (&[Source], &mut TimeShares),
-        limit: &GrowingTimeout,
     ) -> anyhow::Result<()> {
-        let Err(error) = self.fetch_run(of, &mut run, (sources, &mut *shares), limit).await else { return Ok(()) };
+        let Err(error) = self.fetch_run(of, &mut run, (sources, &mut *shares)).await else { return Ok(()) };
         // Those that have pruned the run's first blocks may still have its last ones.
         let firsts = if run.end - run.start > 1 { join_all(sources.iter().map(first_of)).await } else { Vec::new() };
         let mut later: BTreeSet<u64> = firsts.into_iter().flatten().collect();
         later.retain(|first| (run.start + 1..run.end).contains(first));
         for first in later {
             let mut rest = first..run.end;
-            if self.fetch_run(of, &mut rest, (sources, &mut *shares), limit).await.is_ok() {
+            if self.fetch_run(of, &mut rest, (sources, &mut *shares)).await.is_ok() {
                 break;
             }
         }
@@ -161,12 +161,11 @@ impl Inner {
         of: (&ChannelId, &Arc<Ledger>),
         run: &mut Range<u64>,
         (sources, shares): (&[Source], &mut TimeShares),
-        limit: &GrowingTimeout,
     ) -> anyhow::Result<()> {
         let (mut hashes, mut failures) = (Vec::new(), BTreeMap::<usize, String>::new());
         while let Some(at) = shares.next_turn(&failures) {
             let (source, since) = (&sources[at], Instant::now());
-            if let Err(error) = self.fetch_batch(of, (&mut *run, &mut hashes), source, limit).await {
+            if let Err(error) = self.fetch_batch(of, (&mut *run, &mut hashes), source).await {
                 failures.insert(at, format!("{}: {}", source.name(), describe(&error)));
             }
             shares.charge(at, since.elapsed());
@@ -186,13 +185,13 @@ impl Inner {
         (id, ledger): (&ChannelId, &Arc<Ledger>),
         (run, hashes): (&mut Range<u64>, &mut Vec<[u8; 32]>),
         source: &Source,
-        limit: &GrowingTimeout,
     ) -> anyhow::Result<()> {
         let (read, numbers) = (Arc::clone(ledger), run.clone());
         let (mut chain, header_hash) = spawn_blocking(move || ends_of(&read, &numbers)).await??;
         let (from, top) = (run.start, Tip { number: run.end - 1, header_hash });
         if hashes.is_empty() {
-            *hashes = limit.run(hashes_of(source, from, top)).await.context("its headers come too slowly")??.1;
+            let time_max = FETCH_TIMEOUT + HEADER_TIME_MAX * u32::try_from(run.end - from)?;
+            *hashes = timeout(time_max, hashes_of(source, from, top)).await.context("its headers come too slowly")??.1;
         }
         let (_turn, since) = (ONE_AT_A_TIME.acquire().await?, Instant::now());
         let mut blocks = source.open(Seek::range(from, top.number), ANSWER_TIMEOUT).await?;
