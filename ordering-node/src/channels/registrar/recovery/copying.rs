@@ -173,10 +173,12 @@ impl StoppedNode {
                     Ok(Err(error)) => chain.say(format!("left out: {}", describe(&error))),
                 }
             }
-            if turn == TURN_MAX && chain.ledger.certified_height() == height {
+            // An empty or damaged ledger cannot do without them, however slow they are.
+            let can_go_on = height > 0 && chain.ledger.lost().is_empty();
+            if turn >= LONG_TURN && can_go_on && chain.ledger.certified_height() == height {
                 break;
             }
-            turn = TURN_MAX.min(turn * 2);
+            turn = turn.saturating_mul(2);
         }
         for name in unfinished.into_iter().map(Source::name) {
             chain.say(format!("left out: {name} is too slow. To wait for it, name it with --orderer or --peer"));
@@ -282,7 +284,8 @@ async fn take_genesis(chain: &Chain, source: &Source) -> anyhow::Result<()> {
         return Ok(());
     }
     let join = Tip { number: chain.join.number, header_hash: chain.join.header_hash };
-    let unproven = "it does not show a chain from block 0 to the join block";
+    let unproven =
+        "it does not show a chain from block 0 to the join block. If you trust it, name it with --orderer or --peer";
     let (_, hashes) = hashes_of(source, 0, join).await.context(unproven)?;
     let genesis = vouched_for(chain, BlockReader::Deliver(source, None).block(0, 0).await?)?;
     let encoded = verify(&mut VerifiedChain::default(), chain.id(), &genesis, hashes[0]).context("block 0")?;
@@ -359,6 +362,8 @@ async fn lacks_channel(source: &Source) -> bool {
     BlockReader::Deliver(source, None).newest().await.is_err_and(|error| is_not_found(&error))
 }
 
-/// How long a source that the operator has not named is read at a time.
+/// How long a source that the operator has not named is read at first.
 const TURN_MIN: Duration = Duration::from_secs(5);
-const TURN_MAX: Duration = Duration::from_secs(600);
+
+/// One that gives no block in a turn of this length is left out.
+const LONG_TURN: Duration = Duration::from_secs(600);
