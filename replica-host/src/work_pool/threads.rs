@@ -33,9 +33,8 @@ struct Shared {
 struct Queue {
     /// With when each came.
     jobs: VecDeque<(Instant, Job)>,
-    /// How many jobs are [`HeldBack`], and since when there have been any.
-    held_back: usize,
-    held_back_since: Option<Instant>,
+    /// When each job that is [`HeldBack`] came, the oldest first.
+    held_back: VecDeque<Instant>,
     arrears: Arrears,
     sleeping: usize,
     is_closed: bool,
@@ -43,7 +42,7 @@ struct Queue {
 
 impl Queue {
     fn waits_since(&self) -> Option<Instant> {
-        self.jobs.front().map(|(since, _)| *since).into_iter().chain(self.held_back_since).min()
+        self.jobs.front().map(|(since, _)| *since).into_iter().chain(self.held_back.front().copied()).min()
     }
 
     /// To be called before a job stops waiting.
@@ -55,15 +54,14 @@ impl Queue {
 }
 
 /// A job that waits outside the queue for a thread. It is late like one within.
-pub(super) struct HeldBack<'a>(&'a Shared);
+pub(super) struct HeldBack<'a>(&'a Shared, Instant);
 
 impl Drop for HeldBack<'_> {
     fn drop(&mut self) {
         let mut queue = self.0.lock();
         queue.count_arrears();
-        queue.held_back -= 1;
-        if queue.held_back == 0 {
-            queue.held_back_since = None;
+        if let Ok(place) = queue.held_back.binary_search(&self.1) {
+            queue.held_back.remove(place);
         }
     }
 }
@@ -99,9 +97,9 @@ impl WorkThreads {
 
     pub(super) fn hold_back(&self) -> HeldBack<'_> {
         let mut queue = self.shared.lock();
-        queue.held_back += 1;
-        queue.held_back_since.get_or_insert_with(Instant::now);
-        HeldBack(&self.shared)
+        let now = Instant::now();
+        queue.held_back.push_back(now);
+        HeldBack(&self.shared, now)
     }
 
     /// Has a job done by one of the threads, first come, first served. A job that panics ends itself alone, with a line
