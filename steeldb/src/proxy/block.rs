@@ -340,12 +340,12 @@ mod tests {
 
             let failures_left = |member| {
                 let trips = |count: &u32| {
-                    let (mut records, later) = (group.records(), Instant::now() + TIMEOUT * 100 * *count);
+                    let (mut records, later) = (group.records(), Instant::now() + TIMEOUT * 10 * *count);
                     if told == "40001" {
                         return records.is_starving(member, TIMEOUT, later);
                     }
-                    records.on_refusal(member, later);
-                    records.is_refusing(member, TIMEOUT, TIMEOUT, later)
+                    records.on_refusal(member, TIMEOUT, later);
+                    records.is_refusing(member, TIMEOUT, TIMEOUT)
                 };
                 (1..1000).find(trips).unwrap()
             };

@@ -46,19 +46,19 @@ struct Record {
     late_at: Option<Instant>,
 }
 
-/// The count of failures in a row, and when the first was.
+/// The count of failures in a row, and when the first and the last were.
 #[derive(Default)]
-struct Streak(Option<(u32, Instant)>);
+struct Streak(Option<(u32, Instant, Instant)>);
 
 impl Streak {
     fn add(&mut self, now: Instant) {
-        let (count, _) = self.0.get_or_insert((0, now));
-        *count = count.saturating_add(1);
+        let (count, _, last) = self.0.get_or_insert((0, now, now));
+        (*count, *last) = (count.saturating_add(1), now);
     }
 
     /// Ends it if the failures are too many, over more than this time.
-    fn trips(&mut self, time: Duration, now: Instant) -> bool {
-        self.0.take_if(|(count, since)| *count >= FAILURES_MAX && now - *since > time).is_some()
+    fn trips(&mut self, time: Duration) -> bool {
+        self.0.take_if(|(count, first, last)| *count >= FAILURES_MAX && *last - *first > time).is_some()
     }
 }
 
@@ -101,19 +101,21 @@ impl Records {
     pub fn is_starving(&mut self, member: u32, timeout: Duration, now: Instant) -> bool {
         let conflicts = &mut self.members.entry(member).or_default().conflicts;
         conflicts.add(now);
-        conflicts.trips(timeout, now)
+        conflicts.trips(timeout)
     }
 
-    /// Counts any other failure that only this member vouches for.
-    pub fn on_refusal(&mut self, member: u32, now: Instant) {
-        self.members.entry(member).or_default().refusals.add(now);
+    /// Counts any other failure that only this member vouches for. Rare ones do not add up at a proxy that only reads.
+    pub fn on_refusal(&mut self, member: u32, timeout: Duration, now: Instant) {
+        let refusals = &mut self.members.entry(member).or_default().refusals;
+        refusals.0.take_if(|(_, _, last)| now - *last > timeout.saturating_mul(REFUSING_TIMEOUTS));
+        refusals.add(now);
     }
 
     /// Whether those are too many, for a transaction that has just entered. Another one may hold the lock that they
     /// were about, and would lose it to the next master. So it gets the time that a transaction may take, `age_max`.
-    pub fn is_refusing(&mut self, member: u32, timeout: Duration, age_max: Duration, now: Instant) -> bool {
+    pub fn is_refusing(&mut self, member: u32, timeout: Duration, age_max: Duration) -> bool {
         let (record, time) = (self.members.entry(member).or_default(), timeout.saturating_mul(REFUSING_TIMEOUTS));
-        record.refusals.trips(if record.open > 1 { time.max(age_max) } else { time }, now)
+        record.refusals.trips(if record.open > 1 { time.max(age_max) } else { time })
     }
 
     /// All transactions that meet one fault count as one offence. Restarts over the years do not add up.
@@ -154,22 +156,20 @@ mod tests {
     fn refusals_take_long_to_replace_a_master_and_spare_the_holder_of_a_lock() {
         let (mut records, start) = (Records::default(), Instant::now());
         let (timeout, age_max) = (Duration::from_secs(5), Duration::from_secs(3600));
-        let refuse = |records: &mut Records| (0..FAILURES_MAX).for_each(|_| records.on_refusal(1, start));
-        let is_refusing = |records: &mut Records, seconds: u64| {
-            records.is_refusing(1, timeout, age_max, start + Duration::from_secs(seconds))
+        let is_refusing_after = |records: &mut Records, count: u64, pause_s: u64| {
+            records.on_write(1);
+            (0..count).for_each(|turn| records.on_refusal(1, timeout, start + Duration::from_secs(turn * pause_s)));
+            records.is_refusing(1, timeout, age_max)
         };
         records.enter(1..=1, 1, start);
-        refuse(&mut records);
-        assert!(!records.is_starving(1, timeout, start + 2 * timeout), "they are no conflicts");
-        assert_eq!([200, 201, 202].map(|seconds| is_refusing(&mut records, seconds)), [false, true, false]);
+        assert!(!is_refusing_after(&mut records, 100, 2), "a burst");
+        assert!(!records.is_starving(1, timeout, start + age_max), "they are no conflicts");
+        assert!(!is_refusing_after(&mut records, 100, 201), "now and then");
+        assert!(!is_refusing_after(&mut records, 19, 100), "too few");
+        assert!(is_refusing_after(&mut records, 21, 11));
 
         records.enter(1..=1, 1, start);
-        refuse(&mut records);
-        assert_eq!([3600, 3601].map(|seconds| is_refusing(&mut records, seconds)), [false, true]);
-
-        refuse(&mut records);
-        records.on_write(1);
-        assert!(!is_refusing(&mut records, 3601));
+        assert_eq!([37, 38].map(|count| is_refusing_after(&mut records, count, 100)), [false, true]);
     }
 
     #[test]

@@ -112,8 +112,6 @@ impl Transaction {
             match tokio::join!(is_fresh, transaction.answer(step.clone())) {
                 (false, _) => {}
                 (true, Err(Stop::Closed(_))) if beginning < BEGINNINGS_MAX => {}
-                // Changes of the schema hardly end so many new transactions in a row.
-                (true, Err(Stop::Closed(why))) => return Err(transaction.count(Report::retry(why)).await),
                 (true, answer) => return Ok((transaction, answer?)),
             }
         }
@@ -151,8 +149,7 @@ impl Transaction {
 
     fn meets_refusing_master(&self) -> bool {
         let (patience, age_max) = (self.group.order.timeout, self.group.transaction_timeout);
-        self.master == self.begun.master
-            && self.group.records().is_refusing(self.master, patience, age_max, Instant::now())
+        self.master == self.begun.master && self.group.records().is_refusing(self.master, patience, age_max)
     }
 
     /// Gives the first piece of the master's answer, which is unconfirmed. After an `Err` the transaction is of no use.
@@ -395,7 +392,7 @@ impl Transaction {
     /// Too many of them replace the master when a transaction begins, so that each keeps its own error.
     fn count_refusal(&self) {
         if self.cancellation.check().is_ok() {
-            self.group.records().on_refusal(self.master, Instant::now());
+            self.group.records().on_refusal(self.master, self.group.order.timeout, Instant::now());
         }
     }
 
