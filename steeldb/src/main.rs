@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use clap::Parser;
-use replicated_service::{Client, ClientConfig, Error, LocalGroup, Node};
+use replicated_service::{Client, ClientConfig, Error, LocalGroup, Node, SecretKey};
 use steeldb::{Masters, Proxy, Replica, Server};
 use tokio::net::{TcpListener, UnixListener, UnixStream};
 use tokio::signal::unix::{SignalKind, signal};
@@ -157,7 +157,8 @@ async fn replica(folder: &Path, member: u32, listen: Option<SocketAddr>, metrics
     }
     let monitor = monitoring::Monitor::bind(metrics).await?;
     let (cluster, past) = (folder.join(format!("postgres-{member}")), folder.join(format!("member-{member}")));
-    let server = Server::start_for(&cluster, &past).await?;
+    let key = SecretKey::load(folder.join(format!("member-{member}.key")))?.public();
+    let server = Server::start_for(&cluster, &past, key).await?;
     let (silence, missing_history, other_history) =
         (server.silence(), server.missing_history(), server.other_history());
     let (server_stopped, replica) = (server.stopped(), Replica::new(server)?);

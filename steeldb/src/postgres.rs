@@ -17,6 +17,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 pub use connection::{Connection, EXPORT, Ended, Role};
 use nix::unistd::{User, geteuid};
+use replicated_service::PublicKey;
 
 use crate::limits::OPEN_MAX;
 
@@ -109,8 +110,9 @@ pub struct Server {
     lock: File,
     /// A shell that stops the server when its input ends, which it does with this process.
     watcher: Option<Child>,
-    /// Where the history is noted outside the folder.
-    note: Option<PathBuf>,
+    /// Where the history is noted outside the folder, and what precedes it there: the member's key, since the file can
+    /// outlast its group.
+    note: Option<(PathBuf, String)>,
     is_dropped: Arc<AtomicBool>,
     /// Whether the answer to the last probe is overdue.
     is_silent: Arc<AtomicBool>,
@@ -127,13 +129,13 @@ impl Server {
     /// Starts the cluster that goes with the folder `member`. If that is empty, a new cluster starts, and an earlier one
     /// is set aside.
     #[doc(hidden)]
-    pub async fn start_for(folder: &Path, member: &Path) -> Result<Self> {
-        Self::start_with(folder, Some(std::path::absolute(member)?)).await
+    pub async fn start_for(folder: &Path, member: &Path, key: PublicKey) -> Result<Self> {
+        Self::start_with(folder, Some((std::path::absolute(member)?, key))).await
     }
 
-    async fn start_with(folder: &Path, member: Option<PathBuf>) -> Result<Self> {
+    async fn start_with(folder: &Path, member: Option<(PathBuf, PublicKey)>) -> Result<Self> {
         let folder = std::path::absolute(folder)?;
-        let server = tokio::task::spawn_blocking(move || Self::launch(folder, member.as_deref())).await??;
+        let server = tokio::task::spawn_blocking(move || Self::launch(folder, member.as_ref())).await??;
         if !server.folder.join(FORMAT_FILE).try_exists()? {
             server.set_up().await.context("steeldb needs PostgreSQL 15 or later")?;
         }
@@ -204,8 +206,10 @@ impl Server {
             _ => write_atomically(&path, history)?,
         }
         // The group's folder may be read-only.
-        if let Some(note) = self.note.as_ref().filter(|note| !fs::read(note).is_ok_and(|noted| noted == history))
-            && let Err(error) = write_atomically(note, history)
+        if let Some((note, key)) = &self.note
+            && let content = [key.as_bytes(), history].concat()
+            && !fs::read(note).is_ok_and(|noted| noted == content)
+            && let Err(error) = write_atomically(note, &content)
         {
             tracing::warn!("a start with neither of this replica's folders mounted would not be noticed: {error:#}");
         }
@@ -215,15 +219,16 @@ impl Server {
     /// A replica that has neither folder expects the history in which it last ran. One that lacks only its tables does
     /// not: its journal names the history, and that is how an operator accepts a new one.
     fn recall_history(&self, member: &Path) -> Result<()> {
-        let Some(note) = &self.note else { return Ok(()) };
+        let Some((note, key)) = &self.note else { return Ok(()) };
         let path = self.folder.join(HISTORY_FILE);
         if path.try_exists()? || !replicated_service::is_empty_folder(member)? {
             return Ok(());
         }
-        match fs::read(note) {
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
-            noted => write_atomically(&path, &noted.with_context(|| format!("cannot read {}", note.display()))?),
-        }
+        let noted = match fs::read(note) {
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(()),
+            noted => noted.with_context(|| format!("cannot read {}", note.display()))?,
+        };
+        noted.strip_prefix(key.as_bytes()).map_or(Ok(()), |history| write_atomically(&path, history))
     }
 
     /// Whether these tables are known to be of another history than this one.
@@ -251,7 +256,9 @@ impl Server {
         self.folder.join(".s.PGSQL.5432")
     }
 
-    fn launch(folder: PathBuf, member: Option<&Path>) -> Result<Self> {
+    fn launch(folder: PathBuf, member: Option<&(PathBuf, PublicKey)>) -> Result<Self> {
+        let note = member.map(|(member, key)| (member.with_extension(NOTE_ENDING), key.to_string()));
+        let member = member.map(|(member, _)| member.as_path());
         let (path, major) =
             (std::env::var_os("PATH").unwrap_or_default(), fs::read_to_string(folder.join("data/PG_VERSION")));
         let programs = find_programs(&path, Path::new(DEBIAN_RELEASES), major.ok().as_deref());
@@ -280,7 +287,7 @@ impl Server {
             user,
             lock,
             watcher: None,
-            note: member.map(|it| it.with_extension(NOTE_ENDING)),
+            note,
             is_dropped: Arc::default(),
             is_silent: Arc::default(),
             is_same_history: Arc::default(),
