@@ -326,8 +326,8 @@ impl Sources {
         let (mut aim, mut have_moved_on, start) = (Aim::default(), false, Instant::now());
         let mut warning_due = start + WARNING_PAUSE;
         let time = |instant: Instant| Time(instant.duration_since(start).as_nanos() as u64);
-        // Every other stall leads to a copy, which a member that lacks the changes can give too.
-        for round in (stalls % 2).. {
+        // Every third download after stalls is a copy, which a member that lacks the changes can give too.
+        for round in u32::from(stalls % 3 == 2).. {
             let number = fastrand::u64(..);
             // A member may have missed the question for the changes only because it was busy.
             if round % 4 == 0 {
