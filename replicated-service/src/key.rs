@@ -17,6 +17,7 @@ use replica_host::tls::Spki;
 use replica_host::tls::identity::TlsIdentity;
 use service_protocol::identity::PublicKey;
 use service_protocol::membership::Member;
+use tokio_rustls::rustls::pki_types::CertificateDer;
 
 use crate::error::Error;
 
@@ -141,9 +142,14 @@ pub(crate) fn contact(member: &Member) -> Contact {
     Contact { address: member.address.clone(), server_key: key.clone(), client_key: key }
 }
 
-/// The key of a TLS certificate, if it is an Ed25519 key.
-pub(crate) fn key_in(spki: &Spki) -> Option<PublicKey> {
-    spki.der().strip_prefix(&SPKI_PREFIX)?.try_into().ok().map(PublicKey)
+/// The key by which the holder of a TLS certificate is known, in both forms, if it is an Ed25519 key.
+///
+/// It must be the key by which the listener counts connections. Anybody can vouch for a key, so one key could otherwise
+/// take all places.
+pub(crate) fn holder_of(certificate: &CertificateDer<'_>) -> Option<(PublicKey, Spki)> {
+    let spki = Spki::of_owner(certificate).ok()?;
+    let key = PublicKey(spki.der().strip_prefix(&SPKI_PREFIX)?.try_into().ok()?);
+    Some((key, spki))
 }
 
 pub(crate) fn random() -> Result<[u8; 32], Error> {

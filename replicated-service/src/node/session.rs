@@ -16,7 +16,6 @@ use mod_smart::{Event, Request, Sealed};
 use replica_host::net::framing::{COALESCE_BYTES, FrameReader, HELLO_FRAME_BYTES_MAX};
 use replica_host::net::listener::{Accepted, Socket};
 use replica_host::net::outbox::write_frames;
-use replica_host::tls::Spki;
 use replica_host::work_pool::{ClientRoom, ClientWork};
 use service_protocol::command::validate;
 use service_protocol::identity::{Caller, Introduction, Peer};
@@ -34,7 +33,7 @@ use super::questions::{Question, Questions};
 use super::shared::Shared;
 use super::status::NodeStatus;
 use super::store::StoredFounding;
-use crate::key::key_in;
+use crate::key::holder_of;
 use crate::link::SILENCE_MAX;
 
 /// Serves each connection in a task, which ends with this future.
@@ -80,8 +79,8 @@ async fn gather_reads(shared: Arc<Shared>, mut waiting: mpsc::UnboundedReceiver<
 type Reads = mpsc::UnboundedSender<(Read, ClientRoom)>;
 
 async fn serve(shared: &Shared, reads: Reads, connection: Accepted) -> anyhow::Result<Infallible> {
-    let spki = Spki::of_certificate(connection.certificates.first().context("it has no certificate")?)?;
-    let client = key_in(&spki).context("its key is not Ed25519")?;
+    let certificate = connection.certificates.first().context("it has no certificate")?;
+    let (client, spki) = holder_of(certificate).context("its key is not Ed25519")?;
     let (reader, writer) = tokio::io::split(connection.socket);
     let mut reader = FrameReader::new(reader, HELLO_FRAME_BYTES_MAX);
     let hello = timeout(SILENCE_MAX, reader.read_frame()).await??.context("it was closed")?;
