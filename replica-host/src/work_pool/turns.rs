@@ -1,7 +1,7 @@
-//! Fair queueing of clients' jobs: the client that was served least goes next.
+//! Fair queueing of clients' jobs: the job that would end first, if all clients were served alike, goes next.
 //!
-//! Each client has its own queue. The cost of its finished jobs moves it back, so a client with much or large work
-//! delays only itself, and a client with one job waits for about one job of each other client.
+//! Each client has its own queue. Every job is charged before it runs, so a client with much or large work delays only
+//! itself, and a job waits for about its own cost in work of each other client.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 #[derive(Debug)]
 pub(super) struct Turns<K, J> {
     lines: BTreeMap<K, VecDeque<(u64, J)>>,
-    /// The waiting clients, by the cost served so far.
+    /// The waiting clients, by the cost that they will have been served after their next job.
     order: BTreeSet<(u64, K)>,
     /// The cost served to the last client. New clients begin there.
     now: u64,
@@ -26,7 +26,7 @@ impl<K: Ord + Clone, J> Turns<K, J> {
     pub(super) fn push(&mut self, client: K, cost: u64, job: J) {
         let line = self.lines.entry(client.clone()).or_default();
         if line.is_empty() {
-            self.order.insert((self.now, client));
+            self.order.insert((self.now.saturating_add(cost), client));
         }
         line.push_back((cost, job));
     }
@@ -35,11 +35,11 @@ impl<K: Ord + Clone, J> Turns<K, J> {
         let (served, client) = self.order.pop_first()?;
         self.now = served;
         let line = self.lines.get_mut(&client)?;
-        let (cost, job) = line.pop_front()?;
-        if line.is_empty() {
-            self.lines.remove(&client);
+        let (_, job) = line.pop_front()?;
+        if let Some((cost, _)) = line.front() {
+            self.order.insert((served.saturating_add(*cost), client));
         } else {
-            self.order.insert((served.saturating_add(cost), client));
+            self.lines.remove(&client);
         }
         Some(job)
     }
@@ -68,12 +68,29 @@ mod tests {
             turns.push("large", 1000, number);
         }
         for number in 100..105 {
-            turns.push("small", 100, number);
+            turns.push("small", 300, number);
         }
         let done: Vec<_> = std::iter::from_fn(|| turns.pop()).collect();
-        assert_eq!(done, [0, 100, 101, 102, 103, 104, 1]);
-        turns.push("large", 1000, 2);
+        assert_eq!(done, [100, 101, 102, 0, 103, 104, 1]);
+        turns.push("large", 1, 2);
         turns.push("newcomer", 1, 200);
         assert_eq!((turns.pop(), turns.pop(), turns.pop()), (Some(2), Some(200), None), "the past is forgotten");
+    }
+
+    #[test]
+    fn clients_with_one_job_at_a_time_starve_neither_a_backlog_nor_large_jobs() {
+        for cost in [10, 1000] {
+            let mut turns = Turns::default();
+            for (client, cost) in [("backlog", cost), ("backlog", cost), ("backlog", cost), ("one", 10), ("two", 10)] {
+                turns.push(client, cost, client);
+            }
+            // Its three jobs, and as much work of each other client.
+            for _ in 0..3 + 2 * (3 * cost / 10) {
+                if let Some(client) = turns.pop().filter(|client| *client != "backlog") {
+                    turns.push(client, 10, client);
+                }
+            }
+            assert!(!turns.lines.contains_key("backlog"), "jobs of cost {cost} still wait");
+        }
     }
 }
