@@ -33,7 +33,7 @@ struct Offer {
     chunks: Option<mpsc::Receiver<Bytes>>,
     /// How many chunks were read, and the answer with the last of them.
     read: (u64, Bytes),
-    /// Ends the offer if its asker stays away.
+    /// Ends the offer if its asker does not read on.
     _lease: Option<AbortOnDropHandle<()>>,
 }
 
@@ -49,28 +49,24 @@ impl Offers {
         let asker = Arc::clone(self.0.lock().unwrap_or_else(PoisonError::into_inner).entry(member).or_insert_with(new));
         async move {
             let mut offer = asker.offer.lock().await;
-            let answer = match question {
+            match question {
                 Question::Open(number, export) => {
                     *offer = None;
                     let opened = open(&execution, export).await?;
                     let version = Bytes::copy_from_slice(&opened.version.to_be_bytes());
                     let (unread, read) = (Some(opened), (0, Bytes::new()));
-                    *offer = Some(Offer { number, unread, chunks: None, read, _lease: None });
+                    offer.insert(Offer { number, unread, chunks: None, read, _lease: None }).renew(&asker);
                     Some(version)
                 }
                 Question::Chunk(number, index) => {
                     let offer = offer.as_mut().filter(|offer| offer.number == number)?;
-                    timeout(ANSWER_TIMEOUT, offer.chunk(index, &asker.thread)).await.unwrap_or(Some(Bytes::new()))
+                    offer.answer(index, &asker).await
                 }
                 Question::Close => offer.take().map(|_| Bytes::new()),
-                Question::Unconfirmed => return Some(camps::encode(&group?.checkpoints()?.unconfirmed())),
+                Question::Unconfirmed => Some(camps::encode(&group?.checkpoints()?.unconfirmed())),
                 // The session answers it, so that it waits behind no chunk.
-                Question::Standing => return None,
-            };
-            if let Some(offer) = &mut *offer {
-                offer._lease = Some(AbortOnDropHandle::new(tokio::spawn(expire(Arc::downgrade(&asker)))));
+                Question::Standing => None,
             }
-            answer
         }
     }
 }
@@ -95,6 +91,20 @@ async fn expire(asker: std::sync::Weak<Asker>) {
 }
 
 impl Offer {
+    fn renew(&mut self, asker: &Arc<Asker>) {
+        self._lease = Some(AbortOnDropHandle::new(tokio::spawn(expire(Arc::downgrade(asker)))));
+    }
+
+    async fn answer(&mut self, index: u64, asker: &Arc<Asker>) -> Option<Bytes> {
+        let read_before = self.read.0;
+        let answer = timeout(ANSWER_TIMEOUT, self.chunk(index, &asker.thread)).await;
+        // A chunk that is not ready renews too: this member may take longer than the lease to read it.
+        if self.read.0 > read_before || answer.is_err() {
+            self.renew(asker);
+        }
+        answer.unwrap_or(Some(Bytes::new()))
+    }
+
     async fn chunk(&mut self, index: u64, thread: &Arc<Semaphore>) -> Option<Bytes> {
         if self.chunks.is_none() {
             let turn = Arc::clone(thread).acquire_owned().await.ok()?;
@@ -125,3 +135,30 @@ fn read_chunks(Opened { version, mut reader }: Opened, chunks: &mpsc::Sender<Byt
 }
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn an_export_is_kept_for_who_reads_on_or_waits_for_a_chunk_but_not_for_who_repeats_one() {
+        let ((sender, chunks), chunk) = (mpsc::channel(1), Bytes::from_static(b"chunk"));
+        let offer = Offer { number: 0, unread: None, chunks: Some(chunks), read: (0, Bytes::new()), _lease: None };
+        let asker = Arc::new(Asker { thread: Arc::new(Semaphore::new(1)), offer: Some(offer).into() });
+        let ask_later = async |index: u64| {
+            tokio::time::sleep(LEASE * 2 / 3).await;
+            let mut offer = asker.offer.lock().await;
+            offer.as_mut()?.answer(index, &asker).await
+        };
+        for _ in 0..3 {
+            assert_eq!(ask_later(0).await, Some(Bytes::new()));
+        }
+        for index in 0..3 {
+            sender.send(chunk.clone()).await.unwrap();
+            assert_eq!(ask_later(index).await, Some(chunk.clone()));
+        }
+        assert_eq!(ask_later(2).await, Some(chunk));
+        assert_eq!(ask_later(2).await, None);
+    }
+}
