@@ -411,8 +411,16 @@ async fn fetches_that_wait_for_a_signature_end_with_their_session() {
     let credential = Credential::issue(group, FrontendKey::generate().unwrap().id(), caller).unwrap();
     let hello = ToNode::Hello(Hello { version: VERSION, group, credential, bodies: Bodies::Pushed, terms });
     let frames = [hello.encode(), ToNode::FetchBlock { channel: channel(), number: 1 }.encode()];
-    let connection = tokio::io::join(Cursor::new(frames.concat()), tokio::io::sink());
-    serve(&hosts, connection, Caller::Tls(caller.certificate().clone())).await.unwrap();
+    let (far, near) = tokio::io::duplex(1);
+    let reading = tokio::io::AsyncReadExt::chain(Cursor::new(frames.concat()), near);
+    let serving = serve(&hosts, tokio::io::join(reading, tokio::io::sink()), Caller::Tls(caller.certificate().clone()));
+    let leaving = async {
+        while host.sign_turns.available_permits() == super::PUSH_SIGNATURES_MAX {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+        drop(far);
+    };
+    timeout(TIMEOUT, async { tokio::join!(serving, leaving) }).await.expect("it asks for a signature").0.unwrap();
     let ending = async {
         while Arc::strong_count(host) > 1 {
             tokio::time::sleep(Duration::from_millis(10)).await;
