@@ -10,6 +10,7 @@ use fabric_proto::block::is_config;
 use fabric_proto::common::{Block, BlockHeader, Metadata};
 use fabric_proto::metadata::{parse_signatures_slot, signatures_slot};
 use prost::Message as _;
+use replica_host::log::printable::bounded;
 
 use crate::consenter_history::{HistoryError, config_of, last_config};
 use crate::ledger::{Ledger, LedgerError, Tip};
@@ -106,7 +107,7 @@ impl VerifiedChain {
         let hash = match &self.rules {
             Some(Rules { verifier, .. }) => {
                 let previous = self.previous_hash.as_ref().map(|hash| &hash[..]);
-                verifier.verify_block(block, number, previous).map_err(|why| why.to_string())?;
+                verifier.verify_block(block, number, previous).map_err(cut)?;
                 block.header.as_ref().map(BlockHeader::hash).ok_or("it has no header")?
             }
             None => check_first(block)?,
@@ -119,7 +120,7 @@ impl VerifiedChain {
         let config = if is_config(block.entries()) {
             let has_consenters = self.config().is_some_and(|config| config.legacy_type().is_none());
             let read = if has_consenters { ChannelConfig::from_block } else { ChannelConfig::from_past_block };
-            let config = read(&block).map_err(|why| why.to_string())?;
+            let config = read(&block).map_err(cut)?;
             if config.channel_id() != channel {
                 return Err(format!("it configures the channel {}", config.channel_id()));
             }
@@ -208,6 +209,11 @@ pub fn good_signatures(verifier: &BlockVerifier, header: &BlockHeader, mut slot0
 /// The bound on a block's metadata. A source could otherwise pad it until the ledger has no space for the certificate.
 /// The signatures of a hundred consenters, with their identities, take a fifth of it.
 const SIGNATURES_BYTES_MAX: usize = 1 << 20;
+
+/// An error may quote whole fields of a block that nobody has signed, and callers keep it.
+fn cut(why: impl std::fmt::Display) -> String {
+    bounded(&why.to_string()).into_owned()
+}
 
 fn check_first(block: &Block) -> Result<[u8; 32], String> {
     let header = block.header.as_ref().ok_or("it has no header")?;

@@ -25,6 +25,7 @@ use fabric_proto::ChannelId;
 use fabric_proto::common::Block;
 use fabric_proto::metadata::last_config_index;
 use futures::future::join_all;
+use replica_host::log::printable::bounded;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
@@ -71,7 +72,7 @@ pub(super) struct Progress {
     pub(super) is_fenced: bool,
     /// Does the verdict on a channel that is served ask for blocks?
     pub(super) is_wanted: watch::Sender<bool>,
-    /// Why the last attempt gave no block.
+    /// Why the last attempt gave no block. It is cut, because it quotes a source and every judging copies it.
     pub(super) fault: ArcSwapOption<String>,
     /// Why it has paused for lack of space, if it has.
     pub(super) space_fault: ArcSwapOption<String>,
@@ -289,9 +290,8 @@ impl Follower {
             self.progress
                 .is_forbidden
                 .store(turns.is_forbidden(sources.iter().map(|(source, _)| source.name())), Ordering::Relaxed);
-            self.progress
-                .fault
-                .store(failure.as_ref().map(|it| Arc::new(format!("pulling from {source} ended: {it}"))));
+            let fault = failure.as_ref().map(|it| format!("pulling from {source} ended: {it}"));
+            self.progress.fault.store(fault.map(|fault| Arc::new(bounded(&fault).into_owned())));
             failures += u64::from(failure.is_some());
             if let Some(failure) = failure.filter(|_| failures.is_power_of_two()) {
                 tracing::info!(%channel, source, next, failures, "pulling blocks ended: {failure}");

@@ -13,6 +13,7 @@ use fabric_channel::ChannelConfig;
 use fabric_proto::common::Block;
 use fabric_proto::metadata::parse_signatures_slot;
 use futures::future::join_all;
+use replica_host::log::printable::bounded;
 use replica_host::settings::GroupSettings;
 
 use super::{Follower, newest_of};
@@ -80,7 +81,7 @@ impl Follower {
                 progress.sources.send_replace(shown);
                 return offers;
             }
-            progress.fault.store(Some(Arc::new(fault)));
+            progress.fault.store(Some(Arc::new(bounded(&fault).into_owned())));
             tokio::time::sleep(pause).await;
             pause = (2 * pause).min(ASKED_AGAIN_MAX);
         }
