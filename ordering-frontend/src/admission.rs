@@ -37,6 +37,7 @@ use fabric_channel::filters::{self, FilterReject, Unverified};
 use fabric_channel::{ChannelConfig, first_release};
 use fabric_proto::common::{HeaderType, Status};
 use fabric_proto::{Envelope, EnvelopeError, canonical};
+use replica_host::log::printable::bounded;
 use replica_host::stages::Stage;
 
 use crate::admission::authentication::Moment;
@@ -75,9 +76,10 @@ pub struct Refusal {
 }
 
 impl Refusal {
-    /// A refusal with this text.
+    /// A refusal with this text, cut if it is long: it may quote the envelope, and waits for its turn under no quota.
     pub fn new(status: Status, info: impl Into<String>) -> Self {
-        Self { status, info: info.into() }
+        let info: String = info.into();
+        Self { status, info: bounded(&info).into_owned() }
     }
 
     fn unavailable(info: String) -> Self {
@@ -383,6 +385,13 @@ mod tests {
         channel.set_verdict(&Verdict::Waiting(Reason::NotVoting.into()));
         let Refusal { info, .. } = check_ready(&channel, false).unwrap_err();
         assert_eq!(Testimony::of_refusal(&info), Testimony::DoesNotVote, "{info}");
+    }
+
+    #[test]
+    fn a_refusal_keeps_only_the_beginning_of_a_long_text() {
+        let Refusal { info, .. } = Refusal::new(Status::BadRequest, "x".repeat(1 << 20));
+        assert!(info.ends_with("xxx... (1048576 bytes)"));
+        assert!(info.capacity() < 64 << 10, "{}", info.capacity());
     }
 
     #[tokio::test]

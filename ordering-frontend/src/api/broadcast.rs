@@ -31,7 +31,6 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use futures::stream::{Stream, StreamExt};
 use prost::Message;
-use replica_host::log::printable::bounded;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
@@ -433,8 +432,7 @@ where
                 self.stop_reading();
                 self.waiting = InOrder::Empty;
                 self.broken.clear();
-                // It may quote the envelope, and stays in memory for as long as the client does not take it.
-                (refusal.status, bounded(&refusal.info).into_owned())
+                (refusal.status, refusal.info)
             }
         };
         if let Some(mut call) = call {
