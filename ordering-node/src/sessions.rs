@@ -35,6 +35,7 @@ use block_store::group::OrderingGroup;
 use channel_life::life::Departures;
 use mod_smart::{Event, GroupId, ReplicaId, View};
 use ordering_frontend::links::frame::{ToFrontend, ToNode, VERSION, Welcome};
+use replica_host::log::pace::LogPace;
 use replica_host::net::directory::Directory;
 use replica_host::net::framing::{Frame, FrameError, FrameReader, FrameWriter, HELLO_FRAME_BYTES_MAX, packing};
 use replica_host::replica::task::ReplicaStatus;
@@ -100,6 +101,10 @@ pub struct SessionHost {
     pub(crate) table: Arc<SessionTable>,
     /// Our own frontend, which follows the requests of the others.
     pub(crate) observer: Observer,
+    /// Rate-limits the log lines about subscriptions to pruned blocks.
+    pub(crate) pruned_pace: LogPace,
+    /// Rate-limits the log lines about subscriptions without a right.
+    pub(crate) no_right_pace: LogPace,
 }
 
 /// The jobs that the pushers of a group have in the signing pool at a time. New blocks wait behind them.

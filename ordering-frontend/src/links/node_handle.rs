@@ -13,6 +13,7 @@ use frontend_client::limits::{OUTBOX_BYTES_MAX, OUTBOX_FRAMES_MAX};
 use frontend_client::link::{Link, Observation};
 use frontend_client::misbehaviour::Misbehaviour;
 use mod_smart::ReplicaId;
+use replica_host::log::pace::LogPace;
 use replica_host::net::outbox::Outbox;
 use tokio::sync::Notify;
 
@@ -25,6 +26,8 @@ pub(crate) struct NodeHandle {
     pub(crate) record: NodeRecord,
     outbox: ArcSwapOption<Outbox>,
     shown_up: Notify,
+    /// Rate-limits the log lines about a session that begins.
+    pub(crate) session_pace: LogPace,
     is_heard: AtomicBool,
     /// Of all its sessions.
     received_bytes: AtomicU64,
@@ -56,6 +59,7 @@ impl NodeHandle {
             record: NodeRecord::new(replica, name),
             outbox: ArcSwapOption::empty(),
             shown_up: Notify::new(),
+            session_pace: LogPace::default(),
             is_heard: AtomicBool::new(false),
             received_bytes: AtomicU64::new(0),
             is_asked: AtomicBool::new(false),

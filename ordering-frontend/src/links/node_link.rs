@@ -116,9 +116,10 @@ impl NodeLink {
 
     async fn keep_connecting(&self, mut transport: Transport) {
         let mut pause = RECONNECT_AFTER_MIN;
+        let mut pause_after_session = RECONNECT_AFTER_MIN;
         let mut last_logged = None;
         loop {
-            let sessions = self.node.record.snapshot().sessions;
+            let (sessions, began) = (self.node.record.snapshot().sessions, Instant::now());
             let outcome = match &mut transport {
                 Transport::Dial { directory, identity } => self.dial_once(directory, identity).await,
                 Transport::InProcess(first) => {
@@ -128,8 +129,13 @@ impl NodeLink {
                 }
             };
             if self.node.record.snapshot().sessions > sessions {
-                pause = RECONNECT_AFTER_MIN;
-                last_logged = None;
+                // Brief sessions back off by themselves: a node may end each at once, but one crash soon after a long
+                // absence is no reason to wait.
+                if began.elapsed() >= RECONNECT_AFTER_MAX {
+                    (pause_after_session, last_logged) = (RECONNECT_AFTER_MIN, None);
+                }
+                pause = pause_after_session;
+                pause_after_session = (pause * 2).min(RECONNECT_AFTER_MAX);
             }
             self.on_ended(&outcome, &mut last_logged);
             tokio::select! {
@@ -180,7 +186,9 @@ impl NodeLink {
         if release_message.is_none() || !self.is_standalone {
             self.subscriptions.expect_no_report(&self.node);
         }
-        tracing::info!("session with {} stands", self.node.record.name());
+        if let Some(held_back) = self.node.session_pace.due() {
+            tracing::info!(held_back, "session with {} stands", self.node.record.name());
+        }
         let outcome = self.listen(&mut reader, &session.outbox, release_message).await;
         session.end(self).await;
         outcome

@@ -16,6 +16,7 @@ use replica_host::StartError;
 use replica_host::disk::DirDisk;
 use replica_host::journal::{Durability, Format};
 use replica_host::keys::VoteKey;
+use replica_host::log::pace::LogPace;
 use replica_host::mesh::{MeshEvent, MeshHandle};
 use replica_host::net::directory::Directory;
 use replica_host::replica::clock::Clock;
@@ -210,6 +211,8 @@ pub(crate) async fn start_in_node(
         status: replica.status.clone(),
         table,
         observer,
+        pruned_pace: LogPace::default(),
+        no_right_pace: LogPace::default(),
     });
     let following = Arc::clone(&sessions);
     spawn(async move { following.follow_configurations().await });

@@ -155,8 +155,10 @@ impl Session {
         let Some(joined) = self.host.channels.get(&channel) else { return };
         if let Err(no_right) = self.caller.right(&joined)
             && self.held_back.insert(channel.clone())
+            && let Some(held_back) = self.host.no_right_pace.due()
         {
-            tracing::warn!(frontend = %self.frontend, "a frontend asks for a channel that it may not read: {no_right}");
+            tracing::warn!(frontend = %self.frontend, held_back,
+                "a frontend asks for a channel that it may not read: {no_right}");
         }
         let (sender, credit) = watch::channel(from..until);
         self.credits.insert(channel.clone(), sender);

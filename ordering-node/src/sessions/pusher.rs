@@ -101,8 +101,11 @@ impl Pusher {
     /// The first block from this one on that can be pushed. The frontend needs those before it from other nodes.
     fn skip_pruned(&self, number: u64) -> u64 {
         let first = self.joined.ledger.first();
-        if number < first && self.bodies == Bodies::Pushed {
-            tracing::warn!(channel = %self.channel, number, first,
+        if number < first
+            && self.bodies == Bodies::Pushed
+            && let Some(held_back) = self.host.pruned_pace.due()
+        {
+            tracing::warn!(channel = %self.channel, number, first, held_back,
                 "a frontend asks for blocks that are pruned here; it needs a quorum of nodes that have them, or \
                  begins at a later block (docs/frontends.md#where-its-blocks-come-from)");
         }

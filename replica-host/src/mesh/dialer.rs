@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::watch;
-use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
+use tokio::time::{Instant, MissedTickBehavior, interval, sleep, sleep_until, timeout};
 
 use super::frame::{Hello, MeshFrame, MeshFrameError};
 use super::gossip::Gossip;
@@ -18,6 +18,10 @@ use crate::keys::BindError;
 use crate::net::directory::DialError;
 use crate::net::framing::{COALESCE_BYTES, FrameError, FrameReader, FrameWriter, HELLO_FRAME_BYTES_MAX};
 use crate::tls::ALPN_MESH_2;
+
+/// After a link that did not last, even a peer that shows up waits for `redial_min`, up to this long. Otherwise it
+/// could have links made and cut without a pause.
+const REST_MAX: Duration = Duration::from_millis(50);
 
 /// Keeps a link to the peer up until the mesh ends.
 pub(super) async fn keep_dialling(shared: Arc<Shared>, peer: Arc<PeerState>) {
@@ -32,14 +36,21 @@ pub(super) async fn keep_dialling(shared: Arc<Shared>, peer: Arc<PeerState>) {
                 return;
             }
             log_end(&shared, &peer, &end, stood_for.is_some());
+            let mut rest = Duration::ZERO;
             if let Some(time) = stood_for {
                 on_cut(&shared, &peer);
                 down_since = Instant::now();
                 if time >= shared.limits.steady_after {
                     wait = shared.limits.redial_min;
+                } else {
+                    rest = shared.limits.redial_min.min(REST_MAX);
                 }
             }
+            let rested = Instant::now() + rest;
             wait = pause(&shared.limits, &peer, wait, &mut up).await;
+            if Instant::now() < rested {
+                sleep_until(rested).await;
+            }
         }
     };
     tokio::select! {
@@ -93,7 +104,10 @@ async fn run_once(
     peer.show_up();
     // Our own link is no reason to dial again.
     up.mark_unchanged();
-    tracing::info!(replica = %peer.replica, member = peer.member(), address = peer.addresses(), "link stands");
+    if let Some(held_back) = peer.up_pace.due() {
+        let (replica, member, address) = (peer.replica, peer.member(), peer.addresses());
+        tracing::info!(%replica, member, address, held_back, "link stands");
+    }
     if shared.events.send(MeshEvent::Connected(peer.replica)).await.is_err() {
         return (LinkEnd::Unheard, None);
     }
@@ -254,12 +268,14 @@ async fn read_answers<R: AsyncRead + Unpin>(shared: &Shared, peer: &PeerState, r
     }
 }
 
-/// A peer that is down for hours must not fill the log: the loss of a link is always logged, failed attempts are
-/// rate-limited.
+/// A peer that is down for hours, or cuts every link, must not fill the log. Lost links and failed attempts each have
+/// their own pace, so that neither hides the other.
 fn log_end(shared: &Shared, peer: &PeerState, end: &LinkEnd, stood: bool) {
     let (replica, member, address) = (peer.replica, peer.member(), peer.addresses());
     if stood {
-        tracing::info!(%replica, member, address, "link is down: {end}");
+        if let Some(held_back) = peer.down_pace.due() {
+            tracing::info!(%replica, member, address, held_back, "link is down: {end}");
+        }
     } else if shared.is_quiescent.load(Ordering::Relaxed) {
         tracing::debug!(%replica, member, address, "no link: {end}");
     } else if let Some(held_back) = peer.dial_pace.due() {

@@ -5,7 +5,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use prost::Message;
-use replicated_service::Client;
+use replicated_service::{Client, LogPace};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
@@ -28,6 +28,8 @@ pub struct Group {
     records: Mutex<Records>,
     drawn_at: Mutex<Option<Instant>>,
     pub claims: Claims,
+    /// Rate-limits the log lines about the disks of masters.
+    pub disk_pace: LogPace,
     /// By the secret keys of connections: whether each is cancelled.
     cancellations: Mutex<HashMap<u64, watch::Sender<bool>>>,
 }
@@ -42,6 +44,7 @@ impl Group {
             records,
             drawn_at,
             claims,
+            disk_pace: LogPace::default(),
             cancellations,
         }
     }

@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use prost::Message;
+use replicated_service::bounded;
 use tokio::time::timeout;
 
 use super::cancellation::Cancellation;
@@ -199,11 +200,13 @@ impl Transaction {
                 (Status::Done, Some(Answer { error: Some(error), .. }))
                     if error.is_of_disk() && self.tried.is_empty() && self.group.members().len() > 1 =>
                 {
-                    tracing::warn!(
-                        "the master, member {}, reports trouble with its disk: {:?}",
-                        self.master,
-                        error.to_string()
-                    );
+                    if let Some(held_back) = self.group.disk_pace.due() {
+                        let (master, why) = (self.master, bounded(&error.to_string()).into_owned());
+                        tracing::warn!(
+                            held_back,
+                            "the master, member {master}, reports trouble with its disk: {why:?}"
+                        );
+                    }
                     // Behind a savepoint the run keeps its locks.
                     self.group.ask(self.master, self.request(Wish::Release, Bytes::new()), RELEASE_TIME_MAX).await;
                     self.recover(Status::Unable).await?;

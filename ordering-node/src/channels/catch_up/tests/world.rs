@@ -319,6 +319,8 @@ impl World {
             observer: Default::default(),
             departures: Arc::default(),
             spooled: Default::default(),
+            pruned_pace: Default::default(),
+            no_right_pace: Default::default(),
         })
     }
 
