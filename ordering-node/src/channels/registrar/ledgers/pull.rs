@@ -5,7 +5,6 @@
 //! group's state, and a source without the true ones fails at its first section.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use block_store::certificate::{CertificateVerifier, Verdict};
@@ -23,7 +22,7 @@ use tokio::time::timeout;
 
 use super::Change;
 use super::fast_forward::{ANSWER_TIMEOUT, FETCH_TIMEOUT};
-use super::repair::{hashes_of, verify};
+use super::repair::{HEADER_TIME_MAX, hashes_of, verify};
 use crate::channels::registrar::Inner;
 use crate::channels::registrar::sources::Source;
 use crate::client::Seek;
@@ -137,10 +136,6 @@ impl Checks {
 
 /// Sections grow, so that a source can spend time only on about as many false headers as it has given true ones.
 const SECTION_BLOCKS_MIN: u64 = 8;
-
-/// Any source has the newest headers. One that only claims to have the old blocks could give those drop by drop, and the
-/// fast-forward waits meanwhile.
-pub(super) const HEADER_TIME_MAX: Duration = Duration::from_millis(50);
 
 /// Bounds the hashes in memory.
 const SECTION_BLOCKS_MAX: u64 = 65_536;

@@ -25,7 +25,6 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::fast_forward::{ANSWER_TIMEOUT, FETCH_TIMEOUT, confirm, first_of};
 use super::kept_blocks::KeptBlocks;
-use super::pull::HEADER_TIME_MAX;
 use super::{Change, statement};
 use crate::channels::growing_timeout::GrowingTimeout;
 use crate::channels::registrar::join_block::JoinBlock;
@@ -372,6 +371,10 @@ static ONE_AT_A_TIME: Semaphore = Semaphore::const_new(1);
 
 /// After so long a repair stores what it has, and lets another source or another channel have a turn.
 const TURN_MAX: Duration = Duration::from_secs(30);
+
+/// On average. Any source has the newest headers, so one that only claims to have the old blocks could give those drop
+/// by drop, while a repair or a fast-forward waits.
+pub(super) const HEADER_TIME_MAX: Duration = Duration::from_millis(50);
 
 /// The pause between attempts grows up to this.
 const PAUSE_MAX: Duration = Duration::from_secs(30);
