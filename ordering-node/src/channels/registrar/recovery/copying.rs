@@ -140,13 +140,27 @@ impl StoppedNode {
 
     /// Reads from the endpoints and anchor peers in the channel's configuration. They may be down, and may lie.
     pub(super) async fn read_unnamed(&self, chain: &Chain) -> anyhow::Result<()> {
-        self.read_in_turns(chain, &self.puller.endpoints(&newest_config(chain)?)).await?;
-        self.read_in_turns(chain, &self.unnamed_peers(chain)?).await
+        let endpoints = self.puller.endpoints(&newest_config(chain)?);
+        let mut slow = self.read_in_turns(chain, &endpoints).await?;
+        let peers = self.unnamed_peers(chain)?;
+        slow.extend(self.read_in_turns(chain, &peers).await?);
+        // An empty or damaged ledger cannot do without them, however slow they are. Nor is one left that gives blocks.
+        let (ledger, mut turn) = (&chain.ledger, LONG_TURN);
+        let mut height = ledger.certified_height();
+        let is_damaged = || !ledger.lost().is_empty() || ledger.first_after_repair().is_some();
+        while !slow.is_empty() && (height == 0 || height < ledger.certified_height() || is_damaged()) {
+            (height, turn) = (ledger.certified_height(), turn.saturating_mul(2));
+            slow = self.read_round(chain, slow, turn).await?;
+        }
+        for name in slow.into_iter().map(Source::name) {
+            chain.say(format!("left out: {name} is too slow. To wait for it, name it with --orderer or --peer"));
+        }
+        Ok(())
     }
 
     /// A source that answers just in time would keep the others waiting, so each is cut off at the end of its turn. The
-    /// turns grow, because a repair and a proof begin anew in each.
-    async fn read_in_turns(&self, chain: &Chain, sources: &[Source]) -> anyhow::Result<()> {
+    /// turns grow, because a repair and a proof begin anew in each. Returns the sources that are too slow.
+    async fn read_in_turns<'a>(&self, chain: &Chain, sources: &'a [Source]) -> anyhow::Result<Vec<&'a Source>> {
         let sources: BTreeMap<&str, &Source> = sources.iter().rev().map(|source| (source.name(), source)).collect();
         let answers =
             join_all(sources.values().map(async |source| BlockReader::Deliver(source, None).newest().await)).await;
@@ -159,31 +173,38 @@ impl StoppedNode {
         }
         while !unfinished.is_empty() {
             let height = chain.ledger.certified_height();
-            for source in std::mem::take(&mut unfinished) {
-                let reading = async {
-                    take_genesis(chain, source).await.with_context(|| source.name().to_owned())?;
-                    self.read(chain, source.name(), &mut BlockReader::Deliver(source, None)).await
-                };
-                match timeout(turn, reading).await {
-                    Err(_) => unfinished.push(source),
-                    Ok(Ok(())) => {}
-                    Ok(Err(error)) if error.is::<Fork>() || error.is::<LedgerError>() || error.is::<HistoryError>() => {
-                        return Err(error);
-                    }
-                    Ok(Err(error)) => chain.say(format!("left out: {}", describe(&error))),
-                }
-            }
-            // An empty or damaged ledger cannot do without them, however slow they are.
-            let can_go_on = height > 0 && chain.ledger.lost().is_empty();
-            if turn >= LONG_TURN && can_go_on && chain.ledger.certified_height() == height {
+            unfinished = self.read_round(chain, unfinished, turn).await?;
+            if turn == LONG_TURN && chain.ledger.certified_height() == height {
                 break;
             }
-            turn = turn.saturating_mul(2);
+            turn = LONG_TURN.min(turn * 2);
         }
-        for name in unfinished.into_iter().map(Source::name) {
-            chain.say(format!("left out: {name} is too slow. To wait for it, name it with --orderer or --peer"));
+        Ok(unfinished)
+    }
+
+    /// Returns the sources that were cut off.
+    async fn read_round<'a>(
+        &self,
+        chain: &Chain,
+        sources: Vec<&'a Source>,
+        turn: Duration,
+    ) -> anyhow::Result<Vec<&'a Source>> {
+        let mut unfinished = Vec::new();
+        for source in sources {
+            let reading = async {
+                take_genesis(chain, source).await.with_context(|| source.name().to_owned())?;
+                self.read(chain, source.name(), &mut BlockReader::Deliver(source, None)).await
+            };
+            match timeout(turn, reading).await {
+                Err(_) => unfinished.push(source),
+                Ok(Ok(())) => {}
+                Ok(Err(error)) if error.is::<Fork>() || error.is::<LedgerError>() || error.is::<HistoryError>() => {
+                    return Err(error);
+                }
+                Ok(Err(error)) => chain.say(format!("left out: {}", describe(&error))),
+            }
         }
-        Ok(())
+        Ok(unfinished)
     }
 
     /// Gives the operators' folder the certified blocks that it lacks.
