@@ -54,11 +54,11 @@ impl<F: From<HostFault> + Send + 'static> Inbound<F> {
         while let Some(event) = events.recv().await {
             match event {
                 MeshEvent::Connected(peer) => {
-                    tracing::info!(replica = %peer, member = self.mesh.ids().of(peer), "connected");
+                    tracing::debug!(replica = %peer, member = self.mesh.ids().of(peer), "connected");
                     drop(self.inbox.send(Event::Connected(peer)).await);
                 }
                 MeshEvent::Disconnected(peer) => {
-                    tracing::info!(replica = %peer, member = self.mesh.ids().of(peer), "disconnected")
+                    tracing::debug!(replica = %peer, member = self.mesh.ids().of(peer), "disconnected")
                 }
                 MeshEvent::Frame { from, message, credit } => {
                     let line = lines.entry(from).or_insert_with(|| {
