@@ -196,7 +196,10 @@ impl StoppedNode {
                 self.read(chain, source.name(), &mut BlockReader::Deliver(source, None)).await
             };
             match timeout(turn, reading).await {
-                Err(_) => unfinished.push(source),
+                Err(_) => {
+                    chain.say(format!("{} is not read to its end after {} s", source.name(), turn.as_secs()));
+                    unfinished.push(source);
+                }
                 Ok(Ok(())) => {}
                 Ok(Err(error)) if error.is::<Fork>() || error.is::<LedgerError>() || error.is::<HistoryError>() => {
                     return Err(error);
