@@ -1,8 +1,9 @@
 //! A service on one machine, for tutorials and tests.
 
 use std::fs;
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use service_protocol::membership::{Membership, MembershipBuilder};
 
@@ -16,10 +17,14 @@ use crate::node::NodeConfig;
 ///
 /// The members have the ids from 1. One key is the client and the administrator. In production each member has a
 /// machine and a key of its own: see [`NodeConfig::new`].
+///
+/// While it or a clone lives, no other group on the machine is given a port that it has chosen. So keep it for as long
+/// as members may start. It claims each port with a UDP socket of the same number.
 #[derive(Clone, Debug)]
 pub struct LocalGroup {
     dir: PathBuf,
     membership: Membership,
+    claims: Arc<Mutex<Vec<UdpSocket>>>,
 }
 
 impl LocalGroup {
@@ -44,13 +49,12 @@ impl LocalGroup {
         let client = SecretKey::generate()?;
         let mut membership = Membership::builder("local").administrator(client.public());
         let mut keys = vec![(dir.join(CLIENT_KEY), client)];
-        // The ports stay taken until all are chosen.
-        let mut taken = Vec::new();
+        let mut claims = Vec::new();
         for id in 1..=members {
-            let (key, (address, listener)) = (SecretKey::generate()?, free_port()?);
+            let (key, (address, claim)) = (SecretKey::generate()?, free_port()?);
             membership = membership.member(id, address.to_string(), key.public());
             keys.push((key_path(&dir, id), key));
-            taken.push(listener);
+            claims.push(claim);
         }
         let membership = change(membership).build()?;
         if has_member(&dir) {
@@ -67,16 +71,30 @@ impl LocalGroup {
             }
             return Err(error);
         }
-        Ok(Self { dir, membership })
+        Ok(Self { dir, membership, claims: Arc::new(Mutex::new(claims)) })
     }
 
-    /// Opens what [`Self::create`] has made.
+    /// Opens what [`Self::create`] has made. It claims no port.
     ///
     /// # Errors
     /// The folder holds no group.
     pub fn open(dir: impl AsRef<Path>) -> Result<Self, Error> {
         let dir = dir.as_ref().to_owned();
-        Ok(Self { membership: read_membership(dir.join(MEMBERSHIP))?, dir })
+        Ok(Self { membership: read_membership(dir.join(MEMBERSHIP))?, dir, claims: Arc::default() })
+    }
+
+    /// Like [`Self::open`], and claims the ports of the members, all of which must be down.
+    ///
+    /// # Errors
+    /// As for [`Self::open`]; or a port is in use, or another group has it.
+    #[doc(hidden)]
+    pub fn open_with_ports(dir: impl AsRef<Path>) -> Result<Self, Error> {
+        let (group, mut claims) = (Self::open(dir)?, Vec::new());
+        for address in group.membership.members().iter().map(|member| &member.address) {
+            let claim = address.parse().ok().and_then(claim_port);
+            claims.push(claim.ok_or_else(|| Error::config(format_args!("{address} is not free on this machine")))?);
+        }
+        Ok(Self { claims: Arc::new(Mutex::new(claims)), ..group })
     }
 
     /// The membership with which it was made.
@@ -104,7 +122,8 @@ impl LocalGroup {
     /// # Errors
     /// That id has a key already.
     pub fn new_member(&self, id: u32, next: MembershipBuilder) -> Result<(NodeConfig, MembershipBuilder), Error> {
-        let (key, (address, _)) = (new_key(&key_path(&self.dir, id))?, free_port()?);
+        let (key, (address, claim)) = (new_key(&key_path(&self.dir, id))?, free_port()?);
+        self.claims.lock().unwrap_or_else(PoisonError::into_inner).push(claim);
         Ok((self.node(id)?.listen(address), next.member(id, address.to_string(), key.public())))
     }
 
@@ -134,10 +153,16 @@ fn new_key(path: &Path) -> Result<SecretKey, Error> {
 }
 
 /// Not port 0: the system gives the ports of that range to outgoing connections too, also while a member is down.
-fn free_port() -> Result<(SocketAddr, TcpListener), Error> {
+fn free_port() -> Result<(SocketAddr, UdpSocket), Error> {
     let addresses = (0..1000).map(|_| SocketAddr::from((Ipv4Addr::LOCALHOST, fastrand::u16(10_000..20_000))));
-    let mut free = addresses.filter_map(|address| Some((address, TcpListener::bind(address).ok()?)));
+    let mut free = addresses.filter_map(|address| Some((address, claim_port(address)?)));
     free.next().ok_or_else(|| Error::config("no port from 10000 to 19999 is free on 127.0.0.1"))
+}
+
+/// That nobody listens is not enough, because the port's member may be down. A UDP socket excludes the claims of all
+/// processes, ends with its own, and leaves TCP to the member. It comes first, so that the probe is in no member's way.
+fn claim_port(address: SocketAddr) -> Option<UdpSocket> {
+    UdpSocket::bind(address).ok().filter(|_| TcpListener::bind(address).is_ok())
 }
 
 const MEMBERSHIP: &str = "membership.toml";

@@ -1,9 +1,7 @@
 //! The examples, with each member of the map in a process of its own.
 
 use std::fs::{self, File};
-use std::net::TcpListener;
 use std::process::{Child, Command};
-use std::time::Duration;
 
 use replicated_service::LocalGroup;
 
@@ -37,6 +35,7 @@ async fn the_map_answers_rightly_with_a_member_that_lies_and_one_that_is_killed(
         map::run(&[folder].into_iter().chain(command.split(' ')).collect::<Vec<_>>()).await.unwrap()
     };
     assert_eq!(run("init").await, "4 members");
+    let _ports = claim_ports(folder).await;
     let mut members = vec![Member::start(folder, "serve", 1), Member::start(folder, "lie", 2)];
     members.extend([3, 4].map(|id| Member::start(folder, "serve", id)));
     assert_eq!(run("put colour red").await, "null");
@@ -64,22 +63,25 @@ async fn the_map_goes_on_from_the_folder_of_a_release() {
     lzma_rs::xz_decompress(&mut &include_bytes!("../data/released/map.tar.xz")[..], &mut tar).unwrap();
     tar::Archive::new(&tar[..]).unpack(folder.path()).unwrap();
     let folder = folder.path().join("map");
-    // The addresses are part of the stored membership, and another test may have drawn one of them.
-    for member in LocalGroup::open(&folder).unwrap().membership().members() {
-        let is_free = async {
-            while TcpListener::bind(&member.address).is_err() {
-                tokio::time::sleep(Duration::from_millis(100)).await;
-            }
-        };
-        tokio::time::timeout(Duration::from_secs(120), is_free).await.expect(&member.address);
-    }
     let folder = folder.to_str().unwrap();
+    let _ports = claim_ports(folder).await;
     let _members = [1, 2, 3, 4].map(|id| Member::start(folder, "serve", id));
     assert_eq!(map::run(&[folder, "put", "key41", "value41"]).await.unwrap(), "null");
     for number in 1..=41 {
         assert_eq!(map::run(&[folder, "get", &format!("key{number}")]).await.unwrap(), format!("\"value{number}\""));
     }
     assert_eq!(map::run(&[folder, "size"]).await.unwrap(), "41");
+}
+
+/// Nothing has claimed the ports of a stored membership, so another test may have one of them until it ends.
+async fn claim_ports(folder: &str) -> LocalGroup {
+    let mut group = None;
+    until("no other test has one of its ports", || {
+        group = LocalGroup::open_with_ports(folder).ok();
+        group.is_some()
+    })
+    .await;
+    group.unwrap()
 }
 
 /// This test program again, as a member. It is killed when this is dropped.

@@ -70,3 +70,23 @@ fn a_local_group_that_cannot_be_written_leaves_no_keys() {
     std::fs::remove_dir(&obstacle).unwrap();
     LocalGroup::create(&folder, 4).unwrap();
 }
+
+#[test]
+fn a_local_group_gets_no_port_of_another_whose_members_are_down() {
+    let (folders, seed) = ([(); 2].map(|()| tempfile::tempdir().unwrap()), fastrand::u64(..));
+    let create = |folder| {
+        // Both draw the same ports.
+        fastrand::seed(seed);
+        LocalGroup::create(folder, 4).unwrap()
+    };
+    let original = create(folders[0].path());
+    let taken = original.new_member(5, original.membership().next()).unwrap().1.build().unwrap();
+    let _clone = original.clone();
+    drop(original);
+    let second = create(folders[1].path());
+    for member in second.membership().members() {
+        assert!(taken.members().iter().all(|other| other.address != member.address), "{}", member.address);
+    }
+    LocalGroup::open(&folders[0]).unwrap();
+    assert!(LocalGroup::open_with_ports(&folders[0]).unwrap_err().to_string().contains("is not free"));
+}

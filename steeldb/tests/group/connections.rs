@@ -15,7 +15,7 @@ fn a_proxy_without_a_quorum_tells_its_clients_why_and_can_be_stopped() {
     // TMPDIR may be too long for a socket.
     let work = tempfile::tempdir_in("/tmp").unwrap();
     let (folder, socket) = (work.path().join("group"), work.path().join(".s.PGSQL.5432"));
-    LocalGroup::create_with(&folder, 4, |membership| membership).unwrap();
+    let _ports = LocalGroup::create_with(&folder, 4, |membership| membership).unwrap();
     let mut command = Command::new(STEELDB);
     let mut proxy =
         command.arg("proxy").arg(&folder).arg("--socket").arg(work.path()).stderr(Stdio::null()).spawn().unwrap();

@@ -32,6 +32,8 @@ pub struct Group {
     processes: BTreeMap<u32, Child>,
     programs: PathBuf,
     work: TempDir,
+    /// Keeps the members' ports from other tests.
+    _ports: Option<LocalGroup>,
 }
 
 impl Group {
@@ -63,9 +65,11 @@ impl Group {
         let (files, files_max) = getrlimit(Resource::RLIMIT_NOFILE).unwrap();
         setrlimit(Resource::RLIMIT_NOFILE, files.max(4096).min(files_max), files_max).unwrap();
         // TMPDIR may be too long for a socket, or closed to the user that runs PostgreSQL.
-        let mut group = Self { processes: BTreeMap::new(), programs, work: tempfile::tempdir_in("/tmp").unwrap() };
+        let work = tempfile::tempdir_in("/tmp").unwrap();
+        let mut group = Self { processes: BTreeMap::new(), programs, work, _ports: None };
         fs::set_permissions(&group.work, fs::Permissions::from_mode(0o755)).unwrap();
         fill(&group);
+        group._ports = Some(claim_ports(&group.folder()));
         (1..=4).for_each(|member| group.start_replica(member));
         group.start_proxy(PROXY, "--masters=one");
         group.start_proxy(PROXY_TO_ALL, "--masters=all");
@@ -307,6 +311,18 @@ impl Group {
 
     pub fn await_that(&self, what: &str, holds: impl FnMut() -> bool) {
         await_that(what, holds);
+    }
+}
+
+/// The claims of `init` end with it, and an archive has none. So another test may have one of the ports until it ends.
+fn claim_ports(folder: &Path) -> LocalGroup {
+    let deadline = Instant::now() + 10 * TIMEOUT;
+    loop {
+        match LocalGroup::open_with_ports(folder) {
+            Ok(group) => return group,
+            Err(error) => assert!(Instant::now() < deadline, "{error}"),
+        }
+        std::thread::sleep(Duration::from_millis(250));
     }
 }
 

@@ -32,7 +32,7 @@ pub(super) async fn measure(args: &LibraryArgs, loads: &[Load]) -> anyhow::Resul
     // The members and the clients inherit it.
     replica_host::net::descriptors::raise_limit();
     let folder = measurement_folder(FOLDER_PREFIX, args.place.dir.as_deref())?;
-    LocalGroup::create_with(folder.path(), MEMBERS.into(), MembershipBuilder::any_client)?;
+    let _ports = LocalGroup::create_with(folder.path(), MEMBERS.into(), MembershipBuilder::any_client)?;
     let mut members = Vec::new();
     for id in 1..=MEMBERS {
         let mut command = itself("library-member", folder.path())?;

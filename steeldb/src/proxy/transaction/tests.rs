@@ -90,6 +90,7 @@ fn answer(code: Option<&str>) -> Reply {
 struct Members {
     group: Arc<Group>,
     nodes: Vec<Node>,
+    _ports: LocalGroup,
     _folder: TempDir,
 }
 
@@ -112,7 +113,7 @@ impl Members {
             }
         };
         timeout(TIMEOUT, linking).await.unwrap();
-        Self { group, nodes, _folder: folder }
+        Self { group, nodes, _ports: local, _folder: folder }
     }
 
     /// Tries until two statements of one transaction succeed.
