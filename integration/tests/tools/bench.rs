@@ -6,6 +6,7 @@ use std::time::Instant;
 
 use integration::bench::{TargetsTable, Unit};
 use integration::binary;
+use integration::network::alone;
 
 #[test]
 #[ignore = "long tier: slow"]
@@ -56,8 +57,10 @@ fn a_run_that_would_leave_no_figures_is_refused_before_it_begins() {
     assert!(refusal("idle", folder.path()).contains("it is a folder"));
 }
 
-#[test]
-fn the_library_is_measured_and_bft_smart_is_skipped_without_its_folder() {
+#[tokio::test]
+async fn the_library_is_measured_and_bft_smart_is_skipped_without_its_folder() {
+    // The members draw their ports from a range that includes the fixed ones of Fabric's chain in the test data.
+    let _alone = alone().await;
     let folder = tempfile::tempdir().unwrap();
     let mut command = Command::new(env!("CARGO_BIN_EXE_bench"));
     command.args("library --only waiting-1024 --clients 2 --warmup 0 --seconds 6 --dir".split(' ')).arg(folder.path());

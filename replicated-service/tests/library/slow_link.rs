@@ -18,8 +18,9 @@ use crate::world::{Log, World, number, until};
 async fn an_operation_is_executed_although_its_upload_takes_half_a_minute() {
     let mut world = World::unstarted(1, |membership| membership);
     let relay = TcpListener::bind(&world.group.membership().members()[0].address).await.unwrap();
-    let behind = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap();
-    world.nodes.insert(1, Node::start(world.group.node(1).unwrap().listen(behind), Log::default()).await.unwrap());
+    let config = world.group.node(1).unwrap().listen(([127, 0, 0, 1], 0).into());
+    world.nodes.insert(1, Node::start(config, Log::default()).await.unwrap());
+    let behind = world.nodes[&1].address();
     tokio::spawn(async move {
         while let Ok((client, _)) = relay.accept().await {
             tokio::spawn(throttle(client, behind));
@@ -52,11 +53,11 @@ async fn throttle(mut client: TcpStream, member: SocketAddr) -> std::io::Result<
 async fn a_connection_that_waits_to_write_ends_when_its_client_connects_again() {
     let mut world = World::unstarted(1, |membership| membership);
     let relay = TcpListener::bind(&world.group.membership().members()[0].address).await.unwrap();
-    let behind = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap();
     let (answered, ended) = (watch::Sender::new(0), Arc::new(AtomicUsize::new(0)));
     let handler = Verbose { answered: answered.clone(), ended: Arc::clone(&ended) };
-    let config = world.group.node(1).unwrap().listen(behind).direct(handler);
+    let config = world.group.node(1).unwrap().listen(([127, 0, 0, 1], 0).into()).direct(handler);
     world.nodes.insert(1, Node::start(config, Log::default()).await.unwrap());
+    let behind = world.nodes[&1].address();
     tokio::spawn(async move {
         while let Ok((client, _)) = relay.accept().await {
             tokio::spawn(forget_flow(client, behind, answered.subscribe()));
