@@ -89,12 +89,12 @@ pub struct ListenError {
     pub source: io::Error,
 }
 
-/// A running listener. Dropping it closes the socket; accepted connections live on.
+/// A running listener. Dropping it closes the socket in the background; accepted connections live on.
 #[derive(Debug)]
 pub struct ListenerHandle {
     address: SocketAddr,
     shared: Arc<Shared>,
-    _accepting: AbortOnDropHandle<()>,
+    accepting: AbortOnDropHandle<()>,
 }
 
 /// The outcomes of a listener's connections.
@@ -143,7 +143,7 @@ impl Listener {
         };
         let shared = Arc::new(Shared { tls: ArcSwapOption::new(tls), acceptors, limits, tally: Tally::default() });
         let accepting = tokio::spawn(accept_all(self.tcp, Arc::clone(&shared)));
-        ListenerHandle { address: self.address, shared, _accepting: AbortOnDropHandle::new(accepting) }
+        ListenerHandle { address: self.address, shared, accepting: AbortOnDropHandle::new(accepting) }
     }
 }
 
@@ -173,6 +173,13 @@ impl ListenerHandle {
     #[must_use]
     pub fn anonymous_handshakes(&self) -> u64 {
         self.shared.tally.anonymous_handshakes.load(Ordering::Relaxed)
+    }
+
+    /// Closes the socket, and waits until the address is free.
+    #[doc(hidden)]
+    pub async fn close(self) {
+        self.accepting.abort();
+        drop(self.accepting.await);
     }
 }
 

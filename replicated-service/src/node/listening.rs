@@ -45,7 +45,7 @@ impl Listening {
 
     /// Closes the port, and ends all sessions.
     pub(super) async fn stop(mut self) {
-        drop(self.listener);
+        self.listener.close().await;
         self.serving.shutdown().await;
     }
 }

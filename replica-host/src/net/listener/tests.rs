@@ -161,6 +161,15 @@ async fn a_busy_port_is_named() {
     assert_eq!(error.source.kind(), io::ErrorKind::AddrInUse);
 }
 
+/// The runtime has one thread, so no task runs between the close and the next bind.
+#[tokio::test]
+async fn the_address_of_a_closed_listener_is_free_at_once() {
+    let listener = Listener::bind("127.0.0.1:0".parse().unwrap()).await.unwrap();
+    let address = listener.address();
+    listener.start(Security::Plain, Acceptors::default(), ListenerLimits::default()).close().await;
+    std::net::TcpListener::bind(address).unwrap();
+}
+
 #[tokio::test]
 async fn silent_visitors_hold_nobody_up() {
     let limits = ListenerLimits {
