@@ -9,17 +9,18 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, anyhow, bail, ensure};
 use blockcutter::Level;
 use mod_smart::replica::StopReason;
 use nix::sys::signal::Signal;
+use orderer_node::client::{BroadcastClient, DeliverClient, Seek};
 
 use super::audit::Audit;
 use super::figures::Figures;
 use super::group::{Reign, all_linked, catches_up};
 use super::watch::Watch;
 use crate::binary;
-use crate::client::{Load, LoadPlan};
+use crate::client::{Load, LoadPlan, broadcast};
 use crate::material::Cutting;
 use crate::network::Network;
 use crate::site::{NodeId, PATIENCE, Site, section, wait_until};
@@ -80,7 +81,7 @@ async fn drive(network: &mut Network, plan: &UpgradePlan, figures: &mut Figures)
         [upgrade, back, Round { name: "upgrade again", ..upgrade }, raise, Round { name: "read back", ..upgrade }]
     {
         let since = Instant::now();
-        let changes = round.run(network, plan).await.context(round.name)?;
+        let changes = round.run(network, plan, &load).await.context(round.name)?;
         let gap = standalone.iter().map(|watch| watch.longest_gap(since, Instant::now())).max().unwrap_or_default();
         figures.note(round.name, format!("leader changes by restart {changes:?}, at most {gap:.1?} without a block"));
     }
@@ -122,7 +123,7 @@ struct Round<'a> {
 
 impl Round<'_> {
     /// Gives how often the leader has changed for each restart.
-    async fn run(self, network: &mut Network, plan: &UpgradePlan) -> anyhow::Result<Vec<u64>> {
+    async fn run(self, network: &mut Network, plan: &UpgradePlan, load: &Load) -> anyhow::Result<Vec<u64>> {
         let mut changes = Vec::new();
         for id in network.ids() {
             if let Some(level) = self.level {
@@ -131,11 +132,11 @@ impl Round<'_> {
             }
             changes.push(restart(network, id, self.programs, plan).await.with_context(|| format!("node {id}"))?);
             if self.is_new {
-                shares_requests(network, id).await?;
+                shares_requests(network, load, id).await?;
             }
         }
         if self.is_new {
-            abridges_requests(network).await?;
+            abridges_requests(network, load).await?;
         }
         if let Some(level) = self.level {
             wait_until("all nodes are at the new level", async || is_at(network, level).await).await?;
@@ -196,21 +197,93 @@ async fn agree_on_a_state(site: &Site) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// A follower must leave envelopes to the requests of others, whatever their release.
-async fn shares_requests(site: &Site, id: NodeId) -> anyhow::Result<()> {
+/// A follower must leave envelopes to the requests of others, whatever their release. The load shows that only if the
+/// group executes within the dispatch timeout. An envelope that is ordered already shows it at any speed.
+async fn shares_requests(site: &Site, load: &Load, id: NodeId) -> anyhow::Result<()> {
     let shares = async || Ok(Reign::at(site, id).await?.leader == id || site.frontend(id).await?.envelopes_shared > 0);
-    wait_until(&format!("node {id} shares the requests of others"), shares).await
+    let attempt = async || send_late_copy(site, load, id).await;
+    bring_about(site, &format!("node {id} shares the requests of others"), shares, attempt).await
 }
 
-async fn abridges_requests(site: &Site) -> anyhow::Result<()> {
-    wait_until("a node has restored an abridged request", async || {
-        let mut restored = 0;
-        for id in site.ids() {
-            restored += site.frontend(id).await?.envelopes_restored;
-        }
-        Ok(restored > 0)
+/// Gives a node an envelope for the first time when the request of another has put it into the node's chain.
+async fn send_late_copy(site: &Site, load: &Load, id: NodeId) -> anyhow::Result<()> {
+    let (endpoint, other) = (site.endpoint(id)?, site.endpoint(id % site.ids().len() as NodeId + 1)?);
+    let (envelope, height) = (load.extra_envelope(site, 100), site.height(id).await?);
+    broadcast(&other, [envelope.clone()]).await?;
+    let connection = endpoint.connect().await?;
+    let mut blocks = DeliverClient::open(&connection, site.user(), Seek::from(height)).await?;
+    while !blocks.next().await?.context("Deliver has ended")?.entries().contains(&envelope) {}
+    broadcast(&endpoint, [envelope]).await
+}
+
+/// A follower restores only an envelope that still waits when the leader's request comes. On a machine that is too
+/// slow for the load, that request is behind a backlog. So there the load pauses, and envelopes go one at a time.
+async fn abridges_requests(site: &Site, load: &Load) -> anyhow::Result<()> {
+    if has_restored(site).await? {
+        return Ok(());
+    }
+    load.paused(async {
+        site.wait_until_quiet(&site.ids()).await?;
+        let (is_so, attempt) = (async || has_restored(site).await, async || send_to_all(site, load).await);
+        bring_about(site, "a node has restored an abridged request", is_so, attempt).await
     })
     .await
+}
+
+async fn has_restored(site: &Site) -> anyhow::Result<bool> {
+    let mut restored = 0;
+    for id in site.ids() {
+        restored += site.frontend(id).await?.envelopes_restored;
+    }
+    Ok(restored > 0)
+}
+
+/// Over new connections, because a frontend distrusts one for up to 32 s after its envelopes have waited in vain.
+async fn send_to_all(site: &Site, load: &Load) -> anyhow::Result<()> {
+    let mut streams = Vec::new();
+    for id in site.ids() {
+        streams.push(BroadcastClient::open(&site.endpoint(id)?.connect().await?));
+    }
+    for _ in 0..ENVELOPES_PER_CONNECTION {
+        let (envelope, mut answers) = (load.extra_envelope(site, LARGE.data_bytes), Vec::new());
+        for stream in &streams {
+            answers.push(stream.submit(envelope.clone()).await?);
+        }
+        for pending in answers {
+            pending.answer().await?;
+        }
+    }
+    Ok(())
+}
+
+/// Repeats an attempt until it is so. A busy node may turn an attempt away, which is no error by itself.
+async fn bring_about(
+    site: &Site,
+    what: &str,
+    is_so: impl AsyncFn() -> anyhow::Result<bool>,
+    attempt: impl AsyncFn() -> anyhow::Result<()>,
+) -> anyhow::Result<()> {
+    let mut last = anyhow::Ok(());
+    let waiting = wait_until(what, async || {
+        if is_so().await? {
+            return Ok(true);
+        }
+        last = tokio::time::timeout(PATIENCE, attempt()).await.unwrap_or_else(|_| Err(anyhow!("it took too long")));
+        is_so().await
+    });
+    let Err(error) = waiting.await else { return Ok(()) };
+    let mut lines = vec![format!("{error:#}")];
+    lines.extend(last.err().map(|failure| format!("the last attempt has failed: {failure:#}")));
+    for id in site.ids() {
+        lines.push(match site.frontend(id).await {
+            Ok(it) => format!(
+                "node {id}: {} envelopes shared, {} overdue, {} forwarded, {} restored",
+                it.envelopes_shared, it.envelopes_overdue, it.envelopes_forwarded, it.envelopes_restored
+            ),
+            Err(error) => format!("node {id}: {error:#}"),
+        });
+    }
+    bail!("{}", lines.join("\n"))
 }
 
 async fn is_at(site: &Site, level: Level) -> anyhow::Result<bool> {
@@ -263,6 +336,9 @@ const CHECKPOINT_INTERVAL: i64 = 20;
 
 /// Envelopes so large that followers announce each one to the leader.
 const LARGE: LoadPlan = LoadPlan { rate_per_s: 2, data_bytes: 70 << 10 };
+
+/// A frontend learns from the first three that a client sends to all.
+const ENVELOPES_PER_CONNECTION: usize = 10;
 
 /// Long enough for the others to replace a leader, unless their timeouts are long.
 const INSTALLED_IN: Duration = Duration::from_secs(1);

@@ -1,6 +1,7 @@
 //! A load that survives node failures, recording the outcome of every envelope.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -21,6 +22,7 @@ use crate::verifier::VerifiedBlock;
 #[derive(Debug, Default)]
 pub struct Load {
     record: Arc<Mutex<Record>>,
+    is_paused: Arc<AtomicBool>,
     stop: CancellationToken,
     lanes: Vec<JoinHandle<()>>,
 }
@@ -50,7 +52,8 @@ impl Load {
     /// An endpoint has no name.
     pub fn start(site: &Site, ids: &[NodeId], plan: LoadPlan) -> anyhow::Result<Self> {
         let mut load = Self::default();
-        load.add_lanes(site, ids, &Supply::Own(site.user().clone(), plan))?;
+        let supply = load.supply(site, plan);
+        load.add_lanes(site, ids, &supply)?;
         Ok(load)
     }
 
@@ -62,7 +65,7 @@ impl Load {
     pub fn with_gateway(mut self, site: &Site, ids: &[NodeId], plan: LoadPlan) -> anyhow::Result<Self> {
         let copies = broadcast::Sender::new(COPIES_WAITING_MAX);
         self.add_lanes(site, ids, &Supply::Copies(copies.clone()))?;
-        let (mut feed, stop) = (Supply::Own(site.user().clone(), plan).feed(), self.stop.clone());
+        let (mut feed, stop) = (self.supply(site, plan).feed(), self.stop.clone());
         self.lanes.push(tokio::spawn(async move {
             while let Some(envelope) = stop.run_until_cancelled(feed.next()).await.flatten() {
                 // No stream may be open.
@@ -72,6 +75,10 @@ impl Load {
         Ok(self)
     }
 
+    fn supply(&self, site: &Site, plan: LoadPlan) -> Supply {
+        Supply::Own(site.user().clone(), plan, Arc::clone(&self.is_paused))
+    }
+
     fn add_lanes(&mut self, site: &Site, ids: &[NodeId], supply: &Supply) -> anyhow::Result<()> {
         for &id in ids {
             let (record, stop) = (Arc::clone(&self.record), self.stop.clone());
@@ -79,6 +86,22 @@ impl Load {
             self.lanes.push(tokio::spawn(lane.run()));
         }
         Ok(())
+    }
+
+    /// Leaves out the envelopes that fall due during this work. The streams stay open.
+    #[doc(hidden)]
+    pub async fn paused<T>(&self, work: impl Future<Output = T>) -> T {
+        self.is_paused.store(true, Ordering::Relaxed);
+        let result = work.await;
+        self.is_paused.store(false, Ordering::Relaxed);
+        result
+    }
+
+    /// An envelope for the caller to send, which the outcome counts as sent.
+    pub(crate) fn extra_envelope(&self, site: &Site, data_bytes: usize) -> Bytes {
+        let envelope = site.user().transaction_of_size(data_bytes);
+        lock(&self.record).sent.insert(key_of(&envelope));
+        envelope
     }
 
     /// How many envelopes were answered with SUCCESS so far.
@@ -163,23 +186,32 @@ impl Outcome {
 /// Where a lane's envelopes come from.
 #[derive(Clone)]
 enum Supply {
-    Own(EnvelopeFactory, LoadPlan),
+    /// With whether the load is paused.
+    Own(EnvelopeFactory, LoadPlan, Arc<AtomicBool>),
     Copies(broadcast::Sender<Bytes>),
 }
 
 /// The envelopes of one stream.
 enum Feed {
-    Own { user: EnvelopeFactory, plan: LoadPlan, tick: Interval, since: Instant, made: u64 },
+    Own {
+        user: Box<EnvelopeFactory>,
+        plan: LoadPlan,
+        is_paused: Arc<AtomicBool>,
+        tick: Interval,
+        since: Instant,
+        made: u64,
+    },
     Copies(broadcast::Receiver<Bytes>),
 }
 
 impl Supply {
     fn feed(&self) -> Feed {
         match self {
-            Self::Own(user, plan) => {
+            Self::Own(user, plan, is_paused) => {
                 let mut tick = tokio::time::interval(TICK);
                 tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-                Feed::Own { user: user.clone(), plan: *plan, tick, since: Instant::now(), made: 0 }
+                let (user, is_paused) = (Box::new(user.clone()), Arc::clone(is_paused));
+                Feed::Own { user, plan: *plan, is_paused, tick, since: Instant::now(), made: 0 }
             }
             Self::Copies(copies) => Feed::Copies(copies.subscribe()),
         }
@@ -190,12 +222,14 @@ impl Feed {
     /// Waits until an envelope is due. Cancelling it loses none. `None` if the stream has fallen too far behind.
     async fn next(&mut self) -> Option<Bytes> {
         match self {
-            Self::Own { user, plan, tick, since, made } => loop {
+            Self::Own { user, plan, is_paused, tick, since, made } => loop {
                 tick.tick().await;
                 if *made < (since.elapsed().as_secs_f64() * f64::from(plan.rate_per_s)) as u64 {
                     *made += 1;
                     tick.reset_immediately();
-                    return Some(user.transaction_of_size(plan.data_bytes));
+                    if !is_paused.load(Ordering::Relaxed) {
+                        return Some(user.transaction_of_size(plan.data_bytes));
+                    }
                 }
             },
             Self::Copies(copies) => copies.recv().await.ok(),

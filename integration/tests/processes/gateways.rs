@@ -66,11 +66,14 @@ async fn a_client_that_sent_to_all_is_still_served_when_it_sends_to_one_follower
     };
     wait_until("an envelope waits for a copy that does not come", has_waited_in_vain).await.unwrap();
 
-    let before = network.frontend(follower).await.unwrap().envelopes_overdue;
+    let before = network.frontend(follower).await.unwrap();
     for _ in 0..20 {
         gateway.send(&[follower], 200).await;
     }
-    let overdue = network.frontend(follower).await.unwrap().envelopes_overdue - before;
+    let after = network.frontend(follower).await.unwrap();
+    // A forwarded envelope is overdue whenever the machine stalls.
+    let forwarded = after.envelopes_forwarded - before.envelopes_forwarded;
+    let overdue = (after.envelopes_overdue - before.envelopes_overdue).saturating_sub(forwarded);
     assert!(overdue <= 10, "the old habit is forgotten, yet {overdue} of 20 envelopes waited in vain");
     gateway.assert_ordered_once().await;
 }
@@ -131,6 +134,8 @@ async fn is_submitted_once(site: &Site, load: &Load, ids: &[NodeId]) {
     let is_shared = async || {
         let (before, first) = (Counts::of(site, ids).await, load.acknowledged());
         load.wait_for_more(60).await?;
+        // On a machine that is too slow for the load, a backlog would make every later envelope overdue.
+        load.paused(site.wait_until_quiet(ids)).await?;
         let (envelopes, after) = ((load.acknowledged() - first) as u64, Counts::of(site, ids).await);
         let sharing = after.shared.iter().zip(&before.shared).filter(|(now, then)| **now - **then >= envelopes / 2);
         // Without sharing, each follower adds one copy of every envelope.
