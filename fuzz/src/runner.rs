@@ -1,7 +1,9 @@
 //! One input through one target: its outcome, or what went wrong.
 
-use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::panic::{self, AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
+use std::sync::Once;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 use std::{fmt, fs, io};
 
@@ -11,7 +13,7 @@ use crate::target::Target;
 /// What an input must not cause.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Failure {
-    /// The target panicked: a bug, or a property that does not hold. The panic has been printed.
+    /// Something panicked, whether it was caught or not: a bug, or a property that does not hold. It has been printed.
     Panic,
     /// More memory than an input of this length may cost.
     Memory {
@@ -24,7 +26,7 @@ pub enum Failure {
     Time(Duration),
 }
 
-/// Runs an input. Memory is counted for the whole process, so only one run may be in progress.
+/// Runs an input. Memory and panics are counted for the whole process, so only one run may be in progress.
 ///
 /// # Errors
 /// See [`Failure`].
@@ -65,12 +67,31 @@ struct Run {
 }
 
 fn once(target: &Target, input: &[u8]) -> Result<Run, Failure> {
+    let panics_before = panics();
     crate::HEAP.reset_peak_usage();
     let (before, hashed_before) = (crate::HEAP.current_usage(), fabric_channel::hashed_bytes());
     let start = Instant::now();
     let outcome = catch_unwind(AssertUnwindSafe(|| (target.run)(input))).map_err(|_| Failure::Panic)?;
+    if panics() != panics_before {
+        return Err(Failure::Panic);
+    }
     let peak = crate::HEAP.peak_usage().saturating_sub(before);
     Ok(Run { outcome, peak, hashed: fabric_channel::hashed_bytes() - hashed_before, time: start.elapsed() })
+}
+
+/// The panics of all threads since the first call. A server catches those of its streams, tasks and pools, so they never
+/// unwind into the target.
+fn panics() -> usize {
+    static HOOK: Once = Once::new();
+    static PANICS: AtomicUsize = AtomicUsize::new(0);
+    HOOK.call_once(|| {
+        let print = panic::take_hook();
+        panic::set_hook(Box::new(move |info| {
+            PANICS.fetch_add(1, Ordering::SeqCst);
+            print(info);
+        }));
+    });
+    PANICS.load(Ordering::SeqCst)
 }
 
 /// Keeps an input that failed, and says how to run it again.

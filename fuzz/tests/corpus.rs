@@ -2,13 +2,14 @@
 
 #![allow(clippy::unwrap_used)]
 
-use std::fs;
 use std::sync::{Mutex, PoisonError};
+use std::{fs, panic, thread};
 
 use fuzz::campaign::{self, Until};
-use fuzz::{SEED, TARGETS, Target, corpus, products, runner};
+use fuzz::runner::Failure;
+use fuzz::{Heap, Outcome, SEED, TARGETS, Target, corpus, products, runner};
 
-/// Memory is counted for the whole process, so tests must not overlap.
+/// Memory and panics are counted for the whole process, so tests must not overlap.
 static ALONE: Mutex<()> = Mutex::new(());
 
 #[test]
@@ -92,4 +93,29 @@ fn every_target_has_seeds_and_all_inputs_are_small() {
         let name = folder.unwrap().file_name().to_string_lossy().into_owned();
         assert!(fuzz::target(&name).is_some(), "{name} is no target");
     }
+}
+
+#[test]
+fn a_panic_that_is_caught_or_in_another_thread_fails_its_input_and_no_other() {
+    let _alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
+    let target = without_corpus(|input| {
+        match input {
+            b"caught" => assert!(panic::catch_unwind(panic_on_purpose).is_err()),
+            b"elsewhere" => assert!(thread::spawn(panic_on_purpose).join().is_err()),
+            _ => {}
+        }
+        Outcome::accepted("all is well")
+    });
+    for input in ["caught", "elsewhere"] {
+        assert_eq!(runner::run(&target, input.as_bytes()), Err(Failure::Panic), "{input}");
+        assert_eq!(runner::run(&target, b"harmless"), Ok(Outcome::accepted("all is well")));
+    }
+}
+
+fn without_corpus(run: fn(&[u8]) -> Outcome) -> Target {
+    Target { name: "without_corpus", about: "tests the fuzzer", run, seeds: Vec::new, heap: Heap::LARGE, test_runs: 0 }
+}
+
+fn panic_on_purpose() {
+    panic!("on purpose");
 }
