@@ -68,7 +68,7 @@ pub fn run(target: &Target, seed: u64, until: Until) -> io::Result<Report> {
         let classes = report.classes.len();
         let Some(outcome) = report.note(target, &input) else { return Ok(report) };
         if report.classes.len() > classes && classes < known + CLASSES_MAX {
-            let small = minimise(target, &input, &outcome);
+            let Some(small) = report.minimise(target, &input, &outcome) else { return Ok(report) };
             stock.push(small.clone());
             report.kept.push(small);
         }
@@ -94,26 +94,31 @@ impl Report {
             }
         }
     }
-}
 
-/// A smaller input of the same class: parts are left out, from large to small, as long as the outcome stays.
-fn minimise(target: &Target, input: &[u8], outcome: &Outcome) -> Vec<u8> {
-    let mut small = input.to_vec();
-    let mut part = small.len() / 2;
-    let mut tries = 0;
-    while part > 0 && tries < TRIES_MAX {
-        let mut at = 0;
-        while at + part <= small.len() && tries < TRIES_MAX {
-            tries += 1;
-            let shorter = [&small[..at], &small[at + part..]].concat();
-            match runner::run(target, &shorter) {
-                Ok(same) if same == *outcome => small = shorter,
-                _ => at += part,
+    /// A smaller input of the same class: parts are left out, from large to small, as long as the outcome stays. `None`
+    /// if a shortened input failed.
+    fn minimise(&mut self, target: &Target, input: &[u8], outcome: &Outcome) -> Option<Vec<u8>> {
+        let mut small = input.to_vec();
+        let mut part = small.len() / 2;
+        let mut tries = 0;
+        while part > 0 && tries < TRIES_MAX {
+            let mut at = 0;
+            while at + part <= small.len() && tries < TRIES_MAX {
+                tries += 1;
+                let shorter = [&small[..at], &small[at + part..]].concat();
+                match runner::run(target, &shorter) {
+                    Ok(same) if same == *outcome => small = shorter,
+                    Ok(_) => at += part,
+                    Err(failure) => {
+                        self.failure = Some((shorter, failure));
+                        return None;
+                    }
+                }
             }
+            part /= 2;
         }
-        part /= 2;
+        Some(small)
     }
-    small
 }
 
 impl fmt::Display for Report {

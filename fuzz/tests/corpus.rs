@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used)]
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::{fs, panic, thread};
 
@@ -110,6 +111,24 @@ fn a_panic_that_is_caught_or_in_another_thread_fails_its_input_and_no_other() {
         assert_eq!(runner::run(&target, input.as_bytes()), Err(Failure::Panic), "{input}");
         assert_eq!(runner::run(&target, b"harmless"), Ok(Outcome::accepted("all is well")));
     }
+}
+
+#[test]
+fn a_failure_of_a_shortened_input_is_reported() {
+    static HAS_RUN: AtomicBool = AtomicBool::new(false);
+    let _alone = ALONE.lock().unwrap_or_else(PoisonError::into_inner);
+    // A campaign of one mutation runs nothing after it but its shortened forms. A single byte has none.
+    let target = without_corpus(|_| {
+        if HAS_RUN.swap(true, Ordering::Relaxed) {
+            panic_on_purpose();
+        }
+        Outcome::accepted("the mutation")
+    });
+    let failure = (0..100).find_map(|seed| {
+        HAS_RUN.store(false, Ordering::Relaxed);
+        campaign::run(&target, seed, Until::Runs(1)).unwrap().failure
+    });
+    assert_eq!(failure.map(|(_, failure)| failure), Some(Failure::Panic));
 }
 
 fn without_corpus(run: fn(&[u8]) -> Outcome) -> Target {
