@@ -2,7 +2,7 @@
 
 use std::sync::LazyLock;
 
-use blockcutter::{Command, Ordering, command};
+use blockcutter::{Command, Level, Ordering, command};
 use bytes::Bytes;
 use fabric_channel::ChannelConfig;
 use fabric_proto::ChannelId;
@@ -62,6 +62,15 @@ pub static ORDERING: LazyLock<Ordering> = LazyLock::new(|| {
     ordering.apply(InstanceId(1), frontend(), &command::encode(&[fill]), &mut Vec::new());
     ordering
 });
+
+/// [`ORDERING`] at this level. Consents are verified before a vote, so the execution needs none.
+pub fn ordering_at(level: Level) -> Ordering {
+    let raise = command::encode(&[Command::RaiseLevel { level, consents: Vec::new() }]);
+    let mut ordering = ORDERING.clone();
+    ordering.apply(InstanceId(1), Client::Replica(ReplicaId(0)), &raise, &mut Vec::new());
+    assert_eq!(ordering.level(), level);
+    ordering
+}
 
 /// Block `number` of [`CHAIN`].
 pub fn block(number: usize) -> Block {

@@ -102,7 +102,7 @@ pub fn credential(orderer: usize) -> Credential {
 }
 
 /// The enrolment key of the first orderer of the real channel.
-fn pinned() -> SigningKey {
+pub fn pinned() -> SigningKey {
     let key = SigningKey::from_pem(PINNED_KEY).expect("a real key");
     let certificate = Certificate::from_pem(PINNED_CERTIFICATE).expect("a real certificate");
     assert!(key.is_key_of(&certificate));

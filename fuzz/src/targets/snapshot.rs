@@ -1,12 +1,12 @@
 //! Fuzzes the snapshot of the ordering application.
 
-use blockcutter::{Command, Ordering, command};
+use blockcutter::{Command, Level, Ordering, command};
 use bytes::Bytes;
 use mod_smart::{Client, InstanceId, ReplicaId};
 
-use super::command::take_up;
+use super::command::{closing_vote, take_up};
 use super::journal::size;
-use crate::fixtures::{ENVELOPE, ORDERING, VIEW, channel};
+use crate::fixtures::{ENVELOPE, VIEW, channel, ordering_at};
 use crate::outcome::Outcome;
 use crate::target::{Heap, Seed, Target};
 
@@ -15,12 +15,15 @@ pub const SNAPSHOT: Target = Target {
     about: "the state of the application: is written as it was read, and orders on",
     run: snapshot,
     seeds: || {
-        vec![
+        let mut seeds = vec![
             Seed::new("empty", Ordering::new(VIEW.clone()).snapshot()),
-            Seed::new("one-channel", ORDERING.snapshot()),
             Seed::new("taken-up", taken_up().snapshot()),
-            Seed::new("level-2", raised().snapshot()),
-        ]
+            Seed::new("closing", closing().snapshot()),
+        ];
+        for level in (Level::FIRST.0..=Level::HIGHEST.0).map(Level) {
+            seeds.push(Seed::new(format_args!("level-{level}"), ordering_at(level).snapshot()));
+        }
+        seeds
     },
     heap: Heap { base: 512 << 10, per_byte: 128 },
     test_runs: 3_000,
@@ -47,10 +50,9 @@ fn snapshot(input: &[u8]) -> Outcome {
     Outcome::accepted(format_args!("{} channels", size(restored.channels().len())))
 }
 
-fn raised() -> Ordering {
-    let raise = command::encode(&[Command::RaiseLevel { level: blockcutter::Level(2), consents: Vec::new() }]);
-    let mut ordering = ORDERING.clone();
-    ordering.apply(InstanceId(1), Client::Replica(ReplicaId(0)), &raise, &mut Vec::new());
+fn closing() -> Ordering {
+    let mut ordering = ordering_at(Level::HIGHEST);
+    ordering.apply(InstanceId(1), Client::Replica(ReplicaId(0)), &closing_vote(), &mut Vec::new());
     ordering
 }
 
