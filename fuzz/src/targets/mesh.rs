@@ -1,12 +1,14 @@
 //! What comes over a link between two nodes, gossip included.
 
+use std::sync::LazyLock;
+
 use bytes::Bytes;
 use fabric_channel::{Certificate, PublicKey};
 use frontend_shim::identity::signing::SigningKey;
 use mod_smart::{GroupId, ReplicaId};
 use orderer_node::keys::NodeKeyring;
 use replica_host::keys::frontend::{Credential, FrontendKey};
-use replica_host::keys::{VoteBinding, VoteKey};
+use replica_host::keys::{VoteBinding, VoteKey, VotePublicKey};
 use replica_host::mesh::frame::{Hello, MESH_VERSION, MeshFrame, Refusal};
 use replica_host::net::framing::{Frame, encode_frame};
 use replica_host::settings::handshake::HandshakeParameters;
@@ -48,12 +50,15 @@ fn frame(input: &[u8]) -> Outcome {
         MeshFrame::Hello(Hello { binding, .. }) | MeshFrame::Binding(binding) => {
             let believed = keyring.vote_keys().bind(&binding);
             assert_eq!(believed.is_ok(), keyring.vote_keys().binding(binding.replica).is_some());
-            Outcome::accepted(Outcome::from(believed.map(|()| "a genuine vote key")))
+            // No consenter has signed another statement in the corpus, so this needs no verifier.
+            let is_signed = (binding.group, binding.replica, binding.vote_key) == (GROUP, ReplicaId(0), *VOTE_KEY);
+            assert!(believed.is_err() || is_signed, "a binding is believed that its member has not signed");
+            Outcome::from(believed.map(|()| "a genuine vote key"))
         }
         MeshFrame::Introduce { credential, .. } => {
             let believed = keyring.learn(&credential);
             assert!(believed.is_err() || credential.verify(GROUP).is_ok());
-            Outcome::accepted(Outcome::from(believed.map(|_| "a genuine frontend")))
+            Outcome::from(believed.map(|_| "a genuine frontend"))
         }
         MeshFrame::Consensus { .. } => Outcome::accepted("a message of the core"),
         MeshFrame::Ping | MeshFrame::Pong | MeshFrame::Refused(_) => Outcome::accepted("a sign of life"),
@@ -62,7 +67,7 @@ fn frame(input: &[u8]) -> Outcome {
 
 fn frame_seeds() -> Vec<Seed> {
     let binding = |replica| VoteBinding::sign(GROUP, ReplicaId(replica), &VoteKey::derive(&pinned()), &pinned());
-    let hello = |terms| Hello { group: GROUP, replica: ReplicaId(1), binding: binding(1), terms };
+    let hello = |terms| Hello { group: GROUP, replica: ReplicaId(0), binding: binding(0), terms };
     let settled = HandshakeParameters { members: GroupId([3; 32]), settings: settings() };
     let refusal = Refusal { version: MESH_VERSION + 1, reason: "another version".into() };
     let frames = [
@@ -75,8 +80,12 @@ fn frame_seeds() -> Vec<Seed> {
         ("ping", MeshFrame::Ping),
         ("pong", MeshFrame::Pong),
     ];
-    frames.iter().map(|(name, frame)| Seed::new(*name, frame.encode().slice(4..))).collect()
+    let forged = Seed::case("binding-by-another-member", MeshFrame::Binding(binding(1)).encode().slice(4..));
+    frames.iter().map(|(name, frame)| Seed::new(*name, frame.encode().slice(4..))).chain([forged]).collect()
 }
+
+/// That of the first orderer of the real channel.
+static VOTE_KEY: LazyLock<VotePublicKey> = LazyLock::new(|| VoteKey::derive(&pinned()).public());
 
 /// A keyring that knows the members of the real channel and has heard of nobody yet.
 pub fn keyring() -> NodeKeyring {
