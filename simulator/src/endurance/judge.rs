@@ -120,7 +120,11 @@ impl Harm {
         Some(Violation { property, what: format!("{self}, in {plan}") })
     }
 
-    pub fn record(&self, outcome: &mut Outcome) {
+    pub fn record(&self, plan: &Plan, outcome: &mut Outcome) {
+        // A mishap can change the leader too, so only these show that the adversary does anything.
+        if self.leader_changes > 0 && plan.setting.mishap.is_none() {
+            *outcome.counts.entry("runs with a leader change and no mishap").or_default() += 1;
+        }
         let figures = [
             ("ms from acknowledgement to order", self.wait.as_millis() as u64),
             ("ms of lag", self.lag.as_millis() as u64),

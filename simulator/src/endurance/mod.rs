@@ -50,7 +50,7 @@ fn search(group: fn(&mut fastrand::Rng) -> Group, seed: u64, tells_story: bool) 
         harm.hash(&mut hash);
         outcome.story.extend(tells_story.then(|| format!("{plan}\n    {harm}")));
         *outcome.counts.entry(stage.name()).or_default() += 1;
-        harm.record(&mut outcome);
+        harm.record(&plan, &mut outcome);
         outcome.violation = harm.violation(&plan);
         if outcome.violation.is_some() {
             break;

@@ -6,7 +6,8 @@ use simulator::endurance::{OTHER_GROUPS, WORLDS};
 fn no_strategy_that_a_short_search_finds_stops_or_starves_the_order() {
     let summary = WORLDS.series(0..2, 2, 1, false);
     assert!(summary.failures.is_empty(), "{}", summary.report());
-    assert!(summary.maxima["regencies"].0 > 0, "no adversary has hurt: {}", summary.report());
+    let has_hurt = summary.counts.contains_key("runs with a leader change and no mishap");
+    assert!(has_hurt, "no adversary has hurt: {}", summary.report());
 }
 
 #[test]
