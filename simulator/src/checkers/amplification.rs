@@ -1,16 +1,14 @@
 //! No amplification: what a correct replica sends to a peer is bounded by a constant rate plus a multiple of what the
 //! peer sent.
 //!
-//! For bodies, batches, chunks and a SYNC, the rate follows from the budgets of `mod_smart::limits`. These suit the
-//! product's sizes, far above those of a simulated world. All other messages have a separate rate for worlds of this
-//! size.
+//! That holds for processor time and for bytes. Virtual time has no processor, so each message is given a price.
 //!
-//! Processor time is bounded in the same way. Virtual time has none, so each message is given a price.
+//! Bodies, batches, chunks, a SYNC and the answer to a probe are bounded only by their price. Their budgets in
+//! `mod_smart::limits` suit the product's sizes, and no simulated world comes near them.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use mod_smart::limits::{BODIES_SERVED_BYTES_MAX, CHUNKS_SERVED_MAX, STATE_CHUNK_BYTES};
 use mod_smart::{Message, ReplicaId, Time};
 
 use super::{Checker, Observation, Scene};
@@ -23,7 +21,6 @@ pub(super) struct Amplification(BTreeMap<(ReplicaId, ReplicaId), Span>);
 #[derive(Default)]
 struct Span {
     since: Time,
-    given: usize,
     logs: usize,
     said: usize,
     heard: usize,
@@ -59,26 +56,21 @@ impl Checker for Amplification {
             Observation::Transmitted(me, peer, message, bytes) => {
                 let span = self.span(scene.now, *me, *peer);
                 match message {
-                    Message::Bodies(_) | Message::Batch(..) | Message::Chunk(..) | Message::Sync(_) => {
-                        span.given += bytes
-                    }
-                    Message::Offer(_) if span.probes > 0 => {
-                        span.probes -= 1;
-                        span.given += bytes;
-                    }
+                    Message::Bodies(_) | Message::Batch(..) | Message::Chunk(..) | Message::Sync(_) => {}
+                    Message::Offer(_) if span.probes > 0 => span.probes -= 1,
                     Message::Decisions(_) => span.logs += bytes,
                     _ => span.said += bytes,
                 }
                 span.work += price(message, *bytes);
-                let Span { given, logs, said, heard, work, work_of_peer, .. } = *span;
+                let Span { logs, said, heard, work, work_of_peer, .. } = *span;
                 if work > WORK_MAX + work_of_peer * MULTIPLE as u32 {
                     return Err(format!(
                         "replica {me} works {work:?} in a second for replica {peer}, which spent {work_of_peer:?}"
                     ));
                 }
-                if given > GIVEN_MAX || logs > LOGS_MAX || said > SAID_MAX + MULTIPLE * heard {
+                if logs > LOGS_MAX || said > SAID_MAX + MULTIPLE * heard {
                     return Err(format!(
-                        "replica {me} gives {given} bytes to replica {peer}, {logs} of its log, and says {said} more within a second, \
+                        "replica {me} gives {logs} bytes of its log to replica {peer}, and says {said} more within a second, \
                          having heard {heard} from it"
                     ));
                 }
@@ -102,8 +94,6 @@ const SPAN: Duration = Duration::from_secs(1);
 
 /// The most fetch intervals that one second overlaps: none is shorter than 80 ms here.
 const INTERVALS: usize = 14;
-
-const GIVEN_MAX: usize = INTERVALS * (BODIES_SERVED_BYTES_MAX + CHUNKS_SERVED_MAX as usize * STATE_CHUNK_BYTES);
 
 /// The allowances of a simulated node are made for its size. What goes beyond them is a single decision.
 const LOGS_MAX: usize = INTERVALS * 2 * DECISIONS_SERVED_BYTES;
