@@ -222,7 +222,8 @@ async fn a_start_with_a_membership_that_was_not_ordered_loses_nothing_and_the_ol
 
     let (config, second) = group.new_member(2, first.next().without_member(1)).unwrap();
     let (second, old_folder) = (second.build().unwrap(), group.data_dir(1).join("group-0"));
-    assert!(start_with(2, second.clone()).await.is_err(), "with the new file it knows nobody who has the state");
+    let alone = start_with(2, second.clone()).await.unwrap_err().to_string();
+    assert!(alone.contains("membership 1 begins is missing or damaged, and there is no other member"), "{alone}");
     let (closed, gate) = channel();
     world.nodes.insert(2, Node::start(config, Gated(Log::default(), gate)).await.unwrap());
     let (changed, ()) = tokio::join!(client.change_members(second.clone()), async {

@@ -286,10 +286,12 @@ fn constraints_hold_between_transactions_that_did_not_wait_for_each_other(group:
     late.ok("BEGIN; INSERT INTO person VALUES (5, 44)");
     early.send("COMMIT");
     let codes = [late.code("COMMIT"), early.receive().1];
-    assert!(codes.iter().any(|code| code != "00000"), "{codes:?}");
+    // One meets the other's row, is ordered after it, or waits for it until a deadlock or a timeout. Both may lose.
+    let has_lost = |code: &String| ["23505", "40001", "40P01", "55P03"].contains(&code.as_str());
+    assert!(codes.iter().any(has_lost) && codes.iter().all(|code| has_lost(code) || code == "00000"), "{codes:?}");
     early.ok("BEGIN; INSERT INTO pet VALUES (3)");
     late.ok("DELETE FROM person WHERE id = 3");
-    assert_ne!(early.code("COMMIT"), "00000");
+    assert_eq!(early.code("COMMIT"), "40001");
     late.ok("CREATE TABLE stray (owner int, n int); INSERT INTO stray VALUES (99, 0); INSERT INTO person VALUES (6)");
     late.ok("ALTER TABLE stray ADD FOREIGN KEY (owner) REFERENCES person DEFERRABLE INITIALLY DEFERRED NOT VALID");
     for (change, rival, code) in [

@@ -117,6 +117,8 @@ fn journals_from_before_the_upgrade_do_not_replace_converted_tables() {
     group.await_that("a replica stops", || (1..=4).any(|member| has_stopped(&member)));
     let member = (1..=4).find(has_stopped).unwrap();
     group.await_failure(member);
+    let log = group.log(member);
+    assert!(log.contains("its tables are another group's, or newer than its journal"), "{log}");
     assert!(rows_of_stopped(&group, member).lines().any(|row| row.starts_with("61")));
 }
 
