@@ -30,6 +30,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use mod_smart::limits::CHUNKS_ASKED_PER_HELPER_MAX;
 use mod_smart::{GroupId, ReplicaId};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio::time::Instant;
@@ -387,7 +388,8 @@ impl PeerState {
 
     fn push(&self, frame: Bytes) {
         // A peer behind a slow link asks again while the answer waits, and votes would queue behind all the copies.
-        if frame.len() > COALESCE_BYTES && self.outbox.holds(&frame) {
+        // Chunks are the only answers of one length of which a correct peer awaits several.
+        if frame.len() > COALESCE_BYTES && self.outbox.holds(&frame, CHUNKS_ASKED_PER_HELPER_MAX) {
             return;
         }
         let dropped = self.outbox.push_over_oldest(frame);

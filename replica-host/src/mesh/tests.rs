@@ -63,6 +63,18 @@ async fn a_large_message_that_still_waits_is_not_queued_again() {
 }
 
 #[tokio::test]
+async fn a_large_message_is_compared_only_with_the_newest_few_of_its_length() {
+    let mut nodes = World::new(2).all().await;
+    let send = |number, bytes| nodes[0].mesh.send(ReplicaId(1), &numbered(number, bytes));
+    // The runtime has one thread, so nothing leaves meanwhile.
+    (0..20).for_each(|number| send(number, COALESCE_BYTES + 1));
+    (20..30).for_each(|number| send(number, COALESCE_BYTES + 2));
+    [16, 17, 18, 19, 0].into_iter().for_each(|number| send(number, COALESCE_BYTES + 1));
+    send(30, 200);
+    assert_eq!(numbers(&nodes[1].messages(31).await[&0]), Vec::from_iter((0..30).chain([0])));
+}
+
+#[tokio::test]
 async fn both_sides_of_a_link_know_each_others_vote_key() {
     let world = World::new(3);
     let nodes = world.all().await;

@@ -93,9 +93,12 @@ impl Outbox {
         dropped
     }
 
-    /// Does an equal frame wait?
-    pub(crate) fn holds(&self, frame: &Bytes) -> bool {
-        self.lock().frames.contains(frame)
+    /// Does an equal frame wait among the newest `compared_max` of its length? A peer can have the queue filled with
+    /// frames that differ only at their ends, so comparing with all would cost as much as the queue holds.
+    pub(crate) fn holds(&self, frame: &Bytes, compared_max: usize) -> bool {
+        let queue = self.lock();
+        let alike = queue.frames.iter().rev().filter(|queued| queued.len() == frame.len());
+        alike.take(compared_max).any(|queued| queued == frame)
     }
 
     /// Forgets what waits.
