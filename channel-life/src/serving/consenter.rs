@@ -72,6 +72,7 @@ impl Progress {
             .or_else(|| not_voting(group))
             .or_else(|| missing(Reason::Fetching))
             .or_else(|| when(group.is_transferring || is_behind || is_ledger_behind, Reason::Behind))
+            .or_else(|| when(group.repeats_transfers, Reason::Behind))
             .or_else(|| when(is_ledger_ahead && consenter.has_blocks_of_group, Reason::LedgerAhead))
             .or_else(|| is_unopened.then(|| naming_absent(Reason::NotOpen, group, consenter)))
             .or(fewer_blocks)
@@ -84,6 +85,7 @@ impl Progress {
             .or_else(|| given(Reason::NoSpace, &consenter.space_fault))
             // It comes last, because probes get past it.
             .or_else(|| when(consenter.is_blocked, Reason::Blocked))
+            .map(|obstacle| naming_transfers(obstacle, group))
     }
 
     /// Have requests waited for too long while nothing was delivered?
@@ -148,6 +150,16 @@ fn unlinked(group: &Group, consenter: &Consenter<'_>) -> Option<Obstacle> {
     });
     let all: Vec<String> = [what].into_iter().chain(consenter.link_fault.clone()).chain(refusals).collect();
     Some(Obstacle::new(Reason::NoQuorum, all.join("; ")))
+}
+
+/// The remedy for these obstacles is to wait, which does not help a node that is slower than its group.
+fn naming_transfers(obstacle: Obstacle, group: &Group) -> Obstacle {
+    if !group.repeats_transfers || !matches!(obstacle.reason, Reason::NotVoting | Reason::Fetching | Reason::Behind) {
+        return obstacle;
+    }
+    let what = "the node needs one state transfer after another, because its group is faster. If that lasts, reduce \
+                the load or raise the checkpoint interval (docs/troubleshooting.md#other-symptoms)";
+    Obstacle::new(obstacle.reason, format!("{}; {what}", obstacle.cause))
 }
 
 /// The last block of a group may need the signature of a member that leaves, although the others are a quorum.

@@ -104,6 +104,8 @@ pub struct Group {
     pub has_begun: bool,
     /// Is the node taking over the state of the others?
     pub is_transferring: bool,
+    /// Has it done so again and again, without keeping up in between?
+    pub repeats_transfers: bool,
     /// The last instance that its replica has delivered.
     pub delivered: InstanceId,
     /// The highest instance that its replica believes a correct member to have delivered. Members that send no reports

@@ -38,6 +38,7 @@ impl World {
             members: (1..=4).map(|id| Member { id, presence: Presence::Reporting(report.clone()) }).collect(),
             has_begun: false,
             is_transferring: false,
+            repeats_transfers: false,
             delivered,
             believed: delivered,
             executed: delivered,
@@ -180,6 +181,25 @@ fn a_node_that_is_always_some_seconds_below_the_others_serves() {
         let height = 10 + 100 * second.saturating_sub(10);
         world.heights = Heights { cut: height, stored: height, certified: height, ..world.heights };
         assert_eq!(world.after(1), "serving", "{second}");
+    }
+}
+
+#[test]
+fn a_node_that_repeats_state_transfers_does_not_serve_between_them_and_says_why() {
+    let causes: [(fn(&mut World), _); 3] = [
+        (|_| {}, "waiting behind"),
+        (|world| (world.heights.taken_up, world.heights.cut) = (31, 31), "waiting fetching"),
+        (|world| world.says(1, |it| it.votes = false), "waiting not_voting"),
+    ];
+    for (cause, expected) in causes {
+        let mut world = World::serving();
+        world.group.repeats_transfers = true;
+        cause(&mut world);
+        assert_eq!(world.after(60), expected);
+        let verdict = world.judge.verdict().to_string();
+        assert!(verdict.contains("one state transfer after another") && verdict.contains("interval"), "{verdict}");
+        world.group.repeats_transfers = false;
+        assert_eq!(world.after(0), if expected == "waiting behind" { "serving" } else { expected });
     }
 }
 

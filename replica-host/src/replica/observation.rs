@@ -21,6 +21,7 @@ pub struct ProtocolMetrics {
     regency_asked: AtomicU64,
     highest_believed: AtomicU64,
     is_founder: AtomicBool,
+    transfers_in_a_row: AtomicU64,
 }
 
 /// A reading of [`ProtocolMetrics`].
@@ -62,7 +63,15 @@ impl ProtocolMetrics {
         self.is_founder.load(Ordering::Relaxed)
     }
 
-    pub(super) fn follow(&self, replica: &Replica) {
+    /// Whether the replica needs one state transfer after another. A single one is usual after an absence.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn repeats_transfers(&self) -> bool {
+        self.transfers_in_a_row.load(Ordering::Relaxed) > 1
+    }
+
+    pub(super) fn follow(&self, replica: &Replica, transfers_in_a_row: u64) {
+        self.transfers_in_a_row.store(transfers_in_a_row, Ordering::Relaxed);
         self.highest_believed.store(replica.highest_believed().0, Ordering::Relaxed);
         self.is_founder.store(replica.is_founder(), Ordering::Relaxed);
     }
@@ -154,7 +163,7 @@ const INSTANCES_MAX: usize = 256;
 mod tests {
     use std::time::Duration;
 
-    use mod_smart::Recipients;
+    use mod_smart::{GroupId, Limits, Recipients, ReplicaId, View};
 
     use super::*;
 
@@ -184,6 +193,16 @@ mod tests {
             observer.observe(&Action::Send(Recipients::Others, Message::Stop(Regency(regency))));
         }
         assert_eq!(metrics.read().regency_asked, Regency(3));
+    }
+
+    #[test]
+    fn one_state_transfer_is_no_repetition() {
+        let view = View::flat(GroupId([0; 32]), 4).expect("a valid size");
+        let (metrics, replica) = (ProtocolMetrics::default(), Replica::new(ReplicaId(0), view, Limits::default()));
+        for (in_a_row, repeats) in [(1, false), (2, true), (0, false)] {
+            metrics.follow(&replica, in_a_row);
+            assert_eq!(metrics.repeats_transfers(), repeats, "{in_a_row}");
+        }
     }
 
     #[test]

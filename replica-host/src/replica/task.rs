@@ -4,6 +4,7 @@
 //! Early proposals wait for nothing, so this task sends them itself.
 
 pub(super) mod distances;
+mod transfers;
 
 use std::sync::Arc;
 use std::time::{Instant, SystemTime};
@@ -16,6 +17,7 @@ use mod_smart::{
 use tokio::sync::{mpsc, watch};
 
 use self::distances::Distances;
+use self::transfers::Transfers;
 use crate::fault::HostFault;
 use crate::net::directory::MemberIds;
 use crate::replica::actions::{Deferred, batches, name_open_sessions};
@@ -152,6 +154,7 @@ pub(crate) async fn run<F: From<HostFault>>(
     replica.enable_chunk_reuse();
     let mut actions = Vec::new();
     let mut tracker = StatusTracker::now(&replica);
+    let mut transfers = Transfers::default();
     let mut drops = DropPace::default();
     // Set once votes are known to be lost but the group cannot tolerate one more silent member.
     let mut goes_on_anyway = false;
@@ -208,6 +211,7 @@ pub(crate) async fn run<F: From<HostFault>>(
             // A full queue holds requests that test the leader as well.
             drop(outbox.no_ops.0.try_send(vec![outbox.no_ops.1.clone()]));
         }
+        transfers.follow(&replica, &actions);
         name_open_sessions(|client| replica.next_session(client), &mut actions);
         for batch in batches(outbox.deferred.defer(std::mem::take(&mut actions))) {
             if outbox.batches.send(batch).await.is_err() {
@@ -215,7 +219,7 @@ pub(crate) async fn run<F: From<HostFault>>(
             }
         }
         tracker.follow(group, &ids, &replica);
-        metrics.follow(&replica);
+        metrics.follow(&replica, transfers.in_a_row());
         status.send_if_modified(|known| {
             let pending_since = replica.oldest_pending().map(|since| clock.past(since));
             let current = ReplicaStatus {

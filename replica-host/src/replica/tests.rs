@@ -95,7 +95,10 @@ async fn setup(world: &World, me: u16, dir: &TempDir) -> (ReplicaSetup<HostFault
 
 impl Member {
     async fn start(world: &World, me: u16, dir: &TempDir) -> Self {
-        let (setup, held, node) = setup(world, me, dir).await;
+        Self::start_with(setup(world, me, dir).await).await
+    }
+
+    async fn start_with((setup, held, node): (ReplicaSetup<HostFault>, Arc<Held>, Node)) -> Self {
         let (sum, gate) = (Arc::new(AtomicU64::new(0)), Arc::default());
         let make = |snapshot: Option<Bytes>| {
             let mut counter = Counter(Arc::clone(&sum), Arc::clone(&gate));
@@ -163,6 +166,45 @@ async fn a_counter_recovers_from_its_own_disk_and_from_the_state_of_others() {
     until(|| members[3].sum() == 30).await;
     count(&members, &key, 31..=32).await;
     assert!(members.iter().all(|member| member.replica.misbehaviour.read().is_empty()));
+}
+
+/// Starts a member that loses all messages of the others while the flag is set.
+async fn start_lossy(world: &World, me: u16, dir: &TempDir, is_deaf: Arc<AtomicBool>) -> Member {
+    let ((mut setup, held, node), (heard, passed)) = (setup(world, me, dir).await, mpsc::channel(64));
+    let mut events = std::mem::replace(&mut setup.mesh.1, passed);
+    tokio::spawn(async move {
+        while let Some(event) = events.recv().await {
+            let is_lost = matches!(event, MeshEvent::Frame { .. }) && is_deaf.load(Ordering::SeqCst);
+            if !is_lost && heard.send(event).await.is_err() {
+                return;
+            }
+        }
+    });
+    Member::start_with((setup, held, node)).await
+}
+
+#[tokio::test]
+async fn a_member_that_lives_on_state_transfers_says_so_until_it_has_caught_up_with_an_idle_group() {
+    let (world, key, is_deaf) = (World::new(4), FrontendKey::generate().unwrap(), Arc::new(AtomicBool::new(false)));
+    let (mut others, dirs) = (Vec::new(), Vec::from_iter((0..4).map(|_| TempDir::new().unwrap())));
+    for (me, dir) in (0..3).zip(&dirs) {
+        others.push(Member::start(&world, me, dir).await);
+    }
+    let slow = start_lossy(&world, 3, &dirs[3], Arc::clone(&is_deaf)).await;
+    until(|| others.iter().chain([&slow]).all(|member| !member.replica.status.borrow().is_silent)).await;
+
+    // Two rounds suffice, unless the others leave a checkpoint out or the machine stalls.
+    let mut sum = 0;
+    while !slow.replica.protocol.repeats_transfers() {
+        assert!(sum < 1000, "it never says so");
+        is_deaf.store(true, Ordering::SeqCst);
+        count(&others, &key, sum + 1..=sum + 17).await;
+        sum += 17;
+        is_deaf.store(false, Ordering::SeqCst);
+        until(|| slow.sum() == sum).await;
+    }
+    assert!(others.iter().all(|member| !member.replica.protocol.repeats_transfers()));
+    until(|| !slow.replica.protocol.repeats_transfers()).await;
 }
 
 #[tokio::test]

@@ -16,6 +16,7 @@ use replica_host::keys::{VoteBinding, VoteKey, VoteKeys};
 use replica_host::mesh::{Mesh, MeshAcceptor, MeshHandle, MeshLimits, MeshSetup};
 use replica_host::net::directory::Directory;
 use replica_host::replica::misbehaviour::MisbehaviourCounts;
+use replica_host::replica::observation::ProtocolMetrics;
 use replica_host::replica::serving::DamageSeen;
 use replica_host::replica::task::ReplicaStatus;
 use replica_host::replica::{CHECKPOINTS, ReplicaBuilder, ReplicaSetup};
@@ -57,6 +58,7 @@ pub(super) struct Group {
     pub(super) keyring: Arc<VoteKeys>,
     pub(super) inbox: mpsc::Sender<Event>,
     pub(super) status: watch::Receiver<ReplicaStatus>,
+    pub(super) protocol: Arc<ProtocolMetrics>,
     /// Whether the group had made a decision before this start, even if the replica has lost it.
     pub(super) has_past: bool,
     accepted: Arc<AtomicU64>,
@@ -191,6 +193,7 @@ impl Replica {
             keyring,
             inbox: handle.inbox,
             status: handle.status,
+            protocol: handle.protocol,
             has_past,
             accepted: hosted.accepted,
             checkpoints: Arc::downgrade(&checkpoints),

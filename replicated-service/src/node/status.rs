@@ -40,6 +40,8 @@ pub struct NodeStatus {
     has_past: bool,
     has_two_histories: bool,
     has_write_fault: bool,
+    /// Each transfer renews `lag` and `since_decision`, so those do not show it.
+    repeats_transfers: bool,
     /// Unlike one that replays its journal, it needs other nodes for its replica.
     lacks_founding: bool,
     has_failed: bool,
@@ -72,6 +74,7 @@ impl NodeStatus {
             has_past: group.as_ref().is_some_and(|group| group.has_past),
             has_two_histories: group.as_ref().is_some_and(|group| group.has_two_histories()),
             has_write_fault: group.as_ref().is_some_and(|group| group.has_write_fault()),
+            repeats_transfers: group.as_ref().is_some_and(|group| group.protocol.repeats_transfers()),
             unconfirmed_checkpoints: group.map_or(0, |group| group.unconfirmed_checkpoints()),
             is_filling: progress.is_filling.load(Ordering::Relaxed),
             since_decision: replica.and_then(|replica| replica.progressed).map(|at| at.elapsed()),
@@ -88,13 +91,14 @@ impl NodeStatus {
 
     /// What it tells the other members.
     pub(super) fn standing(&self) -> Standing {
+        let is_behind = self.repeats_transfers || is_late(self.lag);
         let pace = if self.is_filling {
             Pace::Fills
         } else if self.lacks_founding {
             Pace::Unfounded
         } else if self.service_stall.is_some() {
             Pace::Hangs
-        } else if self.has_failed || self.service_trouble.is_some() || !self.has_replica || is_late(self.lag) {
+        } else if self.has_failed || self.service_trouble.is_some() || !self.has_replica || is_behind {
             Pace::Lags
         } else {
             Pace::KeepsUp
@@ -148,6 +152,10 @@ impl NodeStatus {
         } else if !self.is_voting && self.shortages.answers {
             "it does not vote, and too few members answer; start the others, and check that they can reach each other. \
              If the service has run before, start none that has lost its data"
+        } else if self.repeats_transfers && !self.shortages.answers {
+            // A member that is cut off cannot catch up either, and is told of that below.
+            "it needs one state transfer after another, because the group is faster; stop no other member meanwhile. \
+             If this lasts, look for a slow disk, processor or link, reduce the load, or raise the checkpoint interval"
         } else if !self.is_voting {
             "it does not vote until a quorum of the others has readmitted it; stop no other member meanwhile"
         } else if self.shortages.executors {
@@ -234,6 +242,7 @@ mod tests {
             has_past: false,
             has_two_histories: false,
             has_write_fault: false,
+            repeats_transfers: false,
             lacks_founding: false,
             has_failed: false,
             occupant: Occupant::Itself,
@@ -284,6 +293,18 @@ mod tests {
         assert!(says(&status, "reach each other"));
         status.shortages.executors = true;
         assert!(says(&status, "their services hang"));
+    }
+
+    #[test]
+    fn a_member_that_repeats_state_transfers_does_not_keep_up_however_recent_its_state_is() {
+        let repeating = NodeStatus { repeats_transfers: true, ..well() };
+        assert_eq!(repeating.standing().pace, Pace::Lags);
+        assert!(says(&repeating, "one state transfer after another"));
+        let mut late = NodeStatus { lag: None, since_decision: None, ..repeating };
+        assert!(says(&late, "one state transfer after another"));
+        assert!(says(&NodeStatus { is_voting: false, ..late.clone() }, "one state transfer after another"));
+        late.shortages.answers = true;
+        assert!(says(&late, "reach each other"));
     }
 
     #[test]

@@ -161,6 +161,7 @@ impl World {
             members: hosted.members.iter().map(member).collect(),
             has_begun: self.nodes[place].disk.notes.has_begun(group),
             is_transferring: run.replica.is_transferring(),
+            repeats_transfers: false,
             delivered: run.replica.delivered(),
             believed: run.replica.highest_believed(),
             executed: run.replica.delivered(),

@@ -162,6 +162,7 @@ fn group_evidence(hosted: &HostedGroup, has_begun: bool, serves_clients: bool) -
         members: members.map(|((_, presence), consenter)| Member { id: consenter.id, presence }).collect(),
         has_begun,
         is_transferring: status.is_transferring,
+        repeats_transfers: hosted.group.replica.protocol.repeats_transfers(),
         delivered: status.delivered,
         believed: hosted.group.replica.protocol.highest_believed(),
         executed: host.keyring.reports().executed(status.delivered),
